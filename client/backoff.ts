@@ -53,17 +53,23 @@ export class RetryBudget {
  * Error codes that guarantee that the command was not executed, so it can be retried later or on another
  * node.
  */
-export const NOT_DONE: ReadonlySet<string> = new Set(['TRYAGAIN', 'LOADING', 'MISCONF', 'MOVED', 'ASK']);
+export const RETRYABLE_CODES: ReadonlySet<string> = new Set([
+  'TRYAGAIN',
+  'LOADING',
+  'MISCONF',
+  'MOVED',
+  'ASK',
+]);
 
-const repeatBaseMs = 10;
-const repeatLimitMs = 500;
+const retryBaseMs = 10;
+const retryLimitMs = 500;
 
 /**
  * Returns the delay before a retry, in milliseconds.
  * @param round 0 for the first retry
  */
-export function repeatWaitMs(round: number, random: () => number): number {
-  return fullJitterMs(round, repeatBaseMs, repeatLimitMs, random);
+export function retryDelayMs(round: number, random: () => number): number {
+  return fullJitterMs(round, retryBaseMs, retryLimitMs, random);
 }
 
 /** Returns a uniformly random delay from 0 to min(`baseMs` × 2^`round`, `limitMs`), in milliseconds. */

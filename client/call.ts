@@ -5,7 +5,7 @@
 
 import type { Outcome } from '../src/base/errors.ts';
 import type { RespValue } from '../src/resp/value.ts';
-import type { Exchange, Word } from './connection.ts';
+import type { Argument, PendingRequest } from './connection.ts';
 import { DureError } from './errors.ts';
 
 /** Options that every call accepts. */
@@ -21,7 +21,7 @@ export interface CallOptions {
 
 /** A command, its routing and retry properties, and the parser for its reply. */
 export interface Operation<T> {
-  readonly words: readonly Word[];
+  readonly args: readonly Argument[];
   /** Hash slot of the key, or -1 if any node can serve the command. */
   readonly slot: number;
   readonly isWrite: boolean;
@@ -41,7 +41,7 @@ export interface CallHost {
   settled(call: Call<unknown>, error: DureError | undefined): void;
 }
 
-export class Call<T> implements Exchange {
+export class Call<T> implements PendingRequest {
   readonly operation: Operation<T>;
   /** Both times are in milliseconds on the monotonic clock. */
   readonly startedAt: number;
@@ -56,9 +56,9 @@ export class Call<T> implements Exchange {
   /** True if an earlier attempt may have been applied, or may still be. */
   mayBeApplied = false;
   /** True from the write to the socket until the reply arrives. */
-  isUnderWay = false;
+  isInFlight = false;
   /** Why the last attempt failed. */
-  lastProblem = '';
+  lastError = '';
 
   readonly #host: CallHost;
   readonly #resolve: (value: T) => void;
@@ -83,28 +83,28 @@ export class Call<T> implements Exchange {
     signal?.addEventListener('abort', this.#onAbort, { once: true });
   }
 
-  get words(): readonly Word[] {
-    return this.operation.words;
+  get args(): readonly Argument[] {
+    return this.operation.args;
   }
 
   /** The outcome to report if the call failed now. */
   get outcome(): Outcome {
     if (!this.operation.isWrite) return 'none';
-    return this.mayBeApplied || this.isUnderWay ? 'unknown' : 'fail';
+    return this.mayBeApplied || this.isInFlight ? 'unknown' : 'fail';
   }
 
   sending(): void {
-    this.isUnderWay = true;
+    this.isInFlight = true;
   }
 
   replied(reply: RespValue): void {
-    this.isUnderWay = false;
+    this.isInFlight = false;
     this.#host.replied(this as Call<unknown>, reply);
   }
 
   lost(sent: boolean, reason: string): void {
     if (sent) this.mayBeApplied = true;
-    this.isUnderWay = false;
+    this.isInFlight = false;
     this.#host.lost(this as Call<unknown>, sent, reason);
   }
 
@@ -115,8 +115,7 @@ export class Call<T> implements Exchange {
 
   /** Rejects the call with an error that carries the current `outcome`. */
   fail(code: string, retryable: boolean, message: string, cause?: unknown): void {
-    const problem =
-      this.lastProblem === '' || message.includes(this.lastProblem) ? '' : `: ${this.lastProblem}`;
+    const problem = this.lastError === '' || message.includes(this.lastError) ? '' : `: ${this.lastError}`;
     const { outcome } = this;
     const unknown = outcome === 'unknown' && !message.includes('may or may not');
     const advice = unknown ? '; the write may or may not be applied; read the key to know' : '';

@@ -8,15 +8,15 @@ import { utf8Text } from '../src/base/bytes.ts';
 import type { RespValue } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
 import { type Codec, jsonCodec } from './codec.ts';
-import { type Consistency, consistencyWords } from './consistency.ts';
-import { Engine, type NodeWatcher } from './engine.ts';
+import { type Consistency, consistencyArgs } from './consistency.ts';
+import { Dispatcher, type NodeWatcher } from './engine.ts';
 import { DureError } from './errors.ts';
 import type { ClientEvents, Listener } from './events.ts';
 import type { ClientMetrics } from './metrics.ts';
-import { CALL_NAMES, checkNames, PUBLISH_NAMES, SPACE_NAMES } from './names.ts';
+import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES, SPACE_NAMES } from './names.ts';
 import { NearCache } from './near-cache.ts';
 import { publishOperation, scriptOperation } from './operations.ts';
-import { type ConnectOptions, checkNearCache, engineOptionsOf } from './options.ts';
+import { type ConnectOptions, checkNearCache, dispatcherOptionsOf } from './options.ts';
 import { RemoteStore } from './remote-store.ts';
 import { argumentsOf, type Keys, type RunOptions, type Script, type ScriptArgument } from './script.ts';
 import { Space, type SpaceOptions } from './space.ts';
@@ -28,9 +28,9 @@ import {
   Subscription,
   type Topics,
 } from './subscription.ts';
-import { Subscriptions } from './subscriptions.ts';
-import { withoutUrls } from './url.ts';
-import { shared } from './within.ts';
+import { SubscriptionManager } from './subscriptions.ts';
+import { expandUrls } from './url.ts';
+import { sharedDeadline } from './within.ts';
 
 /** Options of `publish`. */
 export interface PublishOptions<M> extends CallOptions {
@@ -49,7 +49,7 @@ function scriptError(error: unknown): unknown {
 }
 
 /** Returns a watcher that applies the nodes' invalidation messages to a near cache. */
-function watcherOf(near: NearCache): NodeWatcher {
+function invalidationWatcher(near: NearCache): NodeWatcher {
   return {
     pushed: ({ items: [kind, keys] }) => {
       if (!(kind instanceof Uint8Array) || utf8Text(kind) !== 'invalidate') return;
@@ -75,29 +75,29 @@ export interface CloseOptions {
  * publish/subscribe, scripts, events and metrics.
  */
 export class Client<T> extends Space<T> {
-  readonly #engine: Engine;
+  readonly #dispatcher: Dispatcher;
   readonly #store: Store;
   readonly #near: NearCache | undefined;
-  readonly #subscriptions: Subscriptions;
+  readonly #subscriptions: SubscriptionManager;
   /** The consistency set on every connection during the handshake. */
   readonly #consistency: Consistency | undefined;
   readonly #defaults: SpaceOptions<T>;
 
   /** Use `connect` to create a client. */
   constructor(
-    engine: Engine,
+    dispatcher: Dispatcher,
     near: NearCache | undefined,
     consistency: Consistency | undefined,
     options: SpaceOptions<T>,
   ) {
-    const store = new RemoteStore(engine);
+    const store = new RemoteStore(dispatcher);
     super(store, near, '', options, consistency);
     this.#consistency = consistency;
     this.#store = store;
-    this.#engine = engine;
+    this.#dispatcher = dispatcher;
     this.#near = near;
-    this.#subscriptions = new Subscriptions(engine);
-    if (near !== undefined) engine.watchers.push(watcherOf(near));
+    this.#subscriptions = new SubscriptionManager(dispatcher);
+    if (near !== undefined) dispatcher.watchers.push(invalidationWatcher(near));
     this.#defaults = options;
   }
 
@@ -108,15 +108,15 @@ export class Client<T> extends Space<T> {
    * a space uses JSON, no resolver and no TTL of its own.
    */
   space<U>(prefix: string, options: Partial<SpaceOptions<U>> = {}): Space<U> {
-    checkNames(options, SPACE_NAMES);
-    const own: SpaceOptions<U> = {
+    checkOptionNames(options, SPACE_NAMES);
+    const spaceOptions: SpaceOptions<U> = {
       codec: options.codec ?? jsonCodec<U>(),
       merge: options.merge,
       consistency: options.consistency,
       ttlMs: options.ttlMs,
       repeatWrites: options.repeatWrites ?? this.#defaults.repeatWrites,
     };
-    return new Space<U>(this.#store, this.#near, prefix, own, this.#consistency);
+    return new Space<U>(this.#store, this.#near, prefix, spaceOptions, this.#consistency);
   }
 
   /**
@@ -146,7 +146,7 @@ export class Client<T> extends Space<T> {
     const subscription = new Subscription<M>(topics, listener, options);
     await this.#subscriptions.begin(
       subscription as Subscription<unknown>,
-      options.deadlineMs ?? this.#engine.deadlineMs,
+      options.deadlineMs ?? this.#dispatcher.deadlineMs,
     );
     return subscription;
   }
@@ -156,8 +156,8 @@ export class Client<T> extends Space<T> {
    * @returns the number of subscriptions in the cluster that received it
    */
   async publish<M = unknown>(channel: string, message: M, options?: PublishOptions<M>): Promise<number> {
-    checkNames(options, PUBLISH_NAMES);
-    return this.#engine.call(publishOperation(channel, encodeMessage(message, options?.codec)), options);
+    checkOptionNames(options, PUBLISH_NAMES);
+    return this.#dispatcher.call(publishOperation(channel, encodeMessage(message, options?.codec)), options);
   }
 
   /**
@@ -170,37 +170,37 @@ export class Client<T> extends Space<T> {
     args: readonly ScriptArgument[] = [],
     options?: RunOptions,
   ): Promise<R> {
-    checkNames(options, CALL_NAMES);
+    checkOptionNames(options, CALL_NAMES);
     const keys = script.keysOf(given);
     const { lua, isReadOnly, functionName } = script;
-    const prefix = options?.consistency === undefined ? [] : consistencyWords(options.consistency);
-    const limits = shared(options, this.#engine.deadlineMs);
-    const ask = (word: string, what: string | Uint8Array): Promise<RespValue> => {
-      const name = isReadOnly ? `${word}_RO` : word;
-      const words = [name, what, String(keys.length), ...keys, ...argumentsOf(args)];
-      return this.#engine.call(scriptOperation(prefix, keys[0], words, isReadOnly), limits());
+    const prefix = options?.consistency === undefined ? [] : consistencyArgs(options.consistency);
+    const limits = sharedDeadline(options, this.#dispatcher.deadlineMs);
+    const send = (command: string, target: string | Uint8Array): Promise<RespValue> => {
+      const name = isReadOnly ? `${command}_RO` : command;
+      const words = [name, target, String(keys.length), ...keys, ...argumentsOf(args)];
+      return this.#dispatcher.call(scriptOperation(prefix, keys[0], words, isReadOnly), limits());
     };
-    const drop = (): void => {
+    const invalidateKeys = (): void => {
       if (!isReadOnly) for (const key of keys) this.#near?.invalidate(key);
     };
-    drop();
+    invalidateKeys();
     try {
-      if (lua === undefined) return script.answerOf(await ask('FCALL', functionName));
+      if (lua === undefined) return script.answerOf(await send('FCALL', functionName));
       if (script.isSent) {
-        const reply = await ask('EVALSHA', await script.sha).catch((error: unknown) => {
+        const reply = await send('EVALSHA', await script.sha).catch((error: unknown) => {
           if (error instanceof DureError && error.code === 'NOSCRIPT') return undefined;
           throw error;
         });
         if (reply !== undefined) return script.answerOf(reply);
       }
       // EVAL caches the script, so later calls use EVALSHA and fall back on NOSCRIPT.
-      const reply = await ask('EVAL', lua);
+      const reply = await send('EVAL', lua);
       script.isSent = true;
       return script.answerOf(reply);
     } catch (error) {
       throw isReadOnly ? error : scriptError(error);
     } finally {
-      drop();
+      invalidateKeys();
     }
   }
 
@@ -209,17 +209,17 @@ export class Client<T> extends Space<T> {
    * @returns a function that removes the listener
    */
   on<K extends keyof ClientEvents>(name: K, listener: Listener<ClientEvents[K]>): () => void {
-    return this.#engine.emitter.on(name, listener);
+    return this.#dispatcher.emitter.on(name, listener);
   }
 
   /** Returns a snapshot of the counters and latencies since the client was created. */
   metrics(): ClientMetrics {
-    const { latency, ...counts } = this.#engine.tally;
+    const { latency, ...counts } = this.#dispatcher.counters;
     return {
       ...counts,
       nearEntries: this.#near?.entries ?? 0,
       nearBytes: this.#near?.bytes ?? 0,
-      callsUnderWay: this.#engine.callsUnderWay,
+      callsUnderWay: this.#dispatcher.callsInFlight,
       latency: latency.summary(),
     };
   }
@@ -230,7 +230,7 @@ export class Client<T> extends Space<T> {
    */
   async close({ graceMs = 1000 }: CloseOptions = {}): Promise<void> {
     this.#subscriptions.close();
-    await this.#engine.close(graceMs);
+    await this.#dispatcher.close(graceMs);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -250,22 +250,22 @@ export class Client<T> extends Space<T> {
  *   authentication fails, `invalid` for invalid options
  */
 export async function connect<T = unknown>(given: ConnectOptions<T>): Promise<Client<T>> {
-  const options = withoutUrls(given);
-  const engineOptions = engineOptionsOf(options);
+  const options = expandUrls(given);
+  const dispatcherOptions = dispatcherOptionsOf(options);
   const near =
     options.nearCache === undefined
       ? undefined
       : new NearCache(checkNearCache(options.nearCache), () => performance.now());
-  const engine = new Engine(engineOptions);
+  const dispatcher = new Dispatcher(dispatcherOptions);
   try {
-    await engine.connected();
+    await dispatcher.connected();
   } catch (error) {
-    await engine.close(0);
+    await dispatcher.close(0);
     throw error;
   }
   // The client's consistency is set once per connection, so the root space does not repeat it on every
   // command.
-  return new Client<T>(engine, near, options.consistency, {
+  return new Client<T>(dispatcher, near, options.consistency, {
     codec: options.codec ?? jsonCodec<T>(),
     merge: options.merge,
     repeatWrites: options.repeatWrites,

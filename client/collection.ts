@@ -7,14 +7,14 @@ import { byteString, utf8Text } from '../src/base/bytes.ts';
 import { DoubleReply, MapReply, NULL_ARRAY, type RespValue, SetReply } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
 import type { Codec } from './codec.ts';
-import type { Word } from './connection.ts';
+import type { Argument } from './connection.ts';
 import type { Consistency } from './consistency.ts';
 import { DureError, invalid } from './errors.ts';
-import { CALL_NAMES, checkNames } from './names.ts';
+import { CALL_NAMES, checkOptionNames } from './names.ts';
 import type { NearCache } from './near-cache.ts';
-import { checkTtl, type WaitingCommand } from './operations.ts';
+import { type BlockingCommand, checkTtl } from './operations.ts';
 import type { Store } from './store.ts';
-import type { Terms } from './terms.ts';
+import type { RequestPolicy } from './terms.ts';
 
 /** Options of `list`, `hash`, `set`, `sortedSet` and `stream`. */
 export interface CollectionOptions<V> {
@@ -51,27 +51,27 @@ export interface WaitOptions {
 }
 
 /** The key of a collection, and what it shares with its space. */
-export interface CollectionPlace {
+export interface CollectionBinding {
   readonly store: Store;
   readonly near: NearCache | undefined;
-  readonly terms: Terms;
+  readonly terms: RequestPolicy;
   /** The full key, including the prefix of the space. */
   readonly key: string;
 }
 
 /** Maximum number of characters of a value quoted in an error message. */
-const shownMax = 1000;
+const quotedCharsMax = 1000;
 
 export abstract class Collection<V> {
   /** The full key of the collection, including the prefix of its space. */
   readonly key: string;
-  readonly #place: CollectionPlace;
+  readonly #binding: CollectionBinding;
   readonly #codec: Codec<V>;
 
   /** @internal */
-  constructor(place: CollectionPlace, codec: Codec<V>) {
-    this.key = place.key;
-    this.#place = place;
+  constructor(binding: CollectionBinding, codec: Codec<V>) {
+    this.key = binding.key;
+    this.#binding = binding;
     this.#codec = codec;
   }
 
@@ -96,11 +96,11 @@ export abstract class Collection<V> {
   }
 
   /** @internal */
-  protected async read(words: readonly Word[], options: ReadOptions | undefined): Promise<RespValue> {
-    checkNames(options, CALL_NAMES);
-    const { store, terms } = this.#place;
-    const command = { key: this.key, words, isWrite: false, isRepeatable: true };
-    return this.#told(store.ask(terms.prefixOf(options), command, options));
+  protected async read(args: readonly Argument[], options: ReadOptions | undefined): Promise<RespValue> {
+    checkOptionNames(options, CALL_NAMES);
+    const { store, terms } = this.#binding;
+    const command = { key: this.key, args, isWrite: false, isRepeatable: true };
+    return this.#explainWrongType(store.execute(terms.consistencyOf(options), command, options));
   }
 
   /**
@@ -109,17 +109,17 @@ export abstract class Collection<V> {
    * @internal
    */
   protected async change(
-    words: readonly Word[],
+    args: readonly Argument[],
     isIdempotent: boolean,
     options: ChangeOptions | undefined,
   ): Promise<RespValue> {
-    checkNames(options, CALL_NAMES);
-    const { store, terms } = this.#place;
+    checkOptionNames(options, CALL_NAMES);
+    const { store, terms } = this.#binding;
     const isRepeatable = isIdempotent ? terms.isRepeatable(this.key, options) : options?.repeat === true;
-    const command = { key: this.key, words, isWrite: true, isRepeatable };
+    const command = { key: this.key, args, isWrite: true, isRepeatable };
     this.forget();
     try {
-      return await this.#told(store.ask(terms.prefixOf(options), command, options));
+      return await this.#explainWrongType(store.execute(terms.consistencyOf(options), command, options));
     } finally {
       this.forget();
     }
@@ -133,21 +133,23 @@ export abstract class Collection<V> {
    * @internal
    */
   protected async wait(
-    command: Omit<WaitingCommand, 'key'>,
+    command: Omit<BlockingCommand, 'key'>,
     options: WaitOptions,
-    goesOn: boolean,
+    retryOnUnknown: boolean,
   ): Promise<RespValue> {
-    const { store, terms } = this.#place;
+    const { store, terms } = this.#binding;
     const { waitMs = store.deadlineMs, signal } = options;
     if (!(waitMs >= 0)) throw invalid('waitMs must be a number of milliseconds, or Infinity');
-    const own = { ...command, key: this.key };
-    const until = performance.now() + waitMs;
+    const keyedCommand = { ...command, key: this.key };
+    const deadlineAt = performance.now() + waitMs;
     for (;;) {
       try {
-        const leftMs = Math.max(0, until - performance.now());
-        return await this.#told(store.wait(terms.prefixOf(options), own, leftMs, signal));
+        const leftMs = Math.max(0, deadlineAt - performance.now());
+        return await this.#explainWrongType(
+          store.wait(terms.consistencyOf(options), keyedCommand, leftMs, signal),
+        );
       } catch (error) {
-        if (!goesOn || !(error instanceof DureError) || error.outcome !== 'unknown') throw error;
+        if (!retryOnUnknown || !(error instanceof DureError) || error.outcome !== 'unknown') throw error;
       } finally {
         if (command.isWrite) this.forget();
       }
@@ -159,11 +161,11 @@ export abstract class Collection<V> {
    * @internal
    */
   protected forget(): void {
-    this.#place.near?.invalidate(this.key);
+    this.#binding.near?.invalidate(this.key);
   }
 
   /** Replaces the message of a WRONGTYPE error with one that names the key and the expected type. */
-  async #told(reply: Promise<RespValue>): Promise<RespValue> {
+  async #explainWrongType(reply: Promise<RespValue>): Promise<RespValue> {
     try {
       return await reply;
     } catch (error) {
@@ -205,7 +207,7 @@ export abstract class Collection<V> {
       return this.decode(reply);
     } catch (error) {
       const { message, cause } = error as DureError;
-      const text = JSON.stringify(utf8Text(reply as Uint8Array).slice(0, shownMax));
+      const text = JSON.stringify(utf8Text(reply as Uint8Array).slice(0, quotedCharsMax));
       throw new DureError(
         'codec',
         'unknown',
@@ -236,13 +238,13 @@ export function numberOf(reply: RespValue | undefined): number {
   return reply instanceof Uint8Array ? Number(byteString(reply)) : Number(reply);
 }
 
-const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+const strictUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** Decodes a field name as UTF-8. Invalid UTF-8 is decoded as one character per byte, as in the HTTP API. */
 export function nameOf(reply: RespValue | undefined): string {
   if (!(reply instanceof Uint8Array)) return '';
   try {
-    return strict.decode(reply);
+    return strictUtf8.decode(reply);
   } catch {
     return byteString(reply);
   }
@@ -254,7 +256,7 @@ export function textOf(reply: RespValue | undefined): string {
 }
 
 /** Formats a timeout as the seconds argument of a blocking command. */
-export function secondsOf(ms: number): string {
+export function formatSeconds(ms: number): string {
   return (ms / 1000).toFixed(3);
 }
 
@@ -262,7 +264,7 @@ export function secondsOf(ms: number): string {
  * Formats an integer argument.
  * @throws DureError `invalid` if `value` is not a safe integer
  */
-export function wholeText(name: string, value: number): string {
+export function formatInteger(name: string, value: number): string {
   if (Number.isSafeInteger(value)) return String(value);
   throw invalid(`${name} must be an integer`);
 }

@@ -4,34 +4,34 @@
  */
 
 import { jsonCodec } from './codec.ts';
-import type { CollectionOptions, CollectionPlace } from './collection.ts';
+import type { CollectionBinding, CollectionOptions } from './collection.ts';
 import { invalid } from './errors.ts';
 import { type FieldOf, Hash } from './hash.ts';
 import { List } from './list.ts';
-import { COLLECTION_NAMES, checkNames } from './names.ts';
+import { COLLECTION_NAMES, checkOptionNames } from './names.ts';
 import type { NearCache } from './near-cache.ts';
 import { SortedSet } from './sorted-set.ts';
 import type { Store } from './store.ts';
 import { Stream } from './stream.ts';
-import type { Terms } from './terms.ts';
+import type { RequestPolicy } from './terms.ts';
 import { ValueSet } from './value-set.ts';
 
 export class Collections {
   /** The prefix added to every key of this space. */
   readonly prefix: string;
-  readonly #place: Omit<CollectionPlace, 'key'>;
+  readonly #binding: Omit<CollectionBinding, 'key'>;
 
   /** @internal */
-  constructor(store: Store, near: NearCache | undefined, prefix: string, terms: Terms) {
+  constructor(store: Store, near: NearCache | undefined, prefix: string, terms: RequestPolicy) {
     this.prefix = prefix;
-    this.#place = { store, near, terms };
+    this.#binding = { store, near, terms };
   }
 
   /**
    * Returns a handle to the list at `key`: an ordered sequence, such as a queue or the most recent N items.
    */
   list<V = unknown>(key: string, options?: CollectionOptions<V>): List<V> {
-    return new List(this.#at(key, options), options?.codec ?? jsonCodec());
+    return new List(this.#bind(key, options), options?.codec ?? jsonCodec());
   }
 
   /** Returns a handle to the hash at `key`: an object whose fields are read and written individually. */
@@ -39,17 +39,17 @@ export class Collections {
     key: string,
     options?: CollectionOptions<F[FieldOf<F>]>,
   ): Hash<F> {
-    return new Hash(this.#at(key, options), options?.codec ?? jsonCodec());
+    return new Hash(this.#bind(key, options), options?.codec ?? jsonCodec());
   }
 
   /** Returns a handle to the set at `key`: unordered, unique values. */
   set<V = unknown>(key: string, options?: CollectionOptions<V>): ValueSet<V> {
-    return new ValueSet(this.#at(key, options), options?.codec ?? jsonCodec());
+    return new ValueSet(this.#bind(key, options), options?.codec ?? jsonCodec());
   }
 
   /** Returns a handle to the sorted set at `key`: unique values ordered by score. */
   sortedSet<V = unknown>(key: string, options?: CollectionOptions<V>): SortedSet<V> {
-    return new SortedSet(this.#at(key, options), options?.codec ?? jsonCodec());
+    return new SortedSet(this.#bind(key, options), options?.codec ?? jsonCodec());
   }
 
   /** Returns a handle to the stream at `key`: an append-only log that many consumers can read. */
@@ -57,15 +57,15 @@ export class Collections {
     key: string,
     options?: CollectionOptions<F[FieldOf<F>]>,
   ): Stream<F> {
-    return new Stream(this.#at(key, options), options?.codec ?? jsonCodec());
+    return new Stream(this.#bind(key, options), options?.codec ?? jsonCodec());
   }
 
-  #at(key: string, options: object | undefined): CollectionPlace {
+  #bind(key: string, options: object | undefined): CollectionBinding {
     if (options !== undefined && typeof options !== 'object') {
       throw invalid('a collection takes an object with options; a value is written with `put`');
     }
-    checkNames(options, COLLECTION_NAMES);
+    checkOptionNames(options, COLLECTION_NAMES);
     if (typeof key !== 'string') throw invalid('a key must be a string');
-    return { ...this.#place, key: this.prefix + key };
+    return { ...this.#binding, key: this.prefix + key };
   }
 }

@@ -15,14 +15,14 @@ import { writeArrayHeader, writeBulk, writeBulkText } from '../src/resp/encoder.
 import { type ReplyLimits, ReplyParser } from '../src/resp/reply-parser.ts';
 import { ErrorReply, PushReply, type RespValue } from '../src/resp/value.ts';
 import { Fifo } from './fifo.ts';
-import type { Dial, Pipe, PipeEvents } from './socket.ts';
+import type { Dial, Transport, TransportEvents } from './socket.ts';
 
 /** A command argument. Strings are sent as UTF-8. */
-export type Word = string | Uint8Array;
+export type Argument = string | Uint8Array;
 
 /** A request and the callbacks for its result. At most one of `replied` and `lost` is called, once. */
-export interface Exchange {
-  readonly words: readonly Word[];
+export interface PendingRequest {
+  readonly args: readonly Argument[];
   /**
    * True if the caller no longer wants the reply: the request need not be sent, and its reply is discarded.
    */
@@ -52,7 +52,7 @@ export interface ConnectionLimits {
 }
 
 /** Commands sent on a new connection before any request. */
-export type Handshake = readonly (readonly Word[])[];
+export type Handshake = readonly (readonly Argument[])[];
 
 export interface ConnectionEvents {
   ready(connection: Connection): void;
@@ -69,32 +69,37 @@ export interface ConnectionEvents {
  * Push messages that are the reply to a request. SUBSCRIBE and its relatives send exactly one when given a
  * single name.
  */
-const answers: ReadonlySet<string> = new Set(['subscribe', 'psubscribe', 'unsubscribe', 'punsubscribe']);
+const replyPushKinds: ReadonlySet<string> = new Set([
+  'subscribe',
+  'psubscribe',
+  'unsubscribe',
+  'punsubscribe',
+]);
 
-function isAnswer({ items: [kind] }: PushReply): boolean {
-  return kind instanceof Uint8Array && answers.has(utf8Text(kind));
+function isReplyPush({ items: [kind] }: PushReply): boolean {
+  return kind instanceof Uint8Array && replyPushKinds.has(utf8Text(kind));
 }
 
 const now = (): number => performance.now();
 
-export class Connection implements PipeEvents {
+export class Connection implements TransportEvents {
   ready = false;
-  readonly #pipe: Pipe;
+  readonly #transport: Transport;
   readonly #limits: ConnectionLimits;
   readonly #events: ConnectionEvents;
   readonly #parser: ReplyParser;
   readonly #handshake: Handshake;
-  readonly #underWay: Fifo<Exchange> = new Fifo();
+  readonly #inFlight: Fifo<PendingRequest> = new Fifo();
   readonly #writer: ByteWriter = new ByteWriter(4096);
-  #outbox: Exchange[] = [];
+  #outbox: PendingRequest[] = [];
   #outboxBytes = 0;
-  #flushWaits = false;
-  #pipeFull = false;
+  #isFlushScheduled = false;
+  #isTransportFull = false;
   #closed = false;
   #reason = '';
   #code: string | undefined;
   /** When bytes last arrived, or when the connection last went from idle to busy if that is later. */
-  #heardAt = now();
+  #lastActivityAt = now();
 
   constructor(
     dial: Dial,
@@ -108,59 +113,59 @@ export class Connection implements PipeEvents {
     this.#limits = limits;
     this.#events = events;
     this.#parser = new ReplyParser(limits.reply);
-    this.#pipe = dial(host, port, this);
+    this.#transport = dial(host, port, this);
   }
 
   /** Number of requests in the outbox and in flight. */
   get load(): number {
-    return this.#underWay.length + this.#outbox.length;
+    return this.#inFlight.length + this.#outbox.length;
   }
 
   /**
    * Queues a request, to be written at the end of the event-loop iteration. Returns false if the connection
    * is full or closed.
    */
-  send(exchange: Exchange): boolean {
+  send(request: PendingRequest): boolean {
     const { inFlightMax, outboxBytesMax } = this.#limits;
     if (this.#closed || this.load >= inFlightMax) return false;
-    const bytes = bytesOfWords(exchange.words);
+    const bytes = estimateBytes(request.args);
     // An oversized request is accepted if the outbox is empty.
     if (this.#outboxBytes > 0 && this.#outboxBytes + bytes > outboxBytesMax) return false;
     this.#outboxBytes += bytes;
-    this.#outbox.push(exchange);
-    if (!this.#flushWaits && !this.#pipeFull) {
-      this.#flushWaits = true;
+    this.#outbox.push(request);
+    if (!this.#isFlushScheduled && !this.#isTransportFull) {
+      this.#isFlushScheduled = true;
       setImmediate(this.#flush);
     }
     return true;
   }
 
   readonly #flush = (): void => {
-    this.#flushWaits = false;
-    if (this.#closed || this.#pipeFull || this.#outbox.length === 0) return;
+    this.#isFlushScheduled = false;
+    if (this.#closed || this.#isTransportFull || this.#outbox.length === 0) return;
     const outbox = this.#outbox;
     this.#outbox = [];
     this.#outboxBytes = 0;
-    if (this.#underWay.length === 0) this.#heardAt = now();
-    for (const exchange of outbox) {
-      if (exchange.settled) continue;
-      exchange.sending();
-      encodeRequest(this.#writer, exchange.words);
-      this.#underWay.push(exchange);
+    if (this.#inFlight.length === 0) this.#lastActivityAt = now();
+    for (const request of outbox) {
+      if (request.settled) continue;
+      request.sending();
+      encodeRequest(this.#writer, request.args);
+      this.#inFlight.push(request);
     }
-    if (this.#writer.length > 0) this.#pipeFull = !this.#pipe.write(this.#writer.take());
+    if (this.#writer.length > 0) this.#isTransportFull = !this.#transport.write(this.#writer.take());
   };
 
   /** Checks timeouts and pings an idle connection. Called periodically. */
   check(time: number): void {
     if (this.#closed) return;
-    const silentMs = time - this.#heardAt;
+    const silentMs = time - this.#lastActivityAt;
     if (!this.ready) {
       if (silentMs > this.#limits.connectTimeoutMs) this.close('no answer to the handshake');
     } else if (this.load > 0) {
       if (silentMs > this.#limits.silenceMsMax) this.close(`silent for ${Math.round(silentMs)} ms`);
     } else if (silentMs > this.#limits.pingIntervalMs) {
-      this.send(new Internal(['PING'], () => {}));
+      this.send(new InternalRequest(['PING'], () => {}));
     }
   }
 
@@ -169,7 +174,7 @@ export class Connection implements PipeEvents {
     if (this.#closed) return;
     this.#reason = reason;
     this.#code = code;
-    this.#pipe.destroy();
+    this.#transport.destroy();
     this.#end();
   }
 
@@ -177,9 +182,9 @@ export class Connection implements PipeEvents {
 
   opened(): void {
     let left = this.#handshake.length;
-    for (const words of this.#handshake) {
-      const taken = this.send(
-        new Internal(words, (reply) => {
+    for (const args of this.#handshake) {
+      const accepted = this.send(
+        new InternalRequest(args, (reply) => {
           left -= 1;
           if (reply instanceof ErrorReply) this.close(reply.text, reply.code);
           else if (left === 0 && !this.#closed) {
@@ -188,26 +193,26 @@ export class Connection implements PipeEvents {
           }
         }),
       );
-      if (!taken) this.close('the handshake exceeds the connection limits');
+      if (!accepted) this.close('the handshake exceeds the connection limits');
     }
     this.#flush();
   }
 
   data(chunk: Uint8Array): void {
     if (this.#closed) return;
-    this.#heardAt = now();
+    this.#lastActivityAt = now();
     this.#parser.push(chunk);
     try {
       for (;;) {
         const reply = this.#parser.next();
         if (reply === undefined || this.#closed) return;
-        if (reply instanceof PushReply && !isAnswer(reply)) {
+        if (reply instanceof PushReply && !isReplyPush(reply)) {
           this.#events.pushed(reply);
           continue;
         }
-        const exchange = this.#underWay.shift();
-        if (exchange !== undefined) {
-          if (!exchange.settled) exchange.replied(reply);
+        const request = this.#inFlight.shift();
+        if (request !== undefined) {
+          if (!request.settled) request.replied(reply);
         } else if (reply instanceof ErrorReply) {
           // A node at its connection limit sends an unsolicited error and closes.
           this.close(reply.text, reply.code);
@@ -219,7 +224,7 @@ export class Connection implements PipeEvents {
   }
 
   drained(): void {
-    this.#pipeFull = false;
+    this.#isTransportFull = false;
     this.#flush();
   }
 
@@ -235,11 +240,11 @@ export class Connection implements PipeEvents {
     // Report the closed connection first, so that its requests are not retried on it.
     this.#events.closed(this, this.#reason, this.#code);
     for (;;) {
-      const exchange = this.#underWay.shift();
-      if (exchange === undefined) break;
-      if (!exchange.settled) exchange.lost(true, this.#reason);
+      const request = this.#inFlight.shift();
+      if (request === undefined) break;
+      if (!request.settled) request.lost(true, this.#reason);
     }
-    for (const exchange of this.#outbox) if (!exchange.settled) exchange.lost(false, this.#reason);
+    for (const request of this.#outbox) if (!request.settled) request.lost(false, this.#reason);
     this.#outbox = [];
   }
 }
@@ -248,18 +253,18 @@ export class Connection implements PipeEvents {
  * A request issued by the client itself, such as a handshake command or PING. It is not retried or counted as
  * a call.
  */
-export class Internal implements Exchange {
+export class InternalRequest implements PendingRequest {
   readonly settled = false;
-  readonly words: readonly Word[];
+  readonly args: readonly Argument[];
   readonly replied: (reply: RespValue) => void;
   readonly lost: (sent: boolean, reason: string) => void;
 
   constructor(
-    words: readonly Word[],
+    args: readonly Argument[],
     replied: (reply: RespValue) => void,
     lost: (sent: boolean, reason: string) => void = () => {},
   ) {
-    this.words = words;
+    this.args = args;
     this.replied = replied;
     this.lost = lost;
   }
@@ -267,16 +272,16 @@ export class Internal implements Exchange {
   sending(): void {}
 }
 
-function bytesOfWords(words: readonly Word[]): number {
+function estimateBytes(args: readonly Argument[]): number {
   let bytes = 0;
-  for (const word of words) bytes += word.length + 16;
+  for (const arg of args) bytes += arg.length + 16;
   return bytes;
 }
 
-function encodeRequest(writer: ByteWriter, words: readonly Word[]): void {
-  writeArrayHeader(writer, words.length);
-  for (const word of words) {
-    if (typeof word === 'string') writeBulkText(writer, word);
-    else writeBulk(writer, word);
+function encodeRequest(writer: ByteWriter, args: readonly Argument[]): void {
+  writeArrayHeader(writer, args.length);
+  for (const arg of args) {
+    if (typeof arg === 'string') writeBulkText(writer, arg);
+    else writeBulk(writer, arg);
   }
 }

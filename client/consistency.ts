@@ -5,7 +5,7 @@
  */
 
 import { invalid } from './errors.ts';
-import { CONSISTENCY_NAMES, checkNames } from './names.ts';
+import { CONSISTENCY_NAMES, checkOptionNames } from './names.ts';
 
 /**
  * A PACELC preset. `PA` or `PC` chooses availability or consistency during a network partition, and `EL` or
@@ -37,24 +37,24 @@ const replicasMax = 15;
  * Returns the arguments for `DURE.CONSISTENCY` or `DURE.WITH`.
  * @throws DureError `invalid`
  */
-export function consistencyWords(consistency: Consistency): readonly string[] {
+export function consistencyArgs(consistency: Consistency): readonly string[] {
   const { preset, r, w, quorum, conflicts } =
     typeof consistency === 'string' ? { preset: consistency } : (consistency as ConsistencyNumbers);
-  if (typeof consistency !== 'string') checkNames(consistency, CONSISTENCY_NAMES);
-  const words: string[] = [];
+  if (typeof consistency !== 'string') checkOptionNames(consistency, CONSISTENCY_NAMES);
+  const tokens: string[] = [];
   if (preset !== undefined) {
     if (!presets.includes(preset)) throw invalid(`consistency: a preset is one of ${presets.join(', ')}`);
-    words.push(preset);
+    tokens.push(preset);
   } else if (r === undefined || w === undefined) {
     throw invalid(`consistency: give one of ${presets.join(', ')}, or both r and w`);
   }
-  if (r !== undefined) words.push(`R=${replicas('r', r)}`);
-  if (w !== undefined) words.push(`W=${replicas('w', w)}`);
-  if (quorum !== undefined) words.push(wordOf('quorum', quorum, { strict: 'STRICT', sloppy: 'SLOPPY' }));
+  if (r !== undefined) tokens.push(`R=${checkQuorumSize('r', r)}`);
+  if (w !== undefined) tokens.push(`W=${checkQuorumSize('w', w)}`);
+  if (quorum !== undefined) tokens.push(keywordOf('quorum', quorum, { strict: 'STRICT', sloppy: 'SLOPPY' }));
   if (conflicts !== undefined) {
-    words.push(wordOf('conflicts', conflicts, { siblings: 'SIBLINGS', 'last-write-wins': 'LWW' }));
+    tokens.push(keywordOf('conflicts', conflicts, { siblings: 'SIBLINGS', 'last-write-wins': 'LWW' }));
   }
-  return words;
+  return tokens;
 }
 
 /**
@@ -67,12 +67,12 @@ export function isStrict(consistency: Consistency | undefined): boolean {
   return quorum === undefined ? preset?.startsWith('PC') === true : quorum === 'strict';
 }
 
-function wordOf(name: string, value: string, words: Readonly<Record<string, string>>): string {
-  if (Object.hasOwn(words, value)) return words[value]!;
-  throw invalid(`consistency: ${name} must be one of ${Object.keys(words).join(', ')}`);
+function keywordOf(name: string, value: string, tokens: Readonly<Record<string, string>>): string {
+  if (Object.hasOwn(tokens, value)) return tokens[value]!;
+  throw invalid(`consistency: ${name} must be one of ${Object.keys(tokens).join(', ')}`);
 }
 
-function replicas(name: string, value: number): number {
+function checkQuorumSize(name: string, value: number): number {
   if (Number.isInteger(value) && value >= 1 && value <= replicasMax) return value;
   throw invalid(`consistency: ${name} must be an integer from 1 to N`);
 }

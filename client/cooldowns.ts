@@ -27,15 +27,15 @@ export class Cooldowns {
    * Records that a node rejected a request.
    * @param time milliseconds on the monotonic clock, as in `isCooling`
    */
-  refused(node: string, time: number): void {
+  recordRejection(node: string, time: number): void {
     const last = this.#cooldowns.get(node);
     // Already cooling down: this request was sent before the first rejection arrived.
     if (last !== undefined && time < last.until) return;
-    const isAgain = last !== undefined && !isOver(last, time);
-    const ms = isAgain ? Math.min(last.ms * 2, cooldownMsMax) : cooldownMsFirst;
+    const isRepeated = last !== undefined && !hasExpired(last, time);
+    const ms = isRepeated ? Math.min(last.ms * 2, cooldownMsMax) : cooldownMsFirst;
     // Prune expired entries, including those of nodes that left the cluster.
     for (const [other, cooldown] of this.#cooldowns)
-      if (isOver(cooldown, time)) this.#cooldowns.delete(other);
+      if (hasExpired(cooldown, time)) this.#cooldowns.delete(other);
     this.#cooldowns.set(node, { until: time + ms, ms });
   }
 
@@ -43,12 +43,12 @@ export class Cooldowns {
     const cooldown = this.#cooldowns.get(node);
     if (cooldown === undefined) return false;
     if (time < cooldown.until) return true;
-    if (isOver(cooldown, time)) this.#cooldowns.delete(node);
+    if (hasExpired(cooldown, time)) this.#cooldowns.delete(node);
     return false;
   }
 }
 
 /** Returns true if the cooldown ended so long ago that the next one starts from the initial duration. */
-function isOver({ until, ms }: Cooldown, time: number): boolean {
+function hasExpired({ until, ms }: Cooldown, time: number): boolean {
   return time >= until + 2 * ms;
 }

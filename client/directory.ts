@@ -7,10 +7,10 @@
  */
 
 import { ErrorReply, type PushReply } from '../src/resp/value.ts';
-import { type Connection, Internal } from './connection.ts';
+import { type Connection, InternalRequest } from './connection.ts';
 import type { Emitter } from './events.ts';
 import { Link, type LinkOptions } from './link.ts';
-import type { Tally } from './metrics.ts';
+import type { ClientCounters } from './metrics.ts';
 import { type Policies, readPolicies } from './policies.ts';
 import { readTopology, type Topology } from './topology.ts';
 
@@ -27,7 +27,7 @@ export interface DirectoryEvents {
    */
   available(): void;
   /** Called when a handshake fails with a permanent error, such as a wrong password. */
-  refused(code: string, reason: string): void;
+  handshakeRejected(code: string, reason: string): void;
   /** Called for an out-of-band RESP3 push message. */
   pushed(message: PushReply): void;
   /** Called when a ready connection closes. Push messages may have been lost with it. */
@@ -36,11 +36,11 @@ export interface DirectoryEvents {
 
 const checkIntervalMs = 100;
 /** Minimum interval between two fetches of the slot map. */
-const refreshPauseMs = 200;
+const refreshIntervalMsMin = 200;
 /** How long a working link is kept after its node disappears from the slot map. */
 const absentMsMax = 60_000;
 const linksMax = 1024;
-const refusals = new Set(['WRONGPASS', 'NOAUTH', 'NOPROTO', 'NOPERM']);
+const permanentErrorCodes = new Set(['WRONGPASS', 'NOAUTH', 'NOPROTO', 'NOPERM']);
 
 export class Directory {
   topology: Topology | undefined;
@@ -48,26 +48,31 @@ export class Directory {
   /** All links, in arbitrary order. */
   links: readonly Link[] = [];
   /** The last error of each node, for error messages. */
-  readonly problems: Map<string, string> = new Map();
+  readonly lastErrors: Map<string, string> = new Map();
   readonly #options: DirectoryOptions;
   readonly #events: DirectoryEvents;
   readonly #emitter: Emitter;
-  readonly #tally: Tally;
+  readonly #counters: ClientCounters;
   readonly #links: Map<string, Link> = new Map();
   /** Links that get no new requests and are closed once their in-flight requests finish. */
-  readonly #retiring: Set<Link> = new Set();
+  readonly #draining: Set<Link> = new Set();
   readonly #absentSince: Map<string, number> = new Map();
   readonly #checkTimer: NodeJS.Timeout;
   #refreshedAt = -Infinity;
   #refreshTimer: NodeJS.Timeout | undefined;
   #isRefreshing = false;
-  #asksPolicies = true;
+  #fetchesPolicies = true;
   #closed = false;
 
-  constructor(options: DirectoryOptions, emitter: Emitter, tally: Tally, events: DirectoryEvents) {
+  constructor(
+    options: DirectoryOptions,
+    emitter: Emitter,
+    counters: ClientCounters,
+    events: DirectoryEvents,
+  ) {
     this.#options = options;
     this.#emitter = emitter;
-    this.#tally = tally;
+    this.#counters = counters;
     this.#events = events;
     for (const seed of options.seeds) this.#open(seed);
     this.#checkTimer = setInterval(() => this.#check(), checkIntervalMs);
@@ -86,14 +91,14 @@ export class Directory {
   /** Schedules a rate-limited fetch of the slot map. */
   refresh(): void {
     if (this.#closed || this.#isRefreshing || this.#refreshTimer !== undefined) return;
-    const waitMs = Math.max(0, this.#refreshedAt + refreshPauseMs - performance.now());
+    const waitMs = Math.max(0, this.#refreshedAt + refreshIntervalMsMin - performance.now());
     if (waitMs === 0) {
-      this.#ask();
+      this.#fetchTopology();
       return;
     }
     this.#refreshTimer = setTimeout(() => {
       this.#refreshTimer = undefined;
-      this.#ask();
+      this.#fetchTopology();
     }, waitMs);
     this.#refreshTimer.unref();
   }
@@ -102,50 +107,50 @@ export class Directory {
     this.#closed = true;
     clearInterval(this.#checkTimer);
     clearTimeout(this.#refreshTimer);
-    for (const link of [...this.#links.values(), ...this.#retiring]) link.close('the client was closed');
+    for (const link of [...this.#links.values(), ...this.#draining]) link.close('the client was closed');
     this.#links.clear();
     this.links = [];
-    this.#retiring.clear();
+    this.#draining.clear();
   }
 
   #open(address: string): void {
     if (this.#links.has(address) || this.#links.size >= linksMax) return;
     const link = new Link(address, this.#options.link, {
-      ready: () => this.#ready(address),
-      lost: (lost, reason, code, wasReady) => this.#lost(lost, reason, code, wasReady),
+      ready: () => this.#onReady(address),
+      lost: (lost, reason, code, wasReady) => this.#onLost(lost, reason, code, wasReady),
       pushed: (message) => this.#events.pushed(message),
     });
     this.#links.set(address, link);
     this.links = [...this.#links.values()];
   }
 
-  #ready(address: string): void {
-    this.problems.delete(address);
-    this.#tally.connectionsMade += 1;
+  #onReady(address: string): void {
+    this.lastErrors.delete(address);
+    this.#counters.connectionsMade += 1;
     this.#emitter.emit('connected', { node: address });
     this.refresh();
     this.#events.available();
   }
 
-  #lost(link: Link, reason: string, code: string | undefined, wasReady: boolean): void {
+  #onLost(link: Link, reason: string, code: string | undefined, wasReady: boolean): void {
     if (wasReady) this.#events.lost();
     if (this.#closed) return;
-    this.problems.set(link.address, reason);
+    this.lastErrors.set(link.address, reason);
     if (wasReady) {
-      this.#tally.connectionsLost += 1;
+      this.#counters.connectionsLost += 1;
       this.#emitter.emit('disconnected', { node: link.address, reason });
       this.refresh();
     }
-    if (code !== undefined && refusals.has(code)) this.#events.refused(code, reason);
+    if (code !== undefined && permanentErrorCodes.has(code)) this.#events.handshakeRejected(code, reason);
   }
 
   #check(): void {
     const time = performance.now();
     for (const link of this.links) link.check(time);
-    for (const link of [...this.#retiring]) {
+    for (const link of [...this.#draining]) {
       link.check(time);
       if (link.load > 0) continue;
-      this.#retiring.delete(link);
+      this.#draining.delete(link);
       link.close('no longer in the slot map');
     }
     for (const [address, since] of this.#absentSince) {
@@ -155,8 +160,8 @@ export class Directory {
       if (link === undefined) continue;
       this.#links.delete(address);
       this.links = [...this.#links.values()];
-      this.problems.delete(address);
-      this.#retiring.add(link);
+      this.lastErrors.delete(address);
+      this.#draining.add(link);
     }
     // Every node in the slot map may have changed its address, so fall back to the seeds.
     if (!this.hasReady) for (const seed of this.#options.seeds) this.#open(seed);
@@ -167,7 +172,7 @@ export class Directory {
    * Fetches the slot map and the policies. The node is chosen at random, because any one node may be
    * partitioned from the rest.
    */
-  #ask(): void {
+  #fetchTopology(): void {
     const ready: { link: Link; connection: Connection }[] = [];
     for (const link of this.links) {
       const connection = link.connection();
@@ -181,36 +186,36 @@ export class Directory {
       this.#isRefreshing = false;
     };
     this.#isRefreshing = connection.send(
-      new Internal(
+      new InternalRequest(
         ['CLUSTER', 'SLOTS'],
         (reply) => {
           done();
-          if (reply instanceof ErrorReply) this.problems.set(link.address, reply.text);
-          else this.#learn(link, () => readTopology(reply, link.host));
+          if (reply instanceof ErrorReply) this.lastErrors.set(link.address, reply.text);
+          else this.#applyTopology(link, () => readTopology(reply, link.host));
         },
         done,
       ),
     );
-    if (!this.#asksPolicies) return;
+    if (!this.#fetchesPolicies) return;
     connection.send(
-      new Internal(['DURE.POLICY', 'LIST'], (reply) => {
+      new InternalRequest(['DURE.POLICY', 'LIST'], (reply) => {
         // A node that is starting replies with an error; keep the known policies.
         if (!(reply instanceof ErrorReply)) this.policies = readPolicies(reply);
         else {
           this.policies ??= readPolicies([]);
           // The user lacks permission. Stop asking, because the node would log every denial.
-          this.#asksPolicies &&= reply.code !== 'NOPERM';
+          this.#fetchesPolicies &&= reply.code !== 'NOPERM';
         }
       }),
     );
   }
 
-  #learn(link: Link, read: () => Topology): void {
+  #applyTopology(link: Link, read: () => Topology): void {
     let topology: Topology;
     try {
       topology = read();
     } catch (error) {
-      this.problems.set(link.address, (error as Error).message);
+      this.lastErrors.set(link.address, (error as Error).message);
       return;
     }
     if (topology.nodes.length === 0) {
@@ -229,7 +234,7 @@ export class Directory {
     const isFirst = this.topology === undefined;
     if (isFirst || !topology.equals(this.topology!)) {
       this.topology = topology;
-      if (!isFirst) this.#tally.topologyChanges += 1;
+      if (!isFirst) this.#counters.topologyChanges += 1;
       this.#emitter.emit('topology', { nodes: topology.nodes });
     }
     this.#events.available();

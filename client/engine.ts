@@ -14,22 +14,22 @@
  */
 
 import { ErrorReply, type PushReply, type RespValue } from '../src/resp/value.ts';
-import { NOT_DONE, RetryBudget, type RetryBudgetOptions, repeatWaitMs } from './backoff.ts';
+import { RETRYABLE_CODES, RetryBudget, type RetryBudgetOptions, retryDelayMs } from './backoff.ts';
 import { Call, type CallHost, type CallOptions, type Operation } from './call.ts';
 import type { Connection } from './connection.ts';
 import { Cooldowns } from './cooldowns.ts';
 import { Directory, type DirectoryOptions } from './directory.ts';
 import { DureError, invalid } from './errors.ts';
 import { Emitter } from './events.ts';
-import { waitAt } from './lent-wait.ts';
+import { blockOn } from './lent-wait.ts';
 import type { Link } from './link.ts';
-import { Tally } from './metrics.ts';
-import { type Prefix, type WaitingCommand, withPrefix } from './operations.ts';
+import { ClientCounters } from './metrics.ts';
+import { type BlockingCommand, type ConsistencyArgs, withConsistency } from './operations.ts';
 import { slotOfText } from './topology.ts';
-import { Waits } from './waits.ts';
+import { BlockingCommands } from './waits.ts';
 import { deadlineMsMax } from './within.ts';
 
-export interface EngineOptions {
+export interface DispatcherOptions {
   readonly directory: DirectoryOptions;
   readonly deadlineMs: number;
   /** Maximum number of calls in flight or waiting for a node. Further calls are rejected. */
@@ -57,13 +57,13 @@ const noNodes: readonly string[] = [];
 
 const now = (): number => performance.now();
 
-export class Engine implements CallHost {
+export class Dispatcher implements CallHost {
   readonly emitter: Emitter = new Emitter();
-  readonly tally: Tally = new Tally();
+  readonly counters: ClientCounters = new ClientCounters();
   readonly watchers: NodeWatcher[] = [];
   /** Blocking commands in progress. */
-  readonly #waits: Waits;
-  readonly #options: EngineOptions;
+  readonly #blocking: BlockingCommands;
+  readonly #options: DispatcherOptions;
   readonly #budget: RetryBudget;
   readonly #directory: Directory;
   readonly #cooldowns: Cooldowns = new Cooldowns();
@@ -71,21 +71,21 @@ export class Engine implements CallHost {
   /** Calls waiting for a connected node. */
   readonly #waiting: Set<Call<unknown>> = new Set();
   #deadlineTimer: NodeJS.Timeout | undefined;
-  #refusal: DureError | undefined;
+  #handshakeError: DureError | undefined;
   #closed = false;
   /** Set if a connection was too full to accept the call being dispatched. */
   #isFull = false;
   /** Called when the last in-flight call settles during `close`. */
-  #idle: (() => void) | undefined;
+  #onIdle: (() => void) | undefined;
 
-  constructor(options: EngineOptions) {
+  constructor(options: DispatcherOptions) {
     this.#options = options;
     // Each attempt must time out well before its connection would be closed as silent.
-    this.#waits = new Waits(Math.min(1000, options.directory.link.limits.silenceMsMax * 0.4));
+    this.#blocking = new BlockingCommands(Math.min(1000, options.directory.link.limits.silenceMsMax * 0.4));
     this.#budget = new RetryBudget(options.retryBudget);
-    this.#directory = new Directory(options.directory, this.emitter, this.tally, {
-      available: () => this.#available(),
-      refused: (code, reason) => this.#refused(code, reason),
+    this.#directory = new Directory(options.directory, this.emitter, this.counters, {
+      available: () => this.#onAvailable(),
+      handshakeRejected: (code, reason) => this.#onHandshakeRejected(code, reason),
       pushed: (message) => {
         for (const watcher of this.watchers) watcher.pushed?.(message);
       },
@@ -109,7 +109,7 @@ export class Engine implements CallHost {
     return this.#directory.policies?.isStrict(key) === true;
   }
 
-  get callsUnderWay(): number {
+  get callsInFlight(): number {
     return this.#calls.size;
   }
 
@@ -118,7 +118,7 @@ export class Engine implements CallHost {
     const deadline = now() + this.#options.deadlineMs;
     const directory = this.#directory;
     while (!directory.hasReady || directory.topology === undefined || directory.policies === undefined) {
-      if (this.#refusal !== undefined) throw this.#refusal;
+      if (this.#handshakeError !== undefined) throw this.#handshakeError;
       if (now() > deadline) throw this.#unreachable('no node could be reached');
       await new Promise((resolve) => setTimeout(resolve, 5));
     }
@@ -148,7 +148,7 @@ export class Engine implements CallHost {
         const startedAt = now();
         const times = { startedAt, deadlineAt: startedAt + deadlineMs };
         const call = new Call(operation, times, signal, this, resolve, reject);
-        this.tally.requests += 1;
+        this.counters.requests += 1;
         this.#budget.deposit();
         this.#calls.add(call as Call<unknown>);
         this.#watchDeadlines();
@@ -161,11 +161,11 @@ export class Engine implements CallHost {
   async close(graceMs: number): Promise<void> {
     if (!this.#closed) {
       this.#closed = true;
-      await this.#waits.close('the client was closed', graceMs);
+      await this.#blocking.close('the client was closed', graceMs);
       if (this.#calls.size > 0 && graceMs > 0) {
         await new Promise<void>((resolve) => {
           const timer = setTimeout(resolve, graceMs);
-          this.#idle = () => {
+          this.#onIdle = () => {
             clearTimeout(timer);
             resolve();
           };
@@ -181,7 +181,7 @@ export class Engine implements CallHost {
 
   replied(call: Call<unknown>, reply: RespValue): void {
     if (reply instanceof ErrorReply) {
-      this.#refusedBy(call, reply);
+      this.#onErrorReply(call, reply);
       return;
     }
     let value: unknown;
@@ -200,7 +200,7 @@ export class Engine implements CallHost {
 
   lost(call: Call<unknown>, sent: boolean, reason: string): void {
     const { node } = call;
-    call.lastProblem = `connection to ${node} lost: ${reason}`;
+    call.lastError = `connection to ${node} lost: ${reason}`;
     call.tried.push(node);
     if (!sent) {
       // The request was never sent, so the attempt does not count.
@@ -208,49 +208,49 @@ export class Engine implements CallHost {
       this.#dispatch(call);
     } else if (call.operation.isWrite && !call.operation.isRepeatable) {
       call.fail('connection-lost', false, 'the connection was lost after the request was sent');
-    } else this.#again(call, 'connection-lost', 'the connection was lost', call.attempts === 1);
+    } else this.#retry(call, 'connection-lost', 'the connection was lost', call.attempts === 1);
   }
 
   settled(call: Call<unknown>, error: DureError | undefined): void {
     this.#calls.delete(call);
     this.#waiting.delete(call);
-    if (error !== undefined) this.tally.failures += 1;
-    else this.tally.latency.record(now() - call.startedAt);
-    if (this.#calls.size === 0) this.#idle?.();
+    if (error !== undefined) this.counters.failures += 1;
+    else this.counters.latency.record(now() - call.startedAt);
+    if (this.#calls.size === 0) this.#onIdle?.();
   }
 
-  #refusedBy(call: Call<unknown>, { code, text }: ErrorReply): void {
+  #onErrorReply(call: Call<unknown>, { code, text }: ErrorReply): void {
     if (code === 'UNKNOWN') call.mayBeApplied = true;
-    const mayRepeat = code === 'UNKNOWN' && (call.operation.isRepeatable || !call.operation.isWrite);
-    if (!NOT_DONE.has(code) && !mayRepeat) {
+    const mayRetry = code === 'UNKNOWN' && (call.operation.isRepeatable || !call.operation.isWrite);
+    if (!RETRYABLE_CODES.has(code) && !mayRetry) {
       call.fail(code, code === 'OOM', text);
       return;
     }
-    call.lastProblem = text;
+    call.lastError = text;
     call.tried.push(call.node);
-    if (NOT_DONE.has(code)) this.#refusedAt(call.node);
+    if (RETRYABLE_CODES.has(code)) this.#coolDown(call.node);
     else this.#directory.refresh();
-    this.#again(call, code, text, false);
+    this.#retry(call, code, text, false);
   }
 
   /** Retries a call if its attempt limit and the retry budget allow, and fails it otherwise. */
-  #again(call: Call<unknown>, code: string, message: string, isAtOnce: boolean): void {
+  #retry(call: Call<unknown>, code: string, message: string, isImmediate: boolean): void {
     if (call.attempts >= this.#budget.attemptsMax) {
       call.fail(code, true, `${message} (after ${call.attempts} attempts)`);
       return;
     }
     if (!this.#budget.withdraw()) {
-      this.tally.retriesRefused += 1;
+      this.counters.retriesRefused += 1;
       call.fail(code, true, `${message} (the retry budget is exhausted)`);
       return;
     }
-    this.tally.retries += 1;
+    this.counters.retries += 1;
     const round = call.attempts - 1;
-    const delayMs = isAtOnce ? 0 : repeatWaitMs(round, this.#options.random);
+    const delayMs = isImmediate ? 0 : retryDelayMs(round, this.#options.random);
     if (this.emitter.has('retry')) {
       this.emitter.emit('retry', { attempt: call.attempts + 1, code, node: call.node, delayMs });
     }
-    if (isAtOnce) this.#dispatch(call);
+    if (isImmediate) this.#dispatch(call);
     else setTimeout(() => this.#dispatch(call), delayMs);
   }
 
@@ -259,11 +259,11 @@ export class Engine implements CallHost {
     if (call.settled) return;
     this.#waiting.delete(call);
     this.#isFull = false;
-    if (this.#sendToFresh(call)) return;
+    if (this.#sendToUntried(call)) return;
     if (call.tried.length > 0) {
       // The call has failed on every reachable node, so start over.
       call.tried.length = 0;
-      if (this.#sendToFresh(call)) return;
+      if (this.#sendToUntried(call)) return;
     }
     if (this.#isFull) {
       call.fail('overloaded', true, 'all connections are at their request limit; try again later');
@@ -271,7 +271,7 @@ export class Engine implements CallHost {
   }
 
   /** Tries the nodes on which the call has not failed yet, those that are cooling down last. */
-  #sendToFresh(call: Call<unknown>): boolean {
+  #sendToUntried(call: Call<unknown>): boolean {
     if (this.#cooldowns.isEmpty) return this.#sendToAny(call, undefined);
     const time = now();
     return (
@@ -281,14 +281,14 @@ export class Engine implements CallHost {
   }
 
   /** Tries the replicas in preference order, then any node. */
-  #sendToAny(call: Call<unknown>, isWanted: ((node: string) => boolean) | undefined): boolean {
-    const { slot: own } = call.operation;
-    const slot = own < 0 ? own : (this.#options.slot ?? own);
+  #sendToAny(call: Call<unknown>, isEligible: ((node: string) => boolean) | undefined): boolean {
+    const { slot: keySlot } = call.operation;
+    const slot = keySlot < 0 ? keySlot : (this.#options.slot ?? keySlot);
     const directory = this.#directory;
     const replicas = slot < 0 ? noNodes : (directory.topology?.nodesOf(slot) ?? noNodes);
     if (this.#options.routing === 'replicas') {
       for (const address of replicas) {
-        if (isWanted?.(address) === false) continue;
+        if (isEligible?.(address) === false) continue;
         if (this.#send(call, directory.link(address), true)) return true;
       }
     }
@@ -296,7 +296,7 @@ export class Engine implements CallHost {
     const start = Math.floor(this.#options.random() * links.length);
     for (let i = 0; i < links.length; i++) {
       const link = links[(start + i) % links.length]!;
-      if (isWanted?.(link.address) === false) continue;
+      if (isEligible?.(link.address) === false) continue;
       if (this.#send(call, link, replicas.includes(link.address))) return true;
     }
     return false;
@@ -313,11 +313,11 @@ export class Engine implements CallHost {
       return false;
     }
     call.attempts += 1;
-    if (call.operation.slot >= 0) this.tally[isReplica ? 'hopsSaved' : 'hopsTaken'] += 1;
+    if (call.operation.slot >= 0) this.counters[isReplica ? 'hopsSaved' : 'hopsTaken'] += 1;
     return true;
   }
 
-  #available(): void {
+  #onAvailable(): void {
     for (const call of [...this.#waiting]) this.#dispatch(call);
     for (const watcher of this.watchers) watcher.available?.();
   }
@@ -330,26 +330,26 @@ export class Engine implements CallHost {
 
   /** Executes a blocking command. See `Store.wait`. */
   async wait(
-    prefix: Prefix,
-    command: WaitingCommand,
+    prefix: ConsistencyArgs,
+    command: BlockingCommand,
     waitMs: number,
     signal: AbortSignal | undefined,
   ): Promise<RespValue> {
-    this.tally.requests += 1;
+    this.counters.requests += 1;
     const slot = slotOfText(command.key);
     try {
-      return await this.#waits.wait(command, waitMs, signal, async ({ wordsFor, isWrite }, ms, hand) => {
+      return await this.#blocking.wait(command, waitMs, signal, async ({ argsFor, isWrite }, ms, handle) => {
         const link = this.#linkFor(this.#options.slot ?? slot);
         if (link === undefined) throw this.#unreachable('no node could be reached');
         try {
-          return await waitAt(link, withPrefix(prefix, wordsFor(ms)), isWrite, hand);
+          return await blockOn(link, withConsistency(prefix, argsFor(ms)), isWrite, handle);
         } catch (error) {
-          if (error instanceof DureError && NOT_DONE.has(error.code)) this.#refusedAt(link.address);
+          if (error instanceof DureError && RETRYABLE_CODES.has(error.code)) this.#coolDown(link.address);
           throw error;
         }
       });
     } catch (error) {
-      this.tally.failures += 1;
+      this.counters.failures += 1;
       throw error;
     }
   }
@@ -360,36 +360,36 @@ export class Engine implements CallHost {
    */
   #linkFor(slot: number): Link | undefined {
     const { topology, links } = this.#directory;
-    const reached = links.filter(({ isReady }) => isReady);
+    const connected = links.filter(({ isReady }) => isReady);
     const time = now();
-    const fresh = reached.filter(({ address }) => !this.#cooldowns.isCooling(address, time));
-    const choice = fresh.length > 0 ? fresh : reached;
+    const fresh = connected.filter(({ address }) => !this.#cooldowns.isCooling(address, time));
+    const candidates = fresh.length > 0 ? fresh : connected;
     const replicas = this.#options.routing === 'replicas' ? topology?.nodesOf(slot) : undefined;
-    const first = replicas?.find((address) => choice.some((link) => link.address === address));
+    const first = replicas?.find((address) => candidates.some((link) => link.address === address));
     if (first !== undefined) return this.#directory.link(first);
-    return choice[Math.floor(this.#options.random() * choice.length)];
+    return candidates[Math.floor(this.#options.random() * candidates.length)];
   }
 
   /** Starts a cooldown for a node that returned a retryable error, and refreshes the slot map. */
-  #refusedAt(node: string): void {
-    this.#cooldowns.refused(node, now());
+  #coolDown(node: string): void {
+    this.#cooldowns.recordRejection(node, now());
     this.#directory.refresh();
   }
 
-  #refused(code: string, reason: string): void {
+  #onHandshakeRejected(code: string, reason: string): void {
     const message = `${reason} (nodes: ${this.#options.directory.seeds.join(', ')})`;
-    this.#refusal ??= new DureError(code, 'none', false, message);
+    this.#handshakeError ??= new DureError(code, 'none', false, message);
   }
 
-  #unreachable(what: string): DureError {
-    const { problems } = this.#directory;
-    if (problems.size === 0) {
-      return new DureError('unreachable', 'none', true, `${what} within the deadline (no answer yet)`);
+  #unreachable(summary: string): DureError {
+    const { lastErrors } = this.#directory;
+    if (lastErrors.size === 0) {
+      return new DureError('unreachable', 'none', true, `${summary} within the deadline (no answer yet)`);
     }
     // System error messages end with the address, which the line already starts with.
-    const lines = [...problems].map(([node, problem]) => `${node}: ${problem.replace(` ${node}`, '')}`);
+    const lines = [...lastErrors].map(([node, problem]) => `${node}: ${problem.replace(` ${node}`, '')}`);
     const why = `${lines.slice(0, 8).join('; ')}); are the nodes up, and are these their Redis ports?`;
-    return new DureError('unreachable', 'none', true, `${what} within the deadline (${why}`);
+    return new DureError('unreachable', 'none', true, `${summary} within the deadline (${why}`);
   }
 
   #watchDeadlines(): void {

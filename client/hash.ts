@@ -50,8 +50,8 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
   }
 
   #objectOf(pairs: readonly (readonly [string, Parameters<typeof numberOf>[0]])[]): object {
-    const there = pairs.filter(([, value]) => value instanceof Uint8Array);
-    return Object.fromEntries(there.map(([name, value]) => [name, this.decode(value)]));
+    const present = pairs.filter(([, value]) => value instanceof Uint8Array);
+    return Object.fromEntries(present.map(([name, value]) => [name, this.decode(value)]));
   }
 
   /** Returns the field names in byte order (HKEYS). */
@@ -76,8 +76,8 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
     const pairs = isOne ? [[first, second]] : Object.entries(first);
     const options = isOne ? third : (second as ChangeOptions | undefined);
     if (pairs.length === 0) return;
-    const words = pairs.flatMap(([name, value]) => [name as string, this.encode(value as F[FieldOf<F>])]);
-    await this.change(['HSET', this.key, ...words], true, options);
+    const args = pairs.flatMap(([name, value]) => [name as string, this.encode(value as F[FieldOf<F>])]);
+    await this.change(['HSET', this.key, ...args], true, options);
   }
 
   /**
@@ -85,8 +85,8 @@ export class Hash<F extends object> extends Collection<F[FieldOf<F>]> {
    * @returns true if the field was set
    */
   async setIfAbsent<K extends FieldOf<F>>(field: K, value: F[K], options?: ChangeOptions): Promise<boolean> {
-    const words = ['HSETNX', this.key, field, this.encode(value)];
-    return numberOf(await this.change(words, false, options)) === 1;
+    const args = ['HSETNX', this.key, field, this.encode(value)];
+    return numberOf(await this.change(args, false, options)) === 1;
   }
 
   /**

@@ -5,14 +5,14 @@
  */
 
 import { ErrorReply, NULL_ARRAY, type RespValue } from '../src/resp/value.ts';
-import { NOT_DONE } from './backoff.ts';
-import { type Connection, Internal, type Word } from './connection.ts';
+import { RETRYABLE_CODES } from './backoff.ts';
+import { type Argument, type Connection, InternalRequest } from './connection.ts';
 import { DureError } from './errors.ts';
 import type { Link } from './link.ts';
-import type { WaitHand } from './waits.ts';
+import type { WaitHandle } from './waits.ts';
 
 /** The reply to a request, or the reason why there is none. */
-type Answer =
+type AttemptResult =
   | { readonly reply: RespValue }
   | { readonly reply?: undefined; readonly isSent: boolean; readonly reason: string };
 
@@ -21,51 +21,56 @@ type Answer =
  * @returns null on timeout
  * @throws DureError with `retryable` set if a later attempt or another node may succeed
  */
-export async function waitAt(
+export async function blockOn(
   link: Link,
-  words: readonly Word[],
+  args: readonly Argument[],
   isWrite: boolean,
-  hand: WaitHand,
+  handle: WaitHandle,
 ): Promise<RespValue> {
   const outcome = isWrite ? 'fail' : 'none';
-  const connection = await link.lend();
+  const connection = await link.borrow();
   if (connection === undefined) {
     throw new DureError('unreachable', outcome, true, `${link.address} cannot be reached`);
   }
-  const answer = await ask(link, connection, words, hand);
-  link.giveBack(connection);
-  const { reply } = answer;
+  const result = await sendBlocking(link, connection, args, handle);
+  link.release(connection);
+  const { reply } = result;
   if (reply === undefined) {
-    const isUnknown = answer.isSent && isWrite;
+    const isUnknown = result.isSent && isWrite;
     const advice = isUnknown ? '; it may have removed an element' : '';
-    const message = `the connection to ${link.address} was lost during a blocking command: ${answer.reason}${advice}`;
+    const message = `the connection to ${link.address} was lost during a blocking command: ${result.reason}${advice}`;
     throw new DureError('connection-lost', isUnknown ? 'unknown' : outcome, true, message);
   }
   if (!(reply instanceof ErrorReply)) return reply === NULL_ARRAY ? null : reply;
   const { code, text } = reply;
-  throw new DureError(code, code === 'UNKNOWN' ? 'unknown' : outcome, NOT_DONE.has(code), text);
+  throw new DureError(code, code === 'UNKNOWN' ? 'unknown' : outcome, RETRYABLE_CODES.has(code), text);
 }
 
 /** Sends a blocking command. Stopping `handle` sends CLIENT UNBLOCK on another connection. */
-function ask(link: Link, connection: Connection, words: readonly Word[], hand: WaitHand): Promise<Answer> {
+function sendBlocking(
+  link: Link,
+  connection: Connection,
+  args: readonly Argument[],
+  handle: WaitHandle,
+): Promise<AttemptResult> {
   return new Promise((resolve) => {
     let isStopped = false;
     let id: string | undefined;
     const unblock = (): void => {
       if (!isStopped || id === undefined) return;
-      link.connection()?.send(new Internal(['CLIENT', 'UNBLOCK', id], () => {}));
+      link.connection()?.send(new InternalRequest(['CLIENT', 'UNBLOCK', id], () => {}));
     };
-    hand.stop = () => {
+    handle.stop = () => {
       isStopped = true;
       unblock();
     };
-    const name = new Internal(['CLIENT', 'ID'], (reply) => {
+    const idRequest = new InternalRequest(['CLIENT', 'ID'], (reply) => {
       id = String(reply);
       unblock();
     });
     const lost = (isSent: boolean, reason: string): void => resolve({ isSent, reason });
-    const request = new Internal(words, (reply) => resolve({ reply }), lost);
-    if (!connection.send(name) || !connection.send(request))
+    const request = new InternalRequest(args, (reply) => resolve({ reply }), lost);
+    if (!connection.send(idRequest) || !connection.send(request))
       lost(false, 'the connection did not accept the request');
   });
 }

@@ -7,7 +7,7 @@ import {
   type ConnectionEvents,
   type ConnectionLimits,
   type Handshake,
-  Internal,
+  InternalRequest,
 } from './connection.ts';
 import type { Dial } from './socket.ts';
 import { splitAddress } from './topology.ts';
@@ -95,14 +95,14 @@ export class Link {
    * one. Return it with `release`.
    * @returns undefined if the connection fails
    */
-  lend(): Promise<Connection | undefined> {
+  borrow(): Promise<Connection | undefined> {
     const idle = this.#idle.pop();
     if (idle !== undefined) return Promise.resolve(idle);
     return new Promise((resolve) => {
       this.#connect({
         ready: resolve,
-        closed: (gone) => {
-          const at = this.#idle.indexOf(gone);
+        closed: (closedConnection) => {
+          const at = this.#idle.indexOf(closedConnection);
           if (at >= 0) this.#idle.splice(at, 1);
           resolve(undefined);
         },
@@ -111,7 +111,7 @@ export class Link {
     });
   }
 
-  giveBack(connection: Connection): void {
+  release(connection: Connection): void {
     if (!connection.ready) return;
     if (this.#closed || this.#idle.length >= idleMax) connection.close('not needed any more');
     else this.#idle.push(connection);
@@ -121,9 +121,9 @@ export class Link {
     const { dial, handshake, limits } = this.#options;
     const connection = new Connection(dial, this.host, this.#port, handshake, limits, {
       ...events,
-      closed: (gone, reason, code) => {
-        this.#all.delete(gone);
-        events.closed(gone, reason, code);
+      closed: (closedConnection, reason, code) => {
+        this.#all.delete(closedConnection);
+        events.closed(closedConnection, reason, code);
       },
     });
     this.#all.add(connection);
@@ -131,16 +131,17 @@ export class Link {
 
   #dial(): void {
     this.#connect({
-      ready: (made) => {
+      ready: (readyConnection) => {
         this.#failures = 0;
         // Enable tracking before any read. The reply is ignored, because older releases do not know the
         // command.
-        if (this.#options.isTracking) made.send(new Internal(['CLIENT', 'TRACKING', 'ON'], () => {}));
-        this.#ready.push(made);
+        if (this.#options.isTracking)
+          readyConnection.send(new InternalRequest(['CLIENT', 'TRACKING', 'ON'], () => {}));
+        this.#ready.push(readyConnection);
         this.#events.ready(this);
       },
-      closed: (gone, reason, code) => {
-        const at = this.#ready.indexOf(gone);
+      closed: (closedConnection, reason, code) => {
+        const at = this.#ready.indexOf(closedConnection);
         if (at >= 0) this.#ready.splice(at, 1);
         else this.#failures += 1;
         if (!this.#closed) this.#dialLater();

@@ -6,17 +6,17 @@
 import {
   type ChangeOptions,
   Collection,
+  formatInteger,
+  formatSeconds,
   listOf,
   numberOf,
   type ReadOptions,
-  secondsOf,
   untilAborted,
   type WaitOptions,
-  wholeText,
 } from './collection.ts';
-import type { Word } from './connection.ts';
+import type { Argument } from './connection.ts';
 import { invalid } from './errors.ts';
-import { checkNames, MOVE_NAMES, TAKE_NAMES } from './names.ts';
+import { checkOptionNames, MOVE_NAMES, TAKE_NAMES } from './names.ts';
 
 /** An end of a list: `start` is the head (LEFT in Redis), `end` the tail (RIGHT). */
 export type ListEnd = 'start' | 'end';
@@ -67,8 +67,8 @@ export class List<T> extends Collection<T> {
    */
   async pushMany(values: readonly T[], options?: ChangeOptions): Promise<number> {
     if (values.length === 0) return this.size(options);
-    const words = ['RPUSH', this.key, ...values.map((value) => this.encode(value))];
-    return numberOf(await this.change(words, false, options));
+    const args = ['RPUSH', this.key, ...values.map((value) => this.encode(value))];
+    return numberOf(await this.change(args, false, options));
   }
 
   /**
@@ -99,10 +99,10 @@ export class List<T> extends Collection<T> {
    * @returns undefined on timeout
    */
   async take(options: TakeOptions = {}): Promise<T | undefined> {
-    checkNames(options, TAKE_NAMES);
+    checkOptionNames(options, TAKE_NAMES);
     const name = sideOf(options.from ?? 'start') === 'LEFT' ? 'BLPOP' : 'BRPOP';
-    const wordsFor = (ms: number): readonly Word[] => [name, this.key, secondsOf(ms)];
-    const reply = await this.wait({ isWrite: true, wordsFor }, options, true);
+    const argsFor = (ms: number): readonly Argument[] => [name, this.key, formatSeconds(ms)];
+    const reply = await this.wait({ isWrite: true, argsFor }, options, true);
     return this.decodeTaken(listOf(reply)[1]);
   }
 
@@ -118,13 +118,13 @@ export class List<T> extends Collection<T> {
    * @throws DureError with outcome `unknown` if the reply was lost; the value may have been moved
    */
   async move(other: List<T>, options: MoveOptions = {}): Promise<T | undefined> {
-    checkNames(options, MOVE_NAMES);
+    checkOptionNames(options, MOVE_NAMES);
     const { from = 'start', to = 'end', waitMs = 0, ...rest } = options;
-    const words = [this.key, other.key, sideOf(from), sideOf(to)];
+    const args = [this.key, other.key, sideOf(from), sideOf(to)];
     try {
-      if (waitMs === 0) return this.decode(await this.change(['LMOVE', ...words], false, rest));
-      const wordsFor = (ms: number): readonly Word[] => ['BLMOVE', ...words, secondsOf(ms)];
-      return this.decode(await this.wait({ isWrite: true, wordsFor }, { ...rest, waitMs }, false));
+      if (waitMs === 0) return this.decode(await this.change(['LMOVE', ...args], false, rest));
+      const argsFor = (ms: number): readonly Argument[] => ['BLMOVE', ...args, formatSeconds(ms)];
+      return this.decode(await this.wait({ isWrite: true, argsFor }, { ...rest, waitMs }, false));
     } finally {
       other.forget();
     }
@@ -135,7 +135,7 @@ export class List<T> extends Collection<T> {
    * counts from the end.
    */
   async at(index: number, options?: ReadOptions): Promise<T | undefined> {
-    return this.decode(await this.read(['LINDEX', this.key, wholeText('an index', index)], options));
+    return this.decode(await this.read(['LINDEX', this.key, formatInteger('an index', index)], options));
   }
 
   /**
@@ -144,8 +144,8 @@ export class List<T> extends Collection<T> {
    */
   async slice(from = 0, to?: number, options?: ReadOptions): Promise<T[]> {
     const [first, end] = [
-      wholeText('an index', from),
-      to === undefined ? undefined : wholeText('an index', to),
+      formatInteger('an index', from),
+      to === undefined ? undefined : formatInteger('an index', to),
     ];
     if (end === '0') return [];
     const last = to === undefined ? -1 : to - 1;
@@ -163,7 +163,11 @@ export class List<T> extends Collection<T> {
    * @throws DureError `ERR` if the index is out of range
    */
   async set(index: number, value: T, options?: ChangeOptions): Promise<void> {
-    await this.change(['LSET', this.key, wholeText('an index', index), this.encode(value)], true, options);
+    await this.change(
+      ['LSET', this.key, formatInteger('an index', index), this.encode(value)],
+      true,
+      options,
+    );
   }
 
   /**
@@ -179,9 +183,9 @@ export class List<T> extends Collection<T> {
    * the last 100.
    */
   async trim(from: number, to?: number, options?: ChangeOptions): Promise<void> {
-    const first = wholeText('an index', from);
+    const first = formatInteger('an index', from);
     if (to === 0) return this.clear(options);
-    const last = to === undefined ? '-1' : wholeText('an index', to - 1);
+    const last = to === undefined ? '-1' : formatInteger('an index', to - 1);
     await this.change(['LTRIM', this.key, first, last], false, options);
   }
 }

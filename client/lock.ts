@@ -18,8 +18,8 @@
 import { utf8Text } from '../src/base/bytes.ts';
 import { fullJitterMs } from './backoff.ts';
 import { DureError, invalid } from './errors.ts';
-import { checkNames, LOCK_NAMES } from './names.ts';
-import type { Prefix, RawStep } from './operations.ts';
+import { checkOptionNames, LOCK_NAMES } from './names.ts';
+import type { ConsistencyArgs, RawStep } from './operations.ts';
 import type { Store } from './store.ts';
 import { slotOfText } from './topology.ts';
 import { deadlineMsMax } from './within.ts';
@@ -41,13 +41,13 @@ export interface LockOptions {
 }
 
 /** The consistency of every lock operation. It overrides the policy of the key. */
-const linearizable: Prefix = ['PC/EC', 'LWW', 'TTL=0'];
+const linearizable: ConsistencyArgs = ['PC/EC', 'LWW', 'TTL=0'];
 /**
  * The key outlives the holder's lease by this margin, because node clocks may differ by that much
  * (`limits.clockOffsetMaxMs`).
  */
 const clockOffsetMs = 500;
-const ttlMsLeast = 100;
+const ttlMsMin = 100;
 const pollBaseMs = 10;
 const pollLimitMs = 250;
 
@@ -73,8 +73,8 @@ export class Lock {
   /** End of the lease on the monotonic clock. No other holder can acquire the lock before then. */
   #heldUntil: number;
   #isReleased = false;
-  #renewal: NodeJS.Timeout | undefined;
-  #end: NodeJS.Timeout | undefined;
+  #renewalTimer: NodeJS.Timeout | undefined;
+  #expiryTimer: NodeJS.Timeout | undefined;
 
   /** @internal */
   constructor(store: LockStore, name: string, claim: Claim, fence: number, heldUntil: number) {
@@ -84,7 +84,7 @@ export class Lock {
     this.fence = fence;
     this.#heldUntil = heldUntil;
     this.#renewLater(claim.ttlMs / 3);
-    this.#watchEnd();
+    this.#scheduleExpiry();
   }
 
   /**
@@ -102,10 +102,10 @@ export class Lock {
   async release(): Promise<void> {
     if (this.#isReleased) return;
     this.#isReleased = true;
-    this.#stop();
+    this.#clearTimers();
     const leftMs = this.#heldUntil - now();
     if (leftMs <= 0 || this.signal.aborted) return;
-    await giveBack(this.#store, this.#claim, Math.min(leftMs, this.#store.deadlineMs));
+    await releaseClaim(this.#store, this.#claim, Math.min(leftMs, this.#store.deadlineMs));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -116,20 +116,23 @@ export class Lock {
     }
   }
 
-  #stop(): void {
-    clearTimeout(this.#renewal);
-    clearTimeout(this.#end);
+  #clearTimers(): void {
+    clearTimeout(this.#renewalTimer);
+    clearTimeout(this.#expiryTimer);
   }
 
   #renewLater(afterMs: number): void {
-    this.#renewal = setTimeout(() => void this.#renew(), afterMs);
-    this.#renewal.unref();
+    this.#renewalTimer = setTimeout(() => void this.#renew(), afterMs);
+    this.#renewalTimer.unref();
   }
 
-  #watchEnd(): void {
-    clearTimeout(this.#end);
-    this.#end = setTimeout(() => this.#lose('it could not be renewed in time'), this.#heldUntil - now());
-    this.#end.unref();
+  #scheduleExpiry(): void {
+    clearTimeout(this.#expiryTimer);
+    this.#expiryTimer = setTimeout(
+      () => this.#lose('it could not be renewed in time'),
+      this.#heldUntil - now(),
+    );
+    this.#expiryTimer.unref();
   }
 
   async #renew(): Promise<void> {
@@ -144,7 +147,7 @@ export class Lock {
       else if (now() >= this.#heldUntil) this.#lose('it was renewed too late');
       else {
         this.#heldUntil = sentAt + ttlMs;
-        this.#watchEnd();
+        this.#scheduleExpiry();
         this.#renewLater(ttlMs / 3);
       }
     } catch (error) {
@@ -153,10 +156,12 @@ export class Lock {
     }
   }
 
-  #lose(why: string): void {
+  #lose(reason: string): void {
     if (this.#isReleased || this.signal.aborted) return;
-    this.#stop();
-    this.#lost.abort(new DureError('lock-lost', 'none', false, `the lock \`${this.name}\` is lost: ${why}`));
+    this.#clearTimers();
+    this.#lost.abort(
+      new DureError('lock-lost', 'none', false, `the lock \`${this.name}\` is lost: ${reason}`),
+    );
   }
 }
 
@@ -171,11 +176,11 @@ function expiryStep(key: string, ttlMs: number): RawStep {
   return { key, word: 'PEXPIRE', argument: String(ttlMs + clockOffsetMs) };
 }
 
-function fenceOf(key: string): string {
+function fenceKeyOf(key: string): string {
   return `${key}:fence`;
 }
 
-function whole(name: string, value: number, min: number): number {
+function checkMilliseconds(name: string, value: number, min: number): number {
   if (Number.isSafeInteger(value) && value >= min && value <= deadlineMsMax) return value;
   throw invalid(`${name} must be an integer of milliseconds from ${min} to ${deadlineMsMax}`);
 }
@@ -191,11 +196,11 @@ export async function acquireLock(
   name: string,
   options: LockOptions = {},
 ): Promise<Lock> {
-  checkNames(options, LOCK_NAMES);
-  const ttlMs = whole('ttlMs', options.ttlMs ?? 10_000, ttlMsLeast);
-  const waitMs = whole('waitMs', options.waitMs ?? Math.ceil(store.deadlineMs), 0);
+  checkOptionNames(options, LOCK_NAMES);
+  const ttlMs = checkMilliseconds('ttlMs', options.ttlMs ?? 10_000, ttlMsMin);
+  const waitMs = checkMilliseconds('waitMs', options.waitMs ?? Math.ceil(store.deadlineMs), 0);
   const key = `${prefix}lock:{${name}}`;
-  if (typeof name !== 'string' || slotOfText(key) !== slotOfText(fenceOf(key))) {
+  if (typeof name !== 'string' || slotOfText(key) !== slotOfText(fenceKeyOf(key))) {
     throw invalid('a lock name must be a non-empty string that does not begin with }');
   }
   const claim: Claim = { key, token: crypto.randomUUID(), ttlMs };
@@ -206,10 +211,10 @@ export async function acquireLock(
     const sentAt = now();
     const leftMs = waitMs === 0 ? store.deadlineMs : until - sentAt;
     const limits = { deadlineMs: Math.max(1, Math.min(leftMs, ttlMs)), signal: options.signal };
-    let problem: DureError | undefined;
+    let lastError: DureError | undefined;
     try {
-      let fence = mayBeOurs ? await takeBack(store, claim, limits) : undefined;
-      fence ??= await take(store, claim, limits);
+      let fence = mayBeOurs ? await recoverAcquired(store, claim, limits) : undefined;
+      fence ??= await tryAcquire(store, claim, limits);
       // Ignore a late reply: the lease may already have expired.
       if (fence !== undefined && now() < sentAt + ttlMs) {
         return new Lock(store, name, claim, fence, sentAt + ttlMs);
@@ -217,21 +222,21 @@ export async function acquireLock(
     } catch (error) {
       if (!(error instanceof DureError)) throw error;
       if (error.outcome === 'unknown') mayBeOurs = true;
-      problem = error;
+      lastError = error;
     }
-    const isFinal = problem !== undefined && !problem.retryable && problem.outcome !== 'unknown';
+    const isFinal = lastError !== undefined && !lastError.retryable && lastError.outcome !== 'unknown';
     const pauseMs = fullJitterMs(round, pollBaseMs, pollLimitMs, Math.random);
-    if (isFinal || problem?.code === 'aborted' || now() + pauseMs >= until) {
+    if (isFinal || lastError?.code === 'aborted' || now() + pauseMs >= until) {
       // Release it in case it was acquired, or others would have to wait for it to expire.
-      if (mayBeOurs) void giveBack(store, claim).catch(() => {});
-      throw problem ?? locked(name, waitMs);
+      if (mayBeOurs) void releaseClaim(store, claim).catch(() => {});
+      throw lastError ?? lockedError(name, waitMs);
     }
-    await pause(pauseMs, options.signal);
+    await sleep(pauseMs, options.signal);
   }
 }
 
 /** Tries to acquire the lock. Returns the fencing token, or undefined if the lock is held. */
-async function take(
+async function tryAcquire(
   store: LockStore,
   { key, token, ttlMs }: Claim,
   limits: { readonly deadlineMs: number; readonly signal: AbortSignal | undefined },
@@ -240,7 +245,7 @@ async function take(
     { key, word: 'ABSENT' },
     { key, word: 'SET', argument: token },
     expiryStep(key, ttlMs),
-    { key: fenceOf(key), word: 'INCRBY', argument: '1' },
+    { key: fenceKeyOf(key), word: 'INCRBY', argument: '1' },
   ];
   const { failed, results } = await store.transact(linearizable, steps, false, limits);
   return failed.length > 0 ? undefined : Number(results[3]);
@@ -250,7 +255,7 @@ async function take(
  * Renews the lock if an earlier attempt acquired it, and returns the fencing token. The counter cannot change
  * while the key holds our token.
  */
-async function takeBack(
+async function recoverAcquired(
   store: LockStore,
   { key, token, ttlMs }: Claim,
   limits: { readonly deadlineMs: number; readonly signal: AbortSignal | undefined },
@@ -258,14 +263,14 @@ async function takeBack(
   const steps: readonly RawStep[] = [
     { key, word: 'VALUE', argument: token },
     expiryStep(key, ttlMs),
-    { key: fenceOf(key), word: 'GET' },
+    { key: fenceKeyOf(key), word: 'GET' },
   ];
   const { failed, results } = await store.transact(linearizable, steps, true, limits);
   return failed.length > 0 ? undefined : Number(utf8Text(results[2] as Uint8Array));
 }
 
 /** Deletes the key if it holds our token. Idempotent: a retry finds another token or none. */
-async function giveBack(store: LockStore, { key, token }: Claim, deadlineMs?: number): Promise<void> {
+async function releaseClaim(store: LockStore, { key, token }: Claim, deadlineMs?: number): Promise<void> {
   const steps: readonly RawStep[] = [
     { key, word: 'VALUE', argument: token },
     { key, word: 'DEL' },
@@ -273,13 +278,13 @@ async function giveBack(store: LockStore, { key, token }: Claim, deadlineMs?: nu
   await store.transact(linearizable, steps, true, { deadlineMs });
 }
 
-function locked(name: string, waitMs: number): DureError {
-  const words = waitMs === 0 ? '' : ` (waited ${waitMs} ms)`;
-  return new DureError('locked', 'fail', true, `the lock \`${name}\` is already held${words}`);
+function lockedError(name: string, waitMs: number): DureError {
+  const suffix = waitMs === 0 ? '' : ` (waited ${waitMs} ms)`;
+  return new DureError('locked', 'fail', true, `the lock \`${name}\` is already held${suffix}`);
 }
 
 /** Sleeps for `ms` or until `signal` is aborted. The next call reports the abort. */
-function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
+function sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {
       clearTimeout(timer);

@@ -70,7 +70,7 @@ export interface ClientMetrics {
 }
 
 /** The mutable counters behind `ClientMetrics`. */
-export class Tally {
+export class ClientCounters {
   requests = 0;
   failures = 0;
   retries = 0;

@@ -29,21 +29,21 @@ const ttlMsDefault = 60_000;
 interface Entry {
   /** Null if the key does not exist. */
   readonly value: Uint8Array | null;
-  readonly askedAt: number;
+  readonly sentAt: number;
   readonly bytes: number;
 }
 
 /** An in-flight read whose result may be cached. */
 export interface PendingRead {
   readonly key: string;
-  readonly askedAt: number;
+  readonly sentAt: number;
   /** The result, if other reads may share it. */
-  readonly answer: Promise<Uint8Array | null> | undefined;
+  readonly result: Promise<Uint8Array | null> | undefined;
   /** True if a write overlapped the read. Its result is then neither cached nor shared with later reads. */
-  isSpoilt: boolean;
+  isInvalidated: boolean;
 }
 
-const entryBytes = 64;
+const entryOverheadBytes = 64;
 
 export class NearCache {
   readonly #options: NearCacheOptions;
@@ -76,7 +76,7 @@ export class NearCache {
   get(key: string): Uint8Array | null | undefined {
     const entry = this.#entries.get(key);
     if (entry === undefined) return undefined;
-    if (this.#now() - entry.askedAt >= this.#ttlMs) {
+    if (this.#now() - entry.sentAt >= this.#ttlMs) {
       this.#drop(key, entry);
       return undefined;
     }
@@ -89,16 +89,16 @@ export class NearCache {
    * Returns the result of an in-flight read of the key that is still valid and was sent less than the TTL
    * ago.
    */
-  shared(key: string): Promise<Uint8Array | null> | undefined {
+  inFlightRead(key: string): Promise<Uint8Array | null> | undefined {
     const time = this.#now();
-    return this.#pending.get(key)?.find(({ askedAt, isSpoilt, answer }) => {
-      return answer !== undefined && !isSpoilt && time - askedAt < this.#ttlMs;
-    })?.answer;
+    return this.#pending.get(key)?.find(({ sentAt, isInvalidated, result }) => {
+      return result !== undefined && !isInvalidated && time - sentAt < this.#ttlMs;
+    })?.result;
   }
 
   /** Registers a read that starts now. Must be followed by `finish`. */
-  begin(key: string, ask?: () => Promise<Uint8Array | null>): PendingRead {
-    const read: PendingRead = { key, askedAt: this.#now(), answer: ask?.(), isSpoilt: false };
+  begin(key: string, fetchValue?: () => Promise<Uint8Array | null>): PendingRead {
+    const read: PendingRead = { key, sentAt: this.#now(), result: fetchValue?.(), isInvalidated: false };
     const list = this.#pending.get(key);
     if (list === undefined) this.#pending.set(key, [read]);
     else list.push(read);
@@ -107,21 +107,21 @@ export class NearCache {
 
   /** Completes a read and caches `value`. Pass undefined if the read failed or must not be cached. */
   finish(read: PendingRead, value: Uint8Array | null | undefined): void {
-    const { key, askedAt } = read;
+    const { key, sentAt } = read;
     const list = this.#pending.get(key)!;
     list.splice(list.indexOf(read), 1);
     if (list.length === 0) this.#pending.delete(key);
-    if (value === undefined || read.isSpoilt) return;
+    if (value === undefined || read.isInvalidated) return;
     const old = this.#entries.get(key);
     if (old !== undefined) {
-      if (old.askedAt > askedAt) return;
+      if (old.sentAt > sentAt) return;
       this.#drop(key, old);
     }
-    const bytes = key.length * 2 + (value?.length ?? 0) + entryBytes;
+    const bytes = key.length * 2 + (value?.length ?? 0) + entryOverheadBytes;
     const { entriesMax, bytesMax } = this.#options;
-    if (bytes > bytesMax || entriesMax < 1 || this.#now() - askedAt >= this.#ttlMs) return;
+    if (bytes > bytesMax || entriesMax < 1 || this.#now() - sentAt >= this.#ttlMs) return;
     // Copy the bytes, which are a view into a larger receive buffer.
-    this.#entries.set(key, { value: value === null ? null : new Uint8Array(value), askedAt, bytes });
+    this.#entries.set(key, { value: value === null ? null : new Uint8Array(value), sentAt, bytes });
     this.#bytes += bytes;
     for (const [oldest, entry] of this.#entries) {
       if (this.#entries.size <= entriesMax && this.#bytes <= bytesMax) break;
@@ -133,14 +133,14 @@ export class NearCache {
   invalidate(key: string): void {
     const entry = this.#entries.get(key);
     if (entry !== undefined) this.#drop(key, entry);
-    for (const read of this.#pending.get(key) ?? []) read.isSpoilt = true;
+    for (const read of this.#pending.get(key) ?? []) read.isInvalidated = true;
   }
 
   /** Drops all entries and invalidates all in-flight reads. */
   clear(): void {
     this.#entries.clear();
     this.#bytes = 0;
-    for (const reads of this.#pending.values()) for (const read of reads) read.isSpoilt = true;
+    for (const reads of this.#pending.values()) for (const read of reads) read.isInvalidated = true;
   }
 
   #drop(key: string, entry: Entry): void {

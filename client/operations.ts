@@ -3,7 +3,7 @@
 import { utf8Text } from '../src/base/bytes.ts';
 import { MapReply, type RespValue } from '../src/resp/value.ts';
 import type { Operation } from './call.ts';
-import type { Word } from './connection.ts';
+import type { Argument } from './connection.ts';
 import { DureError, invalid } from './errors.ts';
 import { slotOfText } from './topology.ts';
 
@@ -20,39 +20,48 @@ export interface RawVersions {
 }
 
 /** The `DURE.WITH` arguments that override the consistency of one command. Empty for no override. */
-export type Prefix = readonly string[];
+export type ConsistencyArgs = readonly string[];
 
 function unexpected(command: string): DureError {
   return new DureError('protocol', 'none', false, `unexpected reply to ${command}`);
 }
 
-export function withPrefix(prefix: Prefix, words: readonly Word[]): readonly Word[] {
-  return prefix.length === 0 ? words : ['DURE.WITH', ...prefix, 'DO', ...words];
+export function withConsistency(
+  consistency: ConsistencyArgs,
+  args: readonly Argument[],
+): readonly Argument[] {
+  return consistency.length === 0 ? args : ['DURE.WITH', ...consistency, 'DO', ...args];
 }
 
 function read<T>(
-  prefix: Prefix,
+  consistency: ConsistencyArgs,
   key: string,
-  words: readonly Word[],
+  args: readonly Argument[],
   readReply: (reply: RespValue) => T,
 ): Operation<T> {
   const slot = slotOfText(key);
-  return { words: withPrefix(prefix, words), slot, isWrite: false, isRepeatable: true, read: readReply };
+  return {
+    args: withConsistency(consistency, args),
+    slot,
+    isWrite: false,
+    isRepeatable: true,
+    read: readReply,
+  };
 }
 
 function write<T>(
-  prefix: Prefix,
+  consistency: ConsistencyArgs,
   key: string,
-  words: readonly Word[],
+  args: readonly Argument[],
   isRepeatable: boolean,
   readReply: (reply: RespValue) => T,
 ): Operation<T> {
   const slot = slotOfText(key);
-  return { words: withPrefix(prefix, words), slot, isWrite: true, isRepeatable, read: readReply };
+  return { args: withConsistency(consistency, args), slot, isWrite: true, isRepeatable, read: readReply };
 }
 
-export function getOperation(prefix: Prefix, key: string): Operation<Uint8Array | null> {
-  return read(prefix, key, ['GET', key], readValue);
+export function getOperation(consistency: ConsistencyArgs, key: string): Operation<Uint8Array | null> {
+  return read(consistency, key, ['GET', key], readValue);
 }
 
 function readValue(reply: RespValue): Uint8Array | null {
@@ -60,8 +69,8 @@ function readValue(reply: RespValue): Uint8Array | null {
   throw unexpected('GET');
 }
 
-export function getVersionsOperation(prefix: Prefix, key: string): Operation<RawVersions> {
-  return read(prefix, key, ['DURE.GET', key], readVersions);
+export function getVersionsOperation(consistency: ConsistencyArgs, key: string): Operation<RawVersions> {
+  return read(consistency, key, ['DURE.GET', key], readVersions);
 }
 
 function readVersions(reply: RespValue): RawVersions {
@@ -84,22 +93,22 @@ function readVersions(reply: RespValue): RawVersions {
   return { context, values: values as readonly Uint8Array[] };
 }
 
-export interface WriteWords {
+export interface WriteParams {
   readonly context: Context | undefined;
   readonly ttlMs: number | undefined;
   readonly isRepeatable: boolean;
 }
 
 export function putOperation(
-  prefix: Prefix,
+  consistency: ConsistencyArgs,
   key: string,
   value: Uint8Array,
-  { context, ttlMs, isRepeatable }: WriteWords,
+  { context, ttlMs, isRepeatable }: WriteParams,
 ): Operation<void> {
-  const words: Word[] =
+  const args: Argument[] =
     context === undefined ? ['SET', key, value] : ['DURE.SET', key, value, 'CONTEXT', context];
-  if (ttlMs !== undefined) words.push('PX', String(ttlMs));
-  return write(prefix, key, words, isRepeatable, readNothing);
+  if (ttlMs !== undefined) args.push('PX', String(ttlMs));
+  return write(consistency, key, args, isRepeatable, ignoreReply);
 }
 
 /** @throws DureError `invalid` */
@@ -109,12 +118,12 @@ export function checkTtl(ttlMs: number | undefined): void {
 }
 
 export function deleteOperation(
-  prefix: Prefix,
+  consistency: ConsistencyArgs,
   key: string,
-  { context, isRepeatable }: Omit<WriteWords, 'ttlMs'>,
+  { context, isRepeatable }: Omit<WriteParams, 'ttlMs'>,
 ): Operation<void> {
-  const words: Word[] = context === undefined ? ['DEL', key] : ['DURE.DEL', key, 'CONTEXT', context];
-  return write(prefix, key, words, isRepeatable, readNothing);
+  const args: Argument[] = context === undefined ? ['DEL', key] : ['DURE.DEL', key, 'CONTEXT', context];
+  return write(consistency, key, args, isRepeatable, ignoreReply);
 }
 
 /**
@@ -122,13 +131,13 @@ export function deleteOperation(
  * @param key the script's first key; if undefined, any node can run it
  */
 export function scriptOperation(
-  prefix: Prefix,
+  consistency: ConsistencyArgs,
   key: string | undefined,
-  words: readonly Word[],
+  args: readonly Argument[],
   isReadOnly: boolean,
 ): Operation<RespValue> {
   return {
-    words: withPrefix(prefix, words),
+    args: withConsistency(consistency, args),
     slot: key === undefined ? -1 : slotOfText(key),
     isWrite: !isReadOnly,
     isRepeatable: isReadOnly,
@@ -140,16 +149,16 @@ export function scriptOperation(
 export interface RawCommand {
   /** The first key, used for routing. */
   readonly key: string;
-  readonly words: readonly Word[];
+  readonly args: readonly Argument[];
   readonly isWrite: boolean;
   /** True if it may be retried even when an earlier attempt may have been applied. */
   readonly isRepeatable: boolean;
 }
 
-export function commandOperation(prefix: Prefix, command: RawCommand): Operation<RespValue> {
-  const { key, words, isWrite, isRepeatable } = command;
+export function commandOperation(consistency: ConsistencyArgs, command: RawCommand): Operation<RespValue> {
+  const { key, args, isWrite, isRepeatable } = command;
   return {
-    words: withPrefix(prefix, words),
+    args: withConsistency(consistency, args),
     slot: slotOfText(key),
     isWrite,
     isRepeatable: isRepeatable || !isWrite,
@@ -158,21 +167,21 @@ export function commandOperation(prefix: Prefix, command: RawCommand): Operation
 }
 
 /** A blocking command, such as BLPOP. */
-export interface WaitingCommand {
+export interface BlockingCommand {
   readonly key: string;
   readonly isWrite: boolean;
   /** Returns the command's arguments for a timeout, which is a positive integer of milliseconds. */
-  wordsFor(timeoutMs: number): readonly Word[];
+  argsFor(timeoutMs: number): readonly Argument[];
 }
 
 /** Returns a PUBLISH operation. Its result is the number of subscriptions that received the message. */
 export function publishOperation(channel: string, message: Uint8Array): Operation<number> {
-  const words = ['PUBLISH', channel, message];
-  return { words, slot: -1, isWrite: true, isRepeatable: false, read: Number };
+  const args = ['PUBLISH', channel, message];
+  return { args, slot: -1, isWrite: true, isRepeatable: false, read: Number };
 }
 
 /** Accepts any non-error reply. */
-function readNothing(): void {}
+function ignoreReply(): void {}
 
 /** A step of DURE.TRANSACT (docs/reference/commands.md): a precondition on a key, or an operation on it. */
 export interface RawStep {
@@ -188,10 +197,10 @@ export interface RawStep {
     | 'DEL'
     | 'INCRBY'
     | 'COMMAND';
-  readonly argument?: Word | undefined;
+  readonly argument?: Argument | undefined;
 }
 
-export interface RawTransacted {
+export interface RawTransactionResult {
   /** Indexes of the steps that failed. If there are any, nothing was written. */
   readonly failed: readonly number[];
   /**
@@ -205,15 +214,15 @@ export interface RawTransacted {
  * @param steps at least one, all on keys of one slot
  */
 export function transactOperation(
-  prefix: Prefix,
+  consistency: ConsistencyArgs,
   steps: readonly RawStep[],
   isRepeatable: boolean,
-): Operation<RawTransacted> {
-  const words = steps.flatMap(({ key, word, argument = '' }) => [key, word, argument]);
-  return write(prefix, steps[0]!.key, ['DURE.TRANSACT', ...words], isRepeatable, readTransacted);
+): Operation<RawTransactionResult> {
+  const args = steps.flatMap(({ key, word, argument = '' }) => [key, word, argument]);
+  return write(consistency, steps[0]!.key, ['DURE.TRANSACT', ...args], isRepeatable, readTransactionResult);
 }
 
-function readTransacted(reply: RespValue): RawTransacted {
+function readTransactionResult(reply: RespValue): RawTransactionResult {
   const pairs = reply instanceof MapReply ? reply.pairs : [];
   const [failed, results] = pairs.map(([, value]) => value);
   if (!Array.isArray(failed) || !Array.isArray(results)) throw unexpected('DURE.TRANSACT');
@@ -233,7 +242,7 @@ export interface ScanPage {
 
 export function scanOperation(cursor: string, pattern: string, count: number): Operation<ScanPage> {
   return {
-    words: ['SCAN', cursor, 'MATCH', pattern, 'COUNT', String(count)],
+    args: ['SCAN', cursor, 'MATCH', pattern, 'COUNT', String(count)],
     slot: -1,
     isWrite: false,
     isRepeatable: true,
@@ -255,6 +264,6 @@ function readScanPage(reply: RespValue): ScanPage {
 }
 
 /** Returns a SCAN pattern that matches all keys that start with `prefix`. */
-export function prefixPattern(prefix: string): string {
-  return `${prefix.replace(/[\\*?[\]]/g, '\\$&')}*`;
+export function prefixPattern(consistency: string): string {
+  return `${consistency.replace(/[\\*?[\]]/g, '\\$&')}*`;
 }

@@ -7,11 +7,11 @@ import { REPLY_LIMITS_DEFAULT } from '../src/resp/reply-parser.ts';
 import { DATABASE_COUNT, databaseSlot } from '../src/ring/databases.ts';
 import type { RetryBudgetOptions } from './backoff.ts';
 import type { Codec } from './codec.ts';
-import type { Handshake, Word } from './connection.ts';
-import { type Consistency, consistencyWords } from './consistency.ts';
-import type { EngineOptions } from './engine.ts';
+import type { Argument, Handshake } from './connection.ts';
+import { type Consistency, consistencyArgs } from './consistency.ts';
+import type { DispatcherOptions } from './engine.ts';
 import { invalid } from './errors.ts';
-import { BUDGET_NAMES, CONNECT_NAMES, checkNames, NEAR_CACHE_NAMES } from './names.ts';
+import { BUDGET_NAMES, CONNECT_NAMES, checkOptionNames, NEAR_CACHE_NAMES } from './names.ts';
 import type { NearCacheOptions } from './near-cache.ts';
 import type { Resolver } from './resolver.ts';
 import { type Dial, dialTcp, dialTls, type TlsOptions } from './socket.ts';
@@ -95,24 +95,24 @@ export interface ConnectOptions<T> {
 
 const nodesMax = 1024;
 
-function whole(name: string, value: number, min: number, max: number): number {
+function checkInteger(name: string, value: number, min: number, max: number): number {
   if (Number.isInteger(value) && value >= min && value <= max) return value;
   throw invalid(`${name} must be an integer from ${min} to ${max}`);
 }
 
-function milliseconds(name: string, value: number): number {
+function checkMilliseconds(name: string, value: number): number {
   if (value > 0 && value <= deadlineMsMax) return value;
   throw invalid(`${name} must be milliseconds above 0, and at most ${deadlineMsMax}`);
 }
 
 function handshakeOf<T>(options: ConnectOptions<T>): Handshake {
   const { user = 'default', password, clientName = 'dure-client', consistency, database = 0 } = options;
-  const hello: Word[] = ['HELLO', '3'];
+  const hello: Argument[] = ['HELLO', '3'];
   if (password !== undefined || user !== 'default') hello.push('AUTH', user, password ?? '');
   hello.push('SETNAME', clientName);
-  const handshake: (readonly Word[])[] = [hello];
+  const handshake: (readonly Argument[])[] = [hello];
   if (database !== 0) handshake.push(['SELECT', String(database)]);
-  if (consistency !== undefined) handshake.push(['DURE.CONSISTENCY', ...consistencyWords(consistency)]);
+  if (consistency !== undefined) handshake.push(['DURE.CONSISTENCY', ...consistencyArgs(consistency)]);
   return handshake;
 }
 
@@ -121,13 +121,13 @@ function handshakeOf<T>(options: ConnectOptions<T>): Handshake {
  * @throws DureError `invalid`
  */
 export function retryBudgetOf(budget: RetryBudgetOptions = {}): RetryBudgetOptions {
-  checkNames(budget, BUDGET_NAMES);
+  checkOptionNames(budget, BUDGET_NAMES);
   const { share = 0.1, reserve = 1000, attemptsMax = 8 } = budget;
   if (!(share >= 0 && share <= 1)) throw invalid('retryBudget.share must be from 0 to 1');
   return {
     share,
-    reserve: whole('retryBudget.reserve', reserve, 0, 1_000_000),
-    attemptsMax: whole('retryBudget.attemptsMax', attemptsMax, 1, 1000),
+    reserve: checkInteger('retryBudget.reserve', reserve, 0, 1_000_000),
+    attemptsMax: checkInteger('retryBudget.attemptsMax', attemptsMax, 1, 1000),
   };
 }
 
@@ -136,10 +136,10 @@ export function retryBudgetOf(budget: RetryBudgetOptions = {}): RetryBudgetOptio
  * @throws DureError `invalid`
  */
 export function checkNearCache(options: NearCacheOptions): NearCacheOptions {
-  checkNames(options, NEAR_CACHE_NAMES);
-  whole('nearCache.entriesMax', options.entriesMax, 1, 2 ** 24);
-  whole('nearCache.bytesMax', options.bytesMax, 1, 2 ** 40);
-  if (options.ttlMs !== undefined) milliseconds('nearCache.ttlMs', options.ttlMs);
+  checkOptionNames(options, NEAR_CACHE_NAMES);
+  checkInteger('nearCache.entriesMax', options.entriesMax, 1, 2 ** 24);
+  checkInteger('nearCache.bytesMax', options.bytesMax, 1, 2 ** 40);
+  if (options.ttlMs !== undefined) checkMilliseconds('nearCache.ttlMs', options.ttlMs);
   return options;
 }
 
@@ -147,9 +147,9 @@ function dialOf(tls: boolean | TlsOptions | undefined): Dial {
   return tls === undefined || tls === false ? dialTcp : dialTls(tls === true ? {} : tls);
 }
 
-export function engineOptionsOf<T>(options: ConnectOptions<T>): EngineOptions {
+export function dispatcherOptionsOf<T>(options: ConnectOptions<T>): DispatcherOptions {
   if (options === undefined) throw invalid('connect takes an object with options, `nodes` at least');
-  checkNames(options, CONNECT_NAMES);
+  checkOptionNames(options, CONNECT_NAMES);
   const { nodes, random = Math.random, routing = 'replicas' } = options;
   if (!Array.isArray(nodes) || nodes.length === 0 || nodes.length > nodesMax) {
     throw invalid(`nodes must be a list of 1 to ${nodesMax} addresses`);
@@ -158,30 +158,35 @@ export function engineOptionsOf<T>(options: ConnectOptions<T>): EngineOptions {
     if (splitAddress(node) === undefined) throw invalid(`\`${node}\` is not an address: write host:port`);
   }
   if (routing !== 'replicas' && routing !== 'any') throw invalid('routing must be `replicas` or `any`');
-  const database = whole('database', options.database ?? 0, 0, DATABASE_COUNT - 1);
+  const database = checkInteger('database', options.database ?? 0, 0, DATABASE_COUNT - 1);
   return {
     slot: database === 0 ? undefined : databaseSlot(database),
-    deadlineMs: milliseconds('deadlineMs', options.deadlineMs ?? 5000),
-    callsMax: whole('callsMax', options.callsMax ?? 16_384, 1, 2 ** 20),
+    deadlineMs: checkMilliseconds('deadlineMs', options.deadlineMs ?? 5000),
+    callsMax: checkInteger('callsMax', options.callsMax ?? 16_384, 1, 2 ** 20),
     retryBudget: retryBudgetOf(options.retryBudget),
     routing,
     random,
     directory: {
       seeds: [...new Set(nodes)],
-      topologyRefreshMs: milliseconds('topologyRefreshMs', options.topologyRefreshMs ?? 5000),
+      topologyRefreshMs: checkMilliseconds('topologyRefreshMs', options.topologyRefreshMs ?? 5000),
       random,
       link: {
         dial: options.dial ?? dialOf(options.tls),
         handshake: handshakeOf(options),
         isTracking: options.nearCache !== undefined && options.nearCache.tracking !== false,
-        connections: whole('connectionsPerNode', options.connectionsPerNode ?? 1, 1, 64),
+        connections: checkInteger('connectionsPerNode', options.connectionsPerNode ?? 1, 1, 64),
         random,
         limits: {
-          inFlightMax: whole('inFlightMax', options.inFlightMax ?? 8192, 1, 2 ** 20),
-          outboxBytesMax: whole('outboxBytesMax', options.outboxBytesMax ?? 32 * 1024 * 1024, 1, 2 ** 40),
-          connectTimeoutMs: milliseconds('connectTimeoutMs', options.connectTimeoutMs ?? 2000),
-          pingIntervalMs: milliseconds('pingIntervalMs', options.pingIntervalMs ?? 2000),
-          silenceMsMax: milliseconds('silenceMsMax', options.silenceMsMax ?? 2500),
+          inFlightMax: checkInteger('inFlightMax', options.inFlightMax ?? 8192, 1, 2 ** 20),
+          outboxBytesMax: checkInteger(
+            'outboxBytesMax',
+            options.outboxBytesMax ?? 32 * 1024 * 1024,
+            1,
+            2 ** 40,
+          ),
+          connectTimeoutMs: checkMilliseconds('connectTimeoutMs', options.connectTimeoutMs ?? 2000),
+          pingIntervalMs: checkMilliseconds('pingIntervalMs', options.pingIntervalMs ?? 2000),
+          silenceMsMax: checkMilliseconds('silenceMsMax', options.silenceMsMax ?? 2500),
           reply: REPLY_LIMITS_DEFAULT,
         },
       },

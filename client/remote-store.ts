@@ -2,107 +2,119 @@
 
 import type { RespValue } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
-import type { Engine } from './engine.ts';
+import type { Dispatcher } from './engine.ts';
 import { DureError } from './errors.ts';
-import type { Tally } from './metrics.ts';
+import type { ClientCounters } from './metrics.ts';
 import {
+  type BlockingCommand,
+  type ConsistencyArgs,
   commandOperation,
   deleteOperation,
   getOperation,
   getVersionsOperation,
-  type Prefix,
   prefixPattern,
   putOperation,
   type RawCommand,
   type RawStep,
-  type RawTransacted,
+  type RawTransactionResult,
   type RawVersions,
   type ScanPage,
   scanOperation,
   transactOperation,
-  type WaitingCommand,
-  type WriteWords,
+  type WriteParams,
 } from './operations.ts';
 import type { Store } from './store.ts';
-import { shared } from './within.ts';
+import { sharedDeadline } from './within.ts';
 
 export class RemoteStore implements Store {
-  readonly #engine: Engine;
+  readonly #dispatcher: Dispatcher;
 
-  constructor(engine: Engine) {
-    this.#engine = engine;
+  constructor(dispatcher: Dispatcher) {
+    this.#dispatcher = dispatcher;
   }
 
   get deadlineMs(): number {
-    return this.#engine.deadlineMs;
+    return this.#dispatcher.deadlineMs;
   }
 
   get isOneSlot(): boolean {
-    return this.#engine.isOneSlot;
+    return this.#dispatcher.isOneSlot;
   }
 
-  get tally(): Tally {
-    return this.#engine.tally;
+  get counters(): ClientCounters {
+    return this.#dispatcher.counters;
   }
 
   isStrict(key: string): boolean {
-    return this.#engine.isStrict(key);
+    return this.#dispatcher.isStrict(key);
   }
 
-  async get(prefix: Prefix, key: string, options: CallOptions | undefined): Promise<Uint8Array | null> {
-    const limits = shared(options, this.deadlineMs);
+  async get(
+    consistency: ConsistencyArgs,
+    key: string,
+    options: CallOptions | undefined,
+  ): Promise<Uint8Array | null> {
+    const limits = sharedDeadline(options, this.deadlineMs);
     try {
-      return await this.#engine.call(getOperation(prefix, key), options);
+      return await this.#dispatcher.call(getOperation(consistency, key), options);
     } catch (error) {
       if (!(error instanceof DureError) || error.code !== 'WRONGTYPE') throw error;
       // The key holds a collection, which DURE.GET returns as JSON.
-      return (await this.getVersions(prefix, key, limits())).values[0] ?? null;
+      return (await this.getVersions(consistency, key, limits())).values[0] ?? null;
     }
   }
 
-  getVersions(prefix: Prefix, key: string, options: CallOptions | undefined): Promise<RawVersions> {
-    return this.#engine.call(getVersionsOperation(prefix, key), options);
+  getVersions(
+    consistency: ConsistencyArgs,
+    key: string,
+    options: CallOptions | undefined,
+  ): Promise<RawVersions> {
+    return this.#dispatcher.call(getVersionsOperation(consistency, key), options);
   }
 
   put(
-    prefix: Prefix,
+    consistency: ConsistencyArgs,
     key: string,
     value: Uint8Array,
-    words: WriteWords,
+    params: WriteParams,
     options: CallOptions | undefined,
   ): Promise<void> {
-    return this.#engine.call(putOperation(prefix, key, value, words), options);
+    return this.#dispatcher.call(putOperation(consistency, key, value, params), options);
   }
 
   delete(
-    prefix: Prefix,
+    consistency: ConsistencyArgs,
     key: string,
-    words: Omit<WriteWords, 'ttlMs'>,
+    params: Omit<WriteParams, 'ttlMs'>,
     options: CallOptions | undefined,
   ): Promise<void> {
-    return this.#engine.call(deleteOperation(prefix, key, words), options);
+    return this.#dispatcher.call(deleteOperation(consistency, key, params), options);
   }
 
   transact(
-    prefix: Prefix,
+    consistency: ConsistencyArgs,
     steps: readonly RawStep[],
     isRepeatable: boolean,
     options: CallOptions | undefined,
-  ): Promise<RawTransacted> {
-    return this.#engine.call(transactOperation(prefix, steps, isRepeatable), options);
+  ): Promise<RawTransactionResult> {
+    return this.#dispatcher.call(transactOperation(consistency, steps, isRepeatable), options);
   }
 
-  ask(prefix: Prefix, command: RawCommand, options: CallOptions | undefined): Promise<RespValue> {
-    return this.#engine.call(commandOperation(prefix, command), options);
+  execute(
+    consistency: ConsistencyArgs,
+    command: RawCommand,
+    options: CallOptions | undefined,
+  ): Promise<RespValue> {
+    return this.#dispatcher.call(commandOperation(consistency, command), options);
   }
 
   wait(
-    prefix: Prefix,
-    command: WaitingCommand,
+    consistency: ConsistencyArgs,
+    command: BlockingCommand,
     waitMs: number,
     signal: AbortSignal | undefined,
   ): Promise<RespValue> {
-    return this.#engine.wait(prefix, command, waitMs, signal);
+    return this.#dispatcher.wait(consistency, command, waitMs, signal);
   }
 
   scan(
@@ -111,6 +123,6 @@ export class RemoteStore implements Store {
     count: number,
     options: CallOptions | undefined,
   ): Promise<ScanPage> {
-    return this.#engine.call(scanOperation(cursor, prefixPattern(keyPrefix), count), options);
+    return this.#dispatcher.call(scanOperation(cursor, prefixPattern(keyPrefix), count), options);
   }
 }

@@ -19,7 +19,7 @@ import {
 import type { CallOptions } from './call.ts';
 import type { Consistency } from './consistency.ts';
 import { DureError, invalid } from './errors.ts';
-import { checkNames, SCRIPT_NAMES } from './names.ts';
+import { checkOptionNames, SCRIPT_NAMES } from './names.ts';
 
 /** The reply of a script. Strings are decoded as UTF-8. */
 export type ScriptReply = null | boolean | number | string | readonly ScriptReply[];
@@ -112,7 +112,7 @@ export class Script<K extends number, R> {
 export function defineScript<const K extends number, R = ScriptReply>(
   definition: ScriptDefinition<K, R>,
 ): Script<K, R> {
-  checkNames(definition, SCRIPT_NAMES);
+  checkOptionNames(definition, SCRIPT_NAMES);
   const { lua, function: name, keys } = definition;
   if ((lua === undefined) === (name === undefined))
     throw invalid('a script has either `lua` or a `function`');

@@ -7,7 +7,7 @@ import { connect, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 
 /** Callbacks of a transport. `closed` is called exactly once, and last. */
-export interface PipeEvents {
+export interface TransportEvents {
   opened(): void;
   /** The receiver takes ownership of `chunk`. */
   data(chunk: Uint8Array): void;
@@ -16,7 +16,7 @@ export interface PipeEvents {
   closed(reason: string): void;
 }
 
-export interface Pipe {
+export interface Transport {
   /**
    * Sends bytes, which the caller must not modify afterwards.
    * @returns false if the send buffer is full (backpressure)
@@ -27,22 +27,26 @@ export interface Pipe {
 }
 
 /** Opens a transport to a node. */
-export type Dial = (host: string, port: number, events: PipeEvents) => Pipe;
+export type Dial = (host: string, port: number, events: TransportEvents) => Transport;
 
 /** Options for Node.js's `tls.connect`, such as `ca`, `cert` and `key`. */
 export type TlsOptions = Omit<ConnectionOptions, 'host' | 'port' | 'path' | 'socket'>;
 
-const kept = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 } as const;
+const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 } as const;
 
 export const dialTcp: Dial = (host, port, events) =>
-  pipeOf(connect({ host, port, ...kept }), 'connect', events);
+  transportOf(connect({ host, port, ...socketOptions }), 'connect', events);
 
 export function dialTls(options: TlsOptions): Dial {
   return (host, port, events) =>
-    pipeOf(connectTls({ ...kept, ...options, host, port }), 'secureConnect', events);
+    transportOf(connectTls({ ...socketOptions, ...options, host, port }), 'secureConnect', events);
 }
 
-function pipeOf(socket: Socket, opened: 'connect' | 'secureConnect', events: PipeEvents): Pipe {
+function transportOf(
+  socket: Socket,
+  opened: 'connect' | 'secureConnect',
+  events: TransportEvents,
+): Transport {
   let reason = 'closed by the node';
   socket.on(opened, () => events.opened());
   socket.on('data', (chunk: Uint8Array) => events.data(chunk));

@@ -5,17 +5,17 @@
 import {
   type ChangeOptions,
   Collection,
+  formatInteger,
+  formatSeconds,
   listOf,
   numberOf,
   type ReadOptions,
-  secondsOf,
   untilAborted,
   type WaitOptions,
-  wholeText,
 } from './collection.ts';
-import type { Word } from './connection.ts';
+import type { Argument } from './connection.ts';
 import { invalid } from './errors.ts';
-import { checkNames, RANGE_NAMES, TAKE_RANKED_NAMES } from './names.ts';
+import { checkOptionNames, RANGE_NAMES, TAKE_RANKED_NAMES } from './names.ts';
 
 /** A member and its score, in the same shape as in the HTTP API. */
 export interface Scored<T> {
@@ -45,7 +45,7 @@ export interface TakeScoredOptions extends WaitOptions {
 }
 
 /** Formats a score as a command argument. */
-function scoreText(score: number): string {
+function formatScore(score: number): string {
   if (typeof score !== 'number' || Number.isNaN(score)) throw invalid('a score must be a number');
   return score === Infinity ? '+inf' : score === -Infinity ? '-inf' : String(score);
 }
@@ -71,8 +71,8 @@ export class SortedSet<T> extends Collection<T> {
   /** Adds or updates several members atomically (ZADD). */
   async setMany(entries: readonly Scored<T>[], options?: ChangeOptions): Promise<void> {
     if (entries.length === 0) return;
-    const words = entries.flatMap(({ member, score }) => [scoreText(score), this.encode(member)]);
-    await this.change(['ZADD', this.key, ...words], true, options);
+    const args = entries.flatMap(({ member, score }) => [formatScore(score), this.encode(member)]);
+    await this.change(['ZADD', this.key, ...args], true, options);
   }
 
   /**
@@ -80,8 +80,8 @@ export class SortedSet<T> extends Collection<T> {
    * @returns the new score
    */
   async increment(member: T, by = 1, options?: ChangeOptions): Promise<number> {
-    const words = ['ZINCRBY', this.key, scoreText(by), this.encode(member)];
-    return numberOf(await this.change(words, false, options));
+    const args = ['ZINCRBY', this.key, formatScore(by), this.encode(member)];
+    return numberOf(await this.change(args, false, options));
   }
 
   /** Returns the score of a member, or undefined if it is not in the set (ZSCORE). */
@@ -105,23 +105,23 @@ export class SortedSet<T> extends Collection<T> {
    * `entries({ order: 'highest', limit: 10 })`.
    */
   async entries(range: ScoreRange = {}): Promise<Scored<T>[]> {
-    checkNames(range, RANGE_NAMES);
+    checkOptionNames(range, RANGE_NAMES);
     const { min = -Infinity, max = Infinity, order, offset = 0, limit, ...options } = range;
-    const bounds = [scoreText(min), scoreText(max)];
-    const isDown = isHighest(order);
-    const way = isDown ? [...bounds.reverse(), 'BYSCORE', 'REV'] : [...bounds, 'BYSCORE'];
-    const part = [
+    const bounds = [formatScore(min), formatScore(max)];
+    const isDescending = isHighest(order);
+    const rangeArgs = isDescending ? [...bounds.reverse(), 'BYSCORE', 'REV'] : [...bounds, 'BYSCORE'];
+    const limitArgs = [
       'LIMIT',
-      wholeText('offset', offset),
-      limit === undefined ? '-1' : wholeText('limit', limit),
+      formatInteger('offset', offset),
+      limit === undefined ? '-1' : formatInteger('limit', limit),
     ];
-    const reply = await this.read(['ZRANGE', this.key, ...way, ...part, 'WITHSCORES'], options);
-    return listOf(reply).map((pair) => this.#scored(listOf(pair)));
+    const reply = await this.read(['ZRANGE', this.key, ...rangeArgs, ...limitArgs, 'WITHSCORES'], options);
+    return listOf(reply).map((pair) => this.#decodeScored(listOf(pair)));
   }
 
   /** Returns the number of members with a score from `min` to `max`, inclusive (ZCOUNT). */
   async count(min: number, max: number, options?: ReadOptions): Promise<number> {
-    return numberOf(await this.read(['ZCOUNT', this.key, scoreText(min), scoreText(max)], options));
+    return numberOf(await this.read(['ZCOUNT', this.key, formatScore(min), formatScore(max)], options));
   }
 
   /**
@@ -138,8 +138,8 @@ export class SortedSet<T> extends Collection<T> {
    */
   async deleteMany(members: readonly T[], options?: ChangeOptions): Promise<number> {
     if (members.length === 0) return 0;
-    const words = members.map((member) => this.encode(member));
-    return numberOf(await this.change(['ZREM', this.key, ...words], true, options));
+    const args = members.map((member) => this.encode(member));
+    return numberOf(await this.change(['ZREM', this.key, ...args], true, options));
   }
 
   /**
@@ -147,8 +147,8 @@ export class SortedSet<T> extends Collection<T> {
    * @returns the number of members removed
    */
   async deleteRange(min: number, max: number, options?: ChangeOptions): Promise<number> {
-    const words = ['ZREMRANGEBYSCORE', this.key, scoreText(min), scoreText(max)];
-    return numberOf(await this.change(words, true, options));
+    const args = ['ZREMRANGEBYSCORE', this.key, formatScore(min), formatScore(max)];
+    return numberOf(await this.change(args, true, options));
   }
 
   /**
@@ -158,7 +158,7 @@ export class SortedSet<T> extends Collection<T> {
   async pop(order?: ScoreOrder, options?: ChangeOptions): Promise<Scored<T> | undefined> {
     const name = isHighest(order) ? 'ZPOPMAX' : 'ZPOPMIN';
     const reply = listOf(await this.change([name, this.key], false, options));
-    return reply.length === 0 ? undefined : this.#taken(reply);
+    return reply.length === 0 ? undefined : this.#decodePopped(reply);
   }
 
   /**
@@ -167,11 +167,11 @@ export class SortedSet<T> extends Collection<T> {
    * @returns undefined on timeout
    */
   async take(options: TakeScoredOptions = {}): Promise<Scored<T> | undefined> {
-    checkNames(options, TAKE_RANKED_NAMES);
+    checkOptionNames(options, TAKE_RANKED_NAMES);
     const name = isHighest(options.order) ? 'BZPOPMAX' : 'BZPOPMIN';
-    const wordsFor = (ms: number): readonly Word[] => [name, this.key, secondsOf(ms)];
-    const [, ...pair] = listOf(await this.wait({ isWrite: true, wordsFor }, options, true));
-    return pair.length === 0 ? undefined : this.#taken(pair);
+    const argsFor = (ms: number): readonly Argument[] => [name, this.key, formatSeconds(ms)];
+    const [, ...pair] = listOf(await this.wait({ isWrite: true, argsFor }, options, true));
+    return pair.length === 0 ? undefined : this.#decodePopped(pair);
   }
 
   /** Yields members from repeated calls to `take`, until `signal` is aborted or the loop exits. */
@@ -179,11 +179,11 @@ export class SortedSet<T> extends Collection<T> {
     return untilAborted(options.signal, () => this.take({ ...options, waitMs: Infinity }));
   }
 
-  #taken([member, score]: ReturnType<typeof listOf>): Scored<T> {
+  #decodePopped([member, score]: ReturnType<typeof listOf>): Scored<T> {
     return { member: this.decodeTaken(member)!, score: numberOf(score) };
   }
 
-  #scored([member, score]: ReturnType<typeof listOf>): Scored<T> {
+  #decodeScored([member, score]: ReturnType<typeof listOf>): Scored<T> {
     return { member: this.decode(member)!, score: numberOf(score) };
   }
 }

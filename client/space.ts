@@ -9,12 +9,18 @@ import { Collections } from './collections.ts';
 import type { Consistency } from './consistency.ts';
 import { DureError, invalid } from './errors.ts';
 import { acquireLock, type Lock, type LockOptions } from './lock.ts';
-import { CALL_NAMES, checkNames, LINE_NAMES, SCAN_NAMES } from './names.ts';
+import { BATCH_OPERATION_NAMES, CALL_NAMES, checkOptionNames, SCAN_NAMES } from './names.ts';
 import type { NearCache } from './near-cache.ts';
-import { type Context, checkTtl, type Prefix, type RawStep, type RawVersions } from './operations.ts';
+import {
+  type ConsistencyArgs,
+  type Context,
+  checkTtl,
+  type RawStep,
+  type RawVersions,
+} from './operations.ts';
 import type { Resolver } from './resolver.ts';
 import type { Store } from './store.ts';
-import { Terms } from './terms.ts';
+import { RequestPolicy } from './terms.ts';
 import {
   type Transaction,
   type TransactionHost,
@@ -24,7 +30,7 @@ import {
   transactFunction,
   transactList,
 } from './transaction.ts';
-import { OwnLimitError, shared, within } from './within.ts';
+import { CallerLimitError, sharedDeadline, withDeadline } from './within.ts';
 
 /** How a space encodes, merges and replicates its values. */
 export interface SpaceOptions<T> {
@@ -126,7 +132,7 @@ export interface BatchOptions extends CallOptions {
 
 const writingSteps: ReadonlySet<RawStep['word']> = new Set(['SET', 'PEXPIRE', 'DEL', 'INCRBY', 'COMMAND']);
 /** Maximum number of operations of one batch in flight at a time. */
-const batchWindow = 1024;
+const batchConcurrency = 1024;
 
 /**
  * A typed view of the keys with one prefix, created by `space`. It has its own codec, resolver and
@@ -137,7 +143,7 @@ export class Space<T> extends Collections {
   readonly #near: NearCache | undefined;
   readonly #codec: Codec<T>;
   readonly #merge: Resolver<T> | undefined;
-  readonly #terms: Terms;
+  readonly #policy: RequestPolicy;
   readonly #ttlMs: number | undefined;
 
   /** @param consistency the store's default consistency, if known; applies when `options` has none */
@@ -148,11 +154,11 @@ export class Space<T> extends Collections {
     options: SpaceOptions<T>,
     consistency?: Consistency,
   ) {
-    const terms = new Terms(store, options, consistency);
-    super(store, near, prefix, terms);
+    const policy = new RequestPolicy(store, options, consistency);
+    super(store, near, prefix, policy);
     this.#store = store;
     this.#near = near;
-    this.#terms = terms;
+    this.#policy = policy;
     this.#codec = options.codec;
     this.#merge = options.merge;
     this.#ttlMs = options.ttlMs;
@@ -167,19 +173,19 @@ export class Space<T> extends Collections {
    *   return the newest
    */
   async get(key: string, options?: GetOptions<T>): Promise<T | undefined> {
-    checkNames(options, CALL_NAMES);
-    const full = this.#full(key);
-    const near = this.#nearFor(full, options);
-    const cached = near?.get(full);
+    checkOptionNames(options, CALL_NAMES);
+    const fullKey = this.#fullKey(key);
+    const near = this.#nearCacheFor(fullKey, options);
+    const cached = near?.get(fullKey);
     if (cached !== undefined) {
-      this.#store.tally.nearHits += 1;
+      this.#store.counters.nearHits += 1;
       return this.#decode(cached);
     }
     const merge = options?.merge ?? this.#merge;
-    if (merge !== undefined) return this.#getMerged(full, merge, options, near);
-    const prefix = this.#terms.prefixOf(options);
-    if (near === undefined) return this.#decode(await this.#store.get(prefix, full, options));
-    return this.#decode(await this.#getNear(near, full, prefix, options));
+    if (merge !== undefined) return this.#getMerged(fullKey, merge, options, near);
+    const prefix = this.#policy.consistencyOf(options);
+    if (near === undefined) return this.#decode(await this.#store.get(prefix, fullKey, options));
+    return this.#decode(await this.#getThroughCache(near, fullKey, prefix, options));
   }
 
   /**
@@ -187,18 +193,18 @@ export class Space<T> extends Collections {
    * it replaces only the versions in `context`, so without a context it adds a sibling.
    */
   put(key: string, value: T, options?: PutOptions): Promise<void> {
-    return this.#write(key, options, (full, prefix, isRepeatable) => {
+    return this.#write(key, options, (fullKey, prefix, isRepeatable) => {
       const context = options?.context;
       const ttlMs = options?.ttlMs ?? this.#ttlMs;
       checkTtl(ttlMs);
-      return this.#store.put(prefix, full, this.#encode(value), { context, ttlMs, isRepeatable }, options);
+      return this.#store.put(prefix, fullKey, this.#encode(value), { context, ttlMs, isRepeatable }, options);
     });
   }
 
   /** Deletes a key. Succeeds if the key does not exist. */
   delete(key: string, options?: WriteOptions): Promise<void> {
-    return this.#write(key, options, (full, prefix, isRepeatable) =>
-      this.#store.delete(prefix, full, { context: options?.context, isRepeatable }, options),
+    return this.#write(key, options, (fullKey, prefix, isRepeatable) =>
+      this.#store.delete(prefix, fullKey, { context: options?.context, isRepeatable }, options),
     );
   }
 
@@ -207,8 +213,8 @@ export class Space<T> extends Collections {
    * the near cache.
    */
   async getVersions(key: string, options?: VersionsOptions): Promise<Versions<T>> {
-    checkNames(options, CALL_NAMES);
-    const raw = await this.#rawVersions(this.#full(key), options);
+    checkOptionNames(options, CALL_NAMES);
+    const raw = await this.#rawVersions(this.#fullKey(key), options);
     return { values: raw.values.map((value) => this.#decode(value)!), context: raw.context };
   }
 
@@ -221,11 +227,11 @@ export class Space<T> extends Collections {
    * @returns the value written
    */
   async update(key: string, change: (value: T | undefined) => T, options?: UpdateOptions<T>): Promise<T> {
-    checkNames(options, CALL_NAMES);
-    const full = this.#full(key);
-    const limits = shared(options, this.#store.deadlineMs);
-    const { values, context } = await this.#rawVersions(full, limits());
-    const value = change(this.#merged(full, values, options?.merge ?? this.#merge));
+    checkOptionNames(options, CALL_NAMES);
+    const fullKey = this.#fullKey(key);
+    const limits = sharedDeadline(options, this.#store.deadlineMs);
+    const { values, context } = await this.#rawVersions(fullKey, limits());
+    const value = change(this.#mergeSiblings(fullKey, values, options?.merge ?? this.#merge));
     await this.put(key, value, { ...limits(), context });
     return value;
   }
@@ -237,32 +243,32 @@ export class Space<T> extends Collections {
    * @returns one result per operation, in the same order
    */
   async batch(operations: readonly BatchOperation<T>[], options?: BatchOptions): Promise<BatchResult<T>[]> {
-    checkNames(options, CALL_NAMES);
-    const limits = shared(options, this.#store.deadlineMs);
+    checkOptionNames(options, CALL_NAMES);
+    const limits = sharedDeadline(options, this.#store.deadlineMs);
     const results: BatchResult<T>[] = new Array(operations.length);
     let next = 0;
     const work = async (): Promise<void> => {
       while (next < operations.length) {
-        const line = next++;
-        results[line] = await this.#runOne(operations[line]!, limits());
+        const index = next++;
+        results[index] = await this.#runOne(operations[index]!, limits());
       }
     };
     // Bound the concurrency, so that a large batch neither exceeds `callsMax` nor starves other calls.
-    await Promise.all(Array.from({ length: Math.min(batchWindow, operations.length) }, work));
+    await Promise.all(Array.from({ length: Math.min(batchConcurrency, operations.length) }, work));
     return results;
   }
 
   async #runOne(operation: BatchOperation<T>, options: BatchOptions): Promise<BatchResult<T>> {
     try {
-      return { ok: true, value: await this.#runLine(operation, options) };
+      return { ok: true, value: await this.#runOperation(operation, options) };
     } catch (error) {
       if (error instanceof DureError) return { ok: false, error };
       throw error;
     }
   }
 
-  async #runLine(operation: BatchOperation<T>, options: BatchOptions): Promise<T | undefined> {
-    checkNames(operation, LINE_NAMES);
+  async #runOperation(operation: BatchOperation<T>, options: BatchOptions): Promise<T | undefined> {
+    checkOptionNames(operation, BATCH_OPERATION_NAMES);
     if ('get' in operation) return this.get(operation.get, options);
     if ('put' in operation) {
       const { put, value, ttlMs, context } = operation;
@@ -295,7 +301,7 @@ export class Space<T> extends Collections {
     work: readonly TransactionOperation<T>[] | ((transaction: Transaction<T>) => unknown),
     options: TransactionOptions<T> = {},
   ): Promise<unknown> {
-    checkNames(options, CALL_NAMES);
+    checkOptionNames(options, CALL_NAMES);
     const host = this.#transactionHost();
     if (typeof work === 'function') return transactFunction(host, work, options);
     if (!Array.isArray(work)) throw invalid('a transaction takes a list of operations, or a function');
@@ -321,17 +327,18 @@ export class Space<T> extends Collections {
       deadlineMs: this.#store.deadlineMs,
       isOneSlot: this.#store.isOneSlot,
       ttlMs: this.#ttlMs,
-      full: (key) => this.#full(key),
+      fullKey: (key) => this.#fullKey(key),
       encode: (value) => this.#encode(value),
       decode: (bytes) => this.#decode(bytes),
-      versions: (full, options) => this.#rawVersions(full, options),
-      merged: (full, values, { merge = this.#merge }) => this.#merged(full, values, merge),
+      versions: (fullKey, options) => this.#rawVersions(fullKey, options),
+      mergeSiblings: (fullKey, values, { merge = this.#merge }) =>
+        this.#mergeSiblings(fullKey, values, merge),
       transact: async (steps, options) => {
         const isRead = steps.every(({ word }) => !writingSteps.has(word));
         const written = isRead ? [] : steps.map(({ key }) => key);
         for (const key of written) this.#near?.invalidate(key);
         try {
-          return await this.#store.transact(this.#terms.prefixOf(options), steps, isRead, options);
+          return await this.#store.transact(this.#policy.consistencyOf(options), steps, isRead, options);
         } finally {
           for (const key of written) this.#near?.invalidate(key);
         }
@@ -344,7 +351,7 @@ export class Space<T> extends Collections {
    * the scan is returned at least once. Keys are decoded as UTF-8.
    */
   async *scan(options: ScanOptions = {}): AsyncGenerator<string, void, undefined> {
-    checkNames(options, SCAN_NAMES);
+    checkOptionNames(options, SCAN_NAMES);
     const { count = 1000, prefix = '' } = options;
     if (!Number.isSafeInteger(count) || count < 1) throw invalid('count must be a positive integer');
     let cursor = '0';
@@ -355,78 +362,82 @@ export class Space<T> extends Collections {
     } while (cursor !== '0');
   }
 
-  #full(key: string): string {
+  #fullKey(key: string): string {
     if (typeof key !== 'string') throw invalid('a key must be a string');
     return this.prefix.length === 0 ? key : this.prefix + key;
   }
 
   /** Returns the near cache, or undefined if this read must bypass it. */
-  #nearFor(full: string, options: GetOptions<T> | undefined): NearCache | undefined {
+  #nearCacheFor(fullKey: string, options: GetOptions<T> | undefined): NearCache | undefined {
     if (this.#near === undefined || options?.fresh === true || options?.consistency !== undefined) return;
-    if (this.#terms.isStrictFor(full, undefined) || this.#store.isAtHand?.(full) === true) return;
+    if (this.#policy.isStrictFor(fullKey, undefined) || this.#store.isLocal?.(fullKey) === true) return;
     return this.#near;
   }
 
-  #rawVersions(full: string, options: VersionsOptions | undefined): Promise<RawVersions> {
-    return this.#store.getVersions(this.#terms.prefixOf(options), full, options);
+  #rawVersions(fullKey: string, options: VersionsOptions | undefined): Promise<RawVersions> {
+    return this.#store.getVersions(this.#policy.consistencyOf(options), fullKey, options);
   }
 
   async #getMerged(
-    full: string,
+    fullKey: string,
     merge: Resolver<T>,
     options: GetOptions<T> | undefined,
     near: NearCache | undefined,
   ): Promise<T | undefined> {
-    if (near !== undefined) this.#store.tally.nearMisses += 1;
-    const pending = near?.begin(full);
-    const limits = shared(options, this.#store.deadlineMs);
+    if (near !== undefined) this.#store.counters.nearMisses += 1;
+    const pending = near?.begin(fullKey);
+    const limits = sharedDeadline(options, this.#store.deadlineMs);
     let raw: RawVersions | undefined;
     try {
-      raw = await this.#rawVersions(full, limits());
+      raw = await this.#rawVersions(fullKey, limits());
     } finally {
       // Do not cache siblings: they are about to be replaced.
       const single = raw === undefined || raw.values.length > 1 ? undefined : (raw.values[0] ?? null);
       if (pending !== undefined) near!.finish(pending, single);
     }
     const { values, context } = raw;
-    const value = this.#merged(full, values, merge);
-    if (values.length > 1) await this.#writeBack(full, value!, context, limits());
+    const value = this.#mergeSiblings(fullKey, values, merge);
+    if (values.length > 1) await this.#writeBack(fullKey, value!, context, limits());
     return value;
   }
 
-  #merged(full: string, values: readonly Uint8Array[], merge: Resolver<T> | undefined): T | undefined {
+  #mergeSiblings(
+    fullKey: string,
+    values: readonly Uint8Array[],
+    merge: Resolver<T> | undefined,
+  ): T | undefined {
     if (values.length <= 1) return this.#decode(values[0] ?? null);
     if (merge === undefined) {
-      const message = `${full} has ${values.length} values, written concurrently: give \`merge\`, or use getVersions`;
+      const message = `${fullKey} has ${values.length} values, written concurrently: give \`merge\`, or use getVersions`;
       throw new DureError('SIBLINGS', 'none', false, message);
     }
     const decoded = values.map((value) => this.#decode(value)!);
     try {
       return merge(decoded);
     } catch (error) {
-      throw new DureError('merge', 'none', false, `the resolver failed on ${full}: ${error}`, error);
+      throw new DureError('merge', 'none', false, `the resolver failed on ${fullKey}: ${error}`, error);
     }
   }
 
   async #writeBack(
-    full: string,
+    fullKey: string,
     value: T,
     context: Context,
     options: GetOptions<T> | undefined,
   ): Promise<void> {
-    const { tally } = this.#store;
+    const { counters } = this.#store;
     try {
-      await this.put(full.slice(this.prefix.length), value, {
+      await this.put(fullKey.slice(this.prefix.length), value, {
         signal: options?.signal,
         deadlineMs: options?.deadlineMs,
         consistency: options?.consistency,
         context,
       });
-      tally.mergesWritten += 1;
+      counters.mergesWritten += 1;
     } catch (error) {
       if (!(error instanceof DureError)) throw error;
       // The siblings remain, and the next reader merges them.
-      tally.mergesFailed += 1;
+      counters.mergesFailed += 1;
     }
   }
 
@@ -434,30 +445,30 @@ export class Space<T> extends Collections {
    * Reads a key after a near cache miss. Joins an in-flight read of the key if there is one, and caches the
    * result.
    */
-  async #getNear(
+  async #getThroughCache(
     near: NearCache,
-    full: string,
-    prefix: Prefix,
+    fullKey: string,
+    prefix: ConsistencyArgs,
     options: GetOptions<T> | undefined,
   ): Promise<Uint8Array | null> {
-    const { tally } = this.#store;
-    const flight = near.shared(full);
-    if (flight !== undefined) {
-      tally.nearShared += 1;
-      const limits = shared(options, this.#store.deadlineMs);
+    const { counters } = this.#store;
+    const inFlight = near.inFlightRead(fullKey);
+    if (inFlight !== undefined) {
+      counters.nearShared += 1;
+      const limits = sharedDeadline(options, this.#store.deadlineMs);
       try {
-        return await within(flight, limits().deadlineMs, options?.signal);
+        return await withDeadline(inFlight, limits().deadlineMs, options?.signal);
       } catch (error) {
-        if (error instanceof OwnLimitError) throw error;
+        if (error instanceof CallerLimitError) throw error;
         // The shared read may have failed on its own caller's deadline or signal, so try again with ours.
-        return this.#getNear(near, full, prefix, limits());
+        return this.#getThroughCache(near, fullKey, prefix, limits());
       }
     }
-    tally.nearMisses += 1;
-    const pending = near.begin(full, () => this.#store.get(prefix, full, options));
+    counters.nearMisses += 1;
+    const pending = near.begin(fullKey, () => this.#store.get(prefix, fullKey, options));
     let value: Uint8Array | null | undefined;
     try {
-      value = await pending.answer!;
+      value = await pending.result!;
       return value;
     } finally {
       near.finish(pending, value);
@@ -467,15 +478,15 @@ export class Space<T> extends Collections {
   async #write(
     key: string,
     options: WriteOptions | undefined,
-    write: (full: string, prefix: Prefix, isRepeatable: boolean) => Promise<void>,
+    write: (fullKey: string, prefix: ConsistencyArgs, isRepeatable: boolean) => Promise<void>,
   ): Promise<void> {
-    checkNames(options, CALL_NAMES);
-    const full = this.#full(key);
-    this.#near?.invalidate(full);
+    checkOptionNames(options, CALL_NAMES);
+    const fullKey = this.#fullKey(key);
+    this.#near?.invalidate(fullKey);
     try {
-      await write(full, this.#terms.prefixOf(options), this.#terms.isRepeatable(full, options));
+      await write(fullKey, this.#policy.consistencyOf(options), this.#policy.isRepeatable(fullKey, options));
     } finally {
-      this.#near?.invalidate(full);
+      this.#near?.invalidate(fullKey);
     }
   }
 

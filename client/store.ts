@@ -7,18 +7,18 @@
 import type { RespValue } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
 import type {
-  Prefix,
+  BlockingCommand,
+  ConsistencyArgs,
   RawCommand,
   RawStep,
-  RawTransacted,
+  RawTransactionResult,
   RawVersions,
   ScanPage,
-  WaitingCommand,
-  WriteWords,
+  WriteParams,
 } from './operations.ts';
 
 /** The counters that a `Space` increments. */
-export interface SpaceTally {
+export interface SpaceCounters {
   nearHits: number;
   nearMisses: number;
   nearShared: number;
@@ -33,30 +33,38 @@ export interface SpaceTally {
 export interface Store {
   /** Default deadline of a call. */
   readonly deadlineMs: number;
-  readonly tally: SpaceTally;
+  readonly counters: SpaceCounters;
   /** True if all keys are in one slot regardless of their names, as in a database other than 0. */
   readonly isOneSlot: boolean;
   /** Returns true if the key's policy is known to use a strict quorum. */
   isStrict?(key: string): boolean;
   /** Returns true if this process holds a replica of the key, which makes caching it pointless. */
-  isAtHand?(key: string): boolean;
+  isLocal?(key: string): boolean;
   /**
    * Returns the value of a key, or null. The store owns the bytes, which are valid until the next event-loop
    * iteration.
    */
-  get(prefix: Prefix, key: string, options: CallOptions | undefined): Promise<Uint8Array | null>;
-  getVersions(prefix: Prefix, key: string, options: CallOptions | undefined): Promise<RawVersions>;
+  get(
+    consistency: ConsistencyArgs,
+    key: string,
+    options: CallOptions | undefined,
+  ): Promise<Uint8Array | null>;
+  getVersions(
+    consistency: ConsistencyArgs,
+    key: string,
+    options: CallOptions | undefined,
+  ): Promise<RawVersions>;
   put(
-    prefix: Prefix,
+    consistency: ConsistencyArgs,
     key: string,
     value: Uint8Array,
-    words: WriteWords,
+    params: WriteParams,
     options: CallOptions | undefined,
   ): Promise<void>;
   delete(
-    prefix: Prefix,
+    consistency: ConsistencyArgs,
     key: string,
-    words: Omit<WriteWords, 'ttlMs'>,
+    params: Omit<WriteParams, 'ttlMs'>,
     options: CallOptions | undefined,
   ): Promise<void>;
   /**
@@ -64,13 +72,17 @@ export interface Store {
    * @param isRepeatable true if it may be retried even when an earlier attempt may have been applied
    */
   transact(
-    prefix: Prefix,
+    consistency: ConsistencyArgs,
     steps: readonly RawStep[],
     isRepeatable: boolean,
     options: CallOptions | undefined,
-  ): Promise<RawTransacted>;
+  ): Promise<RawTransactionResult>;
   /** Executes a Redis command. The bytes of the reply are valid until the next event-loop iteration. */
-  ask(prefix: Prefix, command: RawCommand, options: CallOptions | undefined): Promise<RespValue>;
+  execute(
+    consistency: ConsistencyArgs,
+    command: RawCommand,
+    options: CallOptions | undefined,
+  ): Promise<RespValue>;
   /**
    * Executes a blocking command. Aborting `signal` loses no element: either nothing was popped, or the popped
    * element is returned.
@@ -80,8 +92,8 @@ export interface Store {
    *   element
    */
   wait(
-    prefix: Prefix,
-    command: WaitingCommand,
+    consistency: ConsistencyArgs,
+    command: BlockingCommand,
     waitMs: number,
     signal: AbortSignal | undefined,
   ): Promise<RespValue>;

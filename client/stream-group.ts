@@ -6,11 +6,11 @@
 import type { RespValue } from '../src/resp/value.ts';
 import type { ChangeOptions, ReadOptions, WaitOptions } from './collection.ts';
 import { listOf, numberOf } from './collection.ts';
-import type { Word } from './connection.ts';
+import type { Argument } from './connection.ts';
 import type { Consistency } from './consistency.ts';
 import { DureError, invalid } from './errors.ts';
-import { CONSUME_NAMES, checkNames } from './names.ts';
-import type { WaitingCommand } from './operations.ts';
+import { CONSUME_NAMES, checkOptionNames } from './names.ts';
+import type { BlockingCommand } from './operations.ts';
 
 /** An entry of a stream. */
 export interface StreamEntry<F> {
@@ -42,19 +42,23 @@ export interface ConsumeOptions {
 /** The stream operations that a group uses. */
 export interface StreamCalls<F> {
   readonly key: string;
-  read(words: readonly Word[], options: ReadOptions | undefined): Promise<RespValue>;
+  read(args: readonly Argument[], options: ReadOptions | undefined): Promise<RespValue>;
   change(
-    words: readonly Word[],
+    args: readonly Argument[],
     isIdempotent: boolean,
     options: ChangeOptions | undefined,
   ): Promise<RespValue>;
-  wait(command: Omit<WaitingCommand, 'key'>, options: WaitOptions, goesOn: boolean): Promise<RespValue>;
+  wait(
+    command: Omit<BlockingCommand, 'key'>,
+    options: WaitOptions,
+    retryOnUnknown: boolean,
+  ): Promise<RespValue>;
   entriesOf(reply: RespValue | undefined): StreamEntry<F>[];
   entriesRead(reply: RespValue): StreamEntry<F>[];
 }
 
 /** Delay before retrying after a transient failure. */
-const againMs = 100;
+const retryDelayMs = 100;
 
 /**
  * A consumer group, which delivers each entry of a stream to one consumer, at least once. Created by
@@ -81,34 +85,34 @@ export class StreamGroup<F> {
     consumer: string,
     options: ConsumeOptions = {},
   ): AsyncGenerator<StreamEntry<F>, void, undefined> {
-    checkNames(options, CONSUME_NAMES);
+    checkOptionNames(options, CONSUME_NAMES);
     const { claimAfterMs = 60_000, begin = 'start', signal, consistency } = options;
     if (!Number.isSafeInteger(claimAfterMs) || claimAfterMs < 1) {
       throw invalid('claimAfterMs must be a positive integer of milliseconds');
     }
-    const terms = { consistency };
-    await this.#make(begin, terms);
+    const callOptions = { consistency };
+    await this.#create(begin, callOptions);
     /** When to next look for entries abandoned by other consumers. */
     let claimAt = 0;
     while (signal?.aborted !== true) {
       let entry: StreamEntry<F> | undefined;
       try {
         if (performance.now() >= claimAt) {
-          entry = await this.#claim(consumer, claimAfterMs, terms);
+          entry = await this.#claim(consumer, claimAfterMs, callOptions);
           if (entry === undefined) claimAt = performance.now() + claimAfterMs / 4;
         }
         const waitMs = Math.max(1, claimAt - performance.now());
-        entry ??= await this.#next(consumer, { ...terms, signal, waitMs });
+        entry ??= await this.#next(consumer, { ...callOptions, signal, waitMs });
       } catch (error) {
         if (!(error instanceof DureError)) throw error;
         if (error.code === 'aborted') return;
         // NOGROUP: the stream was deleted with its groups, so recreate the group.
         if (error.code !== 'NOGROUP') throw error;
-        await this.#make('start', terms);
+        await this.#create('start', callOptions);
       }
       if (entry === undefined) continue;
       yield entry;
-      await patiently(() => this.acknowledge([entry.id], terms));
+      await retryUntilDone(() => this.acknowledge([entry.id], callOptions));
     }
   }
 
@@ -127,13 +131,13 @@ export class StreamGroup<F> {
     return numberOf(listOf(reply)[0]);
   }
 
-  async #make(begin: 'start' | 'new', terms: ReadOptions): Promise<void> {
+  async #create(begin: 'start' | 'new', callOptions: ReadOptions): Promise<void> {
     if (begin !== 'start' && begin !== 'new') throw invalid('begin must be `start` or `new`');
     const from = begin === 'start' ? '0' : '$';
-    const words = ['XGROUP', 'CREATE', this.#stream.key, this.name, from, 'MKSTREAM'];
-    await patiently(async () => {
+    const args = ['XGROUP', 'CREATE', this.#stream.key, this.name, from, 'MKSTREAM'];
+    await retryUntilDone(async () => {
       try {
-        await this.#stream.change(words, true, terms);
+        await this.#stream.change(args, true, callOptions);
       } catch (error) {
         if (!(error instanceof DureError) || error.code !== 'BUSYGROUP') throw error;
       }
@@ -144,9 +148,9 @@ export class StreamGroup<F> {
   async #claim(
     consumer: string,
     claimAfterMs: number,
-    terms: ReadOptions,
+    callOptions: ReadOptions,
   ): Promise<StreamEntry<F> | undefined> {
-    const words = [
+    const args = [
       'XAUTOCLAIM',
       this.#stream.key,
       this.name,
@@ -156,31 +160,31 @@ export class StreamGroup<F> {
       'COUNT',
       '1',
     ];
-    return patiently(async () => {
-      const [, claimed] = listOf(await this.#stream.change(words, false, terms));
+    return retryUntilDone(async () => {
+      const [, claimed] = listOf(await this.#stream.change(args, false, callOptions));
       return this.#stream.entriesOf(claimed)[0];
     });
   }
 
   async #next(consumer: string, options: WaitOptions): Promise<StreamEntry<F> | undefined> {
-    const wordsFor = (ms: number): readonly Word[] => [
+    const argsFor = (ms: number): readonly Argument[] => [
       ...['XREADGROUP', 'GROUP', this.name, consumer, 'COUNT', '1', 'BLOCK', String(ms)],
       ...['STREAMS', this.#stream.key, '>'],
     ];
     // If the reply is lost, the entry stays pending and is claimed later.
-    return this.#stream.entriesRead(await this.#stream.wait({ isWrite: true, wordsFor }, options, true))[0];
+    return this.#stream.entriesRead(await this.#stream.wait({ isWrite: true, argsFor }, options, true))[0];
   }
 }
 
 /** Retries a call indefinitely while it fails with a retryable error or an unknown outcome. */
-async function patiently<T>(call: () => Promise<T>): Promise<T> {
+async function retryUntilDone<T>(call: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
       return await call();
     } catch (error) {
-      const mayPass = error instanceof DureError && (error.retryable || error.outcome === 'unknown');
-      if (!mayPass) throw error;
-      await new Promise((resolve) => setTimeout(resolve, againMs));
+      const isTransient = error instanceof DureError && (error.retryable || error.outcome === 'unknown');
+      if (!isTransient) throw error;
+      await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
     }
   }
 }

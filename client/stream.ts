@@ -7,18 +7,18 @@ import type { RespValue } from '../src/resp/value.ts';
 import {
   type ChangeOptions,
   Collection,
+  formatInteger,
   listOf,
   nameOf,
   numberOf,
   type ReadOptions,
   textOf,
   untilAborted,
-  wholeText,
 } from './collection.ts';
-import type { Word } from './connection.ts';
+import type { Argument } from './connection.ts';
 import { invalid } from './errors.ts';
 import type { FieldOf } from './hash.ts';
-import { ADD_NAMES, checkNames, FOLLOW_NAMES, RANGE_NAMES } from './names.ts';
+import { ADD_NAMES, checkOptionNames, FOLLOW_NAMES, RANGE_NAMES } from './names.ts';
 import { type StreamEntry, StreamGroup } from './stream-group.ts';
 
 export interface AddOptions extends ChangeOptions {
@@ -65,9 +65,9 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
    * @returns the ID of the entry
    */
   async add(fields: F, options: AddOptions = {}): Promise<string> {
-    checkNames(options, ADD_NAMES);
+    checkOptionNames(options, ADD_NAMES);
     const { maxLength, ...rest } = options;
-    const trim = maxLength === undefined ? [] : ['MAXLEN', wholeText('maxLength', maxLength)];
+    const trim = maxLength === undefined ? [] : ['MAXLEN', formatInteger('maxLength', maxLength)];
     const pairs = Object.entries(fields).flatMap(([name, value]) => [name, this.encode(value)]);
     if (pairs.length === 0) throw invalid('an entry must have at least one field');
     return textOf(await this.change(['XADD', this.key, ...trim, '*', ...pairs], false, rest));
@@ -75,12 +75,12 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
 
   /** Returns the entries in a range of IDs, by default all of them (XRANGE, XREVRANGE). */
   async entries(range: EntryRange = {}): Promise<StreamEntry<F>[]> {
-    checkNames(range, RANGE_NAMES);
+    checkOptionNames(range, RANGE_NAMES);
     const { from = '-', to = '+', order = 'oldest', limit, ...options } = range;
     if (order !== 'oldest' && order !== 'newest') throw invalid('order must be `oldest` or `newest`');
-    const way = order === 'oldest' ? ['XRANGE', this.key, from, to] : ['XREVRANGE', this.key, to, from];
-    const count = limit === undefined ? [] : ['COUNT', wholeText('limit', limit)];
-    return this.#entriesOf(await this.read([...way, ...count], options));
+    const rangeArgs = order === 'oldest' ? ['XRANGE', this.key, from, to] : ['XREVRANGE', this.key, to, from];
+    const count = limit === undefined ? [] : ['COUNT', formatInteger('limit', limit)];
+    return this.#entriesOf(await this.read([...rangeArgs, ...count], options));
   }
 
   /**
@@ -97,7 +97,7 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
    * receives every entry.
    */
   async *follow(options: FollowOptions = {}): AsyncGenerator<StreamEntry<F>, void, undefined> {
-    checkNames(options, FOLLOW_NAMES);
+    checkOptionNames(options, FOLLOW_NAMES);
     const { after, signal, consistency } = options;
     let last = after === 'start' ? '0-0' : after;
     if (last === undefined) {
@@ -105,12 +105,12 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
       last = newest?.id ?? '0-0';
     }
     const page = async (): Promise<readonly StreamEntry<F>[]> => {
-      const wordsFor = (ms: number): readonly Word[] => [
+      const argsFor = (ms: number): readonly Argument[] => [
         ...['XREAD', 'COUNT', String(pageMax), 'BLOCK', String(ms)],
         ...['STREAMS', this.key, last!],
       ];
       const reply = await this.wait(
-        { isWrite: false, wordsFor },
+        { isWrite: false, argsFor },
         { waitMs: Infinity, signal, consistency },
         true,
       );
@@ -132,9 +132,9 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
     return new StreamGroup(
       {
         key: this.key,
-        read: (words, options) => this.read(words, options),
-        change: (words, isIdempotent, options) => this.change(words, isIdempotent, options),
-        wait: (command, options, goesOn) => this.wait(command, options, goesOn),
+        read: (args, options) => this.read(args, options),
+        change: (args, isIdempotent, options) => this.change(args, isIdempotent, options),
+        wait: (command, options, retryOnUnknown) => this.wait(command, options, retryOnUnknown),
         entriesOf: (reply) => this.#entriesOf(reply),
         entriesRead: (reply) => this.#entriesRead(reply),
       },

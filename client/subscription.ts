@@ -6,7 +6,7 @@
 import { utf8Bytes, utf8Text } from '../src/base/bytes.ts';
 import type { Codec } from './codec.ts';
 import { DureError, invalid } from './errors.ts';
-import { checkNames, SUBSCRIBE_NAMES, TOPICS_NAMES } from './names.ts';
+import { checkOptionNames, SUBSCRIBE_NAMES, TOPICS_NAMES } from './names.ts';
 
 /** A message received by a subscription. */
 export interface Message<M> {
@@ -45,9 +45,9 @@ export interface SubscribeOptions<M> {
 export type MessageListener<M> = (message: Message<M>) => void;
 
 /** Estimated memory overhead of a buffered message. */
-const messageBytes = 100;
+const messageOverheadBytes = 100;
 
-const anyCodec: Codec<unknown> = {
+const defaultCodec: Codec<unknown> = {
   encode: (value) => utf8Bytes(JSON.stringify(value)),
   decode: (bytes) => {
     const text = utf8Text(bytes);
@@ -65,7 +65,7 @@ const anyCodec: Codec<unknown> = {
  */
 export function encodeMessage<M>(value: M, codec: Codec<M> | undefined): Uint8Array {
   try {
-    return (codec ?? (anyCodec as Codec<M>)).encode(value);
+    return (codec ?? (defaultCodec as Codec<M>)).encode(value);
   } catch (error) {
     throw new DureError('codec', 'fail', false, `the message cannot be encoded: ${error}`, error);
   }
@@ -88,7 +88,7 @@ function namedTopics(topics: Topics): NamedTopics {
   if (typeof topics === 'string') named = { channels: [topics], patterns: [] };
   else if (isList(topics)) named = { channels: topics, patterns: [] };
   else {
-    checkNames(topics, TOPICS_NAMES);
+    checkOptionNames(topics, TOPICS_NAMES);
     const { channels = [], patterns = [] } = topics as Exclude<Topics, string | readonly string[]>;
     if (isList(channels) && isList(patterns)) named = { channels, patterns };
   }
@@ -96,7 +96,7 @@ function namedTopics(topics: Topics): NamedTopics {
   throw invalid('nothing to subscribe to: give a channel, a list of them, or { channels, patterns }');
 }
 
-interface Waiting<M> {
+interface PendingNext<M> {
   readonly resolve: (result: IteratorResult<Message<M>, undefined>) => void;
   readonly reject: (error: DureError) => void;
 }
@@ -115,7 +115,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
   /** Messages received but not yet consumed. */
   readonly #messages: { readonly message: Message<Uint8Array>; readonly bytes: number }[] = [];
   #bytes = 0;
-  readonly #waiting: Waiting<M>[] = [];
+  readonly #waiting: PendingNext<M>[] = [];
   #isEnded = false;
   #failure: DureError | undefined = undefined;
   /** Set by the creator of the subscription, and called when it ends. */
@@ -123,9 +123,9 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
 
   /** Use `subscribe` to create a subscription. */
   constructor(topics: Topics, listener: MessageListener<M> | undefined, options: SubscribeOptions<M>) {
-    checkNames(options, SUBSCRIBE_NAMES);
+    checkOptionNames(options, SUBSCRIBE_NAMES);
     this.topics = namedTopics(topics);
-    this.#codec = options.codec ?? (anyCodec as Codec<M>);
+    this.#codec = options.codec ?? (defaultCodec as Codec<M>);
     this.#options = options;
     this.#listener = listener;
     const { signal } = options;
@@ -168,7 +168,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
 
   /** Reports a gap in delivery by calling `onGap`. */
   missed(): void {
-    if (!this.#isEnded) this.#call(() => this.#options.onGap?.());
+    if (!this.#isEnded) this.#runCallback(() => this.#options.onGap?.());
   }
 
   /**
@@ -179,15 +179,15 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
     if (this.#isEnded) return;
     const message = { channel, pattern, value };
     if (this.#listener !== undefined) {
-      this.#call(() => this.#listener!(this.#decoded(message)));
+      this.#runCallback(() => this.#listener!(this.#decode(message)));
       return;
     }
     const waiting = this.#waiting.shift();
     if (waiting !== undefined) {
-      this.#give(message, waiting);
+      this.#deliver(message, waiting);
       return;
     }
-    const bytes = value.length + channel.length + messageBytes;
+    const bytes = value.length + channel.length + messageOverheadBytes;
     const { waitingBytesMax = 16 * 1024 * 1024 } = this.#options;
     this.#messages.push({ message, bytes });
     this.#bytes += bytes;
@@ -197,9 +197,9 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
   }
 
   /** Runs an application callback. As with event listeners, an exception is rethrown as an uncaught one. */
-  #call(act: () => void): void {
+  #runCallback(callback: () => void): void {
     try {
-      act();
+      callback();
     } catch (error) {
       queueMicrotask(() => {
         throw error;
@@ -207,7 +207,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
     }
   }
 
-  #decoded({ channel, pattern, value }: Message<Uint8Array>): Message<M> {
+  #decode({ channel, pattern, value }: Message<Uint8Array>): Message<M> {
     try {
       return { channel, pattern, value: this.#codec.decode(value) };
     } catch (error) {
@@ -221,9 +221,9 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
     }
   }
 
-  #give(message: Message<Uint8Array>, { resolve, reject }: Waiting<M>): void {
+  #deliver(message: Message<Uint8Array>, { resolve, reject }: PendingNext<M>): void {
     try {
-      resolve({ done: false, value: this.#decoded(message) });
+      resolve({ done: false, value: this.#decode(message) });
     } catch (error) {
       reject(error as DureError);
     }
@@ -234,7 +234,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
       const first = this.#messages.shift();
       if (first !== undefined) {
         this.#bytes -= first.bytes;
-        this.#give(first.message, { resolve, reject });
+        this.#deliver(first.message, { resolve, reject });
       } else if (this.#failure !== undefined) reject(this.#failure);
       else if (this.#isEnded) resolve(done);
       else this.#waiting.push({ resolve, reject });

@@ -3,15 +3,15 @@
  * and the store.
  */
 
-import { type Consistency, consistencyWords, isStrict } from './consistency.ts';
-import type { Prefix } from './operations.ts';
+import { type Consistency, consistencyArgs, isStrict } from './consistency.ts';
+import type { ConsistencyArgs } from './operations.ts';
 import type { Store } from './store.ts';
 
-const noPrefix: Prefix = [];
+const noOverride: ConsistencyArgs = [];
 
-export class Terms {
+export class RequestPolicy {
   readonly #store: Store;
-  readonly #words: Prefix;
+  readonly #args: ConsistencyArgs;
   readonly #repeatWrites: boolean | undefined;
   /** Undefined if the key's policy decides. */
   readonly #isStrict: boolean | undefined;
@@ -23,18 +23,18 @@ export class Terms {
   constructor(
     store: Store,
     own: { readonly consistency?: Consistency | undefined; readonly repeatWrites?: boolean | undefined },
-    ofStore: Consistency | undefined,
+    storeConsistency: Consistency | undefined,
   ) {
     this.#store = store;
-    this.#words = own.consistency === undefined ? noPrefix : consistencyWords(own.consistency);
+    this.#args = own.consistency === undefined ? noOverride : consistencyArgs(own.consistency);
     this.#repeatWrites = own.repeatWrites;
-    const said = own.consistency ?? ofStore;
-    this.#isStrict = said === undefined ? undefined : isStrict(said);
+    const effective = own.consistency ?? storeConsistency;
+    this.#isStrict = effective === undefined ? undefined : isStrict(effective);
   }
 
   /** Returns the consistency override to send with a command. */
-  prefixOf(options: { readonly consistency?: Consistency | undefined } | undefined): Prefix {
-    return options?.consistency === undefined ? this.#words : consistencyWords(options.consistency);
+  consistencyOf(options: { readonly consistency?: Consistency | undefined } | undefined): ConsistencyArgs {
+    return options?.consistency === undefined ? this.#args : consistencyArgs(options.consistency);
   }
 
   /** Returns true if a write of the key may be retried when its outcome is unknown. */

@@ -18,25 +18,25 @@ export class Topology {
   readonly nodes: readonly string[];
   readonly #lists: readonly (readonly string[])[];
   /** Index into `#lists`, keyed by the list's joined addresses. */
-  readonly #places: ReadonlyMap<string, number>;
+  readonly #listIndexes: ReadonlyMap<string, number>;
   /** Index into `#lists` for each slot. */
   readonly #listOf: Uint16Array;
 
   constructor(ranges: readonly { from: number; to: number; nodes: readonly string[] }[]) {
     const lists: (readonly string[])[] = [[]];
     const listOf = new Uint16Array(SLOT_COUNT);
-    const places = new Map([['', 0]]);
+    const listIndexes = new Map([['', 0]]);
     for (const { from, to, nodes } of ranges) {
-      const words = nodes.join(' ');
-      let list = places.get(words);
+      const joined = nodes.join(' ');
+      let list = listIndexes.get(joined);
       if (list === undefined) {
         list = lists.push(nodes) - 1;
-        places.set(words, list);
+        listIndexes.set(joined, list);
       }
       listOf.fill(list, from, to + 1);
     }
     this.#lists = lists;
-    this.#places = places;
+    this.#listIndexes = listIndexes;
     this.#listOf = listOf;
     this.nodes = [...new Set(lists.flat())].sort();
   }
@@ -48,9 +48,9 @@ export class Topology {
 
   /** Returns true if both maps have the same replicas for every slot. */
   equals(other: Topology): boolean {
-    const placeHere = new Int32Array(other.#lists.length);
-    for (const [words, place] of other.#places) placeHere[place] = this.#places.get(words) ?? -1;
-    return this.#listOf.every((place, slot) => place === placeHere[other.#listOf[slot]!]);
+    const indexHere = new Int32Array(other.#lists.length);
+    for (const [joined, index] of other.#listIndexes) indexHere[index] = this.#listIndexes.get(joined) ?? -1;
+    return this.#listOf.every((index, slot) => index === indexHere[other.#listOf[slot]!]);
   }
 }
 
@@ -68,23 +68,23 @@ function malformed(): DureError {
  * @param queriedHost used for a node that reports an empty host
  * @throws DureError `protocol`
  */
-export function readTopology(reply: RespValue, askedHost: string): Topology {
+export function readTopology(reply: RespValue, queriedHost: string): Topology {
   if (!Array.isArray(reply) || reply.length > rangesMax) throw malformed();
   const ranges = (reply as readonly RespValue[]).map((range) => {
     if (!Array.isArray(range) || range.length < 3) throw malformed();
     const [from, to, ...nodes] = range as readonly RespValue[];
     if (typeof from !== 'number' || typeof to !== 'number') throw malformed();
     if (!(from >= 0 && from <= to && to < SLOT_COUNT)) throw malformed();
-    return { from, to, nodes: nodes.map((node) => addressOf(node, askedHost)) };
+    return { from, to, nodes: nodes.map((node) => addressOf(node, queriedHost)) };
   });
   return new Topology(ranges);
 }
 
-function addressOf(node: RespValue, askedHost: string): string {
+function addressOf(node: RespValue, queriedHost: string): string {
   if (!Array.isArray(node)) throw malformed();
   const [host, port] = node as readonly RespValue[];
   if (typeof port !== 'number' || !(port > 0 && port < 65_536)) throw malformed();
-  const address = joinAddress(textOf(host) || askedHost, port);
+  const address = joinAddress(textOf(host) || queriedHost, port);
   if (splitAddress(address) === undefined) throw malformed();
   return address;
 }

@@ -7,16 +7,22 @@
  */
 
 import { utf8Bytes } from '../src/base/bytes.ts';
-import { packWords } from '../src/base/packed-words.ts';
+import { packArguments } from '../src/base/packed-words.ts';
 import { fullJitterMs } from './backoff.ts';
 import type { CallOptions } from './call.ts';
 import type { Consistency } from './consistency.ts';
 import { DureError, invalid } from './errors.ts';
-import { checkNames, STEP_NAMES } from './names.ts';
-import { type Context, checkTtl, type RawStep, type RawTransacted, type RawVersions } from './operations.ts';
+import { checkOptionNames, STEP_NAMES } from './names.ts';
+import {
+  type Context,
+  checkTtl,
+  type RawStep,
+  type RawTransactionResult,
+  type RawVersions,
+} from './operations.ts';
 import type { Resolver } from './resolver.ts';
 import { slotOfText } from './topology.ts';
-import { shared } from './within.ts';
+import { sharedDeadline } from './within.ts';
 
 /**
  * An operation on one element of a hash (`set`, `unset`), a list (`push`, `shift`) or a set (`add`,
@@ -78,12 +84,16 @@ export interface TransactionHost<T> {
   /** See `Store`. */
   readonly isOneSlot: boolean;
   /** Returns the key with the prefix of the space. */
-  full(key: string): string;
+  fullKey(key: string): string;
   encode(value: T): Uint8Array;
   decode(bytes: Uint8Array | null): T | undefined;
-  versions(full: string, options: TransactionOptions<T>): Promise<RawVersions>;
-  merged(full: string, values: readonly Uint8Array[], options: TransactionOptions<T>): T | undefined;
-  transact(steps: readonly RawStep[], options: TransactionOptions<T>): Promise<RawTransacted>;
+  versions(fullKey: string, options: TransactionOptions<T>): Promise<RawVersions>;
+  mergeSiblings(
+    fullKey: string,
+    values: readonly Uint8Array[],
+    options: TransactionOptions<T>,
+  ): T | undefined;
+  transact(steps: readonly RawStep[], options: TransactionOptions<T>): Promise<RawTransactionResult>;
   readonly ttlMs: number | undefined;
 }
 
@@ -110,23 +120,23 @@ function stepOfIncrement(key: string, by = 1): RawStep {
 }
 
 function stepsOf<T>(host: TransactionHost<T>, operation: TransactionOperation<T>): readonly RawStep[] {
-  checkNames(operation, STEP_NAMES);
-  if ('get' in operation) return [{ key: host.full(operation.get), word: 'GET' }];
+  checkOptionNames(operation, STEP_NAMES);
+  if ('get' in operation) return [{ key: host.fullKey(operation.get), word: 'GET' }];
   if ('put' in operation) {
-    return stepsOfPut(host, host.full(operation.put), operation.value, operation.ttlMs);
+    return stepsOfPut(host, host.fullKey(operation.put), operation.value, operation.ttlMs);
   }
-  if ('delete' in operation) return [{ key: host.full(operation.delete), word: 'DEL' }];
-  if ('increment' in operation) return [stepOfIncrement(host.full(operation.increment), operation.by)];
+  if ('delete' in operation) return [{ key: host.fullKey(operation.delete), word: 'DEL' }];
+  if ('increment' in operation) return [stepOfIncrement(host.fullKey(operation.increment), operation.by)];
   if (!('check' in operation)) return [stepOfElement(host, operation)];
-  const key = host.full(operation.check);
+  const key = host.fullKey(operation.check);
   if ('exists' in operation) return [{ key, word: operation.exists ? 'EXISTS' : 'ABSENT' }];
   if ('context' in operation) return [{ key, word: 'VERSION', argument: operation.context }];
   return [{ key, word: 'VALUE', argument: host.encode(operation.value) }];
 }
 
 function stepOfElement<T>(host: TransactionHost<T>, operation: ElementOperation<T>): RawStep {
-  const step = (key: string, name: string, ...words: readonly Uint8Array[]): RawStep => {
-    return { key: host.full(key), word: 'COMMAND', argument: packWords([utf8Bytes(name), ...words]) };
+  const step = (key: string, name: string, ...parts: readonly Uint8Array[]): RawStep => {
+    return { key: host.fullKey(key), word: 'COMMAND', argument: packArguments([utf8Bytes(name), ...parts]) };
   };
   if ('set' in operation) {
     return step(operation.set, 'HSET', utf8Bytes(operation.field), host.encode(operation.value));
@@ -142,10 +152,10 @@ function stepOfElement<T>(host: TransactionHost<T>, operation: ElementOperation<
 function checkSlot(steps: readonly RawStep[]): void {
   const [{ key: first } = { key: '' }] = steps;
   const slot = slotOfText(first);
-  const stray = steps.find(({ key }) => slotOfText(key) !== slot);
-  if (stray === undefined) return;
+  const otherSlot = steps.find(({ key }) => slotOfText(key) !== slot);
+  if (otherSlot === undefined) return;
   throw invalid(
-    `the keys of a transaction must be in one slot, and \`${first}\` and \`${stray.key}\` are not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
+    `the keys of a transaction must be in one slot, and \`${first}\` and \`${otherSlot.key}\` are not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
   );
 }
 
@@ -157,22 +167,22 @@ const reasons: Readonly<Partial<Record<RawStep['word'], string>>> = {
 };
 
 /** Returns the error for a transaction that was aborted by failed steps. */
-function failure(
+function abortError(
   steps: readonly RawStep[],
-  { failed }: RawTransacted,
+  { failed }: RawTransactionResult,
   operations?: readonly number[],
 ): DureError {
-  const unmet = failed.map((place) => steps[place]!);
-  const odd = unmet.find(({ word }) => reasons[word] === undefined);
-  if (odd !== undefined) {
-    const why =
-      odd.word === 'COMMAND'
+  const unmet = failed.map((index) => steps[index]!);
+  const badStep = unmet.find(({ word }) => reasons[word] === undefined);
+  if (badStep !== undefined) {
+    const reason =
+      badStep.word === 'COMMAND'
         ? 'is not a collection of that type, or an earlier operation puts or deletes it'
         : 'does not hold an integer, or the sum overflows';
-    return new DureError('WRONGTYPE', 'fail', false, `\`${odd.key}\` ${why}; nothing was written`);
+    return new DureError('WRONGTYPE', 'fail', false, `\`${badStep.key}\` ${reason}; nothing was written`);
   }
-  const words = unmet.map(({ key, word }) => `\`${key}\` ${reasons[word]}`);
-  return new PreconditionError(`${words.join(', ')}; nothing was written`, operations ?? []);
+  const parts = unmet.map(({ key, word }) => `\`${key}\` ${reasons[word]}`);
+  return new PreconditionError(`${parts.join(', ')}; nothing was written`, operations ?? []);
 }
 
 /**
@@ -203,14 +213,14 @@ export async function transactList<T>(
   }
   if (steps.length === 0) return [];
   if (!host.isOneSlot) checkSlot(steps);
-  const transacted = await host.transact(steps, options);
-  if (transacted.failed.length > 0) {
+  const outcome = await host.transact(steps, options);
+  if (outcome.failed.length > 0) {
     // Only single-step operations can fail, so every failed step is in `starts`.
-    const failed = transacted.failed.map((place) => starts.indexOf(place));
-    throw failure(steps, transacted, failed);
+    const failed = outcome.failed.map((index) => starts.indexOf(index));
+    throw abortError(steps, outcome, failed);
   }
   return starts.map((start, at) => {
-    const result = transacted.results[start]!;
+    const result = outcome.results[start]!;
     if ('field' in operations[at]!) return undefined;
     if (typeof result === 'number') return result;
     try {
@@ -233,7 +243,7 @@ export class Transaction<T> {
   /** Buffered values by key; undefined for a delete. */
   readonly #written: Map<string, T | undefined> = new Map();
   readonly #changed: Set<string> = new Set();
-  readonly #expected: RawStep[] = [];
+  readonly #preconditions: RawStep[] = [];
   readonly #steps: RawStep[] = [];
 
   /** @internal */
@@ -249,39 +259,42 @@ export class Transaction<T> {
    *   the commit
    */
   async get(key: string): Promise<T | undefined> {
-    const full = this.#host.full(key);
-    if (this.#changed.has(full)) {
-      throw invalid(`\`${full}\` is changed when the transaction ends: read it before, or afterwards`);
+    const fullKey = this.#host.fullKey(key);
+    if (this.#changed.has(fullKey)) {
+      throw invalid(`\`${fullKey}\` is changed when the transaction ends: read it before, or afterwards`);
     }
-    if (this.#written.has(full)) return this.#written.get(full);
+    if (this.#written.has(fullKey)) return this.#written.get(fullKey);
     const options = this.#options();
-    let read = this.#reads.get(full);
+    let read = this.#reads.get(fullKey);
     if (read === undefined) {
-      read = this.#host.versions(full, options);
-      this.#reads.set(full, read);
+      read = this.#host.versions(fullKey, options);
+      this.#reads.set(fullKey, read);
       const { values, context } = await read;
       // Expiry does not change the context, so existence is checked separately.
-      if (values.length === 0) this.#expected.push({ key: full, word: 'ABSENT' });
+      if (values.length === 0) this.#preconditions.push({ key: fullKey, word: 'ABSENT' });
       else
-        this.#expected.push({ key: full, word: 'VERSION', argument: context }, { key: full, word: 'EXISTS' });
+        this.#preconditions.push(
+          { key: fullKey, word: 'VERSION', argument: context },
+          { key: fullKey, word: 'EXISTS' },
+        );
     }
-    return this.#host.merged(full, (await read).values, options);
+    return this.#host.mergeSiblings(fullKey, (await read).values, options);
   }
 
   /** Sets the value of a key when the transaction commits. */
   put(key: string, value: T, { ttlMs }: { readonly ttlMs?: number | undefined } = {}): void {
-    const full = this.#host.full(key);
-    this.#steps.push(...stepsOfPut(this.#host, full, value, ttlMs));
-    this.#written.set(full, value);
-    this.#changed.delete(full);
+    const fullKey = this.#host.fullKey(key);
+    this.#steps.push(...stepsOfPut(this.#host, fullKey, value, ttlMs));
+    this.#written.set(fullKey, value);
+    this.#changed.delete(fullKey);
   }
 
   /** Deletes a key when the transaction commits. */
   delete(key: string): void {
-    const full = this.#host.full(key);
-    this.#steps.push({ key: full, word: 'DEL' });
-    this.#written.set(full, undefined);
-    this.#changed.delete(full);
+    const fullKey = this.#host.fullKey(key);
+    this.#steps.push({ key: fullKey, word: 'DEL' });
+    this.#written.set(fullKey, undefined);
+    this.#changed.delete(fullKey);
   }
 
   /**
@@ -289,9 +302,9 @@ export class Transaction<T> {
    * do not conflict.
    */
   increment(key: string, by = 1): void {
-    const full = this.#host.full(key);
-    this.#steps.push(stepOfIncrement(full, by));
-    this.#changed.add(full);
+    const fullKey = this.#host.fullKey(key);
+    this.#steps.push(stepOfIncrement(fullKey, by));
+    this.#changed.add(fullKey);
   }
 
   /**
@@ -299,7 +312,7 @@ export class Transaction<T> {
    * `transaction.change({ push: 'jobs', value: job })`.
    */
   change(operation: ElementOperation<T>): void {
-    checkNames(operation, STEP_NAMES);
+    checkOptionNames(operation, STEP_NAMES);
     const step = stepOfElement(this.#host, operation);
     this.#steps.push(step);
     this.#changed.add(step.key);
@@ -307,7 +320,7 @@ export class Transaction<T> {
 
   /** @internal */
   get steps(): readonly RawStep[] {
-    return [...this.#expected, ...this.#steps];
+    return [...this.#preconditions, ...this.#steps];
   }
 }
 
@@ -317,16 +330,16 @@ export async function transactFunction<T, R>(
   change: (transaction: Transaction<T>) => R | Promise<R>,
   options: TransactionOptions<T>,
 ): Promise<R> {
-  const limits = shared(options, host.deadlineMs);
+  const limits = sharedDeadline(options, host.deadlineMs);
   for (let run = 1; ; run++) {
     const transaction = new Transaction(host, limits);
     const result = await change(transaction);
     const { steps } = transaction;
     if (steps.length === 0) return result;
     if (!host.isOneSlot) checkSlot(steps);
-    const transacted = await host.transact(steps, limits());
-    if (transacted.failed.length === 0) return result;
-    const error = failure(steps, transacted);
+    const outcome = await host.transact(steps, limits());
+    if (outcome.failed.length === 0) return result;
+    const error = abortError(steps, outcome);
     if (!(error instanceof PreconditionError)) throw error;
     const waitMs = fullJitterMs(run, conflictBaseMs, conflictLimitMs, Math.random);
     if (run >= runsMax || waitMs >= limits().deadlineMs) {

@@ -24,9 +24,9 @@ const urlPattern = /^redis(s?):\/\/(?:([^:@/]*)(?::([^@/]*))?@)?([^@/]+)(?:\/(\d
  * Replaces the URLs in `nodes` with addresses, and fills in the options that they specify.
  * @throws DureError `invalid`, with the password masked
  */
-export function withoutUrls<T>(options: ConnectOptions<T>): ConnectOptions<T> {
+export function expandUrls<T>(options: ConnectOptions<T>): ConnectOptions<T> {
   if (!Array.isArray(options?.nodes)) return options;
-  let said: Partial<ConnectOptions<T>> = {};
+  let fromUrl: Partial<ConnectOptions<T>> = {};
   const nodes = options.nodes.map((node: unknown) => {
     if (typeof node !== 'string' || !/^rediss?:/.test(node)) return node as string;
     const match = urlPattern.exec(node);
@@ -34,7 +34,7 @@ export function withoutUrls<T>(options: ConnectOptions<T>): ConnectOptions<T> {
       throw invalid(`\`${masked(node)}\` is not an address: write redis://user:password@host:port`);
     }
     const [, secure, user = '', password = '', address = '', database = ''] = match;
-    said = {
+    fromUrl = {
       ...{ user: decoded(user, node), password: decoded(password, node) },
       ...(secure === '' ? {} : { tls: true }),
       ...(database === '' ? {} : { database: Number(database) }),
@@ -42,5 +42,5 @@ export function withoutUrls<T>(options: ConnectOptions<T>): ConnectOptions<T> {
     return address;
   });
   const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
-  return { ...said, ...given, nodes };
+  return { ...fromUrl, ...given, nodes };
 }

@@ -3,7 +3,7 @@
  * `{ b: 2, a: 1 }` are different members.
  */
 
-import { type ChangeOptions, Collection, numberOf, type ReadOptions, wholeText } from './collection.ts';
+import { type ChangeOptions, Collection, formatInteger, numberOf, type ReadOptions } from './collection.ts';
 
 /** A handle to a Redis set. Values are equal if their encodings are equal. Created by `set`. */
 export class ValueSet<T> extends Collection<T> {
@@ -64,8 +64,8 @@ export class ValueSet<T> extends Collection<T> {
 
   /** Returns up to `count` distinct random values without removing them (SRANDMEMBER). */
   async random(count: number, options?: ReadOptions): Promise<T[]> {
-    const words = ['SRANDMEMBER', this.key, wholeText('count', Math.max(0, count))];
-    return this.decodeAll(await this.read(words, options));
+    const args = ['SRANDMEMBER', this.key, formatInteger('count', Math.max(0, count))];
+    return this.decodeAll(await this.read(args, options));
   }
 
   /** Returns the values that are in this set or in any of `others` (SUNION). */

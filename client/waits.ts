@@ -5,23 +5,23 @@
  */
 
 import type { RespValue } from '../src/resp/value.ts';
-import { repeatWaitMs } from './backoff.ts';
+import { retryDelayMs } from './backoff.ts';
 import { DureError } from './errors.ts';
-import type { WaitingCommand } from './operations.ts';
+import type { BlockingCommand } from './operations.ts';
 
 /**
  * One attempt, which blocks for at most `ms` milliseconds or until `handle` is stopped.
  * @returns null if there was no result
  * @throws DureError
  */
-export type WaitAttempt = (command: WaitingCommand, ms: number, hand: WaitHand) => Promise<RespValue>;
+export type WaitAttempt = (command: BlockingCommand, ms: number, handle: WaitHandle) => Promise<RespValue>;
 
 const now = (): number => performance.now();
 
-export class Waits {
+export class BlockingCommands {
   /** Maximum time that one attempt blocks. */
   readonly #attemptMs: number;
-  readonly #hands: Set<WaitHand> = new Set();
+  readonly #handles: Set<WaitHandle> = new Set();
   /** The reason for closing, once closed. */
   #closed: string | undefined;
 
@@ -31,53 +31,57 @@ export class Waits {
 
   /** See `Store.wait`. */
   async wait(
-    command: WaitingCommand,
+    command: BlockingCommand,
     waitMs: number,
     signal: AbortSignal | undefined,
     attempt: WaitAttempt,
   ): Promise<RespValue> {
-    const hand = new WaitHand();
-    const stop = (): void => hand.stop();
-    this.#hands.add(hand);
+    const handle = new WaitHandle();
+    const stop = (): void => handle.stop();
+    this.#handles.add(handle);
     signal?.addEventListener('abort', stop, { once: true });
     try {
-      return await this.#goOn(command, now() + waitMs, signal, hand, attempt);
+      return await this.#runAttempts(command, now() + waitMs, signal, handle, attempt);
     } finally {
       signal?.removeEventListener('abort', stop);
-      this.#hands.delete(hand);
+      this.#handles.delete(handle);
     }
   }
 
-  async #goOn(
-    command: WaitingCommand,
-    until: number,
+  async #runAttempts(
+    command: BlockingCommand,
+    deadlineAt: number,
     signal: AbortSignal | undefined,
-    hand: WaitHand,
+    handle: WaitHandle,
     attempt: WaitAttempt,
   ): Promise<RespValue> {
     const outcome = command.isWrite ? 'fail' : 'none';
     /** The number of consecutive retryable failures, and the last of them. */
     let failures = 0;
-    let problem: DureError | undefined;
+    let lastError: DureError | undefined;
     for (let isFirst = true; ; isFirst = false) {
       if (this.#closed !== undefined) throw new DureError('closed', outcome, false, this.#closed);
       if (signal?.aborted === true) {
         throw new DureError('aborted', outcome, false, 'the wait was aborted', signal.reason);
       }
-      const leftMs = until - now();
+      const leftMs = deadlineAt - now();
       if (leftMs <= 0 && !isFirst) {
-        if (problem === undefined) return null;
-        throw problem;
+        if (lastError === undefined) return null;
+        throw lastError;
       }
       try {
-        const reply = await attempt(command, Math.max(1, Math.ceil(Math.min(this.#attemptMs, leftMs))), hand);
+        const reply = await attempt(
+          command,
+          Math.max(1, Math.ceil(Math.min(this.#attemptMs, leftMs))),
+          handle,
+        );
         if (reply !== null) return reply;
         failures = 0;
-        problem = undefined;
+        lastError = undefined;
       } catch (error) {
         if (!(error instanceof DureError) || !error.retryable) throw error;
-        problem = error;
-        await hand.pause(Math.min(repeatWaitMs(failures++, Math.random), until - now()));
+        lastError = error;
+        await handle.pause(Math.min(retryDelayMs(failures++, Math.random), deadlineAt - now()));
       }
     }
   }
@@ -85,14 +89,15 @@ export class Waits {
   /** Cancels all blocking commands, and waits up to `graceMs` for them to finish. */
   async close(reason: string, graceMs: number): Promise<void> {
     this.#closed = reason;
-    for (const hand of this.#hands) hand.stop();
-    const until = now() + graceMs;
-    while (this.#hands.size > 0 && now() < until) await new Promise((resolve) => setTimeout(resolve, 5));
+    for (const handle of this.#handles) handle.stop();
+    const deadlineAt = now() + graceMs;
+    while (this.#handles.size > 0 && now() < deadlineAt)
+      await new Promise((resolve) => setTimeout(resolve, 5));
   }
 }
 
 /** Interrupts the current attempt or backoff delay of a blocking command. */
-export class WaitHand {
+export class WaitHandle {
   /** Set by each attempt or delay to the function that interrupts it. */
   stop: () => void = () => {};
 

@@ -9,7 +9,7 @@ export const deadlineMsMax: number = 2 ** 31 - 1;
  * Shares one deadline among the sequential calls of an operation.
  * @returns a function that returns the options for the next call, with the remaining time as `deadlineMs`
  */
-export function shared<T extends { readonly deadlineMs?: number | undefined }>(
+export function sharedDeadline<T extends { readonly deadlineMs?: number | undefined }>(
   options: T | undefined,
   deadlineMsDefault: number,
 ): () => T & { readonly deadlineMs: number } {
@@ -19,39 +19,39 @@ export function shared<T extends { readonly deadlineMs?: number | undefined }>(
 }
 
 /** The caller's own deadline or signal ended the wait; the awaited promise did not fail. */
-export class OwnLimitError extends DureError {}
+export class CallerLimitError extends DureError {}
 
 /**
  * Waits for a promise, subject to a deadline and a signal.
  * @throws CallerLimitError after `deadlineMs`, or when `signal` is aborted
  */
-export function within<T>(
-  answer: Promise<T>,
+export function withDeadline<T>(
+  promise: Promise<T>,
   deadlineMs: number,
   signal: AbortSignal | undefined,
 ): Promise<T> {
   return new Promise<T>((resolve, reject) => {
-    const end = (): void => {
+    const cleanUp = (): void => {
       clearTimeout(timer);
       signal?.removeEventListener('abort', onAbort);
     };
     const onAbort = (): void => {
-      end();
-      reject(new OwnLimitError('aborted', 'none', false, 'the call was aborted', signal?.reason));
+      cleanUp();
+      reject(new CallerLimitError('aborted', 'none', false, 'the call was aborted', signal?.reason));
     };
     const timer = setTimeout(() => {
-      end();
-      reject(new OwnLimitError('deadline-exceeded', 'none', true, 'the deadline of the call passed'));
+      cleanUp();
+      reject(new CallerLimitError('deadline-exceeded', 'none', true, 'the deadline of the call passed'));
     }, deadlineMs);
     if (signal?.aborted === true) onAbort();
     else signal?.addEventListener('abort', onAbort, { once: true });
-    answer.then(
+    promise.then(
       (value) => {
-        end();
+        cleanUp();
         resolve(value);
       },
       (error: unknown) => {
-        end();
+        cleanUp();
         reject(error);
       },
     );

@@ -27,10 +27,10 @@ export class EventLog implements Log {
 
   write(level: LogLevel, event: string, fields: LogFields = {}): void {
     this.#log.write(level, event, fields);
-    if (level === 'alarm') this.#tell('alarm', { event, fields });
+    if (level === 'alarm') this.#emitLater('alarm', { event, fields });
     if (event === 'peer-live' || event === 'peer-lost') {
       const live = event === 'peer-live';
-      this.#tell('member', {
+      this.#emitLater('member', {
         id: String(fields.peer),
         live,
         reason: String(fields.reason ?? ''),
@@ -41,7 +41,7 @@ export class EventLog implements Log {
   /**
    * Emits in a microtask: the node is in the middle of an operation, and a listener may call back into it.
    */
-  #tell<K extends keyof NodeEvents>(name: K, event: NodeEvents[K]): void {
+  #emitLater<K extends keyof NodeEvents>(name: K, event: NodeEvents[K]): void {
     queueMicrotask(() => this.#emitter.emit(name, event));
   }
 }

@@ -36,12 +36,12 @@ export class LocalCache implements CachingClient {
   }
 
   /** Tracks a stored key that is about to be read. */
-  reads(key: ByteString): void {
-    if (this.#isTracking && !this.holds(key)) this.#node.tracking.track(this, key);
+  trackRead(key: ByteString): void {
+    if (this.#isTracking && !this.isReplicaOf(key)) this.#node.tracking.track(this, key);
   }
 
   /** Returns true if this node is a replica of the key. */
-  holds(key: ByteString): boolean {
+  isReplicaOf(key: ByteString): boolean {
     const { table, id } = this.#node;
     return table.isReplica(slotOf(key), id);
   }

@@ -7,11 +7,11 @@
  * repeatable.
  */
 
-import { NOT_DONE, repeatWaitMs } from '../client/backoff.ts';
+import { RETRYABLE_CODES, retryDelayMs } from '../client/backoff.ts';
 import { DureError } from '../client/errors.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import { CodedError } from '../src/base/errors.ts';
-import { ERROR_WORDS, replyOfError } from '../src/commands/core/error-replies.ts';
+import { ERROR_DESCRIPTIONS, replyOfError } from '../src/commands/core/error-replies.ts';
 
 export type Done<T> = (error: Error | undefined, value: T) => void;
 
@@ -30,9 +30,9 @@ export interface Attempt<T> {
 /** The part of `LocalStore` that a call uses. */
 export interface CallHost {
   /** Returns the error for a closed or failed node, or undefined while the node is serving. */
-  gone(outcome: Outcome): DureError | undefined;
+  terminalError(outcome: Outcome): DureError | undefined;
   /** Spends one retry, if the attempt limit and the retry budget allow it. */
-  mayRepeat(attempts: number): boolean;
+  tryRetry(attempts: number): boolean;
   settled(call: LocalCall<unknown>, failed: boolean): void;
   readonly requestTimeoutMs: number;
 }
@@ -45,7 +45,7 @@ export class LocalCall<T> {
   readonly #resolve: (value: T) => void;
   readonly #reject: (error: Error) => void;
   #attempts = 0;
-  #isUnderWay = false;
+  #isInFlight = false;
   /** True if an earlier attempt may have been applied, or may still be. */
   #mayBeApplied = false;
   #settled = false;
@@ -71,14 +71,14 @@ export class LocalCall<T> {
   begin(): void {
     const leftMs = this.#deadlineAt - performance.now();
     this.#attempts += 1;
-    this.#isUnderWay = true;
+    this.#isInFlight = true;
     this.#attempt.run(
       leftMs < this.#host.requestTimeoutMs ? Math.max(1, leftMs) : undefined,
       (error, value) => {
-        this.#isUnderWay = false;
+        this.#isInFlight = false;
         if (this.#settled) return;
         if (error === undefined) this.#settle(undefined, value);
-        else if (error instanceof CodedError) this.#failed(error);
+        else if (error instanceof CodedError) this.#onFailure(error);
         else this.#settle(error);
       },
     );
@@ -86,27 +86,28 @@ export class LocalCall<T> {
 
   /** Fails the call if the node is closed or has failed. */
   end(): void {
-    const gone = this.#host.gone(this.#outcome);
-    if (gone !== undefined) this.#settle(gone);
+    const terminalError = this.#host.terminalError(this.#outcome);
+    if (terminalError !== undefined) this.#settle(terminalError);
   }
 
   /** The outcome to report if the call failed now. */
   get #outcome(): Outcome {
     if (!this.#attempt.isWrite) return 'none';
-    return this.#mayBeApplied || this.#isUnderWay ? 'unknown' : 'fail';
+    return this.#mayBeApplied || this.#isInFlight ? 'unknown' : 'fail';
   }
 
-  #failed(error: CodedError): void {
+  #onFailure(error: CodedError): void {
     const { isRepeatable, isWrite } = this.#attempt;
     if (error.outcome === 'unknown') this.#mayBeApplied = true;
-    const mayHelp = error.outcome === 'unknown' ? isRepeatable : NOT_DONE.has(ERROR_WORDS[error.code].code);
-    const gone = this.#host.gone(this.#outcome);
-    const waitMs = repeatWaitMs(this.#attempts - 1, Math.random);
+    const isRetryable =
+      error.outcome === 'unknown' ? isRepeatable : RETRYABLE_CODES.has(ERROR_DESCRIPTIONS[error.code].code);
+    const terminalError = this.#host.terminalError(this.#outcome);
+    const waitMs = retryDelayMs(this.#attempts - 1, Math.random);
     const inTime = performance.now() + waitMs < this.#deadlineAt;
-    if (gone !== undefined) this.#settle(gone);
-    else if (mayHelp && inTime && this.#host.mayRepeat(this.#attempts)) {
+    if (terminalError !== undefined) this.#settle(terminalError);
+    else if (isRetryable && inTime && this.#host.tryRetry(this.#attempts)) {
       this.#timer = setTimeout(() => this.begin(), waitMs);
-    } else this.#settle(errorOf(error, isWrite ? this.#outcome : 'none', mayHelp));
+    } else this.#settle(errorOf(error, isWrite ? this.#outcome : 'none', isRetryable));
   }
 
   #settle(error: Error): void;
@@ -137,6 +138,6 @@ export function errorOf(error: CodedError, outcome: Outcome, retryable: boolean)
     const message = 'the key has several values, written concurrently: give `merge`, or use getVersions';
     return new DureError('SIBLINGS', outcome, false, message, error);
   }
-  const told = outcome === error.outcome ? error : new CodedError(error.code, outcome, error.message);
-  return new DureError(error.code, outcome, retryable, replyOfError(told).message, error);
+  const reported = outcome === error.outcome ? error : new CodedError(error.code, outcome, error.message);
+  return new DureError(error.code, outcome, retryable, replyOfError(reported).message, error);
 }

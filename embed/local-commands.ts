@@ -3,15 +3,15 @@
  * a connection. Failures are reported as the node's own errors instead of RESP error replies.
  */
 
-import { NOT_DONE } from '../client/backoff.ts';
-import type { Word } from '../client/connection.ts';
+import { RETRYABLE_CODES } from '../client/backoff.ts';
+import type { Argument } from '../client/connection.ts';
 import { DureError } from '../client/errors.ts';
-import type { WaitHand } from '../client/waits.ts';
+import type { WaitHandle } from '../client/waits.ts';
 import { unreachable } from '../src/base/assert.ts';
 import { utf8Bytes } from '../src/base/bytes.ts';
 import { CodedError, type Outcome } from '../src/base/errors.ts';
-import type { UserBook } from '../src/commands/acl/user-registry.ts';
-import { WaitingClients } from '../src/commands/core/blocked-clients.ts';
+import type { UserRegistry } from '../src/commands/acl/user-registry.ts';
+import { BlockedClients } from '../src/commands/core/blocked-clients.ts';
 import {
   Call,
   type CallRunner,
@@ -23,7 +23,7 @@ import { CommandTable } from '../src/commands/core/command-lookup.ts';
 import { CommandError } from '../src/commands/core/error-replies.ts';
 import { storedKeysOf } from '../src/commands/core/key-specs.ts';
 import type { ScriptsContext } from '../src/commands/core/scripts-context.ts';
-import type { ServerFacts } from '../src/commands/core/server-context.ts';
+import type { ServerContext } from '../src/commands/core/server-context.ts';
 import { Session } from '../src/commands/core/session.ts';
 import { HANDLERS } from '../src/commands/handlers.ts';
 import { COMMANDS } from '../src/commands/metadata.ts';
@@ -36,17 +36,17 @@ const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 /** Polling interval for blocked commands. */
 const pollMs = 5;
 
-const link = {
+const nullLink = {
   close: () => {},
   push: () => {},
   afterReplies: () => {},
-  noteRefused: () => {},
+  countRejected: () => {},
   overfull: false,
   ...{ inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 },
 };
 
 /** A command call that reports a failure as a `CodedError` instead of a RESP error reply. */
-class OwnCall extends Call {
+class EmbeddedCall extends Call {
   readonly #done: Done<RespValue>;
 
   constructor(done: Done<RespValue>, ...rest: ConstructorParameters<typeof Call>) {
@@ -60,13 +60,13 @@ class OwnCall extends Call {
   }
 }
 
-const ofCollection = 'collection commands do not use the server context' as never;
+const unusedByCollections = 'collection commands do not use the server context' as never;
 
 export class LocalCommands {
   readonly #node: NodeApi;
   readonly #database: number;
   readonly #context: CommandContext;
-  readonly #waiting: WaitingClients;
+  readonly #waiting: BlockedClients;
   /** Shared by all non-blocking commands. */
   readonly #session: Session;
   #checks: (() => boolean)[] = [];
@@ -80,20 +80,20 @@ export class LocalCommands {
       table,
       scripts,
       statistics: new Statistics(table.all.length),
-      get users(): UserBook {
-        return unreachable(ofCollection);
+      get users(): UserRegistry {
+        return unreachable(unusedByCollections);
       },
-      get facts(): ServerFacts {
-        return unreachable(ofCollection);
+      get server(): ServerContext {
+        return unreachable(unusedByCollections);
       },
     };
-    this.#waiting = new WaitingClients(node, { poll: (check) => this.#poll(check) });
+    this.#waiting = new BlockedClients(node, { poll: (check) => this.#poll(check) });
     this.#session = this.#newSession();
   }
 
   #newSession(): Session {
     const options = { id: 0, address: '', localAddress: '', createdAt: 0, authenticated: true };
-    const session = new Session(options, link);
+    const session = new Session(options, nullLink);
     session.database = this.#database;
     session.protocol = 3;
     return session;
@@ -109,16 +109,16 @@ export class LocalCommands {
     }, pollMs);
   }
 
-  run(words: readonly Word[], options: RequestOptions, outcome: Outcome, done: Done<RespValue>): void {
-    this.#run(words, options, outcome, done, this.#session, undefined);
+  run(command: readonly Argument[], options: RequestOptions, outcome: Outcome, done: Done<RespValue>): void {
+    this.#run(command, options, outcome, done, this.#session, undefined);
   }
 
   /** Executes a blocking command until it completes or `handle` is stopped. */
   wait(
-    words: readonly Word[],
+    command: readonly Argument[],
     options: RequestOptions,
     outcome: Outcome,
-    hand: WaitHand,
+    handle: WaitHandle,
   ): Promise<RespValue> {
     return new Promise((resolve, reject) => {
       const session = this.#newSession();
@@ -126,23 +126,23 @@ export class LocalCommands {
         if (error === undefined) resolve(value);
         else reject(error instanceof CodedError ? errorOf(error, outcome, false) : error);
       };
-      hand.stop = () => session.unblock?.(false);
-      this.#run(words, options, outcome, done, session, this.#waiting);
+      handle.stop = () => session.unblock?.(false);
+      this.#run(command, options, outcome, done, session, this.#waiting);
     });
   }
 
   #run(
-    words: readonly Word[],
+    words: readonly Argument[],
     options: RequestOptions,
     outcome: Outcome,
     done: Done<RespValue>,
     session: Session,
-    waiting: WaitingClients | undefined,
+    blockedClients: BlockedClients | undefined,
   ): void {
-    const args = words.map((word) => (typeof word === 'string' ? utf8Bytes(word) : word));
+    const args = words.map((arg) => (typeof arg === 'string' ? utf8Bytes(arg) : arg));
     const finish = (call: Call, reply: RespValue | undefined): void => {
       call.replied = true;
-      if (reply instanceof ErrorReply) done(refusalOf(reply, outcome), null);
+      if (reply instanceof ErrorReply) done(errorOfReply(reply, outcome), null);
       else if (reply instanceof PackedMapReply) done(undefined, reply.unpacked());
       else done(undefined, reply === undefined || reply === NULL_ARRAY ? null : reply);
     };
@@ -151,11 +151,11 @@ export class LocalCommands {
       data: this.#node,
       finish,
       run: () => {},
-      ...(waiting === undefined ? {} : { waiting }),
+      ...(blockedClients === undefined ? {} : { blockedClients }),
     };
     const command = commandOf(args);
     const keys = storedKeysOf(command, args, this.#database);
-    const call = new OwnCall(done, runner, session, command, args, keys, options, () => {});
+    const call = new EmbeddedCall(done, runner, session, command, args, keys, options, () => {});
     try {
       command.handler!(call);
     } catch (error) {
@@ -179,6 +179,6 @@ function commandOf(args: readonly Uint8Array[]): Command {
 }
 
 /** Converts an error reply to a `DureError`. `UNKNOWN` always has an unknown outcome. */
-function refusalOf({ code, text }: ErrorReply, outcome: Outcome): DureError {
-  return new DureError(code, code === 'UNKNOWN' ? 'unknown' : outcome, NOT_DONE.has(code), text);
+function errorOfReply({ code, text }: ErrorReply, outcome: Outcome): DureError {
+  return new DureError(code, code === 'UNKNOWN' ? 'unknown' : outcome, RETRYABLE_CODES.has(code), text);
 }

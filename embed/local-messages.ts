@@ -38,14 +38,14 @@ export class LocalMessages {
     this.#subscriptions.add(subscription);
     subscription.ended = () => {
       this.#subscriptions.delete(subscription);
-      for (const [kind, some] of names) this.#pubsub.unsubscribe(kind, some, subscriber);
+      for (const [kind, topicNames] of names) this.#pubsub.unsubscribe(kind, topicNames, subscriber);
     };
-    for (const [kind, some] of names) {
+    for (const [kind, topicNames] of names) {
       const error = await new Promise<CodedError | undefined>((resolve) => {
-        this.#pubsub.subscribe(kind, some, subscriber, resolve);
+        this.#pubsub.subscribe(kind, topicNames, subscriber, resolve);
       });
       // The subscription ended while it was being propagated, so undo what was just registered.
-      if (subscription.isEnded) this.#pubsub.unsubscribe(kind, some, subscriber);
+      if (subscription.isEnded) this.#pubsub.unsubscribe(kind, topicNames, subscriber);
       if (error === undefined) continue;
       subscription.end();
       throw errorOf(error, 'none', true);

@@ -10,14 +10,14 @@ import { byteString, utf8Bytes } from '../src/base/bytes.ts';
 import { CommandError } from '../src/commands/core/error-replies.ts';
 import { publishAll } from '../src/commands/core/outbox.ts';
 import { decodeScriptResult, encodeScript, type ScriptRun } from '../src/commands/scripting/codec.ts';
-import { LibraryBook } from '../src/commands/scripting/libraries.ts';
+import { LibraryRegistry } from '../src/commands/scripting/libraries.ts';
 import { readScript } from '../src/commands/scripting/shebang.ts';
 import type { NodeApi, UpdateReply } from '../src/node/api/api.ts';
 import { ErrorReply, type RespValue } from '../src/resp/value.ts';
 import { slotOf } from '../src/ring/slots.ts';
 
 const sha1 = (bytes: Uint8Array): string => createHash('sha1').update(bytes).digest('hex');
-const libraries = new LibraryBook({ sha1 });
+const libraries = new LibraryRegistry({ sha1 });
 
 type Callable = Pick<ScriptRun, 'script' | 'name' | 'isReadOnly'>;
 
@@ -27,12 +27,12 @@ type Callable = Pick<ScriptRun, 'script' | 'name' | 'isReadOnly'>;
  */
 function callableOf(node: NodeApi, { lua, functionName, isReadOnly }: Script<number, unknown>): Callable {
   if (lua !== undefined) {
-    const { body, isReadOnly: saysSo } = readScript(lua);
-    return { script: { sha: sha1(lua), source: body }, name: '', isReadOnly: isReadOnly || saysSo };
+    const { body, isReadOnly: hasReadOnlyFlag } = readScript(lua);
+    return { script: { sha: sha1(lua), source: body }, name: '', isReadOnly: isReadOnly || hasReadOnlyFlag };
   }
-  const found = libraries.of(node.notes).functions.get(functionName.toLowerCase());
+  const found = libraries.of(node.metadata).functions.get(functionName.toLowerCase());
   if (found === undefined) throw new DureError('ERR', 'fail', false, `there is no function ${functionName}`);
-  const { name, script, isWithoutWrites } = found;
+  const { name, script, isReadOnly: isWithoutWrites } = found;
   if (isReadOnly && !isWithoutWrites) {
     throw new DureError('ERR', 'fail', false, `the function ${name} may write, and was declared read-only`);
   }
@@ -61,15 +61,15 @@ export async function runLocally(
   if (database === 0 && names.some((name) => slotOf(name) !== slotOf(names[0]!))) {
     throw invalid('the keys of a script must be in one slot: give them a common {tag}');
   }
-  let given: Uint8Array[];
+  let encoded: Uint8Array[];
   try {
-    given = encodeScript({
+    encoded = encodeScript({
       ...callableOf(node, script),
       keys: names,
       args: argumentsOf(args).map((each) => (typeof each === 'string' ? utf8Bytes(each) : each)),
       database,
       seed: randomInt(2 ** 32),
-      keyFound: '',
+      discoveredKey: '',
       eventClasses: node.eventClasses,
     });
   } catch (error) {
@@ -77,7 +77,7 @@ export async function runLocally(
       throw new DureError(error.reply.code, 'fail', false, error.reply.message);
     throw error;
   }
-  const { reply, published } = decodeScriptResult((await update(given)) as Uint8Array);
+  const { reply, published } = decodeScriptResult((await update(encoded)) as Uint8Array);
   await new Promise<void>((resolve) => publishAll(node, published, resolve));
   if (reply instanceof ErrorReply) throw new DureError(reply.code, 'unknown', false, reply.text);
   return reply;

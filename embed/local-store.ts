@@ -6,29 +6,29 @@
  * those of the RESP and HTTP servers.
  */
 
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { RetryBudget, type RetryBudgetOptions } from '../client/backoff.ts';
 import type { CallOptions } from '../client/call.ts';
 import { DureError, invalid } from '../client/errors.ts';
 import type {
-  Prefix,
+  BlockingCommand,
+  ConsistencyArgs,
   RawCommand,
   RawStep,
-  RawTransacted,
+  RawTransactionResult,
   RawVersions,
   ScanPage,
-  WaitingCommand,
-  WriteWords,
+  WriteParams,
 } from '../client/operations.ts';
 import type { Script, ScriptArgument } from '../client/script.ts';
-import type { SpaceTally, Store } from '../client/store.ts';
-import { Waits } from '../client/waits.ts';
+import type { SpaceCounters, Store } from '../client/store.ts';
+import { BlockingCommands } from '../client/waits.ts';
 import { deadlineMsMax } from '../client/within.ts';
 import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
-import { readShown } from '../src/commands/core/collection-json.ts';
+import { readVersionsAsJson } from '../src/commands/core/collection-json.ts';
 import type { ScriptsContext } from '../src/commands/core/scripts-context.ts';
-import { SCRIPT_PROGRAM } from '../src/commands/scripting/codec.ts';
+import { SCRIPT_TRANSACTION } from '../src/commands/scripting/codec.ts';
 import { transact } from '../src/commands/transactions/conditional-batch.ts';
 import type { NodeApi, RequestOptions, ScanDone, UpdateReply } from '../src/node/api/api.ts';
 import { REQUEST_DEFAULTS, UpdateError } from '../src/node/api/api.ts';
@@ -39,7 +39,7 @@ import type { LocalCache } from './local-cache.ts';
 import { type Attempt, type CallHost, LocalCall } from './local-call.ts';
 import { LocalCommands } from './local-commands.ts';
 import { runLocally } from './local-scripts.ts';
-import { LocalTerms } from './local-terms.ts';
+import { RequestOptionsCache } from './local-terms.ts';
 
 /**
  * Metrics of the application's calls on an embedded node. Counters are cumulative since the node was created.
@@ -85,7 +85,7 @@ const readsInARowMax = 1024;
 const expireAtMax = 2 ** 48 - 1;
 const wrongType = 'the key holds a value of another kind';
 
-class Tally implements SpaceTally {
+class LocalCounters implements SpaceCounters {
   requests = 0;
   localReads = 0;
   failures = 0;
@@ -102,23 +102,23 @@ export class LocalStore implements Store, CallHost {
   readonly deadlineMs: number;
   readonly requestTimeoutMs: number;
   readonly cache: LocalCache | undefined;
-  readonly tally: Tally = new Tally();
+  readonly counters: LocalCounters = new LocalCounters();
   readonly #node: NodeApi;
   readonly #options: LocalStoreOptions;
   readonly #budget: RetryBudget;
   readonly #calls: Set<LocalCall<unknown>> = new Set();
-  readonly #terms: LocalTerms;
+  readonly #requestOptions: RequestOptionsCache;
   readonly #commands: LocalCommands;
-  readonly #waits: Waits = new Waits(waitMsMax);
+  readonly #blocking: BlockingCommands = new BlockingCommands(waitMsMax);
   #readsInARow = 0;
   #failure: string | undefined;
   #closed = false;
   /** Called when the last in-flight call settles during `close`. */
-  #idle: (() => void) | undefined;
+  #onIdle: (() => void) | undefined;
 
   constructor(node: NodeApi, options: LocalStoreOptions) {
     this.#node = node;
-    this.#terms = new LocalTerms(node);
+    this.#requestOptions = new RequestOptionsCache(node);
     this.#commands = new LocalCommands(node, options.scripts, options.database ?? 0);
     this.#options = options;
     this.deadlineMs = options.deadlineMs;
@@ -128,7 +128,7 @@ export class LocalStore implements Store, CallHost {
   }
 
   get metrics(): NodeMetrics {
-    return { ...this.tally, callsUnderWay: this.#calls.size };
+    return { ...this.counters, callsUnderWay: this.#calls.size };
   }
 
   get isOneSlot(): boolean {
@@ -139,26 +139,30 @@ export class LocalStore implements Store, CallHost {
     return this.#node.policyOf(this.storedKey(key)).strict;
   }
 
-  isAtHand(key: string): boolean {
-    return this.cache?.holds(this.storedKey(key)) === true;
+  isLocal(key: string): boolean {
+    return this.cache?.isReplicaOf(this.storedKey(key)) === true;
   }
 
-  async get(prefix: Prefix, key: string, options: CallOptions | undefined): Promise<Uint8Array | null> {
+  async get(
+    prefix: ConsistencyArgs,
+    key: string,
+    options: CallOptions | undefined,
+  ): Promise<Uint8Array | null> {
     this.#check('none', options);
     const bytes = this.storedKey(key);
-    const request = this.#terms.requestOf(prefix);
-    this.cache?.reads(bytes);
-    if (++this.#readsInARow > readsInARowMax) await this.#giveWay();
+    const request = this.#requestOptions.requestOf(prefix);
+    this.cache?.trackRead(bytes);
+    if (++this.#readsInARow > readsInARowMax) await this.#yieldToEventLoop();
     const now = this.#readNow(bytes, request);
     if (now !== undefined) return now;
     return this.#call(
-      reading<Uint8Array | null>((timeoutMs, done) => {
-        this.#node.read(bytes, within(request, timeoutMs), (error, row) => {
+      readAttempt<Uint8Array | null>((timeoutMs, done) => {
+        this.#node.read(bytes, withTimeout(request, timeoutMs), (error, row) => {
           if (error !== undefined) done(error, null);
           else if (row === undefined || rowKind(row) === KIND_STRING) {
             done(undefined, row === undefined ? null : rowValue(row));
           } else {
-            readShown(this.#node, bytes, within(request, timeoutMs), (failure, read) =>
+            readVersionsAsJson(this.#node, bytes, withTimeout(request, timeoutMs), (failure, read) =>
               done(failure, read?.versions[0]?.value ?? null),
             );
           }
@@ -169,9 +173,9 @@ export class LocalStore implements Store, CallHost {
   }
 
   /** Yields to the event loop. A loop of synchronous reads would otherwise starve the node's peer I/O. */
-  async #giveWay(): Promise<void> {
+  async #yieldToEventLoop(): Promise<void> {
     this.#readsInARow = 0;
-    await turn();
+    await nextIteration();
   }
 
   /**
@@ -179,26 +183,30 @@ export class LocalStore implements Store, CallHost {
    * replica cannot answer.
    * @throws DureError if the node is closed or has failed
    */
-  peek(prefix: Prefix, key: string): Uint8Array | null | undefined {
+  peek(prefix: ConsistencyArgs, key: string): Uint8Array | null | undefined {
     this.#check('none', undefined);
-    return this.#readNow(this.storedKey(key), this.#terms.requestOf(prefix));
+    return this.#readNow(this.storedKey(key), this.#requestOptions.requestOf(prefix));
   }
 
   #readNow(key: ByteString, request: RequestOptions): Uint8Array | null | undefined {
     const row: Row | null | undefined = this.#node.readNow(key, request);
     if (row === undefined || (row !== null && rowKind(row) !== KIND_STRING)) return undefined;
-    this.tally.localReads += 1;
+    this.counters.localReads += 1;
     return row === null ? null : rowValue(row);
   }
 
-  async getVersions(prefix: Prefix, key: string, options: CallOptions | undefined): Promise<RawVersions> {
+  async getVersions(
+    prefix: ConsistencyArgs,
+    key: string,
+    options: CallOptions | undefined,
+  ): Promise<RawVersions> {
     this.#check('none', options);
     const bytes = this.storedKey(key);
-    this.cache?.reads(bytes);
-    const request = this.#terms.requestOf(prefix);
+    this.cache?.trackRead(bytes);
+    const request = this.#requestOptions.requestOf(prefix);
     return this.#call(
-      reading<RawVersions>((timeoutMs, done) => {
-        readShown(this.#node, bytes, within(request, timeoutMs), (error, read) => {
+      readAttempt<RawVersions>((timeoutMs, done) => {
+        readVersionsAsJson(this.#node, bytes, withTimeout(request, timeoutMs), (error, read) => {
           if (error !== undefined || read === undefined) done(error, noVersions);
           else done(undefined, { values: read.versions.map(({ value }) => value), context: read.context });
         });
@@ -208,10 +216,10 @@ export class LocalStore implements Store, CallHost {
   }
 
   async put(
-    prefix: Prefix,
+    prefix: ConsistencyArgs,
     key: string,
     value: Uint8Array,
-    { context, ttlMs, isRepeatable }: WriteWords,
+    { context, ttlMs, isRepeatable }: WriteParams,
     options: CallOptions | undefined,
   ): Promise<void> {
     const expireAt = ttlMs === undefined ? 0 : Math.min(this.#node.wall() + ttlMs, expireAtMax);
@@ -224,9 +232,9 @@ export class LocalStore implements Store, CallHost {
    * versions that it covers.
    */
   async delete(
-    prefix: Prefix,
+    prefix: ConsistencyArgs,
     key: string,
-    { context, isRepeatable }: Omit<WriteWords, 'ttlMs'>,
+    { context, isRepeatable }: Omit<WriteParams, 'ttlMs'>,
     options: CallOptions | undefined,
   ): Promise<void> {
     if (context !== undefined) {
@@ -234,11 +242,11 @@ export class LocalStore implements Store, CallHost {
     }
     this.#check('fail', options);
     const bytes = this.storedKey(key);
-    const request = this.#terms.requestOf(prefix);
+    const request = this.#requestOptions.requestOf(prefix);
     return this.#call(
-      writing(isRepeatable, (timeoutMs, done) => {
-        this.#node.update(bytes, 'del', [], within(request, timeoutMs), (error, reply) => {
-          done(error ?? (reply instanceof UpdateError ? kindError('fail') : undefined));
+      writeAttempt(isRepeatable, (timeoutMs, done) => {
+        this.#node.update(bytes, 'del', [], withTimeout(request, timeoutMs), (error, reply) => {
+          done(error ?? (reply instanceof UpdateError ? wrongTypeError('fail') : undefined));
         });
       }),
       options,
@@ -246,7 +254,7 @@ export class LocalStore implements Store, CallHost {
   }
 
   async #write(
-    prefix: Prefix,
+    prefix: ConsistencyArgs,
     key: string,
     body: RowBody,
     context: Uint8Array | undefined,
@@ -255,11 +263,11 @@ export class LocalStore implements Store, CallHost {
   ): Promise<void> {
     this.#check('fail', options);
     const bytes = this.storedKey(key);
-    const plain = this.#terms.requestOf(prefix);
+    const plain = this.#requestOptions.requestOf(prefix);
     const request = context === undefined ? plain : { ...plain, context };
     return this.#call(
-      writing(isRepeatable, (timeoutMs, done) => {
-        this.#node.write(bytes, body, within(request, timeoutMs), (error) => done(error));
+      writeAttempt(isRepeatable, (timeoutMs, done) => {
+        this.#node.write(bytes, body, withTimeout(request, timeoutMs), (error) => done(error));
       }),
       options,
     );
@@ -267,7 +275,7 @@ export class LocalStore implements Store, CallHost {
 
   /** Runs a script on keys of one slot. */
   async run(
-    prefix: Prefix,
+    prefix: ConsistencyArgs,
     script: Script<number, unknown>,
     keys: readonly string[],
     args: readonly ScriptArgument[],
@@ -275,11 +283,11 @@ export class LocalStore implements Store, CallHost {
   ): Promise<RespValue> {
     const { isReadOnly } = script;
     this.#check(isReadOnly ? 'none' : 'fail', options);
-    const request = this.#terms.requestOf(prefix);
+    const request = this.#requestOptions.requestOf(prefix);
     const update = (given: readonly Uint8Array[]): Promise<UpdateReply> => {
       const run: Attempt<UpdateReply>['run'] = (timeoutMs, done) => {
         const key = this.storedKey(keys[0]!);
-        this.#node.update(key, SCRIPT_PROGRAM, given, within(request, timeoutMs), done);
+        this.#node.update(key, SCRIPT_TRANSACTION, given, withTimeout(request, timeoutMs), done);
       };
       return this.#call({ isWrite: !isReadOnly, isRepeatable: isReadOnly, run }, options);
     };
@@ -292,14 +300,14 @@ export class LocalStore implements Store, CallHost {
   }
 
   async transact(
-    prefix: Prefix,
+    prefix: ConsistencyArgs,
     steps: readonly RawStep[],
     isRepeatable: boolean,
     options: CallOptions | undefined,
-  ): Promise<RawTransacted> {
+  ): Promise<RawTransactionResult> {
     this.#check('fail', options);
-    const request = this.#terms.requestOf(prefix);
-    const own = steps.map(({ key, word, argument = '' }) => {
+    const request = this.#requestOptions.requestOf(prefix);
+    const storedSteps = steps.map(({ key, word, argument = '' }) => {
       return {
         key: this.storedKey(key),
         word,
@@ -311,10 +319,10 @@ export class LocalStore implements Store, CallHost {
         isWrite: true,
         isRepeatable,
         run: (timeoutMs, done) => {
-          transact(this.#node, own, within(request, timeoutMs), (error, transacted) => {
-            const { failed, results } = transacted ?? nothingDone;
-            const shown = results.map((each) => (typeof each === 'bigint' ? Number(each) : each));
-            done(error, { failed, results: shown });
+          transact(this.#node, storedSteps, withTimeout(request, timeoutMs), (error, transacted) => {
+            const { failed, results } = transacted ?? emptyResult;
+            const converted = results.map((each) => (typeof each === 'bigint' ? Number(each) : each));
+            done(error, { failed, results: converted });
           });
         },
       },
@@ -322,30 +330,30 @@ export class LocalStore implements Store, CallHost {
     );
   }
 
-  async ask(
-    prefix: Prefix,
-    { words, isWrite, isRepeatable }: RawCommand,
+  async execute(
+    prefix: ConsistencyArgs,
+    { args, isWrite, isRepeatable }: RawCommand,
     options: CallOptions | undefined,
   ): Promise<RespValue> {
     const outcome = isWrite ? 'fail' : 'none';
     this.#check(outcome, options);
-    const request = this.#terms.requestOf(prefix);
+    const request = this.#requestOptions.requestOf(prefix);
     const run: Attempt<RespValue>['run'] = (timeoutMs, done) =>
-      this.#commands.run(words, within(request, timeoutMs), outcome, done);
+      this.#commands.run(args, withTimeout(request, timeoutMs), outcome, done);
     return this.#call({ isWrite, isRepeatable, run }, options);
   }
 
   async wait(
-    prefix: Prefix,
-    command: WaitingCommand,
+    prefix: ConsistencyArgs,
+    command: BlockingCommand,
     waitMs: number,
     signal: AbortSignal | undefined,
   ): Promise<RespValue> {
     const outcome = command.isWrite ? 'fail' : 'none';
     this.#check(outcome, { signal });
-    const request = this.#terms.requestOf(prefix);
-    return this.#waits.wait(command, waitMs, signal, ({ wordsFor }, ms, hand) =>
-      this.#commands.wait(wordsFor(ms), request, outcome, hand),
+    const request = this.#requestOptions.requestOf(prefix);
+    return this.#blocking.wait(command, waitMs, signal, ({ argsFor }, ms, handle) =>
+      this.#commands.wait(argsFor(ms), request, outcome, handle),
     );
   }
 
@@ -358,8 +366,8 @@ export class LocalStore implements Store, CallHost {
     this.#check('none', options);
     const prefix = this.storedKey(keyPrefix);
     return this.#call(
-      reading<ScanPage>((timeoutMs, done) => {
-        const request = within(REQUEST_DEFAULTS, timeoutMs);
+      readAttempt<ScanPage>((timeoutMs, done) => {
+        const request = withTimeout(REQUEST_DEFAULTS, timeoutMs);
         const read: ScanDone = (error, page) => {
           if (error !== undefined || page === undefined) {
             done(error, lastPage);
@@ -387,19 +395,19 @@ export class LocalStore implements Store, CallHost {
   /** Fails all current and future calls after a storage failure. */
   fail(reason: string): void {
     this.#failure ??= reason;
-    void this.#waits.close(`the storage of this node failed: ${reason}`, 0);
+    void this.#blocking.close(`the storage of this node failed: ${reason}`, 0);
     for (const call of this.#calls) call.end();
   }
 
   /** Rejects new calls, and waits up to `graceMs` for those in flight. */
   async close(graceMs: number): Promise<void> {
     this.#closed = true;
-    await this.#waits.close('the node is closed', graceMs);
+    await this.#blocking.close('the node is closed', graceMs);
     this.#commands.close();
     if (this.#calls.size === 0) return;
     const { promise, resolve } = Promise.withResolvers<void>();
     const timer = setTimeout(resolve, graceMs);
-    this.#idle = resolve;
+    this.#onIdle = resolve;
     await promise;
     clearTimeout(timer);
   }
@@ -409,7 +417,7 @@ export class LocalStore implements Store, CallHost {
     for (const call of this.#calls) call.end();
   }
 
-  gone(outcome: Outcome): DureError | undefined {
+  terminalError(outcome: Outcome): DureError | undefined {
     const advice = outcome === 'unknown' ? '; the write may or may not be applied; read the key to know' : '';
     if (this.#failure !== undefined) {
       const message = `the storage of this node failed: ${this.#failure}${advice}`;
@@ -418,19 +426,19 @@ export class LocalStore implements Store, CallHost {
     return this.#closed ? new DureError('closed', outcome, false, `the node is closed${advice}`) : undefined;
   }
 
-  mayRepeat(attempts: number): boolean {
+  tryRetry(attempts: number): boolean {
     if (attempts < this.#budget.attemptsMax && this.#budget.withdraw()) {
-      this.tally.retries += 1;
+      this.counters.retries += 1;
       return true;
     }
-    this.tally.retriesRefused += 1;
+    this.counters.retriesRefused += 1;
     return false;
   }
 
   settled(call: LocalCall<unknown>, failed: boolean): void {
-    if (failed) this.tally.failures += 1;
+    if (failed) this.counters.failures += 1;
     this.#calls.delete(call);
-    if (this.#calls.size === 0) this.#idle?.();
+    if (this.#calls.size === 0) this.#onIdle?.();
   }
 
   /**
@@ -439,7 +447,7 @@ export class LocalStore implements Store, CallHost {
    *   or has passed
    */
   #check(outcome: Outcome, options: CallOptions | undefined): void {
-    if (this.#failure !== undefined || this.#closed) throw this.gone(outcome)!;
+    if (this.#failure !== undefined || this.#closed) throw this.terminalError(outcome)!;
     if (options === undefined) return;
     const { signal, deadlineMs } = options;
     if (signal?.aborted === true) {
@@ -463,7 +471,7 @@ export class LocalStore implements Store, CallHost {
       }
       const deadlineMs = options?.deadlineMs ?? this.deadlineMs;
       const call = new LocalCall(attempt, this, deadlineMs, options?.signal, resolve, reject);
-      this.tally.requests += 1;
+      this.counters.requests += 1;
       this.#budget.deposit();
       this.#calls.add(call as LocalCall<unknown>);
       call.begin();
@@ -471,15 +479,15 @@ export class LocalStore implements Store, CallHost {
   }
 }
 
-const nothingDone: RawTransacted = { failed: [], results: [] };
+const emptyResult: RawTransactionResult = { failed: [], results: [] };
 const noVersions: RawVersions = { values: [], context: new Uint8Array(0) };
 const lastPage: ScanPage = { cursor: '0', keys: [] };
 
-function reading<T>(run: Attempt<T>['run']): Attempt<T> {
+function readAttempt<T>(run: Attempt<T>['run']): Attempt<T> {
   return { isWrite: false, isRepeatable: true, run };
 }
 
-function writing(
+function writeAttempt(
   isRepeatable: boolean,
   run: (timeoutMs: number | undefined, done: (error: Error | undefined) => void) => void,
 ): Attempt<void> {
@@ -490,11 +498,11 @@ function writing(
   };
 }
 
-function within(request: RequestOptions, timeoutMs: number | undefined): RequestOptions {
+function withTimeout(request: RequestOptions, timeoutMs: number | undefined): RequestOptions {
   return timeoutMs === undefined ? request : { ...request, timeoutMs };
 }
 
-function kindError(outcome: Outcome): DureError {
+function wrongTypeError(outcome: Outcome): DureError {
   return new DureError('WRONGTYPE', outcome, false, wrongType);
 }
 

@@ -1,6 +1,6 @@
 /** Converts consistency arguments to the node's `RequestOptions`, and caches the results. */
 
-import type { Prefix } from '../client/operations.ts';
+import type { ConsistencyArgs } from '../client/operations.ts';
 import { CodedError } from '../src/base/errors.ts';
 import type { Policy } from '../src/coordinator/policy.ts';
 import { policyFromText } from '../src/coordinator/policy-text.ts';
@@ -10,10 +10,10 @@ import { errorOf } from './local-call.ts';
 /** Cache size. The oldest entry is evicted first. */
 const policiesMax = 64;
 
-export class LocalTerms {
+export class RequestOptionsCache {
   readonly #node: Pick<NodeApi, 'replicas'>;
   readonly #requests: Map<string, RequestOptions> = new Map();
-  #prefixLast: Prefix = [];
+  #consistencyLast: ConsistencyArgs = [];
   #requestLast: RequestOptions = REQUEST_DEFAULTS;
 
   constructor(node: Pick<NodeApi, 'replicas'>) {
@@ -21,18 +21,18 @@ export class LocalTerms {
   }
 
   /** Returns the same object for the same arguments, so that equal reads can be coalesced. */
-  requestOf(prefix: Prefix): RequestOptions {
-    if (prefix.length === 0) return REQUEST_DEFAULTS;
+  requestOf(consistency: ConsistencyArgs): RequestOptions {
+    if (consistency.length === 0) return REQUEST_DEFAULTS;
     // Fast path: a space, and `peek`, pass the same array every time.
-    if (prefix === this.#prefixLast) return this.#requestLast;
-    const text = prefix.join(' ');
+    if (consistency === this.#consistencyLast) return this.#requestLast;
+    const text = consistency.join(' ');
     let request = this.#requests.get(text);
     if (request === undefined) {
       request = { policy: this.#policyOf(text) };
       if (this.#requests.size >= policiesMax) this.#requests.delete(this.#requests.keys().next().value!);
       this.#requests.set(text, request);
     }
-    this.#prefixLast = prefix;
+    this.#consistencyLast = consistency;
     this.#requestLast = request;
     return request;
   }

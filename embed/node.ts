@@ -8,10 +8,10 @@
 
 import type { CloseOptions, PublishOptions } from '../client/client.ts';
 import { jsonCodec } from '../client/codec.ts';
-import { consistencyWords } from '../client/consistency.ts';
+import { consistencyArgs } from '../client/consistency.ts';
 import { DureError } from '../client/errors.ts';
 import { Emitter, type Listener } from '../client/events.ts';
-import { CALL_NAMES, checkNames, PUBLISH_NAMES, SPACE_NAMES } from '../client/names.ts';
+import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES, SPACE_NAMES } from '../client/names.ts';
 import type { Keys, RunOptions, Script, ScriptArgument } from '../client/script.ts';
 import type { SpaceOptions } from '../client/space.ts';
 import {
@@ -21,9 +21,9 @@ import {
   Subscription,
   type Topics,
 } from '../client/subscription.ts';
-import { within } from '../client/within.ts';
+import { withDeadline } from '../client/within.ts';
 import { SystemClock } from '../src/adapters/clock.ts';
-import { FoldedLog } from '../src/adapters/deduplicating-log.ts';
+import { DeduplicatingLog } from '../src/adapters/deduplicating-log.ts';
 import { withFormerEventNames } from '../src/adapters/former-event-names.ts';
 import { CodedError } from '../src/base/errors.ts';
 import { policyFromValue } from '../src/coordinator/policy-text.ts';
@@ -38,7 +38,7 @@ import { errorOf } from './local-call.ts';
 import { LocalMessages } from './local-messages.ts';
 import { LocalSpace } from './local-space.ts';
 import { LocalStore, type NodeMetrics } from './local-store.ts';
-import { type NodeOptions, type Plan, type PolicyOption, planOf } from './options.ts';
+import { type NodeOptions, type PolicyOption, type ResolvedOptions, resolveOptions } from './options.ts';
 
 /**
  * A cluster member in this process, created by `createNode`. It has the same key, collection,
@@ -50,7 +50,7 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
   readonly #running: NodeProcess;
   readonly #store: LocalStore;
   readonly #emitter: Emitter<NodeEvents>;
-  readonly #log: FoldedLog;
+  readonly #log: DeduplicatingLog;
   readonly #messages: LocalMessages;
   readonly #defaults: SpaceOptions<T>;
   #closing: Promise<void> | undefined;
@@ -60,7 +60,7 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
     running: NodeProcess,
     store: LocalStore,
     emitter: Emitter<NodeEvents>,
-    log: FoldedLog,
+    log: DeduplicatingLog,
     options: SpaceOptions<T>,
   ) {
     super(store, '', options);
@@ -71,7 +71,7 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
     this.#log = log;
     this.#messages = new LocalMessages(running.node.pubsub);
     this.#defaults = options;
-    running.failed.then((reason) => this.#failed(reason));
+    running.failed.then((reason) => this.#onStorageFailure(reason));
     running.departed.then(({ kind }) => {
       this.#closing ??= this.#close(1000, kind === 'left' ? 'it has left the cluster' : 'it was removed');
     });
@@ -84,7 +84,7 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
    * space uses JSON, no resolver and no TTL of its own.
    */
   space<U>(prefix: string, options: Partial<SpaceOptions<U>> = {}): LocalSpace<U> {
-    checkNames(options, SPACE_NAMES);
+    checkOptionNames(options, SPACE_NAMES);
     return new LocalSpace<U>(this.#store, prefix, {
       codec: options.codec ?? jsonCodec<U>(),
       merge: options.merge,
@@ -118,11 +118,11 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
    * @returns the number of subscriptions in the cluster that received it
    */
   async publish<M = unknown>(channel: string, message: M, options?: PublishOptions<M>): Promise<number> {
-    checkNames(options, PUBLISH_NAMES);
+    checkOptionNames(options, PUBLISH_NAMES);
     const bytes = encodeMessage(message, options?.codec);
     this.#checkOpen();
     const deadlineMs = options?.deadlineMs ?? this.#store.deadlineMs;
-    return within(this.#messages.publish(channel, bytes), deadlineMs, options?.signal);
+    return withDeadline(this.#messages.publish(channel, bytes), deadlineMs, options?.signal);
   }
 
   #checkOpen(): void {
@@ -139,8 +139,8 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
     args: readonly ScriptArgument[] = [],
     options?: RunOptions,
   ): Promise<R> {
-    checkNames(options, CALL_NAMES);
-    const prefix = options?.consistency === undefined ? [] : consistencyWords(options.consistency);
+    checkOptionNames(options, CALL_NAMES);
+    const prefix = options?.consistency === undefined ? [] : consistencyArgs(options.consistency);
     const any = script as unknown as Script<number, unknown>;
     return script.answerOf(await this.#store.run(prefix, any, script.keysOf(keys), args, options));
   }
@@ -200,17 +200,17 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
   ): Promise<{ readonly acknowledged: readonly string[]; readonly missed: readonly string[] }> {
     const { node } = this.#running;
     return new Promise((resolve, reject) => {
-      const refuse = (error: unknown): void =>
+      const fail = (error: unknown): void =>
         reject(error instanceof CodedError ? errorOf(error, error.outcome, false) : error);
       try {
         const read =
           policy === undefined ? undefined : policyFromValue(policy, node.topology.read.replicaCount);
         node.setPolicy(this.#store.storedKey(prefix), read, (error, change) => {
-          if (error !== undefined || change === undefined) refuse(error);
+          if (error !== undefined || change === undefined) fail(error);
           else resolve(change);
         });
       } catch (error) {
-        refuse(error);
+        fail(error);
       }
     });
   }
@@ -243,7 +243,7 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
   }
 
   /** Handles a storage failure. The node shuts down so that its peers do not have to wait for it. */
-  #failed(reason: string): void {
+  #onStorageFailure(reason: string): void {
     this.#store.fail(reason);
     this.#emitter.emit('failed', { reason });
     // Failed storage is expected to fail on close too, so ignore that error.
@@ -267,17 +267,20 @@ export type Internals = Pick<NodeProcessOptions, 'openStorage'>;
  *   directory or its contents cannot be used
  */
 export async function createNode<T = unknown>(options: NodeOptions<T>): Promise<EmbeddedNode<T>> {
-  return createNodeWith(planOf(options), {});
+  return createNodeWith(resolveOptions(options), {});
 }
 
 /** @internal */
-export async function createNodeWith<T>(plan: Plan<T>, internals: Internals): Promise<EmbeddedNode<T>> {
+export async function createNodeWith<T>(
+  plan: ResolvedOptions<T>,
+  internals: Internals,
+): Promise<EmbeddedNode<T>> {
   if (typeof Promise.withResolvers !== 'function') {
     throw new DureError('unsupported', 'none', false, 'Dure needs Node.js 22.18 or newer; 24 is recommended');
   }
   const { config, space, database, deadlineMs, callsMax, retryBudget, acceptStorageLoss } = plan;
   const emitter = new Emitter<NodeEvents>();
-  const log = new FoldedLog(withFormerEventNames(new EventLog(plan.log, emitter)), new SystemClock());
+  const log = new DeduplicatingLog(withFormerEventNames(new EventLog(plan.log, emitter)), new SystemClock());
   let running: NodeProcess;
   try {
     running = await startNode(config, { log, acceptStorageLoss, isEmbedded: true, ...internals });

@@ -147,7 +147,7 @@ export interface NodeOptions<T> {
 }
 
 /** Validated options with defaults applied, grouped by the component that uses them. */
-export interface Plan<T> {
+export interface ResolvedOptions<T> {
   readonly config: NodeConfig;
   readonly log: Log;
   readonly acceptStorageLoss: boolean;
@@ -163,7 +163,7 @@ export interface Plan<T> {
  * Validates the options and applies defaults.
  * @throws DureError `invalid`, listing every problem
  */
-export function planOf<T>(options: NodeOptions<T>): Plan<T> {
+export function resolveOptions<T>(options: NodeOptions<T>): ResolvedOptions<T> {
   if (options === undefined) throw invalid('createNode takes an object with options, `nodeId` at least');
   const {
     codec,
@@ -179,36 +179,38 @@ export function planOf<T>(options: NodeOptions<T>): Plan<T> {
     ...rest
   } = options;
   const { log, acceptStorageLoss, memory, dataDir, storage, members, ports, ...settings } = rest;
-  const faults: string[] = [];
+  const errors: string[] = [];
   if ((memory === true) === (dataDir !== undefined)) {
-    faults.push('expected either dataDir: a directory, or memory: true');
+    errors.push('expected either dataDir: a directory, or memory: true');
   }
-  const lone = members === undefined || members.length === 0;
+  const isSingleNode = members === undefined || members.length === 0;
   const { config, problems } = loadConfig({
     values: {
       ...settings,
       storage: { ...storage, engine: memory === true ? 'memory' : 'disk' },
       ...(dataDir === undefined ? {} : { dataDir }),
-      ...(lone ? { ports: { resp: 0, http: 0, peer: 0, ...ports } } : { members: members.map(portless) }),
-      ...(lone || ports === undefined ? {} : { ports }),
+      ...(isSingleNode
+        ? { ports: { resp: 0, http: 0, peer: 0, ...ports } }
+        : { members: members.map(withDefaultPorts) }),
+      ...(isSingleNode || ports === undefined ? {} : { ports }),
     },
   });
-  for (const { where, message } of problems) faults.push(`${where}: ${message}`);
+  for (const { where, message } of problems) errors.push(`${where}: ${message}`);
   if (deadlineMs !== undefined && !(deadlineMs > 0 && deadlineMs <= deadlineMsMax)) {
-    faults.push(`deadlineMs: expected milliseconds above 0, and at most ${deadlineMsMax}`);
+    errors.push(`deadlineMs: expected milliseconds above 0, and at most ${deadlineMsMax}`);
   }
   if (callsMax !== undefined && !(Number.isInteger(callsMax) && callsMax > 0)) {
-    faults.push('callsMax: expected a whole number above 0');
+    errors.push('callsMax: expected a whole number above 0');
   }
   if (!(Number.isInteger(database) && database >= 0 && database < DATABASE_COUNT)) {
-    faults.push(`database: expected a whole number from 0 to ${DATABASE_COUNT - 1}`);
+    errors.push(`database: expected a whole number from 0 to ${DATABASE_COUNT - 1}`);
   }
   if (log !== undefined && typeof log.write !== 'function') {
-    faults.push('log: expected an object with write(level, event, fields)');
+    errors.push('log: expected an object with write(level, event, fields)');
   }
-  if (config === undefined || faults.length > 0) {
+  if (config === undefined || errors.length > 0) {
     throw invalid(
-      `the options of createNode cannot be used:\n${faults.map((fault) => `  ${fault}`).join('\n')}`,
+      `the options of createNode cannot be used:\n${errors.map((fault) => `  ${fault}`).join('\n')}`,
     );
   }
   return {
@@ -228,6 +230,6 @@ export function planOf<T>(options: NodeOptions<T>): Plan<T> {
  * Disables a member's Redis and HTTP ports unless it specifies them. A non-object is left for validation to
  * reject.
  */
-function portless(member: unknown): unknown {
+function withDefaultPorts(member: unknown): unknown {
   return typeof member === 'object' && member !== null ? { respPort: 0, httpPort: 0, ...member } : member;
 }

@@ -28,14 +28,14 @@ interface ChartProps {
 const height = 170;
 const dark = matchMedia('(prefers-color-scheme: dark)');
 
-function figure(value: number | null): string {
+function formatValue(value: number | null): string {
   if (value === null) return '–';
   if (value >= 100 || value === 0) return Math.round(value).toLocaleString('en');
   return value.toFixed(value >= 10 ? 1 : 2);
 }
 
 export function Chart({ title, times, lines, span }: ChartProps): VNode {
-  const place = useRef<HTMLDivElement>(null);
+  const container = useRef<HTMLDivElement>(null);
   const plot = useRef<UPlot | undefined>(undefined);
   const data = [times, ...lines.map(({ values }) => values)] as UPlot.AlignedData;
   const latest = useRef(data);
@@ -43,18 +43,20 @@ export function Chart({ title, times, lines, span }: ChartProps): VNode {
   const names = lines.map(({ name }) => name).join('\n');
 
   useEffect(() => {
-    const element = place.current!;
+    const element = container.current!;
     const draw = (): void => {
       plot.current?.destroy();
       plot.current = new UPlot(optionsOf(element, lines, span), latest.current, element);
     };
     draw();
-    const sizes = new ResizeObserver(() => plot.current?.setSize({ width: element.clientWidth, height }));
-    sizes.observe(element);
+    const resizeObserver = new ResizeObserver(() =>
+      plot.current?.setSize({ width: element.clientWidth, height }),
+    );
+    resizeObserver.observe(element);
     dark.addEventListener('change', draw);
     return () => {
       dark.removeEventListener('change', draw);
-      sizes.disconnect();
+      resizeObserver.disconnect();
       plot.current?.destroy();
       plot.current = undefined;
     };
@@ -64,11 +66,11 @@ export function Chart({ title, times, lines, span }: ChartProps): VNode {
 
   return html`<figure class="chart">
     <figcaption>${title}</figcaption>
-    <div ref=${place}></div>
+    <div ref=${container}></div>
     <ul class="legend">
       ${lines.map(
         ({ name, color, values }) => html`<li key=${name}>
-          <i style=${{ background: `var(${color})` }}></i>${name} <b>${figure(values.at(-1) ?? null)}</b>
+          <i style=${{ background: `var(${color})` }}></i>${name} <b>${formatValue(values.at(-1) ?? null)}</b>
         </li>`,
       )}
     </ul>
@@ -95,8 +97,8 @@ function optionsOf(element: HTMLElement, lines: readonly Line[], span: number): 
       y: { range: (_plot, _min, max) => [0, Math.max(1, max * 1.1)] },
     },
     axes: [
-      { ...axis, size: 26, space: 70, values: (_plot, marks) => marks.map(timeOfDay) },
-      { ...axis, size: 46, space: 32, values: (_plot, marks) => marks.map(short) },
+      { ...axis, size: 26, space: 70, values: (_plot, ticks) => ticks.map(timeOfDay) },
+      { ...axis, size: 46, space: 32, values: (_plot, ticks) => ticks.map(abbreviate) },
     ],
     series: [
       {},
@@ -115,7 +117,7 @@ function timeOfDay(seconds: number): string {
 }
 
 /** Formats 12,000 as `12k`. */
-function short(value: number): string {
+function abbreviate(value: number): string {
   if (value >= 1e6) return `${value / 1e6}M`;
   return value >= 1000 ? `${value / 1000}k` : String(value);
 }

@@ -3,10 +3,10 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { type KeyName, type KeysPage, listKeys, nameOfText, wordsOf } from './key-store.ts';
+import { describeError, type KeyName, type KeysPage, listKeys, nameOfText } from './key-store.ts';
 import { KeyView } from './key-view.ts';
 import type { ViewProps } from './overview.ts';
-import { awayIn, useTopology } from './ring.ts';
+import { unavailableNodes, useTopology } from './ring.ts';
 import type { Route } from './route.ts';
 import type { Say } from './words.ts';
 
@@ -38,7 +38,7 @@ export function Data({ look, history, say, route }: ViewProps & { readonly route
     ${
       key === undefined
         ? html`<section class="table"><p class="dim">${say('chooseKey')}</p></section>`
-        : html`<${KeyView} key=${`${db} ${key.path}`} ...${{ name: key, db, topology, away: awayIn(look), say }} />`
+        : html`<${KeyView} key=${`${db} ${key.path}`} ...${{ name: key, db, topology, away: unavailableNodes(look), say }} />`
     }
   </div>`;
 }
@@ -51,14 +51,14 @@ interface KeyListProps {
 }
 
 /** Each load looks for `keysPerLoad` more keys, in at most `pagesMax` requests. */
-const keysWanted = 50;
+const keysPerLoad = 50;
 const pagesMax = 64;
-const nothing: KeysPage = { keys: [], cursor: null };
+const emptyPage: KeysPage = { keys: [], cursor: null };
 
 function KeyList({ db, say, chosen, choose }: KeyListProps): VNode {
   const [prefix, setPrefix] = useState('');
   const [page, setPage] = useState<KeysPage | undefined>(undefined);
-  const [trouble, setTrouble] = useState('');
+  const [errorText, setErrorText] = useState('');
 
   const load = async (before: KeysPage): Promise<void> => {
     try {
@@ -70,17 +70,17 @@ function KeyList({ db, say, chosen, choose }: KeyListProps): VNode {
         const known = new Set(keys.map(({ path }) => path));
         keys = [...keys, ...next.keys.filter(({ path }) => !known.has(path))];
         cursor = next.cursor;
-      } while (cursor !== null && keys.length < before.keys.length + keysWanted && ++pages < pagesMax);
+      } while (cursor !== null && keys.length < before.keys.length + keysPerLoad && ++pages < pagesMax);
       setPage({ keys, cursor });
-      setTrouble('');
+      setErrorText('');
     } catch (error) {
-      setTrouble(wordsOf(error, say));
+      setErrorText(describeError(error, say));
     }
   };
-  useEffect(() => void load(nothing), []);
+  useEffect(() => void load(emptyPage), []);
   const find = (event: SubmitEvent): void => {
     event.preventDefault();
-    load(nothing);
+    load(emptyPage);
   };
   const open = (event: MouseEvent): void => {
     event.preventDefault();
@@ -99,7 +99,7 @@ function KeyList({ db, say, chosen, choose }: KeyListProps): VNode {
         <button type="button" disabled=${prefix === ''} onClick=${open}>${say('open')}</button>
       </p>
     </form>
-    ${trouble !== '' && html`<p class="waits" role="alert">${trouble}</p>`}
+    ${errorText !== '' && html`<p class="waits" role="alert">${errorText}</p>`}
     ${page?.keys.length === 0 && html`<p class="dim">${say('noneFound')}</p>`}
     <ul class="keys">
       ${page?.keys.map(

@@ -3,7 +3,7 @@
  * privileges.
  */
 
-import { ask } from './asking.ts';
+import { fetchFromNode } from './asking.ts';
 import type { Say } from './words.ts';
 
 /** A key name. `path` is percent-encoded for URLs, because a key may contain any bytes. */
@@ -43,7 +43,7 @@ export interface KeyState {
 }
 
 /** An error response from the node, with its problem code and detail. */
-export class Refused extends Error {
+export class ApiError extends Error {
   readonly code: string;
 
   constructor(code: string, detail: string) {
@@ -53,42 +53,42 @@ export class Refused extends Error {
 }
 
 /** Returns the message to display for a failed request. */
-export function wordsOf(error: unknown, say: Say): string {
-  if (!(error instanceof Refused)) return say('notAnswered');
+export function describeError(error: unknown, say: Say): string {
+  if (!(error instanceof ApiError)) return say('notAnswered');
   if (error.code === 'unauthorized') return say('unauthorized');
   return error.code === 'precondition-failed' ? say('changedMeanwhile') : error.message;
 }
 
 /** Returns the response if it is a success or a 300 (siblings). @throws ApiError otherwise */
-export async function checked(response: Response): Promise<Response> {
+export async function checkResponse(response: Response): Promise<Response> {
   if (response.ok || response.status === 300) return response;
   const problem = (await response.json().catch(() => ({}))) as { code?: string; detail?: string };
-  throw new Refused(problem.code ?? '', problem.detail ?? `HTTP ${response.status}`);
+  throw new ApiError(problem.code ?? '', problem.detail ?? `HTTP ${response.status}`);
 }
 
-const momentOf = (text: string | null | undefined): number | undefined =>
+const parseTime = (text: string | null | undefined): number | undefined =>
   text ? Date.parse(text) : undefined;
 
-function addressOf({ path }: KeyName, db: number): string {
+function keyUrl({ path }: KeyName, db: number): string {
   return `v1/keys/${path}?db=${db}`;
 }
 
 export async function readKey(key: KeyName, db: number): Promise<KeyState> {
-  const response = await ask(`${addressOf(key, db)}&as=bytes`, { cache: 'no-store' });
+  const response = await fetchFromNode(`${keyUrl(key, db)}&as=bytes`, { cache: 'no-store' });
   const { headers } = response;
   if (response.status === 404) return { type: undefined, etag: '', values: [] };
-  await checked(response);
+  await checkResponse(response);
   const type = headers.get('dure-type') ?? 'string';
   const etag = headers.get('etag') ?? '';
   if (response.status === 300)
     return { type, etag, values: siblingsOf((await response.json()) as SiblingsJson) };
   const bytes = new Uint8Array(await response.arrayBuffer());
-  const writtenAt = momentOf(headers.get('dure-written-at')) ?? 0;
-  const value = { ...valueIn(bytes), writtenAt, expiresAt: momentOf(headers.get('dure-expires-at')) };
+  const writtenAt = parseTime(headers.get('dure-written-at')) ?? 0;
+  const value = { ...decodeValue(bytes), writtenAt, expiresAt: parseTime(headers.get('dure-expires-at')) };
   return { type, etag, values: [value] };
 }
 
-function valueIn(bytes: Uint8Array): Pick<KeyValue, 'text' | 'base64'> {
+function decodeValue(bytes: Uint8Array): Pick<KeyValue, 'text' | 'base64'> {
   let binary = '';
   for (const byte of bytes) binary += String.fromCharCode(byte);
   const base64 = btoa(binary);
@@ -109,16 +109,16 @@ interface SiblingsJson {
 
 function siblingsOf({ siblings }: SiblingsJson): readonly KeyValue[] {
   return siblings.map(({ base64, writtenAt, expiresAt }) => ({
-    ...valueIn(Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0))),
+    ...decodeValue(Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0))),
     writtenAt: Date.parse(writtenAt),
-    expiresAt: momentOf(expiresAt),
+    expiresAt: parseTime(expiresAt),
   }));
 }
 
 /** The precondition of a write: an ETag matches, the key does not exist, or none. */
-export type Expected = { readonly etag: string } | 'absent' | 'anything';
+export type Precondition = { readonly etag: string } | 'absent' | 'anything';
 
-function conditionOf(expected: Expected): Readonly<Record<string, string>> {
+function preconditionHeaders(expected: Precondition): Readonly<Record<string, string>> {
   if (expected === 'anything') return {};
   return expected === 'absent' ? { 'if-none-match': '*' } : { 'if-match': expected.etag };
 }
@@ -132,16 +132,20 @@ export async function writeKey(
   db: number,
   text: string,
   ttl: string,
-  expected: Expected,
+  expected: Precondition,
 ): Promise<void> {
-  const lives = ttl === '' ? '' : `&ttl=${encodeURIComponent(ttl)}`;
-  const headers = { 'content-type': 'text/plain; charset=utf-8', ...conditionOf(expected) };
-  await checked(await ask(addressOf(key, db) + lives, { method: 'PUT', headers, body: text }));
+  const ttlParameter = ttl === '' ? '' : `&ttl=${encodeURIComponent(ttl)}`;
+  const headers = { 'content-type': 'text/plain; charset=utf-8', ...preconditionHeaders(expected) };
+  await checkResponse(
+    await fetchFromNode(keyUrl(key, db) + ttlParameter, { method: 'PUT', headers, body: text }),
+  );
 }
 
 /** @throws ApiError */
-export async function deleteKey(key: KeyName, db: number, expected: Expected): Promise<void> {
-  await checked(await ask(addressOf(key, db), { method: 'DELETE', headers: conditionOf(expected) }));
+export async function deleteKey(key: KeyName, db: number, expected: Precondition): Promise<void> {
+  await checkResponse(
+    await fetchFromNode(keyUrl(key, db), { method: 'DELETE', headers: preconditionHeaders(expected) }),
+  );
 }
 
 export interface KeysPage {
@@ -153,7 +157,7 @@ export interface KeysPage {
 /** @throws ApiError */
 export async function listKeys(prefix: string, db: number, cursor: string | null): Promise<KeysPage> {
   const query = new URLSearchParams({ prefix, db: String(db), limit: '100', ...(cursor ? { cursor } : {}) });
-  const response = await checked(await ask(`v1/keys?${query}`));
+  const response = await checkResponse(await fetchFromNode(`v1/keys?${query}`));
   const page = (await response.json()) as { keys: readonly { key?: string }[]; cursor: string | null };
   return { keys: page.keys.map(nameOfJson), cursor: page.cursor };
 }

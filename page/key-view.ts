@@ -3,91 +3,98 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { bytesWords, durationWords } from '../src/base/words.ts';
-import type { TopologyAnswer } from '../src/http/api/topology-json.ts';
+import { formatBytes, formatDuration } from '../src/base/words.ts';
+import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import {
   deleteKey,
-  type Expected,
+  describeError,
   type KeyName,
   type KeyState,
   type KeyValue,
+  type Precondition,
   readKey,
-  wordsOf,
   writeKey,
 } from './key-store.ts';
-import { placeOf } from './ring.ts';
+import { locateKey } from './ring.ts';
 import { hrefOf } from './route.ts';
 import type { Say } from './words.ts';
 
 interface KeyProps {
   readonly name: KeyName;
   readonly db: number;
-  readonly topology: TopologyAnswer | undefined;
+  readonly topology: TopologyResponse | undefined;
   readonly away: ReadonlySet<string>;
   readonly say: Say;
 }
 
 export function KeyView({ name, db, topology, away, say }: KeyProps): VNode {
   const [state, setState] = useState<KeyState | undefined>(undefined);
-  const [told, setTold] = useState('');
+  const [message, setMessage] = useState('');
   const read = async (): Promise<void> => {
     try {
       setState(await readKey(name, db));
     } catch (error) {
-      setTold(wordsOf(error, say));
+      setMessage(describeError(error, say));
     }
   };
   useEffect(() => void read(), []);
   // On a narrow screen this section is below the key list, so scroll it into view.
   const section = useRef<HTMLElement>(null);
   useEffect(() => void section.current?.scrollIntoView({ block: 'nearest' }), [state === undefined]);
-  const readAgain = (): void => {
-    setTold('');
+  const reload = (): void => {
+    setMessage('');
     read();
   };
   /** Runs a write, displays its outcome, and reloads the key. */
-  const change = async (work: () => Promise<void>, done: string): Promise<void> => {
+  const change = async (write: () => Promise<void>, done: string): Promise<void> => {
     try {
-      await work();
-      setTold(done);
+      await write();
+      setMessage(done);
       await read();
     } catch (error) {
-      setTold(wordsOf(error, say));
+      setMessage(describeError(error, say));
     }
   };
   return html`<section ref=${section} class="table value" aria-label=${name.text}>
-    <h2>${name.text === '' ? '""' : name.text} <button class="plain" onClick=${readAgain}>${say('readAgain')}</button></h2>
-    ${told !== '' && html`<p class="told" role="status">${told}</p>`}
+    <h2>${name.text === '' ? '""' : name.text} <button class="plain" onClick=${reload}>${say('readAgain')}</button></h2>
+    ${message !== '' && html`<p class="told" role="status">${message}</p>`}
     ${
       state !== undefined &&
-      html`<${Facts} ...${{ state, name, db, topology, away, say }} />
+      html`<${KeyDetails} ...${{ state, name, db, topology, away, say }} />
         <${Editor} key=${state.etag} ...${{ state, name, db, say, change }} />`
     }
   </section>`;
 }
 
-function Facts({ state, name, db, topology, away, say }: KeyProps & { readonly state: KeyState }): VNode {
+function KeyDetails({
+  state,
+  name,
+  db,
+  topology,
+  away,
+  say,
+}: KeyProps & { readonly state: KeyState }): VNode {
   const [newest] = state.values;
-  const facts: [string, string | VNode][] = [];
-  if (newest === undefined) facts.push([say('type'), say('noneFound')]);
+  const details: [string, string | VNode][] = [];
+  if (newest === undefined) details.push([say('type'), say('noneFound')]);
   else {
     const now = Date.now();
     const { writtenAt, expiresAt, base64 } = newest;
-    facts.push([say('type'), state.type ?? '']);
-    facts.push([say('size'), bytesWords(sizeOf(base64))]);
-    facts.push([say('written'), say('ago', durationWords(now - writtenAt))]);
-    facts.push([say('expires'), expiresAt === undefined ? say('never') : durationWords(expiresAt - now)]);
-    facts.push([say('versions'), String(state.values.length)]);
+    details.push([say('type'), state.type ?? '']);
+    details.push([say('size'), formatBytes(sizeOf(base64))]);
+    details.push([say('written'), say('ago', formatDuration(now - writtenAt))]);
+    details.push([say('expires'), expiresAt === undefined ? say('never') : formatDuration(expiresAt - now)]);
+    details.push([say('versions'), String(state.values.length)]);
   }
   // In other databases the stored key has a prefix that also affects its slot.
   if (topology !== undefined && db === 0 && !name.text.startsWith('base64:')) {
-    const owners = placeOf(name.text, topology)
+    const owners = locateKey(name.text, topology)
       .owners.map((id) => (away.has(id) ? `${id} (${say('down')})` : id))
       .join(', ');
-    facts.push([say('replicas'), html`<a href=${hrefOf('ring', name.text)}>${owners}</a>`]);
+    details.push([say('replicas'), html`<a href=${hrefOf('ring', name.text)}>${owners}</a>`]);
   }
   return html`<dl class="facts">
-    ${facts.map(([title, words]) => html`<div key=${title}><dt>${title}</dt><dd>${words}</dd></div>`)}
+    ${details.map(([title, content]) => html`<div key=${title}><dt>${title}</dt><dd>${content}</dd></div>`)}
   </dl>`;
 }
 
@@ -100,7 +107,7 @@ interface EditorProps {
   readonly name: KeyName;
   readonly db: number;
   readonly say: Say;
-  readonly change: (work: () => Promise<void>, done: string) => Promise<void>;
+  readonly change: (write: () => Promise<void>, done: string) => Promise<void>;
 }
 
 /** Returns the remaining TTL in request syntax, so that saving the value keeps its expiry. */
@@ -114,18 +121,18 @@ function Editor({ state, name, db, say, change }: EditorProps): VNode {
   const [newest] = values;
   const [text, setText] = useState(newest?.text ?? '');
   const [ttl, setTtl] = useState(() => ttlOf(newest));
-  const [isStrict, setStrict] = useState(true);
-  const [isSure, setSure] = useState(false);
-  const isThere = newest !== undefined;
-  const isWritable = !isThere || (type === 'string' && newest.text !== undefined);
-  const expected: Expected = !isStrict ? 'anything' : isThere ? { etag } : 'absent';
+  const [isConditional, setConditional] = useState(true);
+  const [isConfirming, setConfirming] = useState(false);
+  const exists = newest !== undefined;
+  const isWritable = !exists || (type === 'string' && newest.text !== undefined);
+  const expected: Precondition = !isConditional ? 'anything' : exists ? { etag } : 'absent';
   const save = (event: SubmitEvent): void => {
     event.preventDefault();
     change(() => writeKey(name, db, text, ttl.trim(), expected), say('saved'));
   };
   const remove = (): void => {
-    if (isSure) change(() => deleteKey(name, db, expected), say('removed'));
-    setSure(!isSure);
+    if (isConfirming) change(() => deleteKey(name, db, expected), say('removed'));
+    setConfirming(!isConfirming);
   };
   return html`<form class="editor" onSubmit=${save}>
     ${values.length > 1 && html`<${Siblings} ...${{ values, say, take: setText }} />`}
@@ -146,20 +153,20 @@ function Editor({ state, name, db, say, change }: EditorProps): VNode {
               />
             </label>`
         : html`<p class="dim">${type === 'string' ? say('binary') : say('collection', type ?? '')}</p>
-            <pre>${newest?.text === undefined ? newest?.base64 : laidOut(newest.text)}</pre>`
+            <pre>${newest?.text === undefined ? newest?.base64 : prettyJson(newest.text)}</pre>`
     }
     ${
-      isThere &&
+      exists &&
       html`<label class="check">
-        <input type="checkbox" checked=${isStrict} onChange=${() => setStrict(!isStrict)} /> ${say('onlyUnchanged')}
+        <input type="checkbox" checked=${isConditional} onChange=${() => setConditional(!isConditional)} /> ${say('onlyUnchanged')}
       </label>`
     }
     <p class="buttons">
-      ${isWritable && html`<button class="main">${say(isThere ? 'save' : 'create')}</button>`}
+      ${isWritable && html`<button class="main">${say(exists ? 'save' : 'create')}</button>`}
       ${
-        isThere &&
-        html`<button type="button" class=${isSure ? 'danger' : ''} onClick=${remove}>
-          ${say(isSure ? 'reallyRemove' : 'deleteKey')}
+        exists &&
+        html`<button type="button" class=${isConfirming ? 'danger' : ''} onClick=${remove}>
+          ${say(isConfirming ? 'reallyRemove' : 'deleteKey')}
         </button>`
       }
     </p>
@@ -178,7 +185,7 @@ function Siblings({ values, say, take }: SiblingsProps): VNode {
       ${values.map(
         ({ text, base64, writtenAt }) => html`<li>
           <code>${text ?? base64}</code>
-          <small>${say('ago', durationWords(Date.now() - writtenAt))}</small>
+          <small>${say('ago', formatDuration(Date.now() - writtenAt))}</small>
           ${text !== undefined && html`<button type="button" onClick=${() => take(text)}>${say('takeThis')}</button>`}
         </li>`,
       )}
@@ -186,7 +193,7 @@ function Siblings({ values, say, take }: SiblingsProps): VNode {
 }
 
 /** Pretty-prints JSON unless parsing would alter it, as it does with numbers beyond double precision. */
-function laidOut(text: string): string {
+function prettyJson(text: string): string {
   try {
     const value: unknown = JSON.parse(text);
     return JSON.stringify(value) === text ? JSON.stringify(value, undefined, 2) : text;

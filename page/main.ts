@@ -6,29 +6,29 @@
 import { html, render } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { durationWords } from '../src/base/words.ts';
-import type { PageLook } from '../src/main/process/cluster-overview.ts';
-import { credentials, logIn, logOut, useLook } from './asking.ts';
+import { formatDuration } from '../src/base/words.ts';
+import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import { credentials, logIn, logOut, useClusterOverview } from './asking.ts';
 import { Data } from './data.ts';
 import { Manage } from './manage.ts';
 import { Overview } from './overview.ts';
 import { Ring } from './ring.ts';
 import { hrefOf, useRoute, VIEWS } from './route.ts';
-import { Trial } from './trial.ts';
-import { firstLanguage, remember, type Say, sayIn } from './words.ts';
+import { FaultInjection } from './trial.ts';
+import { initialLanguage, type Say, savePreference, translatorFor } from './words.ts';
 
-const views = { overview: Overview, ring: Ring, data: Data, manage: Manage, trial: Trial } as const;
+const views = { overview: Overview, ring: Ring, data: Data, manage: Manage, trial: FaultInjection } as const;
 
 function App(): VNode {
-  const [language, setLanguage] = useState(firstLanguage);
+  const [language, setLanguage] = useState(initialLanguage);
   const [login, setLogin] = useState(credentials);
-  const { look, history, silentSince } = useLook(login);
-  const say = sayIn(language);
+  const { look, history, silentSince } = useClusterOverview(login);
+  const say = translatorFor(language);
   const route = useRoute();
   document.documentElement.lang = language;
   const switchLanguage = (): void => {
     const other = language === 'ko' ? 'en' : 'ko';
-    remember('dure-language', other);
+    savePreference('dure-language', other);
     setLanguage(other);
   };
   return html`<header class="top">
@@ -51,7 +51,7 @@ function App(): VNode {
       <button class="plain" onClick=${switchLanguage}>${say('language')}</button>
     </header>
     <main>
-      ${silentSince !== undefined && html`<${Silence} ...${{ look, silentSince, say }} />`}
+      ${silentSince !== undefined && html`<${UnresponsiveBanner} ...${{ look, silentSince, say }} />`}
       ${
         look === undefined
           ? silentSince === undefined && html`<p class="dim">${say('loading')}</p>`
@@ -63,29 +63,29 @@ function App(): VNode {
 }
 
 interface LoginProps {
-  readonly look: PageLook | undefined;
+  readonly look: ClusterOverview | undefined;
   readonly login: string | null;
   readonly setLogin: (login: string | null) => void;
   readonly say: Say;
 }
 
 function Login({ look, login, setLogin, say }: LoginProps): VNode | null {
-  const isOut = look?.locked === 'unauthorized';
-  if (!isOut && login === null) return null;
-  if (!isOut) {
-    const leave = (): void => {
+  const needsLogin = look?.locked === 'unauthorized';
+  if (!needsLogin && login === null) return null;
+  if (!needsLogin) {
+    const handleLogOut = (): void => {
       logOut();
       setLogin(null);
     };
-    return html`<button class="plain" onClick=${leave}>${say('logOut')}</button>`;
+    return html`<button class="plain" onClick=${handleLogOut}>${say('logOut')}</button>`;
   }
-  const enter = (event: SubmitEvent): void => {
+  const handleLogIn = (event: SubmitEvent): void => {
     event.preventDefault();
     const fields = new FormData(event.target as HTMLFormElement);
     logIn(String(fields.get('user')), String(fields.get('password')));
     setLogin(credentials());
   };
-  return html`<form class="login" onSubmit=${enter}>
+  return html`<form class="login" onSubmit=${handleLogIn}>
     ${login !== null && html`<span class="waits">${say('wrongPassword')}</span>`}
     <input name="user" autocomplete="username" placeholder=${say('user')} aria-label=${say('user')} size="8" />
     <input
@@ -96,17 +96,17 @@ function Login({ look, login, setLogin, say }: LoginProps): VNode | null {
   </form>`;
 }
 
-interface SilenceProps {
-  readonly look: PageLook | undefined;
+interface UnresponsiveBannerProps {
+  readonly look: ClusterOverview | undefined;
   readonly silentSince: number;
   readonly say: Say;
 }
 
 /** Shown when the node that served the page stops responding. Links to the same page on the other nodes. */
-function Silence({ look, silentSince, say }: SilenceProps): VNode {
+function UnresponsiveBanner({ look, silentSince, say }: UnresponsiveBannerProps): VNode {
   const others = (look?.nodes ?? []).filter(({ id, own }) => id !== look?.node && own !== undefined);
   return html`<section class="verdict critical" role="alert">
-    <h2>${say('noAnswer', look?.node ?? location.host, durationWords(Date.now() - silentSince))}</h2>
+    <h2>${say('noAnswer', look?.node ?? location.host, formatDuration(Date.now() - silentSince))}</h2>
     ${
       others.length > 0 &&
       html`<p>

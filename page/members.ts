@@ -3,17 +3,17 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { bytesWords, durationWords } from '../src/base/words.ts';
-import type { TopologyAnswer } from '../src/http/api/topology-json.ts';
+import { formatBytes, formatDuration } from '../src/base/words.ts';
+import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import type { TopologyPlan } from '../src/http/api/topology-plan.ts';
-import { wordsOf } from './key-store.ts';
+import { describeError } from './key-store.ts';
 import { Change, type ViewProps } from './overview.ts';
-import { Field, Planned, send, type Wish } from './planned.ts';
+import { ChangePreview, type ChangeRequest, Field, send } from './planned.ts';
 import { useTopology } from './ring.ts';
-import type { Say, Word } from './words.ts';
+import type { MessageId, Say } from './words.ts';
 
 /** A membership change that is being edited and has not been submitted. */
-interface Intent {
+interface ChangeDraft {
   readonly kind: 'join' | 'leave' | 'remove' | 'weight';
   /** The member's id; empty for `join`. */
   readonly id: string;
@@ -22,30 +22,30 @@ interface Intent {
 export function Members(props: ViewProps): VNode {
   const { look, say } = props;
   const topology = useTopology(props);
-  const [intent, setIntent] = useState<Intent | undefined>(undefined);
-  const [told, setTold] = useState('');
+  const [intent, setIntent] = useState<ChangeDraft | undefined>(undefined);
+  const [message, setMessage] = useState('');
   if (topology === undefined) return html`<p class="dim">${say('loading')}</p>`;
   const { phase, members, partitions } = topology;
   const mayChange = look.locked === undefined;
   const away = new Set(look.nodes.filter(({ own }) => own === undefined).map(({ id }) => id));
-  const end = (words: string): void => {
-    setTold(words);
+  const end = (text: string): void => {
+    setMessage(text);
     setIntent(undefined);
   };
   const cancel = (): void => {
     send({ path: 'v1/topology/cancel', method: 'POST' }).then(
-      () => setTold(say('givenUp')),
-      (error: unknown) => setTold(wordsOf(error, say)),
+      () => setMessage(say('givenUp')),
+      (error: unknown) => setMessage(describeError(error, say)),
     );
   };
-  const button = (word: Word, kind: Intent['kind'], id: string): VNode =>
+  const button = (word: MessageId, kind: ChangeDraft['kind'], id: string): VNode =>
     html`<button class="plain" disabled=${phase !== 'steady'} onClick=${() => setIntent({ kind, id })}>
       ${say(word)}
     </button>`;
   return html`<${Change} ...${props} />
     <section class="table" aria-label=${say('members')}>
       <h2>${say('members')}</h2>
-      ${told !== '' && html`<p class="told" role="status">${told}</p>`}
+      ${message !== '' && html`<p class="told" role="status">${message}</p>`}
       <table>
         <thead>
           <tr><th>${say('node')}</th><th>${say('weightWord')}</th><th>${say('holds')}</th><th></th></tr>
@@ -58,7 +58,7 @@ export function Members(props: ViewProps): VNode {
                 <small>${topology.zones.length > 1 && say('zone', zone)} ${away.has(id) && say('down')}</small>
               </th>
               <td>${weight}</td>
-              <td>${share(replicas, partitions)}</td>
+              <td>${formatShare(replicas, partitions)}</td>
               <td class="actions">
                 ${mayChange && button('setWeight', 'weight', id)}
                 ${mayChange && (away.has(id) ? button('removeIt', 'remove', id) : button('letGo', 'leave', id))}
@@ -73,18 +73,18 @@ export function Members(props: ViewProps): VNode {
       </p>
       ${
         intent !== undefined &&
-        html`<${Intended} key=${`${intent.kind} ${intent.id}`} ...${{ intent, topology, look, say, end }} />`
+        html`<${ChangeForm} key=${`${intent.kind} ${intent.id}`} ...${{ intent, topology, look, say, end }} />`
       }
     </section>`;
 }
 
-function share(replicas: number, partitions: number): string {
+function formatShare(replicas: number, partitions: number): string {
   return `${Math.round((replicas / partitions) * 100)} %`;
 }
 
 type Fields = Readonly<Record<string, string>>;
 
-const fieldWords: Readonly<Record<string, Word>> = {
+const fieldLabels: Readonly<Record<string, MessageId>> = {
   id: 'newId',
   host: 'newHost',
   peerPort: 'newPort',
@@ -92,7 +92,7 @@ const fieldWords: Readonly<Record<string, Word>> = {
   weight: 'newWeight',
 };
 
-function fieldsOf({ kind, id }: Intent, { members }: TopologyAnswer): Fields {
+function fieldsOf({ kind, id }: ChangeDraft, { members }: TopologyResponse): Fields {
   if (kind === 'weight') return { weight: String(members.find((each) => each.id === id)?.weight ?? 1) };
   if (kind !== 'join') return {};
   let number = members.length + 1;
@@ -105,7 +105,7 @@ function fieldsOf({ kind, id }: Intent, { members }: TopologyAnswer): Fields {
 const portStep = 1000;
 
 /** Returns the API request for a change, and the equivalent CLI command. */
-function wishOf({ kind, id }: Intent, fields: Fields): [wish: Wish, command: string] {
+function requestOf({ kind, id }: ChangeDraft, fields: Fields): [wish: ChangeRequest, command: string] {
   const { host = '', zone = '', weight = '' } = fields;
   const command = `npx dure node ${kind} ${kind === 'join' ? fields.id : id}`;
   const at = `--node ${location.host}`;
@@ -121,43 +121,43 @@ function wishOf({ kind, id }: Intent, fields: Fields): [wish: Wish, command: str
   return [{ path: 'v1/nodes?', method: 'POST', body }, `${command} ${options} ${at}`];
 }
 
-interface IntendedProps extends Pick<ViewProps, 'look' | 'say'> {
-  readonly intent: Intent;
-  readonly topology: TopologyAnswer;
-  readonly end: (words: string) => void;
+interface ChangeFormProps extends Pick<ViewProps, 'look' | 'say'> {
+  readonly intent: ChangeDraft;
+  readonly topology: TopologyResponse;
+  readonly end: (text: string) => void;
 }
 
-function Intended({ intent, topology, look, say, end }: IntendedProps): VNode {
+function ChangeForm({ intent, topology, look, say, end }: ChangeFormProps): VNode {
   const { kind, id } = intent;
   const [fields, setFields] = useState(() => fieldsOf(intent, topology));
   // `dure dev` starts the new node itself. Otherwise the operator enters its address here and then starts it.
-  const isOfDev = kind === 'join' && look.mayBreak === true;
-  const [wish, command] = wishOf(intent, fields);
+  const isDevCluster = kind === 'join' && look.mayBreak === true;
+  const [wish, command] = requestOf(intent, fields);
   const carryOut = async (): Promise<void> => {
-    await send(isOfDev ? { path: 'app/nodes', method: 'POST', body: { treatment: 'add' } } : wish);
-    end(kind === 'join' && !isOfDev ? say('startIt', startWords(fields, topology)) : say('begun'));
+    await send(isDevCluster ? { path: 'app/nodes', method: 'POST', body: { treatment: 'add' } } : wish);
+    end(kind === 'join' && !isDevCluster ? say('startIt', startCommand(fields, topology)) : say('begun'));
   };
   const shown = {
     ...{ wish, say, carryOut },
-    command: isOfDev ? `npx dure dev --nodes ${topology.members.length + 1}` : command,
+    command: isDevCluster ? `npx dure dev --nodes ${topology.members.length + 1}` : command,
     typed: kind === 'remove' ? id : '',
     show: (plan: TopologyPlan) => html`<${Plan} ...${{ plan, say }} />`,
     leave: () => end(''),
   };
-  return html`<${Planned} ...${shown}>
+  return html`<${ChangePreview} ...${shown}>
     <h3>${say(kind, kind === 'join' ? fields.id! : id)}</h3>
     ${
-      !isOfDev &&
+      !isDevCluster &&
       Object.entries(fields).map(([name, value]) => {
         const change = (text: string): void => setFields({ ...fields, [name]: text });
-        return html`<${Field} key=${name} ...${{ label: say(fieldWords[name]!), value, change }} />`;
+        return html`<${Field} key=${name} ...${{ label: say(fieldLabels[name]!), value, change }} />`;
       })
     }
   <//>`;
 }
 
 /** Returns the command that starts a newly added node on its machine. */
-function startWords({ id, host, peerPort, zone }: Fields, { cluster }: TopologyAnswer): string {
+function startCommand({ id, host, peerPort, zone }: Fields, { cluster }: TopologyResponse): string {
   const port = Number(peerPort);
   const ports = `--ports-resp ${port - portStep} --ports-peer ${port} --ports-http ${port + portStep}`;
   return `npx dure start --node-id ${id} --cluster-name ${cluster} --host ${host} --zone ${zone} ${ports} --join http://${location.host}`;
@@ -165,14 +165,14 @@ function startWords({ id, host, peerPort, zone }: Fields, { cluster }: TopologyA
 
 function Plan({ plan, say }: { readonly plan: TopologyPlan; readonly say: Say }): VNode {
   const { copies, bytes, msLeast, members, partitions, warnings } = plan;
-  const time = durationWords(Math.max(1000, msLeast));
-  return html`<p>${copies === 0 ? say('nothingMoves') : say('moves', copies, bytesWords(bytes), time)}</p>
+  const time = formatDuration(Math.max(1000, msLeast));
+  return html`<p>${copies === 0 ? say('nothingMoves') : say('moves', copies, formatBytes(bytes), time)}</p>
     <ul>
       ${members
         .filter(({ replicas, next }) => replicas !== next.replicas)
         .map(
           ({ id, replicas, next }) => html`<li key=${id}>
-            <b>${id}</b>: ${say('holdsThen', share(replicas, partitions), share(next.replicas, partitions))}
+            <b>${id}</b>: ${say('holdsThen', formatShare(replicas, partitions), formatShare(next.replicas, partitions))}
           </li>`,
         )}
     </ul>

@@ -2,13 +2,13 @@
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
-import { bytesWords, countWords, durationWords } from '../src/base/words.ts';
-import type { PageLook, PageNode } from '../src/main/process/cluster-overview.ts';
+import { formatBytes, formatCount, formatDuration } from '../src/base/words.ts';
+import type { ClusterOverview, PageNode } from '../src/main/process/cluster-overview.ts';
 import type { Rates } from './rates.ts';
 import type { Say } from './words.ts';
 
 interface NodesProps {
-  readonly look: PageLook;
+  readonly look: ClusterOverview;
   readonly rates: Rates | undefined;
   readonly say: Say;
   /** Renders extra content for a node's card, such as buttons. */
@@ -37,13 +37,13 @@ function NodeCard({ node, look, rates, say, more }: NodesProps & { readonly node
   const { id, own, activity, others, address } = node;
   const [state, tone] = stateOf(node, say);
   const rate = rates?.nodes.get(id);
-  const figures: [string, string][] = [];
-  if (rate !== undefined) figures.push([say('requests'), say('perSecond', countWords(rate.requests))]);
-  if (activity !== undefined) figures.push([say('memory'), bytesWords(activity.memoryBytes)]);
-  else if (own !== undefined) figures.push([say('memory'), bytesWords(own.storage.bytesMemory)]);
-  if (own?.storage.durable) figures.push([say('disk'), bytesWords(own.storage.bytesDisk)]);
-  if (rate !== undefined) figures.push([say('processor'), `${Math.round(rate.processor * 100)} %`]);
-  const notes = notesOf(node, say);
+  const stats: [string, string][] = [];
+  if (rate !== undefined) stats.push([say('requests'), say('perSecond', formatCount(rate.requests))]);
+  if (activity !== undefined) stats.push([say('memory'), formatBytes(activity.memoryBytes)]);
+  else if (own !== undefined) stats.push([say('memory'), formatBytes(own.storage.bytesMemory)]);
+  if (own?.storage.durable) stats.push([say('disk'), formatBytes(own.storage.bytesDisk)]);
+  if (rate !== undefined) stats.push([say('processor'), `${Math.round(rate.processor * 100)} %`]);
+  const warnings = warningsOf(node, say);
   return html`<li class="node ${tone}" data-node=${id}>
     <header>
       <i class="dot"></i>
@@ -51,12 +51,12 @@ function NodeCard({ node, look, rates, say, more }: NodesProps & { readonly node
       <span class="state">${state}</span>
       ${id === look.node ? html`<small>${say('thisNode')}</small>` : ''}
     </header>
-    <dl>${figures.map(([name, value]) => html`<div key=${name}><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>
+    <dl>${stats.map(([name, value]) => html`<div key=${name}><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>
     <p class=${others.hints > 0 ? 'waits' : 'dim'}>
-      ${others.hints > 0 ? say('waiting', countWords(others.hints)) : say('nothingWaits')}
-      ${others.lagMs > 0 ? `, ${say('behind', durationWords(others.lagMs))}` : ''}
+      ${others.hints > 0 ? say('waiting', formatCount(others.hints)) : say('nothingWaits')}
+      ${others.lagMs > 0 ? `, ${say('behind', formatDuration(others.lagMs))}` : ''}
     </p>
-    ${notes.map((note) => html`<p class="waits" key=${note}>${note}</p>`)} ${more?.(node)}
+    ${warnings.map((note) => html`<p class="waits" key=${note}>${note}</p>`)} ${more?.(node)}
   </li>`;
 }
 
@@ -66,14 +66,14 @@ function stateOf({ own, others }: PageNode, say: Say): [state: string, tone: Ton
     return others.down + others.left > 0 ? [say('down'), 'bad'] : [say('silent'), 'warn'];
   if (own.fault !== '') return [say('notServing'), 'warn'];
   if (own.state === 'joining' || own.state === 'leaving') return [say(own.state), 'warn'];
-  return [say('up', durationWords(own.uptimeMs)), 'good'];
+  return [say('up', formatDuration(own.uptimeMs)), 'good'];
 }
 
-function notesOf({ own, activity }: PageNode, say: Say): readonly string[] {
-  const notes: string[] = [];
-  if (own !== undefined && own.storage.state !== 'ok') notes.push(say(own.storage.state));
+function warningsOf({ own, activity }: PageNode, say: Say): readonly string[] {
+  const warnings: string[] = [];
+  if (own !== undefined && own.storage.state !== 'ok') warnings.push(say(own.storage.state));
   if (activity !== undefined && activity.evictions > 0) {
-    notes.push(say('evictions', countWords(activity.evictions)));
+    warnings.push(say('evictions', formatCount(activity.evictions)));
   }
-  return notes;
+  return warnings;
 }

@@ -2,17 +2,17 @@
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
-import { bytesWords, countWords, durationWords } from '../src/base/words.ts';
-import type { PageLook, PageNode } from '../src/main/process/cluster-overview.ts';
+import { formatBytes, formatCount, formatDuration } from '../src/base/words.ts';
+import type { ClusterOverview, PageNode } from '../src/main/process/cluster-overview.ts';
 import { Chart, type Line } from './chart.ts';
 import { Nodes } from './nodes.ts';
 import type { Rates } from './rates.ts';
-import { adviceInKorean, figuresInKorean, REASONS_IN_KOREAN } from './reasons.ts';
+import { adviceInKorean, detailsInKorean, REASONS_IN_KOREAN } from './reasons.ts';
 import { hrefOf } from './route.ts';
 import type { Language, Say } from './words.ts';
 
 export interface ViewProps {
-  readonly look: PageLook;
+  readonly look: ClusterOverview;
   /** Rates of the last few minutes, oldest first. */
   readonly history: readonly Rates[];
   readonly language: Language;
@@ -32,7 +32,7 @@ export function Overview(props: ViewProps): VNode {
   return html`<${Verdict} ...${props} />
     <${Change} ...${props} />
     <${Nodes} ...${{ look, rates, say }} />
-    ${look.locked === undefined ? html`<${Work} ...${props} />` : html`<p class="locked">${say(look.locked)}</p>`}`;
+    ${look.locked === undefined ? html`<${ClientActivity} ...${props} />` : html`<p class="locked">${say(look.locked)}</p>`}`;
 }
 
 export function Verdict({ look, language, say }: ViewProps): VNode {
@@ -42,19 +42,19 @@ export function Verdict({ look, language, say }: ViewProps): VNode {
     <h2>${say(verdict === 'well' && settled ? 'settled' : verdict)}</h2>
     ${reasons.map(({ code, subject, severity, what, meaning, action, saidBy }) => {
       const korean = language === 'ko' ? REASONS_IN_KOREAN.get(code) : undefined;
-      const figures = korean === undefined ? '' : figuresInKorean({ what, meaning });
+      const koreanDetails = korean === undefined ? '' : detailsInKorean({ what, meaning });
       // Name the reporting nodes only if not all nodes report this reason.
-      const sayers = saidBy.length === answering ? [] : saidBy.filter((id) => id !== subject);
+      const reporters = saidBy.length === answering ? [] : saidBy.filter((id) => id !== subject);
       return html`<article key=${`${code} ${subject} ${saidBy[0]}`} class=${severity}>
         <h3>
           ${korean === undefined ? what : `${korean.title}${subject === '' ? '' : `: ${subject}`}`}
-          ${korean !== undefined && html` <small lang=${figures === '' ? 'en' : 'ko'}>${figures || what}</small>`}
+          ${korean !== undefined && html` <small lang=${koreanDetails === '' ? 'en' : 'ko'}>${koreanDetails || what}</small>`}
         </h3>
         <dl>
           <dt>${say('do')}</dt>
           <dd class="do">${korean?.action ?? action}</dd>
           <dt>${say('means')}</dt>
-          <dd>${korean?.meaning ?? meaning}${sayers.length === 0 ? '' : ` (${say('saidBy', sayers.join(', '))})`}</dd>
+          <dd>${korean?.meaning ?? meaning}${reporters.length === 0 ? '' : ` (${say('saidBy', reporters.join(', '))})`}</dd>
         </dl>
       </article>`;
     })}
@@ -80,8 +80,8 @@ export function Change({ look, say }: ViewProps): VNode | null {
   return html`<section class="change">
     <h2>${say('change')}</h2>
     <p>
-      <b>${say(first.kind, names.join(', '))}</b>: ${say(first.phase)}, ${durationWords(first.sinceMs)}
-      ${partitions === 0 ? '' : `. ${say('copied', done, partitions, bytesWords(sum((each) => each.bytesLeft)))}`}
+      <b>${say(first.kind, names.join(', '))}</b>: ${say(first.phase)}, ${formatDuration(first.sinceMs)}
+      ${partitions === 0 ? '' : `. ${say('copied', done, partitions, formatBytes(sum((each) => each.bytesLeft)))}`}
       ${waitsFor.length === 0 ? '' : `. ${say('waitsFor', waitsFor.join(', '))}`}
     </p>
     ${asker !== undefined && html`<p class="dim">${say('askedBy', asker.user, asker.from, asked!.id)}</p>`}
@@ -90,7 +90,7 @@ export function Change({ look, say }: ViewProps): VNode | null {
 }
 
 /** Shows client activity: charts of the last few minutes and tables of current rates. */
-function Work(props: ViewProps): VNode {
+function ClientActivity(props: ViewProps): VNode {
   const { look, history, say } = props;
   const times = history.map(({ at }) => at);
   const rates = history.at(-1);
@@ -111,22 +111,22 @@ function Work(props: ViewProps): VNode {
     </div>
     ${history.length < chartPointsFew && html`<p class="dim">${say('chartsBegin')}</p>`}
     <div class="pair">
-      <${Keys} rates=${rates} say=${say} />
+      <${HotKeys} rates=${rates} say=${say} />
       <${Commands} rates=${rates} say=${say} />
     </div>
     <div class="pair">
-      <${Slow} look=${look} say=${say} />
-      <${Large} look=${look} say=${say} />
+      <${SlowCommands} look=${look} say=${say} />
+      <${LargeKeys} look=${look} say=${say} />
     </div>`;
 }
 
 function milliseconds(value: number | null): string {
   if (value === null) return '–';
-  return value < 10 ? `${value.toFixed(1)}ms` : durationWords(value);
+  return value < 10 ? `${value.toFixed(1)}ms` : formatDuration(value);
 }
 
 function perSecond(value: number): string {
-  return value > 0 && value < 10 ? value.toFixed(1) : countWords(value);
+  return value > 0 && value < 10 ? value.toFixed(1) : formatCount(value);
 }
 
 interface RatesProps {
@@ -165,7 +165,7 @@ function Commands({ rates, say }: RatesProps): VNode {
   </section>`;
 }
 
-function Keys({ rates, say }: RatesProps): VNode {
+function HotKeys({ rates, say }: RatesProps): VNode {
   const keys = rates?.keys ?? [];
   const most = Math.max(...keys.map(({ reads, writes }) => reads + writes));
   return html`<section class="table" aria-label=${say('hotKeys')}>
@@ -196,7 +196,7 @@ function Keys({ rates, say }: RatesProps): VNode {
 
 const loggedShown = 8;
 
-interface Logged {
+interface LogEntry {
   readonly at: number;
   readonly command: string;
   readonly client: string;
@@ -206,7 +206,7 @@ interface Logged {
 function LoggedCommands(props: {
   readonly title: string;
   readonly none: string;
-  readonly commands: readonly { readonly id: string; readonly amount: string; readonly logged: Logged }[];
+  readonly commands: readonly { readonly id: string; readonly amount: string; readonly logged: LogEntry }[];
   readonly say: Say;
 }): VNode {
   const { title, none, commands, say } = props;
@@ -220,7 +220,7 @@ function LoggedCommands(props: {
             ${commands.slice(0, loggedShown).map(
               ({ id, amount, logged: { at, command, client } }) => html`<li>
                 <b>${amount}</b> <code>${command}</code>
-                <small>${say('at', id)}, ${say('ago', durationWords((now - at) * 1000))}, ${client}</small>
+                <small>${say('at', id)}, ${say('ago', formatDuration((now - at) * 1000))}, ${client}</small>
               </li>`,
             )}
           </ul>`
@@ -228,18 +228,18 @@ function LoggedCommands(props: {
   </section>`;
 }
 
-function Slow({ look, say }: { readonly look: PageLook; readonly say: Say }): VNode {
+function SlowCommands({ look, say }: { readonly look: ClusterOverview; readonly say: Say }): VNode {
   const commands = look.nodes
     .flatMap(({ id, activity }) => (activity?.slow ?? []).map((logged) => ({ id, logged })))
     .sort((a, b) => b.logged.at - a.logged.at)
-    .map((each) => ({ ...each, amount: durationWords(each.logged.milliseconds) }));
+    .map((each) => ({ ...each, amount: formatDuration(each.logged.milliseconds) }));
   return html`<${LoggedCommands} ...${{ title: say('slow'), none: say('noSlow'), commands, say }} />`;
 }
 
-function Large({ look, say }: { readonly look: PageLook; readonly say: Say }): VNode {
+function LargeKeys({ look, say }: { readonly look: ClusterOverview; readonly say: Say }): VNode {
   const commands = look.nodes
     .flatMap(({ id, activity }) => (activity?.large ?? []).map((logged) => ({ id, logged })))
     .sort((a, b) => b.logged.bytes - a.logged.bytes)
-    .map((each) => ({ ...each, amount: bytesWords(each.logged.bytes) }));
+    .map((each) => ({ ...each, amount: formatBytes(each.logged.bytes) }));
   return html`<${LoggedCommands} ...${{ title: say('large'), none: say('noLarge'), commands, say }} />`;
 }

@@ -6,12 +6,12 @@
 import { html } from 'htm/preact';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { ask } from './asking.ts';
-import { checked, wordsOf } from './key-store.ts';
+import { fetchFromNode } from './asking.ts';
+import { checkResponse, describeError } from './key-store.ts';
 import type { Say } from './words.ts';
 
 /** The API request that makes the change. */
-export interface Wish {
+export interface ChangeRequest {
   /** Must end with `?` or `&` for a dry run, which appends `plan=true`. */
   readonly path: string;
   readonly method: 'POST' | 'PUT' | 'DELETE';
@@ -19,17 +19,19 @@ export interface Wish {
 }
 
 /** Longer than the usual timeout, because a change waits for the other nodes. */
-const changeMs = 20_000;
+const changeTimeoutMs = 20_000;
 
 /** @throws ApiError */
-export async function send({ path, method, body }: Wish): Promise<Response> {
+export async function send({ path, method, body }: ChangeRequest): Promise<Response> {
   const sent = body === undefined ? {} : { body: JSON.stringify(body) };
   const headers: Record<string, string> = body === undefined ? {} : { 'content-type': 'application/json' };
-  return checked(await ask(path, { method, headers, ...sent, signal: AbortSignal.timeout(changeMs) }));
+  return checkResponse(
+    await fetchFromNode(path, { method, headers, ...sent, signal: AbortSignal.timeout(changeTimeoutMs) }),
+  );
 }
 
-interface PlannedProps<Plan> {
-  readonly wish: Wish;
+interface ChangePreviewProps<Plan> {
+  readonly wish: ChangeRequest;
   /** The equivalent CLI command. */
   readonly command: string;
   /** Text that the user must type to confirm a change that can lose data; empty for other changes. */
@@ -42,38 +44,38 @@ interface PlannedProps<Plan> {
   readonly leave: () => void;
 }
 
-export function Planned<Plan>(props: PlannedProps<Plan>): VNode {
+export function ChangePreview<Plan>(props: ChangePreviewProps<Plan>): VNode {
   const { wish, command, typed, say, children, show, carryOut, leave } = props;
   const [plan, setPlan] = useState<Plan | undefined>(undefined);
-  const [trouble, setTrouble] = useState('');
+  const [errorText, setErrorText] = useState('');
   const [name, setName] = useState('');
   const [isBusy, setBusy] = useState(false);
   useEffect(() => {
-    let isOver = false;
-    const tell = (told: Plan | undefined, words: string): void => {
-      if (isOver) return;
-      setPlan(told);
-      setTrouble(words);
+    let isCancelled = false;
+    const showResult = (result: Plan | undefined, message: string): void => {
+      if (isCancelled) return;
+      setPlan(result);
+      setErrorText(message);
     };
     send({ ...wish, path: `${wish.path}plan=true` })
       .then((response) => response.json() as Promise<Plan>)
       .then(
-        (told) => tell(told, ''),
-        (error: unknown) => tell(undefined, wordsOf(error, say)),
+        (result) => showResult(result, ''),
+        (error: unknown) => showResult(undefined, describeError(error, say)),
       );
     return () => {
-      isOver = true;
+      isCancelled = true;
     };
   }, [wish.path, wish.method, JSON.stringify(wish.body)]);
   const submit = async (event: SubmitEvent): Promise<void> => {
     event.preventDefault();
     setBusy(true);
-    await carryOut().catch((error: unknown) => setTrouble(wordsOf(error, say)));
+    await carryOut().catch((error: unknown) => setErrorText(describeError(error, say)));
     setBusy(false);
   };
   return html`<form class="intent" aria-label=${say('planned')} onSubmit=${submit}>
     ${children} ${plan !== undefined && show(plan)}
-    ${trouble !== '' && html`<p class="waits" role="alert">${trouble}</p>`}
+    ${errorText !== '' && html`<p class="waits" role="alert">${errorText}</p>`}
     <p class="dim">${say('sameCommand')}<br /><code>${command}</code></p>
     ${typed !== '' && html`<${Field} ...${{ label: say('typeName', typed), value: name, change: setName }} />`}
     <p class="buttons">

@@ -3,8 +3,8 @@
  * restart resets a node's counters, so that node is left out of one interval.
  */
 
-import type { ActivityAnswer } from '../src/http/api/activity.ts';
-import type { PageLook } from '../src/main/process/cluster-overview.ts';
+import type { ActivityResponse } from '../src/http/api/activity.ts';
+import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
 
 export interface NodeRates {
   readonly requests: number;
@@ -44,17 +44,18 @@ export interface Rates {
 
 const keysShown = 10;
 
-type Pair = readonly [before: ActivityAnswer, now: ActivityAnswer];
+type Pair = readonly [before: ActivityResponse, now: ActivityResponse];
 
 /**
  * Returns the rates between two polls, or undefined if no node reported activity in both.
  * @param at Unix time in seconds
  */
-export function ratesBetween(before: PageLook, now: PageLook, at: number): Rates | undefined {
+export function ratesBetween(before: ClusterOverview, now: ClusterOverview, at: number): Rates | undefined {
   const pairs = now.nodes.flatMap(({ id, activity }): readonly Pair[] => {
     const earlier = before.nodes.find((node) => node.id === id)?.activity;
-    const isSame = activity !== undefined && earlier !== undefined && activity.clockMs > earlier.clockMs;
-    return isSame && activity.processorMs >= earlier.processorMs ? [[earlier, activity]] : [];
+    const isSameProcess =
+      activity !== undefined && earlier !== undefined && activity.clockMs > earlier.clockMs;
+    return isSameProcess && activity.processorMs >= earlier.processorMs ? [[earlier, activity]] : [];
   });
   if (pairs.length === 0) return undefined;
   const sum = (name: 'reads' | 'writes' | 'failures'): number =>
@@ -94,15 +95,15 @@ function commandRates(pairs: readonly Pair[]): readonly CommandRates[] {
         name,
         calls: called + (known?.calls ?? 0),
         errors: rate(pair, () => failed - (earlier.get(name)?.failed ?? 0)) + (known?.errors ?? 0),
-        p50Ms: longer(p50Ms, known?.p50Ms),
-        p99Ms: longer(p99Ms, known?.p99Ms),
+        p50Ms: maxLatency(p50Ms, known?.p50Ms),
+        p99Ms: maxLatency(p99Ms, known?.p99Ms),
       });
     }
   }
   return [...byName.values()].sort((a, b) => b.calls - a.calls);
 }
 
-function longer(one: number | null, other: number | null | undefined): number | null {
+function maxLatency(one: number | null, other: number | null | undefined): number | null {
   if (one === null || other === null || other === undefined) return one ?? other ?? null;
   return Math.max(one, other);
 }

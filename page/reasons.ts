@@ -4,16 +4,16 @@
  * unknown code is shown in English.
  */
 
-import type { PageLook } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
 
-export interface ReasonWords {
+export interface ReasonText {
   readonly title: string;
   readonly meaning: string;
   readonly action: string;
 }
 
 /** The type checker requires a row for every code. */
-type Code = PageLook['reasons'][number]['code'];
+type Code = ClusterOverview['reasons'][number]['code'];
 type Row = readonly [title: string, meaning: string, action: string];
 
 const rows: Readonly<Record<Code, Row>> = {
@@ -164,7 +164,7 @@ const rows: Readonly<Record<Code, Row>> = {
   ],
 };
 
-export const REASONS_IN_KOREAN: ReadonlyMap<string, ReasonWords> = new Map(
+export const REASONS_IN_KOREAN: ReadonlyMap<string, ReasonText> = new Map(
   Object.entries(rows).map(([code, [title, meaning, action]]) => [code, { title, meaning, action }]),
 );
 
@@ -175,7 +175,7 @@ const count = String.raw`(\d[\d,]*)`;
  * Patterns that match the English texts of `src/node/api/verdict.ts` and other sources of reasons, each with
  * its Korean replacement.
  */
-const figures: readonly (readonly [english: string, korean: string])[] = [
+const detailPatterns: readonly (readonly [english: string, korean: string])[] = [
   [`silent for ${time}`, '$1 동안 응답 없음'],
   [`${count} hints? (?:is|are) pending`, '기다리는 행 $1개'],
   [String.raw`${count} of ${count} partitions \((\d+) % of the keys\)`, '파티션 $2개 중 $1개(키의 $3 %)'],
@@ -203,19 +203,19 @@ const figures: readonly (readonly [english: string, korean: string])[] = [
   [String.raw`(\S+) cannot reach (\S+?)[,;]`, '$1 → $2'],
   [String.raw`(\S+) and (\S+) cannot reach each other`, '$1 ↔ $2'],
 ];
-const patterns = figures.map(([english, korean]) => [new RegExp(english), korean] as const);
+const patterns = detailPatterns.map(([english, korean]) => [new RegExp(english), korean] as const);
 
 /** Returns the numbers and names in a reason, phrased in Korean; empty if it has none. */
-export function figuresInKorean({
+export function detailsInKorean({
   what,
   meaning,
 }: {
   readonly what: string;
   readonly meaning: string;
 }): string {
-  const words = `${what}; ${meaning}`;
+  const text = `${what}; ${meaning}`;
   return patterns
-    .flatMap(([english, korean]) => english.exec(words)?.[0].replace(english, korean) ?? [])
+    .flatMap(([english, korean]) => english.exec(text)?.[0].replace(english, korean) ?? [])
     .join(', ');
 }
 

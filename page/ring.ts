@@ -7,9 +7,9 @@ import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { byteString, utf8Bytes } from '../src/base/bytes.ts';
-import type { TopologyAnswer } from '../src/http/api/topology-json.ts';
+import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import { SLOT_COUNT, slotOf } from '../src/ring/slots.ts';
-import { ask } from './asking.ts';
+import { fetchFromNode } from './asking.ts';
 import type { ViewProps } from './overview.ts';
 import type { Route } from './route.ts';
 import type { Say } from './words.ts';
@@ -18,33 +18,33 @@ import type { Say } from './words.ts';
 export function useTopology({
   look,
   history,
-}: Pick<ViewProps, 'look' | 'history'>): TopologyAnswer | undefined {
+}: Pick<ViewProps, 'look' | 'history'>): TopologyResponse | undefined {
   const isChanging = look.nodes.some(({ own }) => own?.change !== undefined);
   const at = history.at(-1)?.at ?? 0;
-  const [topology, setTopology] = useState<TopologyAnswer | undefined>(undefined);
+  const [topology, setTopology] = useState<TopologyResponse | undefined>(undefined);
   useEffect(() => {
-    let isOver = false;
+    let isCancelled = false;
     const load = async (): Promise<void> => {
-      const response = await ask('v1/topology?lists=true');
-      if (response.ok && !isOver) setTopology((await response.json()) as TopologyAnswer);
+      const response = await fetchFromNode('v1/topology?lists=true');
+      if (response.ok && !isCancelled) setTopology((await response.json()) as TopologyResponse);
     };
     load().catch(() => {});
     return () => {
-      isOver = true;
+      isCancelled = true;
     };
   }, [look.epoch, isChanging ? at : 0]);
   return topology;
 }
 
 /** A key's location: its current replicas, and its replicas after the change in progress. */
-export interface KeyPlace {
+export interface KeyLocation {
   readonly slot: number;
   readonly partition: number;
   readonly owners: readonly string[];
   readonly next: readonly string[] | undefined;
 }
 
-export function placeOf(key: string, { lists, partitions }: TopologyAnswer): KeyPlace {
+export function locateKey(key: string, { lists, partitions }: TopologyResponse): KeyLocation {
   const slot = slotOf(byteString(utf8Bytes(key)));
   const partition = Math.floor(slot / (SLOT_COUNT / partitions));
   const names = (list: readonly number[] | undefined): readonly string[] | undefined =>
@@ -58,7 +58,7 @@ export function placeOf(key: string, { lists, partitions }: TopologyAnswer): Key
 }
 
 /** Returns the ids of the nodes that do not respond. */
-export function awayIn(look: ViewProps['look']): ReadonlySet<string> {
+export function unavailableNodes(look: ViewProps['look']): ReadonlySet<string> {
   return new Set(look.nodes.filter(({ own }) => own === undefined).map(({ id }) => id));
 }
 
@@ -69,8 +69,8 @@ export function Ring({ look, history, say, route }: ViewProps & { readonly route
   useEffect(() => setKey(route.key), [route.key]);
   if (topology === undefined) return html`<p class="dim">${say('loading')}</p>`;
   const choose = (id: string): void => setChosen(id === chosen ? undefined : id);
-  const place = key === '' ? undefined : placeOf(key, topology);
-  const away = awayIn(look);
+  const place = key === '' ? undefined : locateKey(key, topology);
+  const away = unavailableNodes(look);
   return html`<section class="ring">
     <div class="half drawing"><${Drawing} ...${{ topology, place, away, chosen }} /></div>
     <div class="half">
@@ -81,7 +81,7 @@ export function Ring({ look, history, say, route }: ViewProps & { readonly route
           onInput=${(event: InputEvent) => setKey((event.target as HTMLInputElement).value)}
         />
       </label>
-      ${place === undefined ? '' : html`<${Place} ...${{ place, topology, away, say }} />`}
+      ${place === undefined ? '' : html`<${KeyReplicas} ...${{ place, topology, away, say }} />`}
       <h2>${say('shares')}</h2>
       <${Owners} ...${{ topology, away, say, chosen, choose }} />
       <p class="dim">${say('ringLegend', topology.partitions, topology.replicas)}</p>
@@ -90,7 +90,7 @@ export function Ring({ look, history, say, route }: ViewProps & { readonly route
 }
 
 interface PartsProps {
-  readonly topology: TopologyAnswer;
+  readonly topology: TopologyResponse;
   readonly away: ReadonlySet<string>;
   readonly say: Say;
 }
@@ -100,13 +100,13 @@ const hues = [215, 45, 285, 185, 250, 315];
 const lightnesses = [52, 34, 72];
 
 /** Picks a node's colour by its index among the sorted ids. */
-function colorOf(topology: TopologyAnswer, id: string): string {
+function colorOf(topology: TopologyResponse, id: string): string {
   const place = Math.max(0, topology.lists!.ids.indexOf(id));
   const lightness = lightnesses[Math.floor(place / hues.length) % lightnesses.length];
   return `hsl(${hues[place % hues.length]} 70% ${lightness}%)`;
 }
 
-function Place({ place, topology, away, say }: PartsProps & { readonly place: KeyPlace }): VNode {
+function KeyReplicas({ place, topology, away, say }: PartsProps & { readonly place: KeyLocation }): VNode {
   const chips = (ids: readonly string[]): VNode[] =>
     ids.map(
       (id) => html`<li key=${id} class=${away.has(id) ? 'away' : ''}>
@@ -155,11 +155,11 @@ const size = 440;
 const outer = 196;
 const ringWidth = 30;
 const ringGap = 4;
-const pale = 0.12;
+const dimmedAlpha = 0.12;
 
 interface DrawingProps {
-  readonly topology: TopologyAnswer;
-  readonly place: KeyPlace | undefined;
+  readonly topology: TopologyResponse;
+  readonly place: KeyLocation | undefined;
   readonly away: ReadonlySet<string>;
   /** If set, only this node's partitions are drawn in full colour. */
   readonly chosen: string | undefined;
@@ -168,7 +168,7 @@ interface DrawingProps {
 /** Draws the ring on a canvas, which is fast enough for thousands of arcs. */
 function Drawing({ topology, place, away, chosen }: DrawingProps): VNode {
   const canvas = useRef<HTMLCanvasElement>(null);
-  const isAway = [...away].join();
+  const unavailableKey = [...away].join();
   useEffect(() => {
     const element = canvas.current!;
     const scale = devicePixelRatio;
@@ -178,8 +178,8 @@ function Drawing({ topology, place, away, chosen }: DrawingProps): VNode {
     context.scale(scale, scale);
     context.translate(size / 2, size / 2);
     drawOwners(context, topology, (id) => !away.has(id) && (chosen ?? id) === id);
-    if (place !== undefined) drawPlace(context, place, topology, getComputedStyle(element));
-  }, [topology, place?.partition, isAway, chosen]);
+    if (place !== undefined) drawKeyMarker(context, place, topology, getComputedStyle(element));
+  }, [topology, place?.partition, unavailableKey, chosen]);
   const owners = place === undefined ? '' : `: ${place.owners.join(', ')}`;
   return html`<canvas ref=${canvas} role="img" aria-label=${`${topology.partitions} partitions${owners}`}></canvas>`;
 }
@@ -191,7 +191,7 @@ function angleOf(partition: number, partitions: number): number {
 
 function drawOwners(
   context: CanvasRenderingContext2D,
-  topology: TopologyAnswer,
+  topology: TopologyResponse,
   isShown: (id: string) => boolean,
 ): void {
   const { partitions, lists } = topology;
@@ -206,14 +206,14 @@ function drawOwners(
       const to = angleOf(partition + 1.15, partitions);
       const radius = outer - rank * (ringWidth + ringGap) - ringWidth / 2;
       context.strokeStyle = colors[owner]!;
-      context.globalAlpha = isShown(ids[owner]!) ? 1 : pale;
+      context.globalAlpha = isShown(ids[owner]!) ? 1 : dimmedAlpha;
       context.beginPath();
       context.arc(0, 0, radius, from, to);
       context.stroke();
       if (next === undefined || next[rank] === owner || next[rank] === undefined) continue;
       // This replica is moving: draw the outer half of the band in the new node's colour.
       context.strokeStyle = colors[next[rank]]!;
-      context.globalAlpha = isShown(ids[next[rank]]!) ? 1 : pale;
+      context.globalAlpha = isShown(ids[next[rank]]!) ? 1 : dimmedAlpha;
       context.lineWidth = ringWidth / 2;
       context.beginPath();
       context.arc(0, 0, radius + ringWidth / 4, from, to);
@@ -225,10 +225,10 @@ function drawOwners(
 }
 
 /** Marks a key's partition with a radial line, and a dot in the colour of each replica. */
-function drawPlace(
+function drawKeyMarker(
   context: CanvasRenderingContext2D,
-  { partition, owners }: KeyPlace,
-  topology: TopologyAnswer,
+  { partition, owners }: KeyLocation,
+  topology: TopologyResponse,
   { color }: CSSStyleDeclaration,
 ): void {
   const inner = outer - owners.length * (ringWidth + ringGap);

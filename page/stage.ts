@@ -4,30 +4,30 @@
  * starts from a known state.
  */
 
-import type { TopologyAnswer } from '../src/http/api/topology-json.ts';
-import type { PageLook } from '../src/main/process/cluster-overview.ts';
-import { ask } from './asking.ts';
-import { placeOf } from './ring.ts';
+import type { TopologyResponse } from '../src/http/api/topology-json.ts';
+import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import { fetchFromNode } from './asking.ts';
+import { locateKey } from './ring.ts';
 
-export type Treatment = 'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend';
-export type Treat = (id: string, treatment: Treatment | 'add') => Promise<void>;
+export type Fault = 'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend';
+export type InjectFault = (id: string, fault: Fault | 'add') => Promise<void>;
 
 /** The outcome of a command. `text` is formatted as `redis-cli` would show it. */
-interface Answer {
+interface CommandOutcome {
   readonly result: 'ok' | 'refused' | 'unknown';
-  readonly words: string;
+  readonly text: string;
 }
 
 /** One result of a batch or transaction (docs/reference/http.md). */
-interface SentAnswer {
+interface OperationResult {
   readonly status: number;
   readonly text?: string;
   readonly value?: number;
   readonly etag?: string;
   readonly siblings?: readonly { readonly text: string }[];
-  readonly problem?: SentProblem;
+  readonly problem?: ProblemJson;
 }
-interface SentProblem {
+interface ProblemJson {
   readonly detail: string;
   readonly outcome: string;
   readonly retryable: boolean;
@@ -37,14 +37,14 @@ interface SentProblem {
  * Timeout of a request that is expected to succeed. It is long so that a busy machine is not mistaken for a
  * network partition.
  */
-const patientTimeout = '10s';
-const answerMs = 20_000;
+const longTimeout = '10s';
+const responseTimeoutMs = 20_000;
 /** Upper bound on waiting. Detecting a network partition or starting a node can be slow on a busy machine. */
-const patienceMs = 120_000;
+const waitTimeoutMs = 120_000;
 const pauseMs = 300;
 
-export class Stage {
-  readonly #treat: Treat;
+export class TourCluster {
+  readonly #inject: InjectFault;
   /** A hash tag that places all keys of a tour on the same replicas. */
   #tag = '';
   partition = 0;
@@ -52,72 +52,71 @@ export class Stage {
    * Node ids in the order that tours refer to them: the node that served the page, the other replicas of the
    * tour's keys, then the rest.
    */
-  cast: readonly string[] = [];
+  nodeIds: readonly string[] = [];
   /** The fault currently injected into each node. */
-  readonly #amiss: Map<string, Treatment> = new Map();
+  readonly #faults: Map<string, Fault> = new Map();
   /** The ETag of the last read, used as the causal context of a `SEEN` write. */
-  #seen = '';
+  #lastEtag = '';
 
-  constructor(treat: Treat) {
-    this.#treat = treat;
+  constructor(treat: InjectFault) {
+    this.#inject = treat;
   }
 
   /** Picks a hash tag for which this node is a replica, and orders the nodes accordingly. */
   async open(): Promise<void> {
-    const [look, response] = [await this.look(), await ask('v1/topology?lists=true')];
-    const topology = (await response.json()) as TopologyAnswer;
+    const [look, response] = [await this.overview(), await fetchFromNode('v1/topology?lists=true')];
+    const topology = (await response.json()) as TopologyResponse;
     let owners: readonly string[] = [];
     while (!owners.includes(look.node)) {
       this.#tag = `{${Math.random().toString(36).slice(2, 6)}}`;
-      ({ owners, partition: this.partition } = placeOf(this.#tag, topology));
+      ({ owners, partition: this.partition } = locateKey(this.#tag, topology));
     }
-    this.cast = [...new Set([look.node, ...owners, ...topology.lists!.ids])];
+    this.nodeIds = [...new Set([look.node, ...owners, ...topology.lists!.ids])];
   }
 
-  async look(): Promise<PageLook> {
-    return (await (await ask('app/look')).json()) as PageLook;
+  async overview(): Promise<ClusterOverview> {
+    return (await (await fetchFromNode('app/look')).json()) as ClusterOverview;
   }
 
   /** Injects or clears a fault on the given nodes, and waits until all nodes have detected the change. */
-  async treat(treatment: Treatment, ids: readonly string[]): Promise<void> {
+  async inject(fault: Fault, ids: readonly string[]): Promise<void> {
     for (const id of ids) {
-      await this.#treat(id, treatment);
-      if (treatment === 'revive' || treatment === 'mend') this.#amiss.delete(id);
-      else this.#amiss.set(id, treatment);
+      await this.#inject(id, fault);
+      if (fault === 'revive' || fault === 'mend') this.#faults.delete(id);
+      else this.#faults.set(id, fault);
     }
-    const isApart = (id: string): boolean => (this.#amiss.get(id) ?? 'slow') !== 'slow';
+    const isDisconnected = (id: string): boolean => (this.#faults.get(id) ?? 'slow') !== 'slow';
     await this.wait(({ nodes }) =>
       nodes.every(({ id, own, others }) => {
-        const voices = nodes.filter((other) => other.own !== undefined && other.id !== id);
-        const isGone = this.#amiss.get(id) === 'kill';
-        const missing = voices.filter((other) => isApart(id) || isApart(other.id));
-        return (own?.fault === '') !== isGone && others.down === missing.length;
+        const observers = nodes.filter((other) => other.own !== undefined && other.id !== id);
+        const isKilled = this.#faults.get(id) === 'kill';
+        const missing = observers.filter((other) => isDisconnected(id) || isDisconnected(other.id));
+        return (own?.fault === '') !== isKilled && others.down === missing.length;
       }),
     );
   }
 
   /** Clears all faults, in case the user abandons a tour. */
   async close(): Promise<void> {
-    for (const [id, treatment] of this.#amiss)
-      await this.#treat(id, treatment === 'kill' ? 'revive' : 'mend');
-    this.#amiss.clear();
+    for (const [id, fault] of this.#faults) await this.#inject(id, fault === 'kill' ? 'revive' : 'mend');
+    this.#faults.clear();
   }
 
   /** Adds nodes until the cluster has `count`. */
   async grow(count: number): Promise<void> {
-    const { nodes } = await this.look();
-    for (let left = count - nodes.length; left > 0; left--) await this.#treat('', 'add');
-    const isThere = ({ nodes: now }: PageLook): boolean =>
+    const { nodes } = await this.overview();
+    for (let left = count - nodes.length; left > 0; left--) await this.#inject('', 'add');
+    const hasGrown = ({ nodes: now }: ClusterOverview): boolean =>
       now.length >= count && now.every(({ own }) => own?.fault === '' && own.change === undefined);
-    await this.wait(isThere);
+    await this.wait(hasGrown);
     await this.open();
   }
 
   /** Polls the cluster overview until the condition holds or the wait times out. */
-  async wait(isWanted: (look: PageLook) => boolean): Promise<PageLook> {
-    for (const end = Date.now() + patienceMs; ; ) {
-      const look = await this.look().catch(() => undefined);
-      if (look !== undefined && (isWanted(look) || Date.now() > end)) return look;
+  async wait(isExpected: (look: ClusterOverview) => boolean): Promise<ClusterOverview> {
+    for (const end = Date.now() + waitTimeoutMs; ; ) {
+      const look = await this.overview().catch(() => undefined);
+      if (look !== undefined && (isExpected(look) || Date.now() > end)) return look;
       await pause();
     }
   }
@@ -130,23 +129,23 @@ export class Stage {
    *   default timeout applies.
    * @returns a transcript line
    */
-  async say(id: string, policy: string, words: string, wanted = ''): Promise<string> {
-    for (const end = Date.now() + patienceMs; ; ) {
-      const timeout = wanted === '' ? '' : `&timeout=${patientTimeout}`;
-      const answer = await this.#ask(id, policy, words, timeout).catch(() => undefined);
-      const isWanted = wanted === '' || wanted === answer?.result || wanted === answer?.words;
-      if (answer !== undefined && (isWanted || Date.now() > end)) {
-        const [verb, key, ...rest] = words.split(' ');
-        return `${id}> ${[verb, key + this.#tag, ...rest].join(' ')} (${policy}) → ${answer.words}`;
+  async run(id: string, policy: string, command: string, expected = ''): Promise<string> {
+    for (const end = Date.now() + waitTimeoutMs; ; ) {
+      const timeout = expected === '' ? '' : `&timeout=${longTimeout}`;
+      const answer = await this.#send(id, policy, command, timeout).catch(() => undefined);
+      const isExpected = expected === '' || expected === answer?.result || expected === answer?.text;
+      if (answer !== undefined && (isExpected || Date.now() > end)) {
+        const [verb, key, ...rest] = command.split(' ');
+        return `${id}> ${[verb, key + this.#tag, ...rest].join(' ')} (${policy}) → ${answer.text}`;
       }
       await pause();
     }
   }
 
-  async #ask(id: string, policy: string, words: string, timeout: string): Promise<Answer> {
-    const [verb, name, text, option] = words.split(' ');
+  async #send(id: string, policy: string, command: string, timeout: string): Promise<CommandOutcome> {
+    const [verb, name, text, option] = command.split(' ');
     const key = name + this.#tag;
-    const conditions = { NX: { ifNoneMatch: '*' }, SEEN: { ifMatch: this.#seen } }[option ?? ''];
+    const conditions = { NX: { ifNoneMatch: '*' }, SEEN: { ifMatch: this.#lastEtag } }[option ?? ''];
     const operation = {
       SET: { op: 'put', key, text, ttl: '1h', ...conditions },
       GET: { op: 'get', key, as: 'text' },
@@ -155,30 +154,33 @@ export class Stage {
     }[verb!];
     const route = verb === 'INCR' ? 'transactions' : 'batch';
     const query = `consistency=${encodeURIComponent(policy)}${timeout}`;
-    const response = await ask(`app/nodes/${id}/${route}?${query}`, {
+    const response = await fetchFromNode(`app/nodes/${id}/${route}?${query}`, {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify({ operations: [operation] }),
-      signal: AbortSignal.timeout(answerMs),
+      signal: AbortSignal.timeout(responseTimeoutMs),
     });
-    const sent = (await response.json()) as { results?: readonly SentAnswer[] } & SentProblem;
+    const sent = (await response.json()) as { results?: readonly OperationResult[] } & ProblemJson;
     const [answer] = sent.results ?? [{ status: response.status, problem: sent }];
-    this.#seen = answer!.etag ?? this.#seen;
-    return answerOf(answer!, verb !== 'GET');
+    this.#lastEtag = answer!.etag ?? this.#lastEtag;
+    return outcomeOf(answer!, verb !== 'GET');
   }
 }
 
-function answerOf({ status, text, value, siblings, problem }: SentAnswer, isWrite: boolean): Answer {
-  if (status === 404 || status === 412) return { result: 'ok', words: '(nil)' };
+function outcomeOf(
+  { status, text, value, siblings, problem }: OperationResult,
+  isWrite: boolean,
+): CommandOutcome {
+  if (status === 404 || status === 412) return { result: 'ok', text: '(nil)' };
   if (problem !== undefined) {
     const { detail, outcome, retryable } = problem;
-    if (outcome === 'unknown') return { result: 'unknown', words: `UNKNOWN ${detail}` };
+    if (outcome === 'unknown') return { result: 'unknown', text: `UNKNOWN ${detail}` };
     const end = isWrite ? '; nothing was written' : '';
-    return { result: 'refused', words: `${retryable ? 'TRYAGAIN' : 'ERR'} ${detail}${end}` };
+    return { result: 'refused', text: `${retryable ? 'TRYAGAIN' : 'ERR'} ${detail}${end}` };
   }
   const values = siblings?.map((each) => each.text) ?? (text === undefined ? [] : [text]);
   const quoted = values.map((each) => `"${each}"`).join(' and ');
-  return { result: 'ok', words: quoted || String(value ?? 'OK') };
+  return { result: 'ok', text: quoted || String(value ?? 'OK') };
 }
 
 function pause(): Promise<void> {

@@ -4,20 +4,20 @@
  * event.
  */
 
-import { durationWords } from '../src/base/words.ts';
-import type { PageLook } from '../src/main/process/cluster-overview.ts';
-import type { Stage, Treatment } from './stage.ts';
+import { formatDuration } from '../src/base/words.ts';
+import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import type { Fault, TourCluster } from './stage.ts';
 
 /** One action of a step. @returns the output to display; empty for none */
-type Deed = (stage: Stage) => Promise<string>;
+type Action = (cluster: TourCluster) => Promise<string>;
 
 export interface Step {
   /**
    * The description. `{0}` is replaced with the node that served the page, and `{1}` and higher with the
    * others.
    */
-  readonly says: readonly [en: string, ko: string];
-  readonly does: readonly Deed[];
+  readonly description: readonly [en: string, ko: string];
+  readonly actions: readonly Action[];
 }
 
 export interface Tour {
@@ -29,30 +29,30 @@ export interface Tour {
  * Returns an action that runs a command on the node with this index. See `TourCluster.run` for the other
  * parameters.
  */
-function at(node: number, policy: string, words: string, wanted: string): Deed {
-  return (stage) => stage.say(stage.cast[node]!, policy, words, wanted);
+function at(node: number, policy: string, command: string, expected: string): Action {
+  return (cluster) => cluster.run(cluster.nodeIds[node]!, policy, command, expected);
 }
 
 /**
  * Returns an action that applies `fault` to the nodes with indices from `first` up to, but excluding, `end`.
  */
-function treat(treatment: Treatment, first: number, end: number = first + 1): Deed {
-  return async (stage) => {
-    await stage.treat(treatment, stage.cast.slice(first, end));
+function inject(fault: Fault, first: number, end: number = first + 1): Action {
+  return async (cluster) => {
+    await cluster.inject(fault, cluster.nodeIds.slice(first, end));
     return '';
   };
 }
 
-const cut = (first: number, end?: number): Deed => treat('cut', first, end);
-const mend = (first: number, end?: number): Deed => treat('mend', first, end);
+const isolate = (first: number, end?: number): Action => inject('cut', first, end);
+const heal = (first: number, end?: number): Action => inject('mend', first, end);
 /** Waits for all three replicas. Used to set up the state before a fault. */
-const all = 'R=1 W=3 SLOPPY';
+const allReplicas = 'R=1 W=3 SLOPPY';
 const siblings = 'PA/EC SIBLINGS';
 /**
  * For each policy: the outcome of a write on the isolated node, and the value after the network partition
  * heals.
  */
-const underCut = [
+const partitionOutcomes = [
   ['PA/EL', 'ok', '"bob"'],
   ['PA/EC', 'refused', '"ann"'],
   ['PC/EL', 'refused', '"ann"'],
@@ -65,18 +65,18 @@ const roundTripMs = 200;
 /** Limit on the requests sent while waiting for a link fault to take effect. */
 const triesMax = 1000;
 
-async function timed(stage: Stage, policy: string, words: string): Promise<number> {
+async function timed(cluster: TourCluster, policy: string, command: string): Promise<number> {
   const began = performance.now();
-  await stage.say(stage.cast[0]!, policy, words, 'ok');
+  await cluster.run(cluster.nodeIds[0]!, policy, command, 'ok');
   return performance.now() - began;
 }
 
 /** Measures the latency of each preset. Uses the median, so that a single stall does not skew the result. */
-const timePresets: Deed = async (stage) => {
-  const median = async (policy: string, words: string): Promise<string> => {
+const timePresets: Action = async (cluster) => {
+  const median = async (policy: string, command: string): Promise<string> => {
     const times: number[] = [];
-    for (let i = 0; i < repeats; i++) times.push(await timed(stage, policy, words));
-    return durationWords(times.sort((a, b) => a - b)[repeats >> 1]!);
+    for (let i = 0; i < repeats; i++) times.push(await timed(cluster, policy, command));
+    return formatDuration(times.sort((a, b) => a - b)[repeats >> 1]!);
   };
   const lines: string[] = [];
   for (const policy of ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC']) {
@@ -88,52 +88,52 @@ const timePresets: Deed = async (stage) => {
 };
 
 /** The delay is injected asynchronously, so send writes until one is slow. */
-const slowDown: Deed = async (stage) => {
-  await stage.treat('slow', [stage.cast[0]!]);
+const slowDown: Action = async (cluster) => {
+  await cluster.inject('slow', [cluster.nodeIds[0]!]);
   for (let left = triesMax; left > 0; left--) {
-    if ((await timed(stage, 'PA/EC', 'SET time now')) >= roundTripMs) break;
+    if ((await timed(cluster, 'PA/EC', 'SET time now')) >= roundTripMs) break;
   }
   return '';
 };
 
 /** The value of the write whose outcome was unknown, as `TourCluster.run` prints it. */
-let doubtful = '';
+let uncertainValue = '';
 
 /**
  * Isolates a node and writes to it until a write ends with an unknown outcome. That happens only before the
  * node detects the network partition.
  */
-const writeIntoCut: Deed = async (stage) => {
-  const id = stage.cast[1]!;
+const writeDuringIsolation: Action = async (cluster) => {
+  const id = cluster.nodeIds[1]!;
   let line = '';
-  let noticed: Promise<void> | undefined;
+  let detected: Promise<void> | undefined;
   for (let attempt = 1; attempt <= triesMax && !line.includes('→ UNKNOWN'); attempt++) {
     if (line.includes('→ TRYAGAIN')) {
       // The node detected the network partition before the write arrived. Heal it and try again.
-      await noticed;
-      await stage.treat('mend', [id]);
-      noticed = undefined;
+      await detected;
+      await cluster.inject('mend', [id]);
+      detected = undefined;
     }
-    noticed ??= stage.treat('cut', [id]);
-    doubtful = `"bob${attempt}"`;
-    line = await stage.say(id, 'PA/EC', `SET name bob${attempt}`);
+    detected ??= cluster.inject('cut', [id]);
+    uncertainValue = `"bob${attempt}"`;
+    line = await cluster.run(id, 'PA/EC', `SET name bob${attempt}`);
   }
-  await noticed;
+  await detected;
   return line;
 };
 
 /** Waits until anti-entropy has found the keys that a node is missing. */
-const findMissed: Deed = async (stage) => {
-  const found = ({ nodes }: PageLook): readonly string[] =>
+const awaitAntiEntropy: Action = async (cluster) => {
+  const found = ({ nodes }: ClusterOverview): readonly string[] =>
     nodes.flatMap(({ id, own }) =>
       (own?.descents ?? [])
-        .filter(({ partition }) => partition === stage.partition)
+        .filter(({ partition }) => partition === cluster.partition)
         .map(
           ({ peer, rowsDiffering }) =>
-            `${id} ↔ ${peer}, partition ${stage.partition}: ${rowsDiffering} keys differed`,
+            `${id} ↔ ${peer}, partition ${cluster.partition}: ${rowsDiffering} keys differed`,
         ),
     );
-  return found(await stage.wait((look) => found(look).length > 0)).join('\n');
+  return found(await cluster.wait((look) => found(look).length > 0)).join('\n');
 };
 
 export const TOURS: readonly Tour[] = [
@@ -141,34 +141,38 @@ export const TOURS: readonly Tour[] = [
     name: ['N, R, W: how many replicas take part', 'N, R, W: 복제본 몇 개에 물을까'],
     steps: [
       {
-        says: [
+        description: [
           'Three nodes hold a replica of each key (N=3). Isolate {1}, and write: two replicas are enough (W=2).',
           '키마다 복제본이 셋입니다(N=3). {1} 연결을 끊고 씁니다. 복제본 둘이면 충분합니다(W=2).',
         ],
-        does: [at(0, all, 'SET name one', 'ok'), cut(1), at(0, 'R=1 W=2 STRICT', 'SET name two', 'ok')],
+        actions: [
+          at(0, allReplicas, 'SET name one', 'ok'),
+          isolate(1),
+          at(0, 'R=1 W=2 STRICT', 'SET name two', 'ok'),
+        ],
       },
       {
-        says: [
+        description: [
           'Read from one replica (R=1) on {1}: R+W is not greater than N, so the value may be stale.',
           '{1}에서 복제본 하나에만 묻습니다(R=1). R+W가 N보다 크지 않으므로 옛 값일 수 있습니다.',
         ],
-        does: [at(1, 'R=1 W=2 STRICT', 'GET name', 'ok')],
+        actions: [at(1, 'R=1 W=2 STRICT', 'GET name', 'ok')],
       },
       {
-        says: [
+        description: [
           'Read from two (R=2): one of any two replicas has the write. {1} reaches only itself, and rejects the read.',
           '둘에 묻습니다(R=2). 어느 둘을 골라도 하나는 새 값을 압니다. {1}은(는) 자기 것에만 닿으므로 거부합니다.',
         ],
-        does: [at(0, 'R=2 W=2 STRICT', 'GET name', 'ok'), at(1, 'R=2 W=2 STRICT', 'GET name', 'refused')],
+        actions: [at(0, 'R=2 W=2 STRICT', 'GET name', 'ok'), at(1, 'R=2 W=2 STRICT', 'GET name', 'refused')],
       },
       {
-        says: [
+        description: [
           'A write that needs all replicas (W=3) is rejected while one is unavailable. Restore the links, and it succeeds.',
           '셋을 모두 기다리는 쓰기(W=3)는 하나라도 없으면 거부됩니다. 연결을 복구하면 됩니다.',
         ],
-        does: [
+        actions: [
           at(0, 'R=1 W=3 STRICT', 'SET name three', 'refused'),
-          mend(1),
+          heal(1),
           at(0, 'R=1 W=3 STRICT', 'SET name three', 'ok'),
         ],
       },
@@ -178,32 +182,36 @@ export const TOURS: readonly Tour[] = [
     name: ['Network partition: availability or consistency', '끊긴 네트워크: 응답할까, 거부할까'],
     steps: [
       {
-        says: [
+        description: [
           'Write a value, isolate {1}, and change the value on the majority side.',
           '값을 쓰고 {1} 연결을 끊은 뒤, 반대쪽에서 값을 바꿉니다.',
         ],
-        does: [at(0, all, 'SET seat free', 'ok'), cut(1), at(0, 'PC/EC', 'SET seat ann', 'ok')],
+        actions: [
+          at(0, allReplicas, 'SET seat free', 'ok'),
+          isolate(1),
+          at(0, 'PC/EC', 'SET seat ann', 'ok'),
+        ],
       },
       {
-        says: [
+        description: [
           'Try a linearizable read and a write on {1}. It rejects both, because it cannot reach a majority.',
           '{1}에 최신 값을 묻고, 써 봅니다. 나머지가 무엇을 하는지 알 수 없으므로 둘 다 거부합니다.',
         ],
-        does: [at(1, 'PC/EC', 'GET seat', 'refused'), at(1, 'PC/EC', 'SET seat bob', 'refused')],
+        actions: [at(1, 'PC/EC', 'GET seat', 'refused'), at(1, 'PC/EC', 'SET seat bob', 'refused')],
       },
       {
-        says: [
+        description: [
           'Read from a single replica instead. It answers immediately, with a stale value.',
           '아무 복제본이나 달라고 합니다. 바로 답하지만 옛 값입니다.',
         ],
-        does: [at(1, 'PA/EL', 'GET seat', 'ok')],
+        actions: [at(1, 'PA/EL', 'GET seat', 'ok')],
       },
       {
-        says: [
+        description: [
           'Restore the links, and repeat the linearizable read.',
           '연결을 복구하고 최신 값을 다시 묻습니다.',
         ],
-        does: [mend(1), at(1, 'PC/EC', 'GET seat', '"ann"')],
+        actions: [heal(1), at(1, 'PC/EC', 'GET seat', '"ann"')],
       },
     ],
   },
@@ -211,22 +219,22 @@ export const TOURS: readonly Tour[] = [
     name: ['Siblings: concurrent writes', '동시 값: 서로 모르고 쓴 두 값'],
     steps: [
       {
-        says: [
+        description: [
           'Two clients write the same cart, and neither has read what the other wrote.',
           '두 클라이언트가 서로의 값을 읽지 않고 같은 장바구니에 씁니다.',
         ],
-        does: [at(0, siblings, 'SET cart eggs', 'ok'), at(1, siblings, 'SET cart tea', 'ok')],
+        actions: [at(0, siblings, 'SET cart eggs', 'ok'), at(1, siblings, 'SET cart tea', 'ok')],
       },
       {
-        says: ['Both values are kept: nothing is lost.', '두 값이 모두 남습니다. 잃은 것이 없습니다.'],
-        does: [at(2, siblings, 'GET cart', 'ok')],
+        description: ['Both values are kept: nothing is lost.', '두 값이 모두 남습니다. 잃은 것이 없습니다.'],
+        actions: [at(2, siblings, 'GET cart', 'ok')],
       },
       {
-        says: [
+        description: [
           'A client that has read both replaces them with one value, passing the context of its read (SEEN).',
           '둘 다 읽은 쪽이 무엇을 읽었는지(SEEN) 밝히고 하나로 바꿉니다.',
         ],
-        does: [at(2, siblings, 'SET cart eggs+tea SEEN', 'ok'), at(0, siblings, 'GET cart', '"eggs+tea"')],
+        actions: [at(2, siblings, 'SET cart eggs+tea SEEN', 'ok'), at(0, siblings, 'GET cart', '"eggs+tea"')],
       },
     ],
   },
@@ -234,38 +242,38 @@ export const TOURS: readonly Tour[] = [
     name: ['Sloppy quorums: a stale read', '느슨한 정족수: 옛 값 읽기'],
     steps: [
       {
-        says: [
+        description: [
           'A fallback node must be a node that is not a replica of the key. If there are only three nodes, a fourth joins first; that takes a moment.',
           '대신 맡아 줄 노드는 복제본이 없는 노드입니다. 노드가 셋뿐이면 먼저 넷째가 참가하며, 시간이 조금 걸립니다.',
         ],
-        does: [
-          async (stage) => {
-            await stage.grow(4);
+        actions: [
+          async (cluster) => {
+            await cluster.grow(4);
             return '';
           },
-          at(0, all, 'SET name first', 'ok'),
+          at(0, allReplicas, 'SET name first', 'ok'),
         ],
       },
       {
-        says: [
+        description: [
           'Isolate {0} and {1} separately, and write on {2}. {3} is not a replica but acts as a fallback node, so two nodes acknowledge (W=2).',
           '{0}, {1} 연결을 각각 끊고 {2}에 씁니다. 복제본이 없는 {3}이(가) 대신 맡아, 둘이 저장했다고 답합니다(W=2).',
         ],
-        does: [cut(0, 2), at(2, 'PA/EC', 'SET name second', 'ok')],
+        actions: [isolate(0, 2), at(2, 'PA/EC', 'SET name second', 'ok')],
       },
       {
-        says: [
+        description: [
           'Now the others are isolated, and {0} and {1} reconnect. Two replicas agree (R=2) on the old value: R+W>N does not prevent stale reads with a sloppy quorum.',
           '이번에는 나머지를 끊고 {0}, {1}을(를) 다시 잇습니다. 복제본 둘이 같은 답을 하지만(R=2) 옛 값입니다. 다른 노드가 대신 맡으면 R+W>N도 소용없습니다.',
         ],
-        does: [cut(2, Number.POSITIVE_INFINITY), mend(0, 2), at(0, 'PA/EC', 'GET name', 'ok')],
+        actions: [isolate(2, Number.POSITIVE_INFINITY), heal(0, 2), at(0, 'PA/EC', 'GET name', 'ok')],
       },
       {
-        says: [
+        description: [
           'Restore all links. Hinted handoff delivers the write: it was delayed, not lost.',
           '모든 연결을 복구합니다. 맡아 둔 값이 전해집니다. 늦었을 뿐 잃지 않았습니다.',
         ],
-        does: [mend(2, Number.POSITIVE_INFINITY), at(0, 'PA/EC', 'GET name', '"second"')],
+        actions: [heal(2, Number.POSITIVE_INFINITY), at(0, 'PA/EC', 'GET name', '"second"')],
       },
     ],
   },
@@ -273,12 +281,12 @@ export const TOURS: readonly Tour[] = [
     name: ['Last write wins, and what it loses', '마지막 쓰기 우선: 무엇을 잃나'],
     steps: [
       {
-        says: [
+        description: [
           'Isolate {1}. Each side writes a name, counts a visit and takes a lock, and every command succeeds.',
           '{1} 연결을 끊습니다. 양쪽에서 이름을 쓰고, 방문을 세고, 잠금을 얻습니다. 모두 되었다고 답합니다.',
         ],
-        does: [
-          cut(1),
+        actions: [
+          isolate(1),
           at(0, 'PA/EL', 'SET name ann', 'ok'),
           at(1, 'PA/EL', 'SET name bob', 'ok'),
           at(0, 'PA/EL', 'INCR visits', 'ok'),
@@ -288,13 +296,13 @@ export const TOURS: readonly Tour[] = [
         ],
       },
       {
-        says: [
+        description: [
           'Restore the links. The later write wins: one name is lost, two visits count as one, and both ' +
             'sides held the lock. Siblings would keep both values, and PC/EC would have rejected one side.',
           '연결을 복구합니다. 나중 쓰기가 이겼습니다. 이름 하나가 사라졌고, 방문 둘이 하나가 되었고, 잠금은 둘 다 가졌습니다. 동시 값(SIBLINGS)은 둘 다 남기고, PC/EC는 한쪽을 거부했을 것입니다.',
         ],
-        does: [
-          mend(1),
+        actions: [
+          heal(1),
           at(0, 'PA/EL', 'GET name', '"bob"'),
           at(0, 'PA/EL', 'GET visits', '"1"'),
           at(0, 'PA/EL', 'GET lock', '"bob"'),
@@ -306,18 +314,18 @@ export const TOURS: readonly Tour[] = [
     name: ['Latency: what consistency costs', '지연: 일관성의 값'],
     steps: [
       {
-        says: [
+        description: [
           'Slow {0} down: a request to another node now takes it 200 ms. Then measure the latency of each policy there.',
           '{0}을(를) 느리게 합니다. 이제 다른 노드에 묻는 데 200 ms가 걸립니다. 정책마다 시간을 잽니다.',
         ],
-        does: [slowDown, timePresets],
+        actions: [slowDown, timePresets],
       },
       {
-        says: [
+        description: [
           'Even without a failure there is a trade-off: wait for another node (EC), or not (EL). Restore the links.',
           '고장이 없어도 선택이 있습니다. 다른 노드를 기다리거나(EC), 기다리지 않거나(EL). 연결을 복구합니다.',
         ],
-        does: [mend(0), timePresets],
+        actions: [heal(0), timePresets],
       },
     ],
   },
@@ -325,23 +333,23 @@ export const TOURS: readonly Tour[] = [
     name: ['Deletes: why they leave a tombstone', '삭제: 왜 흔적을 남기나'],
     steps: [
       {
-        says: [
+        description: [
           'Write a key, isolate {1}, and delete the key. {1} has not received the delete, and still returns the value.',
           '키를 쓰고 {1} 연결을 끊은 뒤 삭제합니다. {1}은(는) 듣지 못해 아직 보여 줍니다.',
         ],
-        does: [
-          at(0, all, 'SET item old', 'ok'),
-          cut(1),
+        actions: [
+          at(0, allReplicas, 'SET item old', 'ok'),
+          isolate(1),
           at(0, 'PA/EL', 'DEL item', 'ok'),
           at(1, 'PA/EL', 'GET item', 'ok'),
         ],
       },
       {
-        says: [
+        description: [
           'Restore the links. The old value does not come back: a delete writes a tombstone, which has the later timestamp.',
           '연결을 복구합니다. 옛 값은 되살아나지 않습니다. 삭제도 쓰기이고, 더 나중이기 때문입니다.',
         ],
-        does: [mend(1), at(1, 'PA/EL', 'GET item', '(nil)'), at(0, 'PA/EL', 'GET item', '(nil)')],
+        actions: [heal(1), at(1, 'PA/EL', 'GET item', '(nil)'), at(0, 'PA/EL', 'GET item', '(nil)')],
       },
     ],
   },
@@ -349,25 +357,28 @@ export const TOURS: readonly Tour[] = [
     name: ['Unknown: the third outcome of a write', '알 수 없음: 세 번째 대답'],
     steps: [
       {
-        says: [
+        description: [
           'Isolate {1}, and write there before it detects the network partition. It sends the value and gets no acknowledgement, so it reports that the outcome is unknown.',
           '{1} 연결을 끊고, 알아채기 전에 씁니다. 값을 보냈지만 아무도 답하지 않습니다. 쓰기가 되었는지 알 수 없으므로 그렇게 말합니다.',
         ],
-        does: [at(0, all, 'SET name ann', 'ok'), writeIntoCut],
+        actions: [at(0, allReplicas, 'SET name ann', 'ok'), writeDuringIsolation],
       },
       {
-        says: [
+        description: [
           'Now it has detected the network partition, and rejects the write immediately: nothing was written.',
           '이제 알아챘으므로 바로 거부합니다. 아무것도 쓰지 않은 것이 확실합니다.',
         ],
-        does: [at(1, 'PA/EC', 'SET name eve', 'refused')],
+        actions: [at(1, 'PA/EC', 'SET name eve', 'refused')],
       },
       {
-        says: [
+        description: [
           'Restore the links, and read the key to learn the outcome. The write took effect: {1} had stored it, and now replicates it.',
           '연결을 복구하고 키를 읽어 확인합니다. 쓰기가 이루어졌습니다. {1}이(가) 갖고 있다가 전했습니다.',
         ],
-        does: [mend(1), (stage) => stage.say(stage.cast[0]!, 'PA/EC', 'GET name', doubtful)],
+        actions: [
+          heal(1),
+          (cluster) => cluster.run(cluster.nodeIds[0]!, 'PA/EC', 'GET name', uncertainValue),
+        ],
       },
     ],
   },
@@ -375,27 +386,27 @@ export const TOURS: readonly Tour[] = [
     name: ['All policies in a network partition', '모든 정책 비교'],
     steps: [
       {
-        says: [
+        description: [
           'Isolate {1}, and write on both sides under each policy.',
           '{1} 연결을 끊고, 정책마다 양쪽에서 씁니다.',
         ],
-        does: [
-          cut(1),
-          ...underCut.flatMap(([policy, there], index) => [
+        actions: [
+          isolate(1),
+          ...partitionOutcomes.flatMap(([policy, outcome], index) => [
             at(0, policy, `SET key${index} ann`, 'ok'),
-            at(1, policy, `SET key${index} bob`, there),
+            at(1, policy, `SET key${index} bob`, outcome),
           ]),
         ],
       },
       {
-        says: [
+        description: [
           'Restore the links. A write acknowledged on only one side is now on every replica. Where both ' +
             'sides acknowledged, the later write wins, or both remain as siblings.',
           '연결을 복구합니다. 한쪽에서만 받은 쓰기는 모든 곳에 있습니다. 양쪽에서 받은 쓰기는 나중 것이 남거나, 동시 값으로 둘 다 남습니다.',
         ],
-        does: [
-          mend(1),
-          ...underCut.map(([policy, , value], index) => at(1, policy, `GET key${index}`, value)),
+        actions: [
+          heal(1),
+          ...partitionOutcomes.map(([policy, , value], index) => at(1, policy, `GET key${index}`, value)),
         ],
       },
     ],
@@ -404,18 +415,18 @@ export const TOURS: readonly Tour[] = [
     name: ['Hinted handoff: writes that a dead node misses', '힌트: 죽은 노드가 놓친 것'],
     steps: [
       {
-        says: [
+        description: [
           'Kill {1}, and write. Two replicas are enough, and the others store hints for it: see its card above.',
           '{1}을(를) 죽이고 씁니다. 복제본 둘이면 충분하고, 나머지가 놓친 것을 적어 둡니다. 위의 카드를 보세요.',
         ],
-        does: [treat('kill', 1), at(0, 'PA/EC', 'SET cart bread', 'ok')],
+        actions: [inject('kill', 1), at(0, 'PA/EC', 'SET cart bread', 'ok')],
       },
       {
-        says: [
+        description: [
           'Revive it, and read its local replica: hinted handoff has delivered what it missed.',
           '되살리고 자기 복제본을 묻습니다. 놓친 것을 넘겨받았습니다.',
         ],
-        does: [treat('revive', 1), at(1, 'PA/EL', 'GET cart', '"bread"')],
+        actions: [inject('revive', 1), at(1, 'PA/EL', 'GET cart', '"bread"')],
       },
     ],
   },
@@ -423,25 +434,25 @@ export const TOURS: readonly Tour[] = [
     name: ['Merkle trees: repair without hints', '해시 트리: 빠진 것을 아무도 모를 때'],
     steps: [
       {
-        says: [
+        description: [
           'Kill {1}, and write on {2}: only that node stores hints for {1}.',
           '{1}을(를) 죽이고 {2}에 씁니다. {1}이(가) 놓친 것은 {2}만 적어 둡니다.',
         ],
-        does: [
-          treat('kill', 1),
+        actions: [
+          inject('kill', 1),
           ...[1, 2, 3, 4].map((index) => at(2, 'PC/EL', `SET item${index} new`, 'ok')),
         ],
       },
       {
-        says: [
+        description: [
           'Kill {2} too, and revive {1}. No running node has the hints, so anti-entropy compares the replicas: the drawing below shows how.',
           '{2}도 죽이고 {1}을(를) 되살립니다. 놓친 것을 넘겨줄 노드가 없으므로 복제본끼리 비교합니다. 아래 그림을 보세요.',
         ],
-        does: [treat('kill', 2), treat('revive', 1), findMissed],
+        actions: [inject('kill', 2), inject('revive', 1), awaitAntiEntropy],
       },
       {
-        says: ['Revive {2}.', '{2}을(를) 되살립니다.'],
-        does: [treat('revive', 2), at(1, 'PA/EL', 'GET item1', '"new"')],
+        description: ['Revive {2}.', '{2}을(를) 되살립니다.'],
+        actions: [inject('revive', 2), at(1, 'PA/EL', 'GET item1', '"new"')],
       },
     ],
   },

@@ -6,8 +6,8 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import type { PageLook } from '../src/main/process/cluster-overview.ts';
-import { Stage, type Treat } from './stage.ts';
+import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import { type InjectFault, TourCluster } from './stage.ts';
 import { type Step, TOURS, type Tour } from './tour-list.ts';
 import type { Language, Say } from './words.ts';
 
@@ -15,51 +15,51 @@ import type { Language, Say } from './words.ts';
 const nodesMin = 3;
 
 interface ToursProps {
-  readonly look: PageLook;
-  readonly treat: Treat;
+  readonly look: ClusterOverview;
+  readonly treat: InjectFault;
   readonly language: Language;
   readonly say: Say;
 }
 
 export function Tours({ look, treat, language, say }: ToursProps): VNode {
   const [tour, setTour] = useState<Tour | undefined>(undefined);
-  const [stage, setStage] = useState<Stage | undefined>(undefined);
+  const [cluster, setCluster] = useState<TourCluster | undefined>(undefined);
   /** Output of the completed steps. */
-  const [seen, setSeen] = useState<readonly string[]>([]);
+  const [outputs, setOutputs] = useState<readonly string[]>([]);
   /** Output so far of the running step. */
-  const [soFar, setSoFar] = useState('');
+  const [partialOutput, setPartialOutput] = useState('');
   const [isBusy, setBusy] = useState(false);
-  const at = language === 'ko' ? 1 : 0;
+  const languageIndex = language === 'ko' ? 1 : 0;
 
   const begin = async (chosen: Tour): Promise<void> => {
     setBusy(true);
-    const next = new Stage(treat);
-    await stage?.close();
+    const next = new TourCluster(treat);
+    await cluster?.close();
     await next.open().then(
       () => {
-        setStage(next);
+        setCluster(next);
         setTour(chosen);
-        setSeen([]);
+        setOutputs([]);
       },
       () => {},
     );
     setBusy(false);
   };
-  const take = async (step: Step): Promise<void> => {
+  const runStep = async (step: Step): Promise<void> => {
     setBusy(true);
     const lines: string[] = [];
-    for (const deed of step.does) {
-      const line = await deed(stage!).catch(() => say('notAnswered'));
+    for (const action of step.actions) {
+      const line = await action(cluster!).catch(() => say('notAnswered'));
       if (line !== '') lines.push(line);
-      setSoFar(lines.join('\n'));
+      setPartialOutput(lines.join('\n'));
     }
-    setSeen([...seen, lines.join('\n')]);
-    setSoFar('');
+    setOutputs([...outputs, lines.join('\n')]);
+    setPartialOutput('');
     setBusy(false);
   };
-  const named = (words: string): string =>
-    words.replace(/\{(\d)\}/g, (_, index) => stage?.cast[Number(index)] ?? '…');
-  const step = tour?.steps[seen.length];
+  const withNodeIds = (text: string): string =>
+    text.replace(/\{(\d)\}/g, (_, index) => cluster?.nodeIds[Number(index)] ?? '…');
+  const step = tour?.steps[outputs.length];
   return html`<section class="table" aria-label=${say('tours')}>
     <h2>${say('tours')}</h2>
     ${look.nodes.length < nodesMin && html`<p class="dim">${say('toursNeed', nodesMin)}</p>`}
@@ -68,7 +68,7 @@ export function Tours({ look, treat, language, say }: ToursProps): VNode {
         (
           each,
         ) => html`<button key=${each.name[0]} disabled=${isBusy || look.nodes.length < nodesMin} aria-pressed=${each === tour} onClick=${() => begin(each)}>
-          ${each.name[at]}
+          ${each.name[languageIndex]}
         </button>`,
       )}
     </p>
@@ -76,14 +76,14 @@ export function Tours({ look, treat, language, say }: ToursProps): VNode {
       tour !== undefined &&
       html`<ol class="tour">
         ${tour.steps
-          .slice(0, seen.length + 1)
+          .slice(0, outputs.length + 1)
           .map(
-            ({ says }, index) =>
-              html`<li key=${index}>${named(says[at])} <pre>${seen[index] ?? (isBusy ? `${soFar}\n…`.trim() : '')}</pre></li>`,
+            ({ description }, index) =>
+              html`<li key=${index}>${withNodeIds(description[languageIndex])} <pre>${outputs[index] ?? (isBusy ? `${partialOutput}\n…`.trim() : '')}</pre></li>`,
           )}
       </ol>`
     }
-    ${step !== undefined && html`<button class="main" disabled=${isBusy} onClick=${() => take(step)}>${say('doStep')}</button>`}
+    ${step !== undefined && html`<button class="main" disabled=${isBusy} onClick=${() => runStep(step)}>${say('doStep')}</button>`}
     ${tour !== undefined && step === undefined && html`<p class="dim">${say('tourEnds')}</p>`}
   </section>`;
 }

@@ -6,18 +6,18 @@
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
-import { countWords, durationWords } from '../src/base/words.ts';
-import type { PageLook } from '../src/main/process/cluster-overview.ts';
+import { formatCount, formatDuration } from '../src/base/words.ts';
+import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
 import type { Say } from './words.ts';
 
 const treesShown = 2;
 /** The status reports at most this many differing nodes per level; there may be more. */
-const toldMax = 16;
+const reportedMax = 16;
 
-type Told = NonNullable<PageLook['nodes'][number]['own']>['descents'][number];
+type Descent = NonNullable<ClusterOverview['nodes'][number]['own']>['descents'][number];
 
 /** A Merkle tree node that was compared. */
-interface Hash {
+interface TreeNode {
   readonly x: number;
   readonly differs: boolean;
   readonly parentX: number;
@@ -28,17 +28,17 @@ const rowHeight = 38;
 const side = 14;
 
 /** Returns the compared nodes level by level from the root, each with its position in the drawing. */
-function levelsOf({ levels }: Told): readonly (readonly Hash[])[] {
+function levelsOf({ levels }: Descent): readonly (readonly TreeNode[])[] {
   let above = { count: 1, xs: new Map([[0, width / 2]]) };
-  const rows: Hash[][] = [[{ x: width / 2, differs: true, parentX: width / 2 }]];
+  const rows: TreeNode[][] = [[{ x: width / 2, differs: true, parentX: width / 2 }]];
   for (const { of: count, differing } of levels) {
     const children = count / above.count;
-    const places = [...above.xs].flatMap(([parent, parentX]) =>
+    const positions = [...above.xs].flatMap(([parent, parentX]) =>
       Array.from({ length: children }, (_, i) => ({ at: parent * children + i, parentX })),
     );
-    const step = Math.min(2 * side, width / places.length);
-    const left = (width - step * (places.length - 1)) / 2;
-    const row = places.map(({ at, parentX }, index) => ({
+    const step = Math.min(2 * side, width / positions.length);
+    const left = (width - step * (positions.length - 1)) / 2;
+    const row = positions.map(({ at, parentX }, index) => ({
       at,
       x: left + index * step,
       differs: differing.includes(at),
@@ -50,15 +50,15 @@ function levelsOf({ levels }: Told): readonly (readonly Hash[])[] {
   return rows;
 }
 
-export function Trees({ look, say }: { readonly look: PageLook; readonly say: Say }): VNode {
-  const told = look.nodes
+export function Trees({ look, say }: { readonly look: ClusterOverview; readonly say: Say }): VNode {
+  const descents = look.nodes
     .flatMap(({ id, own }) => (own?.descents ?? []).map((descent) => ({ id, descent })))
     .sort((a, b) => a.descent.ageMs - b.descent.ageMs);
   return html`<section class="table" aria-label=${say('trees')}>
     <h2>${say('trees')}</h2>
-    <p class="dim">${say(told.length === 0 ? 'treesEqual' : 'treesWords')}</p>
+    <p class="dim">${say(descents.length === 0 ? 'treesEqual' : 'treesWords')}</p>
     <div class="pair">
-      ${told
+      ${descents
         .slice(0, treesShown)
         .map(
           ({ id, descent }) =>
@@ -74,17 +74,17 @@ function Tree({
   say,
 }: {
   readonly id: string;
-  readonly descent: Told;
+  readonly descent: Descent;
   readonly say: Say;
 }): VNode {
   const { peer, partition, ageMs, levels, rowsDiffering, rowsSent, rowsTaken } = descent;
   const rows = levelsOf(descent);
   const compared = rows.reduce((sum, row) => sum + row.length, 0);
-  const isMore = levels.some(({ differing }) => differing.length >= toldMax);
+  const isMore = levels.some(({ differing }) => differing.length >= reportedMax);
   const name = `${id} ↔ ${peer}, ${say('partition', partition)}`;
   const y = (level: number): number => side + level * rowHeight;
   return html`<figure class="tree">
-    <figcaption>${name} <small>${say('ago', durationWords(ageMs))}</small></figcaption>
+    <figcaption>${name} <small>${say('ago', formatDuration(ageMs))}</small></figcaption>
     <svg viewBox="0 0 ${width} ${y(rows.length - 1) + side}" role="img" aria-label=${name}>
       ${rows
         .slice(1)
@@ -106,8 +106,8 @@ function Tree({
       })}
     </svg>
     <p>
-      ${say('descent', `${countWords(compared)}${isMore ? '+' : ''}`, rows.length, countWords(rowsDiffering))}
-      ${' '}${say('exchanged', id, countWords(rowsSent), countWords(rowsTaken))}
+      ${say('descent', `${formatCount(compared)}${isMore ? '+' : ''}`, rows.length, formatCount(rowsDiffering))}
+      ${' '}${say('exchanged', id, formatCount(rowsSent), formatCount(rowsTaken))}
     </p>
   </figure>`;
 }

@@ -7,26 +7,26 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { durationWords } from '../src/base/words.ts';
+import { formatDuration } from '../src/base/words.ts';
 import type { PageNode } from '../src/main/process/cluster-overview.ts';
-import { ask } from './asking.ts';
+import { fetchFromNode } from './asking.ts';
 import { Nodes } from './nodes.ts';
 import { Verdict, type ViewProps } from './overview.ts';
 import { useTopology } from './ring.ts';
-import type { Treat, Treatment } from './stage.ts';
+import type { Fault, InjectFault } from './stage.ts';
 import { Tours } from './tours.ts';
 import { Trees } from './trees.ts';
 import type { Say } from './words.ts';
 
 const requestsMax = 480;
-const beatMs = 250;
-const beatsShown = 12;
+const tickMs = 250;
+const ticksAveraged = 12;
 /** Limit on in-flight batches, so that load does not pile up on a slow cluster. */
-const waitingMax = 6;
+const inFlightMax = 6;
 const keys = 1000;
 
 /** Nodes that this page has isolated or slowed down. */
-const amiss = new Set<string>();
+const nodesWithLinkFault = new Set<string>();
 
 /** Request counts of one batch, or their rates per second over the last three seconds. */
 interface Outcome {
@@ -38,34 +38,34 @@ interface Outcome {
 
 /** Generates a load of half writes and half reads. @param rate requests per second */
 function useLoad(rate: number): Outcome {
-  const [beats, setBeats] = useState<readonly Outcome[]>([]);
+  const [ticks, setTicks] = useState<readonly Outcome[]>([]);
   useEffect(() => {
     if (rate === 0) {
-      setBeats([]);
+      setTicks([]);
       return;
     }
-    const count = Math.round((rate * beatMs) / 1000);
-    let waiting = 0;
-    const tell = (outcome: Outcome): void => {
-      waiting--;
-      setBeats((before) => [...before, outcome].slice(-beatsShown));
+    const count = Math.round((rate * tickMs) / 1000);
+    let inFlight = 0;
+    const record = (outcome: Outcome): void => {
+      inFlight--;
+      setTicks((before) => [...before, outcome].slice(-ticksAveraged));
     };
-    const beat = (): void => {
-      if (waiting >= waitingMax) return;
-      waiting++;
+    const tick = (): void => {
+      if (inFlight >= inFlightMax) return;
+      inFlight++;
       const began = performance.now();
       const ended = (outcome: Pick<Outcome, 'done' | 'failed'>): void =>
-        tell({ ...outcome, tookMs: performance.now() - began });
+        record({ ...outcome, tookMs: performance.now() - began });
       send(count).then(ended, () => ended({ done: 0, failed: count }));
     };
-    const timer = setInterval(beat, beatMs);
+    const timer = setInterval(tick, tickMs);
     return () => clearInterval(timer);
   }, [rate]);
   const mean = (of: (outcome: Outcome) => number): number =>
     Math.round(
-      (beats.reduce((sum, each) => sum + of(each), 0) / Math.max(1, beats.length)) * (1000 / beatMs),
+      (ticks.reduce((sum, each) => sum + of(each), 0) / Math.max(1, ticks.length)) * (1000 / tickMs),
     );
-  const times = beats.map(({ tookMs }) => tookMs).sort((a, b) => a - b);
+  const times = ticks.map(({ tookMs }) => tookMs).sort((a, b) => a - b);
   return {
     done: mean(({ done }) => done),
     failed: mean(({ failed }) => failed),
@@ -79,7 +79,11 @@ async function send(count: number): Promise<Pick<Outcome, 'done' | 'failed'>> {
     return index % 2 === 0 ? { op: 'put', key, value: Date.now(), ttl: '1h' } : { op: 'get', key };
   });
   const headers = { 'content-type': 'application/json' };
-  const response = await ask('v1/batch', { method: 'POST', headers, body: JSON.stringify({ operations }) });
+  const response = await fetchFromNode('v1/batch', {
+    method: 'POST',
+    headers,
+    body: JSON.stringify({ operations }),
+  });
   if (!response.ok) return { done: 0, failed: count };
   const { results } = (await response.json()) as { results: readonly { status: number }[] };
   // A missing key is not a failure.
@@ -87,27 +91,30 @@ async function send(count: number): Promise<Pick<Outcome, 'done' | 'failed'>> {
   return { done: count - failed, failed };
 }
 
-export function Trial(props: ViewProps): VNode {
+export function FaultInjection(props: ViewProps): VNode {
   const { look, history, say } = props;
   const [rate, setRate] = useState(0);
-  const [trouble, setTrouble] = useState(false);
+  const [hasFailed, setFailed] = useState(false);
   const { done, failed, tookMs } = useLoad(rate);
-  const treat: Treat = async (id, treatment) => {
-    if (treatment === 'cut' || treatment === 'slow') amiss.add(id);
-    else if (treatment !== 'freeze') amiss.delete(id);
+  const treat: InjectFault = async (id, treatment) => {
+    if (treatment === 'cut' || treatment === 'slow') nodesWithLinkFault.add(id);
+    else if (treatment !== 'freeze') nodesWithLinkFault.delete(id);
     const headers = { 'content-type': 'application/json' };
     const body = JSON.stringify({ id, treatment });
-    const response = await ask('app/nodes', { method: 'POST', headers, body }).catch(() => undefined);
-    setTrouble(response?.ok !== true);
+    const response = await fetchFromNode('app/nodes', { method: 'POST', headers, body }).catch(
+      () => undefined,
+    );
+    setFailed(response?.ok !== true);
   };
   const more = ({ id, own, others }: PageNode): VNode | undefined => {
-    const button = (treatment: Treatment): VNode =>
+    const button = (treatment: Fault): VNode =>
       html`<button key=${treatment} onClick=${() => treat(id, treatment)}>${say(treatment === 'slow' ? 'slowDown' : treatment)}</button>`;
     if (own === undefined) return html`<p class="buttons">${button('revive')}</p>`;
     // Do not offer to kill or freeze the node that serves this page.
-    const ends = id === look.node ? [] : [button('kill'), button('freeze')];
-    const links = amiss.has(id) || others.down > 0 ? [button('mend')] : [button('cut'), button('slow')];
-    return html`<p class="buttons">${ends} ${links}</p>`;
+    const processButtons = id === look.node ? [] : [button('kill'), button('freeze')];
+    const linkButtons =
+      nodesWithLinkFault.has(id) || others.down > 0 ? [button('mend')] : [button('cut'), button('slow')];
+    return html`<p class="buttons">${processButtons} ${linkButtons}</p>`;
   };
   return html`<section class="table">
       <h2>${say('trial')}</h2>
@@ -123,11 +130,11 @@ export function Trial(props: ViewProps): VNode {
       ${
         rate > 0 &&
         html`<p role="status">
-          ${say('answered', done, durationWords(tookMs))}, <span class=${failed > 0 ? 'waits' : ''}>${say('unanswered', failed)}</span>
+          ${say('answered', done, formatDuration(tookMs))}, <span class=${failed > 0 ? 'waits' : ''}>${say('unanswered', failed)}</span>
         </p>`
       }
-      ${trouble && html`<p class="waits" role="alert">${say('notAnswered')}</p>`}
-      <${Reach} ...${props} />
+      ${hasFailed && html`<p class="waits" role="alert">${say('notAnswered')}</p>`}
+      <${ReplicaAvailability} ...${props} />
     </section>
     <${Nodes} ...${{ look, rates: history.at(-1), say, more }} />
     <${Tours} ...${{ look, treat, say, language: props.language }} />
@@ -139,21 +146,21 @@ export function Trial(props: ViewProps): VNode {
  * Shows the share of keys by their number of available replicas, which is how many a write reaches
  * immediately.
  */
-function Reach({ look, history, say }: ViewProps & { readonly say: Say }): VNode | null {
+function ReplicaAvailability({ look, history, say }: ViewProps & { readonly say: Say }): VNode | null {
   const topology = useTopology({ look, history });
   if (topology === undefined) return null;
-  const there = new Set(look.nodes.filter(({ own }) => own !== undefined).map(({ id }) => id));
+  const available = new Set(look.nodes.filter(({ own }) => own !== undefined).map(({ id }) => id));
   const { ids, read } = topology.lists!;
   const shares = new Map<string, number>();
   for (const owners of read) {
-    const reached = owners.filter((index) => there.has(ids[index]!)).length;
-    const words = say('reach', reached, owners.length);
-    shares.set(words, (shares.get(words) ?? 0) + 1 / read.length);
+    const reached = owners.filter((index) => available.has(ids[index]!)).length;
+    const label = say('reach', reached, owners.length);
+    shares.set(label, (shares.get(label) ?? 0) + 1 / read.length);
   }
   return html`<ul class="reach">
     ${[...shares].sort().map(
-      ([words, share]) => html`<li key=${words}>
-        <meter min="0" max="1" value=${share}></meter> ${words}: ${say('ofKeys', Math.round(share * 100))}
+      ([label, share]) => html`<li key=${label}>
+        <meter min="0" max="1" value=${share}></meter> ${label}: ${say('ofKeys', Math.round(share * 100))}
       </li>`,
     )}
   </ul>`;

@@ -3,7 +3,7 @@
 export type Language = 'en' | 'ko';
 
 /** `{0}`, `{1}` and so on are placeholders for arguments. */
-const words = {
+const messages = {
   language: ['한국어', 'English'],
   overview: ['Overview', '현황'],
   ring: ['Ring', '링'],
@@ -254,17 +254,17 @@ const words = {
   ],
 } satisfies Readonly<Record<string, readonly [en: string, ko: string]>>;
 
-export type Word = keyof typeof words;
+export type MessageId = keyof typeof messages;
 /** Returns a message in the current language, with its placeholders filled in. */
-export type Say = (word: Word, ...parts: readonly (string | number)[]) => string;
+export type Say = (id: MessageId, ...parts: readonly (string | number)[]) => string;
 
-export function sayIn(language: Language): Say {
-  return (word, ...parts) =>
-    words[word][language === 'ko' ? 1 : 0].replace(/\{(\d)\}/g, (_, index) => String(parts[Number(index)]));
+export function translatorFor(language: Language): Say {
+  return (id, ...parts) =>
+    messages[id][language === 'ko' ? 1 : 0].replace(/\{(\d)\}/g, (_, index) => String(parts[Number(index)]));
 }
 
 /** Reads a preference from local storage, which the browser may have disabled. */
-export function remembered(name: string): string | null {
+export function loadPreference(name: string): string | null {
   try {
     return localStorage.getItem(name);
   } catch {
@@ -272,7 +272,7 @@ export function remembered(name: string): string | null {
   }
 }
 
-export function remember(name: string, value: string): void {
+export function savePreference(name: string, value: string): void {
   try {
     localStorage.setItem(name, value);
   } catch {
@@ -280,7 +280,7 @@ export function remember(name: string, value: string): void {
   }
 }
 
-export function firstLanguage(): Language {
-  const chosen = remembered('dure-language') ?? navigator.language;
+export function initialLanguage(): Language {
+  const chosen = loadPreference('dure-language') ?? navigator.language;
   return chosen.startsWith('ko') ? 'ko' : 'en';
 }

@@ -3,8 +3,8 @@
  */
 
 import type { CommandSpec } from '../src/commands/core/command.ts';
-import { ERROR_WORDS } from '../src/commands/core/error-replies.ts';
-import { syntaxForPeople } from '../src/commands/core/syntax.ts';
+import { ERROR_DESCRIPTIONS } from '../src/commands/core/error-replies.ts';
+import { formatSyntax } from '../src/commands/core/syntax.ts';
 import { REDIS_VERSION } from '../src/commands/core/versions.ts';
 import { COMMANDS } from '../src/commands/metadata.ts';
 
@@ -84,7 +84,7 @@ function refusedText(): string {
 }
 
 function errorRows(): string {
-  const rows = Object.entries(ERROR_WORDS).map(([code, words]) => {
+  const rows = Object.entries(ERROR_DESCRIPTIONS).map(([code, words]) => {
     const advice = words.advice === '' ? '' : `; ${words.advice}`;
     return `| \`-${words.code} …\` | ${words.meaning}${advice} (\`${code}\`) |`;
   });
@@ -101,7 +101,7 @@ function errorRows(): string {
 
 function commandText(spec: CommandSpec, prefix: string): string {
   const name = `${prefix}${spec.name.toUpperCase()}`;
-  const usage = `${name} ${syntaxForPeople(spec.syntax)}`.trimEnd();
+  const usage = `${name} ${formatSyntax(spec.syntax)}`.trimEnd();
   const lines = [
     `### ${name}`,
     '',

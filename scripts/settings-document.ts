@@ -33,7 +33,7 @@ function valuesCell(expected: string): string {
 
 function settingsTable(): string {
   const rows = SETTINGS.map((setting) => {
-    const fallback = cell(String(setting.fallback ?? ''));
+    const fallback = cell(String(setting.defaultText ?? ''));
     return `| \`${setting.path}\` | ${fallback} | ${setting.description} | ${valuesCell(setting.expected)} |`;
   });
   return ['| Setting | Default | Meaning | Values |', '|---|---|---|---|', ...rows].join('\n');
@@ -41,8 +41,8 @@ function settingsTable(): string {
 
 function autoscaleTable(): string {
   const rows = AUTOSCALE_SETTINGS.map(
-    ({ name, flag, fallback, description, expected }) =>
-      `| \`${name}\` | \`--${flag}\` | ${fallback} | ${cell(description)} | ${valuesCell(expected)} |`,
+    ({ name, flag, defaultText, description, expected }) =>
+      `| \`${name}\` | \`--${flag}\` | ${defaultText} | ${cell(description)} | ${valuesCell(expected)} |`,
   );
   return ['| Setting | Flag | Default | Meaning | Values |', '|---|---|---|---|---|', ...rows].join('\n');
 }

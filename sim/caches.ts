@@ -10,44 +10,44 @@ import { type Row, rowValue } from '../src/rows/row.ts';
 import type { Cluster, Machine, SimulatedNode } from './cluster.ts';
 import { keyOf } from './keys.ts';
 import type { Plan } from './plan.ts';
-import type { Guest } from './run.ts';
+import type { RunExtension } from './run.ts';
 import type { Schedule } from './schedule.ts';
 
 const textOf = (row: Row | undefined): string => (row === undefined ? 'nothing' : byteString(rowValue(row)));
 
 /** A client's cache. It lasts for one incarnation of its node. */
 class Cache implements CachingClient {
-  readonly kept: Map<ByteString, string> = new Map();
-  readonly life: number;
-  readonly #reads: Set<{ readonly key: ByteString; isOld: boolean }> = new Set();
-  #isBegun = false;
+  readonly cached: Map<ByteString, string> = new Map();
+  readonly incarnation: number;
+  readonly #reads: Set<{ readonly key: ByteString; isInvalidated: boolean }> = new Set();
+  #isTracking = false;
 
-  constructor(node: SimulatedNode, life: number) {
-    this.life = life;
+  constructor(node: SimulatedNode, incarnation: number) {
+    this.incarnation = incarnation;
     node.tracking.begin(this, [], (error) => {
-      this.#isBegun = error === undefined;
+      this.#isTracking = error === undefined;
     });
   }
 
   invalidate(key: ByteString | undefined): void {
-    if (key === undefined) this.kept.clear();
-    else this.kept.delete(key);
-    for (const read of this.#reads) if (key === undefined || read.key === key) read.isOld = true;
+    if (key === undefined) this.cached.clear();
+    else this.cached.delete(key);
+    for (const read of this.#reads) if (key === undefined || read.key === key) read.isInvalidated = true;
   }
 
   get(node: SimulatedNode, key: ByteString): void {
-    if (!this.#isBegun || this.kept.has(key)) return;
-    const read = { key, isOld: false };
+    if (!this.#isTracking || this.cached.has(key)) return;
+    const read = { key, isInvalidated: false };
     this.#reads.add(read);
     node.tracking.track(this, key);
     node.read(key, {}, (error, row) => {
       this.#reads.delete(read);
-      if (error === undefined && !read.isOld) this.kept.set(key, textOf(row));
+      if (error === undefined && !read.isInvalidated) this.cached.set(key, textOf(row));
     });
   }
 }
 
-export class Caches implements Guest {
+export class Caches implements RunExtension {
   /** Number of cached values that were compared with the store. */
   compared = 0;
   readonly #plan: Plan;
@@ -84,31 +84,31 @@ export class Caches implements Guest {
     if (!machine.ready) return;
     this.#cluster!.input(machine, (node) => {
       let cache = this.#caches.get(machine);
-      if (cache?.life !== machine.life) {
-        cache = new Cache(node, machine.life);
+      if (cache?.incarnation !== machine.incarnation) {
+        cache = new Cache(node, machine.incarnation);
         this.#caches.set(machine, cache);
       }
       cache.get(node, key);
     });
   }
 
-  judge(): readonly string[] {
+  check(): readonly string[] {
     this.#isOver = true;
     const schedule = this.#schedule!;
     schedule.runUntil(schedule.now + 1_000_000);
-    const wrong: string[] = [];
+    const findings: string[] = [];
     const { n, strict } = this.#plan;
-    for (const [machine, { life, kept }] of this.#caches) {
-      if (machine.life !== life) continue;
-      for (const [key, text] of kept) {
+    for (const [machine, { incarnation, cached }] of this.#caches) {
+      if (machine.incarnation !== incarnation) continue;
+      for (const [key, text] of cached) {
         const options = { policy: { r: n, w: n, strict }, timeoutMs: 3000 };
         this.#cluster!.input(machine, (node) =>
           node.read(key, options, (error, row) => {
             // This read itself may have invalidated the entry.
-            if (error !== undefined || !kept.has(key)) return;
+            if (error !== undefined || !cached.has(key)) return;
             this.compared++;
             if (textOf(row) === text) return;
-            wrong.push(
+            findings.push(
               `a client of ${machine.id} caches ${text} for ${key}, but the store holds ${textOf(row)}`,
             );
           }),
@@ -116,6 +116,6 @@ export class Caches implements Guest {
       }
     }
     schedule.runUntil(schedule.now + 3_500_000);
-    return wrong;
+    return findings;
   }
 }

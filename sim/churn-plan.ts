@@ -36,34 +36,38 @@ export interface ChurnContext {
 /** Generates topology changes. At most one member is lost permanently, and only if W > 1. */
 export function drawChurn(prng: Prng, { nodes, w, durationMs, kinds, count }: ChurnContext): ChurnPlan {
   const spares = prng.pick([1, 1, 2, 3]);
-  const may = kinds ?? ['join', 'join', 'leave', 'leave', 'remove', 'replace', 'weight', 'cancel'];
+  const allowedKinds = kinds ?? ['join', 'join', 'leave', 'leave', 'remove', 'replace', 'weight', 'cancel'];
   const changes: PlanChange[] = [];
-  const unborn = Array.from({ length: spares }, (_, i) => nodes + i);
+  const unusedSpares = Array.from({ length: spares }, (_, i) => nodes + i);
   const members = Array.from({ length: nodes }, (_, i) => i);
   let losses = Math.min(w - 1, 1);
-  let isLoss = false;
+  let hasLoss = false;
   // Remaining bootstrap nodes. A majority survives the loss of one in three, but not of one in two.
-  let founders = nodes;
+  let bootstrapNodes = nodes;
   const wanted = prng.between(...(count ?? [1, 4]));
   for (let i = 0; i < wanted; i++) {
-    const kind = prng.pick(may);
-    const coming = kind === 'join' || kind === 'replace';
-    const going = kind === 'leave' || kind === 'remove' || kind === 'replace';
-    const losing = kind === 'remove' || kind === 'replace';
-    if ((coming && unborn.length === 0) || (going && members.length < 2) || (losing && losses === 0))
+    const kind = prng.pick(allowedKinds);
+    const isJoining = kind === 'join' || kind === 'replace';
+    const isDeparting = kind === 'leave' || kind === 'remove' || kind === 'replace';
+    const isLosing = kind === 'remove' || kind === 'replace';
+    if (
+      (isJoining && unusedSpares.length === 0) ||
+      (isDeparting && members.length < 2) ||
+      (isLosing && losses === 0)
+    )
       continue;
-    if ((losing || (isLoss && kind === 'leave')) && founders < 3) continue;
-    const there = members.filter((member) => member < nodes);
-    const lost = losing ? prng.pick(there) : 0;
-    if (losing) members.splice(members.indexOf(lost), 1);
-    if (losing) losses--;
-    isLoss ||= losing;
-    if (going) founders--;
+    if ((isLosing || (hasLoss && kind === 'leave')) && bootstrapNodes < 3) continue;
+    const candidates = members.filter((member) => member < nodes);
+    const lost = isLosing ? prng.pick(candidates) : 0;
+    if (isLosing) members.splice(members.indexOf(lost), 1);
+    if (isLosing) losses--;
+    hasLoss ||= isLosing;
+    if (isDeparting) bootstrapNodes--;
     let node = lost;
-    if (coming) node = unborn.shift()!;
+    if (isJoining) node = unusedSpares.shift()!;
     else if (kind === 'leave') node = members.splice(prng.below(members.length), 1)[0]!;
     else if (kind === 'weight') node = prng.pick(members);
-    if (coming) members.push(node);
+    if (isJoining) members.push(node);
     changes.push({
       atMs: prng.below(durationMs),
       kind,

@@ -18,7 +18,7 @@ import type { Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
 /** Poll interval, and retry interval for a change, in microseconds. */
-const lookEveryUs = 50_000;
+const pollIntervalUs = 50_000;
 const retryUs = 200_000;
 /** A change that blocks the removal of a lost member for this long is cancelled (microseconds). */
 const cancelAfterUs = 2_000_000;
@@ -31,11 +31,11 @@ interface WaitingChange {
   readonly change: PlanChange;
   /** Index of the next machine to send the request to. */
   next: number;
-  isAsking: boolean;
+  isInFlight: boolean;
   /** Number of attempts. Keeps the timeout of an earlier attempt from ending a later one. */
-  questions: number;
+  attempts: number;
   retryAt: number;
-  askedFirstAt: number;
+  firstRequestedAt: number;
 }
 
 export class Churn {
@@ -45,7 +45,7 @@ export class Churn {
   readonly #plan: Plan;
   #waiting: WaitingChange[] = [];
   #isOver = false;
-  readonly #asking: Set<WaitingChange> = new Set();
+  readonly #inFlight: Set<WaitingChange> = new Set();
   readonly #prng: Prng;
   readonly #members: readonly TopologyMember[];
 
@@ -62,7 +62,7 @@ export class Churn {
     this.#plan = plan;
     this.#members = members;
     this.#prng = new Prng(plan.seed ^ 0x6e657773);
-    if (plan.churn !== undefined) cluster.newsFor = (machine) => this.#newsFor(machine);
+    if (plan.churn !== undefined) cluster.fetchTopology = (machine) => this.#fetchTopology(machine);
   }
 
   /** Schedules each change of the plan. */
@@ -72,58 +72,60 @@ export class Churn {
     for (const change of churn.changes) {
       this.#schedule.at((startMs + change.atMs) * 1000, () => this.#add(change));
     }
-    this.#schedule.after(lookEveryUs, () => this.#look());
+    this.#schedule.after(pollIntervalUs, () => this.#poll());
   }
 
   /** Ends the fault phase. Drops changes that have not started, except those for lost members. */
   healed(): void {
     this.#isOver = true;
     // A request in flight may still start its change.
-    for (const waiting of this.#waiting) if (waiting.isAsking) this.#asking.add(waiting);
+    for (const waiting of this.#waiting) if (waiting.isInFlight) this.#inFlight.add(waiting);
     this.#waiting = this.#waiting.filter(({ change }) => isForLost(change));
   }
 
   /** Number of requests that may still change the topology. */
   get pending(): number {
     return (
-      this.#waiting.filter(({ change, isAsking }) => isAsking || isForLost(change)).length + this.#asking.size
+      this.#waiting.filter(({ change, isInFlight }) => isInFlight || isForLost(change)).length +
+      this.#inFlight.size
     );
   }
 
   #add(change: PlanChange): void {
     if (this.#isOver && !isForLost(change)) return;
     this.#trace.add(this.#schedule.now, EVENT.fault, change.node, -2, change.through);
-    this.#trace.say(this.#schedule.now, () => `CHANGE ${change.kind} ${this.#id(change.node)}`);
-    if (isForLost(change)) this.#cluster.bury(change.lost, true);
+    this.#trace.log(this.#schedule.now, () => `CHANGE ${change.kind} ${this.#id(change.node)}`);
+    if (isForLost(change)) this.#cluster.retire(change.lost, true);
     this.#waiting.push({
       change,
       next: change.through,
-      isAsking: false,
-      questions: 0,
+      isInFlight: false,
+      attempts: 0,
       retryAt: 0,
-      askedFirstAt: this.#schedule.now,
+      firstRequestedAt: this.#schedule.now,
     });
   }
 
-  #look(): void {
-    this.#schedule.after(lookEveryUs, () => this.#look());
+  #poll(): void {
+    this.#schedule.after(pollIntervalUs, () => this.#poll());
     const { topology } = this.#cluster;
-    if (topology !== undefined) this.#meet(topology);
+    if (topology !== undefined) this.#reconcileMachines(topology);
     for (const waiting of [...this.#waiting]) {
-      if (waiting.isAsking || this.#schedule.now < waiting.retryAt) continue;
+      if (waiting.isInFlight || this.#schedule.now < waiting.retryAt) continue;
       if (topology !== undefined && this.#isDone(waiting.change, topology)) this.#drop(waiting);
-      else this.#ask(waiting);
+      else this.#request(waiting);
     }
   }
 
   /** Starts admitted machines, and stops those that have learned they are no longer members. */
-  #meet(topology: Topology): void {
+  #reconcileMachines(topology: Topology): void {
     for (const machine of this.#cluster.machines) {
-      if (machine.state === 'unborn' && topology.has(machine.id)) this.#cluster.bear(machine.index, topology);
+      if (machine.state === 'unborn' && topology.has(machine.id))
+        this.#cluster.admit(machine.index, topology);
       else if (machine.state === 'present' && machine.node?.topology.has(machine.id) === false) {
-        this.#trace.say(this.#schedule.now, () => `${machine.id} has left`);
-        this.#cluster.bury(machine.index, false);
-      } else if (machine.state === 'present' && machine.ready) this.#askForNews(machine, topology);
+        this.#trace.log(this.#schedule.now, () => `${machine.id} has left`);
+        this.#cluster.retire(machine.index, false);
+      } else if (machine.state === 'present' && machine.ready) this.#refreshIfIsolated(machine, topology);
     }
   }
 
@@ -131,7 +133,7 @@ export class Churn {
    * Simulates a starting process that fetches the topology over HTTP. During faults, half of the attempts
    * fail.
    */
-  #newsFor(machine: Machine): Topology | undefined {
+  #fetchTopology(machine: Machine): Topology | undefined {
     const others = this.#cluster.present.filter((other) => other !== machine && other.ready);
     if (others.length === 0 || (!this.#isOver && this.#prng.chance(0.5))) return undefined;
     const topologies = others.map((other) => other.node!.topology);
@@ -142,10 +144,10 @@ export class Churn {
    * A running node with no live peers fetches the topology too, because peers that removed it reject its
    * connections.
    */
-  #askForNews(machine: Machine, latest: Topology): void {
+  #refreshIfIsolated(machine: Machine, latest: Topology): void {
     if (!this.#isOver || machine.node === undefined || machine.node.topology.epoch === latest.epoch) return;
-    const hears = machine.node.members().some(({ id, live }) => live && id !== machine.id);
-    if (!hears) this.#cluster.input(machine, (node) => node.learnTopology(latest));
+    const hasLivePeer = machine.node.members().some(({ id, live }) => live && id !== machine.id);
+    if (!hasLivePeer) this.#cluster.input(machine, (node) => node.learnTopology(latest));
   }
 
   #isDone(change: PlanChange, topology: Topology): boolean {
@@ -167,31 +169,31 @@ export class Churn {
     }
   }
 
-  #ask(waiting: WaitingChange): void {
+  #request(waiting: WaitingChange): void {
     const { change } = waiting;
     const machine = this.#machineFrom(waiting.next);
     waiting.retryAt = this.#schedule.now + retryUs;
     if (machine === undefined) return;
     waiting.next = machine.index + 1;
-    waiting.isAsking = true;
-    const question = ++waiting.questions;
-    const { life } = machine;
-    const inTheWay = isForLost(change) && this.#schedule.now - waiting.askedFirstAt > cancelAfterUs;
+    waiting.isInFlight = true;
+    const attempt = ++waiting.attempts;
+    const { incarnation } = machine;
+    const isBlocked = isForLost(change) && this.#schedule.now - waiting.firstRequestedAt > cancelAfterUs;
     const { topology } = this.#cluster;
-    const request = inTheWay ? this.#wayOut(change, topology) : this.#requestOf(change);
-    const giveUp = (): void => {
-      if (!waiting.isAsking || waiting.questions !== question) return;
+    const request = isBlocked ? this.#unblockingRequest(change, topology) : this.#requestOf(change);
+    const checkAlive = (): void => {
+      if (!waiting.isInFlight || waiting.attempts !== attempt) return;
       // A process that has exited never replies.
-      if (machine.life !== life) this.#answered(waiting);
-      else this.#schedule.after(retryUs, giveUp);
+      if (machine.incarnation !== incarnation) this.#answered(waiting);
+      else this.#schedule.after(retryUs, checkAlive);
     };
-    this.#schedule.after(retryUs, giveUp);
+    this.#schedule.after(retryUs, checkAlive);
     this.#cluster.input(machine, (node) =>
       node.changeTopology(request, (error) => {
-        if (machine.life !== life) return;
+        if (machine.incarnation !== incarnation) return;
         this.#answered(waiting);
-        const words = error === undefined ? 'started' : `${error.code}: ${error.message}`;
-        this.#trace.say(this.#schedule.now, () => `${machine.id} → ${request.kind} ${words}`);
+        const outcome = error === undefined ? 'started' : `${error.code}: ${error.message}`;
+        this.#trace.log(this.#schedule.now, () => `${machine.id} → ${request.kind} ${outcome}`);
         // A started change is not requested again, even if it is cancelled later. Changes for lost members
         // are retried until the topology shows them.
         if (error === undefined && !isForLost(change)) this.#drop(waiting);
@@ -201,24 +203,24 @@ export class Churn {
   }
 
   #answered(waiting: WaitingChange): void {
-    waiting.isAsking = false;
-    this.#asking.delete(waiting);
+    waiting.isInFlight = false;
+    this.#inFlight.delete(waiting);
   }
 
   /**
    * Returns the request that unblocks the removal of a lost member: the change in progress may itself be
    * waiting for that member.
    */
-  #wayOut(change: PlanChange, topology: Topology | undefined): TopologyRequest {
+  #unblockingRequest(change: PlanChange, topology: Topology | undefined): TopologyRequest {
     const id = this.#id(change.lost);
     if (topology === undefined || topology.phase === 'steady') return this.#requestOf(change);
     const { phase } = topology;
     const { gone, nodes, kind } = topology.change!;
     const isOther = !gone.includes(id);
     // The change may also be waiting for a joining node that exited after an earlier, cancelled join.
-    const isComing = kind === 'join' || kind === 'replace';
+    const isJoining = kind === 'join' || kind === 'replace';
     const isAbandoned =
-      isComing && this.#cluster.machines.some((one) => one.state === 'gone' && nodes.includes(one.id));
+      isJoining && this.#cluster.machines.some((one) => one.state === 'gone' && nodes.includes(one.id));
     if ((isOther || isAbandoned) && phase !== 'switch') return { kind: 'cancel' };
     return isOther ? { kind: 'remove', ids: [id] } : this.#requestOf(change);
   }

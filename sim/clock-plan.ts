@@ -1,7 +1,7 @@
 /** Plans in which one clock, most clocks or all clocks are wrong by days, and are then corrected. */
 
 import type { Prng } from '../src/base/prng.ts';
-import { hasWildClocks, type PlanFault } from './faults.ts';
+import { hasLargeClockJumps, type PlanFault } from './faults.ts';
 import type { Plan, PlanOp } from './plan-types.ts';
 
 const dayMs = 86_400_000;
@@ -34,8 +34,8 @@ export function withWrongDate(prng: Prng, plan: Plan): Plan {
  * Returns true if wrong clocks affect which siblings and collection elements survive, through expiry, a flush
  * or a last-write-wins write.
  */
-export function isDecidedByWrongClocks(plan: Plan): boolean {
+export function dependsOnWrongClocks(plan: Plan): boolean {
   const usesTime = ({ kind, plain, collection }: PlanOp): boolean =>
     kind === 'expire' || kind === 'flush' || plain === true || collection?.ttlMs !== undefined;
-  return hasWildClocks(plan) && plan.ops.some(usesTime);
+  return hasLargeClockJumps(plan) && plan.ops.some(usesTime);
 }

@@ -26,10 +26,10 @@ import { EVENT, type Trace } from './trace.ts';
 export interface SimulatedNode extends NodeApi, TransportHandler {
   start(done: (error?: CodedError) => void): void;
   tick(): void;
-  endTurn(): void;
+  endIteration(): void;
   drain(): void;
   stop(): void;
-  readonly isGoodbyeHeard: boolean;
+  readonly isShutdownAcknowledged: boolean;
   learnTopology(topology: Topology): void;
 }
 
@@ -39,7 +39,7 @@ export interface ClusterConfig {
   readonly seed: number;
   readonly ids: readonly NodeId[];
   /** Number of bootstrap nodes. They come first in `ids`; the other machines are spares. */
-  readonly founders?: number;
+  readonly bootstrapNodes?: number;
   readonly clocks: readonly ClockFaults[];
   readonly network: NetworkProfile;
   readonly disk: DiskProfile;
@@ -51,7 +51,7 @@ export interface ClusterConfig {
    * Inputs within this window share an event-loop iteration. With 0, an iteration ends right after the input
    * that woke it.
    */
-  readonly turnUs: Micros;
+  readonly iterationUs: Micros;
 }
 
 /** A simulated machine and the state of its current process. */
@@ -65,16 +65,16 @@ export class Machine {
   /** True once `start` has completed in this incarnation. */
   ready = false;
   /** Incremented whenever a process starts or exits. */
-  life = 0;
+  incarnation = 0;
   frozen = false;
   /** Inputs queued while the process is frozen. */
   pending: (() => void)[] = [];
   woken = false;
   turnSet = false;
   /** Cleared during shutdown, after which no more iterations run. */
-  turning = true;
+  isLoopRunning = true;
   /** True if the process is shutting down and must be restarted once it has exited. */
-  startsAgain = false;
+  shouldRestart = false;
   isStopping = false;
   /**
    * `unborn`: a spare that has not joined. `gone`: decommissioned or permanently lost, and its process has
@@ -105,8 +105,8 @@ export class Machine {
 
 /** How long a stopping process waits for its requests and for its peers, in microseconds. */
 const STOP_TIMES = {
-  drain: { leastUs: 100_000, mostUs: 2_000_000 },
-  linger: { leastUs: 80_000, mostUs: 1_000_000 },
+  drain: { minUs: 100_000, maxUs: 2_000_000 },
+  linger: { minUs: 80_000, maxUs: 1_000_000 },
   pollUs: 10_000,
 } as const;
 
@@ -119,11 +119,11 @@ export class Cluster {
   /** Exceptions and failed starts of nodes. Each is a finding. */
   readonly faults: string[] = [];
   /** Epochs for which two nodes had different topologies. Each is a finding. */
-  readonly epochsContradicted: Set<string> = new Set();
+  readonly epochConflicts: Set<string> = new Set();
   /** For each epoch, the first node seen with it and a summary of its topology. */
-  readonly #epochs: Map<number, { readonly node: NodeId; readonly words: string }> = new Map();
+  readonly #epochs: Map<number, { readonly node: NodeId; readonly summary: string }> = new Map();
   /** Returns the topology that a starting process fetches over HTTP, or undefined if it reaches no peer. */
-  newsFor: ((machine: Machine) => Topology | undefined) | undefined;
+  fetchTopology: ((machine: Machine) => Topology | undefined) | undefined;
   /** Called when a process exits, so that its clients can be notified. */
   onEnd: ((machine: Machine) => void) | undefined;
   /** Called when a process is frozen or slowed, since its requests may then miss their deadlines. */
@@ -144,7 +144,7 @@ export class Cluster {
     this.machines = config.ids.map((id, index) => {
       const disk = new SimDisk(schedule, this.#prng.fork(), config.disk);
       const machine = new Machine(index, id, new SimClock(schedule, config.clocks[index]!), disk);
-      if (index >= (config.founders ?? config.ids.length)) machine.state = 'unborn';
+      if (index >= (config.bootstrapNodes ?? config.ids.length)) machine.state = 'unborn';
       return machine;
     });
     this.network = new SimNetwork(schedule, networkPrng, trace, config.network, config.ids, {
@@ -172,7 +172,7 @@ export class Cluster {
   }
 
   /** Starts a spare machine that was admitted in `topology`. */
-  bear(index: number, topology: Topology): void {
+  admit(index: number, topology: Topology): void {
     const machine = this.machines[index]!;
     machine.state = 'present';
     machine.joinedWith = topology;
@@ -180,7 +180,7 @@ export class Cluster {
   }
 
   /** Stops a machine permanently: after decommissioning, or (`silent`) by power loss. */
-  bury(index: number, silent: boolean): void {
+  retire(index: number, silent: boolean): void {
     if (silent) this.losePower(index);
     else this.crash(index);
     this.machines[index]!.state = 'gone';
@@ -189,19 +189,19 @@ export class Cluster {
   /** Starts a process on a machine that has none. */
   start(index: number): void {
     const machine = this.machines[index]!;
-    if (machine.isStopping) machine.startsAgain = true;
+    if (machine.isStopping) machine.shouldRestart = true;
     if (machine.up || machine.state !== 'present') return;
-    const life = ++machine.life;
+    const incarnation = ++machine.incarnation;
     machine.ready = false;
     machine.frozen = false;
     machine.pending = [];
     machine.woken = false;
     machine.turnSet = false;
-    machine.turning = true;
+    machine.isLoopRunning = true;
     machine.busyUntil = 0;
     machine.clock.reboot(this.#prng.below(1_000_000));
     const log: Log = { write: (level, event, fields) => this.#log(machine, level, event, fields) };
-    const complete = (run: () => void): void => this.#run(machine, life, run);
+    const complete = (run: () => void): void => this.#run(machine, incarnation, run);
     const storage = this.#read(machine, () => machine.disk.open({ complete, log }));
     if (storage === undefined) return;
     machine.writingSince = undefined;
@@ -225,21 +225,21 @@ export class Cluster {
       transport: this.network.attach(index, known),
       storage,
       log,
-      turn: { wake: () => this.#wake(machine, life) },
+      eventLoop: { wake: () => this.#wake(machine, incarnation) },
     };
-    this.#trace.add(this.#schedule.now, EVENT.start, index, life, 0);
-    this.#trace.say(this.#schedule.now, () => `${machine.id} starts`);
+    this.#trace.add(this.#schedule.now, EVENT.start, index, incarnation, 0);
+    this.#trace.log(this.#schedule.now, () => `${machine.id} starts`);
     machine.node = this.#read(machine, () => this.#factory(options, ports));
     if (machine.node === undefined) return;
     this.input(machine, (node) =>
       node.start((error) => {
-        if (machine.life !== life) return;
+        if (machine.incarnation !== incarnation) return;
         if (error === undefined) machine.ready = true;
         else this.#startFailed(machine, error);
       }),
     );
-    this.#tickLater(machine, life, this.#prng.below(this.#config.tickUs));
-    this.#tickStorageLater(machine, life);
+    this.#tickLater(machine, incarnation, this.#prng.below(this.#config.tickUs));
+    this.#tickStorageLater(machine, incarnation);
   }
 
   /**
@@ -247,10 +247,10 @@ export class Cluster {
    */
   #optionsOf(machine: Machine): NodeOptions {
     const given = this.#config.optionsOf(machine.index);
-    const news = this.newsFor?.(machine);
-    const isNewer = news !== undefined && news.epoch > (machine.joinedWith?.epoch ?? 1);
-    const told = isNewer ? news : machine.joinedWith;
-    return told === undefined ? given : { ...given, topology: told };
+    const fetched = this.fetchTopology?.(machine);
+    const isNewer = fetched !== undefined && fetched.epoch > (machine.joinedWith?.epoch ?? 1);
+    const topology = isNewer ? fetched : machine.joinedWith;
+    return topology === undefined ? given : { ...given, topology };
   }
 
   /**
@@ -263,8 +263,8 @@ export class Cluster {
     } catch (error) {
       if (error instanceof CodedError && error.code.startsWith('storage-')) this.#startFailed(machine, error);
       // The node is no longer a member, so it exits and is not restarted.
-      else if (error instanceof CodedError && error.code === 'unavailable') this.bury(machine.index, false);
-      else this.#threw(machine, error);
+      else if (error instanceof CodedError && error.code === 'unavailable') this.retire(machine.index, false);
+      else this.#recordException(machine, error);
       return undefined;
     }
   }
@@ -304,7 +304,7 @@ export class Cluster {
   stop(index: number): void {
     const machine = this.machines[index]!;
     if (!machine.up || machine.frozen || machine.isStopping) return;
-    const life = machine.life;
+    const incarnation = machine.incarnation;
     machine.ready = false;
     machine.isStopping = true;
     this.input(machine, (node) => node.drain());
@@ -317,13 +317,13 @@ export class Cluster {
         this.#when(
           machine,
           STOP_TIMES.linger,
-          (node) => node.isGoodbyeHeard,
+          (node) => node.isShutdownAcknowledged,
           () => {
             // Like a real process, run one last iteration and then close the storage.
-            machine.node!.endTurn();
-            machine.turning = false;
+            machine.node!.endIteration();
+            machine.isLoopRunning = false;
             machine.storage?.close(() => {
-              if (machine.life === life) this.#end(index, false, (disk) => disk.crash());
+              if (machine.incarnation === incarnation) this.#end(index, false, (disk) => disk.crash());
             });
           },
         );
@@ -337,21 +337,21 @@ export class Cluster {
    */
   #when(
     machine: Machine,
-    { leastUs, mostUs }: { readonly leastUs: Micros; readonly mostUs: Micros },
-    isSo: (node: SimulatedNode) => boolean,
+    { minUs, maxUs }: { readonly minUs: Micros; readonly maxUs: Micros },
+    condition: (node: SimulatedNode) => boolean,
     then: () => void,
   ): void {
-    const until = this.#schedule.now + mostUs;
-    const look = (): void =>
+    const until = this.#schedule.now + maxUs;
+    const poll = (): void =>
       this.input(machine, (node) => {
-        if (isSo(node) || this.#schedule.now >= until) then();
+        if (condition(node) || this.#schedule.now >= until) then();
         else this.#schedule.after(STOP_TIMES.pollUs, again);
       });
-    const { life } = machine;
+    const { incarnation } = machine;
     const again = (): void => {
-      if (machine.life === life) look();
+      if (machine.incarnation === incarnation) poll();
     };
-    this.#schedule.after(leastUs, again);
+    this.#schedule.after(minUs, again);
   }
 
   /** Pauses the process. No input is handled until `thaw`. */
@@ -377,149 +377,150 @@ export class Cluster {
    * queued.
    */
   input(machine: Machine, run: (node: SimulatedNode) => void): void {
-    this.#run(machine, machine.life, () => {
+    this.#run(machine, machine.incarnation, () => {
       if (machine.node) run(machine.node);
     });
   }
 
-  #run(machine: Machine, life: number, run: () => void): void {
-    if (machine.life !== life || !machine.node) return;
+  #run(machine: Machine, incarnation: number, run: () => void): void {
+    if (machine.incarnation !== incarnation || !machine.node) return;
     if (machine.frozen) {
-      machine.pending.push(() => this.#run(machine, life, run));
+      machine.pending.push(() => this.#run(machine, incarnation, run));
       return;
     }
     if (machine.slowUs > 0 || machine.busyUntil > this.#schedule.now) {
-      this.#queue(machine, life, run);
+      this.#queue(machine, incarnation, run);
       return;
     }
-    this.#runNow(machine, life, run);
+    this.#runNow(machine, incarnation, run);
   }
 
   /** Queues an input on a slow machine, which processes inputs one at a time. */
-  #queue(machine: Machine, life: number, run: () => void): void {
+  #queue(machine: Machine, incarnation: number, run: () => void): void {
     const now = this.#schedule.now;
     const free = Math.max(now, machine.busyUntil);
     // Sustained overload is not simulated, because the machine would never catch up.
-    const takes = free - now > BACKLOG_MAX_US ? 0 : machine.slowUs;
-    machine.busyUntil = free + takes;
+    const costUs = free - now > BACKLOG_MAX_US ? 0 : machine.slowUs;
+    machine.busyUntil = free + costUs;
     this.#schedule.at(machine.busyUntil, () => {
-      if (machine.life !== life || !machine.node) return;
-      if (machine.frozen) machine.pending.push(() => this.#run(machine, life, run));
-      else this.#runNow(machine, life, run);
+      if (machine.incarnation !== incarnation || !machine.node) return;
+      if (machine.frozen) machine.pending.push(() => this.#run(machine, incarnation, run));
+      else this.#runNow(machine, incarnation, run);
     });
   }
 
-  #runNow(machine: Machine, life: number, run: () => void): void {
+  #runNow(machine: Machine, incarnation: number, run: () => void): void {
     try {
       run();
-      if (machine.woken && machine.life === life && this.#config.turnUs === 0) this.#endTurn(machine);
+      if (machine.woken && machine.incarnation === incarnation && this.#config.iterationUs === 0)
+        this.#endIteration(machine);
     } catch (error) {
-      this.#threw(machine, error);
+      this.#recordException(machine, error);
     }
   }
 
-  #wake(machine: Machine, life: number): void {
-    if (machine.life !== life || machine.woken || !machine.turning) return;
+  #wake(machine: Machine, incarnation: number): void {
+    if (machine.incarnation !== incarnation || machine.woken || !machine.isLoopRunning) return;
     machine.woken = true;
-    if (this.#config.turnUs === 0 || machine.turnSet) return;
+    if (this.#config.iterationUs === 0 || machine.turnSet) return;
     machine.turnSet = true;
-    this.#schedule.after(this.#prng.below(this.#config.turnUs), () => {
-      if (machine.life !== life) return;
+    this.#schedule.after(this.#prng.below(this.#config.iterationUs), () => {
+      if (machine.incarnation !== incarnation) return;
       machine.turnSet = false;
-      this.#run(machine, life, () => this.#endTurn(machine));
+      this.#run(machine, incarnation, () => this.#endIteration(machine));
     });
   }
 
-  #endTurn(machine: Machine): void {
+  #endIteration(machine: Machine): void {
     // An iteration may request another, but an endless chain is a bug.
-    for (let round = 0; machine.woken && machine.node && machine.turning; round++) {
+    for (let round = 0; machine.woken && machine.node && machine.isLoopRunning; round++) {
       if (round === 1000) throw new Error('the node requested 1000 iterations in a row');
       machine.woken = false;
-      this.#trace.add(this.#schedule.now, EVENT.endTurn, machine.index, 0, 0);
-      machine.node.endTurn();
-      if (this.#config.turnUs > 0) break;
+      this.#trace.add(this.#schedule.now, EVENT.endIteration, machine.index, 0, 0);
+      machine.node.endIteration();
+      if (this.#config.iterationUs > 0) break;
     }
   }
 
-  #tickLater(machine: Machine, life: number, wait: Micros): void {
+  #tickLater(machine: Machine, incarnation: number, wait: Micros): void {
     const tick = (): void => {
-      if (machine.life !== life) return;
+      if (machine.incarnation !== incarnation) return;
       this.#schedule.after(this.#config.tickUs, tick);
       if (machine.frozen) return;
       this.#trace.events++;
       this.#trace.add(this.#schedule.now, EVENT.tick, machine.index, 0, 0);
       this.input(machine, (node) => node.tick());
-      this.#noteTopology(machine);
+      this.#recordTopology(machine);
     };
     this.#schedule.after(wait, tick);
   }
 
-  #tickStorageLater(machine: Machine, life: number): void {
+  #tickStorageLater(machine: Machine, incarnation: number): void {
     this.#schedule.after(this.#config.disk.tickUs, () => {
-      if (machine.life !== life) return;
-      this.#run(machine, life, () => machine.storage?.tick());
-      this.#tickStorageLater(machine, life);
+      if (machine.incarnation !== incarnation) return;
+      this.#run(machine, incarnation, () => machine.storage?.tick());
+      this.#tickStorageLater(machine, incarnation);
     });
   }
 
-  #noteTopology(machine: Machine): void {
+  #recordTopology(machine: Machine): void {
     const { topology } = machine.node ?? {};
     if (topology === undefined || topology === machine.topologySeen) return;
     machine.topologySeen = topology;
     const { epoch, phase, read, other, change, members } = topology;
     const ids = members.map(({ id, weight }) => `${id}:${weight}`).join(' ');
-    const words = `${phase} ${read.hash} ${other?.hash} ${change?.id} ${change?.gone.join(' ')} of ${ids}`;
+    const summary = `${phase} ${read.hash} ${other?.hash} ${change?.id} ${change?.gone.join(' ')} of ${ids}`;
     const known = this.#epochs.get(epoch);
-    if (known === undefined) this.#epochs.set(epoch, { node: machine.id, words });
-    else if (known.words !== words) {
-      this.epochsContradicted.add(
-        `epoch ${epoch} is "${known.words}" at ${known.node} and "${words}" at ${machine.id}`,
+    if (known === undefined) this.#epochs.set(epoch, { node: machine.id, summary });
+    else if (known.summary !== summary) {
+      this.epochConflicts.add(
+        `epoch ${epoch} is "${known.summary}" at ${known.node} and "${summary}" at ${machine.id}`,
       );
     }
-    this.#trace.say(this.#schedule.now, () => `${machine.id} is at epoch ${epoch}: ${words}`);
+    this.#trace.log(this.#schedule.now, () => `${machine.id} is at epoch ${epoch}: ${summary}`);
   }
 
   #end(index: number, silent: boolean, act: (disk: SimDisk) => void): void {
     const machine = this.machines[index]!;
     const wasUp = machine.up;
-    machine.life++;
+    machine.incarnation++;
     machine.node = undefined;
     machine.storage = undefined;
     machine.ready = false;
     machine.frozen = false;
     machine.pending = [];
     act(machine.disk);
-    const { startsAgain } = machine;
+    const { shouldRestart } = machine;
     machine.isStopping = false;
-    machine.startsAgain = false;
+    machine.shouldRestart = false;
     if (!wasUp) return;
-    if (startsAgain) this.#schedule.after(0, () => this.start(index));
+    if (shouldRestart) this.#schedule.after(0, () => this.start(index));
     this.network.detach(index, silent);
     this.#trace.add(this.#schedule.now, EVENT.crash, index, silent ? 1 : 0, 0);
-    this.#trace.say(this.#schedule.now, () => `${machine.id} exits${silent ? ' silently' : ''}`);
+    this.#trace.log(this.#schedule.now, () => `${machine.id} exits${silent ? ' silently' : ''}`);
     this.onEnd?.(machine);
   }
 
-  #threw(machine: Machine, error: unknown): void {
+  #recordException(machine: Machine, error: unknown): void {
     const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
     this.faults.push(`${machine.id} threw: ${text}`);
-    this.#trace.say(this.#schedule.now, () => `${machine.id} threw: ${text}`);
+    this.#trace.log(this.#schedule.now, () => `${machine.id} threw: ${text}`);
     this.crash(machine.index);
   }
 
   /** Crashes and restarts a process that failed to start, since the disk may have recovered by then. */
   #startFailed(machine: Machine, error: CodedError): void {
-    const life = machine.life;
+    const incarnation = machine.incarnation;
     // The node is no longer a member, so it exits and is not restarted.
     if (error.code === 'unavailable') {
       this.#schedule.after(0, () => {
-        if (machine.life === life) this.bury(machine.index, false);
+        if (machine.incarnation === incarnation) this.retire(machine.index, false);
       });
       return;
     }
     if (!error.code.startsWith('storage-')) this.faults.push(`${machine.id} did not start: ${error.message}`);
     this.#schedule.after(0, () => {
-      if (machine.life !== life) return;
+      if (machine.incarnation !== incarnation) return;
       this.crash(machine.index);
       this.#schedule.after(200_000, () => this.start(machine.index));
     });
@@ -527,7 +528,7 @@ export class Cluster {
 
   #log(machine: Machine, level: LogLevel, event: string, fields: LogFields | undefined): void {
     this.#trace.add(this.#schedule.now, EVENT.log, machine.index, event.length, 0);
-    this.#trace.say(
+    this.#trace.log(
       this.#schedule.now,
       () => `${machine.id} ${level} ${event} ${JSON.stringify(fields ?? {})}`,
     );

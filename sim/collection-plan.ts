@@ -2,9 +2,9 @@
 
 import type { Prng } from '../src/base/prng.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
-import type { CollectionRequest, Deed, PlanOp } from './plan-types.ts';
+import type { CollectionOperation, CollectionRequest, PlanOp } from './plan-types.ts';
 
-export type { CollectionRequest, Deed };
+export type { CollectionOperation, CollectionRequest };
 
 export const FAMILIES = ['hash', 'set', 'sorted', 'list', 'stream'] as const;
 export type Family = (typeof FAMILIES)[number];
@@ -15,16 +15,16 @@ export interface CollectionBias {
   /** Number of requests per collection. */
   readonly ops?: number;
   /** The only operations to use, besides reads. */
-  readonly deeds?: readonly Deed[];
+  readonly deeds?: readonly CollectionOperation[];
   /** If true, collections only grow until they expire. */
   readonly isGrowing?: boolean;
   /** Fraction of set and sorted-set changes that get a concurrent re-add of an element. */
-  readonly againShare?: number;
+  readonly reAddShare?: number;
   /** Overrides the plan's `parts`. */
   readonly parts?: PartLimits;
 }
 
-const deedsOf: Readonly<Record<Family, readonly Deed[]>> = {
+const operationsOf: Readonly<Record<Family, readonly CollectionOperation[]>> = {
   hash: ['add', 'add', 'remove'],
   set: ['add', 'add', 'remove', 'take'],
   sorted: ['add', 'add', 'remove', 'take'],
@@ -33,9 +33,9 @@ const deedsOf: Readonly<Record<Family, readonly Deed[]>> = {
 };
 const namesMax = 4;
 /** The MAXLEN of XTRIM. */
-export const TRIMMED_TO = 4;
+export const TRIM_LENGTH = 4;
 /** The COUNT of XREADGROUP. */
-export const GIVEN_MOST = 2;
+export const GROUP_READ_COUNT = 2;
 
 /** Collection key numbers start here, so that they do not collide with those of registers. */
 const firstKey = 1000;
@@ -60,17 +60,17 @@ export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: Colle
   const isCleared = prng.chance(0.2);
   const isExpiring = prng.chance(0.2);
   const isGrowing = bias.isGrowing ?? (bias.deeds === undefined && prng.chance(0.2));
-  const whole: Deed[] = [
+  const wholeKeyOperations: CollectionOperation[] = [
     ...(isCleared ? ['clear' as const] : []),
     ...(isExpiring ? ['expire' as const] : []),
   ];
   const bursts = prng.chance(0.5) ? prng.between(3, 10) : 0;
   const ops: PlanOp[] = [];
   for (const family of new Set(families)) {
-    const deeds = bias.deeds ?? deedsOf[family];
+    const deeds = bias.deeds ?? operationsOf[family];
     for (let left = bias.ops ?? prng.between(10, 35); left > 0; left--) {
-      const isRare = whole.length > 0 && prng.chance(0.08);
-      let deed = prng.chance(0.2) ? 'read' : prng.pick(isRare ? whole : deeds);
+      const isRare = wholeKeyOperations.length > 0 && prng.chance(0.08);
+      let deed = prng.chance(0.2) ? 'read' : prng.pick(isRare ? wholeKeyOperations : deeds);
       // In a grow-only collection, only expiry can explain a missing element.
       if (isGrowing && deed !== 'read') deed = left === 1 ? 'expire' : 'add';
       const atMs =
@@ -100,12 +100,12 @@ export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: Colle
  * Generates re-adds at random nodes, close in time to other changes of the same collection (mostly just
  * after).
  */
-export function drawAgainOps(prng: Prng, ops: readonly PlanOp[], context: CollectionContext): PlanOp[] {
+export function drawReAddOps(prng: Prng, ops: readonly PlanOp[], context: CollectionContext): PlanOp[] {
   const { nodes, durationMs, bias } = context;
   return ops.flatMap((op): PlanOp[] => {
     const family = familyOf(op.key);
     if ((family !== 'set' && family !== 'sorted') || op.collection!.deed === 'read') return [];
-    if (!prng.chance(bias.againShare ?? 0)) return [];
+    if (!prng.chance(bias.reAddShare ?? 0)) return [];
     const afterMs = prng.pick([4, 40, 400]) * (prng.unit() - 0.2);
     const atMs = Math.round(Math.min(durationMs, Math.max(0, op.atMs + afterMs)) * 1000) / 1000;
     const { name } = op.collection!;

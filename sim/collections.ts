@@ -7,9 +7,15 @@
  */
 
 import type { ByteString } from '../src/base/bytes.ts';
-import { type Deed, type Family, familyOf, GIVEN_MOST, TRIMMED_TO } from './collection-plan.ts';
-import { type Element, idIn, type OpRecord, type Told } from './history.ts';
-import type { Reply, Words } from './resp.ts';
+import {
+  type CollectionOperation,
+  type Family,
+  familyOf,
+  GROUP_READ_COUNT,
+  TRIM_LENGTH,
+} from './collection-plan.ts';
+import { type CollectionResult, type Element, idIn, type OpRecord } from './history.ts';
+import type { CommandLine, Reply } from './resp.ts';
 
 const group = 'g';
 
@@ -25,7 +31,7 @@ const looks: Readonly<Record<Family, readonly string[]>> = {
   list: ['LRANGE', '0', '-1'],
   stream: ['XRANGE', '-', '+'],
 };
-const sizes: Readonly<Record<Family, string>> = {
+const sizeCommands: Readonly<Record<Family, string>> = {
   hash: 'HLEN',
   set: 'SCARD',
   sorted: 'ZCARD',
@@ -37,13 +43,13 @@ const sizes: Readonly<Record<Family, string>> = {
 type CollectionOp = Pick<OpRecord, 'id' | 'key' | 'target' | 'collection'>;
 
 /** Returns the command name and arguments, without the key. */
-function wordsOf(family: Family, { id, target, collection }: CollectionOp): string[] {
+function argumentsOf(family: Family, { id, target, collection }: CollectionOp): string[] {
   const { deed, name, ttlMs } = collection!;
-  if (deed === 'read') return [sizes[family]];
+  if (deed === 'read') return [sizeCommands[family]];
   if (deed === 'clear') return ['DEL'];
   if (deed === 'expire') return ['PEXPIRE', String(ttlMs)];
   const [own, other] = [elementText(id), elementText(target)];
-  const words: Readonly<Record<Family, Partial<Record<Deed, string[]>>>> = {
+  const commands: Readonly<Record<Family, Partial<Record<CollectionOperation, string[]>>>> = {
     hash: { add: ['HSET', name, own], remove: ['HDEL', name] },
     set: { add: ['SADD', own], again: ['SADD', other], remove: ['SREM', other], take: ['SPOP'] },
     sorted: {
@@ -54,9 +60,9 @@ function wordsOf(family: Family, { id, target, collection }: CollectionOp): stri
       ...{ add: ['RPUSH', own], 'add-first': ['LPUSH', own], remove: ['LREM', '0', other] },
       ...{ take: ['LPOP'], 'take-last': ['RPOP'] },
     },
-    stream: { add: ['XADD', '*', 'v', own], remove: ['XTRIM', 'MAXLEN', String(TRIMMED_TO)] },
+    stream: { add: ['XADD', '*', 'v', own], remove: ['XTRIM', 'MAXLEN', String(TRIM_LENGTH)] },
   };
-  return words[family][deed]!;
+  return commands[family][deed]!;
 }
 
 /**
@@ -66,24 +72,24 @@ function wordsOf(family: Family, { id, target, collection }: CollectionOp): stri
 export function collectionCommands(
   key: ByteString,
   op: CollectionOp,
-): { readonly commands: readonly Words[]; readonly isTransaction: boolean } {
+): { readonly commands: readonly CommandLine[]; readonly isTransaction: boolean } {
   const commands = commandsOf(key, familyOf(op.key), op);
   return { commands, isTransaction: commands.length > 1 };
 }
 
 function commandsOf(key: ByteString, family: Family, op: CollectionOp): string[][] {
-  const { deed, looks: isLooking } = op.collection!;
+  const { deed, looks: readsFirst } = op.collection!;
   const withKey = ([name, ...args]: readonly string[]): string[] => [name!, key, ...args];
-  if (deed === 'read' && !isLooking) return [withKey(looks[family])];
-  const look = isLooking ? [withKey(looks[family])] : [];
+  if (deed === 'read' && !readsFirst) return [withKey(looks[family])];
+  const initialRead = readsFirst ? [withKey(looks[family])] : [];
   if (family !== 'stream' || (deed !== 'take' && deed !== 'drain'))
-    return [...look, withKey(wordsOf(family, op))];
+    return [...initialRead, withKey(argumentsOf(family, op))];
   const create = ['XGROUP', 'CREATE', key, group, '0', 'MKSTREAM'];
-  const most = deed === 'take' ? GIVEN_MOST : 1000;
-  const read = ['XREADGROUP', 'GROUP', group, 'c', 'COUNT', String(most), 'STREAMS', key, '>'];
+  const count = deed === 'take' ? GROUP_READ_COUNT : 1000;
+  const read = ['XREADGROUP', 'GROUP', group, 'c', 'COUNT', String(count), 'STREAMS', key, '>'];
   const claim = ['XAUTOCLAIM', key, group, 'c', '0', '0', 'COUNT', '1000'];
   // Entries are never acknowledged, so XAUTOCLAIM returns every entry that was ever delivered.
-  return deed === 'take' ? [...look, create, read] : [...look, create, read, claim];
+  return deed === 'take' ? [...initialRead, create, read] : [...initialRead, create, read, claim];
 }
 
 /** Flattens a reply into strings. */
@@ -107,16 +113,19 @@ function elementsIn(family: Family, reply: Reply | undefined): Element[] {
 }
 
 /** Interprets the replies to `collectionCommands`. */
-export function toldOf({ key, collection }: CollectionOp, replies: readonly Reply[]): Told {
+export function collectionResultOf(
+  { key, collection }: CollectionOp,
+  replies: readonly Reply[],
+): CollectionResult {
   const family = familyOf(key);
-  const { deed, looks: isLooking } = collection!;
-  const before = deed === 'read' || isLooking ? elementsIn(family, replies[0]) : undefined;
-  if (deed === 'read' && !isLooking) return { before, given: [], count: before!.length };
+  const { deed, looks: readsFirst } = collection!;
+  const before = deed === 'read' || readsFirst ? elementsIn(family, replies[0]) : undefined;
+  if (deed === 'read' && !readsFirst) return { before, popped: [], count: before!.length };
   const last = replies.at(-1);
-  const takes = deed === 'take' || deed === 'take-last' || deed === 'drain';
+  const isPop = deed === 'take' || deed === 'take-last' || deed === 'drain';
   return {
     before,
-    given: takes ? elementsIn(family, last) : [],
+    popped: isPop ? elementsIn(family, last) : [],
     count: typeof last === 'number' ? last : undefined,
   };
 }

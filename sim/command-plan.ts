@@ -25,9 +25,9 @@ export function withDels(prng: Prng, plan: Plan): Plan {
  * depend on a clock.
  */
 export function withExpiry(prng: Prng, plan: Plan): Plan {
-  const tried = new Set(plan.ops.flatMap(({ kind, key }) => (kind === 'setnx' ? key : [])));
+  const setnxKeys = new Set(plan.ops.flatMap(({ kind, key }) => (kind === 'setnx' ? key : [])));
   const ops = plan.ops.map((op): PlanOp => {
-    const mayExpire = op.kind === 'write' && op.key >= (plan.twinned ?? 0) && !tried.has(op.key);
+    const mayExpire = op.kind === 'write' && op.key >= (plan.twinned ?? 0) && !setnxKeys.has(op.key);
     return mayExpire && prng.chance(0.2) ? { ...op, kind: 'expire', ttlMs: prng.between(1, 1500) } : op;
   });
   return { ...plan, ops };
@@ -83,7 +83,7 @@ export function withToken(prng: Prng, plan: Plan): Plan {
  * Makes some requests specify the plan's policy explicitly. The guarantees are the same, but the path through
  * the dispatcher differs.
  */
-export function withNamedPolicies(prng: Prng, plan: Plan): Plan {
+export function withExplicitPolicies(prng: Prng, plan: Plan): Plan {
   const share = prng.pick([0.2, 0.8]);
   return { ...plan, ops: plan.ops.map((op) => (prng.chance(share) ? { ...op, namesPolicy: true } : op)) };
 }

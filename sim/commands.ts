@@ -3,20 +3,20 @@
 import { assert } from '../src/base/assert.ts';
 import type { Policy } from '../src/coordinator/policy.ts';
 import { ErrorReply } from '../src/resp/value.ts';
-import { collectionCommands, toldOf } from './collections.ts';
+import { collectionCommands, collectionResultOf } from './collections.ts';
 import { idIn, type OpRecord, requestText } from './history.ts';
 import { hasTwins, keyOf, twinOf } from './keys.ts';
 import type { Plan, PlanOp } from './plan.ts';
-import type { Reply, Words } from './resp.ts';
+import type { CommandLine, Reply } from './resp.ts';
 
 /** What a client learned from a request that succeeded. */
-export type Observation = Partial<Pick<OpRecord, 'seen' | 'seenAll' | 'reply' | 'told' | 'isTorn'>> & {
+export type Observation = Partial<Pick<OpRecord, 'seen' | 'seenAll' | 'reply' | 'result' | 'isTorn'>> & {
   /** The causal context that DURE.GET returned. */
   readonly context?: string;
 };
 
 export interface Request {
-  readonly commands: readonly Words[];
+  readonly commands: readonly CommandLine[];
   /** True if the commands are wrapped in MULTI and EXEC. */
   readonly isTransaction?: boolean;
   /** @param replies one for each command */
@@ -36,7 +36,7 @@ export function requestOf(plan: Plan, op: PlanOp, record: OpRecord, context: str
     case 'collection':
       return {
         ...collectionCommands(key, record),
-        observe: (replies) => ({ told: toldOf(record, replies) }),
+        observe: (replies) => ({ result: collectionResultOf(record, replies) }),
       };
     case 'flush':
       // All keys of a run are in database 0, so both commands have the same effect.
@@ -217,17 +217,21 @@ function sessionRequest({ kind, command, ttlMs }: PlanOp, key: string): Request 
  * transaction and uses the node's default deadline, so transactions and requests with their own deadline set
  * the connection's policy instead.
  */
-export function wireCommands(request: Request, policy: Policy | undefined, hasDeadline: boolean): Words[] {
+export function wireCommands(
+  request: Request,
+  policy: Policy | undefined,
+  hasDeadline: boolean,
+): CommandLine[] {
   const commands = request.isTransaction ? [['MULTI'], ...request.commands, ['EXEC']] : [...request.commands];
   if (policy === undefined) return commands;
-  const words = [`R=${policy.r}`, `W=${policy.w}`, policy.strict ? 'STRICT' : 'SLOPPY'];
-  if (policy.conflicts !== undefined) words.push(policy.conflicts === 'siblings' ? 'SIBLINGS' : 'LWW');
-  if (request.isTransaction || hasDeadline) return [['DURE.CONSISTENCY', ...words], ...commands];
-  return commands.map((command) => ['DURE.WITH', ...words, 'DO', ...command]);
+  const tokens = [`R=${policy.r}`, `W=${policy.w}`, policy.strict ? 'STRICT' : 'SLOPPY'];
+  if (policy.conflicts !== undefined) tokens.push(policy.conflicts === 'siblings' ? 'SIBLINGS' : 'LWW');
+  if (request.isTransaction || hasDeadline) return [['DURE.CONSISTENCY', ...tokens], ...commands];
+  return commands.map((command) => ['DURE.WITH', ...tokens, 'DO', ...command]);
 }
 
 /** Error replies that are expected results rather than failures. */
-const answers = /^(BUSYGROUP |ERR no such key)/;
+const expectedErrors = /^(BUSYGROUP |ERR no such key)/;
 
 /**
  * Interprets the replies to `wireCommands` as an observation or an error. A partly failed transaction has an
@@ -238,7 +242,7 @@ export function resultOf(request: Request, wireReplies: readonly Reply[]): Obser
   const isExecuted = request.isTransaction === true && Array.isArray(last);
   const replies: readonly Reply[] = isExecuted ? last : wireReplies.slice(-request.commands.length);
   const errors = (isExecuted ? replies : wireReplies).filter(
-    (reply): reply is ErrorReply => reply instanceof ErrorReply && !answers.test(reply.text),
+    (reply): reply is ErrorReply => reply instanceof ErrorReply && !expectedErrors.test(reply.text),
   );
   const [error] = errors;
   if (error === undefined) return request.observe?.(replies) ?? {};

@@ -32,10 +32,10 @@ export class Coverage {
   readonly counts: KeyCounts = {};
 
   /** Counts keys as checked or skipped. A key whose history was only partly checked counts as skipped. */
-  count(oracle: CoveredOracle, isJudged: boolean, keys = 1): void {
+  count(oracle: CoveredOracle, isChecked: boolean, keys = 1): void {
     if (keys === 0) return;
     this.counts[oracle] ??= { checked: 0, skipped: 0 };
-    this.counts[oracle][isJudged ? 'checked' : 'skipped'] += keys;
+    this.counts[oracle][isChecked ? 'checked' : 'skipped'] += keys;
   }
 }
 
@@ -84,10 +84,10 @@ export class SweepCoverage {
     return [...this.#totals].flatMap(([oracle, { runs, shares }]) => {
       if (runs === 0)
         return this.#runs < allApplyWithin ? [] : `oracle ${oracle} applied to none of ${this.#runs} runs`;
-      const least = SHARES_MIN[oracle as CoveredOracle];
+      const minimum = SHARES_MIN[oracle as CoveredOracle];
       const margin = Math.sqrt(Math.log(1 / falseAlarmChance) / (2 * runs));
-      if (shares / runs + margin >= least) return [];
-      return `oracle ${oracle} checked ${percent(shares / runs)} of the keys of ${runs} runs; the minimum is ${percent(least)}`;
+      if (shares / runs + margin >= minimum) return [];
+      return `oracle ${oracle} checked ${percent(shares / runs)} of the keys of ${runs} runs; the minimum is ${percent(minimum)}`;
     });
   }
 }

@@ -33,7 +33,7 @@ export interface VolumeProfile {
   readonly writeBackShare: number;
 }
 
-export const VOLUME_PROFILE_CALM: VolumeProfile = {
+export const VOLUME_PROFILE_IDLE: VolumeProfile = {
   writeLaterShare: 0.1,
   delayMinUs: 50,
   delayMeanUs: 500,
@@ -52,7 +52,7 @@ class SimContent {
   /** Unsynced sectors, each with the sequence number of its last write. */
   readonly dirty: Map<number, number> = new Map();
   /** Unreadable sectors. */
-  readonly broken: Set<number> = new Set();
+  readonly unreadable: Set<number> = new Set();
   #writes = 0;
 
   write(at: number, bytes: Uint8Array): void {
@@ -120,7 +120,7 @@ class SimContent {
     copy.#durableSize = this.#durableSize;
     for (const [sector, write] of this.dirty) copy.dirty.set(sector, write);
     copy.#writes = this.#writes;
-    for (const sector of this.broken) copy.broken.add(sector);
+    for (const sector of this.unreadable) copy.unreadable.add(sector);
     return copy;
   }
 
@@ -158,7 +158,7 @@ function resized(bytes: Uint8Array, length: number): Uint8Array {
 type Names = Map<string, SimContent>;
 
 /** A write that the device has not completed. */
-interface WriteUnderWay {
+interface InFlightWrite {
   readonly content: SimContent;
   readonly at: number;
   readonly bytes: Uint8Array;
@@ -186,7 +186,7 @@ export class SimVolume {
   #namesDurable: Names = new Map();
   #holder: SimVolumeDisk | undefined;
 
-  constructor(schedule: Schedule, prng: Prng, profile: VolumeProfile = VOLUME_PROFILE_CALM) {
+  constructor(schedule: Schedule, prng: Prng, profile: VolumeProfile = VOLUME_PROFILE_IDLE) {
     this.schedule = schedule;
     this.prng = prng;
     this.profile = profile;
@@ -248,7 +248,7 @@ export class SimVolume {
   /** Makes the sector at this offset unreadable. */
   break(name: string, at: number): void {
     this.changes++;
-    this.#contentOf(name).broken.add(Math.floor(at / sectorBytes));
+    this.#contentOf(name).unreadable.add(Math.floor(at / sectorBytes));
   }
 
   /** Returns a copy of the visible files, for tests and snapshots. */
@@ -266,7 +266,7 @@ export class SimVolume {
 
   /** Returns a new volume with the same visible content. */
   copy(): SimVolume {
-    const copy = new SimVolume(new Schedule(), new Prng(1), VOLUME_PROFILE_CALM);
+    const copy = new SimVolume(new Schedule(), new Prng(1), VOLUME_PROFILE_IDLE);
     copy.#names = new Map([...this.#names].map(([name, content]) => [name, content.copy()]));
     return copy;
   }
@@ -277,9 +277,9 @@ export class SimVolume {
 
   /** Remaining capacity in bytes. */
   get bytesFree(): number {
-    let taken = 0;
-    for (const { size } of this.#names.values()) taken += size;
-    return Math.max(0, this.bytesMax - taken);
+    let used = 0;
+    for (const { size } of this.#names.values()) used += size;
+    return Math.max(0, this.bytesMax - used);
   }
 
   /** Records the directory entries that are now durable. */
@@ -311,7 +311,7 @@ export class SimVolume {
       let fresh = content.sector(sector);
       if (!prng.chance(keptShare)) {
         if (at < durable.length || !prng.chance(0.2)) continue;
-        fresh = this.#leftover();
+        fresh = this.#staleSector();
       } else if (prng.chance(0.1)) fresh = fresh.subarray(0, prng.below(fresh.length + 1));
       bytes.set(fresh.subarray(0, size - at), at);
     }
@@ -319,7 +319,7 @@ export class SimVolume {
   }
 
   /** Returns a random sector of a random file, as stale data. */
-  #leftover(): Uint8Array {
+  #staleSector(): Uint8Array {
     const content = this.prng.pick([...this.#names.values()]);
     return content.sector(this.prng.below(Math.ceil(content.size / sectorBytes) + 1));
   }
@@ -333,7 +333,7 @@ class SimVolumeDisk implements Disk {
   readonly volume: SimVolume;
   readonly #names: Names;
   readonly #complete: Complete;
-  readonly #writes = new Set<WriteUnderWay>();
+  readonly #writes = new Set<InFlightWrite>();
   #ended = false;
   /** Sequence numbers of the last directory fsync that started, and of the latest that completed. */
   #nameSyncs = 0;
@@ -385,7 +385,7 @@ class SimVolumeDisk implements Disk {
   }
 
   /** Performs a write, synchronously or after a delay. */
-  write(write: WriteUnderWay, done: DiskDone): void {
+  write(write: InFlightWrite, done: DiskDone): void {
     const { volume } = this;
     this.#writes.add(write);
     const run = (): CodedError | undefined => {
@@ -439,12 +439,12 @@ class SimVolumeDisk implements Disk {
   }
 
   /** Marks the process as killed and returns its in-flight writes. */
-  end(): WriteUnderWay[] {
+  end(): InFlightWrite[] {
     this.#ended = true;
     return [...this.#writes];
   }
 
-  #store({ content, at, bytes }: WriteUnderWay): CodedError | undefined {
+  #store({ content, at, bytes }: InFlightWrite): CodedError | undefined {
     const { volume } = this;
     const { prng, profile, bytesFree } = volume;
     if (volume.writesFail > 0 && !this.#ended) {
@@ -480,9 +480,9 @@ class SimFile implements DiskFile {
 
   read(at: number, into: Uint8Array): number {
     assert(!this.#closed, 'a closed file is not read');
-    const { bytes, size, broken } = this.#content;
+    const { bytes, size, unreadable } = this.#content;
     const count = Math.max(0, Math.min(into.length, size - at));
-    for (const sector of broken) {
+    for (const sector of unreadable) {
       if (sector * sectorBytes < at + count && (sector + 1) * sectorBytes > at) {
         throw simulatedError('corrupt', 'a sector cannot be read');
       }

@@ -14,7 +14,7 @@ import { type EngineOptions, EngineStorage } from '../src/engine/storage.ts';
 import type { Compression } from '../src/engine/value-file.ts';
 import { LOG_SILENT, type Log } from '../src/ports/log.ts';
 import type { Durability, StorageWrite } from '../src/ports/storage.ts';
-import { type Complete, SimVolume, VOLUME_PROFILE_CALM, type VolumeProfile } from './disk-volume.ts';
+import { type Complete, SimVolume, VOLUME_PROFILE_IDLE, type VolumeProfile } from './disk-volume.ts';
 import type { Micros, Schedule } from './schedule.ts';
 
 /** The fault-free behaviour of a disk, and the settings of its engine. */
@@ -31,8 +31,8 @@ export interface DiskProfile extends VolumeProfile {
 }
 
 /** The profile of an idle machine, used by scenarios. */
-export const DISK_PROFILE_CALM: DiskProfile = {
-  ...VOLUME_PROFILE_CALM,
+export const DISK_PROFILE_IDLE: DiskProfile = {
+  ...VOLUME_PROFILE_IDLE,
   writeLaterShare: 0,
   logBytes: 16 * 1024,
   tickUs: 200_000,
@@ -63,7 +63,7 @@ export class SimDisk {
   /** True if the disk was corrupted, so that data in the process's memory may be missing on disk. */
   isDamaged = false;
   /** True if writes were acknowledged that may not be synced. */
-  isAtWork = false;
+  mayHaveUnsyncedWrites = false;
   readonly #prng: Prng;
   readonly #profile: DiskProfile;
   #storage: SimStorage | undefined;
@@ -128,8 +128,8 @@ export class SimDisk {
    */
   losePower(torn = false): void {
     this.volume.losePower(torn ? 0.5 : undefined);
-    if (this.isAtWork && this.#profile.tellsBoots) this.loss = lossOfPower;
-    this.isAtWork = false;
+    if (this.mayHaveUnsyncedWrites && this.#profile.tellsBoots) this.loss = lossOfPower;
+    this.mayHaveUnsyncedWrites = false;
     this.#ended();
   }
 
@@ -148,7 +148,7 @@ export class SimDisk {
   restore(snapshot: DiskSnapshot): void {
     this.volume.restore(snapshot);
     this.loss = undefined;
-    this.isAtWork = false;
+    this.mayHaveUnsyncedWrites = false;
     this.#storage = undefined;
   }
 
@@ -167,9 +167,9 @@ export class SimDisk {
     const storage = this.#storage;
     if (value === undefined || value.length === 0) return false;
     if (storage === undefined || storage.isClosing || storage.isWriting(key)) return false;
-    const rotten = value.slice();
-    rotten[(bit >>> 3) % rotten.length]! ^= 1 << (bit & 7);
-    storage.store([{ key, value: rotten }]);
+    const corrupted = value.slice();
+    corrupted[(bit >>> 3) % corrupted.length]! ^= 1 << (bit & 7);
+    storage.store([{ key, value: corrupted }]);
     return true;
   }
 
@@ -196,17 +196,17 @@ export class SimDisk {
   #read(): ReadonlyMap<ByteString, Uint8Array> {
     const { changes } = this.volume;
     if (changes !== this.#entriesAt) {
-      this.#entries = this.isDamaged ? this.look() : (this.#storage?.all() ?? this.look());
+      this.#entries = this.isDamaged ? this.readFromCopy() : (this.#storage?.all() ?? this.readFromCopy());
       this.#entriesAt = changes;
     }
     return this.#entries;
   }
 
   /** Opens a copy of the volume and returns the entries that a new process would find. */
-  look(): ReadonlyMap<ByteString, Uint8Array> {
+  readFromCopy(): ReadonlyMap<ByteString, Uint8Array> {
     if (this.volume.isEmpty) return new Map();
-    const turns: (() => void)[] = [];
-    const later = (run: () => void): void => void turns.push(run);
+    const iterations: (() => void)[] = [];
+    const later = (run: () => void): void => void iterations.push(run);
     const options = { ...this.#options, disk: this.volume.copy().open(), log: LOG_SILENT, later };
     try {
       const storage = new SimStorage(undefined, options);
@@ -215,7 +215,7 @@ export class SimDisk {
       for (;;) {
         const found = storage.all();
         if (found !== undefined) return found;
-        turns.shift()!();
+        iterations.shift()!();
       }
     } catch (error) {
       // The store cannot be opened.
@@ -270,7 +270,7 @@ export class SimStorage extends EngineStorage {
   ): void {
     this.onWrite?.();
     this.batches.add(batch);
-    if (durability === 'interval' && this.#disk !== undefined) this.#disk.isAtWork = true;
+    if (durability === 'interval' && this.#disk !== undefined) this.#disk.mayHaveUnsyncedWrites = true;
     super.write(batch, durability, (error) => {
       if (error === undefined) {
         this.batches.delete(batch);
@@ -284,7 +284,7 @@ export class SimStorage extends EngineStorage {
   override close(done: (error?: CodedError) => void): void {
     this.isClosing = true;
     super.close((error) => {
-      if (error === undefined && this.#disk !== undefined) this.#disk.isAtWork = false;
+      if (error === undefined && this.#disk !== undefined) this.#disk.mayHaveUnsyncedWrites = false;
       done(error);
     });
   }
@@ -313,7 +313,7 @@ export class SimStorage extends EngineStorage {
 
 /** Run-length encoding: fast, deterministic, and effective on the padded values of simulated clients. */
 const RUN_LENGTHS: Compression = {
-  pack(bytes) {
+  compress(bytes) {
     const packed: number[] = [];
     for (let at = 0; at < bytes.length; ) {
       const byte = bytes[at]!;
@@ -324,7 +324,7 @@ const RUN_LENGTHS: Compression = {
     }
     return Uint8Array.from(packed);
   },
-  unpack(packed, length, into) {
+  decompress(packed, length, into) {
     const bytes = into.subarray(0, length);
     let at = 0;
     for (let i = 0; i < packed.length; i += 2) {

@@ -85,11 +85,11 @@ export interface FaultsContext {
   /** Minimum and maximum number of faults. */
   readonly count: readonly [number, number];
   /** If true, clocks jump by seconds or hours. */
-  readonly wildClocks: boolean | undefined;
+  readonly largeClockJumps: boolean | undefined;
 }
 
 /** Returns true if anti-entropy runs often enough that replicas must converge during the recovery phase. */
-export function isMadeEqual(plan: { readonly upkeep: { readonly repairIntervalMs: number } }): boolean {
+export function mustConverge(plan: { readonly upkeep: { readonly repairIntervalMs: number } }): boolean {
   return plan.upkeep.repairIntervalMs <= 2000;
 }
 
@@ -106,30 +106,30 @@ export function drawFaults(prng: Prng, context: FaultsContext): PlanFault[] {
   const allowed = FAULT_KINDS.filter((kind) => !stagedKinds.has(kind) && isAllowed(kind, context));
   const kinds = context.kinds ?? allowed.filter(() => prng.chance(kindShare));
   if (kinds.length === 0) return [];
-  const forgetful = drawForgetful(prng, context);
+  const lossyNodes = drawLossyNodes(prng, context);
   const count = prng.between(context.count[0], context.count[1]);
   // P6 does not depend on clocks; the other guarantees need clocks within the tolerated offset.
-  const wild = context.strict && (context.wildClocks ?? prng.chance(0.15));
+  const hasLargeJumps = context.strict && (context.largeClockJumps ?? prng.chance(0.15));
   const faults: PlanFault[] = [];
   for (let i = 0; i < count; i++) {
     const kind = prng.pick(kinds);
-    const loses = isForgetful(kind, context.durability) || kind === 'rot';
-    if (loses && forgetful.length === 0) continue;
-    const node = loses ? prng.pick(forgetful) : prng.below(context.nodes);
+    const loses = causesDataLoss(kind, context.durability) || kind === 'rot';
+    if (loses && lossyNodes.length === 0) continue;
+    const node = loses ? prng.pick(lossyNodes) : prng.below(context.nodes);
     faults.push({
       atMs: prng.below(context.durationMs),
       forMs: drawDuration(prng, kind),
       kind,
       node,
       peer: (node + 1 + prng.below(Math.max(1, context.nodes - 1))) % context.nodes,
-      amount: drawAmount(prng, kind, wild),
+      amount: drawAmount(prng, kind, hasLargeJumps),
     });
   }
   return faults.sort((a, b) => a.atMs - b.atMs);
 }
 
 /** Picks the machines that may lose acknowledged data: fewer than W. */
-function drawForgetful(prng: Prng, { nodes, w }: FaultsContext): number[] {
+function drawLossyNodes(prng: Prng, { nodes, w }: FaultsContext): number[] {
   const all = Array.from({ length: nodes }, (_, i) => i);
   const chosen: number[] = [];
   for (let left = w <= 1 ? 0 : prng.between(1, w - 1); left > 0 && all.length > 0; left--) {
@@ -139,7 +139,7 @@ function drawForgetful(prng: Prng, { nodes, w }: FaultsContext): number[] {
 }
 
 /** Returns true if this kind of fault can make a machine lose acknowledged data. */
-export function isForgetful(kind: FaultKind, durability: 'always' | 'interval'): boolean {
+export function causesDataLoss(kind: FaultKind, durability: 'always' | 'interval'): boolean {
   if (kind === 'power') return durability === 'interval';
   // A node whose engine reports a torn WAL is not authoritative for its data, regardless of what was lost.
   return kind === 'torn' || kind === 'wipe' || kind === 'restore' || kind === 'decay';
@@ -148,7 +148,7 @@ export function isForgetful(kind: FaultKind, durability: 'always' | 'interval'):
 /** Returns true if the guarantees tolerate this kind of fault. */
 export function isAllowed(kind: FaultKind, context: Pick<FaultsContext, 'n' | 'w' | 'durability'>): boolean {
   if (kind === 'rot' || kind === 'decay') return context.w > 1 && context.n > 1;
-  return !isForgetful(kind, context.durability) || context.w > 1;
+  return !causesDataLoss(kind, context.durability) || context.w > 1;
 }
 
 function drawDuration(prng: Prng, kind: FaultKind): number {
@@ -157,7 +157,7 @@ function drawDuration(prng: Prng, kind: FaultKind): number {
   return prng.chance(0.3) ? prng.between(1, 60) : prng.between(50, 1500);
 }
 
-function drawAmount(prng: Prng, kind: FaultKind, wild: boolean): number {
+function drawAmount(prng: Prng, kind: FaultKind, hasLargeJumps: boolean): number {
   switch (kind) {
     case 'slow':
     case 'disk-slow':
@@ -180,7 +180,7 @@ function drawAmount(prng: Prng, kind: FaultKind, wild: boolean): number {
     case 'restore':
       return prng.pick([500, 1000, 2000]);
     case 'clock-jump':
-      return wild
+      return hasLargeJumps
         ? prng.pick([-3_600_000, -5000, -1500, 700, 5000, 3_600_000])
         : prng.between(-skewMaxMs, skewMaxMs);
     case 'disk-error':
@@ -194,7 +194,7 @@ function drawAmount(prng: Prng, kind: FaultKind, wild: boolean): number {
  * Returns true if clocks exceed the tolerated offset. Keys may then expire early, and timestamps say little
  * about real time.
  */
-export function hasWildClocks(plan: { readonly faults: readonly PlanFault[] }): boolean {
+export function hasLargeClockJumps(plan: { readonly faults: readonly PlanFault[] }): boolean {
   return plan.faults.some((fault) => fault.kind === 'clock-jump' && Math.abs(fault.amount) > skewMaxMs);
 }
 
@@ -203,13 +203,13 @@ export function hasWildClocks(plan: { readonly faults: readonly PlanFault[] }): 
  * that are wrong by the same amount strip values early (docs/internals/known-limitations.md).
  */
 export function expiredBy(plan: { readonly faults: readonly PlanFault[] }, wall: number): number {
-  return hasWildClocks(plan) ? Number.POSITIVE_INFINITY : wall;
+  return hasLargeClockJumps(plan) ? Number.POSITIVE_INFINITY : wall;
 }
 
 /** Returns true if any machine of the plan may lose acknowledged data. */
-export function hasForgetful(plan: {
+export function hasDataLoss(plan: {
   readonly faults: readonly PlanFault[];
   readonly durability: 'always' | 'interval';
 }): boolean {
-  return plan.faults.some((fault) => isForgetful(fault.kind, plan.durability));
+  return plan.faults.some((fault) => causesDataLoss(fault.kind, plan.durability));
 }

@@ -77,9 +77,9 @@ export function readFlags(argv: readonly string[]): Flags {
   }
   for (const name of numbers) {
     const text = flags[name];
-    const least = name === 'seed' || name === 'from' ? 0 : 1;
-    if (text === undefined || (/^\d{1,15}$/.test(text) && Number(text) >= least)) continue;
-    throw new UsageError(`--${name} ${text}: expected a whole number from ${least}`);
+    const minimum = name === 'seed' || name === 'from' ? 0 : 1;
+    if (text === undefined || (/^\d{1,15}$/.test(text) && Number(text) >= minimum)) continue;
+    throw new UsageError(`--${name} ${text}: expected a whole number from ${minimum}`);
   }
   return flags;
 }

@@ -24,8 +24,8 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   // The table of in-flight requests has its own limit (`src/node/shared/in-flight-requests.ts`). Each queued
   // update may add a read, a prepare phase and an accept phase. A rebuild also fetches the consensus records
   // of each partition that it compares.
-  const flightsMax = (flightsFactor + 4) * plan.requestsMax + COMPARISONS_MAX;
-  check('requests and unsettled writes in flight', requestsInFlight + writesUnsettled, flightsMax);
+  const inFlightMax = (inFlightFactor + 4) * plan.requestsMax + COMPARISONS_MAX;
+  check('requests and unsettled writes in flight', requestsInFlight + writesUnsettled, inFlightMax);
   // `status` is expensive, so call it only if the total of all hints exceeds the limit for one member.
   if (hintBytes <= plan.upkeep.hintBytesMax) return over;
   const { hints } = node.status();
@@ -35,4 +35,4 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   return over;
 }
 
-const flightsFactor = 4;
+const inFlightFactor = 4;

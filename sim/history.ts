@@ -9,12 +9,12 @@
 import { type ByteString, byteString, bytesOf } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import type { Sibling, WriteEvent } from '../src/causality/version-set.ts';
-import { REDO_PREFIX, rowsOfNote } from '../src/replica/redo-records.ts';
+import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../src/replica/redo-records.ts';
 import { META_PREFIX, type RowKey, rowKeyUserKey } from '../src/rows/key.ts';
 import {
-  compareStamps,
+  compareTimestamps,
   encodeRow,
-  encodeStamp,
+  encodeTimestamp,
   isRowIntact,
   KIND_TOMBSTONE,
   ROW_HEADER_BYTES,
@@ -23,9 +23,9 @@ import {
   rowCounter,
   rowExpireAt,
   rowKind,
-  rowStamp,
-  STAMP_BYTES,
-  type Stamp,
+  rowTimestamp,
+  TIMESTAMP_BYTES,
+  type Timestamp,
 } from '../src/rows/row.ts';
 import { isSiblingsRow, type Version, versionsOfRow } from '../src/rows/siblings.ts';
 import type { CollectionRequest } from './collection-plan.ts';
@@ -56,23 +56,23 @@ export interface Element {
 }
 
 /** The result of a collection request, as its client saw it. */
-export interface Told {
+export interface CollectionResult {
   /** All elements before the operation, in order; undefined if the request did not read them. */
   readonly before: readonly Element[] | undefined;
   /** The elements that were popped or delivered. */
-  readonly given: readonly Element[];
+  readonly popped: readonly Element[];
   /** The integer reply: the number of elements added or removed, or the size. */
   readonly count: number | undefined;
 }
 
-export function elementsText(elements: readonly Element[]): string {
+export function formatElements(elements: readonly Element[]): string {
   return `[${elements.map(({ name, id }) => (name === '' ? `#${id}` : `${name}=#${id}`)).join(' ')}]`;
 }
 
-export function toldText({ before, given, count }: Told): string {
+export function formatResult({ before, popped, count }: CollectionResult): string {
   const parts = [
-    ...(before === undefined ? [] : [`found ${elementsText(before)}`]),
-    ...(given.length === 0 ? [] : [`popped ${elementsText(given)}`]),
+    ...(before === undefined ? [] : [`found ${formatElements(before)}`]),
+    ...(popped.length === 0 ? [] : [`popped ${formatElements(popped)}`]),
     ...(count === undefined ? [] : [String(count)]),
   ];
   return parts.join(', ') || 'done';
@@ -116,7 +116,7 @@ export interface OpRecord {
    */
   readonly collection: CollectionRequest | undefined;
   readonly target: number;
-  told: Told | undefined;
+  result: CollectionResult | undefined;
   /** The integer reply of an update. */
   reply: number;
   /** Number of times `done` was called. */
@@ -153,8 +153,8 @@ export function idOf(bytes: Uint8Array, start: number): number {
  * only if some are later. A hint's key is `HINT_PREFIX`, the target member, a zero byte and the row key
  * (`src/node/handoff/`).
  */
-export const FLOOR_KEY: ByteString = `${META_PREFIX}floor`;
-export const FLOORS_KEY: ByteString = `${META_PREFIX}flushes`;
+export const FLUSH_MARK_KEY: ByteString = `${META_PREFIX}floor`;
+export const FLUSH_MARKS_KEY: ByteString = `${META_PREFIX}flushes`;
 export const HINT_PREFIX: ByteString = `${META_PREFIX}hint`;
 
 /** Observes every write to every disk. Each sibling of a row is treated as a row of its own. */
@@ -164,31 +164,31 @@ export class Witness {
    * one. A row takes precedence over a consensus record, which may have been abandoned before the request was
    * retried.
    */
-  readonly stamps: Map<number, Stamp> = new Map();
+  readonly timestamps: Map<number, Timestamp> = new Map();
   /** Requests whose values were seen in rows. */
   readonly merged: Set<number> = new Set();
   /**
-   * Requests whose elements were re-added. They may have many timestamps, and `stamps` holds the earliest.
+   * Requests whose elements were re-added. They may have many timestamps, and `timestamps` holds the earliest.
    */
-  addedAgain: ReadonlySet<number> = new Set();
+  reAdded: ReadonlySet<number> = new Set();
   /** True while the rows of a consensus record are being processed. */
   #isRecord = false;
   /** For each row key, the greatest timestamp of a tombstone or expiring row. */
-  readonly deadMax: Map<RowKey, Stamp> = new Map();
+  readonly deadMax: Map<RowKey, Timestamp> = new Map();
   /** Flush marks, each with the time when it was first stored on any disk. */
-  readonly floors: { readonly at: Micros; readonly stamp: Stamp }[] = [];
+  readonly flushMarks: { readonly at: Micros; readonly timestamp: Timestamp }[] = [];
   /** Invariant violations, such as one dot used for two rows. */
-  readonly #oddities: string[] = [];
-  /** For each request, its greatest timestamp before the one in `stamps`. */
-  readonly #stampsBefore: Map<number, Stamp> = new Map();
+  readonly #violations: string[] = [];
+  /** For each request, its greatest timestamp before the one in `timestamps`. */
+  readonly #timestampsBefore: Map<number, Timestamp> = new Map();
   readonly #dots: Map<number, Map<number, string>> = new Map();
 
-  get oddities(): readonly string[] {
-    const isDead = (stamp: Stamp): boolean =>
-      this.floors.some((floor) => compareStamps(stamp, floor.stamp) <= 0);
-    const twice = [...this.#stampsBefore].filter(([, stamp]) => !isDead(stamp));
+  get violations(): readonly string[] {
+    const isDead = (timestamp: Timestamp): boolean =>
+      this.flushMarks.some((flushMark) => compareTimestamps(timestamp, flushMark.timestamp) <= 0);
+    const twice = [...this.#timestampsBefore].filter(([, timestamp]) => !isDead(timestamp));
     return [
-      ...this.#oddities,
+      ...this.#violations,
       ...twice.map(([id]) => `the value of request ${id} is stored with two different timestamps`),
     ];
   }
@@ -197,105 +197,108 @@ export class Witness {
   entry(now: Micros, key: string, value: Uint8Array | undefined): void {
     if (value === undefined) return;
     if (key.charCodeAt(0) !== 0xff) {
-      this.#noteRow(key, value);
+      this.#recordRow(key, value);
     } else if (key.startsWith(HINT_PREFIX)) {
-      this.#noteRow(key.slice(key.indexOf('\0') + 1), value);
-    } else if (key.startsWith(REDO_PREFIX)) {
+      this.#recordRow(key.slice(key.indexOf('\0') + 1), value);
+    } else if (key.startsWith(CONSENSUS_RECORD_PREFIX)) {
       this.#isRecord = true;
-      for (const [rowKey, row] of rowsOfNote(value)) this.#noteRow(rowKey, row);
+      for (const [rowKey, row] of rowsOfStoredRecord(value)) this.#recordRow(rowKey, row);
       this.#isRecord = false;
-    } else if (key === FLOOR_KEY || key === FLOORS_KEY) {
-      this.#noteFloor(now, value.subarray(0, STAMP_BYTES));
+    } else if (key === FLUSH_MARK_KEY || key === FLUSH_MARKS_KEY) {
+      this.#recordFlushMark(now, value.subarray(0, TIMESTAMP_BYTES));
     }
   }
 
   /** Records a row, whether stored directly or as a hint. */
-  #noteRow(key: RowKey, value: Uint8Array): void {
+  #recordRow(key: RowKey, value: Uint8Array): void {
     if (value.length < ROW_HEADER_BYTES) return;
     if (isSiblingsRow(value)) {
-      if (isRowIntact(key, value)) this.#noteSiblings(key, value);
+      if (isRowIntact(key, value)) this.#recordSiblings(key, value);
       return;
     }
-    this.#noteDot(key, value);
+    this.#recordDot(key, value);
     const id = idOf(value, ROW_HEADER_BYTES);
-    if (id > 0) this.#noteStamp(id, rowStamp(value));
+    if (id > 0) this.#recordTimestamp(id, rowTimestamp(value));
     if (rowKind(value) === KIND_TOMBSTONE || rowExpireAt(value) !== 0) {
-      const stamp = rowStamp(value);
+      const timestamp = rowTimestamp(value);
       const before = this.deadMax.get(key);
-      if (before === undefined || compareStamps(stamp, before) > 0) this.deadMax.set(key, stamp.slice());
+      if (before === undefined || compareTimestamps(timestamp, before) > 0)
+        this.deadMax.set(key, timestamp.slice());
     }
   }
 
-  #noteSiblings(key: RowKey, row: Row): void {
+  #recordSiblings(key: RowKey, row: Row): void {
     const { siblings, register } = versionsOfRow(row);
     const { value } = register ?? {};
     const plain = register !== undefined && value !== undefined ? [{ event: register.event, value }] : [];
     // A delete leaves only its dot and no row, so only the dots of values are checked for reuse.
     for (const { event, name, value } of [...siblings, ...plain] as readonly Sibling<Version>[]) {
-      if (name === undefined) this.#noteRow(key, encodeRow(key, value, event));
-      else this.#noteNamed(key, name, event, value.value);
+      if (name === undefined) this.#recordRow(key, encodeRow(key, value, event));
+      else this.#recordElement(key, name, event, value.value);
     }
   }
 
   /** Records a collection element. One write may create many, all with the same dot. */
-  #noteNamed(key: RowKey, name: ByteString, event: WriteEvent, value: Uint8Array): void {
+  #recordElement(key: RowKey, name: ByteString, event: WriteEvent, value: Uint8Array): void {
     const id = idOf(value, 0) || idOf(bytesOf(name), 1);
-    const stamp = encodeStamp(event);
-    if (id > 0) this.#noteStamp(id, stamp);
-    this.#noteMark(event.actor, event.counter, rowKeyUserKey(key) + byteString(stamp));
+    const timestamp = encodeTimestamp(event);
+    if (id > 0) this.#recordTimestamp(id, timestamp);
+    this.#checkDotUnique(event.actor, event.counter, rowKeyUserKey(key) + byteString(timestamp));
   }
 
-  #noteFloor(now: Micros, floor: Stamp): void {
-    if (this.floors.some(({ stamp }) => compareStamps(stamp, floor) === 0)) return;
-    this.floors.push({ at: now, stamp: floor.slice() });
+  #recordFlushMark(now: Micros, flushMark: Timestamp): void {
+    if (this.flushMarks.some(({ timestamp }) => compareTimestamps(timestamp, flushMark) === 0)) return;
+    this.flushMarks.push({ at: now, timestamp: flushMark.slice() });
   }
 
-  #noteStamp(id: number, stamp: Stamp): void {
-    const known = this.stamps.get(id);
+  #recordTimestamp(id: number, timestamp: Timestamp): void {
+    const known = this.timestamps.get(id);
     const isMerged = this.merged.has(id);
     if (!this.#isRecord) this.merged.add(id);
-    if (this.addedAgain.has(id)) {
+    if (this.reAdded.has(id)) {
       // An element that was added and removed in one update batch was never stored, so no timestamp belongs
       // to its first add.
-      if (known !== undefined && compareStamps(stamp, known) < 0) this.stamps.set(id, stamp.slice());
+      if (known !== undefined && compareTimestamps(timestamp, known) < 0)
+        this.timestamps.set(id, timestamp.slice());
       return;
     }
     if (known === undefined || !isMerged) {
-      const isOlder = this.#isRecord && known !== undefined && compareStamps(stamp, known) < 0;
-      if (!isOlder) this.stamps.set(id, stamp.slice());
+      const isOlder = this.#isRecord && known !== undefined && compareTimestamps(timestamp, known) < 0;
+      if (!isOlder) this.timestamps.set(id, timestamp.slice());
       return;
     }
-    const order = compareStamps(known, stamp);
+    const order = compareTimestamps(known, timestamp);
     if (order === 0 || this.#isRecord) return;
-    const [earlier, later] = order < 0 ? [known, stamp.slice()] : [stamp.slice(), known];
-    this.stamps.set(id, later);
+    const [earlier, later] = order < 0 ? [known, timestamp.slice()] : [timestamp.slice(), known];
+    this.timestamps.set(id, later);
     // Of three or more timestamps, all but the last must be covered by a flush.
-    const before = this.#stampsBefore.get(id);
-    if (before === undefined || compareStamps(before, earlier) < 0) this.#stampsBefore.set(id, earlier);
+    const before = this.#timestampsBefore.get(id);
+    if (before === undefined || compareTimestamps(before, earlier) < 0)
+      this.#timestampsBefore.set(id, earlier);
   }
 
-  #noteDot(key: string, row: Row): void {
+  #recordDot(key: string, row: Row): void {
     // An expired row shrinks to a tombstone with the same dot, which is not a reuse.
     if (rowKind(row) === KIND_TOMBSTONE && row.length === ROW_HEADER_BYTES) return;
     // The key plus the header's checksum (over key, timestamp and value) identifies the row.
-    this.#noteMark(rowActor(row), rowCounter(row), key + byteString(row, 28, 32));
+    this.#checkDotUnique(rowActor(row), rowCounter(row), key + byteString(row, 28, 32));
   }
 
-  #noteMark(actor: number, counter: number, mark: string): void {
+  #checkDotUnique(actor: number, counter: number, fingerprint: string): void {
     let counters = this.#dots.get(actor);
     if (counters === undefined) {
       counters = new Map();
       this.#dots.set(actor, counters);
     }
     const before = counters.get(counter);
-    if (before === undefined) counters.set(counter, mark);
-    else if (before !== mark)
-      this.#oddities.push(`dot (${actor}, ${counter}) was used for two different rows`);
+    if (before === undefined) counters.set(counter, fingerprint);
+    else if (before !== fingerprint)
+      this.#violations.push(`dot (${actor}, ${counter}) was used for two different rows`);
   }
 }
 
 /** Formats a timestamp as hex, which sorts in timestamp order. */
-export function stampText(stamp: Stamp | undefined): string {
-  if (stamp === undefined) return 'none';
-  return Array.from(stamp, (byte) => byte.toString(16).padStart(2, '0')).join('');
+export function formatTimestamp(timestamp: Timestamp | undefined): string {
+  if (timestamp === undefined) return 'none';
+  return Array.from(timestamp, (byte) => byte.toString(16).padStart(2, '0')).join('');
 }

@@ -2,27 +2,27 @@
 
 import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
 import { Identity } from '../src/node/shared/identity.ts';
-import { REDO_PREFIX, rowsOfNote } from '../src/replica/redo-records.ts';
+import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../src/replica/redo-records.ts';
 import type { Table } from '../src/ring/table.ts';
 import { isRowKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../src/rows/key.ts';
 import { mergeRows } from '../src/rows/merge.ts';
 import {
-  compareRowStamp,
-  compareRowStamps,
-  compareStamps,
+  compareRowTimestamp,
+  compareRowTimestamps,
+  compareTimestamps,
   isRowIntact,
   isRowLive,
   type Row,
   rowDeathTime,
-  rowStamp,
   rowTime,
-  STAMP_BYTES,
-  STAMP_NONE,
-  type Stamp,
+  rowTimestamp,
+  TIMESTAMP_BYTES,
+  TIMESTAMP_NONE,
+  type Timestamp,
 } from '../src/rows/row.ts';
 import type { Topology } from '../src/topology/topology.ts';
 import type { Cluster, Machine } from './cluster.ts';
-import { FLOOR_KEY, FLOORS_KEY, HINT_PREFIX, stampText } from './history.ts';
+import { FLUSH_MARK_KEY, FLUSH_MARKS_KEY, formatTimestamp, HINT_PREFIX } from './history.ts';
 import { keyOf } from './keys.ts';
 
 /** One replica's stored row for a key. A damaged row counts as missing. */
@@ -104,8 +104,8 @@ function intactCopies(cluster: Cluster, rowKeys: readonly RowKey[]): Map<RowKey,
   };
   for (const { disk } of cluster.present) {
     for (const [storageKey, value] of disk.entries()) {
-      if (storageKey.startsWith(REDO_PREFIX)) {
-        for (const [rowKey, row] of rowsOfNote(value)) if (rowKeys.includes(rowKey)) add(rowKey, row);
+      if (storageKey.startsWith(CONSENSUS_RECORD_PREFIX)) {
+        for (const [rowKey, row] of rowsOfStoredRecord(value)) if (rowKeys.includes(rowKey)) add(rowKey, row);
       } else {
         add(
           rowKeys.find((one) => storageKey.endsWith(one)),
@@ -133,8 +133,8 @@ export function inspectOffset({ disk }: Machine): number {
  * then the horizon.
  */
 export function inspectHorizon({ disk }: Machine, partition: number): number {
-  const note = disk.peek(`${META_PREFIX}horizon${String.fromCharCode(partition >> 8, partition & 0xff)}`);
-  return note !== undefined ? readU48(note, 6) : 0;
+  const metadata = disk.peek(`${META_PREFIX}horizon${String.fromCharCode(partition >> 8, partition & 0xff)}`);
+  return metadata !== undefined ? readU48(metadata, 6) : 0;
 }
 
 /** Counts the hints on a disk, for all targets. */
@@ -147,8 +147,8 @@ export function inspectHints({ disk }: Machine): number {
 /** Counts the consensus records on a disk whose rows may not be applied on the replicas yet. */
 export function inspectRecords({ disk }: Machine): number {
   let count = 0;
-  for (const [key, note] of disk.entries())
-    if (key.startsWith(REDO_PREFIX) && rowsOfNote(note).size > 0) count++;
+  for (const [key, metadata] of disk.entries())
+    if (key.startsWith(CONSENSUS_RECORD_PREFIX) && rowsOfStoredRecord(metadata).size > 0) count++;
   return count;
 }
 
@@ -163,14 +163,14 @@ export function inspectTopologies(cluster: Cluster): { node: string; topology: T
  * Returns a message for each node that stores orphaned rows, which no table of the latest topology assigns to
  * it.
  */
-export function inspectStrays(cluster: Cluster): string[] {
+export function inspectOrphans(cluster: Cluster): string[] {
   const { topology } = cluster;
   if (topology === undefined) return [];
   return cluster.present.flatMap(({ id, disk }) => {
-    const strays = [...disk.entries()].filter(
+    const orphans = [...disk.entries()].filter(
       ([key]) => isRowKey(key) && !topology.isHolder(topology.read.partitionOfSlot(rowKeySlot(key)), id),
     );
-    return strays.length === 0 ? [] : [`${id} holds ${strays.length} orphaned rows`];
+    return orphans.length === 0 ? [] : [`${id} holds ${orphans.length} orphaned rows`];
   });
 }
 
@@ -181,47 +181,52 @@ export function inspectStrays(cluster: Cluster): string[] {
 export function unsettledTopology(cluster: Cluster): string[] {
   const { topology } = cluster;
   if (topology === undefined) return ['no node is running'];
-  const ills: string[] = [];
+  const problems: string[] = [];
   const { epoch, phase, change } = topology;
   if (phase !== 'steady')
-    ills.push(`the ${change?.kind} of ${change?.nodes.join(', ')} is in phase ${phase}`);
+    problems.push(`the ${change?.kind} of ${change?.nodes.join(', ')} is in phase ${phase}`);
   // Later epochs remove them from the tables automatically.
-  if (topology.ghosts.length > 0) ills.push(`the table still names ${topology.ghosts.join(', ')}`);
+  if (topology.ghosts.length > 0) problems.push(`the table still names ${topology.ghosts.join(', ')}`);
   for (const { id, node } of cluster.present) {
     if (node !== undefined && node.topology.epoch !== epoch)
-      ills.push(`${id} is at epoch ${node.topology.epoch}, not ${epoch}`);
-    if (!topology.has(id)) ills.push(`${id} is not a member but is still running`);
+      problems.push(`${id} is at epoch ${node.topology.epoch}, not ${epoch}`);
+    if (!topology.has(id)) problems.push(`${id} is not a member but is still running`);
   }
   for (const id of topology.members.map((member) => member.id)) {
     if (!cluster.present.some((machine) => machine.id === id))
-      ills.push(`${id} is a member but is not running`);
+      problems.push(`${id} is a member but is not running`);
   }
-  return [...ills, ...inspectStrays(cluster)];
+  return [...problems, ...inspectOrphans(cluster)];
 }
 
 /** Returns the latest flush mark on each disk. */
-export function inspectFloors(cluster: Cluster): { node: string; floor: Stamp }[] {
-  return cluster.present.map(({ id, disk }) => ({ node: id, floor: floorOn(disk) }));
+export function inspectFlushMarks(cluster: Cluster): { node: string; flushMark: Timestamp }[] {
+  return cluster.present.map(({ id, disk }) => ({ node: id, flushMark: flushMarkOn(disk) }));
 }
 
 /** Returns the flush mark of database 0, which holds all keys of a run. */
-export function floorOn(disk: { peek(key: ByteString): Uint8Array | undefined }): Stamp {
-  const notes = [disk.peek(FLOOR_KEY), disk.peek(FLOORS_KEY)];
-  return greatestFloor(notes.map((note) => ({ floor: note?.subarray(0, STAMP_BYTES) ?? STAMP_NONE })));
+export function flushMarkOn(disk: { peek(key: ByteString): Uint8Array | undefined }): Timestamp {
+  const records = [disk.peek(FLUSH_MARK_KEY), disk.peek(FLUSH_MARKS_KEY)];
+  return greatestFlushMark(
+    records.map((metadata) => ({ flushMark: metadata?.subarray(0, TIMESTAMP_BYTES) ?? TIMESTAMP_NONE })),
+  );
 }
 
-export function greatestFloor(floors: readonly { readonly floor: Stamp }[]): Stamp {
-  return floors.reduce<Stamp>((a, { floor }) => (compareStamps(a, floor) > 0 ? a : floor), STAMP_NONE);
+export function greatestFlushMark(flushMarks: readonly { readonly flushMark: Timestamp }[]): Timestamp {
+  return flushMarks.reduce<Timestamp>(
+    (a, { flushMark }) => (compareTimestamps(a, flushMark) > 0 ? a : flushMark),
+    TIMESTAMP_NONE,
+  );
 }
 
 /** Returns true if a row counts as missing: it was flushed, or it died before the horizon. */
 export function isGone(
   row: Row,
-  floor: Stamp,
+  flushMark: Timestamp,
   { horizonMs, offsetMs }: Pick<KeyState, 'horizonMs' | 'offsetMs'>,
 ): boolean {
   return (
-    compareRowStamp(row, floor) <= 0 ||
+    compareRowTimestamp(row, flushMark) <= 0 ||
     (rowTime(row) <= horizonMs && rowDeathTime(row, offsetMs) <= horizonMs)
   );
 }
@@ -232,19 +237,19 @@ export function isGone(
  */
 export function differenceOf(
   state: KeyState,
-  floor: Stamp,
+  flushMark: Timestamp,
   wall: number,
-  damageAside: boolean,
+  ignoreDamage: boolean,
 ): string | undefined {
   const rows = state.replicas.map(({ row }) =>
-    row === undefined || isGone(row, floor, state) ? undefined : row,
+    row === undefined || isGone(row, flushMark, state) ? undefined : row,
   );
-  const damaged = !damageAside && state.replicas.some((replica) => replica.damaged);
-  const counted = rows.filter((_, i) => !(damageAside && state.replicas[i]!.damaged));
+  const damaged = !ignoreDamage && state.replicas.some((replica) => replica.damaged);
+  const counted = rows.filter((_, i) => !(ignoreDamage && state.replicas[i]!.damaged));
   if (!damaged && counted.every((row) => equalRows(row, counted[0], wall))) return undefined;
   const held = state.replicas.map((replica, i) => {
     const row = rows[i];
-    return `${replica.node} ${replica.damaged ? 'damaged' : row ? stampText(rowStamp(row)) : 'nothing'}`;
+    return `${replica.node} ${replica.damaged ? 'damaged' : row ? formatTimestamp(rowTimestamp(row)) : 'nothing'}`;
   });
   return `${state.name}: ${held.join(', ')}`;
 }
@@ -256,5 +261,5 @@ export function differenceOf(
 function equalRows(a: Row | undefined, b: Row | undefined, wall: number): boolean {
   if (a === undefined || b === undefined) return a === b;
   if (equalBytes(a, b)) return true;
-  return compareRowStamps(a, b) === 0 && !isRowLive(a, wall) && !isRowLive(b, wall);
+  return compareRowTimestamps(a, b) === 0 && !isRowLive(a, wall) && !isRowLive(b, wall);
 }

@@ -2,7 +2,7 @@
 
 import type { ByteString } from '../src/base/bytes.ts';
 import { familyOf } from './collection-plan.ts';
-import { isJudgedAsRegisters, type OpKind, type Plan } from './plan.ts';
+import { isLinearizablePlan, type OpKind, type Plan } from './plan.ts';
 
 /** Returns the key of a request. */
 export function keyOf(kind: OpKind, key: number): ByteString {
@@ -32,7 +32,7 @@ export function twinOf(key: ByteString): ByteString {
 
 /** Returns true if every increment of the run is a transaction on a counter and its twin. */
 export function hasTwins(plan: Plan): boolean {
-  return plan.seed % 2 === 1 && isJudgedAsRegisters(plan);
+  return plan.seed % 2 === 1 && isLinearizablePlan(plan);
 }
 
 const registerKinds: ReadonlySet<OpKind> = new Set([

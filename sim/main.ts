@@ -9,21 +9,21 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
-import { bugNamed } from './mutants/load.ts';
+import { mutantNamed } from './mutants/load.ts';
 import { churnBias, drawPlan, type Plan, readPlan, writePlan } from './plan.ts';
 import { type RunResult, runPlan } from './run.ts';
 import { shrinkPlan } from './shrink.ts';
-import { type SeedOutcome, SweepTally, sweepInWorkers } from './sweep.ts';
-import { HUNTS, hunt, huntOf, runnerWithBug } from './targeted-search.ts';
+import { type SeedOutcome, SweepStats, sweepInWorkers } from './sweep.ts';
+import { mutantRunner, runTargetedSearch, TARGETED_SEARCHES, targetedSearchOf } from './targeted-search.ts';
 
-const flags = flagsOrEnd();
+const flags = parseFlagsOrExit();
 
 /** Parses the flags. Exits if they are invalid or ask for help. */
-function flagsOrEnd(): Flags {
+function parseFlagsOrExit(): Flags {
   try {
     const read = readFlags(process.argv.slice(2));
     if (!read.help) return read;
@@ -42,7 +42,7 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   process.exit(141);
 });
 
-const say = (text: string): void => {
+const print = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
 
@@ -52,12 +52,13 @@ const repeatsInCi = 12;
 async function main(): Promise<number> {
   accelerateCrc32((bytes, seed) => platformCrc32(bytes, seed));
   const from = Number(flags.from);
-  if (flags.bugs) return (await huntAll()) === 0 ? 0 : 1;
+  if (flags.bugs) return (await runTargetedSearches()) === 0 ? 0 : 1;
   if (flags.plan !== undefined)
-    return single(readPlan(readFileSync(flags.plan, 'utf8')), `--plan ${flags.plan}`);
+    return runSingle(readPlan(readFileSync(flags.plan, 'utf8')), `--plan ${flags.plan}`);
   if (flags['hash-only']) return hashes(seedRange(from, Number(flags.seeds ?? 1)));
-  if (flags['sweep-worker']) return await work(seedRange(from, Number(flags.seeds), Number(flags.stride)));
-  if (flags.seed !== undefined) return single(planOf(Number(flags.seed)), `--seed ${flags.seed}`);
+  if (flags['sweep-worker'])
+    return await runWorker(seedRange(from, Number(flags.seeds), Number(flags.stride)));
+  if (flags.seed !== undefined) return runSingle(planOf(Number(flags.seed)), `--seed ${flags.seed}`);
   if (flags.ci) return await ci(Number(flags.seeds ?? 500));
   const { failed } = await sweep(from, Number(flags.seeds ?? 100), Number(flags.workers ?? 1));
   return failed === 0 ? 0 : 1;
@@ -68,31 +69,31 @@ function seedRange(from: number, count: number, stride = 1): number[] {
 }
 
 function planOf(seed: number): Plan {
-  if (flags.bug !== undefined) return drawPlan(seed, huntOf(flags.bug).bias);
+  if (flags.bug !== undefined) return drawPlan(seed, targetedSearchOf(flags.bug).bias);
   return flags.churn ? drawPlan(seed, churnBias(seed)) : drawPlan(seed);
 }
 
 /** Runs a plan on the original code, or on the mutant given by `--bug`. */
-const run = flags.bug === undefined ? runPlan : await runnerWithBug(flags.bug);
+const run = flags.bug === undefined ? runPlan : await mutantRunner(flags.bug);
 
 /** Runs one plan, with tracing or shrinking if requested. */
-function single(plan: Plan, how: string): number {
+function runSingle(plan: Plan, how: string): number {
   if (flags['print-plan']) process.stdout.write(writePlan(plan));
   if (flags.shrink) {
     const shrunk = shrinkPlan(plan, run, 2000, (text) => process.stderr.write(`${text}\n`));
     if (shrunk.findings.length === 0) {
-      say('the plan does not fail; there is nothing to shrink');
+      print('the plan does not fail; there is nothing to shrink');
       return 0;
     }
     process.stdout.write(writePlan(shrunk.plan));
     for (const { oracle, text } of shrunk.findings) process.stderr.write(`${oracle}: ${text}\n`);
     return 1;
   }
-  const result = run(plan, flags.trace ? { sink: say } : {});
-  say(describe(result));
+  const result = run(plan, flags.trace ? { sink: print } : {});
+  print(describe(result));
   if (flags['check-determinism'] && flags.seed !== undefined) {
     const again = hashesOfChild(Number(flags.seed), 1)[0];
-    say(again === result.hash ? 'a second process gave the same hash' : `a second process gave ${again}`);
+    print(again === result.hash ? 'a second process gave the same hash' : `a second process gave ${again}`);
     if (again !== result.hash) return 1;
   }
   report(result, how);
@@ -113,30 +114,30 @@ function describe(result: RunResult): string {
 /** Prints the findings and the commands that reproduce them. */
 function report(result: Pick<RunResult, 'findings'>, how: string): void {
   if (result.findings.length === 0) return;
-  say(`FAILED ${how}`);
-  for (const { oracle, text } of result.findings.slice(0, 5)) say(`  ${oracle}: ${text.slice(0, 2000)}`);
-  if (result.findings.length > 5) say(`  and ${result.findings.length - 5} more`);
+  print(`FAILED ${how}`);
+  for (const { oracle, text } of result.findings.slice(0, 5)) print(`  ${oracle}: ${text.slice(0, 2000)}`);
+  if (result.findings.length > 5) print(`  and ${result.findings.length - 5} more`);
   const bug = flags.bug === undefined ? '' : ` --bug ${flags.bug}`;
   const again = `npm run sim -- ${how}${bug}${flags.churn ? ' --churn' : ''}`;
-  say(`  replay: ${again} --trace`);
-  say(`  shrink: ${again} --shrink`);
+  print(`  replay: ${again} --trace`);
+  print(`  shrink: ${again} --shrink`);
 }
 
 /** Runs a sweep in this process, or splits it among `workers` processes. */
-async function sweep(from: number, count: number, workers: number): Promise<SweepTally> {
-  const tally = new SweepTally(report);
+async function sweep(from: number, count: number, workers: number): Promise<SweepStats> {
+  const stats = new SweepStats(report);
   if (workers <= 1) {
-    for (const seed of seedRange(from, count)) tally.take(outcomeOf(seed));
+    for (const seed of seedRange(from, count)) stats.add(outcomeOf(seed));
   } else {
     const argv = [new URL(import.meta.url).pathname];
     if (flags.bug !== undefined) argv.push('--bug', flags.bug);
     if (flags.churn) argv.push('--churn');
-    await sweepInWorkers(argv, from, count, workers, tally);
+    await sweepInWorkers(argv, from, count, workers, stats);
   }
   // The plans of a mutant are too narrow for the minimum shares.
-  if (flags.bug === undefined) tally.checkCoverage();
-  tally.end(count);
-  return tally;
+  if (flags.bug === undefined) stats.checkCoverage();
+  stats.end(count);
+  return stats;
 }
 
 function outcomeOf(seed: number): SeedOutcome {
@@ -148,19 +149,19 @@ function outcomeOf(seed: number): SeedOutcome {
  * Runs a worker's share of a sweep. Prints one outcome per line, and yields so that it is written out before
  * the next run.
  */
-async function work(seeds: readonly number[]): Promise<number> {
+async function runWorker(seeds: readonly number[]): Promise<number> {
   // Faults create thousands of errors. To see their stack traces, run the seed alone.
   Error.stackTraceLimit = 0;
   for (const seed of seeds) {
-    say(JSON.stringify(outcomeOf(seed)));
-    await nextTurn();
+    print(JSON.stringify(outcomeOf(seed)));
+    await nextIteration();
   }
   return 0;
 }
 
 /** Prints one trace hash per line, for the parent's determinism check. */
 function hashes(seeds: readonly number[]): number {
-  for (const seed of seeds) say(run(planOf(seed)).hash);
+  for (const seed of seeds) print(run(planOf(seed)).hash);
   return 0;
 }
 
@@ -184,18 +185,20 @@ function hashesOfChild(from: number, count: number): string[] {
 }
 
 /** Runs every targeted search. Returns the number that missed their mutant or had a false positive. */
-async function huntAll(): Promise<number> {
+async function runTargetedSearches(): Promise<number> {
   let failed = 0;
-  for (const one of HUNTS) {
-    const { caughtBy, finding, falseAlarms } = await hunt(one);
+  for (const one of TARGETED_SEARCHES) {
+    const { caughtBy, finding, falseAlarms } = await runTargetedSearch(one);
     if (caughtBy === undefined || falseAlarms.length > 0) failed++;
     const how =
       caughtBy === undefined ? `within ${one.seedsMax} seeds` : `by seed ${caughtBy} of ${one.seedsMax}`;
-    say(`${caughtBy === undefined ? 'MISSED' : 'caught'} ${one.bug} (${bugNamed(one.bug).bug}) ${how}`);
-    if (caughtBy !== undefined) say(`    ${finding}`);
+    print(
+      `${caughtBy === undefined ? 'MISSED' : 'caught'} ${one.mutant} (${mutantNamed(one.mutant).description}) ${how}`,
+    );
+    if (caughtBy !== undefined) print(`    ${finding}`);
     if (falseAlarms.length === 0) continue;
-    say(`    FALSE POSITIVE: these seeds also fail on the original code: ${falseAlarms.join(' ')}`);
-    say(`    replay: the plans of ${one.bug} in sim/targeted-search.ts`);
+    print(`    FALSE POSITIVE: these seeds also fail on the original code: ${falseAlarms.join(' ')}`);
+    print(`    replay: the plans of ${one.mutant} in sim/targeted-search.ts`);
   }
   return failed;
 }
@@ -209,10 +212,10 @@ async function ci(count: number): Promise<number> {
   again.forEach((hash, i) => {
     if (hash === hashOf.get(i + 1)) return;
     differing++;
-    say(`FAILED seed ${i + 1} gave hash ${hashOf.get(i + 1)} here and ${hash} in another process`);
+    print(`FAILED seed ${i + 1} gave hash ${hashOf.get(i + 1)} here and ${hash} in another process`);
   });
-  say(`${again.length - differing} of ${repeats} seeds gave the same hash in another process`);
-  say(`${done - failed + repeats - differing} passed, ${failed + differing} failed`);
+  print(`${again.length - differing} of ${repeats} seeds gave the same hash in another process`);
+  print(`${done - failed + repeats - differing} passed, ${failed + differing} failed`);
   return failed + differing === 0 && done === count ? 0 : 1;
 }
 

@@ -10,13 +10,13 @@ import { isHeadKey, isRowKey } from '../src/rows/key.ts';
 import type { Cluster } from './cluster.ts';
 import type { DiskSnapshot } from './disk.ts';
 import type { PlanFault } from './faults.ts';
-import type { LinkTrouble } from './network.ts';
+import type { LinkFaults } from './network.ts';
 import type { Plan } from './plan.ts';
 import type { Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
 /** Time after which peers know how far a node's disk has progressed, in milliseconds. */
-const toldMs = 300;
+const progressKnownMs = 300;
 
 interface DiskCopy {
   readonly files: DiskSnapshot;
@@ -50,7 +50,7 @@ export class Nemesis {
       this.#schedule.at((startMs + fault.atMs) * 1000, () => {
         if (this.#over) return;
         this.#trace.add(this.#schedule.now, EVENT.fault, fault.node, number, fault.peer);
-        this.#trace.say(this.#schedule.now, () => `FAULT ${describeFault(fault, this.#cluster)}`);
+        this.#trace.log(this.#schedule.now, () => `FAULT ${describeFault(fault, this.#cluster)}`);
         this.#apply(fault);
       });
     });
@@ -75,7 +75,7 @@ export class Nemesis {
       this.#cluster.start(machine.index);
       if (machine.disk.isDamaged) machine.storage?.all();
     }
-    this.#trace.say(this.#schedule.now, () => 'HEALED');
+    this.#trace.log(this.#schedule.now, () => 'HEALED');
   }
 
   readonly #failed = new Set<number>();
@@ -171,7 +171,7 @@ export class Nemesis {
     const { node, peer } = fault;
     switch (fault.kind) {
       case 'break':
-        network.breakPipe(node, peer);
+        network.breakConnection(node, peer);
         return undefined;
       case 'corrupt':
         network.corrupt(node, peer, fault.amount);
@@ -180,32 +180,32 @@ export class Nemesis {
         network.slow(node, peer, fault.amount);
         return () => network.slow(node, peer, 1);
       case 'delay':
-        return this.#trouble(fault, { delayUs: fault.amount * 1000 }, { delayUs: 0 });
+        return this.#degradeLink(fault, { delayUs: fault.amount * 1000 }, { delayUs: 0 });
       case 'drop':
-        return this.#trouble(fault, { drop: fault.amount / 100 }, { drop: 0 });
+        return this.#degradeLink(fault, { drop: fault.amount / 100 }, { drop: 0 });
       case 'double':
-        return this.#trouble(fault, { double: fault.amount / 100 }, { double: 0 });
+        return this.#degradeLink(fault, { double: fault.amount / 100 }, { double: 0 });
       case 'reorder':
-        return this.#trouble(fault, { reorder: fault.amount / 100 }, { reorder: 0 });
+        return this.#degradeLink(fault, { reorder: fault.amount / 100 }, { reorder: 0 });
       case 'half-open':
         network.halfOpen(node, peer);
         return undefined;
       case 'cut-in-repair':
-        this.#cutInRepair(fault);
+        this.#isolateDuringRepair(fault);
         return undefined;
       case 'flap':
         this.#flap(fault, 0);
         return undefined;
       default:
-        this.#cutFor(this.#directions(fault), fault.forMs);
+        this.#blockFor(this.#directions(fault), fault.forMs);
         return undefined;
     }
   }
 
-  #trouble({ node, peer }: PlanFault, begin: Partial<LinkTrouble>, end: Partial<LinkTrouble>): () => void {
+  #degradeLink({ node, peer }: PlanFault, begin: Partial<LinkFaults>, end: Partial<LinkFaults>): () => void {
     const { network } = this.#cluster;
-    network.trouble(node, peer, begin);
-    return () => network.trouble(node, peer, end);
+    network.setLinkFaults(node, peer, begin);
+    return () => network.setLinkFaults(node, peer, end);
   }
 
   /** Schedules a snapshot of the disk `amount` milliseconds before it is restored. */
@@ -216,8 +216,8 @@ export class Nemesis {
     at(fault.amount, () => {
       this.#copies.set(fault, { files: disk.snapshot(), changes: disk.volume.changes, isOutdated: false });
     });
-    if (fault.amount <= toldMs) return;
-    at(toldMs, () => {
+    if (fault.amount <= progressKnownMs) return;
+    at(progressKnownMs, () => {
       const copy = this.#copies.get(fault)!;
       copy.isOutdated = disk.volume.changes > copy.changes;
     });
@@ -279,29 +279,29 @@ export class Nemesis {
   }
 
   /** Isolates the node as soon as its disk stores a part of a collection. */
-  #cutInRepair(fault: PlanFault): void {
+  #isolateDuringRepair(fault: PlanFault): void {
     const { disk } = this.#cluster.machines[fault.node]!;
     const { onEntry } = disk;
     disk.onEntry = (key, value) => {
       onEntry?.(key, value);
       if (this.#over || !isRowKey(key) || isHeadKey(key)) return;
       disk.onEntry = onEntry;
-      this.#trace.say(this.#schedule.now, () => `CUT   ${describeFault(fault, this.#cluster)}`);
-      this.#cutFor(this.#directions({ ...fault, kind: 'isolate' }), fault.forMs);
+      this.#trace.log(this.#schedule.now, () => `CUT   ${describeFault(fault, this.#cluster)}`);
+      this.#blockFor(this.#directions({ ...fault, kind: 'isolate' }), fault.forMs);
     };
   }
 
   #flap(fault: PlanFault, elapsed: number): void {
     if (this.#over || elapsed > fault.forMs) return;
-    this.#cutFor(this.#directions({ ...fault, kind: 'cut' }), 30);
+    this.#blockFor(this.#directions({ ...fault, kind: 'cut' }), 30);
     this.#schedule.after(70_000, () => this.#flap(fault, elapsed + 70));
   }
 
-  #cutFor(directions: readonly (readonly [number, number])[], forMs: number): void {
-    for (const [from, to] of directions) this.#cluster.network.cut(from, to);
+  #blockFor(directions: readonly (readonly [number, number])[], forMs: number): void {
+    for (const [from, to] of directions) this.#cluster.network.block(from, to);
     this.#schedule.after(forMs * 1000, () => {
       if (this.#over) return;
-      for (const [from, to] of directions) this.#cluster.network.mend(from, to);
+      for (const [from, to] of directions) this.#cluster.network.unblock(from, to);
     });
   }
 
@@ -333,7 +333,7 @@ export class Nemesis {
     this.#schedule.after(fault.forMs * 1000, () => {
       if (this.#over) return;
       this.#trace.add(this.#schedule.now, EVENT.fault, fault.node, -1, 0);
-      this.#trace.say(this.#schedule.now, () => `END   ${describeFault(fault, this.#cluster)}`);
+      this.#trace.log(this.#schedule.now, () => `END   ${describeFault(fault, this.#cluster)}`);
       act();
     });
   }

@@ -37,7 +37,7 @@ export interface NetworkProfile {
 }
 
 /** The faults of one direction of a link: three probabilities per frame, and a delay for all frames. */
-export interface LinkTrouble {
+export interface LinkFaults {
   /** The frame is lost, although later ones arrive. */
   readonly drop: number;
   /** The frame is delivered again later. */
@@ -47,10 +47,10 @@ export interface LinkTrouble {
   readonly delayUs: number;
 }
 
-const NO_TROUBLE: LinkTrouble = { drop: 0, double: 0, reorder: 0, delayUs: 0 };
+const NO_FAULTS: LinkFaults = { drop: 0, double: 0, reorder: 0, delayUs: 0 };
 
 /** Maximum extra delay of a reordered or duplicated frame. */
-const STRAY_MAX_US = 150_000;
+const REORDER_DELAY_MAX_US = 150_000;
 
 /** Maximum latency, however slow the link. */
 const DELAY_MAX_US = 1_500_000;
@@ -71,7 +71,7 @@ interface Queued {
 }
 
 /** A one-way connection between two nodes. */
-class Pipe {
+class Connection {
   readonly from: number;
   readonly to: number;
   up = false;
@@ -79,19 +79,19 @@ class Pipe {
   /**
    * Incarnations of sender and receiver when the connection opened. A frame never reaches a later process.
    */
-  fromLife = 0;
-  toLife = 0;
+  fromIncarnation = 0;
+  toIncarnation = 0;
   /** Number of network partitions that block this direction. */
   blocked = 0;
   /** The connection is half-open: frames are discarded until the sender notices. */
-  deaf = false;
+  isHalfOpen = false;
   /** True if the sender considers the receiver a member, and so keeps a connection to it. */
   wanted = false;
   /** True if connection attempts are refused. */
   refused = false;
   slowFactor = 1;
   corruptNext = 0;
-  trouble: LinkTrouble = NO_TROUBLE;
+  faults: LinkFaults = NO_FAULTS;
   lastAt: Micros = 0;
   /** Time of the next delivery event; infinity if none is scheduled. */
   pumpAt: Micros = Number.POSITIVE_INFINITY;
@@ -99,7 +99,7 @@ class Pipe {
   head = 0;
   readonly pump: () => void;
 
-  constructor(from: number, to: number, pump: (pipe: Pipe) => void) {
+  constructor(from: number, to: number, pump: (connection: Connection) => void) {
     this.from = from;
     this.to = to;
     this.pump = () => pump(this);
@@ -116,9 +116,9 @@ export class SimNetwork {
   framesCorrupted = 0;
   /** Numbers of frames that were dropped, and that were duplicated or reordered. */
   framesDropped = 0;
-  framesStrayed = 0;
+  framesReordered = 0;
   /** If true, `queueFramesMax` is ignored. */
-  isRoomy = false;
+  ignoresQueueLimit = false;
   #healed = false;
   readonly #schedule: Schedule;
   readonly #prng: Prng;
@@ -126,8 +126,8 @@ export class SimNetwork {
   readonly #profile: NetworkProfile;
   readonly #host: NetworkHost;
   readonly #ids: readonly NodeId[];
-  readonly #pipes: Pipe[][] = [];
-  readonly #lives: number[];
+  readonly #connections: Connection[][] = [];
+  readonly #incarnations: number[];
   readonly #alive: boolean[];
   /** The members known to each process. It rejects connections from other nodes. */
   readonly #known: (ReadonlySet<NodeId> | undefined)[];
@@ -151,13 +151,13 @@ export class SimNetwork {
     this.#profile = profile;
     this.#host = host;
     this.#ids = ids;
-    this.#lives = ids.map(() => 0);
+    this.#incarnations = ids.map(() => 0);
     this.#alive = ids.map(() => false);
     this.#known = ids.map(() => undefined);
     this.#addresses = ids.map(() => new Map());
-    const pump = (pipe: Pipe) => this.#pump(pipe);
+    const pump = (connection: Connection) => this.#pump(connection);
     for (let from = 0; from < ids.length; from++) {
-      this.#pipes.push(ids.map((_, to) => new Pipe(from, to, pump)));
+      this.#connections.push(ids.map((_, to) => new Connection(from, to, pump)));
     }
   }
 
@@ -166,32 +166,34 @@ export class SimNetwork {
     this.#alive[index] = true;
     this.#known[index] = new Set(members);
     this.#addresses[index] = new Map();
-    const life = ++this.#lives[index]!;
+    const incarnation = ++this.#incarnations[index]!;
     for (let peer = 0; peer < this.#ids.length; peer++) {
       if (peer === index) continue;
-      const outward = this.#pipes[index]![peer]!;
+      const outward = this.#connections[index]![peer]!;
       outward.wanted = members.includes(this.#ids[peer]!);
       if (outward.wanted) this.#dial(outward, this.#prng.below(2000));
       // A connection to the previous incarnation is reset by its next frame.
-      const inward = this.#pipes[peer]![index]!;
-      if (inward.up && inward.toLife !== life) {
+      const inward = this.#connections[peer]![index]!;
+      if (inward.up && inward.toIncarnation !== incarnation) {
         this.#schedule.after(this.#delay(inward), () => {
-          if (inward.up && inward.toLife !== life) this.#break(inward, 'connection reset by peer');
+          if (inward.up && inward.toIncarnation !== incarnation)
+            this.#break(inward, 'connection reset by peer');
         });
       }
     }
     return {
-      bootId: life,
-      send: (peer, frame) => this.#lives[index] === life && this.#send(index, this.#ids.indexOf(peer), frame),
+      bootId: incarnation,
+      send: (peer, frame) =>
+        this.#incarnations[index] === incarnation && this.#send(index, this.#ids.indexOf(peer), frame),
       isDrained: () => true,
       setPeers: (peers) => {
-        if (this.#lives[index] === life) this.#setPeers(index, peers);
+        if (this.#incarnations[index] === incarnation) this.#setPeers(index, peers);
       },
       reset: (peer, reason) => {
         const to = this.#ids.indexOf(peer);
-        if (to < 0 || to === index || this.#lives[index] !== life) return;
-        const pipe = this.#pipes[index]![to]!;
-        if (pipe.wanted) this.#break(pipe, reason);
+        if (to < 0 || to === index || this.#incarnations[index] !== incarnation) return;
+        const connection = this.#connections[index]![to]!;
+        if (connection.wanted) this.#break(connection, reason);
       },
     };
   }
@@ -202,21 +204,22 @@ export class SimNetwork {
    */
   detach(index: number, silent: boolean): void {
     this.#alive[index] = false;
-    this.#lives[index]!++;
+    this.#incarnations[index]!++;
     for (let peer = 0; peer < this.#ids.length; peer++) {
       if (peer === index) continue;
-      const outward = this.#pipes[index]![peer]!;
+      const outward = this.#connections[index]![peer]!;
       if (silent) outward.clear();
-      else this.#spill(outward);
+      else this.#dropTail(outward);
       outward.up = false;
-      const inward = this.#pipes[peer]![index]!;
+      const inward = this.#connections[peer]![index]!;
       inward.clear();
       if (!inward.up) continue;
-      inward.deaf = true;
-      const life = inward.toLife;
+      inward.isHalfOpen = true;
+      const incarnation = inward.toIncarnation;
       const notice = silent ? 1_000_000 + this.#prng.below(4_000_000) : this.#delay(inward);
       this.#schedule.after(notice, () => {
-        if (inward.up && inward.deaf && inward.toLife === life) this.#break(inward, 'connection lost');
+        if (inward.up && inward.isHalfOpen && inward.toIncarnation === incarnation)
+          this.#break(inward, 'connection lost');
       });
     }
   }
@@ -230,89 +233,89 @@ export class SimNetwork {
     for (let peer = 0; peer < this.#ids.length; peer++) {
       if (peer === index) continue;
       const id = this.#ids[peer]!;
-      const pipe = this.#pipes[index]![peer]!;
+      const connection = this.#connections[index]![peer]!;
       const wanted = after.has(id);
-      if (wanted && pipe.wanted) {
+      if (wanted && connection.wanted) {
         if (before.has(id) && before.get(id) !== after.get(id))
-          this.#break(pipe, 'the peer has another address');
+          this.#break(connection, 'the peer has another address');
       } else if (wanted) {
-        pipe.wanted = true;
-        this.#hangUp(pipe);
-        this.#dial(pipe, this.#prng.below(2000));
-      } else if (pipe.wanted) {
-        pipe.wanted = false;
-        this.#schedule.after(GONE_MS * 1000, this.#parting(index, peer));
+        connection.wanted = true;
+        this.#close(connection);
+        this.#dial(connection, this.#prng.below(2000));
+      } else if (connection.wanted) {
+        connection.wanted = false;
+        this.#schedule.after(GONE_MS * 1000, this.#disconnectLater(index, peer));
       }
     }
   }
 
   /** Returns a callback that closes both connections with a former member, unless it has rejoined. */
-  #parting(index: number, peer: number): () => void {
-    const life = this.#lives[index]!;
+  #disconnectLater(index: number, peer: number): () => void {
+    const incarnation = this.#incarnations[index]!;
     return () => {
-      const pipe = this.#pipes[index]![peer]!;
-      if (this.#lives[index] !== life || pipe.wanted) return;
-      this.#hangUp(pipe);
-      const inward = this.#pipes[peer]![index]!;
-      if (inward.toLife === life) this.#break(inward, 'the peer closed the connection');
+      const connection = this.#connections[index]![peer]!;
+      if (this.#incarnations[index] !== incarnation || connection.wanted) return;
+      this.#close(connection);
+      const inward = this.#connections[peer]![index]!;
+      if (inward.toIncarnation === incarnation) this.#break(inward, 'the peer closed the connection');
     };
   }
 
   /** Closes a connection without notifying its sender. */
-  #hangUp(pipe: Pipe): void {
-    pipe.up = false;
-    pipe.deaf = false;
-    pipe.clear();
+  #close(connection: Connection): void {
+    connection.up = false;
+    connection.isHalfOpen = false;
+    connection.clear();
   }
 
   /** Blocks one direction. Calls nest: each needs its own `unblock`. */
-  cut(from: number, to: number): void {
-    this.#pipes[from]![to]!.blocked++;
+  block(from: number, to: number): void {
+    this.#connections[from]![to]!.blocked++;
   }
 
-  mend(from: number, to: number): void {
-    const pipe = this.#pipes[from]![to]!;
-    if (pipe.blocked > 0) pipe.blocked--;
-    if (pipe.blocked === 0) this.#resume(pipe);
+  unblock(from: number, to: number): void {
+    const connection = this.#connections[from]![to]!;
+    if (connection.blocked > 0) connection.blocked--;
+    if (connection.blocked === 0) this.#resume(connection);
   }
 
   /** Heals all links, restores their normal latency, and disables tail latency. */
   healAll(): void {
     this.#healed = true;
-    for (const row of this.#pipes) {
-      for (const pipe of row) {
-        pipe.blocked = 0;
-        pipe.refused = false;
-        pipe.slowFactor = 1;
-        pipe.corruptNext = 0;
-        pipe.trouble = NO_TROUBLE;
-        this.#hasten(pipe);
-        this.#resume(pipe);
+    for (const row of this.#connections) {
+      for (const connection of row) {
+        connection.blocked = 0;
+        connection.refused = false;
+        connection.slowFactor = 1;
+        connection.corruptNext = 0;
+        connection.faults = NO_FAULTS;
+        this.#capDelays(connection);
+        this.#resume(connection);
       }
     }
   }
 
   /** Like a firewall rule, breaks one direction and refuses new connections until called with false. */
   refuse(from: number, to: number, refused: boolean): void {
-    const pipe = this.#pipes[from]![to]!;
-    pipe.refused = refused;
-    if (refused) this.#break(pipe, 'connection refused');
+    const connection = this.#connections[from]![to]!;
+    connection.refused = refused;
+    if (refused) this.#break(connection, 'connection refused');
   }
 
   /** Multiplies the latency of one direction; 1 restores it. */
   slow(from: number, to: number, factor: number): void {
-    this.#pipes[from]![to]!.slowFactor = factor;
+    this.#connections[from]![to]!.slowFactor = factor;
   }
 
   /** Resets a connection, as a middlebox might. */
-  breakPipe(from: number, to: number): void {
-    this.#break(this.#pipes[from]![to]!, 'connection reset');
+  breakConnection(from: number, to: number): void {
+    this.#break(this.#connections[from]![to]!, 'connection reset');
   }
 
   /** Sets the frame faults of one direction. Omitted fields keep their values. */
-  trouble(from: number, to: number, change: Partial<LinkTrouble>): void {
-    const pipe = this.#pipes[from]![to]!;
-    pipe.trouble = { ...pipe.trouble, ...change };
+  setLinkFaults(from: number, to: number, change: Partial<LinkFaults>): void {
+    const connection = this.#connections[from]![to]!;
+    connection.faults = { ...connection.faults, ...change };
   }
 
   /**
@@ -320,33 +323,34 @@ export class SimNetwork {
    * connection's state. Only reconnecting helps.
    */
   halfOpen(from: number, to: number): void {
-    const pipe = this.#pipes[from]![to]!;
-    if (!pipe.up) return;
-    pipe.deaf = true;
-    pipe.clear();
+    const connection = this.#connections[from]![to]!;
+    if (!connection.up) return;
+    connection.isHalfOpen = true;
+    connection.clear();
   }
 
   /** Corrupts the next `count` frames of one direction. */
   corrupt(from: number, to: number, count: number): void {
-    this.#pipes[from]![to]!.corruptNext += count;
+    this.#connections[from]![to]!.corruptNext += count;
   }
 
   #send(from: number, to: number, frame: Uint8Array): boolean {
     if (to < 0 || to === from) return false;
-    const pipe = this.#pipes[from]![to]!;
-    const isFull = !this.isRoomy && pipe.queue.length - pipe.head >= this.#profile.queueFramesMax;
-    if (!pipe.up || !pipe.wanted || isFull) return false;
-    if (pipe.deaf || pipe.toLife !== this.#lives[to]) return true;
+    const connection = this.#connections[from]![to]!;
+    const isFull =
+      !this.ignoresQueueLimit && connection.queue.length - connection.head >= this.#profile.queueFramesMax;
+    if (!connection.up || !connection.wanted || isFull) return false;
+    if (connection.isHalfOpen || connection.toIncarnation !== this.#incarnations[to]) return true;
     let sent = this.#copy(frame);
-    if (pipe.corruptNext > 0) {
-      pipe.corruptNext--;
-      sent = this.#damage(frame, pipe);
+    if (connection.corruptNext > 0) {
+      connection.corruptNext--;
+      sent = this.#damage(frame, connection);
     }
-    if (pipe.trouble !== NO_TROUBLE && this.#mistreat(pipe, sent)) return true;
-    const at = Math.max(pipe.lastAt, Math.floor(this.#schedule.now + this.#delay(pipe)));
-    pipe.lastAt = at;
-    pipe.queue.push({ frame: sent, at });
-    this.#arm(pipe);
+    if (connection.faults !== NO_FAULTS && this.#injectFaults(connection, sent)) return true;
+    const at = Math.max(connection.lastAt, Math.floor(this.#schedule.now + this.#delay(connection)));
+    connection.lastAt = at;
+    connection.queue.push({ frame: sent, at });
+    this.#arm(connection);
     return true;
   }
 
@@ -366,33 +370,34 @@ export class SimNetwork {
    * Applies the link's frame faults. Returns true if the frame was dropped or reordered, and must not be
    * queued.
    */
-  #mistreat(pipe: Pipe, frame: Uint8Array): boolean {
-    const { drop, double, reorder } = pipe.trouble;
+  #injectFaults(connection: Connection, frame: Uint8Array): boolean {
+    const { drop, double, reorder } = connection.faults;
     if (drop > 0 && this.#prng.chance(drop)) {
       this.framesDropped++;
-      this.#trace.say(
+      this.#trace.log(
         this.#schedule.now,
-        () => `${this.#name(pipe)} a frame of ${frame.length} bytes is lost`,
+        () => `${this.#name(connection)} a frame of ${frame.length} bytes is lost`,
       );
       return true;
     }
-    if (double > 0 && this.#prng.chance(double)) this.#stray(pipe, frame);
+    if (double > 0 && this.#prng.chance(double)) this.#deliverOutOfOrder(connection, frame);
     if (reorder === 0 || !this.#prng.chance(reorder)) return false;
-    this.#stray(pipe, frame);
+    this.#deliverOutOfOrder(connection, frame);
     return true;
   }
 
   /** Delivers a frame outside the queue, unless the link is blocked at its arrival time. */
-  #stray(pipe: Pipe, frame: Uint8Array): void {
-    this.framesStrayed++;
-    const { fromLife, toLife } = pipe;
-    const at = this.#schedule.now + Math.floor(this.#delay(pipe)) + this.#prng.below(STRAY_MAX_US);
+  #deliverOutOfOrder(connection: Connection, frame: Uint8Array): void {
+    this.framesReordered++;
+    const { fromIncarnation, toIncarnation } = connection;
+    const at =
+      this.#schedule.now + Math.floor(this.#delay(connection)) + this.#prng.below(REORDER_DELAY_MAX_US);
     this.#schedule.at(at, () => {
-      if (pipe.blocked === 0) this.#deliver(pipe, fromLife, toLife, frame);
+      if (connection.blocked === 0) this.#deliver(connection, fromIncarnation, toIncarnation, frame);
     });
   }
 
-  #damage(frame: Uint8Array, pipe: Pipe): Uint8Array {
+  #damage(frame: Uint8Array, connection: Connection): Uint8Array {
     const damaged = frame.slice();
     const flips = this.#prng.between(1, 3);
     for (let i = 0; i < flips; i++) {
@@ -400,49 +405,49 @@ export class SimNetwork {
       damaged[at] = damaged[at]! ^ (1 << this.#prng.below(8));
     }
     this.framesCorrupted++;
-    this.#trace.add(this.#schedule.now, EVENT.frameCorrupted, pipe.from, pipe.to, flips);
-    this.#trace.say(
+    this.#trace.add(this.#schedule.now, EVENT.frameCorrupted, connection.from, connection.to, flips);
+    this.#trace.log(
       this.#schedule.now,
-      () => `${this.#name(pipe)} a frame of ${frame.length} bytes is damaged`,
+      () => `${this.#name(connection)} a frame of ${frame.length} bytes is damaged`,
     );
     return damaged;
   }
 
-  #delay(pipe: Pipe): Micros {
+  #delay(connection: Connection): Micros {
     const profile = this.#profile;
     let delay = profile.delayMinUs - profile.delayMeanUs * Math.log(1 - this.#prng.unit());
     if (profile.tailShare > 0 && !this.#healed && this.#prng.chance(profile.tailShare))
       delay += this.#prng.below(profile.delayTailUs);
-    return Math.min(delay * pipe.slowFactor + pipe.trouble.delayUs, DELAY_MAX_US);
+    return Math.min(delay * connection.slowFactor + connection.faults.delayUs, DELAY_MAX_US);
   }
 
-  #arm(pipe: Pipe): void {
-    if (pipe.blocked > 0 || pipe.head >= pipe.queue.length) return;
-    const at = Math.max(pipe.queue[pipe.head]!.at, this.#schedule.now);
-    if (pipe.pumpAt <= at) return;
-    pipe.pumpAt = at;
-    this.#schedule.at(at, pipe.pump);
+  #arm(connection: Connection): void {
+    if (connection.blocked > 0 || connection.head >= connection.queue.length) return;
+    const at = Math.max(connection.queue[connection.head]!.at, this.#schedule.now);
+    if (connection.pumpAt <= at) return;
+    connection.pumpAt = at;
+    this.#schedule.at(at, connection.pump);
   }
 
   /** Delivers the first frame if it is due. */
-  #pump(pipe: Pipe): void {
+  #pump(connection: Connection): void {
     // Ignore a stale event that was scheduled for a connection that has since broken.
-    if (this.#schedule.now < pipe.pumpAt) return;
-    pipe.pumpAt = Number.POSITIVE_INFINITY;
-    if (pipe.blocked > 0 || pipe.head >= pipe.queue.length) return;
-    const first = pipe.queue[pipe.head]!;
+    if (this.#schedule.now < connection.pumpAt) return;
+    connection.pumpAt = Number.POSITIVE_INFINITY;
+    if (connection.blocked > 0 || connection.head >= connection.queue.length) return;
+    const first = connection.queue[connection.head]!;
     if (first.at <= this.#schedule.now) {
-      pipe.head++;
-      if (pipe.head === pipe.queue.length) pipe.clear();
-      this.#deliver(pipe, pipe.fromLife, pipe.toLife, first.frame);
+      connection.head++;
+      if (connection.head === connection.queue.length) connection.clear();
+      this.#deliver(connection, connection.fromIncarnation, connection.toIncarnation, first.frame);
     }
-    this.#arm(pipe);
+    this.#arm(connection);
   }
 
   /** Delivers a frame, unless the receiver has restarted or a later process of the sender has connected. */
-  #deliver(pipe: Pipe, fromLife: number, toLife: number, frame: Uint8Array): void {
-    const { from, to } = pipe;
-    if (this.#lives[to] !== toLife || fromLife < pipe.fromLife) return;
+  #deliver(connection: Connection, fromIncarnation: number, toIncarnation: number, frame: Uint8Array): void {
+    const { from, to } = connection;
+    if (this.#incarnations[to] !== toIncarnation || fromIncarnation < connection.fromIncarnation) return;
     this.#trace.events++;
     this.#trace.add(
       this.#schedule.now,
@@ -451,7 +456,7 @@ export class SimNetwork {
       frame.length > 8 ? readU32(frame, 4) : 0,
       frame.length,
     );
-    this.#trace.say(
+    this.#trace.log(
       this.#schedule.now,
       () => `${this.#ids[from]}→${this.#ids[to]} frame of ${frame.length} bytes`,
     );
@@ -462,101 +467,109 @@ export class SimNetwork {
    * After a network partition heals, delivers the held frames after a retransmission delay, and redials if
    * needed.
    */
-  #resume(pipe: Pipe): void {
-    if (pipe.head < pipe.queue.length && pipe.pumpAt === Number.POSITIVE_INFINITY) {
+  #resume(connection: Connection): void {
+    if (connection.head < connection.queue.length && connection.pumpAt === Number.POSITIVE_INFINITY) {
       let at = this.#schedule.now + this.#prng.between(1000, 200_000);
       const held: Queued[] = [];
-      for (let i = pipe.head; i < pipe.queue.length; i++) {
-        at = Math.max(at, pipe.queue[i]!.at);
-        held.push({ frame: pipe.queue[i]!.frame, at });
+      for (let i = connection.head; i < connection.queue.length; i++) {
+        at = Math.max(at, connection.queue[i]!.at);
+        held.push({ frame: connection.queue[i]!.frame, at });
       }
-      pipe.queue = held;
-      pipe.head = 0;
-      pipe.lastAt = at;
-      this.#arm(pipe);
+      connection.queue = held;
+      connection.head = 0;
+      connection.lastAt = at;
+      this.#arm(connection);
     }
-    if (!pipe.up && pipe.wanted && this.#alive[pipe.from] && pipe.from !== pipe.to) this.#dial(pipe, 0);
+    if (
+      !connection.up &&
+      connection.wanted &&
+      this.#alive[connection.from] &&
+      connection.from !== connection.to
+    )
+      this.#dial(connection, 0);
   }
 
   /** Caps the remaining delay of frames that a slow link was holding. */
-  #hasten(pipe: Pipe): void {
+  #capDelays(connection: Connection): void {
     const soon = this.#schedule.now + 200_000;
-    if (pipe.lastAt <= soon) return;
-    pipe.queue = pipe.queue.slice(pipe.head).map(({ frame, at }) => ({ frame, at: Math.min(at, soon) }));
-    pipe.head = 0;
-    pipe.lastAt = soon;
-    this.#arm(pipe);
+    if (connection.lastAt <= soon) return;
+    connection.queue = connection.queue
+      .slice(connection.head)
+      .map(({ frame, at }) => ({ frame, at: Math.min(at, soon) }));
+    connection.head = 0;
+    connection.lastAt = soon;
+    this.#arm(connection);
   }
 
   /** Drops the tail of the queue. The first few frames still arrive, possibly very late. */
-  #spill(pipe: Pipe): void {
-    if (pipe.blocked === 0) {
-      const { fromLife, toLife } = pipe;
-      const kept = this.#prng.below(pipe.queue.length - pipe.head + 1);
-      for (let i = pipe.head; i < pipe.head + kept; i++) {
-        const { frame, at } = pipe.queue[i]!;
-        this.#schedule.at(at, () => this.#deliver(pipe, fromLife, toLife, frame));
+  #dropTail(connection: Connection): void {
+    if (connection.blocked === 0) {
+      const { fromIncarnation, toIncarnation } = connection;
+      const kept = this.#prng.below(connection.queue.length - connection.head + 1);
+      for (let i = connection.head; i < connection.head + kept; i++) {
+        const { frame, at } = connection.queue[i]!;
+        this.#schedule.at(at, () => this.#deliver(connection, fromIncarnation, toIncarnation, frame));
       }
     }
-    pipe.clear();
+    connection.clear();
   }
 
-  #break(pipe: Pipe, reason: string): void {
-    if (!pipe.up) return;
-    pipe.up = false;
-    pipe.deaf = false;
-    this.#spill(pipe);
-    const life = this.#lives[pipe.from]!;
+  #break(connection: Connection, reason: string): void {
+    if (!connection.up) return;
+    connection.up = false;
+    connection.isHalfOpen = false;
+    this.#dropTail(connection);
+    const incarnation = this.#incarnations[connection.from]!;
     this.#schedule.after(0, () => {
-      if (this.#lives[pipe.from] !== life || !pipe.wanted) return;
-      this.#trace.add(this.#schedule.now, EVENT.pipeDown, pipe.from, pipe.to, 0);
-      this.#trace.say(this.#schedule.now, () => `${this.#name(pipe)} connection down: ${reason}`);
-      this.#host.input(pipe.from, (handler) => handler.peerDown(this.#ids[pipe.to]!, reason));
-      this.#dial(pipe, this.#prng.between(1000, 50_000));
+      if (this.#incarnations[connection.from] !== incarnation || !connection.wanted) return;
+      this.#trace.add(this.#schedule.now, EVENT.pipeDown, connection.from, connection.to, 0);
+      this.#trace.log(this.#schedule.now, () => `${this.#name(connection)} connection down: ${reason}`);
+      this.#host.input(connection.from, (handler) => handler.peerDown(this.#ids[connection.to]!, reason));
+      this.#dial(connection, this.#prng.between(1000, 50_000));
     });
   }
 
   /** Dials until the connection succeeds, which takes a round trip with neither direction blocked. */
-  #dial(pipe: Pipe, wait: Micros): void {
-    if (pipe.dialing) return;
-    pipe.dialing = true;
-    const life = this.#lives[pipe.from]!;
+  #dial(connection: Connection, wait: Micros): void {
+    if (connection.dialing) return;
+    connection.dialing = true;
+    const incarnation = this.#incarnations[connection.from]!;
     const attempt = (): void => {
-      if (this.#lives[pipe.from] !== life) {
-        pipe.dialing = false;
+      if (this.#incarnations[connection.from] !== incarnation) {
+        connection.dialing = false;
         // If a newer process skipped its dial because this one was pending, dial for it.
-        if (this.#alive[pipe.from] && !pipe.up && pipe.wanted) this.#dial(pipe, 0);
+        if (this.#alive[connection.from] && !connection.up && connection.wanted) this.#dial(connection, 0);
         return;
       }
-      if (!pipe.wanted) {
-        pipe.dialing = false;
+      if (!connection.wanted) {
+        connection.dialing = false;
         return;
       }
-      const back = this.#pipes[pipe.to]![pipe.from]!;
-      const isStranger = this.#known[pipe.to]?.has(this.#ids[pipe.from]!) === false;
-      const cut = isStranger || pipe.refused || pipe.blocked > 0 || back.blocked > 0;
-      if (cut || !this.#alive[pipe.to] || !this.#host.reachable(pipe.to)) {
+      const back = this.#connections[connection.to]![connection.from]!;
+      const isUnknownPeer = this.#known[connection.to]?.has(this.#ids[connection.from]!) === false;
+      const cut = isUnknownPeer || connection.refused || connection.blocked > 0 || back.blocked > 0;
+      if (cut || !this.#alive[connection.to] || !this.#host.reachable(connection.to)) {
         this.#schedule.after(this.#prng.between(20_000, 120_000), attempt);
         return;
       }
-      pipe.dialing = false;
-      this.#open(pipe);
+      connection.dialing = false;
+      this.#open(connection);
     };
-    this.#schedule.after(wait + 2 * this.#delay(pipe), attempt);
+    this.#schedule.after(wait + 2 * this.#delay(connection), attempt);
   }
 
-  #open(pipe: Pipe): void {
-    pipe.up = true;
-    pipe.deaf = false;
-    pipe.fromLife = this.#lives[pipe.from]!;
-    pipe.toLife = this.#lives[pipe.to]!;
-    pipe.lastAt = this.#schedule.now;
-    this.#trace.add(this.#schedule.now, EVENT.pipeUp, pipe.from, pipe.to, 0);
-    this.#trace.say(this.#schedule.now, () => `${this.#name(pipe)} connection up`);
-    this.#host.input(pipe.from, (handler) => handler.peerUp(this.#ids[pipe.to]!));
+  #open(connection: Connection): void {
+    connection.up = true;
+    connection.isHalfOpen = false;
+    connection.fromIncarnation = this.#incarnations[connection.from]!;
+    connection.toIncarnation = this.#incarnations[connection.to]!;
+    connection.lastAt = this.#schedule.now;
+    this.#trace.add(this.#schedule.now, EVENT.pipeUp, connection.from, connection.to, 0);
+    this.#trace.log(this.#schedule.now, () => `${this.#name(connection)} connection up`);
+    this.#host.input(connection.from, (handler) => handler.peerUp(this.#ids[connection.to]!));
   }
 
-  #name(pipe: Pipe): string {
-    return `${this.#ids[pipe.from]}→${this.#ids[pipe.to]}`;
+  #name(connection: Connection): string {
+    return `${this.#ids[connection.from]}→${this.#ids[connection.to]}`;
   }
 }

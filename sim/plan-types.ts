@@ -15,7 +15,7 @@ import type { NetworkProfile } from './network.ts';
  * - `drain` returns all pending and undelivered entries of the consumer group.
  * - `again` re-adds an earlier request's element to a set or sorted set, whether or not it is still there.
  */
-export type Deed =
+export type CollectionOperation =
   | 'read'
   | 'add'
   | 'add-first'
@@ -29,7 +29,7 @@ export type Deed =
 
 /** A planned request on a collection. */
 export interface CollectionRequest {
-  readonly deed: Deed;
+  readonly deed: CollectionOperation;
   /** The field or member of a hash or sorted set. */
   readonly name: string;
   /**
@@ -108,7 +108,7 @@ export interface SiblingsPlan {
 }
 
 /** Settings of anti-entropy, hinted handoff and tombstone collection, as in `NodeLimits`. */
-export interface Upkeep {
+export interface Maintenance {
   readonly repairIntervalMs: number;
   readonly horizonIntervalMs: number;
   readonly horizonMarginMs: number;
@@ -139,11 +139,11 @@ export interface Plan {
   /** Present if even small collections are split into parts. */
   readonly parts?: PartLimits;
   readonly tickMs: number;
-  readonly turnUs: number;
+  readonly iterationUs: number;
   readonly network: NetworkProfile;
   readonly disk: DiskProfile;
   readonly clocks: readonly ClockFaults[];
-  readonly upkeep: Upkeep;
+  readonly upkeep: Maintenance;
   readonly keys: number;
   /** Number of registers, from the first, that are always written together with a twin in their slot. */
   readonly twinned?: number;

@@ -11,11 +11,11 @@ import { Prng } from '../src/base/prng.ts';
 import type { Policy } from '../src/coordinator/policy.ts';
 import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
 import { withWrongDate } from './clock-plan.ts';
-import { type CollectionBias, drawAgainOps, drawCollectionOps } from './collection-plan.ts';
+import { type CollectionBias, drawCollectionOps, drawReAddOps } from './collection-plan.ts';
 import {
   withDels,
   withExpiry,
-  withNamedPolicies,
+  withExplicitPolicies,
   withPipelines,
   withToken,
   withTwins,
@@ -23,11 +23,11 @@ import {
 import type { DiskProfile } from './disk.ts';
 import { drawFaults, FAULT_KINDS, type FaultKind, type PlanFault } from './faults.ts';
 import type { NetworkProfile } from './network.ts';
-import type { OpKind, Plan, PlanOp, SiblingsPlan, Upkeep } from './plan-types.ts';
+import type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan } from './plan-types.ts';
 import { mayInterruptRepair, withInterruptedRepair } from './repair-plan.ts';
 import { mayReadStale, withSessions } from './session-plan.ts';
 
-export type { OpKind, Plan, PlanOp, SiblingsPlan, Upkeep };
+export type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan };
 
 /** Constraints on plan generation. Targeted searches use them to expose a mutant. */
 export interface PlanBias {
@@ -44,13 +44,13 @@ export interface PlanBias {
   readonly faults?: readonly [number, number];
   readonly skewMs?: number;
   readonly calm?: boolean;
-  readonly turnUs?: number;
+  readonly iterationUs?: number;
   readonly durationMs?: number;
   /** If true, clocks in strict plans jump by seconds or hours. */
-  readonly wildClocks?: boolean;
+  readonly largeClockJumps?: boolean;
   /** Number of request bursts; 0 spreads requests evenly. */
   readonly bursts?: number;
-  readonly upkeep?: Partial<Upkeep>;
+  readonly upkeep?: Partial<Maintenance>;
   /** Whether the topology changes. Defaults to false in a bias, and is random in unbiased plans. */
   readonly churn?: boolean;
   /** Kinds of change to draw from. */
@@ -84,10 +84,10 @@ export function churnBias(seed: number): PlanBias {
 function drawCollections(seed: number): CollectionBias {
   const prng = new Prng(seed ^ 0x9a27);
   const hasParts = prng.chance(0.5);
-  const againShare = prng.pick([0, 0.2, 0.6]);
-  const kept = prng.chance(0.4) ? { valuesKept: 1 } : {};
+  const reAddShare = prng.pick([0, 0.2, 0.6]);
+  const kept = prng.chance(0.4) ? { cachedValuesMax: 1 } : {};
   const parts = { headBytes: 40, partBytes: 60, standbyBytes: 100, ...kept };
-  return hasParts ? { parts, againShare } : { againShare };
+  return hasParts ? { parts, reAddShare } : { reAddShare };
 }
 
 /** Generates the plan of a seed. */
@@ -98,7 +98,7 @@ export function drawPlan(seed: number, bias?: PlanBias): Plan {
 
 /** Applies each variation that suits the plan with its own probability and its own random numbers. */
 function withVariations(base: Plan): Plan {
-  const isLinearizable = isJudgedAsRegisters(base);
+  const isLinearizable = isLinearizablePlan(base);
   const variations: readonly [chance: number, vary: (prng: Prng, plan: Plan) => Plan][] = [
     [base.siblings === undefined ? 0.4 : 0, withDels],
     [isLinearizable ? 0.4 : 0, withTwins],
@@ -107,12 +107,12 @@ function withVariations(base: Plan): Plan {
     [mayInterruptRepair(base) ? 0.5 : 0, withInterruptedRepair],
     [0.3, withPipelines],
     [mayReadStale(base) ? 0.6 : 0.12, withSessions],
-    [0.5, withNamedPolicies],
+    [0.5, withExplicitPolicies],
     [base.faults.length > 0 ? 0.08 : 0, withWrongDate],
   ];
-  const dial = new Prng(base.seed ^ 0x7a41);
+  const generator = new Prng(base.seed ^ 0x7a41);
   return variations.reduce((plan, [chance, vary]) => {
-    const prng = dial.fork();
+    const prng = generator.fork();
     return prng.chance(chance) ? vary(prng, plan) : plan;
   }, base);
 }
@@ -131,24 +131,24 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
   const skewMax = bias.skewMs ?? prng.pick([0, 0, 20, 200]);
   const skews = prng.fork();
   // A separate generator, so that these draws do not affect the rest of the plan.
-  const dial = new Prng(seed ^ 0x51b1);
-  const churnDial = new Prng(seed ^ 0x70b0);
-  const churns = bias.churn ?? (given === undefined && churnDial.chance(0.3));
+  const generator = new Prng(seed ^ 0x51b1);
+  const churnPrng = new Prng(seed ^ 0x70b0);
+  const churns = bias.churn ?? (given === undefined && churnPrng.chance(0.3));
   const churn =
     churns && nodes > 1
-      ? drawChurn(churnDial, { nodes, w, durationMs, kinds: bias.changeKinds, count: bias.changes })
+      ? drawChurn(churnPrng, { nodes, w, durationMs, kinds: bias.changeKinds, count: bias.changes })
       : undefined;
   const machines = nodes + (churn?.spares ?? 0);
-  const siblings = bias.siblings ?? (given === undefined && dial.chance(0.35));
+  const siblings = bias.siblings ?? (given === undefined && generator.chance(0.35));
   // Half of the linearizable plans also use INCR and SETNX.
-  const counts = given === undefined && strict && !siblings && new Prng(seed ^ 0x1c05).chance(0.5);
+  const hasUpdates = given === undefined && strict && !siblings && new Prng(seed ^ 0x1c05).chance(0.5);
   const flush = new Prng(seed ^ 0xf105).pick([0, 0, 0.04, 0.15]);
-  const collectionDial = new Prng(seed ^ 0xc011);
-  const isCollecting = collectionDial.chance(0.5);
+  const collectionPrng = new Prng(seed ^ 0xc011);
+  const isCollecting = collectionPrng.chance(0.5);
   const collections =
     bias.collections ?? (given === undefined && isCollecting ? drawCollections(seed) : undefined);
   const nearFaults = (faults: PlanFault[]): PlanFault[] =>
-    bias.faultsNearChanges ? nearChanges(churnDial, faults, churn?.changes ?? []) : faults;
+    bias.faultsNearChanges ? nearChanges(churnPrng, faults, churn?.changes ?? []) : faults;
   const plan = {
     seed,
     nodes,
@@ -161,25 +161,25 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
     requestsMax: prng.chance(0.1) ? 4 : 20_000,
     ...(collections?.parts === undefined ? {} : { parts: collections.parts }),
     tickMs: prng.pick([10, 10, 20]),
-    turnUs: bias.turnUs ?? prng.pick([0, 0, 300, 1500]),
+    iterationUs: bias.iterationUs ?? prng.pick([0, 0, 300, 1500]),
     network: drawNetwork(prng.fork()),
     disk: drawDisk(prng.fork()),
     clocks: Array.from({ length: machines }, () => ({
       skewMs: skewMax === 0 ? 0 : skews.between(-skewMax, skewMax),
       driftPpm: skews.chance(0.3) ? skews.between(-2000, 2000) : 0,
     })),
-    upkeep: { ...drawUpkeep(prng.fork()), ...bias.upkeep },
+    upkeep: { ...drawMaintenance(prng.fork()), ...bias.upkeep },
     keys,
     ...(churn === undefined ? {} : { churn }),
-    ...(siblings ? { siblings: { max: dial.pick([4, 32, 1000]) } } : {}),
+    ...(siblings ? { siblings: { max: generator.pick([4, 32, 1000]) } } : {}),
     ops: withClients(
       drawOps(prng.fork(), {
         ...{ nodes, keys, strict, calm, durationMs },
-        bias: counts ? { ...bias, opKinds: { read: 2, write: 1, setnx: 0.5, incr: 2, flush } } : bias,
+        bias: hasUpdates ? { ...bias, opKinds: { read: 2, write: 1, setnx: 0.5, incr: 2, flush } } : bias,
       }),
       siblings,
       strict,
-      dial,
+      generator,
     ),
     faults: calm
       ? []
@@ -187,22 +187,22 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
           drawFaults(prng.fork(), {
             nodes: machines,
             n,
-            w: Math.min(w, 1 + silentMost(nodes, churn)),
+            w: Math.min(w, 1 + lossyNodesMax(nodes, churn)),
             strict,
             durability,
             durationMs,
             kinds: bias.faultKinds,
             count: bias.faults ?? [1, 12],
-            wildClocks: bias.wildClocks,
+            largeClockJumps: bias.largeClockJumps,
           }),
         ),
   };
   // A write waits for several disk operations, and sometimes for a memtable flush.
   const requestTimeoutMs = Math.max(plan.requestTimeoutMs, plan.disk.delayMeanUs / 8);
   const context = { nodes, durationMs, bias: collections ?? {} };
-  const more = collections === undefined ? [] : drawCollectionOps(collectionDial, context);
-  const again = drawAgainOps(new Prng(seed ^ 0xa9a1), more, context);
-  const ops = [...plan.ops, ...more, ...again].sort((a, b) => a.atMs - b.atMs);
+  const collectionOps = collections === undefined ? [] : drawCollectionOps(collectionPrng, context);
+  const reAdds = drawReAddOps(new Prng(seed ^ 0xa9a1), collectionOps, context);
+  const ops = [...plan.ops, ...collectionOps, ...reAdds].sort((a, b) => a.atMs - b.atMs);
   return { ...plan, ops, requestTimeoutMs };
 }
 
@@ -218,7 +218,7 @@ function nearChanges(prng: Prng, faults: PlanFault[], changes: readonly PlanChan
  * Returns how many machines may lose data. They lose their votes too, so the other voters must remain a
  * majority, or the topology could never change again (docs/internals/topology.md).
  */
-function silentMost(nodes: number, churn: ChurnPlan | undefined): number {
+function lossyNodesMax(nodes: number, churn: ChurnPlan | undefined): number {
   if (churn === undefined) return nodes;
   const isLoss = ({ kind }: PlanChange): boolean => kind === 'remove' || kind === 'replace';
   if (churn.changes.some(isLoss)) return 0;
@@ -259,7 +259,7 @@ function drawDisk(prng: Prng): DiskProfile {
 }
 
 /** Draws intervals of seconds for work that a real node does every few minutes. */
-function drawUpkeep(prng: Prng): Upkeep {
+function drawMaintenance(prng: Prng): Maintenance {
   const collects = prng.chance(0.4);
   return {
     repairIntervalMs: prng.pick([1000, 2000]),
@@ -310,19 +310,19 @@ function drawOps(prng: Prng, context: OpsContext): PlanOp[] {
 }
 
 /** Under policy `siblings`, assigns requests to clients, which keep causal contexts. */
-function withClients(ops: PlanOp[], siblings: boolean, strict: boolean, dial: Prng): PlanOp[] {
+function withClients(ops: PlanOp[], siblings: boolean, strict: boolean, generator: Prng): PlanOp[] {
   if (!siblings) return ops;
-  const clients = dial.pick([1, 2, 3, 8]);
-  const blindShare = dial.pick([0, 0.2, 0.6]);
-  const deleteShare = dial.pick([0, 0.1, 0.3]);
-  const plainShare = !strict && dial.chance(0.25) ? 0.1 : 0;
+  const clients = generator.pick([1, 2, 3, 8]);
+  const blindShare = generator.pick([0, 0.2, 0.6]);
+  const deleteShare = generator.pick([0, 0.1, 0.3]);
+  const plainShare = !strict && generator.chance(0.25) ? 0.1 : 0;
   return ops.map((op) => {
-    if (op.kind === 'read' && dial.chance(0.8))
-      return { ...op, kind: 'versions', client: dial.below(clients) };
+    if (op.kind === 'read' && generator.chance(0.8))
+      return { ...op, kind: 'versions', client: generator.below(clients) };
     if (op.kind !== 'write' && op.kind !== 'delete' && op.kind !== 'expire') return op;
-    const kind = op.kind === 'write' && dial.chance(deleteShare) ? 'delete' : op.kind;
-    if (dial.chance(plainShare)) return { ...op, kind, plain: true };
-    return dial.chance(blindShare) ? { ...op, kind } : { ...op, kind, client: dial.below(clients) };
+    const kind = op.kind === 'write' && generator.chance(deleteShare) ? 'delete' : op.kind;
+    if (generator.chance(plainShare)) return { ...op, kind, plain: true };
+    return generator.chance(blindShare) ? { ...op, kind } : { ...op, kind, client: generator.below(clients) };
   });
 }
 
@@ -341,7 +341,7 @@ export function policyOfPlan({ r, w, strict, siblings }: Plan): Policy {
 }
 
 /** Returns true if the plan's keys must be linearizable. */
-export function isJudgedAsRegisters({ strict, r, w, n, siblings }: Plan): boolean {
+export function isLinearizablePlan({ strict, r, w, n, siblings }: Plan): boolean {
   return strict && r + w > n && siblings === undefined;
 }
 

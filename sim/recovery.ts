@@ -10,11 +10,11 @@
 import type { Table } from '../src/ring/table.ts';
 import type { Churn } from './churn.ts';
 import type { Cluster } from './cluster.ts';
-import { expiredBy, isMadeEqual } from './faults.ts';
+import { expiredBy, mustConverge } from './faults.ts';
 import {
   differenceOf,
-  greatestFloor,
-  inspectFloors,
+  greatestFlushMark,
+  inspectFlushMarks,
   inspectHints,
   inspectKeys,
   inspectRecords,
@@ -37,13 +37,13 @@ const RECOVERY_MAX_MS = 20_000;
 const stableForMs = 2500;
 
 /** How long a write may still be in flight to some replicas, in milliseconds. */
-const underwayMs = 1100;
+const inFlightMs = 1100;
 /** A write that has waited this long (milliseconds) started while its disk was slow. */
 const slowWriteMs = 200;
 /** Poll interval, in milliseconds. */
-const lookEveryMs = 20;
+const pollIntervalMs = 20;
 /** The nodes' status is checked once in this many polls. */
-const lieEveryLooks = 8;
+const pollsPerStatusCheck = 8;
 
 export class Recovery {
   readonly #schedule: Schedule;
@@ -73,29 +73,29 @@ export class Recovery {
   await(lastWriteAt: Micros): string[] {
     const deadline = this.#schedule.now + RECOVERY_MAX_MS * 1000;
     const stableMs = this.#plan.faults.some(({ kind }) => kind === 'half-open') ? stableForMs : 0;
-    let wellSince = this.#schedule.now;
-    for (let look = 0; ; look++) {
-      if (look % lieEveryLooks === 0 && this.lies(lastWriteAt).length > 0) {
+    let healthySince = this.#schedule.now;
+    for (let poll = 0; ; poll++) {
+      if (poll % pollsPerStatusCheck === 0 && this.statusMismatches(lastWriteAt).length > 0) {
         // A node may have just completed an interrupted write, which needs a moment to reach the other
         // replicas.
-        this.#schedule.runUntil(this.#schedule.now + underwayMs * 1000);
-        const lies = this.lies(lastWriteAt);
-        if (lies.length > 0) return lies;
+        this.#schedule.runUntil(this.#schedule.now + inFlightMs * 1000);
+        const statusMismatches = this.statusMismatches(lastWriteAt);
+        if (statusMismatches.length > 0) return statusMismatches;
       }
       // A process that was shutting down may have exited only now.
       for (const machine of this.#cluster.present) if (!machine.up) this.#cluster.start(machine.index);
-      const ills = this.#ills();
-      if (ills.length > 0) wellSince = this.#schedule.now;
-      else if (this.#schedule.now - wellSince >= stableMs * 1000) return [];
-      if (ills.length > 0 && this.#schedule.now >= deadline)
-        return ills.map((ill) => `${RECOVERY_MAX_MS} ms after healing ${ill}`);
-      this.#schedule.runUntil(this.#schedule.now + lookEveryMs * 1000);
+      const problems = this.#problems();
+      if (problems.length > 0) healthySince = this.#schedule.now;
+      else if (this.#schedule.now - healthySince >= stableMs * 1000) return [];
+      if (problems.length > 0 && this.#schedule.now >= deadline)
+        return problems.map((problem) => `${RECOVERY_MAX_MS} ms after healing ${problem}`);
+      this.#schedule.runUntil(this.#schedule.now + pollIntervalMs * 1000);
     }
   }
 
   /** Returns the cases where the nodes report `settled` although hints remain or replicas differ. */
-  lies(lastWriteAt: Micros): string[] {
-    const lies: string[] = [];
+  statusMismatches(lastWriteAt: Micros): string[] {
+    const statusMismatches: string[] = [];
     // Requests sent before the faults ended may still be writing.
     const { pending, answeredAt } = this.#workload;
     const quietMs = (this.#schedule.now - Math.max(lastWriteAt, answeredAt)) / 1000;
@@ -108,69 +108,73 @@ export class Recovery {
       const status = machine.ready ? machine.node?.status() : undefined;
       const roundAgeMs = status?.repair?.roundAgeMs ?? Number.POSITIVE_INFINITY;
       settled &&= status?.settled === true && roundAgeMs < quietMs;
-      if (status?.settled && hints > 0) lies.push(`${machine.id} reports settled but holds ${hints} hints`);
+      if (status?.settled && hints > 0)
+        statusMismatches.push(`${machine.id} reports settled but holds ${hints} hints`);
     }
-    if (!settled) return lies;
-    return [...lies, ...this.#differences().map((words) => `every node reports settled, but ${words}`)];
+    if (!settled) return statusMismatches;
+    return [
+      ...statusMismatches,
+      ...this.#differences().map((difference) => `every node reports settled, but ${difference}`),
+    ];
   }
 
   #differences(): string[] {
-    const floor = greatestFloor(inspectFloors(this.#cluster));
+    const flushMark = greatestFlushMark(inspectFlushMarks(this.#cluster));
     const wall = expiredBy(this.#plan, this.#cluster.present[0]!.clock.wall());
     return inspectKeys(this.#cluster, this.#cluster.topology?.read ?? this.#table, this.#plan.keys).flatMap(
       (state) => {
-        const difference = differenceOf(state, floor, wall, true);
+        const difference = differenceOf(state, flushMark, wall, true);
         return difference === undefined ? [] : [`the replicas differ for ${difference}`];
       },
     );
   }
 
   /** Returns the problems of the first check that fails. The cheapest checks run first. */
-  #ills(): string[] {
-    const questions = [
+  #problems(): string[] {
+    const checks = [
       () => this.#unready(),
       () => this.#unfinished(),
-      () => this.#open(),
-      () => this.#unsure(),
-      () => (isMadeEqual(this.#plan) ? this.#differences() : []),
+      () => this.#openRecords(),
+      () => this.#notAuthoritative(),
+      () => (mustConverge(this.#plan) ? this.#differences() : []),
     ];
-    for (const ask of questions) {
-      const ills = ask();
-      if (ills.length > 0) return ills;
+    for (const check of checks) {
+      const problems = check();
+      if (problems.length > 0) return problems;
     }
     return [];
   }
 
   #unready(): string[] {
     const { pending } = this.#workload;
-    const ills = pending > 0 ? [`${pending} requests are not answered`] : [];
+    const problems = pending > 0 ? [`${pending} requests are not answered`] : [];
     for (const machine of this.#cluster.present) {
       // The write's request may have timed out, and the replicas will differ once it completes.
       const waitedMs = (this.#schedule.now - (machine.writingSince ?? Number.POSITIVE_INFINITY)) / 1000;
-      if (waitedMs > slowWriteMs) ills.push(`${machine.id} waits for its disk`);
-      if (!machine.node || !machine.ready) ills.push(`${machine.id} is not ready`);
+      if (waitedMs > slowWriteMs) problems.push(`${machine.id} waits for its disk`);
+      if (!machine.node || !machine.ready) problems.push(`${machine.id} is not ready`);
       else {
         for (const member of machine.node.members()) {
-          if (!member.live) ills.push(`${machine.id} does not see ${member.id}`);
+          if (!member.live) problems.push(`${machine.id} does not see ${member.id}`);
         }
       }
     }
-    return ills;
+    return problems;
   }
 
   /** Reports unfinished topology changes and pending hints. */
   #unfinished(): string[] {
-    const ills = unsettledTopology(this.#cluster);
-    if (this.#churn.pending > 0) ills.push(`${this.#churn.pending} topology changes are still pending`);
+    const problems = unsettledTopology(this.#cluster);
+    if (this.#churn.pending > 0) problems.push(`${this.#churn.pending} topology changes are still pending`);
     for (const machine of this.#cluster.present) {
       const hints = inspectHints(machine);
-      if (hints > 0) ills.push(`${machine.id} still holds ${hints} hints`);
+      if (hints > 0) problems.push(`${machine.id} still holds ${hints} hints`);
     }
-    return ills;
+    return problems;
   }
 
   /** Reports consensus records that are not applied yet. */
-  #open(): string[] {
+  #openRecords(): string[] {
     const records = this.#cluster.present.map((machine) => ({
       id: machine.id,
       count: inspectRecords(machine),
@@ -184,7 +188,7 @@ export class Recovery {
    * Reports nodes that have not ruled out data loss or are still rebuilding, and nodes that reject writes
    * because of their clocks.
    */
-  #unsure(): string[] {
+  #notAuthoritative(): string[] {
     for (const { id, node } of this.#cluster.present) {
       const { past, reasons = [] } = node?.status() ?? {};
       const refusal = reasons.find(({ code }) => code === 'clock-doubted' || code === 'clock-set-back');

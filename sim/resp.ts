@@ -7,7 +7,7 @@
 import { unreachable } from '../src/base/assert.ts';
 import { byteString, bytesOf } from '../src/base/bytes.ts';
 import type { ScriptsContext } from '../src/commands/core/scripts-context.ts';
-import type { ServerFacts } from '../src/commands/core/server-context.ts';
+import type { ServerContext } from '../src/commands/core/server-context.ts';
 import { Session } from '../src/commands/core/session.ts';
 import { Dispatcher } from '../src/commands/dispatcher.ts';
 import { operationsOf } from '../src/commands/operations.ts';
@@ -23,7 +23,7 @@ import {
 } from '../src/resp/value.ts';
 
 /** A command: its name and arguments. */
-export type Words = readonly string[];
+export type CommandLine = readonly string[];
 
 /** A reply as a RESP2 client library returns it: maps are flat lists, and doubles are text. */
 export type Reply = null | number | string | ErrorReply | readonly Reply[];
@@ -46,7 +46,7 @@ const scripts: ScriptsContext = {
   run: () => unreachable(notSimulated),
 };
 
-const facts: ServerFacts = {
+const serverContext: ServerContext = {
   version: 'simulated',
   runId: '0'.repeat(40),
   random: { u32: () => 1 },
@@ -55,8 +55,8 @@ const facts: ServerFacts = {
   settings: [],
   sessions: () => [],
   sha256: () => unreachable(notSimulated),
-  figures: () => unreachable(notSimulated),
-  resetFigures: () => unreachable(notSimulated),
+  stats: () => unreachable(notSimulated),
+  resetStats: () => unreachable(notSimulated),
   poll: () => unreachable(notSimulated),
 };
 
@@ -77,7 +77,7 @@ export interface ConnectionOptions {
 
 /** Commands that belong together, such as MULTI … EXEC. */
 export interface Exchange {
-  readonly commands: readonly Words[];
+  readonly commands: readonly CommandLine[];
   /** Called with one reply for each command when all have replied, and again if one replies twice. */
   done(replies: readonly Reply[]): void;
 }
@@ -88,16 +88,16 @@ export function sendPipeline(
   exchanges: readonly Exchange[],
   options: ConnectionOptions = {},
 ): void {
-  const dispatcher = dispatchers.get(node) ?? new Dispatcher(node, facts, scripts);
+  const dispatcher = dispatchers.get(node) ?? new Dispatcher(node, serverContext, scripts);
   dispatchers.set(node, dispatcher);
   const session = openSession(options);
   let unsent = exchanges.reduce((sum, { commands }) => sum + commands.length, 0);
   for (const exchange of exchanges) {
     const replies: Reply[] = [];
     let waiting = exchange.commands.length;
-    for (const [at, words] of exchange.commands.entries()) {
+    for (const [at, command] of exchange.commands.entries()) {
       session.hasMoreInput = --unsent > 0;
-      dispatcher.execute(session, words.map(bytesOf), (value) => {
+      dispatcher.execute(session, command.map(bytesOf), (value) => {
         replies[at] = replyOf(value ?? null);
         if (--waiting <= 0) exchange.done(replies);
       });
@@ -110,7 +110,7 @@ function openSession({ timeoutMs, push = () => {} }: ConnectionOptions): Session
   const session = new Session(
     { id: 1, address: '', localAddress: '', createdAt: 0, authenticated: true },
     {
-      ...{ push, close: () => {}, afterReplies: (act) => act(), noteRefused: () => {}, overfull: false },
+      ...{ push, close: () => {}, afterReplies: (act) => act(), countRejected: () => {}, overfull: false },
       ...{ inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 },
     },
   );

@@ -22,20 +22,20 @@ import { Churn, zonesOf } from './churn.ts';
 import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
 import { Coverage, type KeyCounts } from './coverage.ts';
-import { hasWildClocks, type PlanFault } from './faults.ts';
+import { hasLargeClockJumps, type PlanFault } from './faults.ts';
 import { overLimits } from './gauges.ts';
 import { type Phase, Witness } from './history.ts';
 import {
-  greatestFloor,
-  inspectFloors,
+  greatestFlushMark,
+  inspectFlushMarks,
   inspectKeys,
-  inspectStrays,
+  inspectOrphans,
   inspectTopologies,
   type KeyState,
 } from './inspection.ts';
 import { Nemesis } from './nemesis.ts';
 import { ORACLES } from './oracles/all.ts';
-import { CLOCK_DOUBT_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
+import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { Recovery } from './recovery.ts';
 import { OPERATIONS } from './resp.ts';
@@ -48,17 +48,17 @@ import { Workload } from './workload.ts';
 export const NODE_FACTORY: NodeFactory = (options, ports) => new Node(options, ports);
 
 /** An additional workload with its own checker, such as `caches.ts`. */
-export interface Guest {
+export interface RunExtension {
   /** Called after the nodes were started. */
   begin(cluster: Cluster, schedule: Schedule): void;
   /** Called once all faults are healed and the replicas are equal. Returns the violations as messages. */
-  judge(): readonly string[];
+  check(): readonly string[];
 }
 
 export interface RunOptions {
   /** Receives the human-readable log. */
   readonly sink?: TraceSink;
-  readonly guest?: Guest;
+  readonly extension?: RunExtension;
   /** Creates the nodes; `NODE_FACTORY` by default. */
   readonly nodes?: NodeFactory;
 }
@@ -144,7 +144,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
 
 /** Executes a plan and runs the oracles. */
 export function runPlan(plan: Plan, options: RunOptions = {}): RunResult {
-  return new Run(plan, options).carryOut();
+  return new Run(plan, options).execute();
 }
 
 /**
@@ -169,32 +169,32 @@ class Run {
   /** The number of register keys in use, and the keys of collections. */
   #keys: number;
   readonly #collections: ReadonlySet<number>;
-  readonly #overgrown: string[] = [];
-  readonly #guest: Guest | undefined;
+  readonly #limitViolations: string[] = [];
+  readonly #extension: RunExtension | undefined;
 
   constructor(plan: Plan, options: RunOptions) {
     this.#plan = plan;
-    this.#guest = options.guest;
+    this.#extension = options.extension;
     this.#keys = plan.keys;
     this.#collections = new Set(plan.ops.flatMap(({ kind, key }) => (kind === 'collection' ? [key] : [])));
     this.#trace = new Trace(options.sink);
     const config: ClusterConfig = {
       seed: plan.seed,
       ids: simMembers(plan.nodes + (plan.churn?.spares ?? 0)).map((member) => member.id),
-      founders: plan.nodes,
+      bootstrapNodes: plan.nodes,
       clocks: plan.clocks,
       network: plan.network,
       disk: plan.disk,
       optionsOf: (index: number) => simOptions(plan, index),
       tickUs: plan.tickMs * 1000,
-      turnUs: plan.turnUs,
+      iterationUs: plan.iterationUs,
     };
     this.#cluster = new Cluster(this.#schedule, this.#trace, config, options.nodes ?? NODE_FACTORY);
     for (const machine of this.#cluster.machines) {
       machine.disk.onEntry = (key, value) => this.#witness.entry(this.#schedule.now, key, value);
     }
     this.#workload = new Workload(this.#schedule, this.#trace, this.#cluster, plan);
-    this.#witness.addedAgain = this.#workload.addedAgain;
+    this.#witness.reAdded = this.#workload.reAdded;
     this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan);
     this.#churn = new Churn(
       this.#schedule,
@@ -213,13 +213,13 @@ class Run {
     );
   }
 
-  carryOut(): RunResult {
+  execute(): RunResult {
     const plan = this.#plan;
     for (const machine of this.#cluster.present) this.#cluster.start(machine.index);
     this.#nemesis.begin(START_MS);
     this.#churn.begin(START_MS);
     this.#workload.begin(START_MS);
-    this.#guest?.begin(this.#cluster, this.#schedule);
+    this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
     this.#watchBounds();
@@ -236,34 +236,34 @@ class Run {
     this.#churn.healed();
     const leftovers = this.#recovery.await(chaosEndedAt);
     this.#advance(plan.upkeep.lingerMs);
-    this.#meetDamage();
+    this.#detectDamage();
     // One anti-entropy session can fill a connection of eight frames, and a broken connection fails reads
     // that need every node. Recovery had to work under that limit, but from here on all requests must
     // succeed.
-    this.#cluster.network.isRoomy = true;
-    this.#rest();
+    this.#cluster.network.ignoresQueueLimit = true;
+    this.#quiesce();
     const recovered = this.#states();
     this.#probe();
     this.#readAll('quorum');
     const beforeRepair = this.#states();
     this.#readAll('repair');
     this.#drain();
-    this.#rest();
+    this.#quiesce();
     const afterRepair = this.#states();
-    leftovers.push(...(this.#guest?.judge() ?? []));
+    leftovers.push(...(this.#extension?.check() ?? []));
     const scannedAtMs = this.#cluster.present[0]!.clock.wall();
     const { scanned, counted } = this.#list();
     this.#awaitIdle();
     leftovers.push(...this.#leftovers());
     for (const machine of this.#cluster.present) this.#cluster.crash(machine.index);
     this.#advance(10);
-    this.#cluster.network.isRoomy = false;
+    this.#cluster.network.ignoresQueueLimit = false;
     leftovers.push(...this.#recovery.await(this.#schedule.now));
-    this.#cluster.network.isRoomy = true;
+    this.#cluster.network.ignoresQueueLimit = true;
     this.#readAll('restart');
     this.#rewrite();
-    this.#rest();
-    this.#agree();
+    this.#quiesce();
+    this.#awaitSameEpoch();
     const record: RunRecord = {
       plan,
       history: this.#workload.history,
@@ -275,16 +275,16 @@ class Run {
       recovered,
       beforeRepair,
       afterRepair,
-      floors: inspectFloors(this.#cluster),
-      floor: greatestFloor(inspectFloors(this.#cluster)),
+      flushMarks: inspectFlushMarks(this.#cluster),
+      flushMark: greatestFlushMark(inspectFlushMarks(this.#cluster)),
       scanned,
       counted,
       scannedAtMs,
       faults: this.#cluster.faults,
       topologies: inspectTopologies(this.#cluster),
-      strays: inspectStrays(this.#cluster),
-      epochsContradicted: [...this.#cluster.epochsContradicted],
-      leftovers: [...leftovers, ...this.#leftovers(), ...this.#overgrown],
+      orphans: inspectOrphans(this.#cluster),
+      epochConflicts: [...this.#cluster.epochConflicts],
+      leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
     const findings = ORACLES.flatMap((judge) => judge(record));
     return {
@@ -303,7 +303,7 @@ class Run {
    * Waits until all nodes have the same epoch. A voter that lost its disk is reinstated over two epochs, and
    * the last may still be propagating.
    */
-  #agree(): void {
+  #awaitSameEpoch(): void {
     const deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
     const epochs = (): number =>
       new Set(inspectTopologies(this.#cluster).map(({ topology }) => topology.epoch)).size;
@@ -314,7 +314,7 @@ class Run {
   #watchBounds(): void {
     for (const machine of this.#cluster.present) {
       for (const text of overLimits(machine, this.#plan)) {
-        if (!this.#overgrown.includes(text)) this.#overgrown.push(text);
+        if (!this.#limitViolations.includes(text)) this.#limitViolations.push(text);
       }
     }
     this.#schedule.after(boundsEveryUs, () => this.#watchBounds());
@@ -325,7 +325,7 @@ class Run {
   }
 
   /** Waits until nothing is in flight, including read repairs and writes that wait for their last replica. */
-  #rest(): void {
+  #quiesce(): void {
     this.#advance(300);
     this.#awaitIdle();
   }
@@ -343,7 +343,7 @@ class Run {
    * In plans with disk corruption, reads every row so that damage is detected and repaired before reads must
    * succeed. A read at R=N fails while a replica's row is damaged.
    */
-  #meetDamage(): void {
+  #detectDamage(): void {
     if (!this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay')) return;
     this.#readAll('meet');
     // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.
@@ -367,16 +367,16 @@ class Run {
   /** After wrong clocks, writes every register once more and reads it at R=N. */
   #rewrite(): void {
     const plan = this.#plan;
-    if (!hasWildClocks(plan) || plan.siblings !== undefined) return;
+    if (!hasLargeClockJumps(plan) || plan.siblings !== undefined) return;
     const options = { timeoutMs: FINAL_TIMEOUT_MS, phase: 'rewrite' } as const;
     const policy = { ...policyOfPlan(plan), r: plan.n };
     // Wait out the skew within which an eventually consistent policy may misorder two writes.
-    this.#advance(CLOCK_DOUBT_MS);
+    this.#advance(CLOCK_UNCERTAINTY_MS);
     for (let key = 0; key < plan.keys; key++) {
       this.#workload.invoke({ atMs: 0, node: this.#readerOf(key), kind: 'write', key }, options);
       this.#waitForRequests();
     }
-    this.#rest();
+    this.#quiesce();
     for (let key = 0; key < plan.keys; key++) {
       this.#workload.invoke(
         { atMs: 0, node: this.#readerOf(key + 1), kind: 'read', key },
@@ -486,8 +486,8 @@ class Run {
   #leftovers(): string[] {
     const left: string[] = [];
     for (const machine of this.#cluster.present) {
-      const figures = machine.node?.figures();
-      const inFlight = figures === undefined ? 0 : figures.requestsInFlight + figures.writesUnsettled;
+      const stats = machine.node?.figures();
+      const inFlight = stats === undefined ? 0 : stats.requestsInFlight + stats.writesUnsettled;
       if (inFlight > 0)
         left.push(`${machine.id} still has ${inFlight} requests in flight in an idle cluster`);
     }

@@ -13,11 +13,11 @@ import type { Table } from '../src/ring/table.ts';
 import type { TopologyMember } from '../src/topology/topology.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { unsettledTopology } from './inspection.ts';
-import { answerOnce, ScenarioError, type StoryRequest, takeAfter } from './scenario-words.ts';
+import { answerOnce, ScenarioError, type ScenarioRequest, takeAfter } from './scenario-words.ts';
 import type { Schedule } from './schedule.ts';
 
 /** Poll interval, in microseconds. */
-const lookEveryUs = 50_000;
+const pollIntervalUs = 50_000;
 
 /**
  * Verbs of topology requests. `remove` is one only if a node follows; otherwise it deletes a key under policy
@@ -30,36 +30,36 @@ export class ScenarioMembers {
   readonly #cluster: Cluster;
   readonly #members: readonly TopologyMember[];
   /** The partition table at bootstrap. */
-  readonly #founded: Table;
+  readonly #bootstrapTable: Table;
 
   constructor(
     schedule: Schedule,
     cluster: Cluster,
     members: readonly TopologyMember[],
-    founded: Table,
-    hasNews: boolean,
+    bootstrapTable: Table,
+    fetchesTopology: boolean,
   ) {
     this.#schedule = schedule;
     this.#cluster = cluster;
     this.#members = members;
-    this.#founded = founded;
-    if (hasNews) cluster.newsFor = () => cluster.topology;
-    schedule.after(lookEveryUs, () => this.#look());
+    this.#bootstrapTable = bootstrapTable;
+    if (fetchesTopology) cluster.fetchTopology = () => cluster.topology;
+    schedule.after(pollIntervalUs, () => this.#poll());
   }
 
   /** The read table of the latest topology of any process. */
   get table(): Table {
-    return this.#cluster.topology?.read ?? this.#founded;
+    return this.#cluster.topology?.read ?? this.#bootstrapTable;
   }
 
-  #look(): void {
-    this.#schedule.after(lookEveryUs, () => this.#look());
+  #poll(): void {
+    this.#schedule.after(pollIntervalUs, () => this.#poll());
     const { topology, machines } = this.#cluster;
     if (topology === undefined) return;
     for (const machine of machines) {
       const { state, index, id, node } = machine;
-      if (state === 'unborn' && topology.has(id)) this.#cluster.bear(index, topology);
-      else if (state === 'present' && node?.topology.has(id) === false) this.#cluster.bury(index, false);
+      if (state === 'unborn' && topology.has(id)) this.#cluster.admit(index, topology);
+      else if (state === 'present' && node?.topology.has(id) === false) this.#cluster.retire(index, false);
     }
   }
 
@@ -71,9 +71,9 @@ export class ScenarioMembers {
    * Sends a request such as `join d at a`, `leave c at a`, `remove c b at a`, `replace c by d at a`,
    * `weight b 2 at a` or `cancel at a`.
    */
-  ask(words: readonly string[], machine: Machine): StoryRequest {
-    const request: StoryRequest = { answer: undefined };
-    const what = this.#requestOf(words.slice(0, words.indexOf('at')));
+  send(tokens: readonly string[], machine: Machine): ScenarioRequest {
+    const request: ScenarioRequest = { answer: undefined };
+    const what = this.#requestOf(tokens.slice(0, tokens.indexOf('at')));
     this.#cluster.input(machine, (node) =>
       node.changeTopology(what, (error) => answerOnce(request, error, 'ok')),
     );
@@ -81,9 +81,9 @@ export class ScenarioMembers {
   }
 
   #requestOf(given: readonly string[]): TopologyRequest {
-    const words = [...given];
-    const by = takeAfter(words, 'by');
-    const [verb, first, second] = words;
+    const tokens = [...given];
+    const by = takeAfter(tokens, 'by');
+    const [verb, first, second] = tokens;
     switch (verb) {
       case 'join':
         return { kind: 'join', member: this.#member(first) };
@@ -92,7 +92,7 @@ export class ScenarioMembers {
       case 'weight':
         return { kind: 'weight', id: this.#member(first).id, weight: Number(second) };
       case 'remove':
-        return { kind: 'remove', ids: words.slice(1).map((id) => this.#lost(id)) };
+        return { kind: 'remove', ids: tokens.slice(1).map((id) => this.#lost(id)) };
       case 'replace':
         return { kind: 'replace', id: this.#lost(first), member: this.#member(by) };
       default:
@@ -110,11 +110,11 @@ export class ScenarioMembers {
   /** Destroys a machine and its disk permanently. */
   lose(id: string | undefined): void {
     const index = this.#members.indexOf(this.#member(id));
-    if (this.#cluster.machines[index]!.state === 'present') this.#cluster.bury(index, true);
+    if (this.#cluster.machines[index]!.state === 'present') this.#cluster.retire(index, true);
   }
 
   /** Gives a running process the latest topology, as if it had fetched it over HTTP. */
-  tell(machine: Machine): void {
+  refreshTopology(machine: Machine): void {
     const { topology } = this.#cluster;
     if (topology !== undefined) this.#cluster.input(machine, (node) => node.learnTopology(topology));
   }
@@ -123,7 +123,7 @@ export class ScenarioMembers {
    * Checks an expectation such as `steady`, `epoch 4`, `phase copy`, `members a+b` or `a owns k`. Returns the
    * reason why it fails, undefined if it holds, or null if it is not about the topology.
    */
-  contradiction([first, second, third]: readonly string[]): string | undefined | null {
+  checkExpectation([first, second, third]: readonly string[]): string | undefined | null {
     const { topology } = this.#cluster;
     if (first === 'steady') {
       const starting = this.#cluster.present.find((machine) => !machine.ready);

@@ -9,24 +9,24 @@ export class ScenarioError extends Error {
 }
 
 /** A request that was sent. `answer` is undefined until it completes. */
-export interface StoryRequest {
+export interface ScenarioRequest {
   answer: string | undefined;
 }
 
 /** Records the result of a request: `answer` on success, otherwise the error's outcome. */
-export function answerOnce(request: StoryRequest, error: CodedError | undefined, answer: string): void {
+export function answerOnce(request: ScenarioRequest, error: CodedError | undefined, answer: string): void {
   if (request.answer !== undefined) throw new ScenarioError('a request was answered twice');
   request.answer = error === undefined ? answer : error.outcome === 'none' ? 'error' : error.outcome;
 }
 
 /** Removes `name` and the token after it, and returns that token. */
-export function takeAfter(words: string[], name: string): string | undefined {
-  const at = words.indexOf(name);
-  return at < 0 ? undefined : words.splice(at, 2)[1];
+export function takeAfter(tokens: string[], name: string): string | undefined {
+  const at = tokens.indexOf(name);
+  return at < 0 ? undefined : tokens.splice(at, 2)[1];
 }
 
 /** Returns a message if the counts do not sum to `expected`. */
-export function wrongCount(
+export function countMismatch(
   what: string,
   counts: readonly number[],
   expected: string | undefined,
@@ -45,18 +45,18 @@ export function durationMs(text: string | undefined): number {
   return Number(match[1]) * (match[2] === 's' ? 1000 : 1);
 }
 
-type LinkAct = (network: SimNetwork, from: number, to: number, amount: number) => void;
+type LinkAction = (network: SimNetwork, from: number, to: number, amount: number) => void;
 
 /** The actions on one direction of a link. */
-export const LINK_ACTS: ReadonlyMap<string, LinkAct> = new Map<string, LinkAct>([
-  ['cut', (network, from, to) => network.cut(from, to)],
-  ['mend', (network, from, to) => network.mend(from, to)],
+export const LINK_ACTIONS: ReadonlyMap<string, LinkAction> = new Map<string, LinkAction>([
+  ['cut', (network, from, to) => network.block(from, to)],
+  ['mend', (network, from, to) => network.unblock(from, to)],
   ['slow', (network, from, to, amount) => network.slow(from, to, amount)],
-  ['drop', (network, from, to, amount) => network.trouble(from, to, { drop: amount / 100 })],
-  ['double', (network, from, to, amount) => network.trouble(from, to, { double: amount / 100 })],
-  ['reorder', (network, from, to, amount) => network.trouble(from, to, { reorder: amount / 100 })],
-  ['delay', (network, from, to, amount) => network.trouble(from, to, { delayUs: amount * 1000 })],
-  ['break', (network, from, to) => network.breakPipe(from, to)],
+  ['drop', (network, from, to, amount) => network.setLinkFaults(from, to, { drop: amount / 100 })],
+  ['double', (network, from, to, amount) => network.setLinkFaults(from, to, { double: amount / 100 })],
+  ['reorder', (network, from, to, amount) => network.setLinkFaults(from, to, { reorder: amount / 100 })],
+  ['delay', (network, from, to, amount) => network.setLinkFaults(from, to, { delayUs: amount * 1000 })],
+  ['break', (network, from, to) => network.breakConnection(from, to)],
   ['half-open', (network, from, to) => network.halfOpen(from, to)],
   ['corrupt', (network, from, to, amount) => network.corrupt(from, to, amount)],
 ]);

@@ -56,19 +56,19 @@ import { rowKeyOf } from '../src/rows/key.ts';
 import { BODY_TOMBSTONE, isRowIntact, isTombstone, KIND_STRING, rowValue } from '../src/rows/row.ts';
 import { isSiblingsRow, versionsOfRow } from '../src/rows/siblings.ts';
 import { Cluster, type ClusterConfig, type Machine, type SimulatedNode } from './cluster.ts';
-import { DISK_PROFILE_CALM, type DiskSnapshot } from './disk.ts';
-import { floorOn, inspectHints, inspectHorizon, inspectOffset, isGone } from './inspection.ts';
+import { DISK_PROFILE_IDLE, type DiskSnapshot } from './disk.ts';
+import { flushMarkOn, inspectHints, inspectHorizon, inspectOffset, isGone } from './inspection.ts';
 import { OPERATIONS } from './resp.ts';
 import { NODE_FACTORY, simMembers, simTable } from './run.ts';
 import { ScenarioMembers } from './scenario-members.ts';
 import {
   answerOnce,
+  countMismatch,
   durationMs,
-  LINK_ACTS,
+  LINK_ACTIONS,
   ScenarioError,
-  type StoryRequest,
+  type ScenarioRequest,
   takeAfter,
-  wrongCount,
 } from './scenario-words.ts';
 import { Schedule } from './schedule.ts';
 import { Trace, type TraceSink } from './trace.ts';
@@ -80,12 +80,12 @@ export { ScenarioError } from './scenario-words.ts';
  * @throws ScenarioError that names the failing line
  */
 export function runScenario(text: string, sink?: TraceSink): void {
-  const story = new Story(sink);
+  const scenario = new Scenario(sink);
   text.split('\n').forEach((raw, index) => {
     const line = raw.replace(/#.*$/, '').trim();
     if (line === '') return;
     try {
-      story.tell(line);
+      scenario.executeLine(line);
     } catch (error) {
       throw new ScenarioError(
         `line ${index + 1}: ${line}\n${error instanceof Error ? error.message : error}`,
@@ -98,9 +98,9 @@ export function runScenario(text: string, sink?: TraceSink): void {
 const SIBLING_VERBS: ReadonlySet<string> = new Set(['put', 'get', 'remove']);
 
 /** How long to wait for a reply, in virtual milliseconds. */
-const patienceMs = 10_000;
+const replyTimeoutMs = 10_000;
 
-class Story {
+class Scenario {
   readonly #sink: TraceSink | undefined;
   readonly #schedule = new Schedule();
   readonly #settings = {
@@ -123,7 +123,7 @@ class Story {
     hintBytesMax: 1_000_000,
   };
   readonly #skews = new Map<string, number>();
-  readonly #requests = new Map<string, StoryRequest>();
+  readonly #requests = new Map<string, ScenarioRequest>();
   readonly #contexts = new Map<string, Uint8Array>();
   readonly #copies = new Map<Machine, DiskSnapshot>();
   readonly #keys = new Set<string>();
@@ -134,20 +134,20 @@ class Story {
     this.#sink = sink;
   }
 
-  tell(line: string): void {
+  executeLine(line: string): void {
     if (this.#cluster === undefined && this.#setUp(line)) return;
-    this.#cluster ??= this.#found();
+    this.#cluster ??= this.#bootstrap();
     const [action, expected] = line.split('->').map((part) => part.trim());
-    const words = action!.split(/\s+/);
-    if (words[0] === 'begin') {
-      const at = words.lastIndexOf('as');
-      this.#requests.set(words[at + 1]!, this.#request(words.slice(1, at)));
-    } else if (words[0] === 'await') {
-      this.#check(this.#requests.get(words[1]!), expected);
+    const tokens = action!.split(/\s+/);
+    if (tokens[0] === 'begin') {
+      const at = tokens.lastIndexOf('as');
+      this.#requests.set(tokens[at + 1]!, this.#request(tokens.slice(1, at)));
+    } else if (tokens[0] === 'await') {
+      this.#check(this.#requests.get(tokens[1]!), expected);
     } else if (expected !== undefined) {
-      this.#check(this.#request(words), expected);
+      this.#check(this.#request(tokens), expected);
     } else {
-      this.#act(words);
+      this.#act(tokens);
     }
     this.#checkFaults();
   }
@@ -171,7 +171,7 @@ class Story {
     return true;
   }
 
-  #found(): Cluster {
+  #bootstrap(): Cluster {
     const { nodes, spares, zones, news, strict, timeout, durability } = this.#settings;
     const n = this.#settings.n || Math.min(nodes, 3);
     const majority = Math.floor(n / 2) + 1;
@@ -180,11 +180,11 @@ class Story {
     const table = simTable(nodes, n, zones);
     const config: ClusterConfig = {
       seed: 1,
-      founders: nodes,
+      bootstrapNodes: nodes,
       ids: members.map((member) => member.id),
       clocks: members.map(({ id }) => ({ skewMs: this.#skews.get(id) ?? 0, driftPpm: 0 })),
       network: { delayMinUs: 200, delayMeanUs: 100, tailShare: 0, delayTailUs: 0, queueFramesMax: 10_000 },
-      disk: DISK_PROFILE_CALM,
+      disk: DISK_PROFILE_IDLE,
       optionsOf: (index: number) => ({
         id: members[index]!.id,
         clusterName: 'scenario',
@@ -196,7 +196,7 @@ class Story {
         updates: OPERATIONS,
       }),
       tickUs: 5000,
-      turnUs: 0,
+      iterationUs: 0,
     };
     const cluster = new Cluster(this.#schedule, new Trace(this.#sink), config, NODE_FACTORY);
     this.#members = new ScenarioMembers(this.#schedule, cluster, members, table, news);
@@ -216,23 +216,23 @@ class Story {
   }
 
   /** Sends a request: `write k v at a`, `read k at b r=1`, `flush at c`, … */
-  #request(words: readonly string[]): StoryRequest {
-    const at = words.indexOf('at');
+  #request(tokens: readonly string[]): ScenarioRequest {
+    const at = tokens.indexOf('at');
     if (at < 0) throw new ScenarioError('a request needs "at NODE"');
-    const machine = this.#machine(words[at + 1]);
+    const machine = this.#machine(tokens[at + 1]);
     if (!machine.up) throw new ScenarioError(`${machine.id} is down`);
-    if (this.#members!.isRequest(words)) return this.#members!.ask(words, machine);
-    const request: StoryRequest = { answer: undefined };
-    const rest = words.slice(at + 2);
+    if (this.#members!.isRequest(tokens)) return this.#members!.send(tokens, machine);
+    const request: ScenarioRequest = { answer: undefined };
+    const rest = tokens.slice(at + 2);
     const keep = takeAfter(rest, 'keep');
     const context = takeAfter(rest, 'with');
     const options = this.#optionsOf(rest, context);
-    if (SIBLING_VERBS.has(words[0]!)) {
+    if (SIBLING_VERBS.has(tokens[0]!)) {
       this.#cluster!.input(machine, (node) =>
-        this.#sendSiblings(node, words.slice(0, at), options, keep, request),
+        this.#sendSiblings(node, tokens.slice(0, at), options, keep, request),
       );
     } else {
-      this.#cluster!.input(machine, (node) => this.#send(node, words.slice(0, at), options, request));
+      this.#cluster!.input(machine, (node) => this.#send(node, tokens.slice(0, at), options, request));
     }
     return request;
   }
@@ -243,7 +243,7 @@ class Story {
     [verb, key = '', value = '']: readonly string[],
     given: RequestOptions,
     keep: string | undefined,
-    request: StoryRequest,
+    request: ScenarioRequest,
   ): void {
     this.#keys.add(key);
     const policy = { ...(given.policy ?? node.policyOf(key)), conflicts: 'siblings' as const };
@@ -261,8 +261,13 @@ class Story {
     }
   }
 
-  #send(node: SimulatedNode, words: readonly string[], options: RequestOptions, request: StoryRequest): void {
-    const [verb, key = '', value = ''] = words;
+  #send(
+    node: SimulatedNode,
+    tokens: readonly string[],
+    options: RequestOptions,
+    request: ScenarioRequest,
+  ): void {
+    const [verb, key = '', value = ''] = tokens;
     if (key !== '') this.#keys.add(key);
     const done = (error: CodedError | undefined, answer: string) => answerOnce(request, error, answer);
     const wrote = (error: CodedError | undefined) => done(error, 'ok');
@@ -296,11 +301,11 @@ class Story {
   }
 
   /** Parses the options after the node (`r=1`, `w=3`, `timeout=200`), which apply to this request only. */
-  #optionsOf(words: readonly string[], named: string | undefined): RequestOptions {
+  #optionsOf(tokens: readonly string[], named: string | undefined): RequestOptions {
     const context = named === undefined ? undefined : this.#contexts.get(named);
     if (named !== undefined && context === undefined)
       throw new ScenarioError(`no context was saved as ${named}`);
-    const given = new Map(words.map((word) => word.split('=') as [string, string]));
+    const given = new Map(tokens.map((token) => token.split('=') as [string, string]));
     const fallback = this.#cluster!.machines.find((machine) => machine.node)!.node!.policyOf('');
     const policy = {
       r: Number(given.get('r') ?? fallback.r),
@@ -315,36 +320,36 @@ class Story {
     };
   }
 
-  #check(request: StoryRequest | undefined, expected: string | undefined): void {
+  #check(request: ScenarioRequest | undefined, expected: string | undefined): void {
     if (request === undefined) throw new ScenarioError('no request of that name was started');
-    const deadline = this.#schedule.now + patienceMs * 1000;
+    const deadline = this.#schedule.now + replyTimeoutMs * 1000;
     while (request.answer === undefined && this.#schedule.now < deadline) this.#advance(1);
     if (request.answer !== expected) {
       throw new ScenarioError(`expected ${expected}, got ${request.answer ?? 'no reply'}`);
     }
   }
 
-  #act(words: readonly string[]): void {
-    const [verb, first, second, third] = words;
+  #act(tokens: readonly string[]): void {
+    const [verb, first, second, third] = tokens;
     if (verb === 'advance') this.#advance(durationMs(first));
     else if (verb === 'heal') this.#heal();
-    else if (verb === 'expect') this.#expect(words.slice(1));
-    else if (verb === 'within') this.#within(durationMs(first), words.slice(2));
+    else if (verb === 'expect') this.#expect(tokens.slice(1));
+    else if (verb === 'within') this.#within(durationMs(first), tokens.slice(2));
     else if (verb === 'disk') this.#disk(this.#machine(first), second, third);
     else if (verb === 'clock') this.#machine(first).clock.setSkew(Number(second));
     else if (verb === 'lose') this.#members!.lose(first);
-    else if (verb === 'tell') this.#members!.tell(this.#machine(first));
+    else if (verb === 'tell') this.#members!.refreshTopology(this.#machine(first));
     else if (verb === 'isolate') this.#isolate(this.#machine(first));
-    else if (verb === 'rot') this.#rot(this.#machine(first), words);
+    else if (verb === 'rot') this.#rot(this.#machine(first), tokens);
     else if (verb === 'busy') this.#cluster!.slowCpu(this.#machine(first).index, durationMs(second) * 1000);
-    else if (LINK_ACTS.has(verb!)) this.#link(verb!, words.slice(1));
+    else if (LINK_ACTIONS.has(verb!)) this.#link(verb!, tokens.slice(1));
     else this.#process(verb, this.#machine(first));
   }
 
   #process(verb: string | undefined, machine: Machine): void {
     const cluster = this.#cluster!;
     const { index } = machine;
-    const acts: Record<string, () => void> = {
+    const actions: Record<string, () => void> = {
       start: () => cluster.start(index),
       crash: () => cluster.crash(index),
       power: () => cluster.losePower(index),
@@ -360,7 +365,7 @@ class Story {
       freeze: () => cluster.freeze(index),
       thaw: () => cluster.thaw(index),
     };
-    const act = acts[verb ?? ''];
+    const act = actions[verb ?? ''];
     if (act === undefined) throw new ScenarioError(`there is no action ${verb}`);
     act();
   }
@@ -368,18 +373,18 @@ class Story {
   /**
    * Applies a link action: `cut a b` in both directions, `cut a > b` in one; `slow a > b 50`, `drop a b 30`.
    */
-  #link(verb: string, words: readonly string[]): void {
-    const oneWay = words[1] === '>';
-    const a = this.#machine(words[0]).index;
-    const b = this.#machine(words[oneWay ? 2 : 1]).index;
-    const amount = Number(words[oneWay ? 3 : 2] ?? 1);
-    if (Number.isNaN(amount)) throw new ScenarioError(`${words.at(-1)} is not a number`);
+  #link(verb: string, tokens: readonly string[]): void {
+    const oneWay = tokens[1] === '>';
+    const a = this.#machine(tokens[0]).index;
+    const b = this.#machine(tokens[oneWay ? 2 : 1]).index;
+    const amount = Number(tokens[oneWay ? 3 : 2] ?? 1);
+    if (Number.isNaN(amount)) throw new ScenarioError(`${tokens.at(-1)} is not a number`);
     this.#direction(verb, a, b, amount);
     if (!oneWay) this.#direction(verb, b, a, amount);
   }
 
   #direction(verb: string, from: number, to: number, amount: number): void {
-    LINK_ACTS.get(verb)!(this.#cluster!.network, from, to, amount);
+    LINK_ACTIONS.get(verb)!(this.#cluster!.network, from, to, amount);
   }
 
   #isolate(machine: Machine): void {
@@ -416,33 +421,33 @@ class Story {
   }
 
   /** Checks an expectation every 10 ms until it holds or the time limit passes. */
-  #within(ms: number, words: readonly string[]): void {
+  #within(ms: number, tokens: readonly string[]): void {
     const deadline = this.#schedule.now + ms * 1000;
     for (;;) {
-      const wrong = this.#contradiction(words);
-      if (wrong === undefined) return;
-      if (this.#schedule.now >= deadline) throw new ScenarioError(wrong);
+      const mismatch = this.#checkExpectation(tokens);
+      if (mismatch === undefined) return;
+      if (this.#schedule.now >= deadline) throw new ScenarioError(mismatch);
       this.#advance(10);
     }
   }
 
-  #expect(words: readonly string[]): void {
-    const wrong = this.#contradiction(words);
-    if (wrong !== undefined) throw new ScenarioError(wrong);
+  #expect(tokens: readonly string[]): void {
+    const mismatch = this.#checkExpectation(tokens);
+    if (mismatch !== undefined) throw new ScenarioError(mismatch);
   }
 
   /**
    * Checks an expectation such as `c holds k v1`, `a hedges 1` or `replicas equal`. Returns the reason why it
    * fails, or undefined if it holds.
    */
-  #contradiction(words: readonly string[]): string | undefined {
-    const [first, verb, third, fourth] = words;
+  #checkExpectation(tokens: readonly string[]): string | undefined {
+    const [first, verb, third, fourth] = tokens;
     if ((first === 'replicas' || first === 'roots') && verb === 'equal') return this.#difference();
-    if (first === 'hints') return wrongCount('hints', this.#cluster!.machines.map(inspectHints), verb);
-    const ofMembers = this.#members!.contradiction(words);
+    if (first === 'hints') return countMismatch('hints', this.#cluster!.machines.map(inspectHints), verb);
+    const ofMembers = this.#members!.checkExpectation(tokens);
     if (ofMembers !== null) return ofMembers;
     const machine = this.#machine(first);
-    if (verb === 'hints') return wrongCount(`hints at ${first}`, [inspectHints(machine)], third);
+    if (verb === 'hints') return countMismatch(`hints at ${first}`, [inspectHints(machine)], third);
     if (verb === 'sees' || verb === 'misses') {
       const live = machine.node?.members().find(({ id }) => id === third)?.live;
       return live === (verb === 'sees') ? undefined : `${first} ${live ? 'sees' : 'misses'} ${third}`;
@@ -451,16 +456,16 @@ class Story {
       const row = machine.disk.peek(rowKeyOf(third!));
       return row === undefined
         ? undefined
-        : `${machine.id} still has a row of ${third}, ${this.#held(machine, third!)}`;
+        : `${machine.id} still has a row of ${third}, ${this.#describeStored(machine, third!)}`;
     }
     if (verb === 'holds') {
-      const held = this.#held(machine, third!);
+      const held = this.#describeStored(machine, third!);
       return held === fourth ? undefined : `${machine.id} holds ${held}`;
     }
-    const figures = machine.node?.figures() as unknown as Record<string, unknown> | undefined;
-    const figure = figures?.[verb!];
-    if (typeof figure !== 'number') throw new ScenarioError(`there is no counter ${verb}`);
-    return figure < Number(third) ? `${verb} of ${machine.id} is ${figure}` : undefined;
+    const stats = machine.node?.figures() as unknown as Record<string, unknown> | undefined;
+    const counter = stats?.[verb!];
+    if (typeof counter !== 'number') throw new ScenarioError(`there is no counter ${verb}`);
+    return counter < Number(third) ? `${verb} of ${machine.id} is ${counter}` : undefined;
   }
 
   /** Describes the first key whose replicas differ, if any. */
@@ -468,7 +473,7 @@ class Story {
     for (const key of this.#keys) {
       const held = this.#table.preferenceList(slotOf(key)).map((id) => {
         const machine = this.#machine(id);
-        return { id, held: this.#held(machine, key), row: machine.disk.peek(rowKeyOf(key)) };
+        return { id, held: this.#describeStored(machine, key), row: machine.disk.peek(rowKeyOf(key)) };
       });
       // A flushed row counts as missing.
       const same = (a: (typeof held)[number], b: (typeof held)[number]) =>
@@ -479,14 +484,14 @@ class Story {
     return undefined;
   }
 
-  #held(machine: Machine, key: string): string {
+  #describeStored(machine: Machine, key: string): string {
     const { disk } = machine;
     const row = disk.peek(rowKeyOf(key));
     if (row === undefined) return 'nothing';
     if (!isRowIntact(rowKeyOf(key), row)) return 'damaged';
     // A row that is dead by a flush or the horizon may stay on disk for a while.
     const horizonMs = inspectHorizon(machine, this.#table.partitionOfSlot(slotOf(key)));
-    if (isGone(row, floorOn(disk), { horizonMs, offsetMs: inspectOffset(machine) })) return 'nothing';
+    if (isGone(row, flushMarkOn(disk), { horizonMs, offsetMs: inspectOffset(machine) })) return 'nothing';
     if (isTombstone(row)) return 'tombstone';
     if (!isSiblingsRow(row)) return byteString(rowValue(row));
     const values = versionsOf(versionsOfRow(row)).map(({ value }) => byteString(value.value));

@@ -68,7 +68,7 @@ export class Schedule {
     const time = this.#times[last]!;
     const sequence = this.#sequences[last]!;
     const run = this.#runs[last]!;
-    this.#runs[last] = nothing;
+    this.#runs[last] = noop;
     if (last === 0) return;
     let hole = 0;
     for (;;) {
@@ -101,4 +101,4 @@ export class Schedule {
   }
 }
 
-function nothing(): void {}
+function noop(): void {}

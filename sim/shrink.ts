@@ -47,12 +47,12 @@ export function shrinkPlan(
 
   for (let before = -1; before !== sizeOf(smallest) && runs < runsMax; ) {
     before = sizeOf(smallest);
-    leaveOut(smallest.churn?.changes ?? [], (changes) => stillFails(withChanges(smallest, changes)));
+    minimize(smallest.churn?.changes ?? [], (changes) => stillFails(withChanges(smallest, changes)));
     const { spares = 0 } = smallest.churn ?? {};
     const fewer = withoutSpares(smallest);
     if (fewer.churn !== undefined && fewer.churn.spares < spares) stillFails(fewer);
-    leaveOut(smallest.faults, (faults) => stillFails({ ...smallest, faults }));
-    leaveOut(smallest.ops, (ops) => stillFails({ ...smallest, ops }));
+    minimize(smallest.faults, (faults) => stillFails({ ...smallest, faults }));
+    minimize(smallest.ops, (ops) => stillFails({ ...smallest, ops }));
     const { churn, faults, ops } = smallest;
     const changes = churn === undefined ? '' : `${churn.changes.length} changes, `;
     progress(`${runs} runs: ${changes}${faults.length} faults, ${ops.length} requests left`);
@@ -76,8 +76,8 @@ function withChanges(plan: Plan, changes: readonly PlanChange[]): Plan {
 function withoutSpares(plan: Plan): Plan {
   const { churn, nodes } = plan;
   if (churn === undefined) return plan;
-  const coming = churn.changes.filter(({ kind }) => kind === 'join' || kind === 'replace');
-  const spares = Math.max(0, ...coming.map(({ node }) => node - nodes + 1));
+  const joins = churn.changes.filter(({ kind }) => kind === 'join' || kind === 'replace');
+  const spares = Math.max(0, ...joins.map(({ node }) => node - nodes + 1));
   const machines = nodes + spares;
   const isThere = (index: number): boolean => index < machines;
   return {
@@ -89,7 +89,7 @@ function withoutSpares(plan: Plan): Plan {
 }
 
 /** Removes ever smaller ranges of items, keeping each removal for which `accept` returns true. */
-function leaveOut<T>(items: readonly T[], accept: (items: readonly T[]) => boolean): void {
+function minimize<T>(items: readonly T[], accept: (items: readonly T[]) => boolean): void {
   let kept = items;
   for (let size = Math.ceil(kept.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
     for (let at = 0; at < kept.length; ) {
@@ -108,7 +108,7 @@ function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
     (p) => ({ ...p, network: { ...p.network, tailShare: 0 } }),
     (p) => ({ ...p, network: { ...p.network, delayMeanUs: 50, delayMinUs: 100 } }),
     (p) => ({ ...p, disk: { ...p.disk, writeLaterShare: 0, writeBackShare: 0 } }),
-    (p) => ({ ...p, turnUs: 0 }),
+    (p) => ({ ...p, iterationUs: 0 }),
     (p) => (p.churn === undefined ? p : { ...p, churn: { ...p.churn, zones: 1 } }),
     (p) => ({ ...p, ops: p.ops.map(({ padBytes: _, ...op }) => op) }),
   ];

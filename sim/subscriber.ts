@@ -21,11 +21,11 @@ export function subscribe(schedule: Schedule, cluster: Cluster, index: number): 
     if (channel === '__keyevent@0__:expired') events.push({ key: key!, at: schedule.now });
   };
   const machine = cluster.machines[index]!;
-  let life = 0;
+  let incarnation = 0;
   const connect = (): void => {
     schedule.after(reconnectUs, connect);
-    if (!machine.ready || machine.life === life) return;
-    life = machine.life;
+    if (!machine.ready || machine.incarnation === incarnation) return;
+    incarnation = machine.incarnation;
     const commands = [['PSUBSCRIBE', '__key*']];
     cluster.input(machine, (node) => sendPipeline(node, [{ commands, done: () => {} }], { push }));
   };

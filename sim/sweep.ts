@@ -19,21 +19,21 @@ export interface SeedOutcome {
   readonly coverage: KeyCounts;
 }
 
-export class SweepTally {
+export class SweepStats {
   done = 0;
   failed = 0;
   events = 0;
   readonly hashOf: Map<number, string> = new Map();
   readonly #coverage = new SweepCoverage();
   readonly #report: (outcome: SeedOutcome, how: string) => void;
-  readonly #begun = performance.now();
-  #shownAt = performance.now();
+  readonly #startedAt = performance.now();
+  #printedAt = performance.now();
 
   constructor(report: (outcome: SeedOutcome, how: string) => void) {
     this.#report = report;
   }
 
-  take(outcome: SeedOutcome): void {
+  add(outcome: SeedOutcome): void {
     this.done++;
     this.events += outcome.events;
     this.#coverage.add(outcome.coverage);
@@ -43,8 +43,8 @@ export class SweepTally {
       this.#report(outcome, `--seed ${outcome.seed}`);
     }
     const everyMs = process.stdout.isTTY ? 500 : 10_000;
-    if (performance.now() - this.#shownAt < everyMs) return;
-    this.#shownAt = performance.now();
+    if (performance.now() - this.#printedAt < everyMs) return;
+    this.#printedAt = performance.now();
     process.stdout.write(process.stdout.isTTY ? `\r${this.#line()}` : `${this.#line()}\n`);
   }
 
@@ -69,7 +69,7 @@ export class SweepTally {
   }
 
   #line(): string {
-    const seconds = Math.max(1e-3, (performance.now() - this.#begun) / 1000);
+    const seconds = Math.max(1e-3, (performance.now() - this.#startedAt) / 1000);
     const rate = (this.done / seconds).toFixed(1);
     return `${this.done} seeds, ${rate} seeds/s, ${this.events} events, ${(this.events / seconds).toFixed(0)} events/s, ${this.failed} failed`;
   }
@@ -84,7 +84,7 @@ export async function sweepInWorkers(
   from: number,
   count: number,
   workers: number,
-  tally: SweepTally,
+  stats: SweepStats,
 ): Promise<void> {
   const shares = Array.from({ length: workers }, (_, i) => Math.floor((count + workers - 1 - i) / workers));
   await Promise.all(
@@ -95,7 +95,7 @@ export async function sweepInWorkers(
         stdio: ['ignore', 'pipe', 'inherit'],
       });
       for await (const line of createInterface({ input: child.stdout }))
-        tally.take(JSON.parse(line) as SeedOutcome);
+        stats.add(JSON.parse(line) as SeedOutcome);
     }),
   );
 }

@@ -7,14 +7,14 @@
  */
 
 import { UNDECIDED } from './linearizability/checker.ts';
-import { bugNamed, loadWithBug } from './mutants/load.ts';
+import { loadMutant, mutantNamed } from './mutants/load.ts';
 import type { Finding } from './oracles/oracle.ts';
 import { drawPlan, type PlanBias } from './plan.ts';
 import { runPlan } from './run.ts';
 
-export interface Hunt {
+export interface TargetedSearch {
   /** The mutant's name. */
-  readonly bug: string;
+  readonly mutant: string;
   readonly bias: PlanBias;
   /** Number of seeds within which the mutant must be detected. */
   readonly seedsMax: number;
@@ -43,10 +43,10 @@ const FLUSHES: PlanBias = {
   faultKinds: ['cut', 'cut-one-way', 'slow'],
   faults: [2, 6],
 };
-const LOOSE: PlanBias = { ...STRICT, strict: false, keys: 4 };
+const SLOPPY: PlanBias = { ...STRICT, strict: false, keys: 4 };
 /** N=1 on four nodes: while a key's replica is unavailable, a hint is the only copy. */
 const ONE_COPY: PlanBias = {
-  ...LOOSE,
+  ...SLOPPY,
   nodes: [4],
   n: 1,
   r: 1,
@@ -56,14 +56,14 @@ const ONE_COPY: PlanBias = {
 };
 /** Deletes whose tombstones are collected within the run. */
 const DELETES: PlanBias = {
-  ...LOOSE,
+  ...SLOPPY,
   opKinds: { write: 1, delete: 1 },
   durationMs: 6000,
   upkeep: { repairIntervalMs: 300, horizonIntervalMs: 100, horizonMarginMs: 100, lingerMs: 3000 },
 };
 /** Keys under policy `siblings`, hot enough for concurrent writes. */
 const SIBLINGS: PlanBias = {
-  ...LOOSE,
+  ...SLOPPY,
   siblings: true,
   keys: 3,
   ops: 300,
@@ -71,7 +71,7 @@ const SIBLINGS: PlanBias = {
 };
 /** Collections with R=W=1, which are written on both sides of network partitions. */
 const COLLECTIONS: PlanBias = {
-  ...LOOSE,
+  ...SLOPPY,
   r: 1,
   w: 1,
   keys: 1,
@@ -80,9 +80,9 @@ const COLLECTIONS: PlanBias = {
   faultKinds: ['cut', 'isolate', 'split'],
   faults: [3, 8],
 };
-const CUTS = ['cut', 'cut-one-way', 'isolate', 'break'] as const;
+const LINK_FAULTS = ['cut', 'cut-one-way', 'isolate', 'break'] as const;
 /** Topology changes with N=1: a row that rebalancing misses has no other copy. */
-const MOVES: PlanBias = {
+const REBALANCING: PlanBias = {
   ...STRICT,
   n: 1,
   r: 1,
@@ -100,7 +100,7 @@ const MOVES: PlanBias = {
  * N=1 with enough writes for memtable flushes and compactions: data that an engine loses has no other copy.
  */
 const ENGINE: PlanBias = {
-  ...LOOSE,
+  ...SLOPPY,
   n: 1,
   r: 1,
   w: 1,
@@ -111,29 +111,33 @@ const ENGINE: PlanBias = {
   faults: [6, 12],
 };
 /** Disables hinted handoff and anti-entropy, so rows stay where they were written. */
-const NO_UPKEEP = { hintBytesMax: 1, repairIntervalMs: 600_000 } as const;
+const NO_REPAIR = { hintBytesMax: 1, repairIntervalMs: 600_000 } as const;
 
-export const HUNTS: readonly Hunt[] = [
-  { bug: 'updates-not-led', bias: { ...UPDATES, faultKinds: CUTS, faults: [4, 10] }, seedsMax: 60 },
-  { bug: 'record-applied-undecided', bias: { ...UPDATES, faultKinds: CUTS, faults: [8, 16] }, seedsMax: 150 },
-  { bug: 'record-half-merged', bias: UPDATES, seedsMax: 20 },
+export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
+  { mutant: 'updates-not-led', bias: { ...UPDATES, faultKinds: LINK_FAULTS, faults: [4, 10] }, seedsMax: 60 },
   {
-    bug: 'own-copy-believed',
-    bias: { ...UPDATES, faultKinds: [...CUTS, 'crash'], faults: [4, 10] },
+    mutant: 'record-applied-undecided',
+    bias: { ...UPDATES, faultKinds: LINK_FAULTS, faults: [8, 16] },
+    seedsMax: 150,
+  },
+  { mutant: 'record-half-merged', bias: UPDATES, seedsMax: 20 },
+  {
+    mutant: 'own-copy-believed',
+    bias: { ...UPDATES, faultKinds: [...LINK_FAULTS, 'crash'], faults: [4, 10] },
     seedsMax: 60,
   },
   {
-    bug: 'record-guards-ignored',
-    bias: { ...UPDATES, faultKinds: [...CUTS, 'crash'], faults: [4, 10] },
+    mutant: 'record-guards-ignored',
+    bias: { ...UPDATES, faultKinds: [...LINK_FAULTS, 'crash'], faults: [4, 10] },
     seedsMax: 150,
   },
   {
-    bug: 'record-not-carried',
-    bias: { ...UPDATES, faultKinds: [...CUTS, 'crash'], faults: [4, 10] },
+    mutant: 'record-not-carried',
+    bias: { ...UPDATES, faultKinds: [...LINK_FAULTS, 'crash'], faults: [4, 10] },
     seedsMax: 100,
   },
   {
-    bug: 'open-record-unread',
+    mutant: 'open-record-unread',
     bias: {
       ...STRICT,
       calm: false,
@@ -144,25 +148,25 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 100,
   },
   {
-    bug: 'record-below-promise',
-    bias: { ...UPDATES, faultKinds: [...CUTS, 'slow'], faults: [4, 10] },
+    mutant: 'record-below-promise',
+    bias: { ...UPDATES, faultKinds: [...LINK_FAULTS, 'slow'], faults: [4, 10] },
     seedsMax: 100,
   },
   {
-    bug: 'quorum-write-one-short',
-    bias: { ...STRICT, r: 1, w: 3, faultKinds: [...CUTS, 'slow'], faults: [4, 10] },
+    mutant: 'quorum-write-one-short',
+    bias: { ...STRICT, r: 1, w: 3, faultKinds: [...LINK_FAULTS, 'slow'], faults: [4, 10] },
     seedsMax: 60,
   },
   {
-    bug: 'quorum-read-one-short',
-    bias: { ...STRICT, faultKinds: [...CUTS, 'slow'], faults: [4, 10] },
+    mutant: 'quorum-read-one-short',
+    bias: { ...STRICT, faultKinds: [...LINK_FAULTS, 'slow'], faults: [4, 10] },
     seedsMax: 60,
   },
   {
-    bug: 'ack-before-commit',
+    mutant: 'ack-before-commit',
     // With N=1, no other replica has the acknowledged write.
     bias: {
-      ...LOOSE,
+      ...SLOPPY,
       n: 1,
       r: 1,
       w: 1,
@@ -174,14 +178,14 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 60,
   },
   {
-    bug: 'dot-reused',
-    bias: { ...LOOSE, faultKinds: ['crash', 'stop'], faults: [3, 6] },
+    mutant: 'dot-reused',
+    bias: { ...SLOPPY, faultKinds: ['crash', 'stop'], faults: [3, 6] },
     seedsMax: 60,
   },
   {
-    bug: 'merge-last-arrival',
+    mutant: 'merge-last-arrival',
     bias: {
-      ...LOOSE,
+      ...SLOPPY,
       keys: 12,
       opKinds: { write: 1 },
       bursts: 5,
@@ -191,95 +195,95 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 60,
   },
   {
-    bug: 'repair-skipped',
+    mutant: 'repair-skipped',
     // Disable hints and anti-entropy, which would mask the bug.
     bias: {
-      ...LOOSE,
+      ...SLOPPY,
       upkeep: { hintBytesMax: 1, repairIntervalMs: 600_000 },
-      faultKinds: [...CUTS, 'crash'],
+      faultKinds: [...LINK_FAULTS, 'crash'],
       faults: [4, 8],
     },
     seedsMax: 60,
   },
   {
-    bug: 'repair-not-blocking',
+    mutant: 'repair-not-blocking',
     bias: {
       ...STRICT,
       r: 1,
       w: 3,
       keys: 1,
       opKinds: { read: 3, write: 1 },
-      faultKinds: [...CUTS, 'slow'],
+      faultKinds: [...LINK_FAULTS, 'slow'],
       faults: [4, 8],
     },
     seedsMax: 60,
   },
   {
-    bug: 'write-without-learning',
+    mutant: 'write-without-learning',
     bias: { ...STRICT, skewMs: 200, faultKinds: ['cut', 'isolate'], faults: [0, 3] },
     seedsMax: 60,
   },
   {
-    bug: 'fail-after-send',
-    bias: { ...LOOSE, faultKinds: [...CUTS, 'crash'], faults: [5, 10] },
+    mutant: 'fail-after-send',
+    bias: { ...SLOPPY, faultKinds: [...LINK_FAULTS, 'crash'], faults: [5, 10] },
     seedsMax: 60,
   },
-  { bug: 'record-before-flush', bias: FLUSHES, seedsMax: 60 },
-  { bug: 'vote-during-flush', bias: FLUSHES, seedsMax: 60 },
+  { mutant: 'record-before-flush', bias: FLUSHES, seedsMax: 60 },
+  { mutant: 'vote-during-flush', bias: FLUSHES, seedsMax: 60 },
   {
-    bug: 'floor-forgotten',
+    mutant: 'floor-forgotten',
     bias: {
-      ...LOOSE,
+      ...SLOPPY,
       opKinds: { read: 1, write: 2, flush: 0.05 },
-      faultKinds: [...CUTS, 'crash'],
+      faultKinds: [...LINK_FAULTS, 'crash'],
       faults: [3, 8],
     },
     seedsMax: 60,
   },
   {
-    bug: 'frame-unchecked',
+    mutant: 'frame-unchecked',
     bias: { ...STRICT, faultKinds: ['corrupt'], faults: [12, 20] },
     seedsMax: 60,
   },
   {
-    bug: 'shared-read-stale',
-    bias: { ...STRICT, keys: 1, nodes: [3], faultKinds: ['slow'], faults: [2, 6], turnUs: 0 },
+    mutant: 'shared-read-stale',
+    bias: { ...STRICT, keys: 1, nodes: [3], faultKinds: ['slow'], faults: [2, 6], iterationUs: 0 },
     seedsMax: 60,
   },
   {
-    bug: 'hlc-not-observed',
-    bias: { ...LOOSE, r: 1, w: 3, skewMs: 200, faultKinds: ['cut', 'isolate'], faults: [0, 3] },
+    mutant: 'hlc-not-observed',
+    bias: { ...SLOPPY, r: 1, w: 3, skewMs: 200, faultKinds: ['cut', 'isolate'], faults: [0, 3] },
     seedsMax: 60,
   },
   {
-    bug: 'frame-sequence-unchecked',
+    mutant: 'frame-sequence-unchecked',
     // A forwarded request that is duplicated executes twice.
     bias: { ...STRICT, nodes: [5], faultKinds: ['double', 'reorder'], faults: [6, 12] },
     seedsMax: 60,
   },
   {
-    bug: 'guard-ignored',
+    mutant: 'guard-ignored',
     bias: {
-      ...LOOSE,
+      ...SLOPPY,
       keys: 40,
       opKinds: { write: 1, setnx: 1 },
-      faultKinds: [...CUTS, 'slow'],
+      faultKinds: [...LINK_FAULTS, 'slow'],
       faults: [4, 10],
     },
     seedsMax: 60,
   },
   {
-    bug: 'hint-deleted-unacknowledged',
+    mutant: 'hint-deleted-unacknowledged',
     bias: { ...ONE_COPY, faultKinds: ['isolate', 'disk-full', 'crash'], faults: [10, 16] },
     seedsMax: 60,
   },
   {
-    bug: 'hint-dropped',
+    mutant: 'hint-dropped',
     bias: { ...ONE_COPY, faultKinds: ['isolate', 'crash'], faults: [4, 10] },
     seedsMax: 60,
   },
   {
-    bug: 'strict-counts-hint',
+    mutant: 'strict-counts-hint',
     bias: {
       ...STRICT,
       nodes: [4],
@@ -293,7 +297,7 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 100,
   },
   {
-    bug: 'amnesiac-answers',
+    mutant: 'amnesiac-answers',
     bias: {
       ...STRICT,
       keys: 3,
@@ -305,27 +309,27 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 60,
   },
   {
-    bug: 'actor-kept-after-loss',
-    bias: { ...LOOSE, faultKinds: ['restore', 'crash'], faults: [3, 6] },
+    mutant: 'actor-kept-after-loss',
+    bias: { ...SLOPPY, faultKinds: ['restore', 'crash'], faults: [3, 6] },
     seedsMax: 60,
   },
   {
-    bug: 'damaged-row-served',
-    bias: { ...LOOSE, faultKinds: ['rot'], faults: [4, 10] },
+    mutant: 'damaged-row-served',
+    bias: { ...SLOPPY, faultKinds: ['rot'], faults: [4, 10] },
     seedsMax: 60,
   },
   {
-    bug: 'sync-skips-older',
-    bias: { ...LOOSE, upkeep: { hintBytesMax: 1 }, faultKinds: ['isolate', 'crash'], faults: [4, 8] },
+    mutant: 'sync-skips-older',
+    bias: { ...SLOPPY, upkeep: { hintBytesMax: 1 }, faultKinds: ['isolate', 'crash'], faults: [4, 8] },
     seedsMax: 60,
   },
   {
-    bug: 'tombstone-dropped-early',
+    mutant: 'tombstone-dropped-early',
     bias: { ...DELETES, keys: 8, ops: 300, faultKinds: ['isolate', 'crash'], faults: [4, 8] },
     seedsMax: 60,
   },
   {
-    bug: 'horizon-not-caught-up',
+    mutant: 'horizon-not-caught-up',
     // A disk snapshot is at most 2 s old. In a long run, more deletes fall between a snapshot and its
     // restore.
     bias: {
@@ -342,22 +346,22 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 60,
   },
   {
-    bug: 'sibling-dropped',
-    bias: { ...SIBLINGS, faultKinds: [...CUTS], faults: [1, 4] },
+    mutant: 'sibling-dropped',
+    bias: { ...SIBLINGS, faultKinds: [...LINK_FAULTS], faults: [1, 4] },
     seedsMax: 30,
   },
   {
-    bug: 'sibling-laid-blindly',
-    bias: { ...SIBLINGS, faultKinds: [...CUTS, 'slow'], faults: [3, 8] },
+    mutant: 'sibling-laid-blindly',
+    bias: { ...SIBLINGS, faultKinds: [...LINK_FAULTS, 'slow'], faults: [3, 8] },
     seedsMax: 30,
   },
   {
-    bug: 'sibling-context-ignored',
-    bias: { ...SIBLINGS, faultKinds: [...CUTS], faults: [0, 3] },
+    mutant: 'sibling-context-ignored',
+    bias: { ...SIBLINGS, faultKinds: [...LINK_FAULTS], faults: [0, 3] },
     seedsMax: 30,
   },
   {
-    bug: 'sibling-stand-in-continues',
+    mutant: 'sibling-stand-in-continues',
     bias: {
       ...SIBLINGS,
       nodes: [5],
@@ -374,12 +378,12 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 30,
   },
   {
-    bug: 'collection-side-dropped',
+    mutant: 'collection-side-dropped',
     bias: { ...COLLECTIONS, collections: { families: ['set'], ops: 60, deeds: ['add'] } },
     seedsMax: 30,
   },
   {
-    bug: 'collection-removes-unseen',
+    mutant: 'collection-removes-unseen',
     // A fallback node reads the collection from another node, all in one row.
     bias: {
       ...COLLECTIONS,
@@ -398,32 +402,32 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 150,
   },
   {
-    bug: 'collection-returns',
+    mutant: 'collection-returns',
     bias: { ...COLLECTIONS, collections: { families: ['list'], ops: 40 } },
     seedsMax: 30,
   },
   {
-    bug: 'added-again-unwritten',
+    mutant: 'added-again-unwritten',
     bias: {
       ...COLLECTIONS,
       faults: [10, 16],
       durationMs: 6000,
-      collections: { families: ['set'], ops: 150, deeds: ['add', 'add', 'remove'], againShare: 1 },
+      collections: { families: ['set'], ops: 150, deeds: ['add', 'add', 'remove'], reAddShare: 1 },
     },
     seedsMax: 80,
   },
   {
-    bug: 'score-not-replaced',
+    mutant: 'score-not-replaced',
     bias: { ...COLLECTIONS, collections: { families: ['sorted'], ops: 40, deeds: ['add'] } },
     seedsMax: 30,
   },
   {
-    bug: 'scores-unordered',
+    mutant: 'scores-unordered',
     bias: { ...COLLECTIONS, collections: { families: ['sorted'], ops: 40 } },
     seedsMax: 30,
   },
   {
-    bug: 'collection-outlives-expiry',
+    mutant: 'collection-outlives-expiry',
     bias: {
       ...COLLECTIONS,
       durationMs: 6000,
@@ -432,7 +436,7 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 60,
   },
   {
-    bug: 'pop-answered-early',
+    mutant: 'pop-answered-early',
     bias: {
       ...STRICT,
       ops: 10,
@@ -444,26 +448,26 @@ export const HUNTS: readonly Hunt[] = [
     seedsMax: 30,
   },
   {
-    bug: 'list-position-reused',
+    mutant: 'list-position-reused',
     bias: { ...COLLECTIONS, bursts: 5, collections: { families: ['list'], ops: 80, deeds: ['add'] } },
     seedsMax: 60,
   },
   {
-    bug: 'group-skips-other-side',
+    mutant: 'group-skips-other-side',
     bias: { ...COLLECTIONS, collections: { families: ['stream'], ops: 50 } },
     seedsMax: 60,
   },
   {
-    bug: 'joint-write-one-list',
-    bias: { ...MOVES, faultKinds: ['disk-full'], faults: [14, 24], upkeep: NO_UPKEEP },
+    mutant: 'joint-write-one-list',
+    bias: { ...REBALANCING, faultKinds: ['disk-full'], faults: [14, 24], upkeep: NO_REPAIR },
     seedsMax: 100,
   },
   {
-    bug: 'copy-from-one',
+    mutant: 'copy-from-one',
     // Not strict: a strict write reaches a majority, which with N=2 is both replicas, so copying from one
     // would suffice.
     bias: {
-      ...MOVES,
+      ...REBALANCING,
       strict: false,
       n: 2,
       r: 2,
@@ -471,26 +475,26 @@ export const HUNTS: readonly Hunt[] = [
       faultKinds: ['disk-full'],
       faults: [12, 20],
       faultsNearChanges: false,
-      upkeep: NO_UPKEEP,
+      upkeep: NO_REPAIR,
     },
     seedsMax: 100,
   },
   {
-    bug: 'copy-before-all-know',
+    mutant: 'copy-before-all-know',
     // A node with a full disk cannot persist the new epoch, and keeps using the previous one.
-    bias: { ...MOVES, keys: 20, durability: 'always', faultKinds: ['disk-full'], faults: [6, 12] },
+    bias: { ...REBALANCING, keys: 20, durability: 'always', faultKinds: ['disk-full'], faults: [6, 12] },
     seedsMax: 100,
   },
   {
-    bug: 'epoch-skips-adoption',
-    bias: { ...MOVES, faultKinds: ['isolate', 'cut', 'delay'], faults: [3, 8] },
+    mutant: 'epoch-skips-adoption',
+    bias: { ...REBALANCING, faultKinds: ['isolate', 'cut', 'delay'], faults: [3, 8] },
     seedsMax: 60,
   },
   {
-    bug: 'hint-of-gone-dropped',
+    mutant: 'hint-of-gone-dropped',
     // Many keys, because a lost write goes unnoticed if a later one overwrites it.
     bias: {
-      ...MOVES,
+      ...REBALANCING,
       nodes: [4],
       strict: false,
       keys: 120,
@@ -503,11 +507,11 @@ export const HUNTS: readonly Hunt[] = [
     },
     seedsMax: 60,
   },
-  { bug: 'log-not-synced', bias: { ...ENGINE, faultKinds: ['power'] }, seedsMax: 60 },
-  { bug: 'names-not-synced', bias: { ...ENGINE, faultKinds: ['power'] }, seedsMax: 60 },
-  { bug: 'live-values-uncounted', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
-  { bug: 'log-memory-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
-  { bug: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
+  { mutant: 'log-not-synced', bias: { ...ENGINE, faultKinds: ['power'] }, seedsMax: 60 },
+  { mutant: 'names-not-synced', bias: { ...ENGINE, faultKinds: ['power'] }, seedsMax: 60 },
+  { mutant: 'live-values-uncounted', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
+  { mutant: 'log-memory-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
+  { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
 ];
 
 export interface Verdict {
@@ -519,9 +523,9 @@ export interface Verdict {
 }
 
 /** Returns a `runPlan` that runs the mutant. */
-export async function runnerWithBug(bug: string): Promise<typeof runPlan> {
-  const broken = await loadWithBug<{ runPlan: typeof runPlan }>(bug, 'sim/run.ts');
-  return broken.runPlan;
+export async function mutantRunner(bug: string): Promise<typeof runPlan> {
+  const mutated = await loadMutant<{ runPlan: typeof runPlan }>(bug, 'sim/run.ts');
+  return mutated.runPlan;
 }
 
 /** Returns true if the linearizability search reached its limit, which is not a violation. */
@@ -530,16 +534,16 @@ function isUndecided({ text }: Finding): boolean {
 }
 
 /** Runs seeds from 1 on both the original code and the mutant, until the mutant is detected. */
-export async function hunt({ bug, bias, seedsMax }: Hunt): Promise<Verdict> {
-  const runBroken = await runnerWithBug(bug);
+export async function runTargetedSearch({ mutant, bias, seedsMax }: TargetedSearch): Promise<Verdict> {
+  const runMutant = await mutantRunner(mutant);
   const falseAlarms: number[] = [];
   for (let seed = 1; seed <= seedsMax; seed++) {
     const plan = drawPlan(seed, bias);
-    const sound = runPlan(plan).findings;
+    const original = runPlan(plan).findings;
     // A plan that is undecided on the original code says nothing about the mutant.
-    if (sound.some(isUndecided)) continue;
-    if (sound.length > 0) falseAlarms.push(seed);
-    const found = runBroken(plan).findings.find((finding) => !isUndecided(finding));
+    if (original.some(isUndecided)) continue;
+    if (original.length > 0) falseAlarms.push(seed);
+    const found = runMutant(plan).findings.find((finding) => !isUndecided(finding));
     if (found === undefined) continue;
     return { caughtBy: seed, finding: `${found.oracle}: ${found.text.split('\n')[0]}`, falseAlarms };
   }
@@ -547,10 +551,10 @@ export async function hunt({ bug, bias, seedsMax }: Hunt): Promise<Verdict> {
 }
 
 /** @throws Error if the mutant is unknown or has no targeted search */
-export function huntOf(bug: string): Hunt {
-  const found = HUNTS.find((one) => one.bug === bugNamed(bug).name);
+export function targetedSearchOf(bug: string): TargetedSearch {
+  const found = TARGETED_SEARCHES.find((one) => one.mutant === mutantNamed(bug).name);
   if (found !== undefined) return found;
   throw new Error(
-    `no targeted search for ${bug}, which other tests detect; searches exist for: ${HUNTS.map((one) => one.bug).join(', ')}`,
+    `no targeted search for ${bug}, which other tests detect; searches exist for: ${TARGETED_SEARCHES.map((one) => one.mutant).join(', ')}`,
   );
 }

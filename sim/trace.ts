@@ -13,7 +13,7 @@ export const EVENT = {
   pipeUp: 3,
   pipeDown: 4,
   tick: 5,
-  endTurn: 6,
+  endIteration: 6,
   diskDone: 7,
   opInvoke: 9,
   opReturn: 10,
@@ -51,7 +51,7 @@ export class Trace {
   }
 
   /** Writes a log line. `line` is called only if there is a sink. */
-  say(now: number, line: () => string): void {
+  log(now: number, line: () => string): void {
     if (this.sink) this.sink(`${(now / 1000).toFixed(3).padStart(11)} ms  ${line()}`);
   }
 

@@ -5,7 +5,7 @@
  * sees its connection break, and the outcome is unknown.
  */
 
-import { bytesOfBase64Url } from '../src/base/base64.ts';
+import { decodeBase64Url } from '../src/base/base64.ts';
 import { bytesOf } from '../src/base/bytes.ts';
 import { replyOfError } from '../src/commands/core/error-replies.ts';
 import type { Policy } from '../src/coordinator/policy.ts';
@@ -14,7 +14,7 @@ import { KIND_TOMBSTONE } from '../src/rows/row.ts';
 import type { Cluster, Machine, SimulatedNode } from './cluster.ts';
 import { familyOf } from './collection-plan.ts';
 import { deadlinesOf, type Observation, requestOf, resultOf, wireCommands } from './commands.ts';
-import { type OpRecord, type Phase, requestText, toldText } from './history.ts';
+import { formatResult, type OpRecord, type Phase, requestText } from './history.ts';
 import { keyOf } from './keys.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { type Exchange, sendPipeline } from './resp.ts';
@@ -22,7 +22,7 @@ import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
 /** The causal context and value ids from a client's last read of a key. */
-interface Ticket {
+interface ReadContext {
   readonly context: string;
   readonly seen: readonly number[];
 }
@@ -35,7 +35,7 @@ export function isReadKind(kind: PlanOp['kind']): boolean {
 const readOnlyKinds: ReadonlySet<PlanOp['kind']> = new Set(['exists', 'sum', 'locate', 'check']);
 
 /** Returns true if a request changes nothing. */
-function isLook({ kind, collection }: Pick<OpRecord, 'kind' | 'collection'>): boolean {
+function isReadOnly({ kind, collection }: Pick<OpRecord, 'kind' | 'collection'>): boolean {
   return isReadKind(kind) || readOnlyKinds.has(kind) || collection?.deed === 'read';
 }
 
@@ -58,7 +58,7 @@ function pipelinesOf(ops: readonly PlanOp[]): PlanOp[][] {
 }
 
 /** Formats the details of a request for the log. */
-function wordsOf({ client, plain, collection, command }: PlanOp): string {
+function formatDetails({ client, plain, collection, command }: PlanOp): string {
   if (command !== undefined) return ` by ${command}`;
   if (collection !== undefined) return ` ${collection.deed} ${collection.name}`;
   if (plain) return ' plain';
@@ -68,7 +68,7 @@ function wordsOf({ client, plain, collection, command }: PlanOp): string {
 export class Workload {
   readonly history: OpRecord[] = [];
   /** Requests whose elements were re-added. */
-  readonly addedAgain: Set<number> = new Set();
+  readonly reAdded: Set<number> = new Set();
   /** Number of requests in flight. */
   pending = 0;
   /** Time of the latest reply. */
@@ -78,9 +78,9 @@ export class Workload {
   readonly #cluster: Cluster;
   readonly #plan: Plan;
   #order = 0;
-  #underway: Set<OpRecord> = new Set();
+  #inFlight: Set<OpRecord> = new Set();
   /** The last context of each client and key. */
-  readonly #tickets: Map<string, Ticket> = new Map();
+  readonly #readContexts: Map<string, ReadContext> = new Map();
 
   constructor(schedule: Schedule, trace: Trace, cluster: Cluster, plan: Plan) {
     this.#plan = plan;
@@ -89,7 +89,7 @@ export class Workload {
     this.#cluster = cluster;
     cluster.onEnd = (machine) => this.#ended(machine);
     cluster.onFreeze = (machine) => {
-      for (const record of this.#underway) if (record.node === machine.index) record.disturbed = true;
+      for (const record of this.#inFlight) if (record.node === machine.index) record.disturbed = true;
     };
   }
 
@@ -124,11 +124,11 @@ export class Workload {
   }
 
   #record(machine: Machine, op: PlanOp, deadlines: number, options: InvokeOptions): OpRecord {
-    const isAgain = op.collection?.deed === 'again';
-    const target = op.to ?? (isAgain ? this.#targetAgain(op) : this.#targetOf(op));
+    const isReAdd = op.collection?.deed === 'again';
+    const target = op.to ?? (isReAdd ? this.#reAddTarget(op) : this.#targetOf(op));
     // A client that has nothing to re-add reads instead.
-    const isIdle = isAgain && target === 0;
-    if (isAgain && !isIdle) this.addedAgain.add(target);
+    const isIdle = isReAdd && target === 0;
+    if (isReAdd && !isIdle) this.reAdded.add(target);
     const record: OpRecord = {
       id: this.history.length + 1,
       kind: op.kind,
@@ -150,19 +150,19 @@ export class Workload {
       expireAt: 0,
       collection: isIdle ? { ...op.collection!, deed: 'read' } : op.collection,
       target,
-      told: undefined,
+      result: undefined,
       reply: 0,
       answers: 0,
       disturbed: machine.frozen || machine.slowUs > 0 || machine.busyUntil > this.#schedule.now,
     };
     this.history.push(record);
     this.pending++;
-    this.#underway.add(record);
+    this.#inFlight.add(record);
     this.#trace.events++;
     this.#trace.add(this.#schedule.now, EVENT.opInvoke, machine.index, record.id, op.key);
-    this.#trace.say(
+    this.#trace.log(
       this.#schedule.now,
-      () => `${machine.id} ← #${record.id} ${op.kind} ${keyOf(op.kind, op.key)}${wordsOf(op)}`,
+      () => `${machine.id} ← #${record.id} ${op.kind} ${keyOf(op.kind, op.key)}${formatDetails(op)}`,
     );
     return record;
   }
@@ -178,7 +178,7 @@ export class Workload {
    * Picks an acknowledged element to re-add. It prefers a sorted-set member's latest score, or the set
    * element that was removed last, whose removal may not have reached every replica.
    */
-  #targetAgain({ key, collection }: PlanOp): number {
+  #reAddTarget({ key, collection }: PlanOp): number {
     const { name, choice } = collection!;
     const isSet = familyOf(key) === 'set';
     const ops = this.history.filter((op) => op.kind === 'collection' && op.key === key);
@@ -187,7 +187,7 @@ export class Workload {
       .filter((op) => isSet || op.collection!.name === name)
       .map(({ id }) => id);
     const removed = ops
-      .map((op) => (op.collection!.deed === 'remove' ? op.target : op.told?.given[0]?.id))
+      .map((op) => (op.collection!.deed === 'remove' ? op.target : op.result?.popped[0]?.id))
       .findLast((id) => id !== undefined && added.includes(id));
     const likely = isSet ? removed : added.at(-1);
     return (choice < 600 ? likely : undefined) ?? added[choice % added.length] ?? 0;
@@ -211,16 +211,16 @@ export class Workload {
   /** Returns the commands of a request. A `delete` has none, and is sent directly. */
   #prepare(node: SimulatedNode, op: PlanOp, record: OpRecord, options: InvokeOptions): Exchange[] {
     const policy = this.#policyOf(op, options);
-    const hasTicket = op.client !== undefined && op.kind !== 'versions';
-    const ticket = hasTicket ? this.#tickets.get(`${op.client} ${op.key}`) : undefined;
-    record.basis = ticket?.seen ?? [];
+    const usesContext = op.client !== undefined && op.kind !== 'versions';
+    const readContext = usesContext ? this.#readContexts.get(`${op.client} ${op.key}`) : undefined;
+    record.basis = readContext?.seen ?? [];
     const ttlMs = op.collection?.ttlMs ?? op.ttlMs ?? 0;
     if (ttlMs > 0) record.expireAt = node.wall() + ttlMs;
     if (op.kind === 'delete') {
-      this.#delete(node, op, record, policy, ticket);
+      this.#delete(node, op, record, policy, readContext);
       return [];
     }
-    const request = requestOf(this.#plan, op, record, ticket?.context);
+    const request = requestOf(this.#plan, op, record, readContext?.context);
     const commands = wireCommands(request, policy, options.timeoutMs !== undefined);
     return [{ commands, done: (replies) => this.#answered(op, record, resultOf(request, replies)) }];
   }
@@ -229,7 +229,13 @@ export class Workload {
    * Calls the node directly, because no command writes a tombstone with a value, which the witness needs to
    * identify the request.
    */
-  #delete(node: SimulatedNode, op: PlanOp, record: OpRecord, policy?: Policy, ticket?: Ticket): void {
+  #delete(
+    node: SimulatedNode,
+    op: PlanOp,
+    record: OpRecord,
+    policy?: Policy,
+    readContext?: ReadContext,
+  ): void {
     const body = {
       kind: KIND_TOMBSTONE,
       value: bytesOf(requestText(record.id, op.padBytes ?? 0)),
@@ -237,7 +243,7 @@ export class Workload {
     };
     const options = {
       ...(policy === undefined ? {} : { policy }),
-      ...(ticket === undefined ? {} : { context: bytesOfBase64Url(ticket.context)! }),
+      ...(readContext === undefined ? {} : { context: decodeBase64Url(readContext.context)! }),
     };
     node.write(keyOf(op.kind, op.key), body, options, (error) =>
       this.#answered(op, record, error === undefined ? {} : replyOfError(error)),
@@ -249,15 +255,15 @@ export class Workload {
     if (record.outcome !== 'pending') return;
     if (result instanceof ErrorReply) {
       record.code = result.code;
-      this.#trace.say(this.#schedule.now, () => `#${record.id} ${result.text}`);
+      this.#trace.log(this.#schedule.now, () => `#${record.id} ${result.text}`);
       // As for any Redis client, only the error prefix shows whether something may have been written.
-      this.#settle(record, isLook(record) ? 'none' : result.code === 'UNKNOWN' ? 'unknown' : 'fail');
+      this.#settle(record, isReadOnly(record) ? 'none' : result.code === 'UNKNOWN' ? 'unknown' : 'fail');
       return;
     }
     const { context, ...observed } = result;
     Object.assign(record, observed);
     if (context !== undefined && op.client !== undefined)
-      this.#tickets.set(`${op.client} ${op.key}`, { context, seen: record.seenAll });
+      this.#readContexts.set(`${op.client} ${op.key}`, { context, seen: record.seenAll });
     this.#settle(record, 'ok');
   }
 
@@ -267,25 +273,25 @@ export class Workload {
     this.answeredAt = this.#schedule.now;
     record.returnOrder = this.#order++;
     this.pending--;
-    this.#underway.delete(record);
+    this.#inFlight.delete(record);
     this.#trace.add(this.#schedule.now, EVENT.opReturn, record.node, record.id, record.seen ^ outcome.length);
-    this.#trace.say(this.#schedule.now, () => {
+    this.#trace.log(this.#schedule.now, () => {
       let seen = '';
       if (outcome === 'ok' && record.kind === 'read')
         seen = ` → ${record.seen === 0 ? 'nothing' : `v${record.seen}`}`;
       if (outcome === 'ok' && record.kind === 'versions') seen = ` → [${record.seenAll.join(' ')}]`;
       if (record.reply !== 0) seen = ` → ${record.reply}`;
-      if (record.told !== undefined) seen = ` → ${toldText(record.told)}`;
+      if (record.result !== undefined) seen = ` → ${formatResult(record.result)}`;
       return `${this.#cluster.machines[record.node]!.id} → #${record.id} ${outcome} ${record.code}${seen}`;
     });
   }
 
   #ended(machine: Machine): void {
-    for (const record of [...this.#underway]) {
+    for (const record of [...this.#inFlight]) {
       if (record.node !== machine.index) continue;
       record.disturbed = true;
       record.code = 'connection-lost';
-      this.#settle(record, isLook(record) ? 'none' : 'unknown');
+      this.#settle(record, isReadOnly(record) ? 'none' : 'unknown');
     }
   }
 }

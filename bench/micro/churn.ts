@@ -17,7 +17,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { Prng } from '../../src/base/prng.ts';
 import type { EngineStorage } from '../../src/engine/storage.ts';
-import { allocateYoung, collectByGrowth } from '../../src/main/process/gc-tuning.ts';
+import { collectByGrowth, disablePretenuring } from '../../src/main/process/gc-tuning.ts';
 import { SLOT_COUNT } from '../../src/ring/slots.ts';
 import { slotStart } from '../../src/rows/key.ts';
 import { isTombstone } from '../../src/rows/row.ts';
@@ -140,7 +140,7 @@ async function profiled(file: string, run: () => Promise<void>): Promise<void> {
 
 const work = works[options.work];
 if (work === undefined) throw new Error(`--work is one of ${Object.keys(works).join(', ')}`);
-allocateYoung();
+disablePretenuring();
 collectByGrowth();
 const directory = mkdtempSync(join(tmpdir(), 'dure-churn-'));
 const nodes = new SteppedNodes(directory, Number(options.tick));

@@ -11,7 +11,7 @@ import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { Prng } from '../../src/base/prng.ts';
-import { allocateYoung } from '../../src/main/process/gc-tuning.ts';
+import { disablePretenuring } from '../../src/main/process/gc-tuning.ts';
 import type { NodeId } from '../../src/ports/transport.ts';
 
 const own = fileURLToPath(new URL('../..', import.meta.url));
@@ -28,7 +28,7 @@ const { values } = parseArgs({
     slices: { type: 'string', default: '16' },
   },
 });
-allocateYoung();
+disablePretenuring();
 const keys = Number(values.keys);
 const random = new Prng(1);
 const below = (end: number): number => random.u32() % end;
@@ -110,7 +110,7 @@ async function clusterOf(source: string): Promise<Run> {
         {
           ...{ clock, random, transport, storage: new MemoryStorage({ clock, random }) },
           log: { write: () => {} },
-          turn: { wake: () => awake.add(id) },
+          eventLoop: { wake: () => awake.add(id) },
         },
       );
       node.start(() => {});
@@ -128,7 +128,7 @@ async function clusterOf(source: string): Promise<Run> {
     for (const { from, to, frame } of frames.splice(0)) nodes.get(to)!.frame(from, frame);
     for (const id of [...awake]) {
       awake.delete(id);
-      nodes.get(id)!.endTurn();
+      nodes.get(id)!.endIteration();
     }
   };
   const dispatchers = [...nodes.values()].map((node) => new Dispatcher(node, new FakeFacts(), SCRIPTS));

@@ -20,13 +20,13 @@ import { createHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { parseArgs } from 'node:util';
 import { crc32 } from 'node:zlib';
 import { SecureRandom } from '../../src/adapters/random.ts';
-import { engineParts } from '../../src/adapters/storage/engine-dependencies.ts';
+import { engineDependencies } from '../../src/adapters/storage/engine-dependencies.ts';
 import { ThreadWorker } from '../../src/adapters/storage/thread-worker.ts';
 import type { ByteString } from '../../src/base/bytes.ts';
 import { accelerateCrc32 } from '../../src/base/crc32.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { EngineStorage } from '../../src/engine/storage.ts';
-import { allocateYoung, collectByGrowth } from '../../src/main/process/gc-tuning.ts';
+import { collectByGrowth, disablePretenuring } from '../../src/main/process/gc-tuning.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import type { Storage, StorageEntry, StorageWrite } from '../../src/ports/storage.ts';
 import { LevelDbStorage } from './leveldb-storage.ts';
@@ -92,7 +92,7 @@ async function open(name: string, directory: string): Promise<Storage> {
     return database;
   }
   const storage = new EngineStorage({
-    ...engineParts(directory),
+    ...engineDependencies(directory),
     random: new SecureRandom(),
     log: LOG_SILENT,
     worker: new ThreadWorker({ directory, log: LOG_SILENT }),
@@ -185,7 +185,7 @@ function offer(storage: Storage, count: number, rowAt: (i: number) => StorageWri
 
 async function measure(name: string, directory: string): Promise<Figures> {
   accelerateCrc32(crc32);
-  allocateYoung();
+  disablePretenuring();
   collectByGrowth();
   const steps: Measured[] = [];
   const delay = monitorEventLoopDelay({ resolution: 1 });

@@ -8,7 +8,7 @@ import type {
   RangeQuery,
   Storage,
   StorageEntry,
-  StorageFigures,
+  StorageStats,
   StorageWrite,
 } from '../../src/ports/storage.ts';
 
@@ -93,7 +93,7 @@ export class LevelDbStorage implements Storage {
       );
   }
 
-  figures(): StorageFigures {
+  figures(): StorageStats {
     return { bytesMemory: 0, bytesDisk: 0, evictions: 0, commits: 0, syncs: 0 };
   }
 

@@ -11,7 +11,7 @@ import { SecureRandom } from '../../src/adapters/random.ts';
 import { MemoryStorage } from '../../src/adapters/storage/memory-storage.ts';
 import { bytesOf } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
-import { HashForest } from '../../src/merkle/hash-forest.ts';
+import { MerkleForest } from '../../src/merkle/hash-forest.ts';
 import { RepairMarks } from '../../src/node/repair/repair-marks.ts';
 import { Replica } from '../../src/replica/replica.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
@@ -35,7 +35,7 @@ function replicaWith(marks: RepairMarks | undefined): Replica {
     durability: 'interval',
     log: { write: () => undefined },
     wake: () => undefined,
-    noteOfCommit: () => undefined,
+    commitMetadata: () => undefined,
     ...(marks === undefined ? {} : { watcher: marks }),
   });
 }
@@ -57,7 +57,7 @@ function slice(replica: Replica): number {
 
 const median = (times: readonly number[]): number => times.toSorted((a, b) => a - b)[times.length >> 1]!;
 
-const kinds = [replicaWith(undefined), replicaWith(new RepairMarks(new HashForest()))] as const;
+const kinds = [replicaWith(undefined), replicaWith(new RepairMarks(new MerkleForest()))] as const;
 const times: [number[], number[]] = [[], []];
 for (let i = 0; i < slices; i++) {
   const first = prng.below(2) as 0 | 1;

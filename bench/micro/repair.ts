@@ -4,7 +4,7 @@
  */
 
 import { bytesOf } from '../../src/base/bytes.ts';
-import { HashForest } from '../../src/merkle/hash-forest.ts';
+import { MerkleForest } from '../../src/merkle/hash-forest.ts';
 import { RowHash } from '../../src/merkle/row-hash.ts';
 import { RepairMarks } from '../../src/node/repair/repair-marks.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
@@ -17,19 +17,19 @@ const rowKeys = Array.from({ length: rows }, (_, i) => rowKeyOf(`key:${String(i)
 
 function hashRows(iterations: number): void {
   const hash = new RowHash();
-  const forest = new HashForest();
+  const forest = new MerkleForest();
   const row = encodeRow(rowKeys[0]!, body, { time: 1, logical: 0, actor: 7, counter: 1 });
   forest.begin(0, 0);
   for (let i = 0; i < iterations; i++) {
     hash.key(rowKeys[i % rows]!);
-    hash.stamp(row, 2);
+    hash.timestamp(row, 2);
     forest.add(hash.bucket, hash.a, hash.b);
   }
   forest.end();
 }
 
 function mark(iterations: number): void {
-  const forest = new HashForest();
+  const forest = new MerkleForest();
   const marks = new RepairMarks(forest);
   for (let i = 0; i < iterations; i++) marks.rowChanged(rowKeys[i % rows]!, false);
   if (!forest.isMarked(0)) throw new Error('nothing was marked');

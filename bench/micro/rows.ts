@@ -8,7 +8,13 @@ import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import { accelerateCrc32, type Crc32, crc32Short } from '../../src/base/crc32.ts';
 import { elementRowKeyOf, rowKeyOf, rowKeyUserKey } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
-import { encodeRow, isRowIntact, KIND_STRING, type RowBody, type StampParts } from '../../src/rows/row.ts';
+import {
+  encodeRow,
+  isRowIntact,
+  KIND_STRING,
+  type RowBody,
+  type TimestampParts,
+} from '../../src/rows/row.ts';
 import type { MicroBenchmark } from './benchmark.ts';
 
 const key = 'key:000000000001';
@@ -17,7 +23,7 @@ const pairBytes = 1024;
 const body: RowBody = { kind: KIND_STRING, value: bytesOf('x'.repeat(pairBytes)), expireAt: 0 };
 const short: RowBody = { kind: KIND_STRING, value: bytesOf('x'.repeat(16)), expireAt: 0 };
 
-function stampAt(time: number): StampParts {
+function stampAt(time: number): TimestampParts {
   return { time: 1_700_000_000_000 + time, logical: 3, actor: 0x1234_5678_9abc, counter: 42 };
 }
 

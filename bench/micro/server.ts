@@ -63,7 +63,7 @@ class MapExecutor implements Executor {
     else this.#values.set(key, value.slice());
   }
 
-  endTurn(): void {
+  endIteration(): void {
     for (const answer of this.#waiting) answer();
     this.#waiting.length = 0;
   }
@@ -75,15 +75,15 @@ async function serve(port: number, late: boolean): Promise<void> {
     { host: '127.0.0.1', port, limits: SERVER_LIMITS_DEFAULT, passwordRequired: false },
     executor,
     LOG_SILENT,
-    { wake: () => setImmediate(endTurn) },
+    { wake: () => setImmediate(endIteration) },
   );
-  function endTurn(): void {
-    executor.endTurn();
+  function endIteration(): void {
+    executor.endIteration();
     server.flush();
   }
   await server.listen();
   process.on('SIGTERM', () => process.exit(0));
-  if (late) setInterval(endTurn, 1);
+  if (late) setInterval(endIteration, 1);
 }
 
 /** Resolves when something listens on the port. */

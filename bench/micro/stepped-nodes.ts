@@ -67,7 +67,7 @@ export class SteppedNodes {
           policies: new PolicyTable(policyFor('PA/EC', ids.length), [], ids.length),
           limits: NODE_LIMITS_DEFAULT,
         },
-        { clock, random, transport, storage, log, turn: { wake: () => this.#awake.add(id) } },
+        { clock, random, transport, storage, log, eventLoop: { wake: () => this.#awake.add(id) } },
       );
       node.start(() => {});
       this.storages.push(storage);
@@ -100,7 +100,7 @@ export class SteppedNodes {
       for (const { from, to, frame } of this.#frames.splice(0)) this.#nodes.get(to)!.frame(from, frame);
       for (const id of [...this.#awake]) {
         this.#awake.delete(id);
-        this.#nodes.get(id)!.endTurn();
+        this.#nodes.get(id)!.endIteration();
       }
     }
   }

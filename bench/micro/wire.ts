@@ -7,7 +7,7 @@ import zlib from 'node:zlib';
 import { ByteWriter, bytesOf } from '../../src/base/bytes.ts';
 import { accelerateCrc32 } from '../../src/base/crc32.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
-import { encodeRow, KIND_STRING, rowStamp, STAMP_BYTES } from '../../src/rows/row.ts';
+import { encodeRow, KIND_STRING, rowTimestamp, TIMESTAMP_BYTES } from '../../src/rows/row.ts';
 import { checkFrame, openFrame, sealFrame } from '../../src/wire/frame.ts';
 import {
   decodeMessages,
@@ -25,7 +25,7 @@ const row = encodeRow(
   { kind: KIND_STRING, value: bytesOf('x'.repeat(pairBytes)), expireAt: 0 },
   { time: 1_700_000_000_000, logical: 3, actor: 0x1234_5678_9abc, counter: 42 },
 );
-const stamp = rowStamp(row);
+const stamp = rowTimestamp(row);
 const messagesPerFrame = 16;
 
 /** Counts what it is told, so that nothing is optimised away. */
@@ -34,7 +34,7 @@ class Counter {
   bytes = 0;
   read(_peer: string, _id: number, _timeoutMs: number, _stampOnly: boolean, key: string): void {
     this.messages++;
-    this.bytes += key.length + STAMP_BYTES;
+    this.bytes += key.length + TIMESTAMP_BYTES;
   }
   write(_peer: string, _id: number, key: string, written: Uint8Array): void {
     this.messages++;

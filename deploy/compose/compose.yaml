@@ -25,7 +25,8 @@ x-node: &node
   ulimits:
     nofile: { soft: 65536, hard: 65536 }
   healthcheck:
-    test: [CMD, node, -e, "fetch('http://127.0.0.1:8371/health/ready').then((r) => process.exit(r.ok ? 0 : 1))"]
+    test:
+      [CMD, node, -e, "fetch('http://127.0.0.1:8371/health/ready').then((r) => process.exit(r.ok ? 0 : 1))"]
     interval: 10s
     timeout: 5s
     start_period: 30s

@@ -6,7 +6,7 @@
  * not report as a pass.
  */
 
-import { type Held, heldText, type Model } from './model.ts';
+import { formatValue, type KeyValue, type Model } from './model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT, type SearchLimits, search } from './search.ts';
 
 /** Formats a time for display. */
@@ -29,7 +29,7 @@ export interface KeyVerdict<K> {
 const linesMax = 8;
 
 /** Checks the history of one key. */
-export function judgeKey<K, S extends Held, A>(
+export function checkKey<K, S extends KeyValue, A>(
   key: K,
   model: Model<S, A>,
   operations: readonly Operation<A>[],
@@ -45,17 +45,17 @@ export function judgeKey<K, S extends Held, A>(
 }
 
 /** Checks the history of each key. */
-export function judgeKeys<K, S extends Held, A>(
+export function checkKeys<K, S extends KeyValue, A>(
   model: Model<S, A>,
   ofKey: ReadonlyMap<K, readonly Operation<A>[]>,
   limits: SearchLimits = SEARCH_LIMITS_DEFAULT,
   timeText: TimeText = String,
 ): KeyVerdict<K>[] {
-  return [...ofKey].map(([key, operations]) => judgeKey(key, model, operations, limits, timeText));
+  return [...ofKey].map(([key, operations]) => checkKey(key, model, operations, limits, timeText));
 }
 
 /** The point at which a history stops being linearizable. */
-interface Break {
+interface Violation {
   /** Operation indices: a linearization of everything that returned earlier. */
   readonly order: readonly number[];
   /** The first operation whose return cannot be linearized. */
@@ -67,38 +67,38 @@ interface Break {
  * operations still in flight count as lost, and later ones are omitted. If a prefix is not linearizable,
  * neither is any longer one.
  */
-function breakOf<S extends Held, A>(
+function firstViolation<S extends KeyValue, A>(
   model: Model<S, A>,
   operations: readonly Operation<A>[],
   limits: SearchLimits,
-): Break {
+): Violation {
   const returns = operations
     .map((_, i) => i)
     .filter((i) => operations[i]!.return !== Number.POSITIVE_INFINITY)
     .sort((a, b) => operations[a]!.return - operations[b]!.return);
-  const cutAfter = (count: number) => {
+  const checkPrefix = (count: number) => {
     const end = returns[count - 1];
     const until = end === undefined ? Number.NEGATIVE_INFINITY : operations[end]!.return;
     const indices = operations.map((_, i) => i).filter((i) => operations[i]!.invoke <= until);
     const before = new Set(returns.slice(0, count));
-    const cut = indices.map((i) => {
+    const prefix = indices.map((i) => {
       return before.has(i) ? operations[i]! : { ...operations[i]!, return: Number.POSITIVE_INFINITY };
     });
-    const { verdict, order } = search(model, cut, limits);
+    const { verdict, order } = search(model, prefix, limits);
     return { isViolated: verdict === 'violated', order: order.map((i) => indices[i]!) };
   };
   let good = 0;
   let bad = returns.length;
   while (bad - good > 1) {
     const middle = (good + bad) >> 1;
-    if (cutAfter(middle).isViolated) bad = middle;
+    if (checkPrefix(middle).isViolated) bad = middle;
     else good = middle;
   }
-  return { order: cutAfter(good).order, stuck: returns[bad - 1]! };
+  return { order: checkPrefix(good).order, stuck: returns[bad - 1]! };
 }
 
 /** Describes the longest linearizable prefix and the operation that cannot follow it. */
-function explain<S extends Held, A>(
+function explain<S extends KeyValue, A>(
   model: Model<S, A>,
   operations: readonly Operation<A>[],
   limits: SearchLimits,
@@ -109,23 +109,23 @@ function explain<S extends Held, A>(
     const until = end === Number.POSITIVE_INFINITY ? 'never answered' : timeText(end);
     return `    ${model.text(action)} (${timeText(invoke)} to ${until})`;
   };
-  const { order, stuck } = breakOf(model, operations, limits);
+  const { order, stuck } = firstViolation(model, operations, limits);
   let state: S = model.initial;
   for (const i of order) state = model.step(state, operations[i]!.action) ?? state;
-  const taken = new Set(order);
-  const besides = operations
+  const linearized = new Set(order);
+  const concurrent = operations
     .map((_, i) => i)
-    .filter((i) => i !== stuck && !taken.has(i) && operations[i]!.invoke <= operations[stuck]!.return)
+    .filter((i) => i !== stuck && !linearized.has(i) && operations[i]!.invoke <= operations[stuck]!.return)
     .sort((a, b) => operations[b]!.invoke - operations[a]!.invoke);
   const lines = [
     `${order.length} of ${operations.length} operations can be linearized, ending with`,
     ...order.slice(-linesMax).map(line),
-    `  which leaves the value ${heldText(state)}. No linearization can include`,
+    `  which leaves the value ${formatValue(state)}. No linearization can include`,
     line(stuck),
   ];
-  if (besides.length > 0) {
-    lines.push('  even with these concurrent operations:', ...besides.slice(0, linesMax).map(line));
-    if (besides.length > linesMax) lines.push(`    and ${besides.length - linesMax} more`);
+  if (concurrent.length > 0) {
+    lines.push('  even with these concurrent operations:', ...concurrent.slice(0, linesMax).map(line));
+    if (concurrent.length > linesMax) lines.push(`    and ${concurrent.length - linesMax} more`);
   }
   return lines.join('\n');
 }

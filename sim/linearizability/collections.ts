@@ -6,24 +6,24 @@
  * each entry once.
  */
 
-import { type Deed, type Family, GIVEN_MOST, TRIMMED_TO } from '../collection-plan.ts';
-import { type Element, type Told, toldText } from '../history.ts';
-import type { Held, Model } from './model.ts';
+import { type CollectionOperation, type Family, GROUP_READ_COUNT, TRIM_LENGTH } from '../collection-plan.ts';
+import { type CollectionResult, type Element, formatResult } from '../history.ts';
+import type { KeyValue, Model } from './model.ts';
 
 /** A request and its result, which is undefined if the outcome is unknown. */
 export interface CollectionAction {
   readonly family: Family;
-  readonly deed: Deed;
+  readonly deed: CollectionOperation;
   readonly name: string;
   /** The id of the element to add. */
   readonly id: number;
   /** The element to remove from a set or list, or to re-add (`again`). */
   readonly target: number;
-  readonly told: Told | undefined;
+  readonly result: CollectionResult | undefined;
 }
 
 /** Marks a stream entry that was delivered to the group. */
-const nameGiven = 'given';
+const nameDelivered = 'given';
 
 interface Outcome {
   readonly after: readonly Element[];
@@ -32,7 +32,7 @@ interface Outcome {
   readonly count: number | undefined;
 }
 
-function elementsOf(state: Held): Element[] {
+function elementsOf(state: KeyValue): Element[] {
   if (state === null) return [];
   return String(state)
     .split(' ')
@@ -42,7 +42,7 @@ function elementsOf(state: Held): Element[] {
     });
 }
 
-function stateOf(elements: readonly Element[]): Held {
+function stateOf(elements: readonly Element[]): KeyValue {
   return elements.length === 0 ? null : elements.map(({ name, id }) => `${name}:${id}`).join(' ');
 }
 
@@ -51,8 +51,8 @@ function sorted(family: Family, elements: readonly Element[]): readonly Element[
   return family === 'list' || family === 'stream' ? elements : elements.toSorted((a, b) => a.id - b.id);
 }
 
-function isSame(family: Family, told: readonly Element[], elements: readonly Element[]): boolean {
-  const [one, other] = [sorted(family, told), sorted(family, elements)];
+function hasSameElements(family: Family, result: readonly Element[], elements: readonly Element[]): boolean {
+  const [one, other] = [sorted(family, result), sorted(family, elements)];
   const hasNames = family === 'hash' || family === 'sorted';
   return (
     one.length === other.length &&
@@ -73,19 +73,19 @@ function remove(elements: readonly Element[], { family, name, target }: Collecti
   const isNamed = family === 'hash' || family === 'sorted';
   const after =
     family === 'stream'
-      ? elements.slice(-TRIMMED_TO)
+      ? elements.slice(-TRIM_LENGTH)
       : elements.filter((one) => (isNamed ? one.name !== name : one.id !== target));
   return { after, given: [], count: elements.length - after.length };
 }
 
-function take(elements: readonly Element[], { family, deed, told }: CollectionAction): Outcome {
+function pop(elements: readonly Element[], { family, deed, result }: CollectionAction): Outcome {
   if (family === 'stream') {
-    const given = elements.filter(({ name }) => name !== nameGiven).slice(0, GIVEN_MOST);
-    const after = elements.map((one) => (given.includes(one) ? { ...one, name: nameGiven } : one));
+    const given = elements.filter(({ name }) => name !== nameDelivered).slice(0, GROUP_READ_COUNT);
+    const after = elements.map((one) => (given.includes(one) ? { ...one, name: nameDelivered } : one));
     return { after, given, count: undefined };
   }
   // SPOP may return any member.
-  const drawn = elements.findIndex(({ id }) => id === told?.given[0]?.id);
+  const drawn = elements.findIndex(({ id }) => id === result?.popped[0]?.id);
   const at = family === 'set' ? Math.max(0, drawn) : deed === 'take' ? 0 : elements.length - 1;
   return { after: elements.filter((_, i) => i !== at), given: elements.slice(at, at + 1), count: undefined };
 }
@@ -101,12 +101,12 @@ function outcomeOf(elements: readonly Element[], action: CollectionAction): Outc
       return remove(elements, action);
     case 'take':
     case 'take-last':
-      return take(elements, action);
+      return pop(elements, action);
     case 'clear':
       return { after: [], given: [], count: undefined };
     case 'drain':
       return {
-        after: elements.map(({ id }) => ({ id, name: nameGiven })),
+        after: elements.map(({ id }) => ({ id, name: nameDelivered })),
         given: elements,
         count: undefined,
       };
@@ -120,33 +120,33 @@ function outcomeOf(elements: readonly Element[], action: CollectionAction): Outc
  * entries that a later read finds must be a suffix of the current state and a prefix of that read. Only
  * streams need this, because the reply to an add does not reveal its position.
  */
-function mayFitLater(state: Held): (action: CollectionAction) => boolean {
+function mayFitLater(state: KeyValue): (action: CollectionAction) => boolean {
   const now = elementsOf(state).map(({ id }) => id);
-  return ({ family, told }) => {
-    if (family !== 'stream' || told?.before === undefined) return true;
-    const later = told.before;
+  return ({ family, result }) => {
+    if (family !== 'stream' || result?.before === undefined) return true;
+    const later = result.before;
     const kept = later.filter(({ id }) => now.includes(id)).length;
     return now.slice(now.length - kept).every((id, at) => id === later[at]!.id);
   };
 }
 
-export const COLLECTION: Model<Held, CollectionAction> = {
+export const COLLECTION: Model<KeyValue, CollectionAction> = {
   initial: null,
   step(state, action) {
-    const { family, told } = action;
+    const { family, result } = action;
     const before = elementsOf(state);
     const { after, given, count } = outcomeOf(before, action);
-    if (told !== undefined) {
-      if (told.before !== undefined && !isSame(family, told.before, before)) return undefined;
-      if (!isSame(family, told.given, given)) return undefined;
-      if (count !== undefined && told.count !== count) return undefined;
+    if (result !== undefined) {
+      if (result.before !== undefined && !hasSameElements(family, result.before, before)) return undefined;
+      if (!hasSameElements(family, result.popped, given)) return undefined;
+      if (count !== undefined && result.count !== count) return undefined;
     }
     return stateOf(after);
   },
   isRead: ({ deed }) => deed === 'read',
   mayFitLater,
-  text({ family, deed, name, id, target, told }) {
+  text({ family, deed, name, id, target, result }) {
     const what = target > 0 ? `${deed} #${target}` : `${deed} ${name}`.trim();
-    return `#${id} ${what} of a ${family}, ${told === undefined ? 'never answered' : toldText(told)}`;
+    return `#${id} ${what} of a ${family}, ${result === undefined ? 'never answered' : formatResult(result)}`;
   },
 };

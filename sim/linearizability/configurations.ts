@@ -7,9 +7,9 @@
  * separate words. Sets are compared in full; the incremental (Zobrist) hash only finds candidates.
  */
 
-import type { Held } from './model.ts';
+import type { KeyValue } from './model.ts';
 
-export class TakenSet {
+export class LinearizedSet {
   /** The words of completed operations, followed by those of lost operations. */
   readonly #words: Int32Array;
   readonly #returning: number;
@@ -72,7 +72,7 @@ export class TakenSet {
 }
 
 interface Configuration {
-  readonly state: Held;
+  readonly state: KeyValue;
   readonly set: Int32Array;
   /** The next configuration with the same hash. */
   readonly next: Configuration | undefined;
@@ -85,10 +85,10 @@ export class Configurations {
   setBytes = 0;
 
   /** Adds a configuration. Returns false if it was already visited. */
-  enter(taken: TakenSet, state: Held): boolean {
-    const key = (taken.hash ^ hashOf(state)) | 0;
+  enter(linearized: LinearizedSet, state: KeyValue): boolean {
+    const key = (linearized.hash ^ hashOf(state)) | 0;
     const first = this.#byHash.get(key);
-    const set = taken.copy();
+    const set = linearized.copy();
     for (let known = first; known !== undefined; known = known.next) {
       if (known.state === state && isSame(known.set, set)) return false;
     }
@@ -107,7 +107,7 @@ function mix(number: number): number {
   return hash ^ (hash >>> 16);
 }
 
-function hashOf(state: Held): number {
+function hashOf(state: KeyValue): number {
   if (state === null) return 0;
   if (typeof state === 'number') return mix(state ^ 0x5bd1e995);
   let hash = 0;

@@ -9,10 +9,10 @@
  */
 
 /** A key's value; null if the key does not exist. */
-export type Held = string | number | null;
+export type KeyValue = string | number | null;
 
 /** A model of one key. `S` is its state, and `A` is an operation together with its result. */
-export interface Model<S extends Held, A> {
+export interface Model<S extends KeyValue, A> {
   readonly initial: S;
   /** Returns the state after `action`, or undefined if the action's result is impossible in `state`. */
   step(state: S, action: A): S | undefined;
@@ -34,12 +34,12 @@ export interface Model<S extends Held, A> {
 
 /** A read with its result, a write or a delete. */
 export type RegisterAction =
-  | { readonly kind: 'read'; readonly value: Held }
-  | { readonly kind: 'write'; readonly value: Held }
+  | { readonly kind: 'read'; readonly value: KeyValue }
+  | { readonly kind: 'write'; readonly value: KeyValue }
   | { readonly kind: 'delete' };
 
 /** A register: a read returns the last write, or null initially and after a delete. */
-export const REGISTER: Model<Held, RegisterAction> = {
+export const REGISTER: Model<KeyValue, RegisterAction> = {
   initial: null,
   step(state, action) {
     if (action.kind === 'read') return action.value === state ? state : undefined;
@@ -47,7 +47,7 @@ export const REGISTER: Model<Held, RegisterAction> = {
   },
   isRead: (action) => action.kind === 'read',
   registerValue: (action) => (action.kind === 'delete' ? null : action.value),
-  text: registerText,
+  text: formatRegisterAction,
 };
 
 /**
@@ -56,12 +56,12 @@ export const REGISTER: Model<Held, RegisterAction> = {
 export type UpdateAction =
   | RegisterAction
   /** `result`: whether it was set. */
-  | { readonly kind: 'set-if-missing'; readonly value: Held; readonly result: boolean | undefined }
+  | { readonly kind: 'set-if-missing'; readonly value: KeyValue; readonly result: boolean | undefined }
   /** `result`: whether the value equalled `expected` and was replaced. */
   | {
       readonly kind: 'compare-and-set';
-      readonly expected: Held;
-      readonly value: Held;
+      readonly expected: KeyValue;
+      readonly value: KeyValue;
       readonly result: boolean | undefined;
     }
   /**
@@ -70,7 +70,7 @@ export type UpdateAction =
    */
   | { readonly kind: 'increment'; readonly by: number; readonly result: number | undefined };
 
-export const UPDATES: Model<Held, UpdateAction> = {
+export const UPDATES: Model<KeyValue, UpdateAction> = {
   initial: null,
   step(state, action) {
     switch (action.kind) {
@@ -92,38 +92,38 @@ export const UPDATES: Model<Held, UpdateAction> = {
   text(action) {
     switch (action.kind) {
       case 'set-if-missing':
-        return `set-if-missing ${heldText(action.value)}${answerText(action.result)}`;
+        return `set-if-missing ${formatValue(action.value)}${formatResult(action.result)}`;
       case 'compare-and-set':
-        return `compare-and-set ${heldText(action.expected)} to ${heldText(action.value)}${answerText(action.result)}`;
+        return `compare-and-set ${formatValue(action.expected)} to ${formatValue(action.value)}${formatResult(action.result)}`;
       case 'increment':
-        return `increment by ${action.by}${answerText(action.result)}`;
+        return `increment by ${action.by}${formatResult(action.result)}`;
       default:
-        return registerText(action);
+        return formatRegisterAction(action);
     }
   },
 };
 
 function conditional(
-  state: Held,
+  state: KeyValue,
   holds: boolean,
-  value: Held,
+  value: KeyValue,
   result: boolean | undefined,
-): Held | undefined {
+): KeyValue | undefined {
   if (result !== undefined && result !== holds) return undefined;
   return holds ? value : state;
 }
 
-function registerText(action: RegisterAction): string {
-  if (action.kind === 'read') return `read ${heldText(action.value)}`;
-  return action.kind === 'write' ? `write ${heldText(action.value)}` : 'delete';
+function formatRegisterAction(action: RegisterAction): string {
+  if (action.kind === 'read') return `read ${formatValue(action.value)}`;
+  return action.kind === 'write' ? `write ${formatValue(action.value)}` : 'delete';
 }
 
-function answerText(result: boolean | number | undefined): string {
+function formatResult(result: boolean | number | undefined): string {
   if (result === undefined) return '';
   if (typeof result === 'number') return `, returned ${result}`;
   return result ? ', applied' : ', rejected';
 }
 
-export function heldText(value: Held): string {
+export function formatValue(value: KeyValue): string {
   return value === null ? 'nothing' : String(value);
 }

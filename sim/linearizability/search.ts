@@ -27,8 +27,8 @@
  * A search that reaches its limits returns `unknown`.
  */
 
-import { Configurations, TakenSet } from './configurations.ts';
-import type { Held, Model } from './model.ts';
+import { Configurations, LinearizedSet } from './configurations.ts';
+import type { KeyValue, Model } from './model.ts';
 import { Timeline } from './timeline.ts';
 
 /** A client operation. A precedes B in real time if and only if `A.return < B.invoke`. */
@@ -66,7 +66,7 @@ export interface SearchResult {
 /**
  * Searches for a linearization of one key's `operations` that `model` accepts. The input may be in any order.
  */
-export function search<S extends Held, A>(
+export function search<S extends KeyValue, A>(
   model: Model<S, A>,
   operations: readonly Operation<A>[],
   limits: SearchLimits = SEARCH_LIMITS_DEFAULT,
@@ -85,7 +85,7 @@ interface Frame<S> {
   readonly mark: number;
 }
 
-class Search<S extends Held, A> {
+class Search<S extends KeyValue, A> {
   readonly #model: Model<S, A>;
   readonly #limits: SearchLimits;
   readonly #operations: readonly Operation<A>[];
@@ -94,10 +94,10 @@ class Search<S extends Held, A> {
   readonly #isRead: Uint8Array;
   readonly #returning: number;
   /** For each bit, an id shared by all identical operations; -1 if the operation is unique. */
-  readonly #twinsOf: Int32Array;
-  readonly #line: Timeline;
-  readonly #taken: TakenSet;
-  readonly #known = new Configurations();
+  readonly #duplicatesOf: Int32Array;
+  readonly #timeline: Timeline;
+  readonly #linearized: LinearizedSet;
+  readonly #visited = new Configurations();
   /** The linearized calls, in order. */
   readonly #trail: number[] = [];
   readonly #frames: Frame<S>[] = [];
@@ -128,28 +128,28 @@ class Search<S extends Held, A> {
     this.#ofBit = [...returning, ...lost];
     this.#returning = returning.length;
     this.#isRead = Uint8Array.from(this.#ofBit, (i) => (model.isRead(operations[i]!.action) ? 1 : 0));
-    this.#twinsOf = new Int32Array(this.#ofBit.length).fill(-1);
-    this.#line = new Timeline(
+    this.#duplicatesOf = new Int32Array(this.#ofBit.length).fill(-1);
+    this.#timeline = new Timeline(
       this.#ofBit.map((i) => operations[i]!),
       returning.length,
     );
-    this.#taken = new TakenSet(returning.length, lost.length);
+    this.#linearized = new LinearizedSet(returning.length, lost.length);
     this.#valueOf = new Int32Array(this.#ofBit.length);
     this.#readsLeft = new Int32Array(this.#ofBit.length + 1);
     this.#writesLeft = new Int32Array(this.#ofBit.length + 1);
-    this.#findTwins();
+    this.#findDuplicates();
     if (model.registerValue !== undefined) this.#countValues(model.registerValue);
   }
 
-  #findTwins(): void {
+  #findDuplicates(): void {
     const first = new Map<string, number>();
     // Completed register operations have their own pruning rules.
     const from = this.#model.registerValue === undefined ? 0 : this.#returning;
     for (let bit = from; bit < this.#ofBit.length; bit++) {
       const text = this.#model.text(this.#actionOf(bit));
-      const twin = first.get(text);
-      if (twin === undefined) first.set(text, bit);
-      else this.#twinsOf[bit] = this.#twinsOf[twin] = twin;
+      const duplicate = first.get(text);
+      if (duplicate === undefined) first.set(text, bit);
+      else this.#duplicatesOf[bit] = this.#duplicatesOf[duplicate] = duplicate;
     }
   }
 
@@ -157,14 +157,14 @@ class Search<S extends Held, A> {
    * Returns true if an identical candidate returns earlier, or returns at the same time and was called
    * earlier.
    */
-  #hasUrgentTwin(bit: number): boolean {
-    const twins = this.#twinsOf[bit]!;
-    if (twins < 0) return false;
-    const line = this.#line;
+  #hasEarlierDuplicate(bit: number): boolean {
+    const group = this.#duplicatesOf[bit]!;
+    if (group < 0) return false;
+    const timeline = this.#timeline;
     const end = this.#returnOf(bit);
-    for (let entry = line.next(0); line.isCall(entry); entry = line.next(entry)) {
-      const other = line.bitOf(entry);
-      if (this.#twinsOf[other] !== twins) continue;
+    for (let entry = timeline.next(0); timeline.isCall(entry); entry = timeline.next(entry)) {
+      const other = timeline.bitOf(entry);
+      if (this.#duplicatesOf[other] !== group) continue;
       const otherEnd = this.#returnOf(other);
       if (otherEnd < end || (otherEnd === end && other < bit)) return true;
     }
@@ -188,19 +188,19 @@ class Search<S extends Held, A> {
   }
 
   run(): SearchResult {
-    const line = this.#line;
-    this.#settle();
-    let entry = line.next(0);
-    while (line.returnsLeft > 0) {
+    const timeline = this.#timeline;
+    this.#linearizeForced();
+    let entry = timeline.next(0);
+    while (timeline.returnsLeft > 0) {
       if (this.#steps++ >= this.#limits.stepsMax || this.#isFull()) return this.#result('unknown');
-      if (line.isCall(entry)) {
-        entry = this.#take(entry) ? line.next(0) : line.next(entry);
+      if (timeline.isCall(entry)) {
+        entry = this.#tryLinearize(entry) ? timeline.next(0) : timeline.next(entry);
         continue;
       }
       const frame = this.#frames.pop();
       if (frame === undefined) return this.#result('violated');
-      this.#goBack(frame);
-      entry = line.next(frame.entry);
+      this.#backtrack(frame);
+      entry = timeline.next(frame.entry);
     }
     return this.#result('linearizable');
   }
@@ -209,8 +209,8 @@ class Search<S extends Held, A> {
    * Linearizes a call next. Returns false if the model rejects it, it is pruned, or the configuration was
    * already visited.
    */
-  #take(call: number): boolean {
-    const bit = this.#line.bitOf(call);
+  #tryLinearize(call: number): boolean {
+    const bit = this.#timeline.bitOf(call);
     // Matching reads are already linearized, so this one does not match.
     if (this.#isRead[bit] === 1) return false;
     const isLost = bit >= this.#returning;
@@ -221,58 +221,58 @@ class Search<S extends Held, A> {
       if (isLost && this.#readsLeft[value] === 0) return false;
     }
     const state = this.#model.step(this.#state, this.#actionOf(bit));
-    if (state === undefined || this.#hasUrgentTwin(bit)) return false;
+    if (state === undefined || this.#hasEarlierDuplicate(bit)) return false;
     const frame = { entry: call, state: this.#state, valueNow: this.#valueNow, mark: this.#trail.length };
-    if (isRegister && this.#readsLeft[value]! > 0) this.#takeDead();
+    if (isRegister && this.#readsLeft[value]! > 0) this.#linearizeDeadWrites();
     this.#lift(call);
     this.#state = state;
     this.#valueNow = value;
     const before = this.#trail.length;
-    this.#settle();
+    this.#linearizeForced();
     const isSeen = this.#trail.length > before;
     if ((isSeen || !isLost || !isRegister) && !this.#isDeadEnd() && this.#enter()) {
       this.#frames.push(frame);
       return true;
     }
-    this.#goBack(frame);
+    this.#backtrack(frame);
     return false;
   }
 
-  #goBack(frame: Frame<S>): void {
+  #backtrack(frame: Frame<S>): void {
     while (this.#trail.length > frame.mark) this.#putBack(this.#trail.pop()!);
     this.#state = frame.state;
     this.#valueNow = frame.valueNow;
   }
 
   /** Linearizes the operations that need no choice: matching reads and dead writes. */
-  #settle(): void {
-    const line = this.#line;
-    for (let entry = line.next(0); line.isCall(entry); entry = line.next(entry)) {
+  #linearizeForced(): void {
+    const timeline = this.#timeline;
+    for (let entry = timeline.next(0); timeline.isCall(entry); entry = timeline.next(entry)) {
       this.#steps++;
-      const bit = line.bitOf(entry);
+      const bit = timeline.bitOf(entry);
       if (this.#isRead[bit] === 0) continue;
       if (this.#model.step(this.#state, this.#actionOf(bit)) === undefined) continue;
       this.#lift(entry);
       // The next entry may have been its return, which is now lifted too, so continue from the previous
       // entry.
-      entry = line.previous(entry);
+      entry = timeline.previous(entry);
     }
     if (this.#model.registerValue === undefined || this.#valueNow === DEAD) return;
     if (this.#readsLeft[this.#valueNow]! > 0) return;
     this.#valueNow = DEAD;
-    this.#takeDead();
+    this.#linearizeDeadWrites();
   }
 
   /** Linearizes all candidate completed writes whose values no remaining read returns. */
-  #takeDead(): void {
-    const line = this.#line;
-    for (let entry = line.next(0); line.isCall(entry); entry = line.next(entry)) {
+  #linearizeDeadWrites(): void {
+    const timeline = this.#timeline;
+    for (let entry = timeline.next(0); timeline.isCall(entry); entry = timeline.next(entry)) {
       this.#steps++;
-      const bit = line.bitOf(entry);
+      const bit = timeline.bitOf(entry);
       if (this.#isRead[bit] === 1 || bit >= this.#returning) continue;
       if (this.#readsLeft[this.#valueOf[bit]!]! > 0) continue;
       this.#lift(entry);
-      entry = line.previous(entry);
+      entry = timeline.previous(entry);
     }
   }
 
@@ -281,7 +281,7 @@ class Search<S extends Held, A> {
     const mayFitLater = this.#model.mayFitLater?.(this.#state);
     if (mayFitLater === undefined) return false;
     for (let bit = 0; bit < this.#returning; bit++) {
-      if (!this.#taken.has(bit) && !mayFitLater(this.#actionOf(bit))) return true;
+      if (!this.#linearized.has(bit) && !mayFitLater(this.#actionOf(bit))) return true;
     }
     return false;
   }
@@ -289,7 +289,7 @@ class Search<S extends Held, A> {
   /** Memoizes the configuration. Returns false if it was already visited. */
   #enter(): boolean {
     const isRegister = this.#model.registerValue !== undefined;
-    return this.#known.enter(this.#taken, isRegister ? this.#valueNow : this.#state);
+    return this.#visited.enter(this.#linearized, isRegister ? this.#valueNow : this.#state);
   }
 
   #actionOf(bit: number): A {
@@ -297,17 +297,17 @@ class Search<S extends Held, A> {
   }
 
   #lift(call: number): void {
-    const bit = this.#line.bitOf(call);
-    this.#line.lift(call);
-    this.#taken.add(bit);
+    const bit = this.#timeline.bitOf(call);
+    this.#timeline.lift(call);
+    this.#linearized.add(bit);
     this.#trail.push(call);
     this.#count(bit, -1);
   }
 
   #putBack(call: number): void {
-    const bit = this.#line.bitOf(call);
-    this.#line.putBack(call);
-    this.#taken.remove(bit);
+    const bit = this.#timeline.bitOf(call);
+    this.#timeline.putBack(call);
+    this.#linearized.remove(bit);
     this.#count(bit, 1);
   }
 
@@ -319,15 +319,15 @@ class Search<S extends Held, A> {
 
   #isFull(): boolean {
     const { configurationsMax, setBytesMax } = this.#limits;
-    return this.#known.count >= configurationsMax || this.#known.setBytes >= setBytesMax;
+    return this.#visited.count >= configurationsMax || this.#visited.setBytes >= setBytesMax;
   }
 
   #result(verdict: SearchResult['verdict']): SearchResult {
     return {
       verdict,
       order:
-        verdict === 'linearizable' ? this.#trail.map((call) => this.#ofBit[this.#line.bitOf(call)]!) : [],
-      configurations: this.#known.count,
+        verdict === 'linearizable' ? this.#trail.map((call) => this.#ofBit[this.#timeline.bitOf(call)]!) : [],
+      configurations: this.#visited.count,
       steps: this.#steps,
     };
   }

@@ -1,16 +1,16 @@
 /** Mutants of the client. */
 
-import type { PlantedBug } from './mutant.ts';
+import type { Mutant } from './mutant.ts';
 
-export const CLIENT_BUGS: readonly PlantedBug[] = [
+export const CLIENT_MUTANTS: readonly Mutant[] = [
   {
     name: 'lock-taken-over',
-    bug: 'a lock is acquired even if another client holds it',
+    description: 'a lock is acquired even if another client holds it',
     patches: [
       {
         file: 'client/lock.ts',
-        sound: "{ key, word: 'ABSENT' }",
-        broken: "{ key, word: 'GET' }",
+        original: "{ key, word: 'ABSENT' }",
+        mutated: "{ key, word: 'GET' }",
       },
     ],
   },

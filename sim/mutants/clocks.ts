@@ -1,16 +1,16 @@
 /** Mutants of the recovery from wrong clocks (`docs/internals/clocks.md`). */
 
-import type { PlantedBug } from './mutant.ts';
+import type { Mutant } from './mutant.ts';
 
-export const CLOCK_BUGS: readonly PlantedBug[] = [
+export const CLOCK_MUTANTS: readonly Mutant[] = [
   {
     name: 'clock-never-recovers',
-    bug: 'after a fast clock is corrected, writes are rejected for as long as it was ahead',
+    description: 'after a fast clock is corrected, writes are rejected for as long as it was ahead',
     patches: [
       {
         file: 'src/node/clocks/clock-recovery.ts',
-        sound: 'if (now - this.#behindSince < patienceMs || this.olderMember !== undefined) return;',
-        broken: 'return;',
+        original: 'if (now - this.#behindSince < raiseDelayMs || this.olderMember !== undefined) return;',
+        mutated: 'return;',
       },
     ],
   },

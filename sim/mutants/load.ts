@@ -1,58 +1,60 @@
 /**
  * Loads mutated modules alongside the original ones, in the same process.
  *
- * A module whose URL ends in `?bug=NAME` passes that suffix on to each import that the mutant patches,
+ * A module whose URL ends in `?mutant=NAME` passes that suffix on to each import that the mutant patches,
  * directly or transitively. Patches are applied at load time. All other modules are shared with the original
  * code, so error classes are the same on both sides and a mutant loads quickly.
  */
 
 import { readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
-import { AGREEMENT_BUGS } from './agreement.ts';
-import { CLIENT_BUGS } from './client.ts';
-import { CLOCK_BUGS } from './clocks.ts';
-import { COLLECTION_BUGS } from './collections.ts';
-import { COMMAND_BUGS } from './commands.ts';
-import { ENGINE_BUGS } from './engine.ts';
-import { HINT_BUGS } from './hints.ts';
-import { MEMBER_BUGS } from './members.ts';
-import type { PlantedBug } from './mutant.ts';
-import { PUBSUB_BUGS } from './pubsub.ts';
-import { REPAIR_BUGS } from './repair.ts';
-import { REPLICA_BUGS } from './replica.ts';
-import { REQUEST_BUGS } from './requests.ts';
-import { SIBLING_BUGS } from './siblings.ts';
-import { STRICT_BUGS } from './strict.ts';
-import { TRACKING_BUGS } from './tracking.ts';
-import { USER_BUGS } from './users.ts';
+import { AGREEMENT_MUTANTS } from './agreement.ts';
+import { CLIENT_MUTANTS } from './client.ts';
+import { CLOCK_MUTANTS } from './clocks.ts';
+import { COLLECTION_MUTANTS } from './collections.ts';
+import { COMMAND_MUTANTS } from './commands.ts';
+import { ENGINE_MUTANTS } from './engine.ts';
+import { HINT_MUTANTS } from './hints.ts';
+import { TOPOLOGY_MUTANTS } from './members.ts';
+import type { Mutant } from './mutant.ts';
+import { PUBSUB_MUTANTS } from './pubsub.ts';
+import { REPAIR_MUTANTS } from './repair.ts';
+import { REPLICA_MUTANTS } from './replica.ts';
+import { REQUEST_MUTANTS } from './requests.ts';
+import { SIBLING_MUTANTS } from './siblings.ts';
+import { CONSENSUS_MUTANTS } from './strict.ts';
+import { TRACKING_MUTANTS } from './tracking.ts';
+import { USER_MUTANTS } from './users.ts';
 
-export const PLANTED_BUGS: readonly PlantedBug[] = [
-  ...REPLICA_BUGS,
-  ...REQUEST_BUGS,
-  ...SIBLING_BUGS,
-  ...COLLECTION_BUGS,
-  ...STRICT_BUGS,
-  ...HINT_BUGS,
-  ...REPAIR_BUGS,
-  ...MEMBER_BUGS,
-  ...PUBSUB_BUGS,
-  ...TRACKING_BUGS,
-  ...USER_BUGS,
-  ...AGREEMENT_BUGS,
-  ...ENGINE_BUGS,
-  ...CLIENT_BUGS,
-  ...CLOCK_BUGS,
-  ...COMMAND_BUGS,
+export const MUTANTS: readonly Mutant[] = [
+  ...REPLICA_MUTANTS,
+  ...REQUEST_MUTANTS,
+  ...SIBLING_MUTANTS,
+  ...COLLECTION_MUTANTS,
+  ...CONSENSUS_MUTANTS,
+  ...HINT_MUTANTS,
+  ...REPAIR_MUTANTS,
+  ...TOPOLOGY_MUTANTS,
+  ...PUBSUB_MUTANTS,
+  ...TRACKING_MUTANTS,
+  ...USER_MUTANTS,
+  ...AGREEMENT_MUTANTS,
+  ...ENGINE_MUTANTS,
+  ...CLIENT_MUTANTS,
+  ...CLOCK_MUTANTS,
+  ...COMMAND_MUTANTS,
 ];
 
 const root = new URL('../../', import.meta.url).href;
-const mark = '?bug=';
+const mutantQuery = '?bug=';
 
 /** @throws Error if no mutant has this name */
-export function bugNamed(name: string): PlantedBug {
-  const found = PLANTED_BUGS.find((bug) => bug.name === name);
+export function mutantNamed(name: string): Mutant {
+  const found = MUTANTS.find((mutant) => mutant.name === name);
   if (found !== undefined) return found;
-  throw new Error(`unknown mutant ${name}; known mutants: ${PLANTED_BUGS.map((bug) => bug.name).join(', ')}`);
+  throw new Error(
+    `unknown mutant ${name}; known mutants: ${MUTANTS.map((mutant) => mutant.name).join(', ')}`,
+  );
 }
 
 /**
@@ -60,21 +62,21 @@ export function bugNamed(name: string): PlantedBug {
  * @param file relative to the project root
  * @throws Error if a patch does not apply
  */
-export function plant({ name, patches }: PlantedBug, file: string, source: string): string {
-  let planted = source;
-  for (const { file: patched, sound, broken } of patches) {
+export function applyMutant({ name, patches }: Mutant, file: string, source: string): string {
+  let patchedSource = source;
+  for (const { file: patched, original, mutated } of patches) {
     if (patched !== file) continue;
-    const [before, after, ...more] = planted.split(sound);
+    const [before, after, ...more] = patchedSource.split(original);
     if (after === undefined || more.length > 0) {
       const found = after === undefined ? 'was not found' : `occurs ${more.length + 1} times`;
       throw new Error(
         `mutant ${name} no longer applies to ${file}: the text it replaces ${found}. ` +
-          `Update its patch in sim/mutants/: ${sound}`,
+          `Update its patch in sim/mutants/: ${original}`,
       );
     }
-    planted = before + broken + after;
+    patchedSource = before + mutated + after;
   }
-  return planted;
+  return patchedSource;
 }
 
 /**
@@ -82,17 +84,17 @@ export function plant({ name, patches }: PlantedBug, file: string, source: strin
  * @param file relative to the project root
  * @throws Error if the mutant patches neither
  */
-export async function loadWithBug<Module>(name: string, file: string): Promise<Module> {
-  if (!isChanged(file, bugNamed(name)))
+export async function loadMutant<Module>(name: string, file: string): Promise<Module> {
+  if (!isAffected(file, mutantNamed(name)))
     throw new Error(`mutant ${name} patches neither ${file} nor its imports`);
-  return await import(root + file + mark + name);
+  return await import(root + file + mutantQuery + name);
 }
 
 /** Splits a URL into the project file and the mutant's name. */
-function partsOf(url = ''): { readonly file: string | undefined; readonly bug: string | undefined } {
-  const [path, bug] = url.split(mark);
+function partsOf(url = ''): { readonly file: string | undefined; readonly mutant: string | undefined } {
+  const [path, mutant] = url.split(mutantQuery);
   const isOurs = path!.startsWith(root) && !path!.includes('/node_modules/');
-  return { file: isOurs ? path!.slice(root.length) : undefined, bug };
+  return { file: isOurs ? path!.slice(root.length) : undefined, mutant };
 }
 
 /** Matches relative imports and re-exports, except type-only ones. */
@@ -114,13 +116,13 @@ function importsOf(file: string): readonly string[] {
 const changed = new Map<string, boolean>();
 
 /** Returns true if the mutant patches the file or one of its transitive imports. */
-function isChanged(file: string, bug: PlantedBug): boolean {
-  const id = `${bug.name} ${file}`;
+function isAffected(file: string, mutant: Mutant): boolean {
+  const id = `${mutant.name} ${file}`;
   let found = changed.get(id);
   if (found === undefined) {
     found =
-      bug.patches.some((patch) => patch.file === file) ||
-      importsOf(file).some((other) => isChanged(other, bug));
+      mutant.patches.some((patch) => patch.file === file) ||
+      importsOf(file).some((other) => isAffected(other, mutant));
     changed.set(id, found);
   }
   return found;
@@ -129,15 +131,17 @@ function isChanged(file: string, bug: PlantedBug): boolean {
 registerHooks({
   resolve(specifier, context, nextResolve) {
     const resolved = nextResolve(specifier, context);
-    const { bug } = partsOf(context.parentURL);
+    const { mutant } = partsOf(context.parentURL);
     const child = partsOf(resolved.url);
-    if (bug === undefined || child.file === undefined || child.bug !== undefined) return resolved;
-    return isChanged(child.file, bugNamed(bug)) ? { ...resolved, url: resolved.url + mark + bug } : resolved;
+    if (mutant === undefined || child.file === undefined || child.mutant !== undefined) return resolved;
+    return isAffected(child.file, mutantNamed(mutant))
+      ? { ...resolved, url: resolved.url + mutantQuery + mutant }
+      : resolved;
   },
   load(url, context, nextLoad) {
     const loaded = nextLoad(url, context);
-    const { file, bug } = partsOf(url);
-    if (file === undefined || bug === undefined) return loaded;
-    return { ...loaded, source: plant(bugNamed(bug), file, String(loaded.source)) };
+    const { file, mutant } = partsOf(url);
+    if (file === undefined || mutant === undefined) return loaded;
+    return { ...loaded, source: applyMutant(mutantNamed(mutant), file, String(loaded.source)) };
   },
 });

@@ -1,56 +1,58 @@
 /** Mutants of topology changes: rebalancing, voting on epochs, and joint quorums. */
 
-import { NOT_LED, type PlantedBug } from './mutant.ts';
+import { DISABLE_CONSENSUS, type Mutant } from './mutant.ts';
 
-export const MEMBER_BUGS: readonly PlantedBug[] = [
+export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
   {
     name: 'joint-write-one-list',
-    bug: 'during a topology change, a write waits for a quorum of only the replica set that serves reads',
+    description:
+      'during a topology change, a write waits for a quorum of only the replica set that serves reads',
     patches: [
-      NOT_LED,
+      DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        sound: 'quorumOf(w, plan.otherLength)',
-        broken: '0',
+        original: 'quorumOf(w, plan.otherLength)',
+        mutated: '0',
       },
     ],
   },
   {
     name: 'joint-repair-one-list',
-    bug: 'during a topology change, a linearizable read returns once only one replica set holds its result',
+    description:
+      'during a topology change, a linearizable read returns once only one replica set holds its result',
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
-        sound: 'this.#second = isJoint ? secondListOf(this.#plan) : undefined;',
-        broken: 'this.#second = undefined;',
+        original: 'this.#second = isJoint ? secondReplicaSetOf(this.#plan) : undefined;',
+        mutated: 'this.#second = undefined;',
       },
     ],
   },
   {
     name: 'flight-not-replanned',
-    bug: 'an in-flight request keeps using the replica set of an old epoch',
+    description: 'an in-flight request keeps using the replica set of an old epoch',
     patches: [
-      NOT_LED,
+      DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
-        sound: 'if (hasSameLists(plan, this.#plan)) {',
-        broken: 'if (true) {',
+        original: 'if (hasSameReplicaSets(plan, this.#plan)) {',
+        mutated: 'if (true) {',
       },
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        sound: 'const isSame = hasSameLists(plan, this.#tracker.plan);',
-        broken: 'const isSame = true;',
+        original: 'const isSame = hasSameReplicaSets(plan, this.#tracker.plan);',
+        mutated: 'const isSame = true;',
       },
     ],
   },
   {
     name: 'read-old-owners',
-    bug: 'reads use the old replicas although some nodes may write only to the new ones',
+    description: 'reads use the old replicas although some nodes may write only to the new ones',
     patches: [
       {
         file: 'src/coordinator/plan.ts',
-        sound: 'const { phase, read, other } = topology;',
-        broken: `const { phase } = topology;
+        original: 'const { phase, read, other } = topology;',
+        mutated: `const { phase } = topology;
     const [read, other] =
       phase === 'switch' ? [topology.other, topology.read] : [topology.read, topology.other];`,
       },
@@ -58,77 +60,78 @@ export const MEMBER_BUGS: readonly PlantedBug[] = [
   },
   {
     name: 'copy-from-one',
-    bug: 'a node that gains a partition copies it from one old replica instead of all',
+    description: 'a node that gains a partition copies it from one old replica instead of all',
     patches: [
       {
         file: 'src/node/recovery/rebuild.ts',
-        sound: 'owners: peers,',
-        broken: 'owners: peers.slice(0, 1),',
+        original: 'owners: peers,',
+        mutated: 'owners: peers.slice(0, 1),',
       },
     ],
   },
   {
     name: 'copy-before-all-know',
-    bug: 'a node that gains a partition starts copying before all members send it their writes',
+    description: 'a node that gains a partition starts copying before all members send it their writes',
     patches: [
       {
         file: 'src/node/recovery/rebuild.ts',
-        sound: '&& doAllKnowEpoch(this.#context);',
-        broken: ';',
+        original: '&& doAllKnowEpoch(this.#context);',
+        mutated: ';',
       },
     ],
   },
   {
     name: 'stray-dropped-early',
-    bug: 'orphaned rows are dropped before their replicas are proven to hold them',
+    description: 'orphaned rows are dropped before their replicas are proven to hold them',
     patches: [
       {
         file: 'src/node/rebalancing/orphaned-rows.ts',
-        sound: 'return doAllKnowEpoch(this.#context);',
-        broken: 'return true;',
+        original: 'return doAllKnowEpoch(this.#context);',
+        mutated: 'return true;',
       },
       {
         file: 'src/node/rebalancing/orphaned-rows.ts',
-        sound: 'this.#found.add(partition);',
-        broken: 'this.#found.add(partition); return this.#forgetHorizon(work);',
+        original: 'this.#found.add(partition);',
+        mutated: 'this.#found.add(partition); return this.#forgetHorizon(cleanup);',
       },
     ],
   },
   {
     name: 'epoch-skips-adoption',
-    bug: 'the next epoch is proposed before every member has adopted the current one',
+    description: 'the next epoch is proposed before every member has adopted the current one',
     patches: [
       {
         file: 'src/node/topology/topology-driver.ts',
-        sound: 'if (this.#areSettled) return true;',
-        broken: 'return true;',
+        original: 'if (this.#areSettled) return true;',
+        mutated: 'return true;',
       },
       {
         file: 'src/node/topology/topology-driver.ts',
-        sound: "if (topology.phase !== 'steady' && (this.#areSettled || this.#isInVain(topology))) {",
-        broken: "if (topology.phase !== 'steady') {",
+        original: "if (topology.phase !== 'steady' && (this.#areSettled || this.#cannotFinish(topology))) {",
+        mutated: "if (topology.phase !== 'steady') {",
       },
     ],
   },
   {
     name: 'epoch-majority-of-next',
-    bug: 'an epoch is chosen by a majority of its own voters instead of the current ones',
+    description: 'an epoch is chosen by a majority of its own voters instead of the current ones',
     patches: [
       {
         file: 'src/node/topology/topology-driver.ts',
-        sound: 'const acceptors = topology.voters.map(',
-        broken: 'const acceptors = next.voters.map(',
+        original: 'const acceptors = topology.voters.map(',
+        mutated: 'const acceptors = next.voters.map(',
       },
     ],
   },
   {
     name: 'leaver-goes-at-once',
-    bug: 'a decommissioned member exits before its peers learn that it has left',
+    description: 'a decommissioned member exits before its peers learn that it has left',
     patches: [
       {
         file: 'src/node/topology/graceful-leave.ts',
-        sound: 'return now - this.#shownAt >= goodbyeMs || this.#unaware(topology, true).length === 0;',
-        broken: 'return true;',
+        original:
+          'return now - this.#announcedAt >= leaveTimeoutMs || this.#unconfirmed(topology, true).length === 0;',
+        mutated: 'return true;',
       },
     ],
   },

@@ -5,10 +5,10 @@
  * The product contains no mutant code. `load.ts` patches the source at load time.
  */
 
-export interface PlantedBug {
+export interface Mutant {
   readonly name: string;
   /** One sentence that describes the bug. */
-  readonly bug: string;
+  readonly description: string;
   readonly patches: readonly Patch[];
 }
 
@@ -16,17 +16,17 @@ export interface Patch {
   /** Path relative to the project root. */
   readonly file: string;
   /** The text to replace. It must occur exactly once in the file. */
-  readonly sound: string;
+  readonly original: string;
   /** The replacement. Types are stripped, not checked. */
-  readonly broken: string;
+  readonly mutated: string;
 }
 
 /**
  * Sends linearizable keys down the leaderless quorum path that strict siblings use, so that they expose bugs
  * in that path.
  */
-export const NOT_LED: Patch = {
+export const DISABLE_CONSENSUS: Patch = {
   file: 'src/node/consensus/slot-consensus.ts',
-  sound: 'if (!isSerial(policy, this.#context.n)) return false;',
-  broken: 'return false;',
+  original: 'if (!isLinearizablePolicy(policy, this.#context.n)) return false;',
+  mutated: 'return false;',
 };

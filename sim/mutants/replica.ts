@@ -1,147 +1,161 @@
 /** Mutants of a single replica: its rows, clock, disk and frames. */
 
-import type { PlantedBug } from './mutant.ts';
+import type { Mutant } from './mutant.ts';
 
-export const REPLICA_BUGS: readonly PlantedBug[] = [
+export const REPLICA_MUTANTS: readonly Mutant[] = [
   {
     name: 'ack-before-commit',
-    bug: 'a replica acknowledges before the row is durable',
+    description: 'a replica acknowledges before the row is durable',
     patches: [
       {
         file: 'src/replica/replica.ts',
-        sound: '#await(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void {',
-        broken: '#await(writeBatch, waiter) { return waiter?.stored(undefined);',
+        original: '#await(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void {',
+        mutated: '#await(writeBatch, waiter) { return waiter?.stored(undefined);',
       },
     ],
   },
   {
     name: 'merge-last-arrival',
-    bug: 'the row that arrives last wins, regardless of its timestamp',
+    description: 'the row that arrives last wins, regardless of its timestamp',
     patches: [
       {
         file: 'src/replica/replica.ts',
-        sound: '#merged(rowKey: RowKey, old: Row | undefined, row: Row): Row {',
-        broken: '#merged(rowKey, old, row) { return row;',
+        original: '#merged(rowKey: RowKey, old: Row | undefined, row: Row): Row {',
+        mutated: '#merged(rowKey, old, row) { return row;',
       },
     ],
   },
   {
     name: 'floor-forgotten',
-    bug: 'rows written before a flush become visible if they arrive after it',
+    description: 'rows written before a flush become visible if they arrive after it',
     patches: [
       {
         file: 'src/replica/replica.ts',
-        sound: 'return this.flushes.changes > 0 && compareRowStamp(row, this.flushes.of(rowKey)) <= 0;',
-        broken: 'return false;',
+        original:
+          'return this.flushes.changes > 0 && compareRowTimestamp(row, this.flushes.of(rowKey)) <= 0;',
+        mutated: 'return false;',
       },
       {
         file: 'src/replica/replica.ts',
-        sound: 'out.local(undefined, this.flushes.of(rowKey), undefined);',
-        broken: 'out.local(undefined, STAMP_NONE, undefined);',
+        original: 'out.local(undefined, this.flushes.of(rowKey), undefined);',
+        mutated: 'out.local(undefined, TIMESTAMP_NONE, undefined);',
       },
     ],
   },
   {
     name: 'damaged-row-served',
-    bug: 'a row is read without verifying its checksum',
+    description: 'a row is read without verifying its checksum',
     patches: [
-      { file: 'src/replica/replica.ts', sound: 'if (!isRowIntact(rowKey, row)) {', broken: 'if (false) {' },
+      {
+        file: 'src/replica/replica.ts',
+        original: 'if (!isRowIntact(rowKey, row)) {',
+        mutated: 'if (false) {',
+      },
     ],
   },
   {
     name: 'amnesiac-answers',
-    bug: 'a node that lost its disk serves reads before it is rebuilt',
+    description: 'a node that lost its disk serves reads before it is rebuilt',
     patches: [
       {
         file: 'src/replica/partition-readiness.ts',
-        sound: 'this.isWhole = this.isFull && !this.#strictUnsure;',
-        broken: 'this.isWhole = true;',
+        original: 'this.servesAllReads = this.isFull && !this.#isUnverifiedForLinearizable;',
+        mutated: 'this.servesAllReads = true;',
       },
     ],
   },
   {
     name: 'dot-reused',
-    bug: 'the clock and the dot counter are reset on restart',
+    description: 'the clock and the dot counter are reset on restart',
     patches: [
       {
         file: 'src/node/shared/identity.ts',
-        sound: 'this.#counter = reserved + blocksOn * reservationSize;',
-        broken: 'this.#counter = 0;',
+        original: 'this.#counter = reserved + blocksSkipped * reservationSize;',
+        mutated: 'this.#counter = 0;',
       },
       {
         file: 'src/node/shared/identity.ts',
-        sound: 'this.hlc.observe(clock.mark.time, clock.mark.logical);',
-        broken: '',
+        original: 'this.hlc.observe(clock.mark.time, clock.mark.logical);',
+        mutated: '',
       },
     ],
   },
   {
     name: 'actor-kept-after-loss',
-    bug: 'a node restored from an old disk image keeps writing with its old actor id',
+    description: 'a node restored from an old disk image keeps writing with its old actor id',
     patches: [
       {
         file: 'src/node/shared/identity.ts',
-        sound: 'const blocksOn = reserved === 0 ? 0 :',
-        broken: 'const blocksOn = true ? 0 :',
+        original: 'const blocksSkipped = reserved === 0 ? 0 :',
+        mutated: 'const blocksSkipped = true ? 0 :',
       },
-      { file: 'src/node/recovery/disk-loss.ts', sound: 'identity.renew(this.#random);', broken: '' },
+      { file: 'src/node/recovery/disk-loss.ts', original: 'identity.renew(this.#random);', mutated: '' },
     ],
   },
   {
     name: 'hlc-not-observed',
-    bug: 'timestamps from other nodes do not advance the hybrid logical clock',
+    description: 'timestamps from other nodes do not advance the hybrid logical clock',
     patches: [
       {
         file: 'src/node/shared/context.ts',
-        sound: 'if (isTooFarAhead(context, stamp)) return;',
-        broken: 'return;',
+        original: 'if (isTooFarAhead(context, timestamp)) return;',
+        mutated: 'return;',
       },
     ],
   },
   {
     name: 'frame-unchecked',
-    bug: 'the checksums of frames and of the rows in them are not verified',
+    description: 'the checksums of frames and of the rows in them are not verified',
     patches: [
-      { file: 'src/node/frame-receiver.ts', sound: 'checkFrame(frame);', broken: '' },
+      { file: 'src/node/frame-receiver.ts', original: 'checkFrame(frame);', mutated: '' },
       {
         file: 'src/node/requests/peer-handler.ts',
-        sound: 'if (!isRowIntact(rowKey, row)) {',
-        broken: 'if (false) {',
+        original: 'if (!isRowIntact(rowKey, row)) {',
+        mutated: 'if (false) {',
       },
       {
         file: 'src/node/handoff/hint-handler.ts',
-        sound: 'if (!isRowIntact(rowKey, row)) {',
-        broken: 'if (false) {',
+        original: 'if (!isRowIntact(rowKey, row)) {',
+        mutated: 'if (false) {',
       },
     ],
   },
   {
     name: 'frame-sequence-unchecked',
-    bug: 'a duplicate or late frame is processed like any other',
+    description: 'a duplicate or late frame is processed like any other',
     patches: [
       {
         file: 'src/node/frame-receiver.ts',
-        sound: 'if (!link.frameOrder.take(frame)) {',
-        broken: 'if (!link.frameOrder.take(frame) && false) {',
+        original: 'if (!link.frameOrder.accept(frame)) {',
+        mutated: 'if (!link.frameOrder.accept(frame) && false) {',
       },
     ],
   },
   {
     name: 'earlier-run-counted',
-    bug: 'replies from before a peer restarted still count afterwards',
+    description: 'replies from before a peer restarted still count afterwards',
     patches: [
-      { file: 'src/node/frame-receiver.ts', sound: 'flights.peerReborn(link.member.id);', broken: '' },
-      { file: 'src/node/recovery/rebuild.ts', sound: 'return this.#told.has(peer);', broken: 'return true;' },
+      {
+        file: 'src/node/frame-receiver.ts',
+        original: 'inFlight.peerRestarted(link.member.id);',
+        mutated: '',
+      },
+      {
+        file: 'src/node/recovery/rebuild.ts',
+        original: 'return this.#answered.has(peer);',
+        mutated: 'return true;',
+      },
     ],
   },
   {
     name: 'unheard-acknowledged',
-    bug: 'a node acknowledges writes to a peer before that peer has reported what it knows of the disk',
+    description:
+      'a node acknowledges writes to a peer before that peer has reported what it knows of the disk',
     patches: [
       {
         file: 'src/node/shared/owed-stored.ts',
-        sound: 'if (error === undefined && this.#link.withheld !== undefined) {',
-        broken: 'if (false) {',
+        original: 'if (error === undefined && this.#link.withheld !== undefined) {',
+        mutated: 'if (false) {',
       },
     ],
   },

@@ -1,103 +1,104 @@
 /** Mutants of reads and writes: quorums, read repair and reported outcomes. */
 
-import { NOT_LED, type PlantedBug } from './mutant.ts';
+import { DISABLE_CONSENSUS, type Mutant } from './mutant.ts';
 
-export const REQUEST_BUGS: readonly PlantedBug[] = [
+export const REQUEST_MUTANTS: readonly Mutant[] = [
   {
     name: 'quorum-write-one-short',
-    bug: 'a write returns after W-1 acknowledgements',
+    description: 'a write returns after W-1 acknowledgements',
     patches: [
-      NOT_LED,
+      DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        sound: 'quorumOf(w, plan.replicas.length)',
-        broken: 'Math.max(1, quorumOf(w, plan.replicas.length) - 1)',
+        original: 'quorumOf(w, plan.replicas.length)',
+        mutated: 'Math.max(1, quorumOf(w, plan.replicas.length) - 1)',
       },
     ],
   },
   {
     name: 'quorum-read-one-short',
-    bug: 'a read returns after R-1 replies',
+    description: 'a read returns after R-1 replies',
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
-        sound: 'quorumOf(this.policy.r, plan.replicas.length)',
-        broken: 'Math.max(1, quorumOf(this.policy.r, plan.replicas.length) - 1)',
+        original: 'quorumOf(this.policy.r, plan.replicas.length)',
+        mutated: 'Math.max(1, quorumOf(this.policy.r, plan.replicas.length) - 1)',
       },
     ],
   },
   {
     name: 'guard-ignored',
-    bug: 'a replica accepts a conditional write although it holds a newer row than the update read',
+    description: 'a replica accepts a conditional write although it holds a newer row than the update read',
     patches: [
       {
         file: 'src/node/requests/batches/conditional-write-handler.ts',
-        sound: 'if (!isCovered(stamp, base, row)) return stamp;',
-        broken: '',
+        original: 'if (!isCovered(timestamp, base, row)) return timestamp;',
+        mutated: '',
       },
     ],
   },
   {
     name: 'strict-counts-hint',
-    bug: 'a write with a strict quorum counts acknowledgements from fallback nodes',
+    description: 'a write with a strict quorum counts acknowledgements from fallback nodes',
     patches: [
-      NOT_LED,
+      DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        sound: 'this.#sloppy = !policy.strict;',
-        broken: 'this.#sloppy = true;',
+        original: 'this.#sloppy = !policy.strict;',
+        mutated: 'this.#sloppy = true;',
       },
     ],
   },
   {
     name: 'repair-skipped',
-    bug: 'read repair is skipped',
+    description: 'read repair is skipped',
     patches: [
-      { file: 'src/node/requests/quorum/quorum-read.ts', sound: 'this.#repairAfter();', broken: '' },
+      { file: 'src/node/requests/quorum/quorum-read.ts', original: 'this.#repairAfter();', mutated: '' },
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
-        sound: 'if (isTooFarAhead(context, stamp)) return;',
-        broken: 'return;',
+        original: 'if (isTooFarAhead(context, timestamp)) return;',
+        mutated: 'return;',
       },
     ],
   },
   {
     name: 'repair-not-blocking',
-    bug: 'a linearizable read returns before its result is stored on enough replicas',
+    description: 'a linearizable read returns before its result is stored on enough replicas',
     patches: [
-      NOT_LED,
+      DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
-        sound: 'const linearizable = isLinearizable(this.policy, context.n) && !this.#mending;',
-        broken: 'const linearizable = false;',
+        original: 'const linearizable = hasStrictQuorumOverlap(this.policy, context.n) && !this.#isRepair;',
+        mutated: 'const linearizable = false;',
       },
     ],
   },
   {
     name: 'write-without-learning',
-    bug: 'a linearizable write does not first query the greatest timestamp',
+    description: 'a linearizable write does not first query the greatest timestamp',
     patches: [
-      NOT_LED,
+      DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        sound: 'const learn = !learned && isLinearizable(this.#policy, context.n);',
-        broken: 'const learn = false;',
+        original: 'const needsTimestampRead = !hasRead && hasStrictQuorumOverlap(this.#policy, context.n);',
+        mutated: 'const needsTimestampRead = false;',
       },
     ],
   },
   {
     name: 'fail-after-send',
-    bug: 'a write that was sent but missed its quorum is reported as not applied',
+    description: 'a write that was sent but missed its quorum is reported as not applied',
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        sound: 'return !this.#isShort(reachable, others);',
-        broken: 'return true;',
+        original: 'return !this.#failIfUnreachable(reachable, others);',
+        mutated: 'return true;',
       },
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        sound: 'for (const peer of this.#tracker.plan.targets) if (peer !== self) this.#sendTo(peer, row);',
-        broken: `for (const peer of this.#tracker.plan.targets) if (peer !== self) this.#sendTo(peer, row);
+        original:
+          'for (const peer of this.#tracker.plan.targets) if (peer !== self) this.#sendTo(peer, row);',
+        mutated: `for (const peer of this.#tracker.plan.targets) if (peer !== self) this.#sendTo(peer, row);
     if (this.#tracker.state === 'impossible') {
       const { waiting, needed } = this.#tracker;
       this.#answer(quorumError(this.#context, 'write', 1 + waiting.length, needed, 'fail'));
@@ -105,19 +106,19 @@ export const REQUEST_BUGS: readonly PlantedBug[] = [
       },
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        sound: "const outcome = nowhere ? 'fail' : 'unknown';",
-        broken: "const outcome = 'fail';",
+        original: "const outcome = isDefinite ? 'fail' : 'unknown';",
+        mutated: "const outcome = 'fail';",
       },
     ],
   },
   {
     name: 'shared-read-stale',
-    bug: 'a read joins an in-flight read that started in an earlier iteration',
+    description: 'a read joins an in-flight read that started in an earlier iteration',
     patches: [
       {
         file: 'src/node/requests/reads.ts',
-        sound: 'if (this.#shared.size > 0) this.#shared = new Map();',
-        broken: '',
+        original: 'if (this.#shared.size > 0) this.#shared = new Map();',
+        mutated: '',
       },
     ],
   },

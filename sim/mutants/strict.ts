@@ -1,222 +1,229 @@
 /** Mutants of per-slot consensus: ballots and consensus records. */
 
-import { NOT_LED, type PlantedBug } from './mutant.ts';
+import { DISABLE_CONSENSUS, type Mutant } from './mutant.ts';
 
-export const STRICT_BUGS: readonly PlantedBug[] = [
+export const CONSENSUS_MUTANTS: readonly Mutant[] = [
   {
     name: 'updates-not-led',
-    bug: 'linearizable updates use per-key quorums instead of a leader, regardless of other coordinators',
-    patches: [NOT_LED],
+    description:
+      'linearizable updates use per-key quorums instead of a leader, regardless of other coordinators',
+    patches: [DISABLE_CONSENSUS],
   },
   {
     name: 'record-applied-undecided',
-    bug: 'a replica applies a record when it accepts it, before it is committed',
+    description: 'a replica applies a record when it accepts it, before it is committed',
     patches: [
       {
         file: 'src/replica/redo-records.ts',
-        sound: 'this.#keep(slot, taken, waiter);',
-        broken: 'this.#keep(slot, taken, waiter); this.apply(slot, record, undefined);',
+        original: 'this.#persist(slot, accepted, waiter);',
+        mutated: 'this.#persist(slot, accepted, waiter); this.apply(slot, record, undefined);',
       },
     ],
   },
   {
     name: 'record-half-merged',
-    bug: 'a replica applies only the first row of a committed record',
+    description: 'a replica applies only the first row of a committed record',
     patches: [
       {
         file: 'src/replica/redo-records.ts',
-        sound: "for (const [rowKey, row] of record.rows) this.#replica.merge(rowKey, row, merged, 'sync');",
-        broken:
+        original:
+          "for (const [rowKey, row] of record.rows) this.#replica.merge(rowKey, row, merged, 'sync');",
+        mutated:
           "const [[rowKey, row]] = record.rows; for (const _ of record.rows) this.#replica.merge(rowKey, row, merged, 'sync');",
       },
     ],
   },
   {
     name: 'vote-while-forgetful',
-    bug: 'a replica that lost its disk promises ballots and accepts records before it is rebuilt',
+    description: 'a replica that lost its disk promises ballots and accepts records before it is rebuilt',
     patches: [
       {
         file: 'src/node/consensus/leadership.ts',
-        sound: 'plans.of(slot).selfIsTarget && readiness.mayAnswer(slot, true)',
-        broken: 'plans.of(slot).selfIsTarget',
+        original: 'plans.of(slot).selfIsTarget && readiness.mayServeRead(slot, true)',
+        mutated: 'plans.of(slot).selfIsTarget',
       },
     ],
   },
   {
     name: 'record-not-carried',
-    bug: 'a new leader ignores records that may already be committed',
+    description: 'a new leader ignores records that may already be committed',
     patches: [
       {
         file: 'src/node/consensus/leadership.ts',
-        sound: 'this.pending = found?.rows ?? noRows;',
-        broken: 'this.pending = noRows;',
+        original: 'this.pending = found?.rows ?? noRows;',
+        mutated: 'this.pending = noRows;',
       },
     ],
   },
   {
     name: 'ancestors-unnamed',
-    bug: 'records do not list their ancestors',
+    description: 'records do not list their ancestors',
     patches: [
       {
         file: 'src/node/consensus/leadership.ts',
-        sound: 'now - this.won.wonAt < ancestorsMs ? this.#ancestors : noRecords',
-        broken: 'noRecords',
+        original: 'now - this.won.wonAt < ancestorsMs ? this.#ancestors : noRecords',
+        mutated: 'noRecords',
       },
     ],
   },
   {
     name: 'late-refusal-awaited',
-    bug: 'a leader keeps waiting after one replica rejected a record that the others accepted later',
+    description: 'a leader keeps waiting after one replica rejected a record that the others accepted later',
     patches: [
       {
         file: 'src/node/consensus/accept-phase.ts',
-        sound: 'this.#decide();\n      else this.#check();',
-        broken: 'this.#decide();',
+        original: 'this.#commit();\n      else this.#checkProgress();',
+        mutated: 'this.#commit();',
       },
     ],
   },
   {
     name: 'void-record-believed',
-    bug: 'an abandoned record is treated as committed',
+    description: 'an abandoned record is treated as committed',
     patches: [
       {
         file: 'src/replica/redo-records.ts',
-        sound: "id.number <= last.number ? 'committed' : 'void'",
-        broken: "id.number <= last.number ? 'committed' : 'committed'",
+        original: "id.number <= last.number ? 'committed' : 'void'",
+        mutated: "id.number <= last.number ? 'committed' : 'committed'",
       },
     ],
   },
   {
     name: 'open-record-unread',
-    bug: 'a linearizable read ignores a committed record that is not applied yet',
+    description: 'a linearizable read ignores a committed record that is not applied yet',
     patches: [
       {
         file: 'src/replica/redo-records.ts',
-        sound: 'return state !== undefined && !state.isApplied && state.record.rows.has(rowKey);',
-        broken: 'return false;',
+        original: 'return state !== undefined && !state.isApplied && state.record.rows.has(rowKey);',
+        mutated: 'return false;',
       },
     ],
   },
   {
     name: 'record-below-promise',
-    bug: 'a replica accepts a record with a lower ballot than it promised',
+    description: 'a replica accepts a record with a lower ballot than it promised',
     patches: [
       {
         file: 'src/replica/redo-records.ts',
-        sound: "if (isBelow(record.ballot, this.promised(slot))) return 'outbid';",
-        broken: '',
+        original: "if (isBelow(record.ballot, this.promised(slot))) return 'outbid';",
+        mutated: '',
       },
     ],
   },
   {
     name: 'record-before-flush',
-    bug: 'replicas accept a record computed from flushed values by a leader that missed the flush',
+    description: 'replicas accept a record computed from flushed values by a leader that missed the flush',
     patches: [
       {
         file: 'src/node/consensus/slot-consensus.ts',
-        sound: 'if (replica.flushes.isAbove(slot, record.flushes)) {',
-        broken: 'if (false) {',
+        original: 'if (replica.flushes.isAbove(slot, record.flushes)) {',
+        mutated: 'if (false) {',
       },
     ],
   },
   {
     name: 'confirm-before-flush',
-    bug: 'replicas confirm a leader that missed a flush and returns flushed values',
+    description: 'replicas confirm a leader that missed a flush and returns flushed values',
     patches: [
       {
         file: 'src/node/consensus/slot-consensus.ts',
-        sound: 'else if (this.#context.replica.flushes.isAbove(slot, flushes))',
-        broken: 'else if (false)',
+        original: 'else if (this.#context.replica.flushes.isAbove(slot, flushes))',
+        mutated: 'else if (false)',
       },
     ],
   },
   {
     name: 'vote-during-flush',
-    bug: 'replicas accept records after reporting their clock to a flush, without recording that they did',
+    description:
+      'replicas accept records after reporting their clock to a flush, without recording that they did',
     patches: [
       {
         file: 'src/node/consensus/flushes.ts',
-        sound: `if (!openFlushes.isAny) {
-    openFlushes.votedFor(record);`,
-        broken: 'if (true) {',
+        original: 'if (!openFlushes.hasOpen) {\n    openFlushes.votedFor(record);',
+        mutated: 'if (true) {',
       },
     ],
   },
   {
     name: 'overtaken-flush-counted',
-    bug: 'a flush succeeds although replicas stopped waiting for it and accepted records that it does not cover',
-    patches: [{ file: 'src/node/shared/open-flushes.ts', sound: ') >= 0;', broken: ') >= Infinity;' }],
+    description:
+      'a flush succeeds although replicas stopped waiting for it and accepted records that it does not cover',
+    patches: [{ file: 'src/node/shared/open-flushes.ts', original: ') >= 0;', mutated: ') >= Infinity;' }],
   },
   {
     name: 'found-outlives-flush',
-    bug: 'a leader commits recovered rows that were computed from flushed values',
+    description: 'a leader commits recovered rows that were computed from flushed values',
     patches: [
-      { file: 'src/node/consensus/leadership.ts', sound: '&& this.decided === 0)', broken: '&& false)' },
+      {
+        file: 'src/node/consensus/leadership.ts',
+        original: '&& this.committedNumber === 0)',
+        mutated: '&& false)',
+      },
     ],
   },
   {
     name: 'own-copy-believed',
-    bug: 'a leader assumes that its own copy of a key is the newest, without checking other replicas',
+    description: 'a leader assumes that its own copy of a key is the newest, without checking other replicas',
     patches: [
       {
         file: 'src/node/requests/batches/leader-path.ts',
-        sound: 'if (!this.#isNewest(state.rowKey, own)) this.#unchecked.push(state);',
-        broken: '',
+        original: 'if (!this.#isKnownLatest(state.rowKey, local)) this.#unvalidated.push(state);',
+        mutated: '',
       },
     ],
   },
   {
     name: 'record-guards-ignored',
-    bug: 'a replica accepts a record although its rows do not match the preconditions',
+    description: 'a replica accepts a record although its rows do not match the preconditions',
     patches: [
       {
         file: 'src/node/consensus/slot-consensus.ts',
-        sound: 'guards.find((guard) => !isMet(replica, guard));',
-        broken: 'undefined;',
+        original: 'preconditions.find((precondition) => !isPreconditionMet(replica, precondition));',
+        mutated: 'undefined;',
       },
     ],
   },
   {
     name: 'guarded-record-taken-first',
-    bug: 'a leader accepts its own record before any replica has checked the preconditions',
+    description: 'a leader accepts its own record before any replica has checked the preconditions',
     patches: [
       {
         file: 'src/node/consensus/accept-phase.ts',
-        sound: 'if (this.#plan.selfIsTarget && this.#guards.length === 0) this.#takeHere();',
-        broken: 'if (this.#plan.selfIsTarget) this.#takeHere();',
+        original: 'if (this.#plan.selfIsTarget && this.#preconditions.length === 0) this.#acceptLocally();',
+        mutated: 'if (this.#plan.selfIsTarget) this.#acceptLocally();',
       },
     ],
   },
   {
     name: 'taken-counted-as-merged',
-    bug: 'a leader with a slow disk counts a record as applied locally when it is only accepted',
+    description: 'a leader with a slow disk counts a record as applied locally when it is only accepted',
     patches: [
       {
         file: 'src/node/consensus/accept-phase.ts',
-        sound: 'if (this.#applied !== undefined) return;',
-        broken: '',
+        original: 'if (this.#applied !== undefined) return;',
+        mutated: '',
       },
     ],
   },
   {
     name: 'look-outlives-record',
-    bug: 'a leader returns read results although the record of their batch was not committed',
+    description: 'a leader returns read results although the record of their batch was not committed',
     patches: [
       {
         file: 'src/node/requests/batches/leader-path.ts',
-        sound: 'if (error !== undefined) this.#failShown(error);',
-        broken: '',
+        original: 'if (error !== undefined) this.#failReaders(error);',
+        mutated: '',
       },
     ],
   },
   {
     name: 'lead-not-confirmed',
-    bug: 'a leader returns read results without confirming its leadership',
+    description: 'a leader returns read results without confirming its leadership',
     patches: [
       {
         file: 'src/node/consensus/leadership-check.ts',
-        sound: 'if (this.#confirmed.isQuorum(this.#r, false)) this.#finish(true);',
-        broken: 'if (this.#plan !== undefined) this.#finish(true);',
+        original: 'if (this.#confirmed.isQuorum(this.#r, false)) this.#finish(true);',
+        mutated: 'if (this.#plan !== undefined) this.#finish(true);',
       },
     ],
   },

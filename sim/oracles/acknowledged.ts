@@ -11,18 +11,24 @@
  */
 
 import { rowKeyOf } from '../../src/rows/key.ts';
-import { compareRowStamp, compareStamps, rowStamp, type Stamp, stampTime } from '../../src/rows/row.ts';
+import {
+  compareRowTimestamp,
+  compareTimestamps,
+  rowTimestamp,
+  type Timestamp,
+  timestampTime,
+} from '../../src/rows/row.ts';
 import { EPOCH_MS } from '../clock.ts';
-import { hasWildClocks, isMadeEqual } from '../faults.ts';
-import { type OpRecord, stampText } from '../history.ts';
+import { hasLargeClockJumps, mustConverge } from '../faults.ts';
+import { formatTimestamp, type OpRecord } from '../history.ts';
 import { keyOf } from '../keys.ts';
-import { type Finding, type KeyState, opText, type RunRecord } from './oracle.ts';
-import { stampsFollowTime } from './order.ts';
+import { describeOp, type Finding, type KeyState, type RunRecord } from './oracle.ts';
+import { timestampsFollowTime } from './order.ts';
 
 /** Maximum lag of a simulated clock: 200 ms of skew, plus drift. */
 const CLOCK_BEHIND_MAX_MS = 250;
 
-export function judgeAcknowledged(run: RunRecord): Finding[] {
+export function checkAcknowledged(run: RunRecord): Finding[] {
   // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
   const findings: Finding[] = [];
@@ -31,42 +37,45 @@ export function judgeAcknowledged(run: RunRecord): Finding[] {
   for (const op of run.history) {
     const isWrite = op.kind === 'write' || op.kind === 'expire' || op.kind === 'delete';
     if (op.outcome !== 'ok' || !(isWrite || (op.kind === 'setnx' && op.reply === 1))) continue;
-    const stamp = run.witness.stamps.get(op.id);
-    if (stamp === undefined) {
+    const timestamp = run.witness.timestamps.get(op.id);
+    if (timestamp === undefined) {
       if (mayBeOverwrittenUnseen(run, op)) continue;
-      findings.push({ oracle: 'P1', text: `${opText(op)} was acknowledged but no disk ever stored it` });
+      findings.push({ oracle: 'P1', text: `${describeOp(op)} was acknowledged but no disk ever stored it` });
       continue;
     }
-    if (op.returnedAt <= run.chaosEndedAt) raise(inChaos, op, stamp);
-    if (op.phase === 'work') raise(newest, op, stamp);
+    if (op.returnedAt <= run.chaosEndedAt) keepNewest(inChaos, op, timestamp);
+    if (op.phase === 'work') keepNewest(newest, op, timestamp);
   }
-  findings.push(...judgeDisks(run, run.chaosEnded, inChaos, 'on no disk when the fault phase ended'));
-  findings.push(...judgeDisks(run, run.recovered, newest, "on no replica's disk after recovery"));
-  findings.push(...judgeDisks(run, run.beforeRepair, newest, "on no replica's disk after reads"));
+  findings.push(...checkDisks(run, run.chaosEnded, inChaos, 'on no disk when the fault phase ended'));
+  findings.push(...checkDisks(run, run.recovered, newest, "on no replica's disk after recovery"));
+  findings.push(...checkDisks(run, run.beforeRepair, newest, "on no replica's disk after reads"));
   run.coverage.count('acknowledged', readsSeeAll(run), newest.size);
-  if (readsSeeAll(run)) findings.push(...judgeReads(run, newest));
+  if (readsSeeAll(run)) findings.push(...checkReads(run, newest));
   return findings;
 }
 
-type Newest = Map<number, { readonly op: OpRecord; readonly stamp: Stamp }>;
+type Newest = Map<number, { readonly op: OpRecord; readonly timestamp: Timestamp }>;
 
-function raise(newest: Newest, op: OpRecord, stamp: Stamp): void {
+function keepNewest(newest: Newest, op: OpRecord, timestamp: Timestamp): void {
   const known = newest.get(op.key);
-  if (known === undefined || compareStamps(stamp, known.stamp) > 0) newest.set(op.key, { op, stamp });
+  if (known === undefined || compareTimestamps(timestamp, known.timestamp) > 0)
+    newest.set(op.key, { op, timestamp });
 }
 
 /** Returns true if every read after recovery must see every acknowledged write. */
 function readsSeeAll({ plan }: RunRecord): boolean {
-  return plan.r + plan.w > plan.n || isMadeEqual(plan);
+  return plan.r + plan.w > plan.n || mustConverge(plan);
 }
 
 /**
  * Returns true if no trace of a write need remain, because it was superseded by a tombstone that has been
  * collected.
  */
-function isCollected(run: RunRecord, state: KeyState, stamp: Stamp): boolean {
+function isCollected(run: RunRecord, state: KeyState, timestamp: Timestamp): boolean {
   const dead = run.witness.deadMax.get(state.rowKey);
-  return dead !== undefined && compareStamps(dead, stamp) >= 0 && stampTime(dead) <= state.horizonMs;
+  return (
+    dead !== undefined && compareTimestamps(dead, timestamp) >= 0 && timestampTime(dead) <= state.horizonMs
+  );
 }
 
 /**
@@ -74,56 +83,58 @@ function isCollected(run: RunRecord, state: KeyState, stamp: Stamp): boolean {
  * that this write was never stored. Its timestamp is then unknown, but is at least its coordinator's clock.
  */
 function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
-  if (hasWildClocks(run.plan)) return true;
-  const leastTime = EPOCH_MS + op.invokedAt / 1000 - CLOCK_BEHIND_MAX_MS;
-  const ordered = stampsFollowTime(run.plan);
+  if (hasLargeClockJumps(run.plan)) return true;
+  const earliestTime = EPOCH_MS + op.invokedAt / 1000 - CLOCK_BEHIND_MAX_MS;
+  const ordered = timestampsFollowTime(run.plan);
   return run.history.some((other) => {
     if (ordered && other.outcome === 'ok' && other.returnOrder < op.invokeOrder) return false;
     if (other.id === op.id || other.kind === 'read' || other.invokeOrder > op.returnOrder) return false;
     if (other.kind === 'flush' || (other.kind === 'del' && other.key === op.key)) return true;
-    const stamp = other.key === op.key ? run.witness.stamps.get(other.id) : undefined;
-    return stamp !== undefined && stampTime(stamp) >= leastTime;
+    const timestamp = other.key === op.key ? run.witness.timestamps.get(other.id) : undefined;
+    return timestamp !== undefined && timestampTime(timestamp) >= earliestTime;
   });
 }
 
-function judgeDisks(run: RunRecord, states: readonly KeyState[], newest: Newest, where: string): Finding[] {
+function checkDisks(run: RunRecord, states: readonly KeyState[], newest: Newest, where: string): Finding[] {
   const findings: Finding[] = [];
   for (const state of states) {
     const acknowledged = state.kind !== 'register' ? undefined : newest.get(state.key);
     if (acknowledged === undefined) continue;
-    const { op, stamp } = acknowledged;
-    if (compareStamps(stamp, run.floor) <= 0 || isCollected(run, state, stamp)) continue;
+    const { op, timestamp } = acknowledged;
+    if (compareTimestamps(timestamp, run.flushMark) <= 0 || isCollected(run, state, timestamp)) continue;
     const rows = states === run.chaosEnded ? [state.copy] : state.replicas.map(({ row }) => row);
-    if (rows.some((row) => row !== undefined && compareRowStamp(row, stamp) >= 0)) continue;
+    if (rows.some((row) => row !== undefined && compareRowTimestamp(row, timestamp) >= 0)) continue;
     const held = state.replicas.map(
-      ({ node, row }) => `${node} holds ${row ? stampText(rowStamp(row)) : 'nothing'}`,
+      ({ node, row }) => `${node} holds ${row ? formatTimestamp(rowTimestamp(row)) : 'nothing'}`,
     );
-    const text = `${opText(op)} was acknowledged with timestamp ${stampText(stamp)} and is ${where}`;
+    const text = `${describeOp(op)} was acknowledged with timestamp ${formatTimestamp(timestamp)} and is ${where}`;
     findings.push({ oracle: 'P1', text: `${text}: ${held.join(', ')}` });
   }
   return findings;
 }
 
-function judgeReads(run: RunRecord, newest: Newest): Finding[] {
+function checkReads(run: RunRecord, newest: Newest): Finding[] {
   const findings: Finding[] = [];
   for (const read of run.history) {
     if (read.phase === 'work' || read.phase === 'probe' || read.kind !== 'read' || read.outcome !== 'ok')
       continue;
     const acknowledged = newest.get(read.key);
-    if (acknowledged === undefined || compareStamps(acknowledged.stamp, run.floor) <= 0) continue;
-    const seenStamp = run.witness.stamps.get(read.seen);
-    if (seenStamp !== undefined) {
-      if (compareStamps(seenStamp, acknowledged.stamp) >= 0) continue;
+    if (acknowledged === undefined || compareTimestamps(acknowledged.timestamp, run.flushMark) <= 0) continue;
+    const seenTimestamp = run.witness.timestamps.get(read.seen);
+    if (seenTimestamp !== undefined) {
+      if (compareTimestamps(seenTimestamp, acknowledged.timestamp) >= 0) continue;
     } else {
       const dead = run.witness.deadMax.get(rowKeyOf(keyOf('read', read.key)));
-      if (dead !== undefined && compareStamps(dead, acknowledged.stamp) >= 0) continue;
+      if (dead !== undefined && compareTimestamps(dead, acknowledged.timestamp) >= 0) continue;
     }
     findings.push({
       oracle: 'P1',
       text:
-        `${opText(acknowledged.op)} was acknowledged with timestamp ${stampText(acknowledged.stamp)}; after healing ` +
+        `${describeOp(acknowledged.op)} was acknowledged with timestamp ${formatTimestamp(acknowledged.timestamp)}; after healing ` +
         `a read at R=${run.plan.r} by node ${read.node} (#${read.id}) found ` +
-        (read.seen === 0 ? 'nothing' : `the value of #${read.seen}, timestamp ${stampText(seenStamp)}`),
+        (read.seen === 0
+          ? 'nothing'
+          : `the value of #${read.seen}, timestamp ${formatTimestamp(seenTimestamp)}`),
     });
   }
   return findings;

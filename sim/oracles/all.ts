@@ -1,42 +1,42 @@
 /** All oracles in reporting order, with the most informative first. */
 
-import { judgeAcknowledged } from './acknowledged.ts';
-import { judgeBounds } from './bounds.ts';
-import { judgeCollections } from './collections.ts';
-import { judgeConvergence } from './convergence.ts';
-import { judgeCounters } from './counters.ts';
-import { judgeDeleted } from './deleted.ts';
-import { judgeFlush } from './flush.ts';
-import { judgeLinearizable } from './linearizable.ts';
-import { judgeListing } from './listing.ts';
+import { checkAcknowledged } from './acknowledged.ts';
+import { checkBounds } from './bounds.ts';
+import { checkCollections } from './collections.ts';
+import { checkConvergence } from './convergence.ts';
+import { checkCounters } from './counters.ts';
+import { checkDeleted } from './deleted.ts';
+import { checkFlush } from './flush.ts';
+import { checkLinearizable } from './linearizable.ts';
+import { checkListing } from './listing.ts';
 import type { Oracle } from './oracle.ts';
-import { judgeOrder } from './order.ts';
-import { judgeOutcomes } from './outcomes.ts';
-import { judgeRestart } from './restart.ts';
-import { judgeRewrites } from './rewrite.ts';
-import { judgeSessions } from './sessions.ts';
-import { judgeSiblings } from './siblings.ts';
-import { judgeSnapshots } from './snapshots.ts';
-import { judgeTopology } from './topology.ts';
-import { judgeUpdatesSee } from './updates.ts';
+import { checkOrder } from './order.ts';
+import { checkOutcomes } from './outcomes.ts';
+import { checkRestart } from './restart.ts';
+import { checkRewrites } from './rewrite.ts';
+import { checkSessions } from './sessions.ts';
+import { checkSiblings } from './siblings.ts';
+import { checkSnapshots } from './snapshots.ts';
+import { checkTopology } from './topology.ts';
+import { checkUpdatesSeeWrites } from './updates.ts';
 
 export const ORACLES: readonly Oracle[] = [
-  judgeSnapshots,
-  judgeLinearizable,
-  judgeCounters,
-  judgeSessions,
-  judgeSiblings,
-  judgeCollections,
-  judgeAcknowledged,
-  judgeUpdatesSee,
-  judgeOutcomes,
-  judgeDeleted,
-  judgeFlush,
-  judgeOrder,
-  judgeConvergence,
-  judgeRestart,
-  judgeRewrites,
-  judgeListing,
-  judgeTopology,
-  judgeBounds,
+  checkSnapshots,
+  checkLinearizable,
+  checkCounters,
+  checkSessions,
+  checkSiblings,
+  checkCollections,
+  checkAcknowledged,
+  checkUpdatesSeeWrites,
+  checkOutcomes,
+  checkDeleted,
+  checkFlush,
+  checkOrder,
+  checkConvergence,
+  checkRestart,
+  checkRewrites,
+  checkListing,
+  checkTopology,
+  checkBounds,
 ];

@@ -6,27 +6,27 @@
 
 import type { OpRecord } from '../history.ts';
 import type { Plan } from '../plan.ts';
-import { isCalm } from './calm.ts';
-import { type Finding, opText, type RunRecord } from './oracle.ts';
+import { isFaultFree } from './calm.ts';
+import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 /**
  * Returns the allowed delay after a deadline: two ticks, an iteration, and two more ticks for a forwarded
  * request.
  */
 function slackMs(plan: Plan): number {
-  return 5 * plan.tickMs + plan.turnUs / 500 + 20;
+  return 5 * plan.tickMs + plan.iterationUs / 500 + 20;
 }
 
-export function judgeBounds(run: RunRecord): Finding[] {
+export function checkBounds(run: RunRecord): Finding[] {
   const findings: Finding[] = [];
-  const find = (oracle: string, text: string) => findings.push({ oracle, text });
-  for (const fault of run.faults) find('machine', fault);
-  for (const leftover of run.leftovers) find('bounds', leftover);
-  for (const oddity of run.witness.oddities) find('dots', oddity);
+  const report = (oracle: string, text: string) => findings.push({ oracle, text });
+  for (const fault of run.faults) report('machine', fault);
+  for (const leftover of run.leftovers) report('bounds', leftover);
+  for (const violation of run.witness.violations) report('dots', violation);
   const slack = slackMs(run.plan);
   for (const op of run.history) {
-    if (op.outcome === 'pending') find('bounds', `${opText(op)} was never answered`);
-    if (op.answers > 1) find('bounds', `${opText(op)} was answered ${op.answers} times`);
+    if (op.outcome === 'pending') report('bounds', `${describeOp(op)} was never answered`);
+    if (op.answers > 1) report('bounds', `${describeOp(op)} was answered ${op.answers} times`);
     if (
       op.phase !== 'work' &&
       op.phase !== 'meet' &&
@@ -34,7 +34,7 @@ export function judgeBounds(run: RunRecord): Finding[] {
       op.outcome !== 'pending' &&
       op.code !== 'SIBLINGS'
     ) {
-      find('bounds', `after healing ${opText(op)} failed: ${op.code}`);
+      report('bounds', `after healing ${describeOp(op)} failed: ${op.code}`);
     }
     const tookMs = (op.returnedAt - op.invokedAt) / 1000;
     if (
@@ -43,13 +43,13 @@ export function judgeBounds(run: RunRecord): Finding[] {
       op.outcome !== 'pending' &&
       tookMs > (run.plan.requestTimeoutMs + slack) * op.deadlines
     ) {
-      find(
+      report(
         'bounds',
-        `${opText(op)} took ${Math.round(tookMs)} ms, its deadline was ${run.plan.requestTimeoutMs} ms`,
+        `${describeOp(op)} took ${Math.round(tookMs)} ms, its deadline was ${run.plan.requestTimeoutMs} ms`,
       );
     }
   }
-  if (isCalm(run.plan)) findings.push(...judgeCalm(run));
+  if (isFaultFree(run.plan)) findings.push(...checkFaultFree(run));
   return findings;
 }
 
@@ -84,17 +84,17 @@ function isInDoubtByFlush({ plan, history }: RunRecord, op: OpRecord): boolean {
   );
 }
 
-function judgeCalm(run: RunRecord): Finding[] {
+function checkFaultFree(run: RunRecord): Finding[] {
   const findings: Finding[] = [];
   const increments = new Map<number, OpRecord[]>();
   for (const op of run.history) {
     // Even without faults, the sibling limit applies, and a joining or leaving node rejects requests.
-    const isPassing = run.plan.churn !== undefined && (op.code === 'LOADING' || op.code === 'MOVED');
-    const isExcused = op.code === 'SIBLINGS' || isPassing || isFlushWaiting(run.plan, op);
+    const isJoiningOrLeaving = run.plan.churn !== undefined && (op.code === 'LOADING' || op.code === 'MOVED');
+    const isExcused = op.code === 'SIBLINGS' || isJoiningOrLeaving || isFlushWaiting(run.plan, op);
     if (op.outcome !== 'ok' && !isExcused && !isInDoubtByFlush(run, op)) {
       findings.push({
         oracle: 'calm',
-        text: `in a fault-free run, ${opText(op)} returned ${op.outcome} ${op.code}`,
+        text: `in a fault-free run, ${describeOp(op)} returned ${op.outcome} ${op.code}`,
       });
     }
     if (op.kind === 'incr') increments.set(op.key, [...(increments.get(op.key) ?? []), op]);

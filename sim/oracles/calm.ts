@@ -4,7 +4,7 @@ import type { DiskProfile } from '../disk.ts';
 import type { Plan } from '../plan.ts';
 
 /** Returns true if the plan has no faults, and nothing slow enough to look like one. */
-export function isCalm(plan: Plan): boolean {
+export function isFaultFree(plan: Plan): boolean {
   return (
     plan.faults.length === 0 &&
     !plan.churn?.changes.some(({ kind }) => kind === 'remove' || kind === 'replace') &&

@@ -4,27 +4,32 @@
  * flushed, or that died before the tombstone horizon, counts as missing. All nodes have the same flush mark.
  */
 
-import { compareStamps } from '../../src/rows/row.ts';
-import { expiredBy, isMadeEqual } from '../faults.ts';
-import { stampText } from '../history.ts';
+import { compareTimestamps } from '../../src/rows/row.ts';
+import { expiredBy, mustConverge } from '../faults.ts';
+import { formatTimestamp } from '../history.ts';
 import { differenceOf, type KeyState } from '../inspection.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
-export function judgeConvergence(run: RunRecord): Finding[] {
+export function checkConvergence(run: RunRecord): Finding[] {
   run.coverage.count('convergence', true, new Set(run.afterRepair.map(({ name }) => name)).size);
   const findings: Finding[] = [];
-  const judge = (states: readonly KeyState[], damageAside: boolean, when: string): void => {
+  const check = (states: readonly KeyState[], ignoreDamage: boolean, when: string): void => {
     for (const state of states) {
-      const difference = differenceOf(state, run.floor, expiredBy(run.plan, run.scannedAtMs), damageAside);
+      const difference = differenceOf(
+        state,
+        run.flushMark,
+        expiredBy(run.plan, run.scannedAtMs),
+        ignoreDamage,
+      );
       if (difference === undefined) continue;
       findings.push({ oracle: 'P3', text: `after healing ${when} the replicas differ for ${difference}` });
     }
   };
-  if (isMadeEqual(run.plan)) judge(run.recovered, true, 'and before any read');
-  judge(run.afterRepair, false, 'and a read at R=N');
+  if (mustConverge(run.plan)) check(run.recovered, true, 'and before any read');
+  check(run.afterRepair, false, 'and a read at R=N');
   // Heartbeats propagate the flush mark, so every disk eventually holds the same one.
-  if (run.floors.some(({ floor }) => compareStamps(floor, run.floor) !== 0)) {
-    const held = run.floors.map(({ node, floor }) => `${node} ${stampText(floor)}`);
+  if (run.flushMarks.some(({ flushMark }) => compareTimestamps(flushMark, run.flushMark) !== 0)) {
+    const held = run.flushMarks.map(({ node, flushMark }) => `${node} ${formatTimestamp(flushMark)}`);
     findings.push({ oracle: 'P3', text: `flush marks differ after recovery: ${held.join(', ')}` });
   }
   return findings;

@@ -4,37 +4,43 @@
  * they are collected.
  */
 
-import { compareRowStamp, compareStamps, isRowLive, rowStamp, type Stamp } from '../../src/rows/row.ts';
-import { isMadeEqual } from '../faults.ts';
-import { type OpRecord, stampText } from '../history.ts';
+import {
+  compareRowTimestamp,
+  compareTimestamps,
+  isRowLive,
+  rowTimestamp,
+  type Timestamp,
+} from '../../src/rows/row.ts';
+import { mustConverge } from '../faults.ts';
+import { formatTimestamp, type OpRecord } from '../history.ts';
 import { isGone } from '../inspection.ts';
-import { type Finding, opText, type RunRecord } from './oracle.ts';
+import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
-interface Death {
+interface Deletion {
   readonly op: OpRecord;
-  readonly stamp: Stamp;
+  readonly timestamp: Timestamp;
 }
 
-export function judgeDeleted(run: RunRecord): Finding[] {
+export function checkDeleted(run: RunRecord): Finding[] {
   // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
-  const deaths = deathsOf(run);
-  run.coverage.count('deleted', true, deaths.size);
-  const findings: Finding[] = judgeTaken(run);
-  const converged = isMadeEqual(run.plan);
-  if (converged || run.plan.r + run.plan.w > run.plan.n) findings.push(...judgeReads(run, deaths));
+  const deletions = deletionsOf(run);
+  run.coverage.count('deleted', true, deletions.size);
+  const findings: Finding[] = checkGetDel(run);
+  const converged = mustConverge(run.plan);
+  if (converged || run.plan.r + run.plan.w > run.plan.n) findings.push(...checkReads(run, deletions));
   // A read at R=N repairs all replicas, with or without anti-entropy.
   for (const state of [...(converged ? run.recovered : []), ...run.afterRepair]) {
-    const death = state.kind !== 'register' ? undefined : deaths.get(state.key);
-    if (death === undefined) continue;
+    const deletion = state.kind !== 'register' ? undefined : deletions.get(state.key);
+    if (deletion === undefined) continue;
     for (const { node, row } of state.replicas) {
-      if (row === undefined || compareRowStamp(row, death.stamp) >= 0) continue;
-      if (!isRowLive(row, run.scannedAtMs) || isGone(row, run.floor, state)) continue;
+      if (row === undefined || compareRowTimestamp(row, deletion.timestamp) >= 0) continue;
+      if (!isRowLive(row, run.scannedAtMs) || isGone(row, run.flushMark, state)) continue;
       findings.push({
         oracle: 'P4',
         text:
-          `${opText(death.op)} was acknowledged with timestamp ${stampText(death.stamp)}, but after recovery ` +
-          `${node} holds an older live value, timestamp ${stampText(rowStamp(row))}`,
+          `${describeOp(deletion.op)} was acknowledged with timestamp ${formatTimestamp(deletion.timestamp)}, but after recovery ` +
+          `${node} holds an older live value, timestamp ${formatTimestamp(rowTimestamp(row))}`,
       });
     }
   }
@@ -42,46 +48,50 @@ export function judgeDeleted(run: RunRecord): Finding[] {
 }
 
 /** Checks that no read at R=N after recovery returns a value that an acknowledged GETDEL returned. */
-function judgeTaken({ history }: RunRecord): Finding[] {
-  const takers = new Map(
+function checkGetDel({ history }: RunRecord): Finding[] {
+  const getDels = new Map(
     history.flatMap((op) => (op.kind === 'del' && op.seen > 0 ? [[op.seen, op] as const] : [])),
   );
   return history.flatMap((read) => {
-    const isAtRest = read.kind === 'read' && (read.phase === 'repair' || read.phase === 'restart');
-    const taker = isAtRest ? takers.get(read.seen) : undefined;
-    if (taker === undefined) return [];
+    const isFinalRead = read.kind === 'read' && (read.phase === 'repair' || read.phase === 'restart');
+    const getDel = isFinalRead ? getDels.get(read.seen) : undefined;
+    if (getDel === undefined) return [];
     return {
       oracle: 'P4',
-      text: `${opText(taker)} deleted the value of #${read.seen}, and ${opText(read)} read it`,
+      text: `${describeOp(getDel)} deleted the value of #${read.seen}, and ${describeOp(read)} read it`,
     };
   });
 }
 
 /** Returns each key's latest acknowledged delete or expiring write. */
-function deathsOf(run: RunRecord): Map<number, Death> {
-  const deaths = new Map<number, Death>();
+function deletionsOf(run: RunRecord): Map<number, Deletion> {
+  const deletions = new Map<number, Deletion>();
   for (const op of run.history) {
     if ((op.kind !== 'delete' && op.kind !== 'expire') || op.outcome !== 'ok') continue;
-    const stamp = run.witness.stamps.get(op.id);
-    const known = deaths.get(op.key);
-    if (stamp === undefined || (known !== undefined && compareStamps(stamp, known.stamp) <= 0)) continue;
-    deaths.set(op.key, { op, stamp });
+    const timestamp = run.witness.timestamps.get(op.id);
+    const known = deletions.get(op.key);
+    if (
+      timestamp === undefined ||
+      (known !== undefined && compareTimestamps(timestamp, known.timestamp) <= 0)
+    )
+      continue;
+    deletions.set(op.key, { op, timestamp });
   }
-  return deaths;
+  return deletions;
 }
 
-function judgeReads(run: RunRecord, deaths: ReadonlyMap<number, Death>): Finding[] {
+function checkReads(run: RunRecord, deletions: ReadonlyMap<number, Deletion>): Finding[] {
   const findings: Finding[] = [];
   for (const read of run.history) {
-    const seenStamp = run.witness.stamps.get(read.seen);
-    if (read.phase === 'work' || read.kind !== 'read' || seenStamp === undefined) continue;
-    const death = deaths.get(read.key);
-    if (death === undefined || compareStamps(seenStamp, death.stamp) >= 0) continue;
+    const seenTimestamp = run.witness.timestamps.get(read.seen);
+    if (read.phase === 'work' || read.kind !== 'read' || seenTimestamp === undefined) continue;
+    const deletion = deletions.get(read.key);
+    if (deletion === undefined || compareTimestamps(seenTimestamp, deletion.timestamp) >= 0) continue;
     findings.push({
       oracle: 'P4',
       text:
-        `${opText(death.op)} was acknowledged with timestamp ${stampText(death.stamp)}, but after recovery ` +
-        `${opText(read)} read an older value, that of #${read.seen}, timestamp ${stampText(seenStamp)}`,
+        `${describeOp(deletion.op)} was acknowledged with timestamp ${formatTimestamp(deletion.timestamp)}, but after recovery ` +
+        `${describeOp(read)} read an older value, that of #${read.seen}, timestamp ${formatTimestamp(seenTimestamp)}`,
     });
   }
   return findings;

@@ -4,21 +4,21 @@
  */
 
 import {
-  compareRowStamp,
-  compareStamps,
+  compareRowTimestamp,
+  compareTimestamps,
   KIND_TOMBSTONE,
   ROW_HEADER_BYTES,
   rowKind,
-  type Stamp,
+  type Timestamp,
 } from '../../src/rows/row.ts';
-import { hasWildClocks } from '../faults.ts';
+import { hasLargeClockJumps } from '../faults.ts';
 import { idOf } from '../history.ts';
-import { type Finding, opText, type RunRecord } from './oracle.ts';
+import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
-export function judgeFlush(run: RunRecord): Finding[] {
+export function checkFlush(run: RunRecord): Finding[] {
   // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
-  if (hasWildClocks(run.plan)) return [];
+  if (hasLargeClockJumps(run.plan)) return [];
   const flushes = run.history.filter((op) => op.kind === 'flush' && op.outcome === 'ok');
   const last = flushes.reduce((latest, op) => Math.max(latest, op.invokeOrder), -1);
   if (last < 0) return [];
@@ -26,13 +26,17 @@ export function judgeFlush(run: RunRecord): Finding[] {
   for (const state of run.afterRepair) {
     if (state.kind !== 'register') continue;
     for (const { node, row } of state.replicas) {
-      if (row === undefined || compareRowStamp(row, run.floor) <= 0 || rowKind(row) === KIND_TOMBSTONE)
+      if (
+        row === undefined ||
+        compareRowTimestamp(row, run.flushMark) <= 0 ||
+        rowKind(row) === KIND_TOMBSTONE
+      )
         continue;
       const op = run.history[idOf(row, ROW_HEADER_BYTES) - 1];
       if (op === undefined || op.outcome !== 'ok' || op.returnOrder > last) continue;
       findings.push({
         oracle: 'flush',
-        text: `${opText(op)} was acknowledged before a successful flush, but ${node} still holds it as a live row`,
+        text: `${describeOp(op)} was acknowledged before a successful flush, but ${node} still holds it as a live row`,
       });
     }
   }
@@ -42,36 +46,36 @@ export function judgeFlush(run: RunRecord): Finding[] {
     if (op === undefined || op.outcome !== 'ok' || op.returnOrder > last) continue;
     findings.push({
       oracle: 'flush',
-      text: `${opText(op)} was acknowledged before a successful flush, but ${opText(read)} after healing read it`,
+      text: `${describeOp(op)} was acknowledged before a successful flush, but ${describeOp(read)} after healing read it`,
     });
   }
-  return [...findings, ...judgeLaterWrites(run)];
+  return [...findings, ...checkLaterWrites(run)];
 }
 
 /**
  * Checks that under a linearizable policy, a write sent after a flush returned has a greater timestamp than
  * the flush. Under other policies, a node that missed the flush may assign a lower one.
  */
-function judgeLaterWrites(run: RunRecord): Finding[] {
+function checkLaterWrites(run: RunRecord): Finding[] {
   const { plan, witness } = run;
   if (!plan.strict || plan.r + plan.w <= plan.n) return [];
   const findings: Finding[] = [];
   for (const flush of run.history) {
     if (flush.kind !== 'flush' || flush.outcome !== 'ok') continue;
     // The flush's mark was first stored while it was in flight, so the lowest such mark is a lower bound.
-    const floors = witness.floors.filter(({ at }) => at >= flush.invokedAt && at <= flush.returnedAt);
-    const least = floors.reduce<Stamp | undefined>(
-      (a, { stamp }) => (a === undefined || compareStamps(stamp, a) < 0 ? stamp : a),
+    const flushMarks = witness.flushMarks.filter(({ at }) => at >= flush.invokedAt && at <= flush.returnedAt);
+    const lowest = flushMarks.reduce<Timestamp | undefined>(
+      (a, { timestamp }) => (a === undefined || compareTimestamps(timestamp, a) < 0 ? timestamp : a),
       undefined,
     );
-    if (least === undefined) continue;
+    if (lowest === undefined) continue;
     for (const op of run.history) {
       if (op.kind !== 'write' || op.outcome !== 'ok' || op.invokeOrder < flush.returnOrder) continue;
-      const stamp = witness.stamps.get(op.id);
-      if (stamp === undefined || compareStamps(stamp, least) > 0) continue;
+      const timestamp = witness.timestamps.get(op.id);
+      if (timestamp === undefined || compareTimestamps(timestamp, lowest) > 0) continue;
       findings.push({
         oracle: 'flush',
-        text: `${opText(op)} was sent after ${opText(flush)} had returned, but has a lower timestamp`,
+        text: `${describeOp(op)} was sent after ${describeOp(flush)} had returned, but has a lower timestamp`,
       });
     }
   }

@@ -24,15 +24,22 @@
  */
 
 import { familyOf } from '../collection-plan.ts';
-import { hasWildClocks } from '../faults.ts';
+import { hasLargeClockJumps } from '../faults.ts';
 import type { OpRecord } from '../history.ts';
 import { isOnRegister, keyOf } from '../keys.ts';
-import { judgeKey, type KeyVerdict } from '../linearizability/checker.ts';
+import { checkKey, type KeyVerdict } from '../linearizability/checker.ts';
 import { COLLECTION, type CollectionAction } from '../linearizability/collections.ts';
 import { REGISTER, type RegisterAction, UPDATES, type UpdateAction } from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
-import { isJudgedAsRegisters } from '../plan.ts';
-import { CLOCK_DOUBT_MS, type Finding, mayHaveApplied, opText, type RunRecord, wallOf } from './oracle.ts';
+import { isLinearizablePlan } from '../plan.ts';
+import {
+  CLOCK_UNCERTAINTY_MS,
+  describeOp,
+  type Finding,
+  mayHaveApplied,
+  type RunRecord,
+  wallOf,
+} from './oracle.ts';
 
 /** A register operation. `value` is unique among writes; 0 is the initial value. */
 export interface RegisterOp {
@@ -59,7 +66,7 @@ interface Zone {
 }
 
 /** Returns the reason why a register's history is not linearizable, or undefined if it is. */
-export function registerFault(ops: readonly RegisterOp[]): string | undefined {
+export function registerViolation(ops: readonly RegisterOp[]): string | undefined {
   const clusters = new Map<number, Cluster>();
   const initial: RegisterOp = {
     write: true,
@@ -94,10 +101,10 @@ export function registerFault(ops: readonly RegisterOp[]): string | undefined {
     if (firstReturn < lastInvoke) forward.push({ value, from: firstReturn, to: lastInvoke });
     else backward.push({ value, from: lastInvoke, to: firstReturn });
   }
-  return zonesFault(forward, backward);
+  return zonesViolation(forward, backward);
 }
 
-function zonesFault(forward: Zone[], backward: readonly Zone[]): string | undefined {
+function zonesViolation(forward: Zone[], backward: readonly Zone[]): string | undefined {
   forward.sort((a, b) => a.from - b.from);
   for (let i = 1; i < forward.length; i++) {
     const before = forward[i - 1]!;
@@ -143,14 +150,14 @@ function asRegisterOp(op: OpRecord): RegisterOp | undefined {
  * sums have their own oracles.
  */
 const otherKinds: ReadonlySet<string> = new Set(['flush', 'touch', 'sum', 'open', 'renew', 'check']);
-const isJudgedHere = ({ kind }: OpRecord): boolean => !otherKinds.has(kind);
+const isCheckedHere = ({ kind }: OpRecord): boolean => !otherKinds.has(kind);
 
 /** The findings of a key; undefined if it was skipped. */
 type Verdict = Finding[] | undefined;
 
-export function judgeLinearizable(run: RunRecord): Finding[] {
+export function checkLinearizable(run: RunRecord): Finding[] {
   const { plan } = run;
-  if (!isJudgedAsRegisters(plan)) return [];
+  if (!isLinearizablePlan(plan)) return [];
   const ofKey = new Map<string, OpRecord[]>();
   const flushes: OpRecord[] = [];
   const history = beforeUnknownFlush(run.history);
@@ -159,35 +166,37 @@ export function judgeLinearizable(run: RunRecord): Finding[] {
       if (op.outcome !== 'fail' && op.outcome !== 'none') flushes.push(op);
       continue;
     }
-    if (!isJudgedHere(op)) continue;
+    if (!isCheckedHere(op)) continue;
     const name = keyOf(op.kind, op.key);
     const ops = ofKey.get(name);
     if (ops === undefined) ofKey.set(name, [op]);
     else ops.push(op);
   }
   const findings: Finding[] = [];
-  let judged = 0;
+  let checked = 0;
   for (const [name, ops] of ofKey) {
-    const verdict = judgeKeyOfRun(run, name, ops, flushes);
+    const verdict = checkKeyOfRun(run, name, ops, flushes);
     findings.push(...(verdict ?? []));
-    if (verdict !== undefined && history === run.history) judged++;
+    if (verdict !== undefined && history === run.history) checked++;
   }
-  const keys = new Set(run.history.filter(isJudgedHere).map(({ kind, key }) => keyOf(kind, key))).size;
-  run.coverage.count('linearizable', true, judged);
-  run.coverage.count('linearizable', false, keys - judged);
+  const keys = new Set(run.history.filter(isCheckedHere).map(({ kind, key }) => keyOf(kind, key))).size;
+  run.coverage.count('linearizable', true, checked);
+  run.coverage.count('linearizable', false, keys - checked);
   return findings;
 }
 
 /** Returns the history as it stood when the first flush of unknown outcome was sent. */
 export function beforeUnknownFlush(history: readonly OpRecord[]): readonly OpRecord[] {
-  const end = history.find(({ kind, outcome }) => kind === 'flush' && isOpen(outcome))?.invokeOrder;
+  const end = history.find(({ kind, outcome }) => kind === 'flush' && isUnknown(outcome))?.invokeOrder;
   if (end === undefined) return history;
   return history
     .filter(({ invokeOrder }) => invokeOrder < end)
-    .map((op) => (op.returnOrder < end ? op : { ...op, outcome: 'unknown', told: undefined, isTorn: false }));
+    .map((op) =>
+      op.returnOrder < end ? op : { ...op, outcome: 'unknown', result: undefined, isTorn: false },
+    );
 }
 
-const isOpen = (outcome: OpRecord['outcome']): boolean => outcome === 'unknown' || outcome === 'pending';
+const isUnknown = (outcome: OpRecord['outcome']): boolean => outcome === 'unknown' || outcome === 'pending';
 
 function timed<A>({ invokeOrder, returnOrder, outcome }: OpRecord, action: A): Operation<A> {
   return { invoke: invokeOrder, return: outcome === 'ok' ? returnOrder : Number.POSITIVE_INFINITY, action };
@@ -196,31 +205,32 @@ function timed<A>({ invokeOrder, returnOrder, outcome }: OpRecord, action: A): O
 /**
  * Checks a key that mixes read-modify-write operations with flushes or deletes, which only the search can do.
  */
-function judgeUpdates(
+function checkUpdates(
   run: RunRecord,
   name: string,
   ops: readonly OpRecord[],
   flushes: readonly OpRecord[],
 ): Verdict {
-  if (ops.filter(({ kind, outcome }) => kind !== 'read' && isOpen(outcome)).length > unknownMax)
+  if (ops.filter(({ kind, outcome }) => kind !== 'read' && isUnknown(outcome)).length > unknownMax)
     return undefined;
   // Values that were never read are interchangeable, so the search need not try their orders.
   const read = new Set(ops.filter(({ kind }) => kind === 'read').map(({ seen }) => seen));
   const actions = [...ops, ...flushes].flatMap((op): Operation<UpdateAction>[] => {
     const { kind, outcome, reply, id } = op;
     if (outcome === 'fail' || outcome === 'none') return [];
-    const isTold = outcome === 'ok';
-    if (kind === 'incr') return [timed(op, { kind: 'increment', by: 1, result: isTold ? reply : undefined })];
+    const isKnown = outcome === 'ok';
+    if (kind === 'incr')
+      return [timed(op, { kind: 'increment', by: 1, result: isKnown ? reply : undefined })];
     const value = read.has(id) ? id : 'unread';
     if (kind === 'write') return [timed(op, { kind: 'write', value })];
     if (kind !== 'setnx') return [asOperation(op) ?? []].flat();
-    return [timed(op, { kind: 'set-if-missing', value, result: isTold ? reply === 1 : undefined })];
+    return [timed(op, { kind: 'set-if-missing', value, result: isKnown ? reply === 1 : undefined })];
   });
   const mayGiveUp = ops.some(
     (op) => isDelete(op) || (op.kind === 'setnx' && op.key < (run.plan.twinned ?? 0)),
   );
-  if (!mayGiveUp) return findingsOf(name, judgeKey(name, UPDATES, actions, undefined, placeText));
-  const verdict = judgeKey(name, UPDATES, actions, limitsOfBursts, placeText);
+  if (!mayGiveUp) return findingsOf(name, checkKey(name, UPDATES, actions, undefined, formatPosition));
+  const verdict = checkKey(name, UPDATES, actions, limitsOfBursts, formatPosition);
   return verdict.verdict === 'unknown' ? undefined : findingsOf(name, verdict);
 }
 
@@ -243,34 +253,34 @@ function findingsOf(name: string, { verdict, text }: KeyVerdict<string>): Findin
  * No increment may return before one with a lower position was invoked, and enough unknown increments must
  * have been invoked in time to fill the gaps.
  */
-export function counterFault(ops: readonly OpRecord[]): string | undefined {
+export function counterViolation(ops: readonly OpRecord[]): string | undefined {
   const answered = ops.filter(({ outcome }) => outcome === 'ok').sort((a, b) => a.reply - b.reply);
   const open = ops.filter(({ outcome }) => outcome === 'unknown' || outcome === 'pending');
-  const asked = open.map(({ invokeOrder }) => invokeOrder).sort((a, b) => a - b);
+  const invoked = open.map(({ invokeOrder }) => invokeOrder).sort((a, b) => a - b);
   // From the last position to the first, compute the latest possible invocation time.
   let latest = Number.POSITIVE_INFINITY;
   const latestAt = answered.map(() => 0);
   for (let at = answered.length - 1; at >= 0; at--) {
     const op = answered[at]!;
     if (op.invokeOrder > latest)
-      return `${opText(op)} returned ${op.reply}, but a greater sum was returned before it was sent`;
+      return `${describeOp(op)} returned ${op.reply}, but a greater sum was returned before it was sent`;
     latest = Math.min(latest, op.returnOrder);
     latestAt[at] = latest;
   }
   let filled = 0;
   let sum = 0;
   for (const [at, op] of answered.entries()) {
-    if (op.reply === sum) return `${opText(op)} returned ${op.reply}, as did another increment`;
+    if (op.reply === sum) return `${describeOp(op)} returned ${op.reply}, as did another increment`;
     filled += op.reply - sum - 1;
     sum = op.reply;
-    if (filled > 0 && !((asked[filled - 1] ?? Number.POSITIVE_INFINITY) < latestAt[at]!))
-      return `${opText(op)} returned ${op.reply}, but too few increments had been sent`;
+    if (filled > 0 && !((invoked[filled - 1] ?? Number.POSITIVE_INFINITY) < latestAt[at]!))
+      return `${describeOp(op)} returned ${op.reply}, but too few increments had been sent`;
   }
   return undefined;
 }
 
 /** A SETNX on a register. */
-export interface RegisterTry extends RegisterOp {
+export interface SetnxOp extends RegisterOp {
   /** Whether it set the value; undefined if the outcome is unknown. */
   readonly isSet: boolean | undefined;
 }
@@ -282,36 +292,39 @@ export interface RegisterTry extends RegisterOp {
  * as possible: once it and all nil reads were invoked. The rest of the history follows it, and is an ordinary
  * register.
  */
-export function triesFault(ops: readonly RegisterOp[], tries: readonly RegisterTry[]): string | undefined {
-  const set = tries.filter(({ isSet }) => isSet === true);
+export function setnxViolation(ops: readonly RegisterOp[], setnxOps: readonly SetnxOp[]): string | undefined {
+  const set = setnxOps.filter(({ isSet }) => isSet === true);
   if (set.length > 1)
     return `values ${set[0]!.value} and ${set[1]!.value} were both set by a successful SETNX`;
-  const refused = tries.filter(({ isSet }) => isSet === false);
+  const rejected = setnxOps.filter(({ isSet }) => isSet === false);
   const seen = ops.filter(({ value }) => value !== 0);
   const nothingUntil = Math.max(...ops.filter(({ value }) => value === 0).map(({ invoke }) => invoke));
   const firstIs = (first: RegisterOp): string | undefined => {
     const at = Math.max(first.invoke, nothingUntil);
-    const early = [first, ...seen, ...refused].find((op) => op.return < at);
+    const early = [first, ...seen, ...rejected].find((op) => op.return < at);
     if (early !== undefined)
       return `value ${early.value} was observed before the first write, value ${first.value}`;
     const later = seen
       .filter((op) => op !== first)
       .map((op) => ({ ...op, invoke: Math.max(op.invoke, at + 0.5) }));
-    return registerFault([{ ...first, write: true, invoke: at, return: at + 0.25 }, ...later]);
+    return registerViolation([{ ...first, write: true, invoke: at, return: at + 0.25 }, ...later]);
   };
   if (set.length === 1) return firstIs(set[0]!);
-  let fault =
-    refused.length > 0
-      ? `SETNX of value ${refused[0]!.value} was rejected although the key was missing`
-      : registerFault(ops);
-  const mayBeFirst = [...seen.filter(({ write }) => write), ...tries.filter((one) => !refused.includes(one))];
-  for (const first of mayBeFirst) fault = fault && firstIs(first);
-  return fault;
+  let violation =
+    rejected.length > 0
+      ? `SETNX of value ${rejected[0]!.value} was rejected although the key was missing`
+      : registerViolation(ops);
+  const mayBeFirst = [
+    ...seen.filter(({ write }) => write),
+    ...setnxOps.filter((one) => !rejected.includes(one)),
+  ];
+  for (const first of mayBeFirst) violation = violation && firstIs(first);
+  return violation;
 }
 
 /** Checks a register with SETNX operations and no deletes. */
-function judgeTries(name: string, ops: readonly OpRecord[]): Finding[] {
-  const tries = ops
+function checkSetnx(name: string, ops: readonly OpRecord[]): Finding[] {
+  const setnxOps = ops
     .filter(({ kind, outcome }) => kind === 'setnx' && outcome !== 'fail' && outcome !== 'none')
     .map((op) => {
       const isKnown = op.outcome === 'ok';
@@ -321,11 +334,11 @@ function judgeTries(name: string, ops: readonly OpRecord[]): Finding[] {
         isSet: isKnown ? op.reply === 1 : undefined,
       };
     });
-  const fault = triesFault(
+  const violation = setnxViolation(
     ops.flatMap((op) => asRegisterOp(op) ?? []),
-    tries,
+    setnxOps,
   );
-  return fault === undefined ? [] : [{ oracle: 'P6', text: `${name} is not linearizable: ${fault}` }];
+  return violation === undefined ? [] : [{ oracle: 'P6', text: `${name} is not linearizable: ${violation}` }];
 }
 
 /**
@@ -337,46 +350,49 @@ const unknownMax = 8;
  * Checks a collection. Skips it if it expires, has many unknown outcomes, or is a set with a pop of unknown
  * outcome.
  */
-function judgeCollection(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
+function checkCollection(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
   const open = ops.filter(({ outcome }) => outcome === 'unknown');
   const family = familyOf(ops[0]!.key);
-  const isDrawnUnseen = family === 'set' && open.some(({ collection }) => collection!.deed === 'take');
+  const hasUnknownPop = family === 'set' && open.some(({ collection }) => collection!.deed === 'take');
   const isExpiring = ops.some(
     ({ collection, outcome }) => collection!.deed === 'expire' && outcome !== 'fail',
   );
-  if (open.length > unknownMax || isDrawnUnseen || isExpiring) return undefined;
+  if (open.length > unknownMax || hasUnknownPop || isExpiring) return undefined;
   const actions = ops.flatMap((op): Operation<CollectionAction>[] => {
-    const { id, target, told, invokeOrder: invoke, outcome } = op;
+    const { id, target, result, invokeOrder: invoke, outcome } = op;
     const { deed, name: own } = op.collection!;
     if (outcome === 'fail' || outcome === 'none') return [];
     const end = outcome === 'ok' ? op.returnOrder : Number.POSITIVE_INFINITY;
-    return [{ invoke, return: end, action: { family, deed, name: own, id, target, told } }];
+    return [{ invoke, return: end, action: { family, deed, name: own, id, target, result } }];
   });
-  const clear = { family, deed: 'clear', name: '', target: 0, told: undefined } as const;
+  const clear = { family, deed: 'clear', name: '', target: 0, result: undefined } as const;
   for (const flush of flushes) actions.push(timed(flush, { ...clear, id: flush.id }));
-  return findingsOf(name, judgeKey(name, COLLECTION, actions, undefined, placeText));
+  return findingsOf(name, checkKey(name, COLLECTION, actions, undefined, formatPosition));
 }
 
-function judgeKeyOfRun(
+function checkKeyOfRun(
   run: RunRecord,
   name: string,
   ops: readonly OpRecord[],
   flushes: readonly OpRecord[],
 ): Verdict {
-  if (ops[0]!.kind === 'collection') return judgeCollection(name, ops, flushes);
-  if (!isOnRegister(ops[0]!) && ops[0]!.kind !== 'incr') return judgeToken(name, ops, flushes);
-  const looks = ops.some(({ kind }) => kind === 'incr' || kind === 'setnx');
+  if (ops[0]!.kind === 'collection') return checkCollection(name, ops, flushes);
+  if (!isOnRegister(ops[0]!) && ops[0]!.kind !== 'incr') return checkToken(name, ops, flushes);
+  const hasReadModifyWrite = ops.some(({ kind }) => kind === 'incr' || kind === 'setnx');
   const isExpiring = ops.some(({ kind }) => kind === 'expire');
-  if (looks && isExpiring) return undefined;
-  if (looks && (flushes.length > 0 || ops.some(isDelete))) return judgeUpdates(run, name, ops, flushes);
+  if (hasReadModifyWrite && isExpiring) return undefined;
+  if (hasReadModifyWrite && (flushes.length > 0 || ops.some(isDelete)))
+    return checkUpdates(run, name, ops, flushes);
   if (ops[0]!.kind === 'incr') {
-    const fault = counterFault(ops);
-    return fault === undefined ? [] : [{ oracle: 'P6', text: `${name} is not linearizable: ${fault}` }];
+    const violation = counterViolation(ops);
+    return violation === undefined
+      ? []
+      : [{ oracle: 'P6', text: `${name} is not linearizable: ${violation}` }];
   }
-  if (ops.some(({ kind }) => kind === 'setnx')) return judgeTries(name, ops);
-  if (!isExpiring) return judgeRegister(run, ops, flushes);
+  if (ops.some(({ kind }) => kind === 'setnx')) return checkSetnx(name, ops);
+  if (!isExpiring) return checkRegister(run, ops, flushes);
   const rest = ops.filter((op) => !mayHaveFoundExpired(run, ops, op));
-  return [...judgeExpiredReads(run, ops), ...judgeRegister(run, rest, flushes)];
+  return [...checkExpiredReads(run, ops), ...checkRegister(run, rest, flushes)];
 }
 
 const isDelete = ({ kind }: OpRecord): boolean => kind === 'delete' || kind === 'del';
@@ -388,9 +404,9 @@ function mayHaveFoundExpired(run: RunRecord, ops: readonly OpRecord[], read: OpR
     (op) => op.kind === 'write' && op.outcome === 'ok' && op.returnOrder < read.invokeOrder,
   );
   const overwrittenUpTo = Math.max(...before.map(({ invokeOrder }) => invokeOrder));
-  const latestWall = hasWildClocks(run.plan)
+  const latestWall = hasLargeClockJumps(run.plan)
     ? Number.POSITIVE_INFINITY
-    : wallOf(read.returnedAt) + CLOCK_DOUBT_MS;
+    : wallOf(read.returnedAt) + CLOCK_UNCERTAINTY_MS;
   return ops.some(
     (op) =>
       op.kind === 'expire' &&
@@ -405,48 +421,51 @@ function mayHaveFoundExpired(run: RunRecord, ops: readonly OpRecord[], read: OpR
  * Checks that no value is read long after its expiry. The TTL starts when the command executes, at the latest
  * when it is answered.
  */
-function judgeExpiredReads(run: RunRecord, ops: readonly OpRecord[]): Finding[] {
-  if (hasWildClocks(run.plan)) return [];
+function checkExpiredReads(run: RunRecord, ops: readonly OpRecord[]): Finding[] {
+  if (hasLargeClockJumps(run.plan)) return [];
   return ops.flatMap((read) => {
     const write = read.kind === 'read' && read.outcome === 'ok' ? run.history[read.seen - 1] : undefined;
     if (write?.kind !== 'expire' || write.outcome !== 'ok') return [];
-    const latest = write.expireAt + (write.returnedAt - write.invokedAt) / 1000 + CLOCK_DOUBT_MS;
+    const latest = write.expireAt + (write.returnedAt - write.invokedAt) / 1000 + CLOCK_UNCERTAINTY_MS;
     if (wallOf(read.invokedAt) < latest) return [];
-    return { oracle: 'P4', text: `${opText(read)} found the value of ${opText(write)}, which had expired` };
+    return {
+      oracle: 'P4',
+      text: `${describeOp(read)} found the value of ${describeOp(write)}, which had expired`,
+    };
   });
 }
 
 /** Checks a token as a register that holds its location, with RENAME as a compare-and-set. */
-function judgeToken(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
+function checkToken(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
   const actions = [...ops, ...flushes].filter(mayHaveApplied).flatMap((op): Operation<UpdateAction>[] => {
-    const isTold = op.outcome === 'ok';
+    const isKnown = op.outcome === 'ok';
     if (op.kind === 'flush') return [timed(op, { kind: 'delete' })];
     if (op.kind === 'place') return [timed(op, { kind: 'write', value: 1 })];
-    if (op.kind === 'locate') return isTold ? [timed(op, { kind: 'read', value: op.seen || null })] : [];
-    const result = isTold ? op.reply === 1 : undefined;
+    if (op.kind === 'locate') return isKnown ? [timed(op, { kind: 'read', value: op.seen || null })] : [];
+    const result = isKnown ? op.reply === 1 : undefined;
     return [timed(op, { kind: 'compare-and-set', expected: 3 - op.target, value: op.target, result })];
   });
-  return findingsOf(name, judgeKey(name, UPDATES, actions, undefined, placeText));
+  return findingsOf(name, checkKey(name, UPDATES, actions, undefined, formatPosition));
 }
 
-function judgeRegister(run: RunRecord, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Finding[] {
+function checkRegister(run: RunRecord, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Finding[] {
   const { key } = ops[0]!;
   const actions = [...ops, ...flushes].flatMap((op) => asOperation(op) ?? []);
-  const { verdict, text } = judgeKey(key, REGISTER, actions, undefined, placeText);
-  const finding = (words: string): Finding => ({ oracle: 'P6', text: words });
+  const { verdict, text } = checkKey(key, REGISTER, actions, undefined, formatPosition);
+  const finding = (message: string): Finding => ({ oracle: 'P6', text: message });
   if (verdict === 'unknown') return [finding(`key${key} is ${text}`)];
   // All deletes write the same value, so the zone checker does not apply.
   if (flushes.length > 0 || ops.some(isDelete)) {
     return verdict === 'violated' ? [finding(`key${key} is not linearizable: ${text}`)] : [];
   }
-  const fault = registerFault(ops.flatMap((op) => asRegisterOp(op) ?? []));
-  if ((fault !== undefined) !== (verdict === 'violated')) {
-    const zones = fault ?? 'linearizable';
+  const violation = registerViolation(ops.flatMap((op) => asRegisterOp(op) ?? []));
+  if ((violation !== undefined) !== (verdict === 'violated')) {
+    const zones = violation ?? 'linearizable';
     return [
       finding(`the checkers disagree on key${key}: zones say ${zones}; the search says ${verdict}\n${text}`),
     ];
   }
-  return fault === undefined ? [] : [finding(`${faultText(run, key, fault)}\n${text}`)];
+  return violation === undefined ? [] : [finding(`${describeViolation(run, key, violation)}\n${text}`)];
 }
 
 /** Like `asRegisterOp`, but for the search, which also supports deletes. */
@@ -461,13 +480,13 @@ function asOperation(op: OpRecord): Operation<RegisterAction> | undefined {
 }
 
 /** Formats a time, which is a position in the order of all invocations and returns. */
-function placeText(place: number): string {
-  return `position ${place}`;
+function formatPosition(position: number): string {
+  return `position ${position}`;
 }
 
 /** Describes a violation and lists the requests on the values that it names. */
-function faultText(run: RunRecord, key: number, fault: string): string {
-  const values = [...fault.matchAll(/\d+/g)].map((match) => Number(match[0]));
+function describeViolation(run: RunRecord, key: number, violation: string): string {
+  const values = [...violation.matchAll(/\d+/g)].map((match) => Number(match[0]));
   const lines = run.history
     .filter((op) => op.key === key && op.kind !== 'incr')
     .filter(
@@ -477,7 +496,7 @@ function faultText(run: RunRecord, key: number, fault: string): string {
     .slice(0, 20)
     .map((op) => {
       const end = op.outcome === 'ok' ? `${(op.returnedAt / 1000).toFixed(3)} ms` : op.outcome;
-      return `    ${opText(op)} to ${end}${op.kind === 'read' ? `: value ${op.seen}` : `: writes value ${op.id}`}`;
+      return `    ${describeOp(op)} to ${end}${op.kind === 'read' ? `: value ${op.seen}` : `: writes value ${op.id}`}`;
     });
-  return `key${key} is not linearizable: ${fault}\n${lines.join('\n')}`;
+  return `key${key} is not linearizable: ${violation}\n${lines.join('\n')}`;
 }

@@ -4,16 +4,16 @@
  */
 
 import { rowKeyElement } from '../../src/rows/key.ts';
-import { compareRowStamp, isRowLive, type Row, rowExpireAt } from '../../src/rows/row.ts';
+import { compareRowTimestamp, isRowLive, type Row, rowExpireAt } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions } from '../../src/rows/siblings.ts';
-import { hasWildClocks } from '../faults.ts';
+import { hasLargeClockJumps } from '../faults.ts';
 import { hasTwins, twinOf } from '../keys.ts';
 import type { Finding, KeyState, RunRecord } from './oracle.ts';
 
 /** Upper bound on clock differences, in milliseconds. */
-const doubtMs = 1500;
+const clockUncertaintyMs = 1500;
 
-export function judgeListing(run: RunRecord): Finding[] {
+export function checkListing(run: RunRecord): Finding[] {
   // A key's head row determines whether the key exists.
   const heads = run.afterRepair.filter(({ rowKey }) => rowKeyElement(rowKey) === '');
   if (run.scanned === undefined || run.counted === undefined) {
@@ -22,18 +22,18 @@ export function judgeListing(run: RunRecord): Finding[] {
   }
   const findings: Finding[] = [];
   let certain = 0;
-  let doubtful = 0;
+  let uncertain = 0;
   for (const state of heads) {
     const { name, kind } = state;
     const row = greatest(state, run);
-    const live = isShown(row, run);
+    const live = isVisible(row, run);
     const expireAt = row === undefined ? 0 : rowExpireAt(row);
     // Under wrong clocks some replicas may have stripped the value early.
     if (
-      Math.abs(expireAt - run.scannedAtMs) < doubtMs ||
-      (expireAt > run.scannedAtMs && hasWildClocks(run.plan))
+      Math.abs(expireAt - run.scannedAtMs) < clockUncertaintyMs ||
+      (expireAt > run.scannedAtMs && hasLargeClockJumps(run.plan))
     ) {
-      doubtful++;
+      uncertain++;
       continue;
     }
     if (live) certain++;
@@ -46,21 +46,21 @@ export function judgeListing(run: RunRecord): Finding[] {
       text: live ? `${name} is live but a scan did not list it` : `${name} is dead but a scan listed it`,
     });
   }
-  run.coverage.count('listing', true, heads.length - doubtful);
-  run.coverage.count('listing', false, doubtful);
-  if (run.counted < certain || run.counted > certain + doubtful) {
+  run.coverage.count('listing', true, heads.length - uncertain);
+  run.coverage.count('listing', false, uncertain);
+  if (run.counted < certain || run.counted > certain + uncertain) {
     findings.push({ oracle: 'listing', text: `count returned ${run.counted} but ${certain} keys are live` });
   }
   return findings;
 }
 
 /** Returns true if a read of the row would return a value. */
-function isShown(row: Row | undefined, { scannedAtMs, floor }: RunRecord): boolean {
+function isVisible(row: Row | undefined, { scannedAtMs, flushMark }: RunRecord): boolean {
   if (!isRowLive(row, scannedAtMs)) return false;
-  return !isSiblingsRow(row) || liveVersions(row, scannedAtMs, floor).length > 0;
+  return !isSiblingsRow(row) || liveVersions(row, scannedAtMs, flushMark).length > 0;
 }
 
 function greatest(state: KeyState, run: RunRecord): Row | undefined {
   const row = state.replicas.find((replica) => replica.row !== undefined)?.row;
-  return row !== undefined && compareRowStamp(row, run.floor) > 0 ? row : undefined;
+  return row !== undefined && compareRowTimestamp(row, run.flushMark) > 0 ? row : undefined;
 }

@@ -3,7 +3,7 @@
  * the format of rows and timestamps, but nothing else about how nodes work.
  */
 
-import type { Stamp } from '../../src/rows/row.ts';
+import type { Timestamp } from '../../src/rows/row.ts';
 import type { Topology } from '../../src/topology/topology.ts';
 import { EPOCH_MS } from '../clock.ts';
 import type { Coverage } from '../coverage.ts';
@@ -42,22 +42,22 @@ export interface RunRecord {
   /** The state after every key was read at R=N. */
   readonly afterRepair: readonly KeyState[];
   /** Each node's flush mark at the end. */
-  readonly floors: readonly { readonly node: string; readonly floor: Stamp }[];
+  readonly flushMarks: readonly { readonly node: string; readonly flushMark: Timestamp }[];
   /** The keys that a cluster-wide scan listed, and the result of `count`. */
   readonly scanned: ReadonlySet<string> | undefined;
   readonly counted: number | undefined;
   /** Wall time of the scan, in milliseconds. Clocks differ by less than a second. */
   readonly scannedAtMs: number;
   /** The greatest flush mark on any disk at the end. */
-  readonly floor: Stamp;
+  readonly flushMark: Timestamp;
   /** Exceptions and failed starts of nodes, and failures of the final probe, scan and count. */
   readonly faults: readonly string[];
   /** Each node's view of the topology at the end. */
   readonly topologies: readonly { readonly node: string; readonly topology: Topology }[];
   /** A message for each node that holds orphaned rows at the end. */
-  readonly strays: readonly string[];
+  readonly orphans: readonly string[];
   /** A message for each epoch for which two nodes had different topologies. */
-  readonly epochsContradicted: readonly string[];
+  readonly epochConflicts: readonly string[];
   /** Messages about requests still in flight, incomplete recovery and exceeded limits. */
   readonly leftovers: readonly string[];
 }
@@ -68,7 +68,7 @@ export type Oracle = (run: RunRecord) => Finding[];
  * Upper bound on the difference between two clocks, or from true time, in milliseconds. It does not hold in
  * plans with large clock jumps.
  */
-export const CLOCK_DOUBT_MS = 500;
+export const CLOCK_UNCERTAINTY_MS = 500;
 
 /** Converts virtual time to true wall time, in milliseconds. */
 export function wallOf(at: Micros): number {
@@ -80,7 +80,7 @@ export function mayHaveApplied({ outcome }: OpRecord): boolean {
   return outcome !== 'fail' && outcome !== 'none';
 }
 
-export function opText(op: OpRecord): string {
+export function describeOp(op: OpRecord): string {
   const what = op.collection === undefined ? op.kind : `${op.collection.deed} ${op.collection.name} of`;
   return `#${op.id} (${what} ${keyOf(op.kind, op.key)} at node ${op.node}, ${(op.invokedAt / 1000).toFixed(3)} ms)`;
 }

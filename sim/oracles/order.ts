@@ -7,31 +7,32 @@
  * its clock, unless a fallback node acknowledged in a replica's place.
  */
 
-import { compareStamps, type Stamp } from '../../src/rows/row.ts';
-import { hasForgetful } from '../faults.ts';
-import { type OpRecord, stampText } from '../history.ts';
+import { compareTimestamps, type Timestamp } from '../../src/rows/row.ts';
+import { hasDataLoss } from '../faults.ts';
+import { formatTimestamp, type OpRecord } from '../history.ts';
 import type { Plan } from '../plan.ts';
-import { type Finding, opText, type RunRecord } from './oracle.ts';
+import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 /**
  * Returns true if a later write must have the greater timestamp. That excludes plans in which a disk loses
  * data.
  */
-export function stampsFollowTime(plan: Plan): boolean {
+export function timestampsFollowTime(plan: Plan): boolean {
   const learns = plan.strict && plan.r + plan.w > plan.n;
-  const allHear = plan.w === plan.n && plan.churn === undefined && (plan.strict || plan.nodes === plan.n);
-  return (learns || allHear) && !hasForgetful(plan);
+  const allReplicasSee =
+    plan.w === plan.n && plan.churn === undefined && (plan.strict || plan.nodes === plan.n);
+  return (learns || allReplicasSee) && !hasDataLoss(plan);
 }
 
 interface Stamped {
   readonly op: OpRecord;
-  readonly stamp: Stamp;
+  readonly timestamp: Timestamp;
 }
 
-export function judgeOrder(run: RunRecord): Finding[] {
+export function checkOrder(run: RunRecord): Finding[] {
   // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
-  if (!stampsFollowTime(run.plan)) return [];
+  if (!timestampsFollowTime(run.plan)) return [];
   const findings: Finding[] = [];
   for (const writes of stampedByKey(run).values()) {
     const returned = writes
@@ -42,13 +43,13 @@ export function judgeOrder(run: RunRecord): Finding[] {
     for (const write of writes) {
       while (next < returned.length && returned[next]!.op.returnOrder < write.op.invokeOrder) {
         const candidate = returned[next++]!;
-        if (greatest === undefined || compareStamps(candidate.stamp, greatest.stamp) > 0)
+        if (greatest === undefined || compareTimestamps(candidate.timestamp, greatest.timestamp) > 0)
           greatest = candidate;
       }
-      if (greatest === undefined || compareStamps(write.stamp, greatest.stamp) > 0) continue;
+      if (greatest === undefined || compareTimestamps(write.timestamp, greatest.timestamp) > 0) continue;
       const text =
-        `${opText(write.op)} was sent after ${opText(greatest.op)} was acknowledged, but its timestamp ` +
-        `${stampText(write.stamp)} is not above ${stampText(greatest.stamp)}`;
+        `${describeOp(write.op)} was sent after ${describeOp(greatest.op)} was acknowledged, but its timestamp ` +
+        `${formatTimestamp(write.timestamp)} is not above ${formatTimestamp(greatest.timestamp)}`;
       findings.push({ oracle: 'order', text });
     }
   }
@@ -59,13 +60,13 @@ export function judgeOrder(run: RunRecord): Finding[] {
 function stampedByKey(run: RunRecord): Map<number, Stamped[]> {
   const byKey = new Map<number, Stamped[]>();
   for (const op of run.history) {
-    const stamp = run.witness.stamps.get(op.id);
+    const timestamp = run.witness.timestamps.get(op.id);
     // A deposed leader may assign a low timestamp, but its record is never committed and the request does not
     // succeed.
-    if (stamp === undefined || (op.outcome !== 'ok' && !run.witness.merged.has(op.id))) continue;
+    if (timestamp === undefined || (op.outcome !== 'ok' && !run.witness.merged.has(op.id))) continue;
     const list = byKey.get(op.key);
-    if (list === undefined) byKey.set(op.key, [{ op, stamp }]);
-    else list.push({ op, stamp });
+    if (list === undefined) byKey.set(op.key, [{ op, timestamp }]);
+    else list.push({ op, timestamp });
   }
   return byKey;
 }

@@ -3,23 +3,23 @@
  * Also, no read returns a value that was not sent before the read ended.
  */
 
-import { compareStamps } from '../../src/rows/row.ts';
+import { compareTimestamps } from '../../src/rows/row.ts';
 import type { OpRecord } from '../history.ts';
 import { isReadKind } from '../workload.ts';
-import { type Finding, opText, type RunRecord } from './oracle.ts';
+import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
-export function judgeOutcomes(run: RunRecord): Finding[] {
+export function checkOutcomes(run: RunRecord): Finding[] {
   const findings: Finding[] = [];
-  const refused = (outcome: string) => outcome === 'fail' || outcome === 'none';
+  const isRejected = (outcome: string) => outcome === 'fail' || outcome === 'none';
   for (const op of run.history) {
     if (isReadKind(op.kind)) {
       if (op.outcome !== 'ok') continue;
       const seen = op.kind === 'read' ? [op.seen] : op.seenAll;
-      for (const id of seen) if (id !== 0) findings.push(...judgeSeen(run, op, id, refused));
-    } else if (refused(op.outcome) && isAlive(run, op)) {
+      for (const id of seen) if (id !== 0) findings.push(...checkSeen(run, op, id, isRejected));
+    } else if (isRejected(op.outcome) && isAlive(run, op)) {
       findings.push({
         oracle: 'P2',
-        text: `${opText(op)} returned ${op.outcome} (${op.code}) but a disk stored its value`,
+        text: `${describeOp(op)} returned ${op.outcome} (${op.code}) but a disk stored its value`,
       });
     }
   }
@@ -30,25 +30,25 @@ export function judgeOutcomes(run: RunRecord): Finding[] {
  * Returns true if a disk stored the write's value as a row (not only in a consensus record), and no flush has
  * deleted it.
  */
-function isAlive({ witness, floor }: RunRecord, { id }: OpRecord): boolean {
+function isAlive({ witness, flushMark }: RunRecord, { id }: OpRecord): boolean {
   if (!witness.merged.has(id)) return false;
-  const stamp = witness.stamps.get(id);
-  return stamp !== undefined && compareStamps(stamp, floor) > 0;
+  const timestamp = witness.timestamps.get(id);
+  return timestamp !== undefined && compareTimestamps(timestamp, flushMark) > 0;
 }
 
-function judgeSeen(
+function checkSeen(
   run: RunRecord,
   op: OpRecord,
   id: number,
-  refused: (outcome: string) => boolean,
+  isRejected: (outcome: string) => boolean,
 ): Finding[] {
   const source = run.history[id - 1];
-  const find = (text: string): Finding[] => [{ oracle: 'P2', text }];
+  const report = (text: string): Finding[] => [{ oracle: 'P2', text }];
   if (source === undefined || isReadKind(source.kind) || source.key !== op.key)
-    return find(`${opText(op)} saw a value that was never written to its key`);
+    return report(`${describeOp(op)} saw a value that was never written to its key`);
   if (source.invokeOrder > op.returnOrder)
-    return find(`${opText(op)} saw the value of ${opText(source)} before it was sent`);
-  if (refused(source.outcome))
-    return find(`${opText(op)} saw the value of ${opText(source)}, which had failed`);
+    return report(`${describeOp(op)} saw the value of ${describeOp(source)} before it was sent`);
+  if (isRejected(source.outcome))
+    return report(`${describeOp(op)} saw the value of ${describeOp(source)}, which had failed`);
   return [];
 }

@@ -3,16 +3,16 @@
  * as before.
  */
 
-import { compareStamps, rowExpireAt, type Stamp } from '../../src/rows/row.ts';
+import { compareTimestamps, rowExpireAt, type Timestamp } from '../../src/rows/row.ts';
 import { keyOf } from '../keys.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
-export function judgeRestart(run: RunRecord): Finding[] {
+export function checkRestart(run: RunRecord): Finding[] {
   // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
   if (run.plan.siblings !== undefined) return [];
   run.coverage.count('restart', true, run.plan.keys);
   const findings: Finding[] = [];
-  const { stamps } = run.witness;
+  const { timestamps } = run.witness;
   const reads = run.history.filter(({ kind }) => kind === 'read');
   const before = new Map(reads.filter((op) => op.phase === 'repair').map((op) => [op.key, op]));
   for (const after of reads) {
@@ -27,7 +27,7 @@ export function judgeRestart(run: RunRecord): Finding[] {
     if (
       late !== undefined &&
       late.outcome === 'unknown' &&
-      isNewer(stamps.get(after.seen), stamps.get(earlier.seen))
+      isNewer(timestamps.get(after.seen), timestamps.get(earlier.seen))
     )
       continue;
     const seen = (id: number) => (id === 0 ? 'nothing' : `the value of #${id}`);
@@ -39,6 +39,6 @@ export function judgeRestart(run: RunRecord): Finding[] {
   return findings;
 }
 
-function isNewer(stamp: Stamp | undefined, before: Stamp | undefined): boolean {
-  return stamp !== undefined && (before === undefined || compareStamps(stamp, before) > 0);
+function isNewer(timestamp: Timestamp | undefined, before: Timestamp | undefined): boolean {
+  return timestamp !== undefined && (before === undefined || compareTimestamps(timestamp, before) > 0);
 }

@@ -4,17 +4,24 @@
  * for each expired session.
  */
 
-import { hasWildClocks } from '../faults.ts';
+import { hasLargeClockJumps } from '../faults.ts';
 import type { OpRecord } from '../history.ts';
 import { keyOf } from '../keys.ts';
 import { RENEWAL_GAP_MS } from '../session-plan.ts';
-import { isCalm } from './calm.ts';
-import { CLOCK_DOUBT_MS, type Finding, mayHaveApplied, opText, type RunRecord, wallOf } from './oracle.ts';
+import { isFaultFree } from './calm.ts';
+import {
+  CLOCK_UNCERTAINTY_MS,
+  describeOp,
+  type Finding,
+  mayHaveApplied,
+  type RunRecord,
+  wallOf,
+} from './oracle.ts';
 
 /** Maximum delay of an `expired` event, in milliseconds (docs/coding/publish-subscribe.md). */
 const eventWithinMs = 1000;
 
-export function judgeSessions(run: RunRecord): Finding[] {
+export function checkSessions(run: RunRecord): Finding[] {
   const ops = run.history.filter(({ kind }) => kind === 'open' || kind === 'renew' || kind === 'check');
   return [...Map.groupBy(ops, ({ key }) => key).values()].flatMap((session) => {
     const open = session.find(({ kind }) => kind === 'open');
@@ -23,13 +30,13 @@ export function judgeSessions(run: RunRecord): Finding[] {
     // There is no guarantee for a session that was never opened, or that a flush may have deleted.
     if (open?.outcome !== 'ok' || run.history.some((op) => op.kind === 'flush' && mayHaveApplied(op)))
       return [];
-    const isJudged = check?.outcome === 'ok' && !hasWildClocks(run.plan);
-    run.coverage.count('sessions', isJudged);
-    return isJudged ? judgeSession(run, open, renewal, check) : [];
+    const isChecked = check?.outcome === 'ok' && !hasLargeClockJumps(run.plan);
+    run.coverage.count('sessions', isChecked);
+    return isChecked ? checkSession(run, open, renewal, check) : [];
   });
 }
 
-function judgeSession(
+function checkSession(
   run: RunRecord,
   open: OpRecord,
   renewal: OpRecord | undefined,
@@ -37,22 +44,30 @@ function judgeSession(
 ): Finding[] {
   const key = keyOf(open.kind, open.key);
   const events = run.expiryEvents.filter((event) => event.key === key);
-  if (events.some(({ at }) => wallOf(at) < open.expireAt - CLOCK_DOUBT_MS))
+  if (events.some(({ at }) => wallOf(at) < open.expireAt - CLOCK_UNCERTAINTY_MS))
     return [{ oracle: 'events', text: `the subscriber was notified that ${key} expired before its time` }];
   if (renewal?.outcome === 'ok' && renewal.reply === 1) {
     // Otherwise a blind renewal may have the lower timestamp.
     const isLater = renewal.invokedAt - open.returnedAt >= RENEWAL_GAP_MS * 1000;
     if (check.reply === 1 || !isLater) return [];
-    return [{ oracle: 'P1', text: `${opText(renewal)} was acknowledged, and ${opText(check)} found no key` }];
+    return [
+      {
+        oracle: 'P1',
+        text: `${describeOp(renewal)} was acknowledged, and ${describeOp(check)} found no key`,
+      },
+    ];
   }
   if (renewal?.outcome === 'unknown') return [];
   // The TTL starts when the command executes, at the latest when it is answered.
   const expiredForMs =
-    wallOf(check.invokedAt - open.returnedAt + open.invokedAt) - open.expireAt - CLOCK_DOUBT_MS;
+    wallOf(check.invokedAt - open.returnedAt + open.invokedAt) - open.expireAt - CLOCK_UNCERTAINTY_MS;
   if (expiredForMs > 0 && check.reply === 1)
-    return [{ oracle: 'P4', text: `${opText(open)} has expired, and ${opText(check)} found the key` }];
-  const isOwed = isCalm(run.plan) && run.plan.churn === undefined && expiredForMs > eventWithinMs;
-  if (!isOwed || events.length > 0) return [];
+    return [
+      { oracle: 'P4', text: `${describeOp(open)} has expired, and ${describeOp(check)} found the key` },
+    ];
+  const isEventRequired =
+    isFaultFree(run.plan) && run.plan.churn === undefined && expiredForMs > eventWithinMs;
+  if (!isEventRequired || events.length > 0) return [];
   return [
     { oracle: 'events', text: `in a fault-free run, the subscriber was never notified that ${key} expired` },
   ];

@@ -16,39 +16,39 @@
 
 import { versionsOf } from '../../src/causality/version-set.ts';
 import type { Row } from '../../src/rows/row.ts';
-import { compareStamps, type Stamp } from '../../src/rows/row.ts';
+import { compareTimestamps, type Timestamp } from '../../src/rows/row.ts';
 import { liveVersions, versionsOfRow } from '../../src/rows/siblings.ts';
-import { isDecidedByWrongClocks } from '../clock-plan.ts';
-import { isMadeEqual } from '../faults.ts';
+import { dependsOnWrongClocks } from '../clock-plan.ts';
+import { mustConverge } from '../faults.ts';
 import { idOf, type OpRecord } from '../history.ts';
 import { keyOf } from '../keys.ts';
-import { type Finding, opText, type RunRecord } from './oracle.ts';
+import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 /** Upper bound on clock differences, in milliseconds. */
-const doubtMs = 1500;
+const clockUncertaintyMs = 1500;
 
-export function judgeSiblings(run: RunRecord): Finding[] {
+export function checkSiblings(run: RunRecord): Finding[] {
   if (run.plan.siblings === undefined) return [];
-  run.coverage.count('siblings', !isDecidedByWrongClocks(run.plan), run.plan.keys);
-  if (isDecidedByWrongClocks(run.plan)) return [];
-  const family = new Family(run);
+  run.coverage.count('siblings', !dependsOnWrongClocks(run.plan), run.plan.keys);
+  if (dependsOnWrongClocks(run.plan)) return [];
+  const graph = new CausalGraph(run);
   return [
-    ...judgeDisks(run, family),
-    ...judgeReads(run, family),
-    ...judgeStrictReads(run, family),
-    ...judgeStays(run, family),
+    ...checkDisks(run, graph),
+    ...checkReads(run, graph),
+    ...checkStrictReads(run, graph),
+    ...checkRestart(run, graph),
   ];
 }
 
 /** Returns true if a request may have changed its key. */
-function mayHaveTaken(op: OpRecord): boolean {
+function mayHaveWritten(op: OpRecord): boolean {
   if (op.outcome === 'fail' || op.outcome === 'none') return false;
   if (op.kind === 'setnx') return op.outcome !== 'ok' || op.reply === 1;
   return op.kind === 'write' || op.kind === 'delete' || op.kind === 'expire';
 }
 
 /** The causal graph of a run's writes. */
-class Family {
+class CausalGraph {
   readonly #run: RunRecord;
   readonly #ancestors: Map<number, ReadonlySet<number>> = new Map();
   readonly #descendants: Map<number, OpRecord[]> = new Map();
@@ -61,7 +61,7 @@ class Family {
       (op) => op.kind === 'flush' && op.outcome !== 'fail' && op.outcome !== 'none',
     );
     for (const op of run.history) {
-      if (!mayHaveTaken(op)) continue;
+      if (!mayHaveWritten(op)) continue;
       const list = this.#byKey.get(op.key);
       if (list === undefined) this.#byKey.set(op.key, [op]);
       else list.push(op);
@@ -96,52 +96,52 @@ class Family {
     return this.#descendants.get(id) ?? [];
   }
 
-  stamp(op: OpRecord): Stamp | undefined {
-    return this.#run.witness.stamps.get(op.id);
+  timestamp(op: OpRecord): Timestamp | undefined {
+    return this.#run.witness.timestamps.get(op.id);
   }
 
   /**
    * Returns true if a plain write or a flush sent before `order` may have superseded this write by timestamp.
    */
-  mayBeEnded(op: OpRecord, order = Number.POSITIVE_INFINITY): boolean {
-    const stamp = this.stamp(op);
+  mayBeSuperseded(op: OpRecord, order = Number.POSITIVE_INFINITY): boolean {
+    const timestamp = this.timestamp(op);
     const plain = this.writes(op.key).some((other) => {
       if (!other.plain || other.id === op.id || other.invokeOrder > order) return false;
-      const theirs = this.stamp(other);
+      const theirs = this.timestamp(other);
       // The timestamp is unknown for a plain delete, and for a write that was superseded before it was
       // stored.
-      return stamp === undefined || theirs === undefined || compareStamps(theirs, stamp) > 0;
+      return timestamp === undefined || theirs === undefined || compareTimestamps(theirs, timestamp) > 0;
     });
     if (plain) return true;
-    if (order === Number.POSITIVE_INFINITY && stamp !== undefined)
-      return compareStamps(stamp, this.#run.floor) <= 0;
+    if (order === Number.POSITIVE_INFINITY && timestamp !== undefined)
+      return compareTimestamps(timestamp, this.#run.flushMark) <= 0;
     return this.#flushes.some((flush) => flush.invokeOrder < order && flush.returnOrder > op.invokeOrder);
   }
 
   /** Returns true if the write must be present, considering only writes sent before `order`. */
-  mustBeThere(op: OpRecord, order = Number.POSITIVE_INFINITY): boolean {
-    if (op.outcome !== 'ok' || op.kind === 'delete' || op.kind === 'expire' || !mayHaveTaken(op))
+  mustBePresent(op: OpRecord, order = Number.POSITIVE_INFINITY): boolean {
+    if (op.outcome !== 'ok' || op.kind === 'delete' || op.kind === 'expire' || !mayHaveWritten(op))
       return false;
     if (this.descendants(op.id).some((other) => other.invokeOrder < order)) return false;
-    return !this.mayBeEnded(op, order);
+    return !this.mayBeSuperseded(op, order);
   }
 }
 
 /** Returns the findings if a key holds exactly the values with these ids. */
 function contradictions(
   run: RunRecord,
-  family: Family,
+  graph: CausalGraph,
   key: number,
-  shown: ReadonlySet<number>,
+  visible: ReadonlySet<number>,
   where: string,
 ): Finding[] {
   const findings: Finding[] = [];
-  const find = (text: string): void => void findings.push({ oracle: 'P5', text });
-  for (const op of family.writes(key)) {
+  const report = (text: string): void => void findings.push({ oracle: 'P5', text });
+  for (const op of graph.writes(key)) {
     if (op.phase !== 'work') continue;
-    if (!shown.has(op.id) && family.mustBeThere(op)) {
-      find(
-        `${opText(op)} was acknowledged and never overwritten, but is not ${where}: found [${[...shown]}]`,
+    if (!visible.has(op.id) && graph.mustBePresent(op)) {
+      report(
+        `${describeOp(op)} was acknowledged and never overwritten, but is not ${where}: found [${[...visible]}]`,
       );
     }
   }
@@ -149,73 +149,77 @@ function contradictions(
     (last, op) => (op.kind === 'flush' && op.outcome === 'ok' ? Math.max(last, op.invokeOrder) : last),
     -1,
   );
-  for (const id of shown) {
+  for (const id of visible) {
     const op = run.history[id - 1];
     if (op === undefined) continue;
-    const over = family.descendants(id).find(({ outcome }) => outcome === 'ok');
-    if (over !== undefined) {
-      find(`${opText(op)} is ${where} although ${opText(over)} had seen it and was acknowledged`);
+    const successor = graph.descendants(id).find(({ outcome }) => outcome === 'ok');
+    if (successor !== undefined) {
+      report(
+        `${describeOp(op)} is ${where} although ${describeOp(successor)} had seen it and was acknowledged`,
+      );
     }
     if (op.outcome === 'ok' && op.returnOrder < lastFlush) {
-      find(`${opText(op)} is ${where} although it was acknowledged before a successful flush`);
+      report(`${describeOp(op)} is ${where} although it was acknowledged before a successful flush`);
     }
-    const stamp = family.stamp(op);
-    const plain = family.writes(key).find((other) => {
-      const theirs = other.plain && other.outcome === 'ok' ? family.stamp(other) : undefined;
-      return stamp !== undefined && theirs !== undefined && compareStamps(theirs, stamp) > 0;
+    const timestamp = graph.timestamp(op);
+    const plain = graph.writes(key).find((other) => {
+      const theirs = other.plain && other.outcome === 'ok' ? graph.timestamp(other) : undefined;
+      return timestamp !== undefined && theirs !== undefined && compareTimestamps(theirs, timestamp) > 0;
     });
-    if (plain !== undefined) find(`${opText(op)} is ${where} although ${opText(plain)} superseded it`);
+    if (plain !== undefined)
+      report(`${describeOp(op)} is ${where} although ${describeOp(plain)} superseded it`);
   }
   return findings;
 }
 
-function shownBy(run: RunRecord, row: Row | undefined): Set<number> {
-  const versions = liveVersions(row, run.scannedAtMs, run.floor);
+function visibleIds(run: RunRecord, row: Row | undefined): Set<number> {
+  const versions = liveVersions(row, run.scannedAtMs, run.flushMark);
   return new Set(versions.map(({ value }) => idOf(value.value, 0)));
 }
 
-function judgeDisks(run: RunRecord, family: Family): Finding[] {
+function checkDisks(run: RunRecord, graph: CausalGraph): Finding[] {
   const findings: Finding[] = [];
   for (const state of run.chaosEnded) {
     if (state.kind !== 'register') continue;
     const held = new Set(versionsOf(versionsOfRow(state.copy)).map(({ value }) => idOf(value.value, 0)));
-    for (const op of family.writes(state.key)) {
-      if (op.returnedAt > run.chaosEndedAt || held.has(op.id) || !family.mustBeThere(op)) continue;
+    for (const op of graph.writes(state.key)) {
+      if (op.returnedAt > run.chaosEndedAt || held.has(op.id) || !graph.mustBePresent(op)) continue;
       findings.push({
         oracle: 'P5',
-        text: `${opText(op)} was acknowledged and never overwritten, but was on no disk when the fault phase ended`,
+        text: `${describeOp(op)} was acknowledged and never overwritten, but was on no disk when the fault phase ended`,
       });
     }
   }
-  const judge = (states: RunRecord['recovered'], when: string): void => {
+  const check = (states: RunRecord['recovered'], when: string): void => {
     for (const state of states) {
       if (state.kind !== 'register') continue;
       for (const { node, row, damaged } of state.replicas) {
         if (damaged) continue;
         findings.push(
-          ...contradictions(run, family, state.key, shownBy(run, row), `on the disk of ${node} ${when}`),
+          ...contradictions(run, graph, state.key, visibleIds(run, row), `on the disk of ${node} ${when}`),
         );
       }
     }
   };
-  if (isMadeEqual(run.plan)) judge(run.recovered, 'after recovery');
-  judge(run.afterRepair, 'after a read at R=N');
+  if (mustConverge(run.plan)) check(run.recovered, 'after recovery');
+  check(run.afterRepair, 'after a read at R=N');
   return findings;
 }
 
-function judgeReads(run: RunRecord, family: Family): Finding[] {
+function checkReads(run: RunRecord, graph: CausalGraph): Finding[] {
   const { plan } = run;
-  if (plan.r + plan.w <= plan.n && !isMadeEqual(plan)) return [];
+  if (plan.r + plan.w <= plan.n && !mustConverge(plan)) return [];
   return run.history.flatMap((read) => {
     if (read.kind !== 'versions' || read.outcome !== 'ok') return [];
     if (read.phase === 'work' || read.phase === 'probe' || read.phase === 'meet') return [];
     const name = `in the result of a read of ${keyOf('read', read.key)} by node ${read.node} (#${read.id}, ${read.phase})`;
-    const findings = contradictions(run, family, read.key, new Set(read.seenAll), name);
+    const findings = contradictions(run, graph, read.key, new Set(read.seenAll), name);
     for (const id of read.seenAll) {
       const op = run.history[id - 1];
-      if (op === undefined || op.expireAt === 0 || op.expireAt + doubtMs > run.scannedAtMs) continue;
+      if (op === undefined || op.expireAt === 0 || op.expireAt + clockUncertaintyMs > run.scannedAtMs)
+        continue;
       if (read.phase === 'restart')
-        findings.push({ oracle: 'P4', text: `${opText(op)} has expired and is ${name}` });
+        findings.push({ oracle: 'P4', text: `${describeOp(op)} has expired and is ${name}` });
     }
     return findings;
   });
@@ -225,29 +229,29 @@ function judgeReads(run: RunRecord, family: Family): Finding[] {
  * Checks that even during faults, strict reads with R+W>N see every write that was acknowledged before they
  * were sent.
  */
-function judgeStrictReads(run: RunRecord, family: Family): Finding[] {
+function checkStrictReads(run: RunRecord, graph: CausalGraph): Finding[] {
   const { plan } = run;
   if (!plan.strict || plan.r + plan.w <= plan.n) return [];
   const findings: Finding[] = [];
   for (const read of run.history) {
     if (read.kind !== 'versions' || read.outcome !== 'ok' || read.phase !== 'work') continue;
-    const shown = new Set(read.seenAll);
-    for (const op of family.writes(read.key)) {
-      if (op.returnOrder > read.invokeOrder || shown.has(op.id)) continue;
-      if (!family.mustBeThere(op, read.returnOrder)) continue;
+    const visible = new Set(read.seenAll);
+    for (const op of graph.writes(read.key)) {
+      if (op.returnOrder > read.invokeOrder || visible.has(op.id)) continue;
+      if (!graph.mustBePresent(op, read.returnOrder)) continue;
       findings.push({
         oracle: 'P5',
-        text: `${opText(op)} was acknowledged and never overwritten, but ${opText(read)} returned [${read.seenAll}]`,
+        text: `${describeOp(op)} was acknowledged and never overwritten, but ${describeOp(read)} returned [${read.seenAll}]`,
       });
     }
-    for (const id of shown) {
-      const over = family
+    for (const id of visible) {
+      const successor = graph
         .descendants(id)
         .find((op) => op.outcome === 'ok' && op.returnOrder < read.invokeOrder);
-      if (over === undefined) continue;
+      if (successor === undefined) continue;
       findings.push({
         oracle: 'P5',
-        text: `${opText(read)} returned the value of #${id}, which ${opText(over)} had seen and overwritten`,
+        text: `${describeOp(read)} returned the value of #${id}, which ${describeOp(successor)} had seen and overwritten`,
       });
     }
   }
@@ -255,7 +259,7 @@ function judgeStrictReads(run: RunRecord, family: Family): Finding[] {
 }
 
 /** Checks that reads return the same after all processes are killed. */
-function judgeStays(run: RunRecord, family: Family): Finding[] {
+function checkRestart(run: RunRecord, graph: CausalGraph): Finding[] {
   const findings: Finding[] = [];
   const reads = run.history.filter(({ kind }) => kind === 'versions');
   const before = new Map(reads.filter((op) => op.phase === 'repair').map((op) => [op.key, op]));
@@ -263,16 +267,16 @@ function judgeStays(run: RunRecord, family: Family): Finding[] {
     const earlier = before.get(after.key);
     if (after.phase !== 'restart' || after.outcome !== 'ok' || earlier?.outcome !== 'ok') continue;
     // A write of unknown outcome may arrive late, between the two reads.
-    const late = family.writes(after.key).filter(({ outcome }) => outcome === 'unknown');
+    const late = graph.writes(after.key).filter(({ outcome }) => outcome === 'unknown');
     const gone = earlier.seenAll.filter((id) => {
       const isExplained =
-        run.history[id - 1]?.expireAt !== 0 || late.some((op) => op.plain || family.ancestors(op).has(id));
+        run.history[id - 1]?.expireAt !== 0 || late.some((op) => op.plain || graph.ancestors(op).has(id));
       return !after.seenAll.includes(id) && !isExplained;
     });
-    const come = after.seenAll.filter(
+    const appeared = after.seenAll.filter(
       (id) => !earlier.seenAll.includes(id) && !late.some((op) => op.id === id),
     );
-    if (gone.length + come.length === 0) continue;
+    if (gone.length + appeared.length === 0) continue;
     findings.push({
       oracle: 'restart',
       text: `${keyOf('read', after.key)} read as [${earlier.seenAll}]; after all processes were restarted, as [${after.seenAll}]`,

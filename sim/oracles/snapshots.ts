@@ -7,19 +7,19 @@
 
 import type { OpRecord } from '../history.ts';
 import { hasTwins, isOnRegister, keyOf } from '../keys.ts';
-import { isJudgedAsRegisters } from '../plan.ts';
+import { isLinearizablePlan } from '../plan.ts';
 import { beforeUnknownFlush } from './linearizable.ts';
-import { type Finding, opText, type RunRecord } from './oracle.ts';
+import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
-export function judgeSnapshots({ plan, history, coverage }: RunRecord): Finding[] {
-  if (!isJudgedAsRegisters(plan)) return [];
-  const judged = beforeUnknownFlush(history);
+export function checkSnapshots({ plan, history, coverage }: RunRecord): Finding[] {
+  if (!isLinearizablePlan(plan)) return [];
+  const checked = beforeUnknownFlush(history);
   const isOnTwoKeys = (op: OpRecord): boolean =>
     op.kind === 'locate' ||
     (op.kind === 'incr' ? hasTwins(plan) : isOnRegister(op) && op.key < (plan.twinned ?? 0));
   const pairs = new Set(history.filter(isOnTwoKeys).map(({ kind, key }) => keyOf(kind, key)));
-  coverage.count('snapshots', judged === history, pairs.size);
-  return judged
+  coverage.count('snapshots', checked === history, pairs.size);
+  return checked
     .filter(({ isTorn }) => isTorn)
-    .map((op) => ({ oracle: 'P9', text: `${opText(op)} found half of an atomic write to two keys` }));
+    .map((op) => ({ oracle: 'P9', text: `${describeOp(op)} found half of an atomic write to two keys` }));
 }

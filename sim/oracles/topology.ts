@@ -7,26 +7,26 @@
 import type { Topology } from '../../src/topology/topology.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
-export function judgeTopology(run: RunRecord): Finding[] {
+export function checkTopology(run: RunRecord): Finding[] {
   const findings: Finding[] = [];
-  const say = (text: string): void => void findings.push({ oracle: 'topology', text });
+  const report = (text: string): void => void findings.push({ oracle: 'topology', text });
   const first = run.topologies[0];
   if (first === undefined) return [];
-  for (const text of run.epochsContradicted) say(text);
+  for (const text of run.epochConflicts) report(text);
   const { topology } = first;
   for (const { node, topology: other } of run.topologies) {
     if (other.epoch !== topology.epoch) {
-      say(`${first.node} is at epoch ${topology.epoch}, ${node} at ${other.epoch}`);
+      report(`${first.node} is at epoch ${topology.epoch}, ${node} at ${other.epoch}`);
     } else if (other.phase !== topology.phase || !other.read.equals(topology.read)) {
-      say(`${first.node} and ${node} have different tables of epoch ${topology.epoch}`);
+      report(`${first.node} and ${node} have different tables of epoch ${topology.epoch}`);
     }
   }
-  if (topology.phase !== 'steady') say(`a topology change is still in progress: phase ${topology.phase}`);
-  for (const text of run.strays) say(text);
-  return [...findings, ...judgePlacement(topology, run.plan.n)];
+  if (topology.phase !== 'steady') report(`a topology change is still in progress: phase ${topology.phase}`);
+  for (const text of run.orphans) report(text);
+  return [...findings, ...checkPlacement(topology, run.plan.n)];
 }
 
-function judgePlacement(topology: Topology, n: number): Finding[] {
+function checkPlacement(topology: Topology, n: number): Finding[] {
   const { read, members } = topology;
   const findings: Finding[] = [];
   const zoneOf = new Map(members.map(({ id, zone }) => [id, zone]));
@@ -34,9 +34,9 @@ function judgePlacement(topology: Topology, n: number): Finding[] {
   const zones = Math.min(owners, new Set(zoneOf.values()).size);
   for (let partition = 0; partition < read.partitionCount; partition++) {
     const list = read.preferenceListOfPartition(partition);
-    const isWhole = new Set(list).size === owners && list.every((id) => topology.has(id));
+    const isComplete = new Set(list).size === owners && list.every((id) => topology.has(id));
     const spread = new Set(list.map((id) => zoneOf.get(id))).size;
-    if (isWhole && spread === zones) continue;
+    if (isComplete && spread === zones) continue;
     const text = `partition ${partition} is held by ${list.join(', ')} in ${spread} zones; expected ${owners} members in ${zones}`;
     findings.push({ oracle: 'topology', text });
     if (findings.length === 5) break;

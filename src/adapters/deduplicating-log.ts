@@ -12,7 +12,7 @@ import type { Clock } from '../ports/clock.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 
 /** The window in which alarms with the same cause are deduplicated. */
-export const FOLD_MS = 60_000;
+export const DEDUPLICATION_WINDOW_MS = 60_000;
 
 /** Maximum number of causes tracked at once. Alarms with further causes all pass through. */
 const causesMax = 256;
@@ -37,7 +37,7 @@ export interface FlushableLog extends Log {
   flush?(): void;
 }
 
-export class FoldedLog implements Log {
+export class DeduplicatingLog implements Log {
   readonly #log: FlushableLog;
   readonly #clock: Pick<Clock, 'monotonic'>;
   readonly #causes: Map<string, Cause> = new Map();
@@ -48,14 +48,14 @@ export class FoldedLog implements Log {
   }
 
   write(level: LogLevel, event: string, fields?: LogFields): void {
-    if (this.#causes.size > 0) this.#forget(this.#clock.monotonic() - FOLD_MS);
+    if (this.#causes.size > 0) this.#expire(this.#clock.monotonic() - DEDUPLICATION_WINDOW_MS);
     if (level === 'alarm') this.#alarm(event, fields);
     else this.#log.write(level, event, fields);
   }
 
   /** Logs the pending counts and writes out buffered lines. Called before the process exits. */
   flush(): void {
-    this.#forget(Number.POSITIVE_INFINITY);
+    this.#expire(Number.POSITIVE_INFINITY);
     this.#log.flush?.();
   }
 
@@ -76,7 +76,7 @@ export class FoldedLog implements Log {
   }
 
   /** Ends the window of every cause whose first alarm was at or before `until`. */
-  #forget(until: number): void {
+  #expire(until: number): void {
     for (const [name, { at, repeated }] of this.#causes) {
       // The map is ordered by first alarm, so the remaining causes are newer.
       if (at > until) return;

@@ -11,11 +11,11 @@
 
 import { assert } from '../base/assert.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { Turn } from '../ports/turn.ts';
+import type { EventLoop } from '../ports/turn.ts';
 
 /** The part of a node that the driver calls. */
 export interface Driven {
-  endTurn(): void;
+  endIteration(): void;
   tick(): void;
   /** True if no work in progress depends on ticks, so they may be less frequent. */
   readonly isQuiet: boolean;
@@ -30,11 +30,11 @@ export interface DriverOptions {
 }
 
 /** Minimum tick delay that is reported to `onLate`. */
-const lateToldMs = 10;
+const lateReportMs = 10;
 /** Number of consecutive idle ticks after which the longer interval applies. */
 const quietTicks = 4;
 
-export class NodeDriver implements Turn {
+export class NodeDriver implements EventLoop {
   readonly #clock: Clock;
   readonly #tickMs: number;
   readonly #quietTickMs: number;
@@ -50,7 +50,7 @@ export class NodeDriver implements Turn {
   #tickAt = 0;
   #lateMs = 0;
   #lagMs = 0;
-  #turns = 0;
+  #iterations = 0;
   /** Called with the delay of a tick that was at least `lateReportMs` late. */
   onLate: ((milliseconds: number) => void) | undefined;
 
@@ -58,7 +58,7 @@ export class NodeDriver implements Turn {
     this.#clock = options.clock;
     this.#tickMs = options.tickMs ?? 5;
     this.#quietTickMs = Math.max(this.#tickMs, options.quietTickMs ?? 40);
-    this.#run = () => this.#endTurn();
+    this.#run = () => this.#endIteration();
   }
 
   /** Delay of the latest tick. */
@@ -72,8 +72,8 @@ export class NodeDriver implements Turn {
   }
 
   /** Number of iterations ended since startup. */
-  get turns(): number {
-    return this.#turns;
+  get iterations(): number {
+    return this.#iterations;
   }
 
   wake(): void {
@@ -83,7 +83,7 @@ export class NodeDriver implements Turn {
   }
 
   /** Runs `flush` at the end of each iteration, after the node. Servers use it to write out replies. */
-  onTurnEnd(flush: () => void): void {
+  onIterationEnd(flush: () => void): void {
     this.#flushes.push(flush);
   }
 
@@ -97,21 +97,21 @@ export class NodeDriver implements Turn {
 
   /** Stops ticks and iterations. An iteration that is already scheduled still runs. */
   stop(): void {
-    if (this.#scheduled) this.#endTurn();
+    if (this.#scheduled) this.#endIteration();
     this.#stopped = true;
     clearInterval(this.#timer);
   }
 
-  #endTurn(): void {
+  #endIteration(): void {
     // Cleared first, so that work caused by this iteration schedules the next one.
     this.#scheduled = false;
     if (this.#node === undefined || this.#stopped) return;
-    this.#turns += 1;
-    this.#node.endTurn();
+    this.#iterations += 1;
+    this.#node.endIteration();
     for (const flush of this.#flushes) flush();
     if (this.#intervalMs === this.#tickMs || this.#node.isQuiet) return;
     // Restarting the timer drops an overdue tick, so record its delay now.
-    this.#noteLateness();
+    this.#recordLateness();
     this.#tickEvery(this.#tickMs);
   }
 
@@ -124,17 +124,17 @@ export class NodeDriver implements Turn {
     this.#timer.unref();
   }
 
-  #noteLateness(): void {
+  #recordLateness(): void {
     const now = this.#clock.monotonic();
     const late = Math.max(0, now - this.#tickAt - this.#intervalMs);
     this.#tickAt = now;
     this.#lateMs = late;
     this.#lagMs += (late - this.#lagMs) / 20;
-    if (late >= lateToldMs) this.onLate?.(late);
+    if (late >= lateReportMs) this.onLate?.(late);
   }
 
   #tick(): void {
-    this.#noteLateness();
+    this.#recordLateness();
     this.#node?.tick();
     if (this.#stopped) return;
     if (this.#node?.isQuiet !== true) {

@@ -16,22 +16,22 @@
  * full cooldown apart, counted from the end of the first. Unknown load is never treated as low load.
  */
 
-import { durationWords, plural } from '../base/words.ts';
+import { formatDuration, plural } from '../base/words.ts';
 import { type Action, type Decision, type DecisionCode, DecisionLog } from './decision-log.ts';
 import {
-  fullestOneLess,
-  leaverOf,
+  chooseNodeToRemove,
+  formatMeasure,
+  highestWithOneFewer,
   type Measure,
   measuresOf,
   type Observation,
-  valueWords,
   worstOf,
 } from './load.ts';
 import type { AutoscaleSettings } from './settings.ts';
 
 const entriesMax = 500;
 /** The bootstrap epoch, which is not the result of a change. */
-const foundingEpoch = 1;
+const bootstrapEpoch = 1;
 /** A change that failed to start is retried after this time, or after the cooldown if that is shorter. */
 const retryMs = 30_000;
 
@@ -50,11 +50,11 @@ export class Controller {
   readonly log: DecisionLog = new DecisionLog(entriesMax);
   #epoch: number | undefined;
   /** Start of the cooldown; -Infinity if there was no change. */
-  #coolFrom: number = Number.NEGATIVE_INFINITY;
+  #cooldownFrom: number = Number.NEGATIVE_INFINITY;
   /** Since when a target has been exceeded, and since when a node has been surplus. */
   #aboveSince: number | undefined;
   #belowSince: number | undefined;
-  #failure: { readonly at: number; readonly words: string } | undefined;
+  #failure: { readonly at: number; readonly message: string } | undefined;
 
   constructor(settings: AutoscaleSettings) {
     this.settings = settings;
@@ -81,30 +81,30 @@ export class Controller {
       measures,
     };
     this.log.add(decision, verdict.about ?? '');
-    if (verdict.action !== 'hold') this.#settleDown(now);
+    if (verdict.action !== 'hold') this.#startCooldown(now);
     return decision;
   }
 
   /** Records that the decided change could not be started. The controller decides again after a delay. */
-  failed(now: number, words: string): void {
-    this.#failure = { at: now, words };
-    this.#coolFrom = Number.NEGATIVE_INFINITY;
+  failed(now: number, message: string): void {
+    this.#failure = { at: now, message };
+    this.#cooldownFrom = Number.NEGATIVE_INFINITY;
   }
 
   #verdict(now: number, observation: Observation, measures: readonly Measure[]): Verdict {
     const { epoch, nodes, underWay, progress, obstacle } = observation;
     if (epoch === undefined || nodes.length === 0) {
-      this.#forget();
+      this.#resetTimers();
       const why = obstacle === '' ? '' : `: ${obstacle}`;
       return hold('unknown', `no node reports the topology${why}`, obstacle);
     }
     this.#noticeChange(now, epoch, underWay);
     if (underWay !== '') return hold('under-way', `${underWay}${progress}`, underWay);
     if (obstacle !== '') {
-      this.#forget();
+      this.#resetTimers();
       return hold('obstacle', obstacle, obstacle);
     }
-    this.#watch(now, observation, measures);
+    this.#updateTimers(now, observation, measures);
     return this.#paused(now) ?? this.#decide(now, observation, measures);
   }
 
@@ -112,18 +112,18 @@ export class Controller {
   #noticeChange(now: number, epoch: number, underWay: string): void {
     const isFirst = this.#epoch === undefined;
     // A change from before this controller started may have ended just now.
-    const changed = isFirst ? epoch > foundingEpoch : epoch !== this.#epoch;
+    const changed = isFirst ? epoch > bootstrapEpoch : epoch !== this.#epoch;
     this.#epoch = epoch;
-    if (changed || underWay !== '') this.#settleDown(now);
+    if (changed || underWay !== '') this.#startCooldown(now);
   }
 
-  #settleDown(now: number): void {
-    this.#coolFrom = now;
+  #startCooldown(now: number): void {
+    this.#cooldownFrom = now;
     this.#failure = undefined;
-    this.#forget();
+    this.#resetTimers();
   }
 
-  #forget(): void {
+  #resetTimers(): void {
     this.#aboveSince = undefined;
     this.#belowSince = undefined;
   }
@@ -131,10 +131,10 @@ export class Controller {
   /**
    * Tracks since when the load has been above or below the band. These timers keep running during a cooldown.
    */
-  #watch(now: number, { nodes }: Observation, measures: readonly Measure[]): void {
+  #updateTimers(now: number, { nodes }: Observation, measures: readonly Measure[]): void {
     const isAbove = worstOf(measures) !== undefined;
     this.#aboveSince = isAbove ? (this.#aboveSince ?? now) : undefined;
-    const fullest = fullestOneLess(measures);
+    const fullest = highestWithOneFewer(measures);
     const isBelow =
       !isAbove &&
       nodes.length > 1 &&
@@ -146,14 +146,14 @@ export class Controller {
   #paused(now: number): Verdict | undefined {
     const { coolDownMs } = this.settings;
     if (this.#failure !== undefined) {
-      const { at, words } = this.#failure;
-      if (now - at < Math.min(retryMs, coolDownMs)) return hold('failed', words, words);
+      const { at, message } = this.#failure;
+      if (now - at < Math.min(retryMs, coolDownMs)) return hold('failed', message, message);
       this.#failure = undefined;
     }
-    if (now - this.#coolFrom >= coolDownMs) return undefined;
+    if (now - this.#cooldownFrom >= coolDownMs) return undefined;
     return hold(
       'cooling-down',
-      `the last change was ${durationWords(now - this.#coolFrom)} ago: the cooldown is ${durationWords(coolDownMs)}`,
+      `the last change was ${formatDuration(now - this.#cooldownFrom)} ago: the cooldown is ${formatDuration(coolDownMs)}`,
     );
   }
 
@@ -168,46 +168,47 @@ export class Controller {
       };
     }
     const worst = worstOf(measures);
-    if (worst !== undefined) return this.#tooFew(now, count, worst, nodesMax);
+    if (worst !== undefined) return this.#decideGrow(now, count, worst, nodesMax);
     if (measures.some(({ ratio }) => Number.isNaN(ratio))) {
-      return hold('unknown', `too few nodes report their load: ${toldWords(measures, count)}`);
+      return hold('unknown', `too few nodes report their load: ${formatReportCounts(measures, count)}`);
     }
-    return this.#tooMany(now, observation, measures);
+    return this.#decideShrink(now, observation, measures);
   }
 
-  #tooFew(now: number, count: number, worst: Measure, nodesMax: number): Verdict {
+  #decideGrow(now: number, count: number, worst: Measure, nodesMax: number): Verdict {
     const { name, value, target } = worst;
     const sinceMs = now - this.#aboveSince!;
-    const what = `${valueWords(name, value)} per node on ${plural(count, 'node')}, above the target of ${valueWords(name, target)}`;
-    if (count >= nodesMax) return hold('at-ceiling', `${what}, but the maximum is ${nodesMax} nodes`, name);
+    const summary = `${formatMeasure(name, value)} per node on ${plural(count, 'node')}, above the target of ${formatMeasure(name, target)}`;
+    if (count >= nodesMax)
+      return hold('at-ceiling', `${summary}, but the maximum is ${nodesMax} nodes`, name);
     const { growAfterMs } = this.settings;
     if (sinceMs < growAfterMs) {
       return hold(
         'above',
-        `${what} for ${durationWords(sinceMs)}: a node is added after ${durationWords(growAfterMs)}`,
+        `${summary} for ${formatDuration(sinceMs)}: a node is added after ${formatDuration(growAfterMs)}`,
         name,
       );
     }
-    return { action: 'grow', code: 'load', reason: `${what} for ${durationWords(sinceMs)}`, about: name };
+    return { action: 'grow', code: 'load', reason: `${summary} for ${formatDuration(sinceMs)}`, about: name };
   }
 
-  #tooMany(now: number, observation: Observation, measures: readonly Measure[]): Verdict {
+  #decideShrink(now: number, observation: Observation, measures: readonly Measure[]): Verdict {
     const { nodes, replicas } = observation;
     const count = nodes.length;
     const { nodesMin, shrinkBelow, shrinkAfterMs } = this.settings;
-    const fullest = fullestOneLess(measures);
+    const fullest = highestWithOneFewer(measures);
     if (fullest === undefined) {
       const why =
         count === 1
           ? 'the only node is within its targets'
-          : `not every node reports its load: ${toldWords(measures, count)}`;
+          : `not every node reports its load: ${formatReportCounts(measures, count)}`;
       return count === 1 ? hold('in-band', why) : hold('samples-missing', why);
     }
     if (this.#belowSince === undefined)
-      return hold('in-band', `within the targets: ${figuresWords(measures)}`);
+      return hold('in-band', `within the targets: ${formatMeasures(measures)}`);
     const { name, value, target, ratioOneLess } = fullest;
     const share = Math.floor(ratioOneLess * 100);
-    const what = `${valueWords(name, value)} per node on ${plural(count, 'node')}; with one node fewer at most ${share} % of a target (${name}: ${valueWords(name, target)}), below ${Math.round(shrinkBelow * 100)} %`;
+    const summary = `${formatMeasure(name, value)} per node on ${plural(count, 'node')}; with one node fewer at most ${share} % of a target (${name}: ${formatMeasure(name, target)}), below ${Math.round(shrinkBelow * 100)} %`;
     const floor = Math.max(nodesMin, replicas);
     if (count <= floor) {
       const why = replicas > nodesMin ? `${replicas} replicas need as many nodes` : 'that is the minimum';
@@ -217,12 +218,12 @@ export class Controller {
     if (sinceMs < shrinkAfterMs) {
       return hold(
         'below',
-        `${what} for ${durationWords(sinceMs)}: a node is decommissioned after ${durationWords(shrinkAfterMs)}`,
+        `${summary} for ${formatDuration(sinceMs)}: a node is decommissioned after ${formatDuration(shrinkAfterMs)}`,
       );
     }
-    const node = leaverOf(observation);
-    if (node === undefined) return hold('none-removable', `${what}, but none of them can be removed`);
-    return { action: 'shrink', code: 'load', node, reason: `${what} for ${durationWords(sinceMs)}` };
+    const node = chooseNodeToRemove(observation);
+    if (node === undefined) return hold('none-removable', `${summary}, but none of them can be removed`);
+    return { action: 'shrink', code: 'load', node, reason: `${summary} for ${formatDuration(sinceMs)}` };
   }
 }
 
@@ -230,12 +231,12 @@ function hold(code: DecisionCode, reason: string, about: string = ''): Verdict {
   return { action: 'hold', code, reason, about };
 }
 
-function figuresWords(measures: readonly Measure[]): string {
+function formatMeasures(measures: readonly Measure[]): string {
   return measures
-    .map(({ name, value, ratio }) => `${valueWords(name, value)} per node (${Math.round(ratio * 100)} %)`)
+    .map(({ name, value, ratio }) => `${formatMeasure(name, value)} per node (${Math.round(ratio * 100)} %)`)
     .join(', ');
 }
 
-function toldWords(measures: readonly Measure[], count: number): string {
+function formatReportCounts(measures: readonly Measure[], count: number): string {
   return measures.map(({ name, told }) => `${name} from ${told} of ${count}`).join(', ');
 }

@@ -5,7 +5,7 @@
  * remaining ones. Latency cannot be projected and is used unchanged.
  */
 
-import { bytesWords, countWords } from '../base/words.ts';
+import { formatBytes, formatCount } from '../base/words.ts';
 import type { AutoscaleSettings } from './settings.ts';
 
 /** A node's load since the previous sample. Unknown values are undefined. */
@@ -56,7 +56,7 @@ export interface Measure {
   readonly ratioOneLess: number;
 }
 
-interface Kind {
+interface MeasureKind {
   readonly name: MeasureName;
   readonly target: (settings: AutoscaleSettings) => number;
   readonly read: (node: NodeLoad) => number | undefined;
@@ -65,7 +65,7 @@ interface Kind {
   readonly spreads: boolean;
 }
 
-const kinds: readonly Kind[] = [
+const kinds: readonly MeasureKind[] = [
   {
     name: 'operations',
     target: (settings) => settings.operationsTarget,
@@ -84,7 +84,7 @@ const kinds: readonly Kind[] = [
     name: 'p99',
     target: (settings) => settings.p99TargetMs,
     read: (node) => node.p99Ms,
-    sum: middle,
+    sum: median,
     spreads: false,
   },
   {
@@ -104,7 +104,7 @@ export function measuresOf(nodes: readonly NodeLoad[], settings: AutoscaleSettin
     .map((kind) => measureOf(nodes, kind, kind.target(settings)));
 }
 
-function measureOf(nodes: readonly NodeLoad[], kind: Kind, target: number): Measure {
+function measureOf(nodes: readonly NodeLoad[], kind: MeasureKind, target: number): Measure {
   const { name, read, sum, spreads } = kind;
   const values = nodes.map(read).filter((value) => value !== undefined);
   const told = values.length;
@@ -122,7 +122,7 @@ function mean(values: readonly number[]): number {
 }
 
 /** Returns the median; of an even count, the lower one. */
-function middle(values: readonly number[]): number {
+function median(values: readonly number[]): number {
   return values.toSorted((a, b) => a - b)[Math.floor((values.length - 1) / 2)]!;
 }
 
@@ -136,7 +136,7 @@ export function worstOf(measures: readonly Measure[]): Measure | undefined {
 }
 
 /** Returns the measure with the highest ratio for one node fewer, or undefined if any ratio is unknown. */
-export function fullestOneLess(measures: readonly Measure[]): Measure | undefined {
+export function highestWithOneFewer(measures: readonly Measure[]): Measure | undefined {
   let fullest: Measure | undefined;
   for (const measure of measures) {
     if (Number.isNaN(measure.ratioOneLess)) return undefined;
@@ -146,32 +146,32 @@ export function fullestOneLess(measures: readonly Measure[]): Measure | undefine
 }
 
 /** Formats a value, such as `1,204 operations/s` or `0.73 cores`. */
-export function valueWords(name: MeasureName, value: number): string {
+export function formatMeasure(name: MeasureName, value: number): string {
   if (Number.isNaN(value)) return 'unknown';
-  if (name === 'operations') return `${countWords(value)} operations/s`;
+  if (name === 'operations') return `${formatCount(value)} operations/s`;
   if (name === 'cpu') return `${value.toFixed(2)} cores`;
-  if (name === 'p99') return `p99 ${value < 10 ? value.toFixed(1) : countWords(value)} ms`;
-  return `${bytesWords(value)} stored`;
+  if (name === 'p99') return `p99 ${value < 10 ? value.toFixed(1) : formatCount(value)} ms`;
+  return `${formatBytes(value)} stored`;
 }
 
 /**
  * Chooses the node to decommission: the newest removable node in the largest zone, so that replicas can still
  * be spread across zones.
  */
-export function leaverOf({ nodes, removable }: Observation): string | undefined {
+export function chooseNodeToRemove({ nodes, removable }: Observation): string | undefined {
   const sizes = new Map<string, number>();
   const zones = new Map<string, string>();
   for (const { id, zone } of nodes) {
     sizes.set(zone, (sizes.get(zone) ?? 0) + 1);
     zones.set(id, zone);
   }
-  let leaver: string | undefined;
+  let chosen: string | undefined;
   let most = 0;
   for (const id of removable) {
     const size = sizes.get(zones.get(id) ?? '') ?? 0;
     if (size === 0 || size < most) continue;
     most = size;
-    leaver = id;
+    chosen = id;
   }
-  return leaver;
+  return chosen;
 }

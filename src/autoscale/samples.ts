@@ -54,7 +54,7 @@ export function readMetrics(page: string): Reading {
     uptimeSeconds: values.get('process_uptime_seconds'),
     operations: difference(sumOf(values, operationNames), sumOf(values, forwardNames)),
     cpuSeconds: sumOf(values, cpuNames),
-    storedBytes: mostOf(values, storedNames),
+    storedBytes: maxOf(values, storedNames),
     latency,
   };
 }
@@ -77,13 +77,13 @@ function difference(all: number | undefined, part: number | undefined): number |
   return all === undefined || part === undefined ? undefined : all - part;
 }
 
-function mostOf(values: ReadonlyMap<string, number>, names: readonly string[]): number | undefined {
+function maxOf(values: ReadonlyMap<string, number>, names: readonly string[]): number | undefined {
   const known = names.map((name) => values.get(name)).filter((value) => value !== undefined);
   return known.length === 0 ? undefined : Math.max(...known);
 }
 
 /** Remembers the last reading of each node. */
-export class Meters {
+export class LoadSampler {
   #last: Map<string, Reading> = new Map();
 
   /**
@@ -101,7 +101,7 @@ export class Meters {
     return members.map(({ id, zone }) => {
       const reading = readings.get(id);
       const before = last.get(id);
-      if (reading === undefined) return { id, zone, ...nothingKnown };
+      if (reading === undefined) return { id, zone, ...unknownLoad };
       this.#last.set(id, reading);
       return { id, zone, ...loadBetween(before, reading) };
     });
@@ -110,13 +110,13 @@ export class Meters {
 
 type Load = Omit<NodeLoad, 'id' | 'zone'>;
 
-const nothingKnown: Load = { operations: undefined, cpu: undefined, p99Ms: undefined, diskBytes: undefined };
+const unknownLoad: Load = { operations: undefined, cpu: undefined, p99Ms: undefined, diskBytes: undefined };
 
 function loadBetween(before: Reading | undefined, now: Reading): Load {
   const diskBytes = now.storedBytes;
   const seconds = (now.uptimeSeconds ?? 0) - (before?.uptimeSeconds ?? Number.POSITIVE_INFINITY);
   // A lower uptime means that the process has restarted.
-  if (before === undefined || !(seconds > 0)) return { ...nothingKnown, diskBytes };
+  if (before === undefined || !(seconds > 0)) return { ...unknownLoad, diskBytes };
   return {
     operations: rateOf(before.operations, now.operations, seconds),
     cpu: rateOf(before.cpuSeconds, now.cpuSeconds, seconds),

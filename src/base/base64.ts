@@ -9,7 +9,7 @@ const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789
 const sixBits: ReadonlyMap<string, number> = new Map([...alphabet].map((letter, i) => [letter, i]));
 
 /** Encodes bytes as base64url. */
-export function base64UrlOf(bytes: Uint8Array): string {
+export function encodeBase64Url(bytes: Uint8Array): string {
   let text = '';
   for (let at = 0; at < bytes.length; at += 3) {
     const group = (bytes[at]! << 16) | ((bytes[at + 1] ?? 0) << 8) | (bytes[at + 2] ?? 0);
@@ -20,20 +20,20 @@ export function base64UrlOf(bytes: Uint8Array): string {
 }
 
 /** Decodes base64url. Returns undefined unless the text is a canonical encoding. */
-export function bytesOfBase64Url(text: ByteString): Uint8Array | undefined {
+export function decodeBase64Url(text: ByteString): Uint8Array | undefined {
   if (text.length % 4 === 1) return undefined;
   const bytes = new Uint8Array(Math.floor((text.length * 3) / 4));
   let bits = 0;
-  let held = 0;
+  let bitCount = 0;
   let end = 0;
   for (const letter of text) {
     const six = sixBits.get(letter);
     if (six === undefined) return undefined;
     bits = ((bits << 6) | six) & 0xfff;
-    held += 6;
-    if (held < 8) continue;
-    held -= 8;
-    bytes[end++] = bits >> held;
+    bitCount += 6;
+    if (bitCount < 8) continue;
+    bitCount -= 8;
+    bytes[end++] = bits >> bitCount;
   }
-  return (bits & ((1 << held) - 1)) === 0 ? bytes : undefined;
+  return (bits & ((1 << bitCount) - 1)) === 0 ? bytes : undefined;
 }

@@ -271,11 +271,11 @@ export class ByteWriter {
 /** See `ByteWriter.bytesMax`. */
 export class WriterFull extends Error {}
 
-const briefSlab = new Slab();
+const transientSlab = new Slab();
 
 /** Returns a slab-backed writer for a few bytes that live no longer than a request (`slab.ts`). */
-export function briefWriter(capacity: number): ByteWriter {
-  return new ByteWriter(capacity, briefSlab);
+export function transientWriter(capacity: number): ByteWriter {
+  return new ByteWriter(capacity, transientSlab);
 }
 
 /**

@@ -6,12 +6,12 @@
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** The bytes that a JSON text can start with. This rejects most other values without parsing. */
-const beginnings: ReadonlySet<number> = new Set(
+const firstBytes: ReadonlySet<number> = new Set(
   Array.from(' \t\r\n"[{-0123456789tfn', (letter) => letter.charCodeAt(0)),
 );
 
 /** Decodes strict UTF-8. Returns undefined if the bytes are malformed. */
-export function textOf(bytes: Uint8Array): string | undefined {
+export function strictUtf8Text(bytes: Uint8Array): string | undefined {
   try {
     return utf8.decode(bytes);
   } catch {
@@ -20,9 +20,9 @@ export function textOf(bytes: Uint8Array): string | undefined {
 }
 
 /** Returns the bytes as text if they are valid JSON, and undefined otherwise. */
-export function jsonOf(bytes: Uint8Array): string | undefined {
-  if (bytes.length === 0 || !beginnings.has(bytes[0]!)) return undefined;
-  const text = textOf(bytes);
+export function jsonTextOf(bytes: Uint8Array): string | undefined {
+  if (bytes.length === 0 || !firstBytes.has(bytes[0]!)) return undefined;
+  const text = strictUtf8Text(bytes);
   if (text === undefined) return undefined;
   try {
     JSON.parse(text);

@@ -11,7 +11,7 @@
 
 import type { ByteString } from './bytes.ts';
 
-export class KeyWords {
+export class PackedKey {
   /** The key's bytes in little-endian order. The last word is padded with zeros. */
   words: Int32Array = new Int32Array(64);
   /** The number of words in use. */
@@ -57,11 +57,11 @@ export class KeyWords {
     if (count > full) words[full] = tail;
     this.length = length;
     this.count = count;
-    this.hash = this.#mixed(words, full, tail | (length << 24));
+    this.hash = this.#halfSipHash(words, full, tail | (length << 24));
   }
 
   /** Runs one compression round per word, including `last`, and three finalization rounds. */
-  #mixed(words: Int32Array, full: number, last: number): number {
+  #halfSipHash(words: Int32Array, full: number, last: number): number {
     let v0 = this.#seed0;
     let v1 = this.#seed1;
     let v2 = 0x6c796765 ^ v0;

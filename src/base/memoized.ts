@@ -4,10 +4,10 @@
  * Returns a function that calls `compute` once per object. A result is retained as long as both its object
  * and the returned function are.
  */
-export function memoized<Given extends object, Made>(make: (given: Given) => Made): (given: Given) => Made {
-  const known = new WeakMap<Given, Made>();
-  return (given) => {
-    if (!known.has(given)) known.set(given, make(given));
-    return known.get(given)!;
+export function memoized<Key extends object, Result>(compute: (key: Key) => Result): (key: Key) => Result {
+  const cache = new WeakMap<Key, Result>();
+  return (key) => {
+    if (!cache.has(key)) cache.set(key, compute(key));
+    return cache.get(key)!;
   };
 }

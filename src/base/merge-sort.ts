@@ -7,7 +7,7 @@ const runItems = 4096;
 
 export class MergeSort<T> {
   readonly #compare: (one: T, other: T) => number;
-  #open: T[] = [];
+  #unsorted: T[] = [];
   /** Sorted runs, shortest first. */
   #runs: T[][] = [];
   /** The two runs being merged, the position in each, and the output so far. */
@@ -23,18 +23,18 @@ export class MergeSort<T> {
   }
 
   add(items: readonly T[]): void {
-    for (const item of items) this.#open.push(item);
-    if (this.#open.length >= runItems) this.#close();
+    for (const item of items) this.#unsorted.push(item);
+    if (this.#unsorted.length >= runItems) this.#finishRun();
   }
 
-  #close(): void {
-    if (this.#open.length > 0) this.#runs.push(this.#open.sort(this.#compare));
-    this.#open = [];
+  #finishRun(): void {
+    if (this.#unsorted.length > 0) this.#runs.push(this.#unsorted.sort(this.#compare));
+    this.#unsorted = [];
   }
 
   /** Merges about `items` more items. Returns all items in order once the sort is complete. */
   step(items: number): T[] | undefined {
-    this.#close();
+    this.#finishRun();
     for (let left = items; left > 0; left -= this.#merge(left)) {
       if (this.#merged.length > 0) continue;
       if (this.#runs.length < 2) return this.#runs[0] ?? [];

@@ -24,11 +24,11 @@ export function murmur3(text: ByteString, seed = 0): number {
   let tail = 0;
   for (let i = text.length - 1; i >= blocks; i--) tail = (tail << 8) | text.charCodeAt(i);
   if (blocks !== text.length) h ^= scramble(tail);
-  return finished(h, text.length);
+  return finalize(h, text.length);
 }
 
 /** Returns the hashes of `bytes` with the seeds 1, 2 and 3, computed in one pass. */
-export function murmur3Thrice(bytes: Uint8Array): [number, number, number] {
+export function murmur3Triple(bytes: Uint8Array): [number, number, number] {
   let [a, b, c] = [1, 2, 3];
   const { length } = bytes;
   const blocks = length & ~3;
@@ -44,10 +44,10 @@ export function murmur3Thrice(bytes: Uint8Array): [number, number, number] {
   let tail = 0;
   for (let i = length - 1; i >= blocks; i--) tail = (tail << 8) | bytes[i]!;
   const k = blocks === length ? 0 : scramble(tail);
-  return [finished(a ^ k, length), finished(b ^ k, length), finished(c ^ k, length)];
+  return [finalize(a ^ k, length), finalize(b ^ k, length), finalize(c ^ k, length)];
 }
 
-function finished(hash: number, length: number): number {
+function finalize(hash: number, length: number): number {
   let h = hash ^ length;
   h = Math.imul(h ^ (h >>> 16), 0x85ebca6b);
   h = Math.imul(h ^ (h >>> 13), 0xc2b2ae35);

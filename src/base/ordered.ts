@@ -10,15 +10,15 @@ const blockItems = 512;
  * Initial size of a new last block, so that alternating appends and removals do not split and merge it every
  * time.
  */
-const lastItems = 64;
+const lastBlockItems = 64;
 
 /** The position of an item, or an insertion point. Valid until the next change. */
-export interface Spot {
+export interface ListPosition {
   readonly block: number;
   readonly at: number;
 }
 
-export class Ordered<T> {
+export class SortedList<T> {
   /** No block is empty unless it is the only one. */
   #blocks: T[][];
   #size = 0;
@@ -48,7 +48,7 @@ export class Ordered<T> {
    * Returns the position of the first item for which `isBefore` is false (the lower bound).
    * @param isBefore must be true for a prefix of the list and false for the rest
    */
-  find(isBefore: (item: T) => boolean): Spot {
+  find(isBefore: (item: T) => boolean): ListPosition {
     const blocks = this.#blocks;
     // Find the last block that starts before the target.
     let block = 0;
@@ -68,41 +68,41 @@ export class Ordered<T> {
   }
 
   /** Returns the item at a position, or undefined at the end of the list. */
-  get({ block, at }: Spot): T | undefined {
+  get({ block, at }: ListPosition): T | undefined {
     return this.#blocks[block]![at];
   }
 
   /** Replaces the item at a position. */
-  replace({ block, at }: Spot, item: T): void {
+  replace({ block, at }: ListPosition, item: T): void {
     this.#blocks[block]![at] = item;
   }
 
-  insert({ block, at }: Spot, item: T): void {
+  insert({ block, at }: ListPosition, item: T): void {
     const items = this.#blocks[block]!;
     // An item at the front of a block can go at the end of the previous block instead, which keeps blocks
     // full under appends.
     const before = at === 0 && block > 0 ? this.#blocks[block - 1]! : undefined;
     if (before !== undefined && before.length < blockItems) {
       before.push(item);
-      this.#count(block - 1, 1);
+      this.#adjustCount(block - 1, 1);
       return;
     }
     if (at === items.length) items.push(item);
     else items.splice(at, 0, item);
-    this.#count(block, 1);
+    this.#adjustCount(block, 1);
     if (items.length <= blockItems) return;
     // Split unevenly on an append, so that an append-only list has nearly full blocks.
     const isAtEnd = at === items.length - 1 && block === this.#blocks.length - 1;
-    this.#blocks.splice(block + 1, 0, items.splice(isAtEnd ? -lastItems : blockItems / 2));
+    this.#blocks.splice(block + 1, 0, items.splice(isAtEnd ? -lastBlockItems : blockItems / 2));
     this.#sums = undefined;
   }
 
-  remove({ block, at }: Spot): void {
+  remove({ block, at }: ListPosition): void {
     const blocks = this.#blocks;
     const items = blocks[block]!;
     if (at === items.length - 1) items.pop();
     else items.splice(at, 1);
-    this.#count(block, -1);
+    this.#adjustCount(block, -1);
     if (blocks.length === 1) return;
     // Merge sparse blocks to bound their number.
     const first = Math.max(block - 1, 0);
@@ -113,13 +113,13 @@ export class Ordered<T> {
   }
 
   /** Updates the size and the Fenwick tree after a block gained or lost an item. */
-  #count(block: number, more: 1 | -1): void {
-    this.#size += more;
+  #adjustCount(block: number, delta: 1 | -1): void {
+    this.#size += delta;
     const sums = this.#sums;
-    if (sums !== undefined) for (let i = block + 1; i < sums.length; i += i & -i) sums[i]! += more;
+    if (sums !== undefined) for (let i = block + 1; i < sums.length; i += i & -i) sums[i]! += delta;
   }
 
-  #summed(): Uint32Array {
+  #fenwickTree(): Uint32Array {
     if (this.#sums !== undefined) return this.#sums;
     const sums = new Uint32Array(this.#blocks.length + 1);
     for (let i = 1; i < sums.length; i++) {
@@ -132,23 +132,23 @@ export class Ordered<T> {
   }
 
   /** Returns the rank of a position: the number of items before it. */
-  placeOf({ block, at }: Spot): number {
+  rankOf({ block, at }: ListPosition): number {
     if (block === 0) return at;
-    const sums = this.#summed();
-    let place = at;
-    for (let i = block; i > 0; i -= i & -i) place += sums[i]!;
-    return place;
+    const sums = this.#fenwickTree();
+    let rank = at;
+    for (let i = block; i > 0; i -= i & -i) rank += sums[i]!;
+    return rank;
   }
 
   /** Returns the position of the item with a given rank, which must exist. */
-  #spotAt(place: number): Spot {
+  #positionAt(rank: number): ListPosition {
     const blocks = this.#blocks;
-    if (place < blocks[0]!.length) return { block: 0, at: place };
-    const inLast = place - (this.#size - blocks.at(-1)!.length);
+    if (rank < blocks[0]!.length) return { block: 0, at: rank };
+    const inLast = rank - (this.#size - blocks.at(-1)!.length);
     if (inLast >= 0) return { block: blocks.length - 1, at: inLast };
-    const sums = this.#summed();
+    const sums = this.#fenwickTree();
     let block = 0;
-    let at = place;
+    let at = rank;
     for (let step = 1 << (31 - Math.clz32(blocks.length)); step > 0; step >>= 1) {
       if (block + step >= sums.length || sums[block + step]! > at) continue;
       block += step;
@@ -158,9 +158,9 @@ export class Ordered<T> {
   }
 
   /** Returns the item with a given rank. A negative rank counts from the end. */
-  at(place: number): T | undefined {
-    const fromFront = place < 0 ? this.#size + place : place;
-    return fromFront >= 0 && fromFront < this.#size ? this.get(this.#spotAt(fromFront)) : undefined;
+  at(rank: number): T | undefined {
+    const fromFront = rank < 0 ? this.#size + rank : rank;
+    return fromFront >= 0 && fromFront < this.#size ? this.get(this.#positionAt(fromFront)) : undefined;
   }
 
   /** Returns the items with ranks from `from` up to but excluding `to`. Both range from 0 to the size. */
@@ -169,7 +169,7 @@ export class Ordered<T> {
     const first = Math.max(from, 0);
     const count = Math.min(to, this.#size) - first;
     if (count <= 0) return found;
-    for (let { block, at } = this.#spotAt(first); found.length < count; block++, at = 0) {
+    for (let { block, at } = this.#positionAt(first); found.length < count; block++, at = 0) {
       const items = this.#blocks[block]!;
       while (at < items.length && found.length < count) found.push(items[at++]!);
     }

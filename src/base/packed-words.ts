@@ -2,9 +2,9 @@
 
 import { ByteReader, ByteWriter } from './bytes.ts';
 
-export function packWords(words: readonly Uint8Array[]): Uint8Array {
+export function packArguments(args: readonly Uint8Array[]): Uint8Array {
   const writer = new ByteWriter(64);
-  for (const word of words) writer.blob(word);
+  for (const arg of args) writer.blob(arg);
   return writer.take();
 }
 
@@ -12,9 +12,9 @@ export function packWords(words: readonly Uint8Array[]): Uint8Array {
  * Reverses `packArguments`.
  * @throws CodedError `protocol` if the bytes are malformed
  */
-export function unpackWords(packed: Uint8Array): Uint8Array[] {
+export function unpackArguments(packed: Uint8Array): Uint8Array[] {
   const reader = new ByteReader(packed);
-  const words: Uint8Array[] = [];
-  while (reader.remaining > 0) words.push(reader.blob());
-  return words;
+  const args: Uint8Array[] = [];
+  while (reader.remaining > 0) args.push(reader.blob());
+  return args;
 }

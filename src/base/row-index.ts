@@ -46,13 +46,13 @@ export class RowIndex {
   find(hash: number, after = 0): number {
     const buckets = this.#buckets;
     const mask = this.#mask;
-    let waiting = after !== 0;
+    let isSkipping = after !== 0;
     for (let at = (hash << 1) & mask; ; at = (at + 2) & mask) {
       const row = buckets[at + 1]!;
       if (row === 0) return 0;
       if (buckets[at] !== hash) continue;
-      if (!waiting) return row;
-      if (row === after) waiting = false;
+      if (!isSkipping) return row;
+      if (row === after) isSkipping = false;
     }
   }
 

@@ -19,9 +19,9 @@ import { ErrorReply, type RespValue, SimpleString } from '../resp/value.ts';
 import { databaseOf, databasePrefix } from '../ring/databases.ts';
 import { slotOf } from '../ring/slots.ts';
 import { AUDIT_OFF, type Audit } from './acl/audit.ts';
-import { isPermitted, refusalByRights } from './acl/permission.ts';
-import { UserBook } from './acl/user-registry.ts';
-import { WaitingClients } from './core/blocked-clients.ts';
+import { isPermitted, permissionError } from './acl/permission.ts';
+import { UserRegistry } from './acl/user-registry.ts';
+import { BlockedClients } from './core/blocked-clients.ts';
 import {
   Call,
   type CallRunner,
@@ -32,22 +32,22 @@ import {
 } from './core/command.ts';
 import { CommandTable } from './core/command-lookup.ts';
 import { CommandError, ERROR_NO_AUTH, errorReply, replyOfError } from './core/error-replies.ts';
-import { databaseNamed, keysOf, refusalOfKey, storedKeysOf } from './core/key-specs.ts';
-import { mayShareProgram, VALUE_GROUPS } from './core/multi-key.ts';
+import { keysOf, parseDatabase, storedKeysOf, validateKey } from './core/key-specs.ts';
+import { mayShareTransaction, VALUE_GROUPS } from './core/multi-key.ts';
 import type { Footprint } from './core/pipeline-order.ts';
 import { PolicyPrefix, prefixArgumentsMin } from './core/policy-prefix.ts';
 import { TRANSACTION_BYTES_MAX } from './core/queued-commands.ts';
 import { redirectionOf } from './core/redirect.ts';
 import type { ScriptsContext } from './core/scripts-context.ts';
-import type { ServerFacts } from './core/server-context.ts';
+import type { ServerContext } from './core/server-context.ts';
 import type { Session } from './core/session.ts';
-import { HANDLERS, INSTANTS } from './handlers.ts';
+import { FAST_PATHS, HANDLERS } from './handlers.ts';
 import { COMMANDS } from './metadata.ts';
 import type { Activity } from './monitoring/activity.ts';
-import { CallNotes } from './monitoring/call-recorder.ts';
+import { CallRecorder } from './monitoring/call-recorder.ts';
 import { Statistics } from './monitoring/statistics.ts';
-import { holdMessagesBehind, refusalOfListener } from './pubsub/commands.ts';
-import { NOT_QUEUED, performTogether } from './transactions/commands.ts';
+import { holdMessagesBehind, subscribedModeError } from './pubsub/commands.ts';
+import { executeBatch, NOT_QUEUED } from './transactions/commands.ts';
 
 const noKeys: readonly ByteString[] = [];
 /** How many bytes of an unknown command's name, and of its arguments, Redis quotes in the error. */
@@ -69,22 +69,22 @@ const errorSelectInTransaction = errorReply(
 const QUEUED = new SimpleString('QUEUED');
 
 /** The most pipelined scripts batched into one transaction, which blocks its node while it runs. */
-const scriptsTogetherMax = 16;
+const batchedScriptsMax = 16;
 
 export class Dispatcher implements CallRunner {
   readonly context: CommandContext;
   /** DURE.WITH, which is a prefix rather than a command. */
   readonly #with: Command;
   readonly #prefix = new PolicyPrefix();
-  readonly waiting: WaitingClients;
-  readonly #notes: CallNotes;
+  readonly blockedClients: BlockedClients;
+  readonly #recorder: CallRecorder;
 
-  constructor(node: NodeApi, facts: ServerFacts, scripts: ScriptsContext, audit: Audit = AUDIT_OFF) {
-    const table = new CommandTable(COMMANDS, HANDLERS, audit.isOfKeys ? new Map() : INSTANTS);
-    const users = new UserBook({ node, facts, table });
+  constructor(node: NodeApi, server: ServerContext, scripts: ScriptsContext, audit: Audit = AUDIT_OFF) {
+    const table = new CommandTable(COMMANDS, HANDLERS, audit.includesKeyCommands ? new Map() : FAST_PATHS);
+    const users = new UserRegistry({ node, facts: server, table });
     this.context = {
       node,
-      facts,
+      server,
       table,
       scripts,
       users,
@@ -93,8 +93,8 @@ export class Dispatcher implements CallRunner {
     };
     scripts.server = this.context;
     this.#with = table.findFull('dure.with')!;
-    this.waiting = new WaitingClients(node, facts);
-    this.#notes = new CallNotes(this.statistics, () => node.wall());
+    this.blockedClients = new BlockedClients(node, server);
+    this.#recorder = new CallRecorder(this.statistics, () => node.wall());
   }
 
   get data(): KeysApi {
@@ -118,8 +118,8 @@ export class Dispatcher implements CallRunner {
    *   disabled replies. The bytes of the reply are valid until the next command is executed
    */
   execute(session: Session, args: readonly Uint8Array[], complete: Complete): void {
-    if (session.gate.isShut) {
-      const own = copied(args);
+    if (session.gate.isClosed) {
+      const own = copyArguments(args);
       session.gate.wait(() => this.#begin(session, own, complete));
     } else this.#begin(session, args, complete);
   }
@@ -138,18 +138,18 @@ export class Dispatcher implements CallRunner {
     const { table, node } = this.context;
     const prefix = this.#with;
     if (args.length < prefixArgumentsMin) {
-      this.#refuse(session, prefix, wrongArity(prefix), complete);
+      this.#rejectInOrder(session, prefix, wrongArity(prefix), complete);
       return;
     }
-    const read = this.#prefix.read(args, node.replicas);
+    const read = this.#prefix.parse(args, node.replicas);
     if (read instanceof ErrorReply) {
-      this.#refuse(session, prefix, read, complete);
+      this.#rejectInOrder(session, prefix, read, complete);
       return;
     }
     const own = args.slice(read.commandAt);
     const command = table.find(own[0]!);
     if (command === prefix) {
-      this.#refuse(session, prefix, errorNested, complete);
+      this.#rejectInOrder(session, prefix, errorNested, complete);
       return;
     }
     this.statistics.calls[prefix.index]!++;
@@ -169,74 +169,76 @@ export class Dispatcher implements CallRunner {
   ): void {
     let command = found;
     if (command === undefined) {
-      this.#refuse(session, undefined, unknownCommand(args), complete);
+      this.#rejectInOrder(session, undefined, unknownCommand(args), complete);
       return;
     }
     if (command.subcommands !== undefined && args.length > 1) {
       const subcommand = findSubcommand(command, args[1]!);
       if (subcommand === undefined) {
-        this.#refuse(session, command, unknownSubcommand(command, args[1]!), complete);
+        this.#rejectInOrder(session, command, unknownSubcommand(command, args[1]!), complete);
         return;
       }
       command = subcommand;
     }
     const { arity } = command.spec;
     if (arity < 0 ? args.length < -arity : args.length !== arity) {
-      this.#refuse(session, command, wrongArity(command), complete);
+      this.#rejectInOrder(session, command, wrongArity(command), complete);
       return;
     }
     if (options !== undefined && !command.takesPolicy) {
-      this.#refuse(session, command, noPolicy(command), complete);
+      this.#rejectInOrder(session, command, noPolicy(command), complete);
       return;
     }
-    if (command.instant !== undefined && this.#answerNow(session, command, args, options, complete)) return;
+    if (command.fastPath !== undefined && this.#tryFastPath(session, command, args, options, complete))
+      return;
     const named = command.spec.keys === undefined ? noKeys : keysOf(command, args);
     for (const key of named) {
-      const error = refusalOfKey(key);
+      const error = validateKey(key);
       if (error === undefined) continue;
-      this.#refuse(session, command, error, complete);
+      this.#rejectInOrder(session, command, error, complete);
       return;
     }
     const keys = storedKeysOf(command, args, session.database, named);
     const mayWait = session.queued !== undefined || command.flags.has('blocking');
-    const own = copied(args, mayWait ? undefined : slab);
+    const own = copyArguments(args, mayWait ? undefined : slab);
     const call = new Call(this, session, command, own, keys, options, complete);
-    if (command.selects) session.gate.shut();
-    session.lane.enter(call);
+    if (command.selects) session.gate.close();
+    session.pipeline.enter(call);
   }
 
   /** Tries the command's fast path, and returns true if that replied. */
-  #answerNow(
+  #tryFastPath(
     session: Session,
     command: Command,
     args: readonly Uint8Array[],
     options: RequestOptions | undefined,
     complete: Complete,
   ): boolean {
-    if (session.lane.pending > 0 || session.replyMode !== 'on' || session.queued !== undefined) return false;
+    if (session.pipeline.pending > 0 || session.replyMode !== 'on' || session.queued !== undefined)
+      return false;
     if (session.tracking !== undefined) return false;
-    if (refusalOf(session, command) !== undefined) return false;
+    if (admissionErrorOf(session, command) !== undefined) return false;
     const { context, statistics } = this;
     const bytes = args[command.spec.keys!.first]!;
     if (bytes.length > KEY_BYTES_MAX) return false;
     const { database, account } = session;
-    if (account.rights !== undefined) {
-      const asked = { command, args, keys: [byteString(bytes)] };
+    if (account.permissions !== undefined) {
+      const request = { command, args, keys: [byteString(bytes)] };
       // The regular path reports and logs the denial, in pipeline order.
-      if (options !== undefined || account.rights.denialOf(asked) !== undefined) return false;
+      if (options !== undefined || account.permissions.denialOf(request) !== undefined) return false;
     }
     const key = database === 0 ? byteString(bytes) : databasePrefix(database) + byteString(bytes);
     if (databaseOf(key) !== database) return false;
     const startedAt = statistics.isTimedNext(command.index) ? context.node.monotonic() : 0;
     const requestOptions = options ?? session.requestOptions;
-    const reply = command.instant!(context, session, requestOptions, key, args);
+    const reply = command.fastPath!(context, session, requestOptions, key, args);
     if (reply === undefined) return false;
     if (statistics.countCall(command.index)) {
       const milliseconds = context.node.monotonic() - startedAt;
-      statistics.noteTime(command.index, milliseconds);
-      this.#notes.note({ session, command, args, keys: [key] }, reply, milliseconds);
+      statistics.recordLatency(command.index, milliseconds);
+      this.#recorder.record({ session, command, args, keys: [key] }, reply, milliseconds);
     }
-    statistics.activity?.noteKey(key, false);
+    statistics.activity?.recordKey(key, false);
     session.lastCommand = command.fullName;
     complete(reply);
     return true;
@@ -249,18 +251,20 @@ export class Dispatcher implements CallRunner {
       session.held.push(call);
       return;
     }
-    if (session.listener !== undefined || session.queued !== undefined) holdMessagesBehind(call);
+    if (session.subscriptions !== undefined || session.queued !== undefined) holdMessagesBehind(call);
     call.muted = takeMuted(session);
     const isQueued = session.queued !== undefined && !NOT_QUEUED.has(command.fullName);
-    const refusal = refusalOf(session, command) ?? forbidden(call) ?? (isQueued ? queue(call) : undefined);
-    if (refusal !== undefined) {
-      if (refusal === errorOverfull) session.link.noteRefused();
-      this.#reject(session, command, refusal);
+    const rejection =
+      admissionErrorOf(session, command) ?? aclErrorOf(call) ?? (isQueued ? queue(call) : undefined);
+    if (rejection !== undefined) {
+      if (rejection === errorOverfull) session.link.countRejected();
+      this.#recordRejection(session, command, rejection);
     }
-    if (refusal !== undefined) this.context.audit?.note(session.asker, command, call.args, refusal);
-    if (refusal !== undefined || isQueued) {
+    if (rejection !== undefined)
+      this.context.audit?.logCommand(session.requester, command, call.args, rejection);
+    if (rejection !== undefined || isQueued) {
       call.replied = true;
-      call.complete(call.muted ? undefined : (refusal ?? QUEUED));
+      call.complete(call.muted ? undefined : (rejection ?? QUEUED));
       this.#leave(call);
       return;
     }
@@ -269,9 +273,9 @@ export class Dispatcher implements CallRunner {
       session.lastCommandAt = call.startedAt;
     }
     session.lastCommand = command.fullName;
-    if (this.statistics.activity !== undefined) noteKeys(this.statistics.activity, call);
-    session.tracking?.begins(call);
-    if (!(isUpdate(call) || isScript(call)) || !this.#runTogether(call)) this.#runAlone(call);
+    if (this.statistics.activity !== undefined) recordKeys(this.statistics.activity, call);
+    session.tracking?.onCommandStart(call);
+    if (!(isUpdate(call) || isScript(call)) || !this.#runBatched(call)) this.#runAlone(call);
     if (!call.replied && call.startedAt === 0) call.waitingSince = call.node.monotonic();
   }
 
@@ -290,14 +294,14 @@ export class Dispatcher implements CallRunner {
    * Runs an update and the same-slot commands queued behind it as one transaction, in one round trip. Returns
    * false if there is nothing to batch.
    */
-  #runTogether(call: Call): boolean {
+  #runBatched(call: Call): boolean {
     const { keys, session } = call;
-    if (session.lane.waiting === 0) return false;
+    if (session.pipeline.waiting === 0) return false;
     const slot = slotOf(keys[0]!);
-    if (!isOfSlot(call, slot)) return false;
+    if (!isInSlot(call, slot)) return false;
     const others = this.#takeFollowers(call, slot);
     if (others.length === 0) return false;
-    performTogether([call, ...others]);
+    executeBatch([call, ...others]);
     return true;
   }
 
@@ -305,37 +309,37 @@ export class Dispatcher implements CallRunner {
   #takeFollowers(call: Call, slot: number): readonly Call[] {
     const { session } = call;
     // Batched reads would bypass client-side caching tracking.
-    if (session.tracking !== undefined || !mayShareProgram(call)) return [];
+    if (session.tracking !== undefined || !mayShareTransaction(call)) return [];
     let bytes = bytesOfArguments(call);
     let scripts = isScript(call) ? 1 : 0;
     const joins = (next: Footprint): boolean => {
-      if (!(next instanceof Call) || next.keys.length === 0 || !isOfSlot(next, slot)) return false;
+      if (!(next instanceof Call) || next.keys.length === 0 || !isInSlot(next, slot)) return false;
       if ((!isUpdate(next) && !isPlainRead(next) && !isScript(next)) || !isPermitted(next)) return false;
-      if (!mayShareProgram(next)) return false;
+      if (!mayShareTransaction(next)) return false;
       bytes += bytesOfArguments(next);
       if (isScript(next)) scripts++;
-      return bytes <= TRANSACTION_BYTES_MAX && scripts <= scriptsTogetherMax;
+      return bytes <= TRANSACTION_BYTES_MAX && scripts <= batchedScriptsMax;
     };
-    const others = session.lane.takeNext(joins) as Call[];
+    const others = session.pipeline.takeNext(joins) as Call[];
     for (const other of others) {
-      if (session.listener !== undefined) holdMessagesBehind(other);
+      if (session.subscriptions !== undefined) holdMessagesBehind(other);
       other.muted = takeMuted(session);
       if (this.statistics.countCall(other.command.index)) other.startedAt = call.startedAt;
-      if (this.statistics.activity !== undefined) noteKeys(this.statistics.activity, other);
+      if (this.statistics.activity !== undefined) recordKeys(this.statistics.activity, other);
     }
     return others;
   }
 
-  takeAlike({ session, command }: Call): readonly Call[] {
-    const isAlike = (next: Footprint): boolean =>
+  takeSameCommand({ session, command }: Call): readonly Call[] {
+    const isSameCommand = (next: Footprint): boolean =>
       next instanceof Call && next.command === command && isPermitted(next);
-    const alike = session.lane.takeNext(isAlike) as Call[];
-    for (const call of alike) {
+    const calls = session.pipeline.takeNext(isSameCommand) as Call[];
+    for (const call of calls) {
       call.muted = takeMuted(session);
       this.statistics.countCall(command.index);
-      if (this.statistics.activity !== undefined) noteKeys(this.statistics.activity, call);
+      if (this.statistics.activity !== undefined) recordKeys(this.statistics.activity, call);
     }
-    return alike;
+    return calls;
   }
 
   finish(call: Call, given: RespValue | undefined): void {
@@ -348,15 +352,15 @@ export class Dispatcher implements CallRunner {
     const since = call.startedAt > 0 ? call.startedAt : call.waitingSince;
     if (since > 0) {
       const milliseconds = call.node.monotonic() - since;
-      if (call.startedAt > 0) statistics.noteTime(index, milliseconds);
-      this.#notes.note(call, reply, milliseconds);
+      if (call.startedAt > 0) statistics.recordLatency(index, milliseconds);
+      this.#recorder.record(call, reply, milliseconds);
     }
     if (reply instanceof ErrorReply) {
       statistics.failed[index]!++;
-      statistics.noteError(reply.code);
+      statistics.recordError(reply.code);
     }
-    call.session.tracking?.ended(call, reply);
-    this.context.audit?.note(call.session.asker, call.command, call.args, reply);
+    call.session.tracking?.onCommandEnd(call, reply);
+    this.context.audit?.logCommand(call.session.requester, call.command, call.args, reply);
     call.complete(call.muted ? undefined : reply);
     this.#leave(call);
   }
@@ -367,7 +371,7 @@ export class Dispatcher implements CallRunner {
    */
   #leave(call: Call): void {
     const { session, command } = call;
-    session.lane.leave(call);
+    session.pipeline.leave(call);
     if (command.selects) session.gate.open();
   }
 
@@ -375,9 +379,14 @@ export class Dispatcher implements CallRunner {
    * Replies with an error without executing anything. The reply keeps pipeline order, because a CLIENT REPLY
    * may be queued before it.
    */
-  #refuse(session: Session, command: Command | undefined, reply: ErrorReply, complete: Complete): void {
-    const { lane } = session;
-    const refusal: Footprint = {
+  #rejectInOrder(
+    session: Session,
+    command: Command | undefined,
+    reply: ErrorReply,
+    complete: Complete,
+  ): void {
+    const { pipeline } = session;
+    const rejection: Footprint = {
       keys: noKeys,
       mode: 'read',
       barrier: false,
@@ -386,20 +395,20 @@ export class Dispatcher implements CallRunner {
       start: () => {
         // Do not reveal to unauthenticated clients which policies are valid.
         const isPrivate = command === this.#with && !session.authenticated;
-        const said = isPrivate ? ERROR_NO_AUTH : command?.fullName === 'exec' ? abortedBy(reply) : reply;
-        this.#reject(session, command, said);
+        const error = isPrivate ? ERROR_NO_AUTH : command?.fullName === 'exec' ? abortedBy(reply) : reply;
+        this.#recordRejection(session, command, error);
         if (command?.fullName === 'exec') session.endTransaction();
-        complete(takeMuted(session) ? undefined : said);
-        lane.leave(refusal);
+        complete(takeMuted(session) ? undefined : error);
+        pipeline.leave(rejection);
       },
     };
-    lane.enter(refusal);
+    pipeline.enter(rejection);
   }
 
-  #reject(session: Session, command: Command | undefined, reply: ErrorReply): void {
-    if (session.queued !== undefined) session.queued.isSpoilt = true;
+  #recordRejection(session: Session, command: Command | undefined, reply: ErrorReply): void {
+    if (session.queued !== undefined) session.queued.isAborted = true;
     if (command !== undefined) this.statistics.rejected[command.index]!++;
-    this.statistics.noteError(reply.code);
+    this.statistics.recordError(reply.code);
   }
 }
 
@@ -407,11 +416,11 @@ export class Dispatcher implements CallRunner {
  * Returns an error if the state of the connection or of the node's buffers forbids the command, whatever its
  * arguments.
  */
-function refusalOf(session: Session, command: Command): ErrorReply | undefined {
+function admissionErrorOf(session: Session, command: Command): ErrorReply | undefined {
   if (!session.authenticated) return command.beforeAuth ? undefined : ERROR_NO_AUTH;
-  if (session.listener !== undefined) {
-    const refusal = refusalOfListener(session, command);
-    if (refusal !== undefined) return command.fullName === 'exec' ? abortedBy(refusal) : refusal;
+  if (session.subscriptions !== undefined) {
+    const rejection = subscribedModeError(session, command);
+    if (rejection !== undefined) return command.fullName === 'exec' ? abortedBy(rejection) : rejection;
   }
   // Reject only data commands: rejecting MULTI, SELECT or CLIENT REPLY would change the meaning of the
   // commands after it.
@@ -420,11 +429,11 @@ function refusalOf(session: Session, command: Command): ErrorReply | undefined {
 }
 
 /** Returns an error if the ACL denies the call. A denied EXEC discards its transaction. */
-function forbidden(call: Call): ErrorReply | undefined {
-  const refusal = refusalByRights(call);
-  if (refusal === undefined || call.command.fullName !== 'exec') return refusal;
+function aclErrorOf(call: Call): ErrorReply | undefined {
+  const rejection = permissionError(call);
+  if (rejection === undefined || call.command.fullName !== 'exec') return rejection;
   call.session.endTransaction();
-  return abortedBy(refusal);
+  return abortedBy(rejection);
 }
 
 /**
@@ -446,24 +455,24 @@ function isScript({ command, keys, isOverridden }: Call): boolean {
  * can share its round trip.
  */
 function mayBeHeld(call: Call): boolean {
-  const { hasMoreInput, replyMode, queued, listener } = call.session;
+  const { hasMoreInput, replyMode, queued, subscriptions } = call.session;
   if (!hasMoreInput || replyMode !== 'on' || queued !== undefined) return false;
   // A subscriber's commands must start in order; see `src/commands/core/message-order.ts`.
-  return (listener === undefined || listener.size === 0) && (isUpdate(call) || isScript(call));
+  return (subscriptions === undefined || subscriptions.size === 0) && (isUpdate(call) || isScript(call));
 }
 
-function isOfSlot({ keys }: Call, slot: number): boolean {
+function isInSlot({ keys }: Call, slot: number): boolean {
   return keys.every((key) => slotOf(key) === slot);
 }
 
-function noteKeys(activity: Activity, { keys, command }: Call): void {
-  for (const key of keys) activity.noteKey(key, command.flags.has('write'));
+function recordKeys(activity: Activity, { keys, command }: Call): void {
+  for (const key of keys) activity.recordKey(key, command.flags.has('write'));
 }
 
 /** Returns true if the call only reads a key's value or row metadata. */
 function isPlainRead({ command, mode, isOverridden }: Call): boolean {
-  const isOfValue = VALUE_GROUPS.has(command.spec.group) && !command.fullName.includes('|');
-  return mode === 'read' && !isOverridden && !command.barrier && isOfValue;
+  const isValueCommand = VALUE_GROUPS.has(command.spec.group) && !command.fullName.includes('|');
+  return mode === 'read' && !isOverridden && !command.barrier && isValueCommand;
 }
 
 function bytesOfArguments({ args }: Call): number {
@@ -477,7 +486,7 @@ function queue(call: Call): ErrorReply | undefined {
   if (command.flags.has('no_multi')) return errorNotInTransaction;
   const redirection = redirectionOf(call);
   if (redirection !== undefined) return redirection;
-  if (command.selects && databaseNamed(args[1]!) !== session.database) return errorSelectInTransaction;
+  if (command.selects && parseDatabase(args[1]!) !== session.database) return errorSelectInTransaction;
   return session.queued!.add({ index: command.index, args, keys }) ? undefined : errorTransactionTooLarge;
 }
 
@@ -498,22 +507,22 @@ function unknownCommand(args: readonly Uint8Array[]): ErrorReply {
   let shown = '';
   let left = unknownBytesShown;
   for (let i = 1; i < args.length && left > 0; i++) {
-    const text = shownText(args[i]!, left);
+    const text = quotedText(args[i]!, left);
     shown += `'${text}' `;
     left -= utf8Bytes(text).length + 3;
   }
-  const name = shownText(args[0]!, unknownBytesShown);
+  const name = quotedText(args[0]!, unknownBytesShown);
   return errorReply(`ERR unknown command '${name}', with args beginning with: ${shown}`);
 }
 
 /** Formats client input as Redis quotes it in an error: truncated at the first zero byte or at `bytesMax`. */
-function shownText(bytes: Uint8Array, bytesMax: number): string {
+function quotedText(bytes: Uint8Array, bytesMax: number): string {
   const zero = bytes.indexOf(0);
   return utf8Text(bytes.subarray(0, Math.min(bytesMax, zero < 0 ? bytes.length : zero)));
 }
 
 function unknownSubcommand(command: Command, name: Uint8Array): ErrorReply {
-  const shown = shownText(name, unknownBytesShown);
+  const shown = quotedText(name, unknownBytesShown);
   return errorReply(`ERR unknown subcommand '${shown}'. Try ${command.spec.name.toUpperCase()} HELP.`);
 }
 
@@ -528,7 +537,7 @@ const slab = new Slab();
  * Copies the arguments into one buffer, because the command may have to wait.
  * @param from the slab to allocate from, for a short-lived command
  */
-function copied(args: readonly Uint8Array[], from?: Slab): Uint8Array[] {
+function copyArguments(args: readonly Uint8Array[], from?: Slab): Uint8Array[] {
   let length = 0;
   for (const arg of args) length += arg.length;
   const bytes = from === undefined ? new Uint8Array(length) : from.take(length);

@@ -1,15 +1,15 @@
 /** The handler of every command, by full name (`get`, `client|list`). */
 
 import { ACL_HANDLERS } from './acl/commands.ts';
-import { BITS_HANDLERS } from './bitmaps/commands.ts';
+import { BITMAP_HANDLERS } from './bitmaps/commands.ts';
 import { BLOCKING_HANDLERS } from './blocking/commands.ts';
 import { CLUSTER_HANDLERS } from './cluster/commands.ts';
 import { SENTINEL_HANDLERS } from './cluster/sentinel.ts';
 import { CLIENT_HANDLERS } from './connection/client.ts';
 import { CONNECTION_HANDLERS } from './connection/commands.ts';
-import type { Handler, HandlerTable, InstantHandler } from './core/command.ts';
+import type { FastPathHandler, Handler, HandlerTable } from './core/command.ts';
 import { atomically } from './core/multi-key.ts';
-import { DUMPS_HANDLERS } from './dump/commands.ts';
+import { DUMP_HANDLERS } from './dump/commands.ts';
 import { DURE_HANDLERS } from './dure/commands.ts';
 import { POLICY_HANDLERS } from './dure/policy.ts';
 import { TOPOLOGY_HANDLERS } from './dure/topology.ts';
@@ -26,7 +26,7 @@ import { LISTS_HANDLERS } from './lists/commands.ts';
 import { COMMANDS } from './metadata.ts';
 import { MONITORING_HANDLERS } from './monitoring/commands.ts';
 import { PUBSUB_HANDLERS } from './pubsub/commands.ts';
-import { SCRIPTS_HANDLERS } from './scripting/commands.ts';
+import { SCRIPTING_HANDLERS } from './scripting/commands.ts';
 import { FUNCTIONS_HANDLERS } from './scripting/functions.ts';
 import { COMMAND_HANDLERS } from './server/command-command.ts';
 import { SERVER_HANDLERS } from './server/commands.ts';
@@ -40,13 +40,13 @@ import { SORTED_SET_ALGEBRA_HANDLERS } from './sorted-sets/set-operations.ts';
 import { STREAMS_HANDLERS } from './streams/commands.ts';
 import { STREAM_GROUPS_HANDLERS } from './streams/consumer-groups.ts';
 import { STREAM_READS_HANDLERS } from './streams/reads.ts';
-import { getNow, STRINGS_HANDLERS, setNow } from './strings/commands.ts';
+import { getFastPath, STRINGS_HANDLERS, setFastPath } from './strings/commands.ts';
 import { LCS_HANDLERS } from './strings/lcs.ts';
 import { TRANSACTIONS_HANDLERS } from './transactions/commands.ts';
 
 const families: readonly HandlerTable[] = [
   STRINGS_HANDLERS,
-  BITS_HANDLERS,
+  BITMAP_HANDLERS,
   HYPERLOGLOGS_HANDLERS,
   KEYS_HANDLERS,
   HASHES_HANDLERS,
@@ -61,14 +61,14 @@ const families: readonly HandlerTable[] = [
   BLOCKING_HANDLERS,
   GEO_HANDLERS,
   COPY_HANDLERS,
-  DUMPS_HANDLERS,
+  DUMP_HANDLERS,
   SORT_HANDLERS,
   LCS_HANDLERS,
   SCAN_HANDLERS,
   OBJECT_HANDLERS,
   TRANSACTIONS_HANDLERS,
   PUBSUB_HANDLERS,
-  SCRIPTS_HANDLERS,
+  SCRIPTING_HANDLERS,
   FUNCTIONS_HANDLERS,
   CONNECTION_HANDLERS,
   CLIENT_HANDLERS,
@@ -96,7 +96,7 @@ export const HANDLERS: ReadonlyMap<string, Handler> = new Map(
 );
 
 /** The commands that have a fast path. */
-export const INSTANTS: ReadonlyMap<string, InstantHandler> = new Map([
-  ['get', getNow],
-  ['set', setNow],
+export const FAST_PATHS: ReadonlyMap<string, FastPathHandler> = new Map([
+  ['get', getFastPath],
+  ['set', setFastPath],
 ]);

@@ -1,12 +1,12 @@
 /** The metadata of every command. Any other name gets the unknown-command error of Redis. */
 
-import { BITS_COMMANDS } from './bitmaps/metadata.ts';
+import { BITMAP_COMMANDS } from './bitmaps/metadata.ts';
 import { BLOCKING_COMMANDS } from './blocking/metadata.ts';
 import { CLUSTER_COMMANDS } from './cluster/metadata.ts';
 import { SENTINEL_COMMANDS } from './cluster/sentinel-metadata.ts';
 import { CONNECTION_COMMANDS } from './connection/metadata.ts';
 import type { CommandSpec } from './core/command.ts';
-import { DUMPS_COMMANDS } from './dump/metadata.ts';
+import { DUMP_COMMANDS } from './dump/metadata.ts';
 import { DURE_COMMANDS } from './dure/metadata.ts';
 import { GEO_COMMANDS } from './geo/metadata.ts';
 import { HASHES_COMMANDS } from './hashes/metadata.ts';
@@ -17,10 +17,10 @@ import { LISTS_COMMANDS } from './lists/metadata.ts';
 import { MONITORING_COMMANDS } from './monitoring/metadata.ts';
 import { PUBSUB_COMMANDS } from './pubsub/metadata.ts';
 import { FUNCTIONS_COMMANDS } from './scripting/functions-metadata.ts';
-import { SCRIPTS_COMMANDS } from './scripting/metadata.ts';
+import { SCRIPTING_COMMANDS } from './scripting/metadata.ts';
 import { DIAGNOSTICS_COMMANDS } from './server/diagnostics-metadata.ts';
 import { SERVER_COMMANDS } from './server/metadata.ts';
-import { REFUSED_COMMANDS } from './server/unsupported-metadata.ts';
+import { UNSUPPORTED_COMMANDS } from './server/unsupported-metadata.ts';
 import { SETS_COMMANDS } from './sets/metadata.ts';
 import { SORTED_SETS_COMMANDS } from './sorted-sets/metadata.ts';
 import { STREAMS_COMMANDS } from './streams/metadata.ts';
@@ -29,10 +29,10 @@ import { TRANSACTIONS_COMMANDS } from './transactions/metadata.ts';
 
 export const COMMANDS: readonly CommandSpec[] = [
   ...STRINGS_COMMANDS,
-  ...BITS_COMMANDS,
+  ...BITMAP_COMMANDS,
   ...HYPERLOGLOGS_COMMANDS,
   ...KEYS_COMMANDS,
-  ...DUMPS_COMMANDS,
+  ...DUMP_COMMANDS,
   ...SORT_COMMANDS,
   ...HASHES_COMMANDS,
   ...STREAMS_COMMANDS,
@@ -43,13 +43,13 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...GEO_COMMANDS,
   ...TRANSACTIONS_COMMANDS,
   ...PUBSUB_COMMANDS,
-  ...SCRIPTS_COMMANDS,
+  ...SCRIPTING_COMMANDS,
   ...FUNCTIONS_COMMANDS,
   ...CONNECTION_COMMANDS,
   ...SERVER_COMMANDS,
   ...DIAGNOSTICS_COMMANDS,
   ...MONITORING_COMMANDS,
-  ...REFUSED_COMMANDS,
+  ...UNSUPPORTED_COMMANDS,
   ...CLUSTER_COMMANDS,
   ...SENTINEL_COMMANDS,
   ...DURE_COMMANDS,

@@ -11,8 +11,8 @@ import type {
   KeysApi,
   KeysView,
   NodeApi,
-  PreparedProgram,
-  Program,
+  PreparedTransaction,
+  TransactionFunction,
   UpdateFunction,
   UpdateReply,
 } from '../node/api/api.ts';
@@ -23,10 +23,10 @@ import type { RespValue } from '../resp/value.ts';
 import { databasePrefix } from '../ring/databases.ts';
 import { isSameChange } from '../rows/context.ts';
 import { Account, OWNER } from '../users/account.ts';
-import { Rights } from '../users/permissions.ts';
+import { Permissions } from '../users/permissions.ts';
 import { DenialLog } from './acl/denial-log.ts';
-import { isPermittedInScript, refusalInScript } from './acl/permission.ts';
-import type { UserBook } from './acl/user-registry.ts';
+import { isPermittedInScript, permissionErrorInScript } from './acl/permission.ts';
+import type { UserRegistry } from './acl/user-registry.ts';
 import {
   Call,
   type CallRunner,
@@ -38,61 +38,65 @@ import {
 import { CommandTable } from './core/command-lookup.ts';
 import { CommandError, errorReply, replyOfError } from './core/error-replies.ts';
 import { storedKeysOf } from './core/key-specs.ts';
-import { type Published, valueOfPublished } from './core/outbox.ts';
+import { encodeOutboxMessage, type OutboxMessage } from './core/outbox.ts';
 import type { ScriptsContext } from './core/scripts-context.ts';
-import type { ServerFacts } from './core/server-context.ts';
+import type { ServerContext } from './core/server-context.ts';
 import { Session } from './core/session.ts';
 import { HANDLERS } from './handlers.ts';
-import { HYPERLOGLOG, HYPERLOGLOG_PROGRAM } from './hyperloglog/commands.ts';
-import { FILL, FILL_PROGRAM } from './keys/fill.ts';
-import { STORE_LIST, STORE_LIST_PROGRAM } from './keys/sort.ts';
+import { HYPERLOGLOG, HYPERLOGLOG_TRANSACTION } from './hyperloglog/commands.ts';
+import { FILL, FILL_TRANSACTION } from './keys/fill.ts';
+import { STORE_LIST, STORE_LIST_TRANSACTION } from './keys/sort.ts';
 import { COMMANDS } from './metadata.ts';
 import { Statistics } from './monitoring/statistics.ts';
-import { type CallerRights, NO_CLIENT } from './scripting/caller.ts';
-import { decodeScript, encodeScriptResult, SCRIPT_PROGRAM } from './scripting/codec.ts';
-import { LibraryBook } from './scripting/libraries.ts';
+import { type CallerPermissions, NO_CLIENT } from './scripting/caller.ts';
+import { decodeScript, encodeScriptResult, SCRIPT_TRANSACTION } from './scripting/codec.ts';
+import { LibraryRegistry } from './scripting/libraries.ts';
 import { runScript } from './scripting/runner.ts';
 import { needsServer } from './scripting/server-commands.ts';
 import { UPDATES } from './strings/updates.ts';
 import {
   decodeTransaction,
-  EXEC_PROGRAM,
+  EXEC_TRANSACTION,
   isWatched,
   ReplyList,
   type WatchedKey,
 } from './transactions/codec.ts';
-import { type CommandRunner, TRANSACT_PROGRAM, transactProgram } from './transactions/conditional-batch.ts';
-import { ViewData } from './transactions/view-data.ts';
+import {
+  CONDITIONAL_BATCH_TRANSACTION,
+  type CommandRunner,
+  conditionalBatchTransaction,
+} from './transactions/conditional-batch.ts';
+import { TransactionKeys } from './transactions/view-data.ts';
 
 /** The transaction functions that individual commands use, also inside MULTI/EXEC or a script. */
-const ofCommands: ReadonlyMap<string, Program> = new Map([
-  [FILL_PROGRAM, FILL],
-  [HYPERLOGLOG_PROGRAM, HYPERLOGLOG],
-  [STORE_LIST_PROGRAM, STORE_LIST],
+const commandTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
+  [FILL_TRANSACTION, FILL],
+  [HYPERLOGLOG_TRANSACTION, HYPERLOGLOG],
+  [STORE_LIST_TRANSACTION, STORE_LIST],
 ]);
 
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 
-const beyond = 'a command in a transaction accesses only its keys' as never;
+const noServerAccess = 'a command in a transaction accesses only its keys' as never;
 
 /**
  * Returns the context of commands inside a transaction or script. They can access only their keys, not the
  * connection or the node.
  */
-function contextOf(scripts: ScriptsContext, outbox: Published[]): CommandContext {
+function contextOf(scripts: ScriptsContext, outbox: OutboxMessage[]): CommandContext {
   return {
     table,
     outbox,
     statistics: new Statistics(table.all.length),
     scripts,
     get node(): NodeApi {
-      return unreachable(beyond);
+      return unreachable(noServerAccess);
     },
-    get users(): UserBook {
-      return unreachable(beyond);
+    get users(): UserRegistry {
+      return unreachable(noServerAccess);
     },
-    get facts(): ServerFacts {
-      return unreachable(beyond);
+    get server(): ServerContext {
+      return unreachable(noServerAccess);
     },
   };
 }
@@ -101,7 +105,7 @@ const link = {
   close: () => {},
   push: () => {},
   afterReplies: () => {},
-  noteRefused: () => {},
+  countRejected: () => {},
   overfull: false,
 };
 const noBytes = { inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 };
@@ -110,12 +114,12 @@ const noLink = { ...link, ...noBytes };
 const sharedSession = new Session({ ...NO_CLIENT, authenticated: true }, noLink);
 
 /** Returns a placeholder for the connection of a restricted user, so that ACL LOG can name it. */
-function sessionOf(rights: CallerRights, database: number): Session {
-  const { client } = rights;
+function sessionOf(permissions: CallerPermissions, database: number): Session {
+  const { client } = permissions;
   const { id, address, localAddress, createdAt } = client;
   const session = new Session({ id, address, localAddress, createdAt, authenticated: true }, noLink);
   session.name = client.name;
-  session.account = accountOf(rights);
+  session.account = accountOf(permissions);
   session.database = database;
   return session;
 }
@@ -124,14 +128,14 @@ function commandOf(args: readonly Uint8Array[]): Command {
   const named = table.find(args[0]!);
   const command = named?.subcommands === undefined ? named : findSubcommand(named, args[1] ?? args[0]!);
   const arity = command?.spec.arity ?? 0;
-  const isWhole = arity < 0 ? args.length >= -arity : args.length === arity;
-  if (command?.handler !== undefined && command.spec.keys !== undefined && isWhole) return command;
+  const hasValidArity = arity < 0 ? args.length >= -arity : args.length === arity;
+  if (command?.handler !== undefined && command.spec.keys !== undefined && hasValidArity) return command;
   const message = 'this node does not know a command of the transaction; nothing was written';
   throw new CodedError('unsupported', 'fail', message);
 }
 
 /** The environment of the commands in a transaction. Its `data` responds synchronously. */
-interface Workplace {
+interface ExecutionContext {
   readonly context: CommandContext;
   readonly data: KeysApi;
   readonly database: number;
@@ -144,7 +148,7 @@ interface Workplace {
 
 /** Executes one command and returns its reply. */
 function perform(
-  { context, data, database, protocol, account, session = sharedSession }: Workplace,
+  { context, data, database, protocol, account, session = sharedSession }: ExecutionContext,
   command: Command,
   args: readonly Uint8Array[],
   keys = storedKeysOf(command, args, database),
@@ -164,7 +168,7 @@ function perform(
     handler(call);
   } catch (error) {
     // A failure of the view aborts the whole transaction, however the command handled it.
-    if (data instanceof ViewData && data.failure !== undefined) throw data.failure;
+    if (data instanceof TransactionKeys && data.failure !== undefined) throw data.failure;
     if (error instanceof CommandError) return error.reply;
     if (error instanceof CodedError) return replyOfError(error);
     throw error;
@@ -174,16 +178,19 @@ function perform(
 }
 
 /** Caches the last decoded account, because consecutive scripts usually come from one user. */
-let known: { readonly rights: Uint8Array; readonly account: Account } | undefined;
+let cachedAccount: { readonly permissions: Uint8Array; readonly account: Account } | undefined;
 
 /** Returns the account for the permissions that the requesting node sent. */
-function accountOf(caller: CallerRights | undefined): Account {
+function accountOf(caller: CallerPermissions | undefined): Account {
   if (caller === undefined) return OWNER;
-  const rights = caller.rules;
-  if (known === undefined || !equalBytes(known.rights, rights)) {
-    known = { rights: rights.slice(), account: Account.of(Rights.decode(rights, table)) };
+  const permissions = caller.rules;
+  if (cachedAccount === undefined || !equalBytes(cachedAccount.permissions, permissions)) {
+    cachedAccount = {
+      permissions: permissions.slice(),
+      account: Account.of(Permissions.decode(permissions, table)),
+    };
   }
-  return known.account;
+  return cachedAccount.account;
 }
 
 const errorNoServer = errorReply(
@@ -194,27 +201,27 @@ const errorNoServer = errorReply(
 export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random): ScriptsContext {
   const scripts: ScriptsContext = {
     engine,
-    libraries: new LibraryBook(engine),
+    libraries: new LibraryRegistry(engine),
     denials: new DenialLog(),
     seed: () => random.u32(),
     run(data, run) {
-      const account = accountOf(run.rights);
-      const workplace: Workplace = { context, data, database: run.database, protocol: 2, account };
+      const account = accountOf(run.permissions);
+      const execution: ExecutionContext = { context, data, database: run.database, protocol: 2, account };
       const session = (): Session => {
-        const own = sessionOf(run.rights!, run.database);
+        const own = sessionOf(run.permissions!, run.database);
         own.lastCommand = run.name === '' ? 'eval' : 'fcall';
         return own;
       };
       return runScript(engine, table, run, {
-        perform: (command, args, keys) => perform(workplace, command, args, keys),
+        perform: (command, args, keys) => perform(execution, command, args, keys),
         performKeyless(command, args, handler) {
-          if (!needsServer(command)) return perform(workplace, command, args, [], handler);
+          if (!needsServer(command)) return perform(execution, command, args, [], handler);
           if (scripts.server === undefined) return errorNoServer;
-          const { node, facts, statistics, users } = scripts.server;
-          const own = { node, facts, statistics, users, table, scripts, outbox: [] };
-          return perform({ ...workplace, context: own }, command, args, [], handler);
+          const { node, server, statistics, users } = scripts.server;
+          const own = { node, server, statistics, users, table, scripts, outbox: [] };
+          return perform({ ...execution, context: own }, command, args, [], handler);
         },
-        refusalOf: (args) => refusalInScript(context, account, args, data.wall(), session),
+        permissionErrorOf: (args) => permissionErrorInScript(context, account, args, data.wall(), session),
         permits: (command, args) => isPermittedInScript(table, account, command, args),
       });
     },
@@ -224,20 +231,20 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
   return scripts;
 }
 
-function isUnchanged(view: KeysView, { key, context: seen, isThere }: WatchedKey): boolean {
+function isUnchanged(view: KeysView, { key, context: seen, exists }: WatchedKey): boolean {
   const now = view.versions(key);
-  return now.versions.length > 0 === isThere && isSameChange(now.context, seen);
+  return now.versions.length > 0 === exists && isSameChange(now.context, seen);
 }
 
 /** Collects all event classes; the node that publishes the events filters them. */
-const anyEvents = 0xffff;
+const allEventClasses = 0xffff;
 
 function commandRunner(scripts: ScriptsContext): CommandRunner {
-  const outbox: Published[] = [];
+  const outbox: OutboxMessage[] = [];
   const context = contextOf(scripts, outbox);
   return (view, args) => {
     outbox.length = 0;
-    const data = new ViewData(view, UPDATES, new Map(), anyEvents, outbox);
+    const data = new TransactionKeys(view, UPDATES, new Map(), allEventClasses, outbox);
     const reply = perform({ context, data, database: 0, protocol: 3, account: OWNER }, commandOf(args), args);
     return { reply, events: outbox.flatMap(({ channel, message }) => [message, channel]) };
   };
@@ -247,12 +254,12 @@ function commandRunner(scripts: ScriptsContext): CommandRunner {
 const repliesBytesMax = 32 * 1024 * 1024;
 
 /** Returns the transaction function of MULTI/EXEC. */
-function transactionProgram(scripts: ScriptsContext, script: Program): Program {
-  const outbox: Published[] = [];
+function execTransaction(scripts: ScriptsContext, script: TransactionFunction): TransactionFunction {
+  const outbox: OutboxMessage[] = [];
   const context = contextOf(scripts, outbox);
-  const programs = new Map([...ofCommands, [SCRIPT_PROGRAM, script]]);
-  const prepare = (args: readonly Uint8Array[]): PreparedProgram => {
-    const { database, watched, protocol = 2, eventClasses, rights, commands } = decodeTransaction(args);
+  const transactions = new Map([...commandTransactions, [SCRIPT_TRANSACTION, script]]);
+  const prepare = (args: readonly Uint8Array[]): PreparedTransaction => {
+    const { database, watched, protocol = 2, eventClasses, permissions, commands } = decodeTransaction(args);
     const steps = commands.map((own) => {
       const command = commandOf(own);
       return { command, own, keys: storedKeysOf(command, own, database) };
@@ -261,20 +268,20 @@ function transactionProgram(scripts: ScriptsContext, script: Program): Program {
       keys: keysOfAll(watched, steps),
       run(view): UpdateReply {
         if (!watched.every((key) => isUnchanged(view, key))) return null;
-        const data = new ViewData(view, UPDATES, programs, eventClasses, outbox);
+        const data = new TransactionKeys(view, UPDATES, transactions, eventClasses, outbox);
         const hasScript =
-          rights !== undefined && steps.some(({ command }) => command.spec.group === 'scripting');
-        const session = hasScript ? sessionOf(rights, database) : undefined;
-        const workplace = { context, data, database, protocol, account: accountOf(rights), session };
+          permissions !== undefined && steps.some(({ command }) => command.spec.group === 'scripting');
+        const session = hasScript ? sessionOf(permissions, database) : undefined;
+        const execution = { context, data, database, protocol, account: accountOf(permissions), session };
         outbox.length = 0;
         const replies = new ReplyList(repliesBytesMax);
-        for (const { command, own, keys } of steps) replies.add(perform(workplace, command, own, keys));
-        for (const published of outbox) replies.add(valueOfPublished(published));
+        for (const { command, own, keys } of steps) replies.add(perform(execution, command, own, keys));
+        for (const published of outbox) replies.add(encodeOutboxMessage(published));
         return replies.end();
       },
     };
   };
-  return programOf(prepare);
+  return transactionOf(prepare);
 }
 
 /** Returns the distinct keys of WATCH and of the commands. */
@@ -289,7 +296,7 @@ function keysOfAll(
   return [...all];
 }
 
-function programOf(prepare: (args: readonly Uint8Array[]) => PreparedProgram): Program {
+function transactionOf(prepare: (args: readonly Uint8Array[]) => PreparedTransaction): TransactionFunction {
   return {
     prepare,
     keysOf: (args) => prepare(args).keys,
@@ -298,15 +305,15 @@ function programOf(prepare: (args: readonly Uint8Array[]) => PreparedProgram): P
 }
 
 /** Returns the transaction function that runs a script. */
-function scriptProgram(scripts: ScriptsContext): Program {
-  return programOf((args) => {
+function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
+  return transactionOf((args) => {
     const run = decodeScript(args);
-    const { database, keys, keyFound } = run;
+    const { database, keys, discoveredKey } = run;
     return {
-      keys: keyFound === '' ? keys.map((key) => databasePrefix(database) + key) : [keyFound],
+      keys: discoveredKey === '' ? keys.map((key) => databasePrefix(database) + key) : [discoveredKey],
       run(view): UpdateReply {
-        const events: Published[] = [];
-        const data = new ViewData(view, UPDATES, ofCommands, run.eventClasses, events);
+        const events: OutboxMessage[] = [];
+        const data = new TransactionKeys(view, UPDATES, commandTransactions, run.eventClasses, events);
         const { reply: answer, published } = scripts.run(data, run);
         return encodeScriptResult({ reply: answer, published: [...events, ...published] });
       },
@@ -318,14 +325,16 @@ function scriptProgram(scripts: ScriptsContext): Program {
  * Returns the value for `NodeOptions.updates`.
  * @param scripts this node's context, from `scriptsContext`
  */
-export function operationsOf(scripts: ScriptsContext): ReadonlyMap<string, UpdateFunction | Program> {
-  const script = scriptProgram(scripts);
-  return new Map<string, UpdateFunction | Program>([
+export function operationsOf(
+  scripts: ScriptsContext,
+): ReadonlyMap<string, UpdateFunction | TransactionFunction> {
+  const script = scriptTransaction(scripts);
+  return new Map<string, UpdateFunction | TransactionFunction>([
     ...UPDATES,
-    [EXEC_PROGRAM, transactionProgram(scripts, script)],
-    [SCRIPT_PROGRAM, script],
-    [TRANSACT_PROGRAM, transactProgram(commandRunner(scripts))],
-    ...ofCommands,
+    [EXEC_TRANSACTION, execTransaction(scripts, script)],
+    [SCRIPT_TRANSACTION, script],
+    [CONDITIONAL_BATCH_TRANSACTION, conditionalBatchTransaction(commandRunner(scripts))],
+    ...commandTransactions,
   ]);
 }
 
@@ -335,5 +344,5 @@ const onlyIfMissing = 'N'.charCodeAt(0);
 export function familyOf(operation: string, args: readonly Uint8Array[]): UpdateFamily | undefined {
   if (operation === 'incr' || operation === 'incrbyfloat') return 'counter';
   if (operation === 'set') return args[1]!.includes(onlyIfMissing) ? 'lock' : undefined;
-  return operation === EXEC_PROGRAM && isWatched(args) ? 'watch' : undefined;
+  return operation === EXEC_TRANSACTION && isWatched(args) ? 'watch' : undefined;
 }

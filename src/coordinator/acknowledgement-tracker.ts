@@ -16,14 +16,14 @@ export class AcknowledgementTracker extends WriteCore {
   /** The replicas that have acknowledged, one bit each in the order of `Plan.targets`. */
   #storedBits = 0;
   /** The fallback nodes that have acknowledged. */
-  #standInsStored: NodeId[] | undefined = undefined;
+  #fallbacksStored: NodeId[] | undefined = undefined;
   /** Maps each fallback node in use to the replica that it substitutes for. */
-  #standIns: Map<NodeId, NodeId> | undefined = undefined;
-  #nextStandIn = 0;
+  #fallbacks: Map<NodeId, NodeId> | undefined = undefined;
+  #nextFallback = 0;
   /** Restarted members that are sent the row again once they are reachable. The write waits for them. */
-  #again: NodeId[] | undefined = undefined;
+  #toResend: NodeId[] | undefined = undefined;
   /** Replicas that missed the row and have no fallback node. */
-  lacking: NodeId[] | undefined = undefined;
+  missed: NodeId[] | undefined = undefined;
 
   /**
    * @param needed the acknowledgements required from the replica set that serves reads
@@ -49,7 +49,7 @@ export class AcknowledgementTracker extends WriteCore {
   }
 
   /** Stops waiting for a peer that has replied or never will. Returns false if it was not awaited. */
-  heard(peer: NodeId): boolean {
+  stopWaitingFor(peer: NodeId): boolean {
     const at = this.#waiting.indexOf(peer);
     if (at < 0) return false;
     this.#waiting.splice(at, 1);
@@ -59,7 +59,7 @@ export class AcknowledgementTracker extends WriteCore {
   /** Records a remote node's acknowledgement. */
   storedBy(peer: NodeId): WriteState {
     const bit = bitOf(this.plan, peer);
-    if (bit === 0) return this.storedByStandIn(peer);
+    if (bit === 0) return this.storedByFallback(peer);
     this.#storedBits |= bit;
     return this.acknowledge(bit);
   }
@@ -68,10 +68,10 @@ export class AcknowledgementTracker extends WriteCore {
    * Records the acknowledgement of a fallback node, possibly this node. It is ignored if the node substitutes
    * for no replica.
    */
-  storedByStandIn(peer: NodeId): WriteState {
-    if (!this.isStandIn(peer)) return this.state;
-    this.#standInsStored ??= [];
-    this.#standInsStored.push(peer);
+  storedByFallback(peer: NodeId): WriteState {
+    if (!this.isFallback(peer)) return this.state;
+    this.#fallbacksStored ??= [];
+    this.#fallbacksStored.push(peer);
     return this.acknowledge(this.bitOf(peer));
   }
 
@@ -79,25 +79,25 @@ export class AcknowledgementTracker extends WriteCore {
    * Retracts the acknowledgement of a restarted peer, and waits for it again. Returns false if it had not
    * acknowledged.
    */
-  reborn(peer: NodeId): boolean {
+  onRestart(peer: NodeId): boolean {
     if (this.holds(peer)) this.#storedBits &= ~bitOf(this.plan, peer);
     else {
-      const among = this.#standInsStored?.indexOf(peer) ?? -1;
-      if (among < 0) return false;
-      this.#standInsStored!.splice(among, 1);
+      const index = this.#fallbacksStored?.indexOf(peer) ?? -1;
+      if (index < 0) return false;
+      this.#fallbacksStored!.splice(index, 1);
     }
     this.retract(this.bitOf(peer));
     this.#waiting.push(peer);
-    this.#again ??= [];
-    this.#again.push(peer);
+    this.#toResend ??= [];
+    this.#toResend.push(peer);
     return true;
   }
 
   /** Returns true, once, if the row must be resent to a peer that has become reachable. */
-  takeAgain(peer: NodeId): boolean {
-    const at = this.#again?.indexOf(peer) ?? -1;
+  takeResend(peer: NodeId): boolean {
+    const at = this.#toResend?.indexOf(peer) ?? -1;
     if (at < 0) return false;
-    this.#again!.splice(at, 1);
+    this.#toResend!.splice(at, 1);
     return this.#waiting.includes(peer);
   }
 
@@ -108,40 +108,40 @@ export class AcknowledgementTracker extends WriteCore {
 
   /** Returns the replica that `peer` substitutes for, or `peer` itself. */
   targetOf(peer: NodeId): NodeId {
-    return this.#standIns?.get(peer) ?? peer;
+    return this.#fallbacks?.get(peer) ?? peer;
   }
 
-  isStandIn(peer: NodeId): boolean {
-    return this.#standIns?.has(peer) ?? false;
+  isFallback(peer: NodeId): boolean {
+    return this.#fallbacks?.has(peer) ?? false;
   }
 
   /** Returns the plan's next unused fallback node. */
-  nextStandIn(): NodeId | undefined {
-    const { standIns } = this.plan;
-    while (this.#nextStandIn < standIns.length) {
-      const peer = standIns[this.#nextStandIn++]!;
-      if (!this.isStandIn(peer)) return peer;
+  nextFallback(): NodeId | undefined {
+    const { fallbacks } = this.plan;
+    while (this.#nextFallback < fallbacks.length) {
+      const peer = fallbacks[this.#nextFallback++]!;
+      if (!this.isFallback(peer)) return peer;
     }
     return undefined;
   }
 
   /** Assigns a fallback node to a replica. The replica's bit can then still be acknowledged. */
-  standsIn(peer: NodeId, target: NodeId): void {
-    this.#standIns ??= new Map();
-    this.#standIns.set(peer, target);
+  assignFallback(peer: NodeId, target: NodeId): void {
+    this.#fallbacks ??= new Map();
+    this.#fallbacks.set(peer, target);
   }
 
   // Epoch changes.
 
   /** Returns true if an awaited fallback node is a replica under `plan`, which makes its reply ambiguous. */
-  isConfusedBy(plan: Plan): boolean {
-    return this.#waiting.some((peer) => this.isStandIn(peer) && plan.targets.includes(peer));
+  isAmbiguousUnder(plan: Plan): boolean {
+    return this.#waiting.some((peer) => this.isFallback(peer) && plan.targets.includes(peer));
   }
 
   /** Returns true if the row is, or may later be, stored on a node that does not count under `plan`. */
   leavesBehind({ targets }: Plan): boolean {
     const isLeft = (peer: NodeId): boolean => !targets.includes(this.targetOf(peer));
-    if (this.#waiting.some(isLeft) || (this.#standInsStored?.some(isLeft) ?? false)) return true;
+    if (this.#waiting.some(isLeft) || (this.#fallbacksStored?.some(isLeft) ?? false)) return true;
     return this.plan.targets.some((peer) => this.holds(peer) && !targets.includes(peer));
   }
 
@@ -150,30 +150,30 @@ export class AcknowledgementTracker extends WriteCore {
    * fallback node. Returns false if there is none, in which case the row must be sent.
    * @param dropOutstanding true if replies to earlier messages are no longer awaited
    */
-  takeOver(target: NodeId, before: AcknowledgementTracker, isAnew: boolean): boolean {
+  inherit(target: NodeId, before: AcknowledgementTracker, dropOutstanding: boolean): boolean {
     if (before.holds(target)) {
       this.storedBy(target);
       return true;
     }
-    if (isAnew) return false;
-    if (before.#waiting.includes(target) && !before.isStandIn(target)) {
+    if (dropOutstanding) return false;
+    if (before.#waiting.includes(target) && !before.isFallback(target)) {
       this.sent(target);
-      if (before.#again?.includes(target)) {
-        this.#again ??= [];
-        this.#again.push(target);
+      if (before.#toResend?.includes(target)) {
+        this.#toResend ??= [];
+        this.#toResend.push(target);
       }
       return true;
     }
-    return this.#takeOverStandIn(target, before);
+    return this.#inheritFallback(target, before);
   }
 
-  #takeOverStandIn(target: NodeId, before: AcknowledgementTracker): boolean {
-    for (const [peer, stoodInFor] of before.#standIns ?? []) {
-      if (stoodInFor !== target || this.plan.targets.includes(peer)) continue;
-      const isStored = before.#standInsStored?.includes(peer) ?? false;
+  #inheritFallback(target: NodeId, before: AcknowledgementTracker): boolean {
+    for (const [peer, substituted] of before.#fallbacks ?? []) {
+      if (substituted !== target || this.plan.targets.includes(peer)) continue;
+      const isStored = before.#fallbacksStored?.includes(peer) ?? false;
       if (!isStored && !before.#waiting.includes(peer)) continue;
-      this.standsIn(peer, target);
-      if (isStored) this.storedByStandIn(peer);
+      this.assignFallback(peer, target);
+      if (isStored) this.storedByFallback(peer);
       else this.sent(peer);
       return true;
     }

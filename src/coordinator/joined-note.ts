@@ -19,63 +19,63 @@
 import { ByteReader, type ByteString, ByteWriter } from '../base/bytes.ts';
 
 /** When and on which node a version was written. */
-export interface NoteStamp {
+export interface VersionId {
   readonly time: number;
   readonly logical: number;
   readonly node: ByteString;
 }
 
-interface Version extends NoteStamp {
+interface Version extends VersionId {
   readonly content: Uint8Array;
 }
 
-interface Joined {
-  readonly last: ReadonlyMap<ByteString, NoteStamp>;
+interface Register {
+  readonly last: ReadonlyMap<ByteString, VersionId>;
   /** Oldest first. */
   readonly versions: readonly Version[];
 }
 
-const EMPTY: Joined = { last: new Map(), versions: [] };
+const EMPTY: Register = { last: new Map(), versions: [] };
 
-function compareStamps(a: NoteStamp, b: NoteStamp): number {
+function compareTimestamps(a: VersionId, b: VersionId): number {
   return a.time - b.time || a.logical - b.logical || (a.node < b.node ? -1 : a.node > b.node ? 1 : 0);
 }
 
-function readStamp(reader: ByteReader): NoteStamp {
+function readTimestamp(reader: ByteReader): VersionId {
   return { node: reader.text(), time: reader.u48(), logical: reader.u16() };
 }
 
-function writeStamp(writer: ByteWriter, { node, time, logical }: NoteStamp): void {
+function writeTimestamp(writer: ByteWriter, { node, time, logical }: VersionId): void {
   writer.text(node);
   writer.u48(time);
   writer.u16(logical);
 }
 
 /** @throws CodedError `protocol` */
-function decode(note: Uint8Array | undefined): Joined {
-  if (note === undefined) return EMPTY;
-  const reader = new ByteReader(note);
-  const last = new Map<ByteString, NoteStamp>();
+function decode(encoded: Uint8Array | undefined): Register {
+  if (encoded === undefined) return EMPTY;
+  const reader = new ByteReader(encoded);
+  const last = new Map<ByteString, VersionId>();
   for (let left = reader.u16(); left > 0; left--) {
-    const stamp = readStamp(reader);
-    last.set(stamp.node, stamp);
+    const timestamp = readTimestamp(reader);
+    last.set(timestamp.node, timestamp);
   }
   const versions: Version[] = [];
   for (let left = reader.u16(); left > 0; left--) {
-    versions.push({ ...readStamp(reader), content: reader.blob().slice() });
+    versions.push({ ...readTimestamp(reader), content: reader.blob().slice() });
   }
   return { last, versions };
 }
 
 /** The encoding is canonical: equal registers yield equal bytes. */
-function encode({ last, versions }: Joined): Uint8Array {
+function encode({ last, versions }: Register): Uint8Array {
   const writer = new ByteWriter(64);
   writer.u16(last.size);
-  for (const stamp of [...last.values()].sort((a, b) => (a.node < b.node ? -1 : 1)))
-    writeStamp(writer, stamp);
+  for (const timestamp of [...last.values()].sort((a, b) => (a.node < b.node ? -1 : 1)))
+    writeTimestamp(writer, timestamp);
   writer.u16(versions.length);
-  for (const version of [...versions].sort(compareStamps)) {
-    writeStamp(writer, version);
+  for (const version of [...versions].sort(compareTimestamps)) {
+    writeTimestamp(writer, version);
     writer.blob(version.content);
   }
   return writer.take();
@@ -85,44 +85,44 @@ function encode({ last, versions }: Joined): Uint8Array {
  * Returns the current versions, oldest first.
  * @throws CodedError `protocol`
  */
-export function versionsOf(note: Uint8Array | undefined): readonly Uint8Array[] {
-  return decode(note).versions.map(({ content }) => content);
+export function versionsOf(encoded: Uint8Array | undefined): readonly Uint8Array[] {
+  return decode(encoded).versions.map(({ content }) => content);
 }
 
 /**
  * Returns the register with all current versions replaced by `content`. The timestamp must exceed all earlier
  * ones of its node.
  */
-export function replacedNote(
-  note: Uint8Array | undefined,
+export function writeRegister(
+  encoded: Uint8Array | undefined,
   content: Uint8Array,
-  { time, logical, node }: NoteStamp,
+  { time, logical, node }: VersionId,
 ): Uint8Array {
-  const stamp = { time, logical, node };
-  const last = new Map(decode(note).last);
-  last.set(node, stamp);
-  return encode({ last, versions: [{ ...stamp, content }] });
+  const timestamp = { time, logical, node };
+  const last = new Map(decode(encoded).last);
+  last.set(node, timestamp);
+  return encode({ last, versions: [{ ...timestamp, content }] });
 }
 
 /** Merges two copies into their least upper bound. Commutative, associative and idempotent. */
-export function joinedNote(a: Uint8Array, b: Uint8Array): Uint8Array {
+export function mergeRegisters(a: Uint8Array, b: Uint8Array): Uint8Array {
   const [one, two] = [decode(a), decode(b)];
   const last = new Map(one.last);
-  for (const [node, stamp] of two.last) {
+  for (const [node, timestamp] of two.last) {
     const known = last.get(node);
-    if (known === undefined || compareStamps(stamp, known) > 0) last.set(node, stamp);
+    if (known === undefined || compareTimestamps(timestamp, known) > 0) last.set(node, timestamp);
   }
-  return encode({ last, versions: [...standing(one, two), ...standing(two, one, true)] });
+  return encode({ last, versions: [...surviving(one, two), ...surviving(two, one, true)] });
 }
 
 /**
  * Returns the versions of `one` that `two` also holds or has never seen.
  * @param excludeShared omit the versions that both hold
  */
-function standing(one: Joined, two: Joined, isOnlyOwn = false): readonly Version[] {
+function surviving(one: Register, two: Register, excludeShared = false): readonly Version[] {
   return one.versions.filter((version) => {
     const known = two.last.get(version.node);
-    if (known === undefined || compareStamps(version, known) > 0) return true;
-    return !isOnlyOwn && two.versions.some((other) => compareStamps(other, version) === 0);
+    if (known === undefined || compareTimestamps(version, known) > 0) return true;
+    return !excludeShared && two.versions.some((other) => compareTimestamps(other, version) === 0);
   });
 }

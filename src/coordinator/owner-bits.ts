@@ -4,9 +4,9 @@
  */
 
 import type { NodeId } from '../ports/transport.ts';
-import type { JointLists, Plan } from './plan.ts';
+import type { JointMasks, Plan } from './plan.ts';
 
-export class OwnerBits {
+export class ReplicaBits {
   readonly #plan: Plan;
   #bits = 0;
 
@@ -40,10 +40,10 @@ export class OwnerBits {
    * `joint`, also of the second replica set.
    * @param more further replicas to count, such as those whose reply is outstanding
    */
-  isQuorum(least: number, ofBoth: boolean, more?: OwnerBits): boolean {
+  isQuorum(least: number, joint: boolean, more?: ReplicaBits): boolean {
     const { readMask, otherMask } = this.#plan;
     const bits = this.#bits | (more === undefined ? 0 : more.#bits);
-    return isEnough(bits, readMask, least) && (!ofBoth || isEnough(bits, otherMask, least));
+    return isEnough(bits, readMask, least) && (!joint || isEnough(bits, otherMask, least));
   }
 }
 
@@ -61,7 +61,7 @@ export function bitOf({ targets }: Plan, id: NodeId): number {
 }
 
 /** Counts the bits in each replica set, and returns the smaller count. */
-export function leastOf(bits: number, { readMask, otherMask }: JointLists): number {
+export function leastOf(bits: number, { readMask, otherMask }: JointMasks): number {
   const read = countOf(bits & readMask);
   return otherMask === 0 ? read : Math.min(read, countOf(bits & otherMask));
 }

@@ -14,7 +14,7 @@ import type { NodeId } from '../ports/transport.ts';
 import type { Topology } from '../topology/topology.ts';
 
 /** Which targets of a write belong to which replica set. */
-export interface JointLists {
+export interface JointMasks {
   /** One bit for each target that serves reads. The first target is the lowest bit. */
   readonly readMask: number;
   /** The mask of the second replica set; 0 unless the partition is being rebalanced. */
@@ -23,7 +23,7 @@ export interface JointLists {
   readonly otherLength: number;
 }
 
-export interface Plan extends JointLists {
+export interface Plan extends JointMasks {
   readonly epoch: number;
   /** The replicas that serve reads, in ring order: N, or all members if there are fewer. */
   readonly replicas: readonly NodeId[];
@@ -50,7 +50,7 @@ export interface Plan extends JointLists {
    * The nodes that may substitute for dead replicas in a sloppy quorum, in clockwise ring order: live, in
    * neither replica set, and not being decommissioned. May include this node.
    */
-  readonly standIns: readonly NodeId[];
+  readonly fallbacks: readonly NodeId[];
   /** The first live replica in ring order, which serializes read-modify-write operations. */
   readonly primary: NodeId | undefined;
 }
@@ -72,17 +72,17 @@ export function reachableNodes(
   selfCounts: boolean = plan.selfIsReplica,
 ): number {
   const live = plan.remotesLive.length + (selfCounts ? 1 : 0);
-  return sloppy ? Math.min(plan.replicas.length, live + plan.standIns.length) : live;
+  return sloppy ? Math.min(plan.replicas.length, live + plan.fallbacks.length) : live;
 }
 
 /** Like `reachableNodes`, for the second replica set. */
 export function reachableOthers(plan: Plan, sloppy: boolean): number {
-  const { otherLiveCount, otherLength, standIns } = plan;
-  return sloppy ? Math.min(otherLength, otherLiveCount + standIns.length) : otherLiveCount;
+  const { otherLiveCount, otherLength, fallbacks } = plan;
+  return sloppy ? Math.min(otherLength, otherLiveCount + fallbacks.length) : otherLiveCount;
 }
 
 /** Returns the second replica set, which is empty unless the partition is being rebalanced. */
-export function secondListOf({ targets, otherMask }: Plan): readonly NodeId[] {
+export function secondReplicaSetOf({ targets, otherMask }: Plan): readonly NodeId[] {
   return targets.filter((_, at) => (otherMask & (1 << at)) !== 0);
 }
 
@@ -90,7 +90,7 @@ export function secondListOf({ targets, otherMask }: Plan): readonly NodeId[] {
  * Returns true if two plans have the same replica sets, so that replies counted under one are valid under the
  * other.
  */
-export function hasSameLists(a: Plan, b: Plan): boolean {
+export function hasSameReplicaSets(a: Plan, b: Plan): boolean {
   if (a === b) return true;
   if (a.readMask !== b.readMask || a.otherMask !== b.otherMask) return false;
   return a.targets.length === b.targets.length && a.targets.every((id, at) => b.targets[at] === id);
@@ -98,7 +98,7 @@ export function hasSameLists(a: Plan, b: Plan): boolean {
 
 const noNodes: readonly NodeId[] = [];
 
-export class PlanBook {
+export class PlanCache {
   readonly #self: NodeId;
   readonly #liveness: Liveness;
   #topology: Topology;
@@ -119,9 +119,9 @@ export class PlanBook {
     const partition = this.#topology.read.partitionOfSlot(slot);
     const known = this.#plans[partition];
     if (known !== undefined) return known;
-    const made = this.#make(partition, slot);
-    const content = JSON.stringify(made);
-    const plan = this.#distinct.get(content) ?? made;
+    const built = this.#build(partition, slot);
+    const content = JSON.stringify(built);
+    const plan = this.#distinct.get(content) ?? built;
     this.#distinct.set(content, plan);
     this.#plans[partition] = plan;
     return plan;
@@ -140,7 +140,7 @@ export class PlanBook {
     this.invalidate();
   }
 
-  #make(partition: number, slot: number): Plan {
+  #build(partition: number, slot: number): Plan {
     const topology = this.#topology;
     const { phase, read, other } = topology;
     // Copied because the table's array is frozen, and V8 is slow with frozen arrays.
@@ -171,7 +171,7 @@ export class PlanBook {
       remotesDead: remotes.filter((id) => !this.#isLive(id)),
       othersLive: this.#nearestFirst(others, second),
       otherLiveCount: second.filter((id) => this.#isLive(id)).length,
-      standIns: read.standIns(slot).filter(maySubstitute),
+      fallbacks: read.fallbacks(slot).filter(maySubstitute),
       primary: replicas.find((id) => this.#isLive(id)),
     };
   }

@@ -14,10 +14,10 @@ import type { ByteString } from '../base/bytes.ts';
 import { ByteReader, ByteWriter, byteString, equalBytes } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import { sealed, unsealedBody } from '../base/sealed-note.ts';
+import { verifiedBody, withChecksum } from '../base/sealed-note.ts';
 import type { PolicyDigest } from '../wire/policy-messages.ts';
 import { readRules, writeRules } from '../wire/policy-messages.ts';
-import { joinedNote, versionsOf } from './joined-note.ts';
+import { mergeRegisters, versionsOf } from './joined-note.ts';
 import type { Policy } from './policy.ts';
 
 /** An entry of the document. `policy` is undefined if it was unset. */
@@ -39,52 +39,52 @@ export const POLICY_RULES_MAX = 1000;
  * Concurrent additions on several nodes can exceed `POLICY_RULES_MAX`. Merges drop new entries beyond this
  * hard limit.
  */
-const POLICY_RULES_HELD_MAX = 2000;
+const POLICY_RULES_HARD_MAX = 2000;
 
 /** The prefix of metadata entries. No policy can be set under it. */
-export const NOTE_PREFIX: ByteString = '\xff{note}';
+export const METADATA_ENTRY_PREFIX: ByteString = '\xff{note}';
 
 /** The prefix of multi-value entries (`joined-note.ts`), which hold the users. */
-const joinedPrefix = `${NOTE_PREFIX}+`;
+const multiValuePrefix = `${METADATA_ENTRY_PREFIX}+`;
 
 /** The most multi-value entries, including deleted ones. */
-export const JOINED_NOTES_MAX = 5000;
-const joinedNotesHeldMax = 10_000;
+export const MULTI_VALUE_ENTRIES_MAX = 5000;
+const multiValueHardMax = 10_000;
 
 /**
  * How many of the latest deleted multi-value entries are kept as tombstones, so that an old copy does not
  * resurrect a user.
  */
-const joinedDroppedMax = 1000;
+const multiValueTombstonesMax = 1000;
 
-export function isJoined({ prefix }: Pick<StampedRule, 'prefix'>): boolean {
-  return prefix.startsWith(joinedPrefix);
+export function isMultiValue({ prefix }: Pick<StampedRule, 'prefix'>): boolean {
+  return prefix.startsWith(multiValuePrefix);
 }
 
 /** Caches whether a register is deleted, since every change scans the whole document. */
-const joinedGone: WeakMap<Uint8Array, boolean> = new WeakMap();
+const deletedRegisters: WeakMap<Uint8Array, boolean> = new WeakMap();
 
-function isGone(note: Uint8Array): boolean {
-  let isKnown = joinedGone.get(note);
-  if (isKnown === undefined) {
-    isKnown = versionsOf(note).every(({ length }) => length === 0);
-    joinedGone.set(note, isKnown);
+function isRegisterDeleted(note: Uint8Array): boolean {
+  let isDeleted = deletedRegisters.get(note);
+  if (isDeleted === undefined) {
+    isDeleted = versionsOf(note).every(({ length }) => length === 0);
+    deletedRegisters.set(note, isDeleted);
   }
-  return isKnown;
+  return isDeleted;
 }
 
 /** Returns true for a deleted metadata entry. */
 export function isDropped(rule: StampedRule): boolean {
   const { prefix, note } = rule;
-  if (!prefix.startsWith(NOTE_PREFIX)) return false;
-  return note === undefined || (isJoined(rule) && isGone(note));
+  if (!prefix.startsWith(METADATA_ENTRY_PREFIX)) return false;
+  return note === undefined || (isMultiValue(rule) && isRegisterDeleted(note));
 }
 
 /** Merges two entries with the same prefix. Returns `known` itself if nothing changes. */
 function combined(known: StampedRule, rule: StampedRule): StampedRule {
   const later = compareRules(rule, known) > 0 ? rule : known;
-  if (!isJoined(rule) || known.note === undefined || rule.note === undefined) return later;
-  const note = joinedNote(known.note, rule.note);
+  if (!isMultiValue(rule) || known.note === undefined || rule.note === undefined) return later;
+  const note = mergeRegisters(known.note, rule.note);
   return later === known && equalBytes(note, known.note) ? known : { ...later, note };
 }
 
@@ -92,9 +92,9 @@ function combined(known: StampedRule, rule: StampedRule): StampedRule {
  * How many of the latest other deleted metadata entries are kept. A node that was down for longer may
  * resurrect an older one.
  */
-const notesDroppedMax = 200;
+const metadataTombstonesMax = 200;
 
-const noteVersion = 1;
+const formatVersion = 1;
 
 /** Orders entries so that the greater one wins. Returns 0 for identical entries. */
 export function compareRules(a: StampedRule, b: StampedRule): number {
@@ -116,17 +116,17 @@ function contentOf(rule: StampedRule): ByteString {
 /** Drops the oldest tombstones of metadata entries beyond their limits. */
 function withoutOldest(rules: Map<ByteString, StampedRule>): ReadonlyMap<ByteString, StampedRule> {
   const dropped = [...rules.values()].filter(isDropped);
-  forget(rules, dropped.filter(isJoined), joinedDroppedMax);
+  forget(rules, dropped.filter(isMultiValue), multiValueTombstonesMax);
   forget(
     rules,
-    dropped.filter((rule) => !isJoined(rule)),
-    notesDroppedMax,
+    dropped.filter((rule) => !isMultiValue(rule)),
+    metadataTombstonesMax,
   );
   return rules;
 }
 
-function forget(rules: Map<ByteString, StampedRule>, dropped: readonly StampedRule[], most: number): void {
-  const surplus = dropped.length - most;
+function forget(rules: Map<ByteString, StampedRule>, dropped: readonly StampedRule[], limit: number): void {
+  const surplus = dropped.length - limit;
   if (surplus > 0)
     for (const { prefix } of dropped.toSorted(compareRules).slice(0, surplus)) rules.delete(prefix);
 }
@@ -136,7 +136,7 @@ export class PolicyDocument {
   static readonly EMPTY: PolicyDocument = new PolicyDocument(new Map());
   readonly #rules: ReadonlyMap<ByteString, StampedRule>;
   #digest: PolicyDigest | undefined = undefined;
-  #joinedCount: number | undefined = undefined;
+  #multiValueCount: number | undefined = undefined;
 
   private constructor(rules: ReadonlyMap<ByteString, StampedRule>) {
     this.#rules = rules;
@@ -147,21 +147,21 @@ export class PolicyDocument {
   }
 
   /** The number of multi-value entries. */
-  get joinedCount(): number {
-    this.#joinedCount ??= [...this.#rules.values()].filter(isJoined).length;
-    return this.#joinedCount;
+  get multiValueCount(): number {
+    this.#multiValueCount ??= [...this.#rules.values()].filter(isMultiValue).length;
+    return this.#multiValueCount;
   }
 
   #hasRoomFor(rule: StampedRule): boolean {
-    if (isJoined(rule)) return this.joinedCount < joinedNotesHeldMax;
-    return this.size - this.joinedCount < POLICY_RULES_HELD_MAX;
+    if (isMultiValue(rule)) return this.multiValueCount < multiValueHardMax;
+    return this.size - this.multiValueCount < POLICY_RULES_HARD_MAX;
   }
 
   /** Returns the metadata entries by name, in the order in which they were written. */
-  notes(): ReadonlyMap<ByteString, Uint8Array> {
+  metadataEntries(): ReadonlyMap<ByteString, Uint8Array> {
     const notes = new Map<ByteString, Uint8Array>();
     for (const { prefix, note } of [...this.#rules.values()].sort(compareRules)) {
-      if (note !== undefined) notes.set(prefix.slice(NOTE_PREFIX.length), note);
+      if (note !== undefined) notes.set(prefix.slice(METADATA_ENTRY_PREFIX.length), note);
     }
     return notes;
   }
@@ -203,24 +203,24 @@ export class PolicyDocument {
   }
 
   /** Encodes the document as a checksummed metadata record. */
-  note(): Uint8Array {
-    return sealed(this.#encoded());
+  encode(): Uint8Array {
+    return withChecksum(this.#encoded());
   }
 
   #encoded(): Uint8Array {
     const writer = new ByteWriter(64 * (this.#rules.size + 1));
-    writer.u8(noteVersion);
+    writer.u8(formatVersion);
     writeRules(writer, this.rules());
     return writer.take();
   }
 
   /** Decodes a metadata record. Returns undefined if it is corrupt. */
-  static ofNote(note: Uint8Array): PolicyDocument | undefined {
-    const body = unsealedBody(note);
+  static decode(note: Uint8Array): PolicyDocument | undefined {
+    const body = verifiedBody(note);
     if (body === undefined) return undefined;
     const reader = new ByteReader(body);
     try {
-      if (reader.u8() !== noteVersion) return undefined;
+      if (reader.u8() !== formatVersion) return undefined;
       return PolicyDocument.EMPTY.with(readRules(reader));
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;

@@ -19,7 +19,7 @@ import type { ConflictRule, Policy, PolicyPreset, SiblingsRead } from './policy.
 import { checkPolicy, POLICY_PRESETS, policyFor } from './policy.ts';
 
 /** A policy as written, before N is known. */
-export interface PolicyWish {
+export interface PolicySpec {
   readonly preset?: PolicyPreset;
   readonly r?: number;
   readonly w?: number;
@@ -51,11 +51,11 @@ export const POLICY_TEXT_MAX = 512;
 const presets = Object.keys(POLICY_PRESETS) as PolicyPreset[];
 const replicasMax = 15;
 
-const changes =
+const modifiers =
   'R=, W=, STRICT or SLOPPY, SIBLINGS or LWW, SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR, TTL=30s';
 
 /** The text syntax, for error messages. */
-const POLICY_WORDS: string = `${presets.join(', ')}, or R=1 W=3 STRICT, followed by words that change it: ${changes}`;
+const POLICY_SYNTAX: string = `${presets.join(', ')}, or R=1 W=3 STRICT, followed by words that change it: ${modifiers}`;
 
 /** The text and object syntax, for error messages. */
 export const POLICY_FIELDS: string = `${presets.join(', ')}, with words after it as in PA/EC SIBLINGS TTL=30s, or {r: 1, w: 3, quorum: strict | sloppy, conflicts: siblings | last-write-wins, siblingsRead: newest | error, ttl: 30s}`;
@@ -69,7 +69,7 @@ function invalid(message: string): CodedError {
  * @throws CodedError `invalid`
  */
 export function policyFromText(text: string, n: number): Policy {
-  return policyOfWish(wishFromText(text), n);
+  return resolvePolicy(policySpecFromText(text), n);
 }
 
 /**
@@ -77,15 +77,15 @@ export function policyFromText(text: string, n: number): Policy {
  * @throws CodedError `invalid`
  */
 export function policyFromValue(value: unknown, n: number): Policy {
-  return policyOfWish(wishFromValue(value), n);
+  return resolvePolicy(policySpecFromValue(value), n);
 }
 
 /**
  * Resolves a specification for N replicas.
  * @throws CodedError `invalid` if R or W exceeds N
  */
-export function policyOfWish(wish: PolicyWish, n: number): Policy {
-  const { preset, ...numbers } = wish;
+export function resolvePolicy(spec: PolicySpec, n: number): Policy {
+  const { preset, ...numbers } = spec;
   const base: Partial<Policy> = preset === undefined ? { strict: false } : policyFor(preset, n);
   const policy = { ...base, ...numbers } as Policy;
   checkPolicy(policy, n);
@@ -93,102 +93,104 @@ export function policyOfWish(wish: PolicyWish, n: number): Policy {
 }
 
 /** @throws CodedError `invalid` */
-export function wishFromText(text: string): PolicyWish {
+export function policySpecFromText(text: string): PolicySpec {
   if (text.length > POLICY_TEXT_MAX) {
     throw invalid(`a policy has at most ${POLICY_TEXT_MAX} characters; found ${text.length}`);
   }
-  const wish: Mutable<PolicyWish> = {};
-  for (const word of text.split(/[\s,]+/)) {
-    if (word === '') continue;
-    takeWord(wish, word, word.toUpperCase());
+  const spec: Mutable<PolicySpec> = {};
+  for (const token of text.split(/[\s,]+/)) {
+    if (token === '') continue;
+    parseToken(spec, token, token.toUpperCase());
   }
-  return complete(wish, text);
+  return requireQuorums(spec, text);
 }
 
-function takeWord(wish: Mutable<PolicyWish>, word: string, capitals: string): void {
-  const preset = presets.find((each) => each === capitals);
-  const equals = capitals.indexOf('=');
-  const name = equals < 0 ? capitals : capitals.slice(0, equals);
-  const given = equals < 0 ? undefined : capitals.slice(equals + 1);
+function parseToken(spec: Mutable<PolicySpec>, token: string, upperCase: string): void {
+  const preset = presets.find((each) => each === upperCase);
+  const equals = upperCase.indexOf('=');
+  const name = equals < 0 ? upperCase : upperCase.slice(0, equals);
+  const given = equals < 0 ? undefined : upperCase.slice(equals + 1);
   if (preset !== undefined) {
-    if (Object.keys(wish).length > 0) {
+    if (Object.keys(spec).length > 0) {
       throw invalid(`expected ${preset} before the words that change it, and only one preset`);
     }
-    wish.preset = preset;
+    spec.preset = preset;
   } else if (given === undefined && (name === 'STRICT' || name === 'SLOPPY')) {
-    once(wish, 'strict', word);
-    wish.strict = name === 'STRICT';
+    rejectRepeat(spec, 'strict', token);
+    spec.strict = name === 'STRICT';
   } else if (given === undefined && (name === 'SIBLINGS' || name === 'LWW')) {
-    once(wish, 'conflicts', word);
-    wish.conflicts = name === 'LWW' ? 'last-write-wins' : 'siblings';
+    rejectRepeat(spec, 'conflicts', token);
+    spec.conflicts = name === 'LWW' ? 'last-write-wins' : 'siblings';
   } else if (given !== undefined && (name === 'R' || name === 'W')) {
     const key = name === 'R' ? 'r' : 'w';
-    once(wish, key, word);
-    wish[key] = replicasOf(name, /^\d{1,9}$/.test(given) ? Number(given) : undefined, word);
+    rejectRepeat(spec, key, token);
+    spec[key] = replicasOf(name, /^\d{1,9}$/.test(given) ? Number(given) : undefined, token);
   } else if (name === 'SIBLINGS-READ') {
-    once(wish, 'siblingsRead', word);
+    rejectRepeat(spec, 'siblingsRead', token);
     if (given !== 'NEWEST' && given !== 'ERROR') {
-      throw invalid(`expected SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR; found ${quoted(word)}`);
+      throw invalid(`expected SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR; found ${quoted(token)}`);
     }
-    wish.siblingsRead = given === 'NEWEST' ? 'newest' : 'error';
+    spec.siblingsRead = given === 'NEWEST' ? 'newest' : 'error';
   } else if (name === 'TTL') {
-    once(wish, 'ttlMs', word);
-    wish.ttlMs = ttlOf(given, word);
+    rejectRepeat(spec, 'ttlMs', token);
+    spec.ttlMs = ttlOf(given, token);
   } else {
-    throw invalid(`expected ${POLICY_WORDS}; found ${quoted(word)}`);
+    throw invalid(`expected ${POLICY_SYNTAX}; found ${quoted(token)}`);
   }
 }
 
-function once(wish: PolicyWish, key: keyof PolicyWish, word: string): void {
-  if (wish[key] !== undefined) throw invalid(`${quoted(word)} repeats an earlier option`);
+function rejectRepeat(spec: PolicySpec, key: keyof PolicySpec, token: string): void {
+  if (spec[key] !== undefined) throw invalid(`${quoted(token)} repeats an earlier option`);
 }
 
 const fieldNames = ['policy', 'r', 'w', 'quorum', 'conflicts', 'siblingsRead', 'ttl'] as const;
 
 /** @throws CodedError `invalid` */
-export function wishFromValue(value: unknown): PolicyWish {
-  if (typeof value === 'string') return wishFromText(value);
+export function policySpecFromValue(value: unknown): PolicySpec {
+  if (typeof value === 'string') return policySpecFromText(value);
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-    throw invalid(`expected ${POLICY_FIELDS}; found ${shown(value)}`);
+    throw invalid(`expected ${POLICY_FIELDS}; found ${describeValue(value)}`);
   }
   const fields = value as Readonly<Record<string, unknown>>;
   const unknown = Object.keys(fields).find((name) => !fieldNames.some((known) => known === name));
   if (unknown !== undefined) throw invalid(`unknown key ${quoted(unknown)}; expected ${POLICY_FIELDS}`);
   const { policy, r, w, quorum, conflicts, siblingsRead, ttl } = fields;
-  const wish: Mutable<PolicyWish> = policy === undefined ? {} : { ...wishFromValue(policy) };
-  if (r !== undefined) wish.r = replicasOf('r', r, shown(value));
-  if (w !== undefined) wish.w = replicasOf('w', w, shown(value));
-  if (quorum !== undefined) wish.strict = choice('quorum', quorum, ['strict', 'sloppy']) === 'strict';
+  const spec: Mutable<PolicySpec> = policy === undefined ? {} : { ...policySpecFromValue(policy) };
+  if (r !== undefined) spec.r = replicasOf('r', r, describeValue(value));
+  if (w !== undefined) spec.w = replicasOf('w', w, describeValue(value));
+  if (quorum !== undefined) spec.strict = choice('quorum', quorum, ['strict', 'sloppy']) === 'strict';
   if (conflicts !== undefined) {
-    wish.conflicts = choice('conflicts', conflicts, ['siblings', 'last-write-wins']);
+    spec.conflicts = choice('conflicts', conflicts, ['siblings', 'last-write-wins']);
   }
   if (siblingsRead !== undefined)
-    wish.siblingsRead = choice('siblingsRead', siblingsRead, ['newest', 'error']);
-  if (ttl !== undefined) wish.ttlMs = typeof ttl === 'number' ? ttlInRange(ttl, ttl) : ttlOf(ttl, ttl);
-  return complete(wish, value);
+    spec.siblingsRead = choice('siblingsRead', siblingsRead, ['newest', 'error']);
+  if (ttl !== undefined) spec.ttlMs = typeof ttl === 'number' ? ttlInRange(ttl, ttl) : ttlOf(ttl, ttl);
+  return requireQuorums(spec, value);
 }
 
-function choice<T extends string>(name: string, value: unknown, words: readonly T[]): T {
-  const found = words.find((word) => typeof value === 'string' && word === value.toLowerCase());
-  if (found === undefined) throw invalid(`expected ${words.join(' or ')} for ${name}; found ${shown(value)}`);
+function choice<T extends string>(name: string, value: unknown, tokens: readonly T[]): T {
+  const found = tokens.find((token) => typeof value === 'string' && token === value.toLowerCase());
+  if (found === undefined)
+    throw invalid(`expected ${tokens.join(' or ')} for ${name}; found ${describeValue(value)}`);
   return found;
 }
 
 /** Requires a preset, or both R and W: quorum sizes must never be defaulted silently. */
-function complete(wish: PolicyWish, from: unknown): PolicyWish {
-  if (wish.preset !== undefined || (wish.r !== undefined && wish.w !== undefined)) return wish;
-  if (Object.keys(wish).length === 0) throw invalid(`expected ${POLICY_WORDS}; found ${shown(from)}`);
+function requireQuorums(spec: PolicySpec, from: unknown): PolicySpec {
+  if (spec.preset !== undefined || (spec.r !== undefined && spec.w !== undefined)) return spec;
+  if (Object.keys(spec).length === 0)
+    throw invalid(`expected ${POLICY_SYNTAX}; found ${describeValue(from)}`);
   const isText = typeof from === 'string';
   throw invalid(
     isText
       ? `expected a preset (${presets.join(', ')}), or both R= and W=, which ${quoted(from)} does not say`
-      : `expected whole numbers from 1 for r and w, or a preset as policy; found ${shown(from)}`,
+      : `expected whole numbers from 1 for r and w, or a preset as policy; found ${describeValue(from)}`,
   );
 }
 
 function replicasOf(name: string, value: unknown, found: string): number {
-  const isGood = typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= replicasMax;
-  if (isGood) return value;
+  const isValid = typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= replicasMax;
+  if (isValid) return value;
   if (name === name.toUpperCase()) {
     throw invalid(`expected a whole number from 1 to N for ${name}; found ${quoted(found)}`);
   }
@@ -215,7 +217,7 @@ function ttlOf(value: unknown, found: unknown): number {
   const ttlMs = /^0{1,15}$/.test(text) ? 0 : timeMs(text);
   if (ttlMs === undefined) {
     throw invalid(
-      `expected a time with its unit, such as 500ms, 30s, 15m, 12h or 7d, or 0; found ${shown(found)}`,
+      `expected a time with its unit, such as 500ms, 30s, 15m, 12h or 7d, or 0; found ${describeValue(found)}`,
     );
   }
   return ttlInRange(ttlMs, found);
@@ -223,26 +225,26 @@ function ttlOf(value: unknown, found: unknown): number {
 
 function ttlInRange(ttlMs: number, found: unknown): number {
   if (Number.isInteger(ttlMs) && ttlMs >= 0 && ttlMs <= POLICY_TTL_MS_MAX) return ttlMs;
-  throw invalid(`expected a time of at most 36500d, in whole milliseconds; found ${shown(found)}`);
+  throw invalid(`expected a time of at most 36500d, in whole milliseconds; found ${describeValue(found)}`);
 }
 
-function ttlWords(ttlMs: number): string {
+function formatTtl(ttlMs: number): string {
   if (ttlMs === 0) return '0';
   const [name, ms] = ttlUnits.find(([, each]) => ttlMs % each === 0)!;
   return `${ttlMs / ms}${name}`;
 }
 
-const shownMax = 60;
+const quotedLengthMax = 60;
 
 function quoted(text: string): string {
-  return `"${text.length > shownMax ? `${text.slice(0, shownMax)}…` : text}"`;
+  return `"${text.length > quotedLengthMax ? `${text.slice(0, quotedLengthMax)}…` : text}"`;
 }
 
-function shown(value: unknown): string {
+function describeValue(value: unknown): string {
   if (value === undefined || value === null || value === '') return 'nothing';
   if (typeof value === 'string') return quoted(value);
   const text = JSON.stringify(value) ?? String(value);
-  return text.length > shownMax ? `${text.slice(0, shownMax)}…` : text;
+  return text.length > quotedLengthMax ? `${text.slice(0, quotedLengthMax)}…` : text;
 }
 
 /**
@@ -255,11 +257,11 @@ export function policyText(policy: Policy, n: number): string {
     const named = policyFor(name, n);
     return named.r === r && named.w === w && named.strict === strict;
   });
-  const words: string[] = [preset ?? `R=${r} W=${w} ${strict ? 'STRICT' : 'SLOPPY'}`];
-  if (conflicts !== undefined) words.push(conflicts === 'siblings' ? 'SIBLINGS' : 'LWW');
-  if (siblingsRead !== undefined) words.push(`SIBLINGS-READ=${siblingsRead.toUpperCase()}`);
-  if (ttlMs !== undefined) words.push(`TTL=${ttlWords(ttlMs)}`);
-  return words.join(' ');
+  const tokens: string[] = [preset ?? `R=${r} W=${w} ${strict ? 'STRICT' : 'SLOPPY'}`];
+  if (conflicts !== undefined) tokens.push(conflicts === 'siblings' ? 'SIBLINGS' : 'LWW');
+  if (siblingsRead !== undefined) tokens.push(`SIBLINGS-READ=${siblingsRead.toUpperCase()}`);
+  if (ttlMs !== undefined) tokens.push(`TTL=${formatTtl(ttlMs)}`);
+  return tokens.join(' ');
 }
 
 /** Returns the JSON form of a policy, with all defaults filled in. */
@@ -270,6 +272,6 @@ export function policyView(policy: Policy): PolicyView {
     quorum: policy.strict ? 'strict' : 'sloppy',
     conflicts: policy.conflicts ?? 'last-write-wins',
     siblingsRead: policy.siblingsRead ?? 'newest',
-    ttl: ttlWords(policy.ttlMs ?? 0),
+    ttl: formatTtl(policy.ttlMs ?? 0),
   };
 }

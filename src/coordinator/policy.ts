@@ -21,7 +21,7 @@ export interface Policy {
   readonly w: number;
   /**
    * True for a strict quorum, in which only the key's replicas count; false for a sloppy quorum, in which
-   * fallback nodes count too. See `isLinearizable` and `isSerial` for what a strict quorum with R+W>N
+   * fallback nodes count too. See `isLinearizable` and `isLinearizablePolicy` for what a strict quorum with R+W>N
    * guarantees.
    */
   readonly strict: boolean;
@@ -94,10 +94,10 @@ export function holdersNeeded({ r, w }: Policy, listLength: number): number {
 
 /**
  * Returns true for a strict quorum with R+W>N. Reads then write back before they reply (ABD: Attiya, Bar-Noy
- * and Dolev 1995). This includes `siblings`; consensus applies only if `isSerial`.
+ * and Dolev 1995). This includes `siblings`; consensus applies only if `isLinearizablePolicy`.
  * @param n the size of the replica set, at most N
  */
-export function isLinearizable(policy: Policy, n: number): boolean {
+export function hasStrictQuorumOverlap(policy: Policy, n: number): boolean {
   return policy.strict && policy.r + policy.w > n;
 }
 
@@ -105,8 +105,8 @@ export function isLinearizable(policy: Policy, n: number): boolean {
  * Returns true if the policy totally orders all changes of a key under any fault, which takes consensus.
  * Siblings are concurrent by design.
  */
-export function isSerial(policy: Policy, n: number): boolean {
-  return isLinearizable(policy, n) && policy.conflicts !== 'siblings';
+export function isLinearizablePolicy(policy: Policy, n: number): boolean {
+  return hasStrictQuorumOverlap(policy, n) && policy.conflicts !== 'siblings';
 }
 
 /** A prefix and its policy. The empty prefix is the default. */

@@ -6,22 +6,22 @@
 import type { NodeId } from '../ports/transport.ts';
 import type { RowKey } from '../rows/key.ts';
 import { mergeRows } from '../rows/merge.ts';
-import type { Row, Stamp } from '../rows/row.ts';
-import { compareStamps, rowStamp, STAMP_NONE } from '../rows/row.ts';
-import { isMade, isSiblingsRow } from '../rows/siblings.ts';
+import type { Row, Timestamp } from '../rows/row.ts';
+import { compareTimestamps, rowTimestamp, TIMESTAMP_NONE } from '../rows/row.ts';
+import { isDerivedTimestamp, isSiblingsRow } from '../rows/siblings.ts';
 
 interface Answer {
   readonly from: NodeId;
-  stamp: Stamp;
+  timestamp: Timestamp;
   /** True if the replica has restarted since it replied, and so may have lost the row. */
-  isFormer: boolean;
+  hasRestarted: boolean;
 }
 
 export class ReadCore {
   /** The number of replies that form a quorum: R. */
   needed: number;
   /** The greatest timestamp seen, or that of the merged siblings. All zero before the first reply. */
-  stamp: Stamp = STAMP_NONE;
+  timestamp: Timestamp = TIMESTAMP_NONE;
   /** The reconciled row; undefined if the key is absent or flushed. */
   row: Row | undefined = undefined;
   readonly #answers: Answer[] = [];
@@ -38,20 +38,20 @@ export class ReadCore {
    * known. The synthetic timestamp of a row with siblings adds nothing to what has been merged, however great
    * it is.
    */
-  add(from: NodeId, stamp: Stamp, row: Row | undefined): void {
-    this.#answers.push({ from, stamp, isFormer: false });
+  add(from: NodeId, timestamp: Timestamp, row: Row | undefined): void {
+    this.#answers.push({ from, timestamp, hasRestarted: false });
     const held = this.row;
-    if (row === undefined && held !== undefined && isMade(stamp)) return;
+    if (row === undefined && held !== undefined && isDerivedTimestamp(timestamp)) return;
     if (row !== undefined && held !== undefined && (isSiblingsRow(row) || isSiblingsRow(held))) {
       this.row = mergeRows(this.#rowKey, held, row);
-      this.stamp = rowStamp(this.row);
-    } else if (compareStamps(stamp, this.stamp) > 0) {
-      this.stamp = stamp;
+      this.timestamp = rowTimestamp(this.row);
+    } else if (compareTimestamps(timestamp, this.timestamp) > 0) {
+      this.timestamp = timestamp;
       this.row = row;
     }
   }
 
-  get isEnough(): boolean {
+  get hasQuorum(): boolean {
     return this.#answers.length >= this.needed;
   }
 
@@ -63,12 +63,13 @@ export class ReadCore {
    * Returns the replicas that replied with something other than the reconciled row, or may have lost it
    * since.
    */
-  behind(): NodeId[] {
-    const behind: NodeId[] = [];
+  staleReplicas(): NodeId[] {
+    const stale: NodeId[] = [];
     for (const answer of this.#answers) {
-      if (answer.isFormer || compareStamps(answer.stamp, this.stamp) !== 0) behind.push(answer.from);
+      if (answer.hasRestarted || compareTimestamps(answer.timestamp, this.timestamp) !== 0)
+        stale.push(answer.from);
     }
-    return behind;
+    return stale;
   }
 
   /**
@@ -78,7 +79,7 @@ export class ReadCore {
   holders(among?: readonly NodeId[]): number {
     let holders = 0;
     for (const answer of this.#answers) {
-      if (answer.isFormer || compareStamps(answer.stamp, this.stamp) !== 0) continue;
+      if (answer.hasRestarted || compareTimestamps(answer.timestamp, this.timestamp) !== 0) continue;
       if (among === undefined || among.includes(answer.from)) holders++;
     }
     return holders;
@@ -92,10 +93,10 @@ export class ReadCore {
   /** Records that a stale or silent replica now holds the reconciled row. */
   repaired(from: NodeId): void {
     const answer = this.#answers.find((one) => one.from === from);
-    if (answer === undefined) this.#answers.push({ from, stamp: this.stamp, isFormer: false });
+    if (answer === undefined) this.#answers.push({ from, timestamp: this.timestamp, hasRestarted: false });
     else {
-      answer.stamp = this.stamp;
-      answer.isFormer = false;
+      answer.timestamp = this.timestamp;
+      answer.hasRestarted = false;
     }
   }
 
@@ -104,10 +105,10 @@ export class ReadCore {
    * counts as a holder.
    * @returns true if it was a holder
    */
-  reborn(from: NodeId): boolean {
+  onRestart(from: NodeId): boolean {
     const answer = this.#answers.find((one) => one.from === from);
-    if (answer === undefined || answer.isFormer) return false;
-    answer.isFormer = true;
-    return compareStamps(answer.stamp, this.stamp) === 0;
+    if (answer === undefined || answer.hasRestarted) return false;
+    answer.hasRestarted = true;
+    return compareTimestamps(answer.timestamp, this.timestamp) === 0;
   }
 }

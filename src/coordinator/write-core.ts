@@ -8,7 +8,7 @@
  */
 
 import { countOf, leastOf } from './owner-bits.ts';
-import type { JointLists } from './plan.ts';
+import type { JointMasks } from './plan.ts';
 
 export type WriteState = 'waiting' | 'reached' | 'impossible';
 
@@ -17,74 +17,74 @@ export class WriteCore {
   readonly needed: number;
   /** Likewise for the second replica set. */
   readonly neededOther: number;
-  readonly #lists: JointLists;
-  #held = 0;
-  #lost = 0;
+  readonly #masks: JointMasks;
+  #acknowledged = 0;
+  #failed = 0;
 
-  constructor(lists: JointLists, needed: number, neededOther: number) {
-    this.#lists = lists;
+  constructor(masks: JointMasks, needed: number, neededOther: number) {
+    this.#masks = masks;
     this.needed = needed;
     this.neededOther = neededOther;
   }
 
   /** @param target the target's bit; 0 has no effect */
   acknowledge(target: number): WriteState {
-    this.#held |= target;
+    this.#acknowledged |= target;
     return this.state;
   }
 
   /** Withdraws the acknowledgement of a target that may have lost the row. It is awaited again. */
   retract(target: number): void {
-    this.#held &= ~target;
+    this.#acknowledged &= ~target;
   }
 
   /** Records that a target refused or was lost, and has no fallback node. */
   lose(target: number): void {
-    this.#lost |= target;
+    this.#failed |= target;
   }
 
   /** Marks all targets that have not acknowledged as failed. */
   close(): void {
-    this.#lost = ~this.#held;
+    this.#failed = ~this.#acknowledged;
   }
 
   /** Returns true if a quorum is still possible without `target`. */
   canSpare(target: number): boolean {
-    return this.#isQuorum(~(this.#lost | target));
+    return this.#isQuorum(~(this.#failed | target));
   }
 
   #isQuorum(targets: number): boolean {
-    const { readMask, otherMask } = this.#lists;
+    const { readMask, otherMask } = this.#masks;
     return countOf(targets & readMask) >= this.needed && countOf(targets & otherMask) >= this.neededOther;
   }
 
   get state(): WriteState {
-    if (this.#isQuorum(this.#held)) return 'reached';
-    return this.#isQuorum(~this.#lost) ? 'waiting' : 'impossible';
+    if (this.#isQuorum(this.#acknowledged)) return 'reached';
+    return this.#isQuorum(~this.#failed) ? 'waiting' : 'impossible';
   }
 
   /** True if no further reply is expected. */
   get settled(): boolean {
-    const { readMask, otherMask } = this.#lists;
-    return ((readMask | otherMask) & ~(this.#held | this.#lost)) === 0;
+    const { readMask, otherMask } = this.#masks;
+    return ((readMask | otherMask) & ~(this.#acknowledged | this.#failed)) === 0;
   }
 
   /** The smaller of the acknowledgement counts of the two replica sets. */
   get acknowledgementsLeast(): number {
-    return leastOf(this.#held, this.#lists);
+    return leastOf(this.#acknowledged, this.#masks);
   }
 
   /** True if no target has acknowledged. */
-  get isNowhere(): boolean {
-    return this.#held === 0;
+  get hasNoAcknowledgements(): boolean {
+    return this.#acknowledged === 0;
   }
 
   /**
    * The possible and required acknowledgements of the replica set that lacks a quorum, or else of the first.
    */
   get shortfall(): { readonly have: number; readonly needed: number } {
-    const read = { have: countOf(~this.#lost & this.#lists.readMask), needed: this.needed };
-    const other = { have: countOf(~this.#lost & this.#lists.otherMask), needed: this.neededOther };
+    const read = { have: countOf(~this.#failed & this.#masks.readMask), needed: this.needed };
+    const other = { have: countOf(~this.#failed & this.#masks.otherMask), needed: this.neededOther };
     return read.have >= read.needed && other.have < other.needed ? other : read;
   }
 }

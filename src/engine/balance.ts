@@ -4,12 +4,12 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import type { TreeInfo, ValueFileInfo } from './manifest.ts';
+import type { TreeInfo, ValueLogFileInfo } from './manifest.ts';
 import { PrefixCounts, prefixOf } from './prefix.ts';
-import type { TableInfo } from './sstable.ts';
-import type { TableRow } from './sstable-row.ts';
+import type { SSTableInfo } from './sstable.ts';
+import type { SSTableRow } from './sstable-row.ts';
 
-export class Balance {
+export class LiveAccounting {
   readonly #before: TreeInfo;
   #liveBytes: number;
   #liveTableBytes: number;
@@ -22,17 +22,17 @@ export class Balance {
     this.#liveBytes = before.liveBytes;
     this.#liveTableBytes = before.liveTableBytes;
     this.#counts = new PrefixCounts(before.counts);
-    this.#live = new Map(before.valueFiles.map(({ number, liveBytes }) => [number, liveBytes]));
+    this.#live = new Map(before.valueLogFiles.map(({ number, liveBytes }) => [number, liveBytes]));
   }
 
   /** Accounts for a row that has been superseded. */
-  drop(key: ByteString, row: TableRow): void {
+  drop(key: ByteString, row: SSTableRow): void {
     if (row.isDeleted) return;
     const bytes = key.length + row.valueLength;
     this.#liveBytes -= bytes;
     this.#liveTableBytes -= row.end - row.start;
     this.#count(key, -row.counted);
-    if (row.isApart) this.#add(row.place.file, -bytes);
+    if (row.isSeparated) this.#add(row.pointer.file, -bytes);
   }
 
   /** Accounts for a new live row. @param file the value log file that holds its value, if separated */
@@ -45,12 +45,12 @@ export class Balance {
   }
 
   /** Returns the next tree state: these totals, the new value log files, and `tables` as the newest run. */
-  treeWith(tables: readonly TableInfo[], valueFiles: readonly ValueFileInfo[]): TreeInfo {
+  treeWith(tables: readonly SSTableInfo[], valueLogFiles: readonly ValueLogFileInfo[]): TreeInfo {
     const before = this.#before;
     return {
       ...before,
       runs: tables.length === 0 ? before.runs : [{ from: '', tables }, ...before.runs],
-      valueFiles: [...before.valueFiles, ...valueFiles].map((info) => ({
+      valueLogFiles: [...before.valueLogFiles, ...valueLogFiles].map((info) => ({
         ...info,
         liveBytes: this.#liveIn(info.number),
       })),

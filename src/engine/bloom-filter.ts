@@ -4,18 +4,18 @@
  */
 
 const lineBytes = 64;
-const bitsEach = 10;
+const bitsPerKey = 10;
 const probes = 6;
 
 /** Builds a filter from key hashes. */
-export function filterOf(hashes: readonly number[]): Uint8Array {
+export function buildFilter(hashes: readonly number[]): Uint8Array {
   const filter = emptyFilter(hashes.length);
   fillFilter(filter, hashes, 0, hashes.length);
   return filter;
 }
 
 export function emptyFilter(keys: number): Uint8Array {
-  return new Uint8Array(Math.max(1, Math.ceil((keys * bitsEach) / (lineBytes * 8))) * lineBytes);
+  return new Uint8Array(Math.max(1, Math.ceil((keys * bitsPerKey) / (lineBytes * 8))) * lineBytes);
 }
 
 /** Adds the hashes at indexes [`start`, `end`). */
@@ -31,7 +31,7 @@ export function fillFilter(filter: Uint8Array, hashes: readonly number[], start:
 }
 
 /** Returns false if the hash is definitely absent. */
-export function mayHold(filter: Uint8Array, hash: number): boolean {
+export function mayContain(filter: Uint8Array, hash: number): boolean {
   const line = lineOf(hash, filter.length / lineBytes);
   let bits = Math.imul(hash, 0x9e3779b1);
   const step = (bits >>> 9) | 1;

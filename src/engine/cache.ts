@@ -5,7 +5,7 @@
  */
 
 /** Estimated memory overhead per entry. */
-const entryBytes = 150;
+const entryOverheadBytes = 150;
 
 let filesOpened = 0;
 
@@ -19,7 +19,7 @@ export function cacheBaseOfFile(): number {
  * as rereading it from the page cache, which is wasted under random access, so only repeated requests are
  * admitted.
  */
-export class AskedLately {
+export class AdmissionFilter {
   readonly #hashes: Int32Array;
 
   /** @param count the approximate number of hashes to remember */
@@ -28,7 +28,7 @@ export class AskedLately {
   }
 
   /** Records an access, and returns true if the 32-bit hash was seen recently. */
-  isAgain(hash: number): boolean {
+  isRepeat(hash: number): boolean {
     const at = hash & (this.#hashes.length - 1);
     if (this.#hashes[at] === (hash | 0)) return true;
     this.#hashes[at] = hash;
@@ -41,23 +41,23 @@ export class AskedLately {
   }
 }
 
-interface Kept<V> {
+interface CacheEntry<V> {
   readonly value: V;
   readonly bytes: number;
 }
 
 export class Cache<K, V> {
   readonly #halfMax: number;
-  readonly asked: AskedLately;
-  #young = new Map<K, Kept<V>>();
-  #old = new Map<K, Kept<V>>();
+  readonly admission: AdmissionFilter;
+  #young = new Map<K, CacheEntry<V>>();
+  #old = new Map<K, CacheEntry<V>>();
   #youngBytes = 0;
   #oldBytes = 0;
 
   /** @param bytesPerEntry the typical size of an entry */
-  constructor(bytesMax: number, bytesEach: number) {
+  constructor(bytesMax: number, bytesPerEntry: number) {
     this.#halfMax = bytesMax / 2;
-    this.asked = new AskedLately(bytesMax / bytesEach);
+    this.admission = new AdmissionFilter(bytesMax / bytesPerEntry);
   }
 
   get bytes(): number {
@@ -77,7 +77,7 @@ export class Cache<K, V> {
   /** @param bytes the value's size in memory. Values of an eighth of the capacity or more are not cached */
   put(key: K, value: V, bytes: number): void {
     this.delete(key);
-    if (bytes < this.#halfMax / 4) this.#add(key, { value, bytes: bytes + entryBytes });
+    if (bytes < this.#halfMax / 4) this.#add(key, { value, bytes: bytes + entryOverheadBytes });
   }
 
   delete(key: K): void {
@@ -94,9 +94,9 @@ export class Cache<K, V> {
     }
   }
 
-  #add(key: K, kept: Kept<V>): void {
-    this.#young.set(key, kept);
-    this.#youngBytes += kept.bytes;
+  #add(key: K, entry: CacheEntry<V>): void {
+    this.#young.set(key, entry);
+    this.#youngBytes += entry.bytes;
     if (this.#youngBytes < this.#halfMax) return;
     this.#old = this.#young;
     this.#oldBytes = this.#youngBytes;

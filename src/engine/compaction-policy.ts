@@ -8,29 +8,29 @@
  * Value-log GC bounds disk use to 1.5 times the live bytes plus four WAL files.
  */
 
-import type { MergeWindow } from './compaction.ts';
-import type { Tree, TreeState } from './lsm-tree.ts';
-import type { Run } from './run.ts';
-import type { ValueFile } from './value-file.ts';
-import type { Work } from './worker-port.ts';
+import type { CompactionWindow } from './compaction.ts';
+import type { LsmTree, TreeState } from './lsm-tree.ts';
+import type { SortedRun } from './run.ts';
+import type { ValueLogFile } from './value-file.ts';
+import type { JobSpec } from './worker-port.ts';
 
 /** The properties of a run that the compaction picker needs. */
-export type MergeRun = Pick<Run, 'bytes' | 'from'>;
+export type CompactionRun = Pick<SortedRun, 'bytes' | 'from'>;
 
-const windowMin = 4;
+const compactionRunsMin = 4;
 /** With more runs than this, compaction takes priority over value-log GC. */
 export const runsMax = 32;
 /** A file with a smaller fraction of garbage is not worth rewriting. */
-const deadShareMin = 0.1;
+const garbageRatioMin = 0.1;
 const victimsMax = 16;
 /**
  * Limits the victims' total size to this multiple of the output size, because GC holds all their keys in
  * memory.
  */
-const victimShareMax = 4;
+const victimSizeFactorMax = 4;
 
 /** Returns the newest runs that are partly compacted, if any. */
-function mergeBegun(runs: readonly MergeRun[]): MergeWindow | undefined {
+function compactionInProgress(runs: readonly CompactionRun[]): CompactionWindow | undefined {
   const first = runs.findIndex(({ from }) => from !== '');
   if (first < 0) return undefined;
   let count = 1;
@@ -39,17 +39,17 @@ function mergeBegun(runs: readonly MergeRun[]): MergeWindow | undefined {
 }
 
 /** Returns the runs to compact next, if any. */
-export function nextMerge(runs: readonly MergeRun[]): MergeWindow | undefined {
-  const begun = mergeBegun(runs);
-  return mergeWindow(runs.slice(0, begun?.first).map(({ bytes }) => bytes)) ?? begun;
+export function pickCompaction(runs: readonly CompactionRun[]): CompactionWindow | undefined {
+  const inProgress = compactionInProgress(runs);
+  return sizeTieredWindow(runs.slice(0, inProgress?.first).map(({ bytes }) => bytes)) ?? inProgress;
 }
 
 /** @param sizes the size of each run in bytes, newest first */
-function mergeWindow(sizes: readonly number[]): MergeWindow | undefined {
+function sizeTieredWindow(sizes: readonly number[]): CompactionWindow | undefined {
   let count = 0;
   let sum = 0;
   while (count < sizes.length && (count === 0 || sizes[count]! <= sum)) sum += sizes[count++]!;
-  if (count >= windowMin) return { first: 0, count };
+  if (count >= compactionRunsMin) return { first: 0, count };
   return sizes.length > runsMax ? { first: 0, count: sizes.length } : undefined;
 }
 
@@ -58,48 +58,48 @@ function mergeWindow(sizes: readonly number[]): MergeWindow | undefined {
  * apart, because a job frees nothing until it ends. A running job's output, up to two WAL files, comes on
  * top.
  */
-export function spaceTargets(liveBytes: number, logBytes: number): { clean: number; wait: number } {
-  return { clean: liveBytes * 1.42 + 0.8 * logBytes, wait: liveBytes * 1.5 + 1.8 * logBytes };
+export function spaceTargets(liveBytes: number, walBytes: number): { gcStart: number; stall: number } {
+  return { gcStart: liveBytes * 1.42 + 0.8 * walBytes, stall: liveBytes * 1.5 + 1.8 * walBytes };
 }
 
 /**
  * A store is *large* when its live bytes exceed this many WAL files. Values are then long-lived, so a
  * memtable flush rewrites them in key order; otherwise a range scan would need a random read per value.
  */
-export const largeLogs = 8;
+export const largeStoreWalFiles = 8;
 
 /**
  * Returns the job that reclaims the most space: value-log GC, or a compaction if most garbage is in SSTables.
  */
-export function nextCleaning(tree: Tree, logBytes: number): Work | undefined {
+export function pickSpaceReclamation(tree: LsmTree, walBytes: number): JobSpec | undefined {
   const { state } = tree;
   const { inTables, inValues } = tree.bytesDead;
   if (inTables > inValues) {
-    const window = mergeBegun(state.runs) ?? { first: 0, count: state.runs.length };
+    const window = compactionInProgress(state.runs) ?? { first: 0, count: state.runs.length };
     return state.runs.length > 1 ? { kind: 'compact', window } : undefined;
   }
-  const victims = victimsOf(state, tree.damagedFiles, logBytes).map(({ info }) => info);
+  const victims = pickGcVictims(state, tree.damagedFiles, walBytes).map(({ info }) => info);
   return victims.length > 0 ? { kind: 'value-log-gc', victims } : undefined;
 }
 
 /** Picks the value log files to collect: those with the least live data, until that fills one output file. */
-function victimsOf(
-  { valueFiles }: TreeState,
+function pickGcVictims(
+  { valueLogFiles }: TreeState,
   excluded: ReadonlySet<number>,
   bytesMax: number,
-): readonly ValueFile[] {
+): readonly ValueLogFile[] {
   // Live data of a former WAL file shrinks when compressed, so on equal garbage it is preferred.
-  const liveShareOf = ({ info }: ValueFile): number => info.liveBytes / info.bytes;
-  const candidates = [...valueFiles.values()]
-    .filter((file) => !excluded.has(file.info.number) && file.deadBytes / file.info.bytes > deadShareMin)
-    .sort((a, b) => liveShareOf(a) - liveShareOf(b));
-  const victims: ValueFile[] = [];
+  const liveRatioOf = ({ info }: ValueLogFile): number => info.liveBytes / info.bytes;
+  const candidates = [...valueLogFiles.values()]
+    .filter((file) => !excluded.has(file.info.number) && file.deadBytes / file.info.bytes > garbageRatioMin)
+    .sort((a, b) => liveRatioOf(a) - liveRatioOf(b));
+  const victims: ValueLogFile[] = [];
   let bytes = 0;
   let bytesLive = 0;
   for (const file of candidates) {
     bytes += file.info.rowBytes;
     bytesLive += file.info.liveBytes;
-    const isTooMuch = bytesLive > bytesMax || bytes > victimShareMax * bytesMax;
+    const isTooMuch = bytesLive > bytesMax || bytes > victimSizeFactorMax * bytesMax;
     if (victims.length > 0 && (isTooMuch || victims.length === victimsMax)) break;
     victims.push(file);
   }

@@ -14,44 +14,44 @@ import { nextCursor } from './cursor.ts';
 import type { Job } from './job.ts';
 import type { JobContext } from './job-context.ts';
 import type { TreeInfo } from './manifest.ts';
-import { TableWriter } from './sstable-writer.ts';
+import { SSTableWriter } from './sstable-writer.ts';
 
-export interface MergeWindow {
+export interface CompactionWindow {
   readonly first: number;
   readonly count: number;
 }
 
-const rowsEach = 64;
+const rowsPerYield = 64;
 
 /** Runs one step of a compaction, which writes one SSTable. */
-export function* merge(context: JobContext, { first, count }: MergeWindow): Job<TreeInfo> {
+export function* compact(context: JobContext, { first, count }: CompactionWindow): Job<TreeInfo> {
   const { tree, files, tableBytes } = context;
   const { runs } = tree;
   const inputs = yield* context.tables.open(runs.slice(first, first + count));
-  const behind = first + count;
+  const afterInputs = first + count;
   const { from } = inputs[0]!;
-  const isBegun = from !== '';
-  const tables = isBegun ? runs[behind]!.tables : [];
-  const older = runs.slice(isBegun ? behind + 1 : behind);
+  const isResumed = from !== '';
+  const tables = isResumed ? runs[afterInputs]!.tables : [];
+  const older = runs.slice(isResumed ? afterInputs + 1 : afterInputs);
   const cursors = inputs.map((run) => run.cursor(from, 'forward', true));
-  let writer: TableWriter | undefined;
+  let writer: SSTableWriter | undefined;
   let rows = 0;
   let next = nextCursor(cursors, 'forward');
   while (next !== undefined && (writer === undefined || writer.bytes < tableBytes)) {
     // A deletion marker can be dropped if there is no older run.
     if (!next.row.isDeleted || older.length > 0) {
-      writer ??= new TableWriter(files);
+      writer ??= new SSTableWriter(files);
       writer.copy(next.key!, next.row);
     }
     next.next();
     next = nextCursor(cursors, 'forward');
-    if (++rows % rowsEach !== 0) continue;
-    yield rowsEach;
+    if (++rows % rowsPerYield !== 0) continue;
+    yield rowsPerYield;
     if (writer !== undefined) yield* writer.drain();
   }
   const merged = writer === undefined ? tables : [...tables, yield* writer.finish()];
   const key = next?.key;
-  const left = key === undefined ? [] : inputs.map((run) => run.after(key).info);
-  const made = merged.length > 0 ? [{ from: '', tables: merged }] : [];
-  return { ...tree, runs: [...runs.slice(0, first), ...left, ...made, ...older] };
+  const remaining = key === undefined ? [] : inputs.map((run) => run.after(key).info);
+  const output = merged.length > 0 ? [{ from: '', tables: merged }] : [];
+  return { ...tree, runs: [...runs.slice(0, first), ...remaining, ...output, ...older] };
 }

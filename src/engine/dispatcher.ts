@@ -5,14 +5,14 @@
 
 import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
-import { logRowsOf } from './full-log.ts';
+import { walRowsOf } from './full-log.ts';
 import type { Job } from './job.ts';
-import type { Tree } from './lsm-tree.ts';
-import type { LogInMemory } from './recovery.ts';
-import type { Ending, JobWorker, Task, Work } from './worker-port.ts';
+import type { LsmTree } from './lsm-tree.ts';
+import type { UnflushedWal } from './recovery.ts';
+import type { JobSpec, JobWorker, Task, TaskResult } from './worker-port.ts';
 
 export interface DispatcherOptions {
-  readonly tree: Tree;
+  readonly tree: LsmTree;
   readonly worker: JobWorker;
   /** The target size of an SSTable. */
   readonly tableBytes: number;
@@ -26,7 +26,7 @@ export class Dispatcher {
   /** Bytes written by all jobs. */
   bytesWritten = 0;
   /** True if a job may have left files that were not installed. */
-  hasUnfinished = false;
+  hasUninstalledFiles = false;
   readonly #options: DispatcherOptions;
   #state: 'running' | 'stopping' | 'stopped' = 'running';
   #onStopped: () => void = () => {};
@@ -36,24 +36,24 @@ export class Dispatcher {
   }
 
   /** Runs a compaction step or a value-log GC. */
-  *run(work: Work): Job {
-    yield* this.#finish(yield* this.#ask(work));
+  *run(work: JobSpec): Job {
+    yield* this.#finish(yield* this.#runTask(work));
   }
 
   /** Flushes the memtable of a durable WAL file. @param onInstalled called once its rows are in the tree */
-  *flush({ end, memtable }: LogInMemory, inForce: () => void): Job {
+  *flush({ end, memtable }: UnflushedWal, onInstalled: () => void): Job {
     const { tree, largeBytes } = this.#options;
     const work = { kind: 'flush', end, isLarge: tree.state.liveBytes > largeBytes } as const;
-    let ending = yield* this.#ask(work);
+    let result = yield* this.#runTask(work);
     // The memtable is still intact, so flush from memory.
-    if (ending.kind === 'log-damaged') ending = yield* this.#ask({ ...work, rows: logRowsOf(memtable) });
-    yield* this.#finish(ending, inForce);
+    if (result.kind === 'log-damaged') result = yield* this.#runTask({ ...work, rows: walRowsOf(memtable) });
+    yield* this.#finish(result, onInstalled);
   }
 
   /** Deletes the output of an unfinished job. */
   *discard(): Job {
     yield* this.#options.tree.discard();
-    this.hasUnfinished = false;
+    this.hasUninstalledFiles = false;
   }
 
   /** Stops the worker, aborting its task. */
@@ -72,28 +72,28 @@ export class Dispatcher {
     else this.#onStopped = done;
   }
 
-  *#ask(work: Work): Job<Ending> {
+  *#runTask(work: JobSpec): Job<TaskResult> {
     const { tree, worker, onProgress } = this.#options;
-    this.hasUnfinished = true;
-    let ending: Ending | undefined;
+    this.hasUninstalledFiles = true;
+    let result: TaskResult | undefined;
     yield (done) =>
       worker.run(this.#taskOf(work), (report) => {
-        if (report.kind === 'damage') tree.tables.damageMet(report.table, report.at);
+        if (report.kind === 'damage') tree.tables.reportDamage(report.table, report.at);
         else if (report.kind === 'progress') {
           this.bytesWritten += report.bytesWritten;
-          tree.bytesMade += report.bytesWritten;
+          tree.bytesUninstalled += report.bytesWritten;
           onProgress(report.cost, report.hasMore);
         } else {
-          ending = report;
+          result = report;
           done();
           // A thread that died has not reported that it is idle.
           onProgress(0, false);
         }
       });
-    return ending!;
+    return result!;
   }
 
-  #taskOf(work: Work): Task {
+  #taskOf(work: JobSpec): Task {
     const { tree, tableBytes } = this.#options;
     const { store, info, fileNumberLeast } = tree;
     const storeBytes = tree.bytesDisk + (work.kind === 'flush' ? work.end.bytes : 0);
@@ -101,14 +101,14 @@ export class Dispatcher {
     return { work, store, tree: info, damaged, fileNumberLeast, tableBytes, storeBytes };
   }
 
-  *#finish(ending: Ending, inForce?: () => void): Job {
+  *#finish(result: TaskResult, onInstalled?: () => void): Job {
     const { tree } = this.#options;
-    assert(ending.kind !== 'log-damaged', 'a flush from memory does not read the WAL');
-    if (ending.kind === 'failed') throw new CodedError(ending.code, 'unknown', ending.message);
+    assert(result.kind !== 'log-damaged', 'a flush from memory does not read the WAL');
+    if (result.kind === 'failed') throw new CodedError(result.code, 'unknown', result.message);
     // The work is still due, so it will be scheduled again.
-    if (ending.kind === 'abandoned') return;
-    for (const number of ending.damagedFiles) tree.damagedFiles.add(number);
-    yield* tree.install(ending.tree, inForce);
-    this.hasUnfinished = false;
+    if (result.kind === 'abandoned') return;
+    for (const number of result.damagedFiles) tree.damagedFiles.add(number);
+    yield* tree.install(result.tree, onInstalled);
+    this.hasUninstalledFiles = false;
   }
 }

@@ -12,16 +12,16 @@ import type { Disk, DiskDone, DiskFile } from '../ports/disk.ts';
 import { FRAME_KIND, frameOf, readFrame, saltOf } from './frame.ts';
 
 export const DURABLE_NAME = 'durable';
-const placeDistance = 4096;
+const copyOffset = 4096;
 const frameLength = 24;
 const salt = saltOf(0, 2);
 
-export class DurableNumber {
+export class DurableWatermark {
   /** The contents at open; undefined if the file is new or both copies are unreadable. */
   readonly found: { readonly store: number; readonly commit: number } | undefined;
   readonly file: DiskFile;
   readonly #payload = new Uint8Array(4);
-  #place = 0;
+  #copy = 0;
   /** A write or fsync is in flight. */
   #isBusy = false;
   /** The current copy has been written completely. */
@@ -30,19 +30,19 @@ export class DurableNumber {
   /** Opens or creates the file. */
   constructor(disk: Disk) {
     this.file = disk.list().includes(DURABLE_NAME) ? disk.open(DURABLE_NAME) : disk.create(DURABLE_NAME);
-    for (const place of [0, 1]) {
-      const frame = readFrame(this.file, place * placeDistance, frameLength, salt);
+    for (const copy of [0, 1]) {
+      const frame = readFrame(this.file, copy * copyOffset, frameLength, salt);
       if (frame === undefined || frame.number < (this.found?.commit ?? 0)) continue;
       this.found = { store: readU32(frame.payload, 0), commit: frame.number };
-      this.#place = 1 - place;
+      this.#copy = 1 - copy;
     }
   }
 
   /** Initializes both copies of a new file. */
-  begin(store: number, commit: number): void {
+  initialize(store: number, commit: number): void {
     writeU32(this.#payload, 0, store);
-    const bytes = new Uint8Array(placeDistance + frameLength);
-    for (const at of [0, placeDistance]) bytes.set(this.#frame(at, commit), at);
+    const bytes = new Uint8Array(copyOffset + frameLength);
+    for (const at of [0, copyOffset]) bytes.set(this.#frame(at, commit), at);
     this.#write(0, bytes);
   }
 
@@ -50,7 +50,7 @@ export class DurableNumber {
   write(store: number, commit: number): void {
     if (this.#isBusy) return;
     writeU32(this.#payload, 0, store);
-    const at = this.#place * placeDistance;
+    const at = this.#copy * copyOffset;
     this.#write(at, this.#frame(at, commit));
   }
 
@@ -77,7 +77,7 @@ export class DurableNumber {
     this.file.sync((error) => {
       this.#isBusy = false;
       this.#isWritten = false;
-      this.#place = 1 - this.#place;
+      this.#copy = 1 - this.#copy;
       done(error);
     });
   }

@@ -2,10 +2,10 @@
 
 import { ByteWriter } from '../base/bytes.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
-import { FRAME_HEAD_BYTES, type FrameKind, frameBytes, saltOf, sealFrame } from './frame.ts';
+import { FRAME_HEADER_BYTES, type FrameKind, frameBytes, saltOf, sealFrame } from './frame.ts';
 import type { Job } from './job.ts';
 
-const pieceBytes = 256 * 1024;
+const writeChunkBytes = 256 * 1024;
 
 export type FileType = 'log' | 'keys' | 'cold';
 
@@ -28,7 +28,7 @@ export function fileNumberFrom(least: number, type: FileType): number {
 }
 
 /** Creates the output files of one job. */
-export class FileMaker {
+export class OutputFiles {
   readonly store: number;
   /** Bytes written to those files. */
   bytesWritten = 0;
@@ -44,7 +44,7 @@ export class FileMaker {
   }
 
   /** @throws CodedError */
-  makeFile(type: FileType): { readonly number: number; readonly file: DiskFile } {
+  create(type: FileType): { readonly number: number; readonly file: DiskFile } {
     const number = fileNumberFrom(this.#least, type);
     this.#least = number + 1;
     const file = this.#disk.create(fileName(type, number));
@@ -63,24 +63,24 @@ export class FileOutput {
   readonly salt: number;
   /** Bytes appended so far, including buffered ones. */
   size = 0;
-  readonly #maker: FileMaker;
-  readonly #waiting = new ByteWriter();
+  readonly #files: OutputFiles;
+  readonly #buffer = new ByteWriter();
 
   /** @throws CodedError if the file cannot be created */
-  constructor(maker: FileMaker, type: FileType) {
-    const { number, file } = maker.makeFile(type);
-    this.#maker = maker;
+  constructor(files: OutputFiles, type: FileType) {
+    const { number, file } = files.create(type);
+    this.#files = files;
     this.number = number;
     this.file = file;
-    this.salt = saltOf(maker.store, number);
+    this.salt = saltOf(files.store, number);
   }
 
   /** Appends a frame, and returns its offset and size. */
   add(kind: FrameKind, number: number, payload: Uint8Array): { at: number; bytes: number } {
     const bytes = frameBytes(payload.length);
-    const out = this.#waiting;
+    const out = this.#buffer;
     out.reserve(bytes);
-    out.bytes.set(payload, out.length + FRAME_HEAD_BYTES);
+    out.bytes.set(payload, out.length + FRAME_HEADER_BYTES);
     const at = this.size;
     sealFrame(out.bytes, out.length, payload.length, { salt: this.salt, at, kind, number });
     out.length += bytes;
@@ -89,11 +89,11 @@ export class FileOutput {
   }
 
   /** Writes out the buffer if it holds at least `bytesMin`. */
-  *drain(bytesMin: number = pieceBytes): Job {
-    const out = this.#waiting;
+  *drain(bytesMin: number = writeChunkBytes): Job {
+    const out = this.#buffer;
     if (out.length < bytesMin || out.length === 0) return;
     yield (done) => this.file.write(this.size - out.length, out.view(), done);
-    this.#maker.bytesWritten += out.length;
+    this.#files.bytesWritten += out.length;
     out.clear();
     yield 20;
   }

@@ -21,7 +21,7 @@ import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import type { DiskFile } from '../ports/disk.ts';
 
-export const FRAME_HEAD_BYTES = 20;
+export const FRAME_HEADER_BYTES = 20;
 
 /** Frame kinds. Each comment gives the payload, then the meaning of the header's number. */
 export const FRAME_KIND = {
@@ -62,7 +62,7 @@ function markerOf(salt: number, at: number): number {
 /** Returns the size of a frame on disk, including header and padding. */
 export function frameBytes(payloadLength: number): number {
   // Avoid bitwise operators: a corrupt length may not fit in 31 bits.
-  return Math.ceil((FRAME_HEAD_BYTES + payloadLength) / 8) * 8;
+  return Math.ceil((FRAME_HEADER_BYTES + payloadLength) / 8) * 8;
 }
 
 function crcOf(bytes: Uint8Array, start: number, length: number, marker: number): number {
@@ -70,7 +70,7 @@ function crcOf(bytes: Uint8Array, start: number, length: number, marker: number)
 }
 
 /** The inputs of a frame's header and checksum. */
-export interface FramePlace {
+export interface FrameHeader {
   readonly salt: number;
   /** The frame's offset in its file. */
   readonly at: number;
@@ -86,7 +86,7 @@ export function sealFrame(
   bytes: Uint8Array,
   start: number,
   payloadLength: number,
-  { salt, at, kind, number }: FramePlace,
+  { salt, at, kind, number }: FrameHeader,
 ): number {
   const marker = markerOf(salt, at);
   const total = frameBytes(payloadLength);
@@ -95,16 +95,16 @@ export function sealFrame(
   writeU48(bytes, start + 12, number);
   bytes[start + 18] = 0;
   bytes[start + 19] = kind;
-  bytes.fill(0, start + FRAME_HEAD_BYTES + payloadLength, start + total);
+  bytes.fill(0, start + FRAME_HEADER_BYTES + payloadLength, start + total);
   writeU32(bytes, start + 4, crcOf(bytes, start, payloadLength, marker));
   return total;
 }
 
 /** Returns a new frame that holds `payload`. */
-export function frameOf(payload: Uint8Array, place: FramePlace): Uint8Array {
+export function frameOf(payload: Uint8Array, header: FrameHeader): Uint8Array {
   const bytes = new Uint8Array(frameBytes(payload.length));
-  bytes.set(payload, FRAME_HEAD_BYTES);
-  sealFrame(bytes, 0, payload.length, place);
+  bytes.set(payload, FRAME_HEADER_BYTES);
+  sealFrame(bytes, 0, payload.length, header);
   return bytes;
 }
 
@@ -121,21 +121,21 @@ export interface Frame {
  * Parses the frame in `bytes[start..end)`, whose file offset is `at`. Returns undefined if it is invalid or
  * incomplete.
  */
-export function openFrame(
+export function parseFrame(
   bytes: Uint8Array,
   start: number,
   end: number,
   salt: number,
   at: number,
 ): Frame | undefined {
-  if (end - start < FRAME_HEAD_BYTES) return undefined;
+  if (end - start < FRAME_HEADER_BYTES) return undefined;
   const marker = markerOf(salt, at);
   if (readU32(bytes, start) !== marker) return undefined;
   const length = readU32(bytes, start + 8);
   // Require the padding too, so that a write cut short by a full disk never yields a valid frame.
   if (frameBytes(length) > end - start) return undefined;
   if (readU32(bytes, start + 4) !== crcOf(bytes, start, length, marker)) return undefined;
-  const payload = new Uint8Array(bytes.buffer, bytes.byteOffset + start + FRAME_HEAD_BYTES, length);
+  const payload = new Uint8Array(bytes.buffer, bytes.byteOffset + start + FRAME_HEADER_BYTES, length);
   return {
     at,
     end: at + frameBytes(length),
@@ -158,7 +158,7 @@ export function readFrame(
 ): Frame | undefined {
   try {
     const count = file.read(at, into);
-    return openFrame(into, 0, count, salt, at);
+    return parseFrame(into, 0, count, salt, at);
   } catch (error) {
     if (error instanceof CodedError && error.code === 'corrupt') return undefined;
     throw error;
@@ -167,10 +167,10 @@ export function readFrame(
 
 const windowBytes = 1024 * 1024;
 /** After a device read error, the range is retried in chunks of this size to salvage the rest. */
-export const PIECE_BYTES_MIN = 512;
+export const SECTOR_BYTES_MIN = 512;
 
 /** Iterates over the frames of a file, skipping damaged regions. */
-export class FrameWalk {
+export class FrameScanner {
   /** The end offset of the last intact frame. */
   end: number;
   /** The number of damaged regions skipped. */
@@ -196,7 +196,7 @@ export class FrameWalk {
       this.end = frame.end;
       return frame;
     }
-    for (let at = this.end + 8; at + FRAME_HEAD_BYTES <= this.#limit; at += 8) {
+    for (let at = this.end + 8; at + FRAME_HEADER_BYTES <= this.#limit; at += 8) {
       const found = this.#frameAt(at);
       if (found === undefined) continue;
       this.gaps++;
@@ -207,19 +207,19 @@ export class FrameWalk {
   }
 
   #frameAt(at: number): Frame | undefined {
-    if (at + FRAME_HEAD_BYTES > this.#limit) return undefined;
-    if (!this.#holds(at, FRAME_HEAD_BYTES)) this.#read(at, windowBytes);
+    if (at + FRAME_HEADER_BYTES > this.#limit) return undefined;
+    if (!this.#isBuffered(at, FRAME_HEADER_BYTES)) this.#read(at, windowBytes);
     const start = at - this.#windowAt;
     if (readU32(this.#window, start) !== markerOf(this.#salt, at)) return undefined;
     const length = readU32(this.#window, start + 8);
     if (length > this.#limit) return undefined;
     const bytes = frameBytes(length);
     if (at + bytes > this.#limit) return undefined;
-    if (!this.#holds(at, bytes)) this.#read(at, Math.max(bytes, windowBytes));
-    return openFrame(this.#window, at - this.#windowAt, this.#windowLength, this.#salt, at);
+    if (!this.#isBuffered(at, bytes)) this.#read(at, Math.max(bytes, windowBytes));
+    return parseFrame(this.#window, at - this.#windowAt, this.#windowLength, this.#salt, at);
   }
 
-  #holds(at: number, bytes: number): boolean {
+  #isBuffered(at: number, bytes: number): boolean {
     return at >= this.#windowAt && at + bytes <= this.#windowAt + this.#windowLength;
   }
 
@@ -229,15 +229,15 @@ export class FrameWalk {
     this.#windowAt = at;
     this.#windowLength = length;
     const into = this.#window.subarray(0, length);
-    if (readPart(this.#file, at, into)) return;
-    for (let from = 0; from < length; from += PIECE_BYTES_MIN) {
-      readPart(this.#file, at + from, into.subarray(from, from + PIECE_BYTES_MIN));
+    if (readOrZero(this.#file, at, into)) return;
+    for (let from = 0; from < length; from += SECTOR_BYTES_MIN) {
+      readOrZero(this.#file, at + from, into.subarray(from, from + SECTOR_BYTES_MIN));
     }
   }
 }
 
 /** Reads a range. On a device read error, fills it with zeros and returns false. */
-export function readPart(file: DiskFile, at: number, into: Uint8Array): boolean {
+export function readOrZero(file: DiskFile, at: number, into: Uint8Array): boolean {
   try {
     into.fill(0, file.read(at, into));
     return true;

@@ -5,15 +5,15 @@
  */
 
 import { byteString, bytesOf } from '../base/bytes.ts';
-import { KeyWords } from '../base/key-words.ts';
+import { PackedKey } from '../base/key-words.ts';
 import type { DiskFile } from '../ports/disk.ts';
-import { FRAME_HEAD_BYTES, FRAME_KIND, openFrame, readPart, saltOf } from './frame.ts';
+import { FRAME_HEADER_BYTES, FRAME_KIND, parseFrame, readOrZero, saltOf } from './frame.ts';
 import type { Job } from './job.ts';
-import { LOG_BEGIN, type LogEnd, readLogRows } from './log-format.ts';
+import { readWalRows, WAL_FIRST_COMMIT_OFFSET, type WalEnd } from './log-format.ts';
 import { Memtable } from './memtable.ts';
-import type { LogRow } from './worker-port.ts';
+import type { WalRow } from './worker-port.ts';
 
-const pieceBytes = 256 * 1024;
+const readChunkBytes = 256 * 1024;
 /** Bytes read or checksummed per unit of job cost. */
 const bytesPerCost = 2048;
 
@@ -22,27 +22,27 @@ const bytesPerCost = 2048;
  * @param memory a buffer at least as long as the file
  * @returns undefined if the file is damaged
  */
-export function* readFullLog(
+export function* readWalFile(
   file: DiskFile,
   store: number,
-  end: LogEnd,
+  end: WalEnd,
   memory: Uint8Array,
 ): Job<Memtable | undefined> {
-  for (let at = LOG_BEGIN; at < end.bytes; at += pieceBytes) {
-    const piece = memory.subarray(at, Math.min(end.bytes, at + pieceBytes));
-    if (!readPart(file, at, piece)) return undefined;
-    yield piece.length / bytesPerCost;
+  for (let at = WAL_FIRST_COMMIT_OFFSET; at < end.bytes; at += readChunkBytes) {
+    const chunk = memory.subarray(at, Math.min(end.bytes, at + readChunkBytes));
+    if (!readOrZero(file, at, chunk)) return undefined;
+    yield chunk.length / bytesPerCost;
   }
   const memtable = emptyMemtable(store, end);
-  const whole = { bytes: memory, base: 0 };
+  const buffer = { bytes: memory, base: 0 };
   const salt = saltOf(store, end.log);
   let cost = 0;
-  for (let at = LOG_BEGIN; at < end.bytes; ) {
-    const frame = openFrame(memory, at, end.bytes, salt, at);
+  for (let at = WAL_FIRST_COMMIT_OFFSET; at < end.bytes; ) {
+    const frame = parseFrame(memory, at, end.bytes, salt, at);
     if (frame?.kind !== FRAME_KIND.commit) return undefined;
-    const base = at + FRAME_HEAD_BYTES;
-    readLogRows(frame.payload, (keyAt, valueAt, length) => {
-      memtable.put(byteString(memory, base + keyAt, base + valueAt), whole, base + valueAt, length);
+    const base = at + FRAME_HEADER_BYTES;
+    readWalRows(frame.payload, (keyAt, valueAt, length) => {
+      memtable.put(byteString(memory, base + keyAt, base + valueAt), buffer, base + valueAt, length);
       cost++;
     });
     cost += frame.payload.length / bytesPerCost;
@@ -55,16 +55,16 @@ export function* readFullLog(
 }
 
 /** Exports a memtable as plain data, to flush it when its WAL file is damaged. */
-export function logRowsOf(memtable: Memtable): LogRow[] {
+export function walRowsOf(memtable: Memtable): WalRow[] {
   return Array.from({ length: memtable.size }, (_, row) => ({
     key: memtable.keyOf(row),
     value: memtable.valueOf(row),
-    at: memtable.placeOf(row),
+    at: memtable.walOffsetOf(row),
   }));
 }
 
-/** The inverse of `logRowsOf`. */
-export function memtableOf(rows: readonly LogRow[], store: number, end: LogEnd): Memtable {
+/** The inverse of `walRowsOf`. */
+export function memtableOf(rows: readonly WalRow[], store: number, end: WalEnd): Memtable {
   const memtable = emptyMemtable(store, end);
   for (const { key, value, at } of rows) {
     const bytes = new Uint8Array(key.length + (value?.length ?? 0));
@@ -76,6 +76,6 @@ export function memtableOf(rows: readonly LogRow[], store: number, end: LogEnd):
 }
 
 /** The store id is random and unknown to clients, so it can seed the hash. */
-function emptyMemtable(store: number, { log }: LogEnd): Memtable {
-  return new Memtable(log, new KeyWords(store, log));
+function emptyMemtable(store: number, { log }: WalEnd): Memtable {
+  return new Memtable(log, new PackedKey(store, log));
 }

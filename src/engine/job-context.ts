@@ -2,18 +2,18 @@
  * The inputs of a background job. Jobs read the tree and create new files; they never modify existing ones.
  */
 
-import type { FileMaker } from './file-output.ts';
+import type { OutputFiles } from './file-output.ts';
 import type { TreeInfo } from './manifest.ts';
-import type { OpenTables } from './open-tables.ts';
-import type { TableHost } from './sstable.ts';
+import type { TableCache } from './open-tables.ts';
+import type { SSTableHost } from './sstable.ts';
 import type { Compression } from './value-file.ts';
 
 export interface JobContext {
   readonly tree: TreeInfo;
-  readonly tables: OpenTables;
+  readonly tables: TableCache;
   /** The host of `tables`. */
-  readonly host: TableHost;
-  readonly files: FileMaker;
+  readonly host: SSTableHost;
+  readonly files: OutputFiles;
   readonly compression: Compression;
   /** The target size of an SSTable. */
   readonly tableBytes: number;

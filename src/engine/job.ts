@@ -20,7 +20,7 @@ export type Job<Result = void> = Generator<number | Wait, Result, void>;
 export const READ_COST = 8;
 
 /** A time slice ends after this many milliseconds regardless of cost, because disk reads may be slow. */
-const turnMsMax = 2;
+const sliceMsMax = 2;
 
 export class JobRunner {
   readonly #next: () => Job | undefined;
@@ -57,7 +57,7 @@ export class JobRunner {
   step(budget: number): { cost: number; hasMore: boolean } {
     if (this.#isRunning) return { cost: 0, hasMore: false };
     this.#isRunning = true;
-    const end = this.#clock() + turnMsMax;
+    const end = this.#clock() + sliceMsMax;
     let cost = 0;
     let isIdle = false;
     while (!this.#isWaiting && !isIdle && cost < budget && this.#clock() <= end) {

@@ -8,17 +8,17 @@ import type { CodedError } from '../base/errors.ts';
 import type { Disk } from '../ports/disk.ts';
 import type { Random } from '../ports/random.ts';
 import type { StorageEntry } from '../ports/storage.ts';
-import { Balance } from './balance.ts';
-import { ColdWriter } from './cold-writer.ts';
-import { FileMaker } from './file-output.ts';
+import { LiveAccounting } from './balance.ts';
+import { ValueLogWriter } from './cold-writer.ts';
+import { OutputFiles } from './file-output.ts';
 import type { IsCounted } from './flush.ts';
 import type { Job } from './job.ts';
-import type { Tree } from './lsm-tree.ts';
-import { after } from './reader.ts';
+import type { LsmTree } from './lsm-tree.ts';
+import { successorOf } from './reader.ts';
 import { openStore } from './recovery.ts';
 import type { Compression } from './value-file.ts';
 
-export interface LoadOptions {
+export interface BulkLoadOptions {
   readonly disk: Disk;
   readonly random: Random;
   readonly compression: Compression;
@@ -29,27 +29,27 @@ export interface LoadOptions {
     done: (error: CodedError | undefined, rows: readonly StorageEntry[]) => void,
   ) => void;
   /** The target size of a chunk, in key and value bytes. */
-  readonly pieceBytes: number;
+  readonly chunkBytes: number;
   /** Called with the last key of each installed chunk. */
-  readonly onPiece: (last: ByteString) => void;
+  readonly onChunk: (last: ByteString) => void;
 }
 
 /** Loads the store and closes it. */
-export function* load(options: LoadOptions): Job {
+export function* bulkLoad(options: BulkLoadOptions): Job {
   const { disk, random, compression } = options;
-  const { tree, durable, tidy } = openStore(disk, random, {
+  const { tree, durable, finishRecovery } = openStore(disk, random, {
     compression,
     cacheBytes: 0,
     onLoss: () => {},
   });
-  let files: FileMaker | undefined;
+  let files: OutputFiles | undefined;
   try {
-    yield* tidy();
+    yield* finishRecovery();
     yield (done) => durable.sync(done);
-    let from: ByteString | undefined = keyBehind(tree);
+    let from: ByteString | undefined = resumeKey(tree);
     while (from !== undefined) {
-      files = new FileMaker(disk, tree.store, tree.fileNumberLeast);
-      from = yield* loadPiece(tree, files, from, options);
+      files = new OutputFiles(disk, tree.store, tree.fileNumberLeast);
+      from = yield* loadChunk(tree, files, from, options);
       files.close();
     }
     yield (done) => disk.syncNames(done);
@@ -61,25 +61,25 @@ export function* load(options: LoadOptions): Job {
 }
 
 /** Returns the key at which to resume an earlier load. */
-function keyBehind(tree: Tree): ByteString {
+function resumeKey(tree: LsmTree): ByteString {
   const last = tree.state.runs[0]?.cursor('\xff\xff', 'backward').key;
-  return last === undefined ? '' : after(last);
+  return last === undefined ? '' : successorOf(last);
 }
 
 /** Loads one chunk. Returns the start key of the next one, or undefined at the end. */
-function* loadPiece(
-  tree: Tree,
-  files: FileMaker,
+function* loadChunk(
+  tree: LsmTree,
+  files: OutputFiles,
   start: ByteString,
-  { read, isCounted, pieceBytes, onPiece }: LoadOptions,
+  { read, isCounted, chunkBytes, onChunk }: BulkLoadOptions,
 ): Job<ByteString | undefined> {
   const before = tree.info;
-  const balance = new Balance(before);
-  const writer = new ColdWriter(files, tree.compression, balance, pieceBytes / 4);
+  const accounting = new LiveAccounting(before);
+  const writer = new ValueLogWriter(files, tree.compression, accounting, chunkBytes / 4);
   let from: ByteString | undefined = start;
   let last = start;
   let bytes = 0;
-  while (from !== undefined && bytes < pieceBytes) {
+  while (from !== undefined && bytes < chunkBytes) {
     let rows: readonly StorageEntry[] = [];
     const at: ByteString = from;
     yield (done) =>
@@ -92,12 +92,12 @@ function* loadPiece(
       yield* writer.add({ key, value, counted: isCounted(key, value) ? 1 : 0 });
     }
     last = rows.at(-1)?.key ?? last;
-    from = rows.length === 0 ? undefined : after(last);
+    from = rows.length === 0 ? undefined : successorOf(last);
   }
-  const { tables, valueFiles } = yield* writer.finish();
+  const { tables, valueLogFiles } = yield* writer.finish();
   if (tables.length === 0) return undefined;
   const runs = [{ from: '', tables: [...(before.runs[0]?.tables ?? []), ...tables] }];
-  yield* tree.install({ ...balance.treeWith([], valueFiles), runs });
-  onPiece(last);
+  yield* tree.install({ ...accounting.treeWith([], valueLogFiles), runs });
+  onChunk(last);
   return from;
 }

@@ -18,22 +18,22 @@ import {
   type Manifest,
   type ManifestFiles,
   type TreeInfo,
-  type ValueFileInfo,
-  valueFileName,
+  type ValueLogFileInfo,
+  valueLogFileName,
 } from './manifest.ts';
-import { OpenTables, runOf } from './open-tables.ts';
-import { PassingBlock } from './passing-block.ts';
+import { runOf, TableCache } from './open-tables.ts';
+import { ScratchBlock } from './passing-block.ts';
 import { PrefixCounts } from './prefix.ts';
-import type { Run } from './run.ts';
-import type { Table, TableHost } from './sstable.ts';
-import { TABLE_BLOCK_BYTES, type TableRow } from './sstable-row.ts';
-import { type Compression, ValueFile } from './value-file.ts';
+import type { SortedRun } from './run.ts';
+import type { SSTable, SSTableHost } from './sstable.ts';
+import { SSTABLE_BLOCK_BYTES, type SSTableRow } from './sstable-row.ts';
+import { type Compression, ValueLogFile } from './value-file.ts';
 
 export interface TreeState {
-  readonly logFlushed: number;
-  readonly commitFlushed: number;
-  readonly runs: readonly Run[];
-  readonly valueFiles: ReadonlyMap<number, ValueFile>;
+  readonly lastFlushedWal: number;
+  readonly lastFlushedCommit: number;
+  readonly runs: readonly SortedRun[];
+  readonly valueLogFiles: ReadonlyMap<number, ValueLogFile>;
   readonly liveBytes: number;
   readonly liveTableBytes: number;
   /** Row counts by two-byte key prefix. */
@@ -44,10 +44,10 @@ export interface TreeState {
 type CountedTree = TreeInfo & Pick<TreeState, 'counts'>;
 
 const treeEmpty: CountedTree = {
-  logFlushed: 0,
-  commitFlushed: 0,
+  lastFlushedWal: 0,
+  lastFlushedCommit: 0,
   runs: [],
-  valueFiles: [],
+  valueLogFiles: [],
   liveBytes: 0,
   liveTableBytes: 0,
   counts: new PrefixCounts(),
@@ -65,34 +65,34 @@ export interface TreeOptions {
   readonly onLoss: () => void;
 }
 
-export class Tree implements TableHost {
+export class LsmTree implements SSTableHost {
   readonly store: number;
   readonly compression: Compression;
   readonly blocks: Cache<number, Uint8Array>;
   readonly #disk: Disk;
-  readonly tables: OpenTables;
+  readonly tables: TableCache;
   /** A number above that of every existing job file. */
   fileNumberLeast: number;
   /** A description of lost data, kept until the node has recorded the loss. */
   loss: string | undefined;
   /** The first and last number of the commits known to be missing from the end of the WAL. */
-  gone: readonly [number, number];
+  lostCommits: readonly [number, number];
   /** True while a loss has not been reported to the node. Until then, reads that hit a damaged block fail. */
-  isLossUntold = false;
+  isLossUnreported = false;
   /** The number of reads that hit a damaged block while a loss was unreported. */
-  damageMetCount = 0;
+  damagedReadCount = 0;
   /**
    * True once SSTable rows have been lost. Older versions of their keys reappear and are subtracted a second
    * time when overwritten, so a value log file may still be needed although its live bytes are zero. Only
    * value-log GC, which checks every row, may then delete one.
    */
-  areCountsDoubtful: boolean;
+  isAccountingUnreliable: boolean;
   /** Scratch buffers for point reads: one for SSTable blocks, one for values. */
-  readonly #keys: PassingBlock;
-  readonly #values = new PassingBlock();
+  readonly #blockScratch: ScratchBlock;
+  readonly #valueScratch = new ScratchBlock();
   state: TreeState;
   /** Bytes that the current job has written and that are not installed yet. */
-  bytesMade = 0;
+  bytesUninstalled = 0;
   /** The number of file reads for rows. */
   fileReads = 0;
   #version: number;
@@ -104,9 +104,9 @@ export class Tree implements TableHost {
     bytes: 0,
   };
   /** Bytes of obsolete files that are not deleted yet. */
-  #bytesLeaving = 0;
+  #bytesObsolete = 0;
   /** Bytes of the job output that replaced those files. */
-  #bytesComing = 0;
+  #bytesLastInstalled = 0;
   readonly #manifests: ManifestFiles;
   readonly #onLoss: () => void;
 
@@ -115,24 +115,24 @@ export class Tree implements TableHost {
     this.store = options.store;
     this.#disk = options.disk;
     this.compression = options.compression;
-    this.blocks = new Cache(options.cacheBytes, TABLE_BLOCK_BYTES);
-    this.#keys = new PassingBlock(this.blocks);
-    this.tables = new OpenTables(options.disk, this);
+    this.blocks = new Cache(options.cacheBytes, SSTABLE_BLOCK_BYTES);
+    this.#blockScratch = new ScratchBlock(this.blocks);
+    this.tables = new TableCache(options.disk, this);
     this.fileNumberLeast = options.fileNumberLeast;
     this.#manifests = options.manifests;
     this.#onLoss = options.onLoss;
     this.#version = manifest?.version ?? 0;
     this.loss = manifest?.loss;
-    this.gone = manifest?.gone ?? [0, 0];
-    this.areCountsDoubtful = manifest?.areCountsDoubtful ?? false;
-    this.state = this.#opened(manifest ?? treeEmpty, losses);
+    this.lostCommits = manifest?.lostCommits ?? [0, 0];
+    this.isAccountingUnreliable = manifest?.isAccountingUnreliable ?? false;
+    this.state = this.#openState(manifest ?? treeEmpty, losses);
     this.tables.markDamaged(manifest?.damaged ?? []);
-    if (losses.length > 0) this.areCountsDoubtful = true;
+    if (losses.length > 0) this.isAccountingUnreliable = true;
   }
 
   /** Opens a state's files, and adds missing ones to `losses`. */
-  #opened(info: CountedTree, losses: string[]): TreeState {
-    const opened = <T>(name: string, open: () => T): T[] => {
+  #openState(info: CountedTree, losses: string[]): TreeState {
+    const tryOpen = <T>(name: string, open: () => T): T[] => {
       try {
         return [open()];
       } catch (error) {
@@ -143,49 +143,49 @@ export class Tree implements TableHost {
     };
     const runs = info.runs.map(({ from, tables }) =>
       runOf(
-        tables.flatMap((table) => opened(fileName('keys', table.number), () => this.tables.get(table))),
+        tables.flatMap((table) => tryOpen(fileName('keys', table.number), () => this.tables.get(table))),
         from,
       ),
     );
-    this.tables.keepOnly(runs.map((run) => run.info));
-    const valueFiles = info.valueFiles.flatMap((file) =>
-      opened(valueFileName(file), () => this.#openValues(file)),
+    this.tables.retainOnly(runs.map((run) => run.info));
+    const valueLogFiles = info.valueLogFiles.flatMap((file) =>
+      tryOpen(valueLogFileName(file), () => this.#openValues(file)),
     );
-    return stateOf(info, runs, valueFiles);
+    return stateOf(info, runs, valueLogFiles);
   }
 
-  #openValues(info: ValueFileInfo): ValueFile {
-    return new ValueFile(info, this.#disk.open(valueFileName(info)), this.store);
+  #openValues(info: ValueLogFileInfo): ValueLogFile {
+    return new ValueLogFile(info, this.#disk.open(valueLogFileName(info)), this.store);
   }
 
   /** The current state as plain data. */
   get info(): TreeInfo {
     const { state } = this;
-    const valueFiles = [...state.valueFiles.values()].map(({ info }) => info);
-    return { ...state, runs: state.runs.map(({ info }) => info), valueFiles };
+    const valueLogFiles = [...state.valueLogFiles.values()].map(({ info }) => info);
+    return { ...state, runs: state.runs.map(({ info }) => info), valueLogFiles };
   }
 
-  damageMet({ info }: Table, _at: number | undefined, isNews: boolean): void {
-    if (isNews) {
-      this.areCountsDoubtful = true;
+  reportDamage({ info }: SSTable, _at: number | undefined, isNew: boolean): void {
+    if (isNew) {
+      this.isAccountingUnreliable = true;
       this.addLoss(`rows in SSTable ${info.number} are damaged`);
     }
-    if (this.isLossUntold) this.damageMetCount++;
+    if (this.isLossUnreported) this.damagedReadCount++;
   }
 
-  addLoss(words: string): void {
-    if (this.loss?.includes(words) !== true) {
-      this.loss = this.loss === undefined ? words : `${this.loss}; ${words}`.slice(0, 1000);
+  addLoss(description: string): void {
+    if (this.loss?.includes(description) !== true) {
+      this.loss = this.loss === undefined ? description : `${this.loss}; ${description}`.slice(0, 1000);
     }
-    this.isLossUntold = true;
+    this.isLossUnreported = true;
     this.#onLoss();
   }
 
   /** Returns the newest row of a key, which may be a deletion marker. Valid until the next lookup. */
-  find(key: ByteString): TableRow | undefined {
+  find(key: ByteString): SSTableRow | undefined {
     const hash = murmur3(key, this.store);
     for (const run of this.state.runs) {
-      const row = run.find(key, hash, this.#keys);
+      const row = run.find(key, hash, this.#blockScratch);
       if (row !== undefined) return row;
     }
     return undefined;
@@ -196,14 +196,14 @@ export class Tree implements TableHost {
    * @param isPointRead read through the scratch buffer; the value is then valid only until the next lookup
    * @throws CodedError `corrupt`
    */
-  valueOf(row: TableRow, isAlone = false): Uint8Array {
-    if (!row.isApart) return row.valueBeside;
-    const { place } = row;
-    const file = this.state.valueFiles.get(place.file);
+  valueOf(row: SSTableRow, isPointRead = false): Uint8Array {
+    if (!row.isSeparated) return row.inlineValue;
+    const { pointer } = row;
+    const file = this.state.valueLogFiles.get(pointer.file);
     if (file === undefined) {
-      throw new CodedError('corrupt', 'none', `value log file ${place.file} is missing`);
+      throw new CodedError('corrupt', 'none', `value log file ${pointer.file} is missing`);
     }
-    return file.read(place, row.valueLength, this, isAlone ? { passing: this.#values } : {});
+    return file.read(pointer, row.valueLength, this, isPointRead ? { scratch: this.#valueScratch } : {});
   }
 
   /**
@@ -213,15 +213,15 @@ export class Tree implements TableHost {
     const { state } = this;
     if (this.#measured.state !== state) {
       let bytes = this.tableBytes;
-      for (const { info } of state.valueFiles.values()) bytes += info.bytes;
+      for (const { info } of state.valueLogFiles.values()) bytes += info.bytes;
       this.#measured = { state, bytes };
     }
-    return this.#measured.bytes + this.bytesMade + this.#bytesLeaving;
+    return this.#measured.bytes + this.bytesUninstalled + this.#bytesObsolete;
   }
 
   /** The transient part of `bytesDisk`: a job's output, until the files that it replaces are deleted. */
-  get bytesTwice(): number {
-    return this.bytesMade + Math.min(this.#bytesComing, this.#bytesLeaving);
+  get bytesTransient(): number {
+    return this.bytesUninstalled + Math.min(this.#bytesLastInstalled, this.#bytesObsolete);
   }
 
   get tableBytes(): number {
@@ -231,7 +231,7 @@ export class Tree implements TableHost {
   /** Bytes of overwritten or deleted data, in SSTables and in value log files. */
   get bytesDead(): { readonly inTables: number; readonly inValues: number } {
     let inValues = 0;
-    for (const file of this.state.valueFiles.values()) inValues += file.deadBytes;
+    for (const file of this.state.valueLogFiles.values()) inValues += file.deadBytes;
     return { inTables: this.tableBytes - this.state.liveTableBytes, inValues };
   }
 
@@ -246,37 +246,47 @@ export class Tree implements TableHost {
    * fsynced.
    * @param onInstalled called when the state takes effect
    */
-  *install(made: TreeInfo, inForce: () => void = () => {}): Job {
-    const valueFiles = made.valueFiles.filter((info) => this.areCountsDoubtful || info.liveBytes > 0);
-    const next = { ...made, valueFiles, counts: new PrefixCounts(made.counts) };
-    const files = new Map([...filesOf(this.info), ...filesOf(made)]);
-    for (const name of files.keys()) this.#numberTaken(name);
+  *install(result: TreeInfo, onInstalled: () => void = () => {}): Job {
+    const valueLogFiles = result.valueLogFiles.filter(
+      (info) => this.isAccountingUnreliable || info.liveBytes > 0,
+    );
+    const next = { ...result, valueLogFiles, counts: new PrefixCounts(result.counts) };
+    const files = new Map([...filesOf(this.info), ...filesOf(result)]);
+    for (const name of files.keys()) this.#markFileNumberUsed(name);
     yield (done) => this.#disk.syncNames(done);
-    const { store, loss, gone, areCountsDoubtful } = this;
+    const { store, loss, lostCommits, isAccountingUnreliable } = this;
     const version = this.#version + 1;
     const damaged = this.tables.damagedIn(next.runs);
-    yield* this.#manifests.write({ ...next, store, version, loss, gone, areCountsDoubtful, damaged });
+    yield* this.#manifests.write({
+      ...next,
+      store,
+      version,
+      loss,
+      lostCommits,
+      isAccountingUnreliable,
+      damaged,
+    });
     this.#version = version;
-    this.#putInForce(next, yield* this.tables.open(next.runs));
+    this.#switchTo(next, yield* this.tables.open(next.runs));
     for (const [name] of filesOf(this.info)) files.delete(name);
-    for (const bytes of files.values()) this.#bytesLeaving += bytes;
-    inForce();
+    for (const bytes of files.values()) this.#bytesObsolete += bytes;
+    onInstalled();
     for (const [name, bytes] of files) {
       yield* this.#remove(name);
-      this.#bytesLeaving -= bytes;
+      this.#bytesObsolete -= bytes;
     }
   }
 
-  #putInForce(next: CountedTree, runs: readonly Run[]): void {
-    const before = this.state.valueFiles;
-    const valueFiles = next.valueFiles.map(
+  #switchTo(next: CountedTree, runs: readonly SortedRun[]): void {
+    const before = this.state.valueLogFiles;
+    const valueLogFiles = next.valueLogFiles.map(
       (info) => before.get(info.number)?.with(this.store, info) ?? this.#openValues(info),
     );
-    this.state = stateOf(next, runs, valueFiles);
-    this.#bytesComing = this.bytesMade;
-    this.bytesMade = 0;
-    this.tables.keepOnly(this.info.runs);
-    for (const [number, { file }] of before) if (!this.state.valueFiles.has(number)) file.close();
+    this.state = stateOf(next, runs, valueLogFiles);
+    this.#bytesLastInstalled = this.bytesUninstalled;
+    this.bytesUninstalled = 0;
+    this.tables.retainOnly(this.info.runs);
+    for (const [number, { file }] of before) if (!this.state.valueLogFiles.has(number)) file.close();
   }
 
   /**
@@ -287,19 +297,19 @@ export class Tree implements TableHost {
     for (const name of this.#disk.list()) {
       const type = parseFileName(name)?.type;
       if (type === undefined || type === 'log' || used.has(name)) continue;
-      this.#numberTaken(name);
+      this.#markFileNumberUsed(name);
       yield* this.#remove(name);
     }
-    this.bytesMade = 0;
+    this.bytesUninstalled = 0;
   }
 
   close(): void {
-    this.tables.keepOnly([]);
-    for (const { file } of this.state.valueFiles.values()) file.close();
+    this.tables.retainOnly([]);
+    for (const { file } of this.state.valueLogFiles.values()) file.close();
     this.#manifests.close();
   }
 
-  #numberTaken(name: string): void {
+  #markFileNumberUsed(name: string): void {
     this.fileNumberLeast = Math.max(this.fileNumberLeast, parseFileName(name)!.number + 1);
   }
 
@@ -310,19 +320,19 @@ export class Tree implements TableHost {
 }
 
 function stateOf(
-  { logFlushed, commitFlushed, liveBytes, liveTableBytes, counts }: CountedTree,
-  runs: readonly Run[],
-  files: readonly ValueFile[],
+  { lastFlushedWal, lastFlushedCommit, liveBytes, liveTableBytes, counts }: CountedTree,
+  runs: readonly SortedRun[],
+  files: readonly ValueLogFile[],
 ): TreeState {
-  const valueFiles = new Map(files.map((file) => [file.info.number, file]));
-  return { logFlushed, commitFlushed, runs, valueFiles, liveBytes, liveTableBytes, counts };
+  const valueLogFiles = new Map(files.map((file) => [file.info.number, file]));
+  return { lastFlushedWal, lastFlushedCommit, runs, valueLogFiles, liveBytes, liveTableBytes, counts };
 }
 
 /** Returns the name and size of each file of a state. */
-function filesOf({ runs, valueFiles }: TreeInfo): [string, number][] {
+function filesOf({ runs, valueLogFiles }: TreeInfo): [string, number][] {
   const tables = runs.flatMap((run) => run.tables);
   return [
     ...tables.map(({ number, bytes }): [string, number] => [fileName('keys', number), bytes]),
-    ...valueFiles.map((info): [string, number] => [valueFileName(info), info.bytes]),
+    ...valueLogFiles.map((info): [string, number] => [valueLogFileName(info), info.bytes]),
   ];
 }

@@ -16,21 +16,21 @@ import {
 import { CodedError } from '../base/errors.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { fileName } from './file-output.ts';
-import { FRAME_HEAD_BYTES, FRAME_KIND, FrameWalk, frameBytes, saltOf, sealFrame } from './frame.ts';
+import { FRAME_HEADER_BYTES, FRAME_KIND, FrameScanner, frameBytes, saltOf, sealFrame } from './frame.ts';
 import type { Job } from './job.ts';
 import { type PlainCounts, PrefixCounts } from './prefix.ts';
-import type { DamagedBlock, TableInfo } from './sstable.ts';
+import type { DamagedBlock, SSTableInfo } from './sstable.ts';
 
 /** A sorted run: SSTables in key order. Keys below `from` have been compacted away and are ignored. */
 export interface RunInfo {
   readonly from: ByteString;
-  readonly tables: readonly TableInfo[];
+  readonly tables: readonly SSTableInfo[];
 }
 
-/** A value log file: a former WAL file (`isLog`), or a file of compressed blocks. */
-export interface ValueFileInfo {
+/** A value log file: a former WAL file (`isWal`), or a file of compressed blocks. */
+export interface ValueLogFileInfo {
   readonly number: number;
-  readonly isLog: boolean;
+  readonly isWal: boolean;
   /** The file size up to the end of its last complete frame. */
   readonly bytes: number;
   /** Uncompressed key and value bytes: of all rows written to the file, and of those still live. */
@@ -39,19 +39,19 @@ export interface ValueFileInfo {
 }
 
 /** Returns the name of a value log file. */
-export function valueFileName({ isLog, number }: ValueFileInfo): string {
-  return fileName(isLog ? 'log' : 'cold', number);
+export function valueLogFileName({ isWal, number }: ValueLogFileInfo): string {
+  return fileName(isWal ? 'log' : 'cold', number);
 }
 
 /** A tree state as plain data: the input and the output of a job. */
 export interface TreeInfo {
   /** The number of the last flushed WAL file. Later ones are replayed on open. */
-  readonly logFlushed: number;
+  readonly lastFlushedWal: number;
   /** The number of the last flushed commit. */
-  readonly commitFlushed: number;
+  readonly lastFlushedCommit: number;
   /** Newest first. */
   readonly runs: readonly RunInfo[];
-  readonly valueFiles: readonly ValueFileInfo[];
+  readonly valueLogFiles: readonly ValueLogFileInfo[];
   /** Key and value bytes of all live rows, and the space that those rows take in SSTables. */
   readonly liveBytes: number;
   readonly liveTableBytes: number;
@@ -65,9 +65,9 @@ export interface Manifest extends TreeInfo {
   readonly counts: PrefixCounts;
   readonly damaged: readonly DamagedBlock[];
   /** The first and last number of the commits known to be missing from the end of the WAL. */
-  readonly gone: readonly [number, number];
+  readonly lostCommits: readonly [number, number];
   /** See `LsmTree.isAccountingUnreliable`. */
-  readonly areCountsDoubtful: boolean;
+  readonly isAccountingUnreliable: boolean;
   /** A description of lost data, kept until the node has recorded the loss. */
   readonly loss: string | undefined;
 }
@@ -76,7 +76,7 @@ const fileNames = ['manifest-0', 'manifest-1'] as const;
 /** An upper bound on the sector size, so that the two copies never share a sector. */
 const sectorBytes = 4096;
 /** A manifest with rows in every slot is 128 KiB, so it is encoded and checksummed in two job steps. */
-const pieceCost = 200;
+const stepCost = 200;
 /** The manifest is read before the store id is known. */
 const salt = saltOf(0, 1);
 
@@ -88,38 +88,38 @@ export class ManifestFiles {
   /** The newest intact version, if any. */
   readonly found: Manifest | undefined;
   /** True if a manifest file existed, intact or not. */
-  readonly wereThere: boolean;
+  readonly existed: boolean;
   readonly #files: readonly DiskFile[];
 
   /** Opens or creates both files. */
   constructor(disk: Disk) {
     const names = disk.list();
-    this.wereThere = names.some(isManifestName);
+    this.existed = names.some(isManifestName);
     this.#files = fileNames.map((name) => (names.includes(name) ? disk.open(name) : disk.create(name)));
     for (const file of this.#files) {
       // Leftovers of an older, longer version come after both copies, so the first frame is the newest.
-      const frame = new FrameWalk(file, salt).next();
+      const frame = new FrameScanner(file, salt).next();
       if (frame === undefined || frame.number <= (this.found?.version ?? -1)) continue;
-      this.found = decoded(frame.payload, frame.number);
+      this.found = decodeManifest(frame.payload, frame.number);
     }
   }
 
   /** Writes and fsyncs a version. */
   *write(manifest: Manifest): Job {
-    const payload = encoded(manifest);
-    yield pieceCost;
+    const payload = encodeManifest(manifest);
+    yield stepCost;
     const number = manifest.version;
     const second = Math.ceil(frameBytes(payload.length) / sectorBytes) * sectorBytes;
-    const twice = new Uint8Array(second + frameBytes(payload.length));
+    const bothCopies = new Uint8Array(second + frameBytes(payload.length));
     for (const at of [0, second]) {
-      twice.set(payload, at + FRAME_HEAD_BYTES);
-      sealFrame(twice, at, payload.length, { salt, at, kind: FRAME_KIND.manifest, number });
+      bothCopies.set(payload, at + FRAME_HEADER_BYTES);
+      sealFrame(bothCopies, at, payload.length, { salt, at, kind: FRAME_KIND.manifest, number });
     }
-    yield pieceCost;
+    yield stepCost;
     const file = this.#files[number % 2]!;
     // Overwrite instead of truncating first, which may wait for the file system's journal.
     try {
-      yield (done) => file.write(0, twice, done);
+      yield (done) => file.write(0, bothCopies, done);
     } catch (error) {
       // The partial write may contain a complete copy. Erase it before the files that it lists are deleted.
       file.truncate(0);
@@ -141,7 +141,7 @@ export class ManifestFiles {
 
 const format = 1;
 
-function encoded(manifest: Manifest): Uint8Array {
+function encodeManifest(manifest: Manifest): Uint8Array {
   const out = new ByteWriter(4096);
   const text = (string: ByteString): void => {
     out.u32(string.length);
@@ -149,25 +149,25 @@ function encoded(manifest: Manifest): Uint8Array {
   };
   out.u16(format);
   out.u32(manifest.store);
-  out.u48(manifest.logFlushed);
-  out.u48(manifest.commitFlushed);
+  out.u48(manifest.lastFlushedWal);
+  out.u48(manifest.lastFlushedCommit);
   out.u32(manifest.runs.length);
   for (const { from, tables } of manifest.runs) {
     text(from);
     out.u32(tables.length);
-    for (const { number, bytes, indexAt } of tables) {
+    for (const { number, bytes, indexOffset } of tables) {
       out.u48(number);
       out.u48(bytes);
-      out.u48(indexAt);
+      out.u48(indexOffset);
     }
   }
   // Unused. This field recorded the runs being compacted, which `from` now shows.
   out.u48(0);
-  out.u16(manifest.areCountsDoubtful ? 1 : 0);
-  out.u32(manifest.valueFiles.length);
-  for (const { number, isLog, bytes, rowBytes, liveBytes } of manifest.valueFiles) {
+  out.u16(manifest.isAccountingUnreliable ? 1 : 0);
+  out.u32(manifest.valueLogFiles.length);
+  for (const { number, isWal, bytes, rowBytes, liveBytes } of manifest.valueLogFiles) {
     out.u48(number);
-    out.u8(isLog ? 1 : 0);
+    out.u8(isWal ? 1 : 0);
     out.u48(bytes);
     out.u48(rowBytes);
     out.u48(liveBytes);
@@ -180,8 +180,8 @@ function encoded(manifest: Manifest): Uint8Array {
     out.u48(table);
     out.u48(at);
   }
-  out.u48(manifest.gone[0]);
-  out.u48(manifest.gone[1]);
+  out.u48(manifest.lostCommits[0]);
+  out.u48(manifest.lostCommits[1]);
   out.blob(utf8Bytes(manifest.loss ?? ''));
   return out.take();
 }
@@ -200,7 +200,7 @@ function writeCounts(out: ByteWriter, counts: PrefixCounts): void {
   }
 }
 
-function decoded(payload: Uint8Array, version: number): Manifest {
+function decodeManifest(payload: Uint8Array, version: number): Manifest {
   const from = new ByteReader(payload);
   const list = <T>(read: () => T): T[] => Array.from({ length: from.u32() }, read);
   const found = from.u16();
@@ -210,17 +210,17 @@ function decoded(payload: Uint8Array, version: number): Manifest {
   }
   const text = (): ByteString => byteString(from.blob());
   const store = from.u32();
-  const logFlushed = from.u48();
-  const commitFlushed = from.u48();
+  const lastFlushedWal = from.u48();
+  const lastFlushedCommit = from.u48();
   const runs = list(() => ({
     from: text(),
-    tables: list(() => ({ number: from.u48(), bytes: from.u48(), indexAt: from.u48() })),
+    tables: list(() => ({ number: from.u48(), bytes: from.u48(), indexOffset: from.u48() })),
   }));
   from.raw(6);
-  const areCountsDoubtful = from.u16() === 1;
-  const valueFiles = list(() => ({
+  const isAccountingUnreliable = from.u16() === 1;
+  const valueLogFiles = list(() => ({
     number: from.u48(),
-    isLog: from.u8() === 1,
+    isWal: from.u8() === 1,
     bytes: from.u48(),
     rowBytes: from.u48(),
     liveBytes: from.u48(),
@@ -233,16 +233,16 @@ function decoded(payload: Uint8Array, version: number): Manifest {
   return {
     store,
     version,
-    logFlushed,
-    commitFlushed,
+    lastFlushedWal,
+    lastFlushedCommit,
     runs,
-    valueFiles,
+    valueLogFiles,
     liveBytes,
     liveTableBytes,
     counts,
     damaged,
-    gone: [from.u48(), from.u48()],
-    areCountsDoubtful,
+    lostCommits: [from.u48(), from.u48()],
+    isAccountingUnreliable,
     loss: utf8Text(from.blob()) || undefined,
   };
 }

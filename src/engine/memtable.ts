@@ -7,7 +7,7 @@
  */
 
 import { type ByteString, byteString, isTextAt } from '../base/bytes.ts';
-import type { KeyWords } from '../base/key-words.ts';
+import type { PackedKey } from '../base/key-words.ts';
 import { RowIndex } from '../base/row-index.ts';
 import type { Cursor, Direction } from './cursor.ts';
 import { type IsBefore, sortRows } from './ordered-keys.ts';
@@ -15,14 +15,14 @@ import { PackedRows } from './packed-rows.ts';
 import { prefixOf } from './prefix.ts';
 
 /** A buffer that holds part of a WAL file. */
-export interface LogMemory {
+export interface WalBuffer {
   readonly bytes: Uint8Array;
   /** The file offset of its first byte. */
   readonly base: number;
 }
 
 /** The fields of a row, the first four in the order of `PackedRows.fill`. */
-const MEMORY = 1;
+const BUFFER = 1;
 /** The value's offset in its buffer. The key directly precedes it. */
 const AT = 2;
 /** The value length plus one, or 0 for a deletion. */
@@ -46,15 +46,15 @@ export class Memtable {
   readonly counts: Map<number, number> = new Map();
   /** The number of rows whose effect on the counts is not known yet. */
   uncounted = 0;
-  readonly #keys: KeyWords;
+  readonly #keys: PackedKey;
   /** Maps key hashes to row numbers plus one. */
   readonly #index: RowIndex = new RowIndex();
   readonly #rows: PackedRows = new PackedRows(5);
-  readonly #memories: LogMemory[] = [];
+  readonly #buffers: WalBuffer[] = [];
   readonly #sorted: Map<number, Sorted> = new Map();
 
   /** @param log the number of the WAL file */
-  constructor(log: number, keys: KeyWords) {
+  constructor(log: number, keys: PackedKey) {
     this.log = log;
     this.#keys = keys;
   }
@@ -82,7 +82,7 @@ export class Memtable {
   }
 
   #bytesOf(row: number): Uint8Array {
-    return this.#memories[this.#rows.get(row, MEMORY)]!.bytes;
+    return this.#buffers[this.#rows.get(row, BUFFER)]!.bytes;
   }
 
   /** Compares two rows by key. */
@@ -105,8 +105,8 @@ export class Memtable {
   }
 
   /** Returns the value's offset in the WAL file. */
-  placeOf(row: number): number {
-    return this.#memories[this.#rows.get(row, MEMORY)]!.base + this.#rows.get(row, AT);
+  walOffsetOf(row: number): number {
+    return this.#buffers[this.#rows.get(row, BUFFER)]!.base + this.#rows.get(row, AT);
   }
 
   isCounted(row: number): boolean {
@@ -118,7 +118,7 @@ export class Memtable {
    * @param at the value's offset in the buffer
    * @param length the value length, or -1 for a deletion
    */
-  put(key: ByteString, memory: LogMemory, at: number, length: number): void {
+  put(key: ByteString, buffer: WalBuffer, at: number, length: number): void {
     const rows = this.#rows;
     let row = this.find(key);
     if (row === undefined) {
@@ -133,12 +133,12 @@ export class Memtable {
         rows.set(row, COUNTED, 0);
       }
     }
-    if (this.#memories.at(-1) !== memory) this.#memories.push(memory);
-    rows.fill(row, this.#memories.length - 1, at, length + 1, key.length);
+    if (this.#buffers.at(-1) !== buffer) this.#buffers.push(buffer);
+    rows.fill(row, this.#buffers.length - 1, at, length + 1, key.length);
   }
 
   /** Records the row's effect on the row count. */
-  settle(row: number, counted: number): void {
+  setCountDelta(row: number, counted: number): void {
     this.#rows.set(row, COUNTED, counted + 2);
     this.uncounted--;
     this.#count(this.keyOf(row), counted);
@@ -148,8 +148,8 @@ export class Memtable {
    * Returns a cursor at the first key at or above `from`, or going `backward`, at the last key below it.
    * Valid until a key is added.
    */
-  cursor(from: ByteString, direction: Direction): MemoryCursor {
-    return new MemoryCursor(this, from, direction);
+  cursor(from: ByteString, direction: Direction): MemtableCursor {
+    return new MemtableCursor(this, from, direction);
   }
 
   /** Returns the next prefix in use; see `PrefixSet`. */
@@ -163,7 +163,7 @@ export class Memtable {
     const added = this.#rows.rowsOf(prefix, sorted?.end);
     if (added.length === 0) return sorted?.rows ?? [];
     sortRows(added, this.#isBefore);
-    const rows = sorted === undefined ? added : merged(sorted.rows, added, this.#isBefore);
+    const rows = sorted === undefined ? added : mergeSorted(sorted.rows, added, this.#isBefore);
     if (rows.length >= sortedMin) this.#sorted.set(prefix, { rows, end: this.size });
     return rows;
   }
@@ -176,7 +176,7 @@ export class Memtable {
 }
 
 /** Merges two sorted lists with disjoint keys. */
-function merged(a: readonly number[], b: readonly number[], isBefore: IsBefore): number[] {
+function mergeSorted(a: readonly number[], b: readonly number[], isBefore: IsBefore): number[] {
   const out: number[] = [];
   for (let i = 0, j = 0; i < a.length || j < b.length; ) {
     out.push(j === b.length || (i < a.length && isBefore(a[i]!, b[j]!)) ? a[i++]! : b[j++]!);
@@ -184,7 +184,7 @@ function merged(a: readonly number[], b: readonly number[], isBefore: IsBefore):
   return out;
 }
 
-export class MemoryCursor implements Cursor {
+export class MemtableCursor implements Cursor {
   key: ByteString | undefined;
   /** The current row. */
   row = -1;
@@ -201,7 +201,7 @@ export class MemoryCursor implements Cursor {
     this.#rows = table.rowsOf(this.#prefix);
     const below = this.#rowsBelow(from);
     this.#at = direction === 'forward' ? below : below - 1;
-    this.#settle();
+    this.#setCountDelta();
   }
 
   /** Undefined for a deletion. */
@@ -211,7 +211,7 @@ export class MemoryCursor implements Cursor {
 
   next(): void {
     this.#at += this.#step;
-    this.#settle();
+    this.#setCountDelta();
   }
 
   #rowsBelow(key: ByteString): number {
@@ -225,7 +225,7 @@ export class MemoryCursor implements Cursor {
     return low;
   }
 
-  #settle(): void {
+  #setCountDelta(): void {
     if (this.#at < 0 || this.#at >= this.#rows.length) {
       const prefix = this.#table.nextPrefix(this.#prefix + this.#step, this.#step);
       // Every prefix in the set has at least one row.

@@ -7,26 +7,26 @@ import type { ByteString } from '../base/bytes.ts';
 import type { Disk } from '../ports/disk.ts';
 import { type Job, READ_COST } from './job.ts';
 import type { RunInfo } from './manifest.ts';
-import { Run } from './run.ts';
-import { type DamagedBlock, Table, type TableHost, type TableInfo } from './sstable.ts';
+import { SortedRun } from './run.ts';
+import { type DamagedBlock, SSTable, type SSTableHost, type SSTableInfo } from './sstable.ts';
 
-export class OpenTables {
+export class TableCache {
   readonly #disk: Disk;
-  readonly #host: TableHost;
-  readonly #tables = new Map<number, Table>();
+  readonly #host: SSTableHost;
+  readonly #tables = new Map<number, SSTable>();
   /** Includes blocks of tables that are not open yet. */
   #damaged: readonly DamagedBlock[] = [];
 
-  constructor(disk: Disk, host: TableHost) {
+  constructor(disk: Disk, host: SSTableHost) {
     this.#disk = disk;
     this.#host = host;
   }
 
   /** Returns a table, opening it if needed. @throws CodedError if it cannot be opened */
-  get(info: TableInfo): Table {
+  get(info: SSTableInfo): SSTable {
     let table = this.#tables.get(info.number);
     if (table === undefined) {
-      table = Table.open(this.#disk, this.#host, info);
+      table = SSTable.open(this.#disk, this.#host, info);
       for (const [number, at] of this.#damaged) if (number === info.number) table.damaged.add(at);
       this.#tables.set(info.number, table);
     }
@@ -34,7 +34,7 @@ export class OpenTables {
   }
 
   /** Opens the tables of the given runs, one per job step. */
-  *open(runs: readonly RunInfo[]): Job<Run[]> {
+  *open(runs: readonly RunInfo[]): Job<SortedRun[]> {
     for (const info of runs.flatMap(({ tables }) => tables)) {
       if (!this.#tables.has(info.number)) yield READ_COST + this.get(info).blockCount;
     }
@@ -53,8 +53,8 @@ export class OpenTables {
   }
 
   /** Records damage that another thread found; see `SSTableHost`. */
-  damageMet(table: number, at: number | undefined): void {
-    this.#tables.get(table)?.damageMet(at);
+  reportDamage(table: number, at: number | undefined): void {
+    this.#tables.get(table)?.reportDamage(at);
   }
 
   /** Returns the known damaged blocks of the given runs. */
@@ -67,10 +67,10 @@ export class OpenTables {
   }
 
   /** Closes all tables outside the given runs. A deleted file's space is not freed while it is open. */
-  keepOnly(runs: readonly RunInfo[]): void {
-    const kept = new Set(runs.flatMap(({ tables }) => tables.map(({ number }) => number)));
+  retainOnly(runs: readonly RunInfo[]): void {
+    const retained = new Set(runs.flatMap(({ tables }) => tables.map(({ number }) => number)));
     for (const [number, { file }] of this.#tables) {
-      if (kept.has(number)) continue;
+      if (retained.has(number)) continue;
       this.#tables.delete(number);
       file.close();
     }
@@ -78,8 +78,8 @@ export class OpenTables {
 }
 
 /** Builds a run, omitting tables that have no intact block and hence no key range. */
-export function runOf(tables: readonly Table[], from: ByteString): Run {
-  return new Run(
+export function runOf(tables: readonly SSTable[], from: ByteString): SortedRun {
+  return new SortedRun(
     tables.filter((table) => table.blockCount > 0),
     from,
   );

@@ -24,14 +24,14 @@ export function countUpTo(keys: readonly ByteString[], key: ByteString): number 
  * Up to this many rows, insertion sort beats `Array.sort`, which copies its input and calls back for each
  * comparison.
  */
-const fewRows = 24;
+const insertionSortMax = 24;
 
 /** Returns true if the first row's key sorts before the second's. */
 export type IsBefore = (one: number, other: number) => boolean;
 
 /** Sorts rows in place by their keys. */
 export function sortRows(rows: number[], isBefore: IsBefore): void {
-  if (rows.length > fewRows) {
+  if (rows.length > insertionSortMax) {
     rows.sort((a, b) => (isBefore(a, b) ? -1 : 1));
     return;
   }

@@ -7,13 +7,13 @@
 import type { Cache } from './cache.ts';
 
 /** A larger block gets a temporary buffer. */
-const keptMax = 64 * 1024;
+const retainedBytesMax = 64 * 1024;
 
-export class PassingBlock {
+export class ScratchBlock {
   /** The cache key of the current block, or -1. */
-  name = -1;
+  cacheKey = -1;
   block: Uint8Array = new Uint8Array(0);
-  #memory = new Uint8Array(0);
+  #buffer = new Uint8Array(0);
   readonly #cache: Cache<number, Uint8Array> | undefined;
 
   /** @param cache receives blocks that are requested repeatedly */
@@ -22,20 +22,20 @@ export class PassingBlock {
   }
 
   /** Returns true if the block should be read into this buffer instead of the cache. */
-  takes(name: number): boolean {
-    return this.#cache?.asked.isAgain(Math.imul(name, 0x9e3779b1)) !== true;
+  bypassesCache(cacheKey: number): boolean {
+    return this.#cache?.admission.isRepeat(Math.imul(cacheKey, 0x9e3779b1)) !== true;
   }
 
   /** Returns the buffer for the next block, invalidating the current one. */
-  memory(bytes: number): Uint8Array {
-    this.name = -1;
-    if (bytes > keptMax) return new Uint8Array(bytes);
-    if (this.#memory.length < bytes) this.#memory = new Uint8Array(Math.min(keptMax, 2 * bytes));
-    return this.#memory.subarray(0, bytes);
+  allocate(bytes: number): Uint8Array {
+    this.cacheKey = -1;
+    if (bytes > retainedBytesMax) return new Uint8Array(bytes);
+    if (this.#buffer.length < bytes) this.#buffer = new Uint8Array(Math.min(retainedBytesMax, 2 * bytes));
+    return this.#buffer.subarray(0, bytes);
   }
 
-  hold(name: number, block: Uint8Array): void {
-    this.name = name;
+  hold(cacheKey: number, block: Uint8Array): void {
+    this.cacheKey = cacheKey;
     this.block = block;
   }
 }

@@ -7,7 +7,7 @@ export function prefixOf(key: ByteString): number {
   return ((key.charCodeAt(0) || 0) << 8) | (key.charCodeAt(1) || 0);
 }
 
-const words = 0x1_0000 / 32;
+const wordCount = 0x1_0000 / 32;
 
 /** A bitset of prefixes. */
 export class PrefixSet {
@@ -15,7 +15,7 @@ export class PrefixSet {
 
   /** @param before a set to copy */
   constructor(before?: Pick<PrefixSet, 'bits'>) {
-    this.bits = before === undefined ? new Uint32Array(words) : before.bits.slice();
+    this.bits = before === undefined ? new Uint32Array(wordCount) : before.bits.slice();
   }
 
   add(prefix: number): void {
@@ -30,7 +30,7 @@ export class PrefixSet {
     if (prefix < 0 || prefix > 0xffff) return -1;
     const bit = prefix & 31;
     let mask = step > 0 ? -1 << bit : -1 >>> (31 - bit);
-    for (let word = prefix >>> 5; word >= 0 && word < words; word += step) {
+    for (let word = prefix >>> 5; word >= 0 && word < wordCount; word += step) {
       const found = this.bits[word]! & mask;
       mask = -1;
       if (found !== 0) return word * 32 + 31 - Math.clz32(step > 0 ? found & -found : found);

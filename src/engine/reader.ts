@@ -4,8 +4,8 @@ import { BYTES_EMPTY, type ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { RangeQuery, StorageEntry } from '../ports/storage.ts';
 import { type Direction, nextCursor } from './cursor.ts';
-import type { Tree } from './lsm-tree.ts';
-import { MemoryCursor, type Memtable } from './memtable.ts';
+import type { LsmTree } from './lsm-tree.ts';
+import { type Memtable, MemtableCursor } from './memtable.ts';
 import type { RunCursor } from './run.ts';
 
 /**
@@ -15,13 +15,13 @@ import type { RunCursor } from './run.ts';
  */
 export function readEntries(
   memtables: readonly Memtable[],
-  tree: Tree,
+  tree: LsmTree,
   { from, to, limit, headsOnly = false }: RangeQuery,
   direction: Direction,
 ): StorageEntry[] {
   const isForward = direction === 'forward';
   const start = isForward ? from : to;
-  const cursors: (MemoryCursor | RunCursor)[] = [
+  const cursors: (MemtableCursor | RunCursor)[] = [
     ...memtables.map((memtable) => memtable.cursor(start, direction)),
     ...tree.state.runs.map((run) => run.cursor(start, direction)),
   ];
@@ -38,10 +38,14 @@ export function readEntries(
 }
 
 /** Returns the cursor's value, or undefined for a deletion. */
-function valueAt(cursor: MemoryCursor | RunCursor, tree: Tree, headsOnly: boolean): Uint8Array | undefined {
-  if (cursor instanceof MemoryCursor) return cursor.value;
+function valueAt(
+  cursor: MemtableCursor | RunCursor,
+  tree: LsmTree,
+  headsOnly: boolean,
+): Uint8Array | undefined {
+  if (cursor instanceof MemtableCursor) return cursor.value;
   if (cursor.row.isDeleted) return undefined;
-  if (headsOnly) return cursor.row.valueBeside;
+  if (headsOnly) return cursor.row.inlineValue;
   try {
     return tree.valueOf(cursor.row);
   } catch (error) {
@@ -51,6 +55,6 @@ function valueAt(cursor: MemoryCursor | RunCursor, tree: Tree, headsOnly: boolea
 }
 
 /** Returns the smallest key above `key`. */
-export function after(key: ByteString): ByteString {
+export function successorOf(key: ByteString): ByteString {
   return `${key}\x00`;
 }

@@ -8,16 +8,16 @@
  */
 
 import { type ByteString, isTextAt, readU32, writeU32 } from '../base/bytes.ts';
-import type { KeyWords } from '../base/key-words.ts';
+import type { PackedKey } from '../base/key-words.ts';
 import { RowIndex } from '../base/row-index.ts';
-import { AskedLately } from './cache.ts';
+import { AdmissionFilter } from './cache.ts';
 
 /** An entry is key length, value length, key and value, aligned to 8 bytes. */
-const headBytes = 8;
+const entryHeaderBytes = 8;
 const pageBytesMax = 256 * 1024;
 /** An entry id is its 1-based page number, followed by this many bits of offset (in units of 8 bytes). */
-const placeBits = 15;
-const pagesMax = 2 ** (31 - placeBits) - 1;
+const offsetBits = 15;
+const pagesMax = 2 ** (31 - offsetBits) - 1;
 
 class Generation {
   readonly #index: RowIndex = new RowIndex();
@@ -44,21 +44,21 @@ class Generation {
     const index = this.#index;
     for (let entry = index.find(hash); entry !== 0; entry = index.find(hash, entry)) {
       const page = this.#pageOf(entry);
-      const at = placeOf(entry);
-      if (readU32(page, at) === key.length && isTextAt(page, at + headBytes, key)) return entry;
+      const at = offsetOf(entry);
+      if (readU32(page, at) === key.length && isTextAt(page, at + entryHeaderBytes, key)) return entry;
     }
     return 0;
   }
 
   valueOf(entry: number): Uint8Array {
     const page = this.#pageOf(entry);
-    const at = placeOf(entry);
-    return new Uint8Array(page.buffer, at + headBytes + readU32(page, at), readU32(page, at + 4));
+    const at = offsetOf(entry);
+    return new Uint8Array(page.buffer, at + entryHeaderBytes + readU32(page, at), readU32(page, at + 4));
   }
 
   /** Adds a key that is not present, and returns its entry id. */
   add(key: ByteString, hash: number, value: Uint8Array): number {
-    const bytes = (headBytes + key.length + value.length + 7) & ~7;
+    const bytes = (entryHeaderBytes + key.length + value.length + 7) & ~7;
     let page = this.#pages.at(-1);
     if (page === undefined || this.#used + bytes > page.length) {
       page = new Uint8Array(Math.max(this.#pageBytes, bytes));
@@ -70,9 +70,9 @@ class Generation {
     this.#used += bytes;
     writeU32(page, at, key.length);
     writeU32(page, at + 4, value.length);
-    for (let i = 0; i < key.length; i++) page[at + headBytes + i] = key.charCodeAt(i);
-    page.set(value, at + headBytes + key.length);
-    const entry = (this.#pages.length << placeBits) | (at >>> 3);
+    for (let i = 0; i < key.length; i++) page[at + entryHeaderBytes + i] = key.charCodeAt(i);
+    page.set(value, at + entryHeaderBytes + key.length);
+    const entry = (this.#pages.length << offsetBits) | (at >>> 3);
     this.#index.insert(hash, entry);
     return entry;
   }
@@ -83,27 +83,27 @@ class Generation {
   }
 
   #pageOf(entry: number): Uint8Array {
-    return this.#pages[(entry >>> placeBits) - 1]!;
+    return this.#pages[(entry >>> offsetBits) - 1]!;
   }
 }
 
-function placeOf(entry: number): number {
-  return (entry & ((1 << placeBits) - 1)) << 3;
+function offsetOf(entry: number): number {
+  return (entry & ((1 << offsetBits) - 1)) << 3;
 }
 
 export class RowCache {
-  readonly #keys: KeyWords;
+  readonly #keys: PackedKey;
   readonly #halfMax: number;
   readonly #pageBytes: number;
-  readonly #asked: AskedLately;
+  readonly #admission: AdmissionFilter;
   #young: Generation;
   #old: Generation;
 
-  constructor(bytesMax: number, keys: KeyWords) {
+  constructor(bytesMax: number, keys: PackedKey) {
     this.#keys = keys;
     this.#halfMax = bytesMax / 2;
     this.#pageBytes = Math.min(pageBytesMax, Math.ceil(bytesMax / 16));
-    this.#asked = new AskedLately(bytesMax / 1024);
+    this.#admission = new AdmissionFilter(bytesMax / 1024);
     this.#young = new Generation(this.#pageBytes);
     this.#old = new Generation(this.#pageBytes);
   }
@@ -127,7 +127,7 @@ export class RowCache {
    */
   offer(key: ByteString, value: Uint8Array): Uint8Array | undefined {
     const hash = this.#keys.hashOf(key);
-    if (!this.#asked.isAgain(hash) || key.length + value.length >= this.#halfMax / 4) return undefined;
+    if (!this.#admission.isRepeat(hash) || key.length + value.length >= this.#halfMax / 4) return undefined;
     return this.#add(key, hash, value);
   }
 
@@ -137,7 +137,7 @@ export class RowCache {
    */
   delete(key: ByteString): void {
     const hash = this.#keys.hashOf(key);
-    this.#asked.forget(hash);
+    this.#admission.forget(hash);
     this.#young.delete(key, hash);
     this.#old.delete(key, hash);
   }

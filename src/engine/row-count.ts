@@ -6,7 +6,7 @@
 import type { RowCount } from '../ports/storage.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, READ_COST } from './job.ts';
-import type { Tree } from './lsm-tree.ts';
+import type { LsmTree } from './lsm-tree.ts';
 import type { Memtable } from './memtable.ts';
 import { prefixOf } from './prefix.ts';
 
@@ -21,11 +21,11 @@ const sampleReads = 16;
  */
 export function countRows(
   memtables: readonly Memtable[],
-  tree: Tree,
+  tree: LsmTree,
   isCounted: IsCounted,
   ranges: readonly number[],
 ): RowCount {
-  let [rows, uncounted, seen, added] = [0, 0, 0, 0];
+  let [rows, uncounted, sampled, added] = [0, 0, 0, 0];
   const { numbers } = tree.state.counts;
   // Visit only the requested prefixes: INFO asks twice for the slot of each database.
   for (let i = 0; i < ranges.length; i += 2) {
@@ -42,13 +42,13 @@ export function countRows(
     for (let row = 0; row < memtable.size && left > 0 && tree.fileReads - reads < readsMax; row++) {
       if (memtable.isCounted(row)) continue;
       left--;
-      seen++;
+      sampled++;
       if (isIn(ranges, prefixOf(memtable.keyOf(row))))
-        added += addedBy(row, memtables.slice(i), tree, isCounted);
+        added += countDeltaOf(row, memtables.slice(i), tree, isCounted);
     }
   }
   if (uncounted === 0) return { rows, isExact: true };
-  return { rows: Math.max(0, Math.round(rows + (uncounted * added) / seen)), isExact: false };
+  return { rows: Math.max(0, Math.round(rows + (uncounted * added) / sampled)), isExact: false };
 }
 
 function isIn(ranges: readonly number[], prefix: number): boolean {
@@ -59,10 +59,10 @@ function isIn(ranges: readonly number[], prefix: number): boolean {
 /**
  * Returns the effect of a row of the first memtable on the count: 1, 0 or -1. The other memtables are older.
  */
-function addedBy(
+function countDeltaOf(
   row: number,
   [newest, ...older]: readonly Memtable[],
-  tree: Tree,
+  tree: LsmTree,
   isCounted: IsCounted,
 ): number {
   const key = newest!.keyOf(row);
@@ -79,7 +79,7 @@ function addedBy(
 }
 
 /** Determines the effect of every memtable row on the counts. @param memtables newest first */
-export function* settleCounts(memtables: readonly Memtable[], tree: Tree, isCounted: IsCounted): Job {
+export function* countMemtableRows(memtables: readonly Memtable[], tree: LsmTree, isCounted: IsCounted): Job {
   for (const [i, memtable] of memtables.entries()) {
     if (memtable.uncounted === 0) continue;
     const tables = memtables.slice(i);
@@ -87,7 +87,7 @@ export function* settleCounts(memtables: readonly Memtable[], tree: Tree, isCoun
     for (let row = 0; row < memtable.size; row++) {
       if (memtable.isCounted(row)) continue;
       const reads = tree.fileReads;
-      memtable.settle(row, addedBy(row, tables, tree, isCounted));
+      memtable.setCountDelta(row, countDeltaOf(row, tables, tree, isCounted));
       cost += 4 + (tree.fileReads - reads) * READ_COST;
       if (cost < 50) continue;
       yield cost;

@@ -1,20 +1,20 @@
 /** Writes a sorted run, splitting it into SSTables. */
 
 import type { ByteString } from '../base/bytes.ts';
-import type { FileMaker } from './file-output.ts';
+import type { OutputFiles } from './file-output.ts';
 import type { Job } from './job.ts';
-import type { TableInfo } from './sstable.ts';
-import type { ValuePlace } from './sstable-row.ts';
-import { TableWriter } from './sstable-writer.ts';
+import type { SSTableInfo } from './sstable.ts';
+import type { ValuePointer } from './sstable-row.ts';
+import { SSTableWriter } from './sstable-writer.ts';
 
 export class RunWriter {
-  readonly #files: FileMaker;
+  readonly #files: OutputFiles;
   readonly #tableBytes: number;
-  readonly #tables: TableInfo[] = [];
-  #writer: TableWriter | undefined;
+  readonly #tables: SSTableInfo[] = [];
+  #writer: SSTableWriter | undefined;
 
   /** @param tableBytes the target size of an SSTable */
-  constructor(files: FileMaker, tableBytes: number) {
+  constructor(files: OutputFiles, tableBytes: number) {
     this.#files = files;
     this.#tableBytes = tableBytes;
   }
@@ -23,11 +23,11 @@ export class RunWriter {
   add(
     key: ByteString,
     value: Uint8Array | undefined,
-    place: ValuePlace | undefined,
+    pointer: ValuePointer | undefined,
     counted: number,
   ): number {
-    this.#writer ??= new TableWriter(this.#files);
-    return this.#writer.add(key, value, place, counted);
+    this.#writer ??= new SSTableWriter(this.#files);
+    return this.#writer.add(key, value, pointer, counted);
   }
 
   /** Writes out buffered data, and ends the SSTable if it is full. */
@@ -38,7 +38,7 @@ export class RunWriter {
   }
 
   /** Completes the run and fsyncs its SSTables. */
-  *finish(): Job<readonly TableInfo[]> {
+  *finish(): Job<readonly SSTableInfo[]> {
     yield* this.#endTable();
     return this.#tables;
   }

@@ -8,19 +8,19 @@ import { murmur3 } from '../base/murmur3.ts';
 import type { Cursor, Direction } from './cursor.ts';
 import type { RunInfo } from './manifest.ts';
 import { countUpTo } from './ordered-keys.ts';
-import { PassingBlock } from './passing-block.ts';
-import type { Table } from './sstable.ts';
-import { BLOCK_EMPTY, rowCountOf, rowStart, rowsBelow, TableRow } from './sstable-row.ts';
+import { ScratchBlock } from './passing-block.ts';
+import type { SSTable } from './sstable.ts';
+import { BLOCK_EMPTY, rowCountOf, rowStart, rowsBelow, SSTableRow } from './sstable-row.ts';
 
-export class Run {
-  readonly tables: readonly Table[];
+export class SortedRun {
+  readonly tables: readonly SSTable[];
   readonly from: ByteString;
-  readonly #firsts: readonly ByteString[];
+  readonly #firstKeys: readonly ByteString[];
 
-  constructor(tables: readonly Table[], from: ByteString = '') {
+  constructor(tables: readonly SSTable[], from: ByteString = '') {
     this.tables = tables;
     this.from = from;
-    this.#firsts = tables.map((table) => table.first);
+    this.#firstKeys = tables.map((table) => table.firstKey);
   }
 
   get bytes(): number {
@@ -31,26 +31,26 @@ export class Run {
     return { from: this.from, tables: this.tables.map(({ info }) => info) };
   }
 
-  find(key: ByteString, hash: number, passing?: PassingBlock): TableRow | undefined {
+  find(key: ByteString, hash: number, scratch?: ScratchBlock): SSTableRow | undefined {
     if (key < this.from) return undefined;
-    return this.tables[countUpTo(this.#firsts, key) - 1]?.find(key, hash, passing);
+    return this.tables[countUpTo(this.#firstKeys, key) - 1]?.find(key, hash, scratch);
   }
 
   /** Returns this run restricted to keys from `from` on, without the tables that end earlier. */
-  after(from: ByteString): Run {
-    return new Run(this.tables.slice(this.tableOf(from)), from);
+  after(from: ByteString): SortedRun {
+    return new SortedRun(this.tables.slice(this.tableOf(from)), from);
   }
 
   tableOf(key: ByteString): number {
-    return Math.max(0, countUpTo(this.#firsts, key) - 1);
+    return Math.max(0, countUpTo(this.#firstKeys, key) - 1);
   }
 
   /**
    * Returns a cursor at the first key at or above `from`, or going `backward`, at the last key below it.
    * @param bypassCache do not cache blocks; a row is then valid only until the cursor advances
    */
-  cursor(from: ByteString, direction: Direction, isPassing = false): RunCursor {
-    return new RunCursor(this, from, direction, isPassing);
+  cursor(from: ByteString, direction: Direction, bypassCache = false): RunCursor {
+    return new RunCursor(this, from, direction, bypassCache);
   }
 }
 
@@ -59,8 +59,11 @@ export class Run {
  * until the next lookup.
  * @param runs newest first
  */
-export function finderOf(runs: readonly Run[], store: number): (key: ByteString) => TableRow | undefined {
-  const blocks = runs.map(() => new PassingBlock());
+export function sequentialFinder(
+  runs: readonly SortedRun[],
+  store: number,
+): (key: ByteString) => SSTableRow | undefined {
+  const blocks = runs.map(() => new ScratchBlock());
   return (key) => {
     const hash = murmur3(key, store);
     for (let i = 0; i < runs.length; i++) {
@@ -73,20 +76,20 @@ export function finderOf(runs: readonly Run[], store: number): (key: ByteString)
 
 export class RunCursor implements Cursor {
   key: ByteString | undefined;
-  #row: TableRow | undefined;
-  readonly #run: Run;
+  #row: SSTableRow | undefined;
+  readonly #run: SortedRun;
   readonly #isForward: boolean;
-  readonly #passing: PassingBlock | undefined;
+  readonly #scratch: ScratchBlock | undefined;
   #table: number;
   #block: number;
   #rows: Uint8Array = BLOCK_EMPTY;
   #count = 0;
   #at = 0;
 
-  constructor(run: Run, from: ByteString, direction: Direction, isPassing: boolean) {
+  constructor(run: SortedRun, from: ByteString, direction: Direction, bypassCache: boolean) {
     this.#run = run;
     this.#isForward = direction === 'forward';
-    this.#passing = isPassing ? new PassingBlock() : undefined;
+    this.#scratch = bypassCache ? new ScratchBlock() : undefined;
     const start = this.#isForward && from < run.from ? run.from : from;
     this.#table = run.tableOf(start);
     this.#block = run.tables[this.#table]?.blockOf(start) ?? 0;
@@ -97,7 +100,7 @@ export class RunCursor implements Cursor {
   }
 
   /** The current row. */
-  get row(): TableRow {
+  get row(): SSTableRow {
     return this.#row!;
   }
 
@@ -107,7 +110,7 @@ export class RunCursor implements Cursor {
   }
 
   #load(): void {
-    this.#rows = this.#run.tables[this.#table]?.block(this.#block, this.#passing) ?? BLOCK_EMPTY;
+    this.#rows = this.#run.tables[this.#table]?.block(this.#block, this.#scratch) ?? BLOCK_EMPTY;
     this.#count = rowCountOf(this.#rows);
   }
 
@@ -119,7 +122,7 @@ export class RunCursor implements Cursor {
       }
       this.#at = this.#isForward ? 0 : this.#count - 1;
     }
-    this.#row = new TableRow(this.#rows, rowStart(this.#rows, this.#count, this.#at));
+    this.#row = new SSTableRow(this.#rows, rowStart(this.#rows, this.#count, this.#at));
     const { key } = this.#row;
     this.key = key < this.#run.from ? undefined : key;
   }

@@ -26,7 +26,7 @@ export const ROW_FLAG = {
 } as const;
 
 /** The location of a separated value. */
-export interface ValuePlace {
+export interface ValuePointer {
   readonly file: number;
   readonly at: number;
   /** The value's CRC-32, or its offset in the uncompressed block. */
@@ -36,13 +36,13 @@ export interface ValuePlace {
 }
 
 /** The target block size. A block ends with the row that reaches it. */
-export const TABLE_BLOCK_BYTES = 4096;
+export const SSTABLE_BLOCK_BYTES = 4096;
 
-const headBytes = 9;
-const apartBytes = 12;
+const rowHeaderBytes = 9;
+const pointerBytes = 12;
 
 /** A view of a row in a block. */
-export class TableRow {
+export class SSTableRow {
   readonly block: Uint8Array;
   readonly start: number;
   readonly flags: number;
@@ -57,7 +57,7 @@ export class TableRow {
     return (this.flags & ROW_FLAG.deleted) !== 0;
   }
 
-  get isApart(): boolean {
+  get isSeparated(): boolean {
     return (this.flags & ROW_FLAG.separated) !== 0;
   }
 
@@ -82,17 +82,19 @@ export class TableRow {
   /** The row's end offset in its block. */
   get end(): number {
     return (
-      keyAt(this.block, this.start) + this.keyLength + (this.isApart ? VALUE_HEAD_BYTES : this.valueLength)
+      keyAt(this.block, this.start) +
+      this.keyLength +
+      (this.isSeparated ? VALUE_HEAD_BYTES : this.valueLength)
     );
   }
 
   /** The inlined value, or the first bytes of a separated one. */
-  get valueBeside(): Uint8Array {
+  get inlineValue(): Uint8Array {
     const at = keyAt(this.block, this.start) + this.keyLength;
-    return this.block.subarray(at, at + (this.isApart ? VALUE_HEAD_BYTES : this.valueLength));
+    return this.block.subarray(at, at + (this.isSeparated ? VALUE_HEAD_BYTES : this.valueLength));
   }
 
-  get place(): ValuePlace {
+  get pointer(): ValuePointer {
     const { block, start, flags } = this;
     return {
       file: readU32(block, start + 9),
@@ -105,8 +107,8 @@ export class TableRow {
 
 function keyAt(block: Uint8Array, start: number): number {
   const flags = block[start]!;
-  if ((flags & ROW_FLAG.separated) === 0) return start + headBytes;
-  return start + headBytes + apartBytes + ((flags & ROW_FLAG.inBlock) === 0 ? 0 : 4);
+  if ((flags & ROW_FLAG.separated) === 0) return start + rowHeaderBytes;
+  return start + rowHeaderBytes + pointerBytes + ((flags & ROW_FLAG.inBlock) === 0 ? 0 : 4);
 }
 
 /** Encodes a row. @param pointer the location of its value, if separated */
@@ -114,24 +116,24 @@ export function writeRow(
   out: ByteWriter,
   key: ByteString,
   value: Uint8Array | undefined,
-  place: ValuePlace | undefined,
+  pointer: ValuePointer | undefined,
   counted: number,
 ): void {
   const flags = counted === 0 ? 0 : ROW_FLAG.counted;
   if (value === undefined) out.u8(ROW_FLAG.deleted);
-  else if (place === undefined) out.u8(flags);
-  else out.u8(flags | ROW_FLAG.separated | (place.frameBytes === 0 ? 0 : ROW_FLAG.inBlock));
+  else if (pointer === undefined) out.u8(flags);
+  else out.u8(flags | ROW_FLAG.separated | (pointer.frameBytes === 0 ? 0 : ROW_FLAG.inBlock));
   out.u32(key.length);
   out.u32(value?.length ?? 0);
-  if (place !== undefined) {
-    out.u32(place.file);
-    out.u32(place.at);
-    out.u32(place.check);
-    if (place.frameBytes !== 0) out.u32(place.frameBytes);
+  if (pointer !== undefined) {
+    out.u32(pointer.file);
+    out.u32(pointer.at);
+    out.u32(pointer.check);
+    if (pointer.frameBytes !== 0) out.u32(pointer.frameBytes);
   }
   out.rawText(key);
   if (value === undefined) return;
-  if (place === undefined) out.raw(value);
+  if (pointer === undefined) out.raw(value);
   else {
     out.reserve(VALUE_HEAD_BYTES);
     for (let i = 0; i < VALUE_HEAD_BYTES; i++) out.bytes[out.length++] = value[i]!;

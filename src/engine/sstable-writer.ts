@@ -3,24 +3,24 @@
 import { type ByteString, ByteWriter } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import { emptyFilter, fillFilter } from './bloom-filter.ts';
-import { type FileMaker, FileOutput } from './file-output.ts';
+import { FileOutput, type OutputFiles } from './file-output.ts';
 import { FRAME_KIND } from './frame.ts';
 import type { Job } from './job.ts';
-import type { BlockIndex, TableInfo } from './sstable.ts';
-import { TABLE_BLOCK_BYTES, type TableRow, type ValuePlace, writeRow } from './sstable-row.ts';
+import type { BlockIndex, SSTableInfo } from './sstable.ts';
+import { SSTABLE_BLOCK_BYTES, type SSTableRow, type ValuePointer, writeRow } from './sstable-row.ts';
 
 /** Hashes added to the Bloom filter per job step. */
-const hashesEach = 4000;
+const hashesPerYield = 4000;
 
-export class TableWriter {
+export class SSTableWriter {
   readonly #store: number;
   readonly #output: FileOutput;
-  readonly #block = new ByteWriter(2 * TABLE_BLOCK_BYTES);
+  readonly #block = new ByteWriter(2 * SSTABLE_BLOCK_BYTES);
   readonly #starts: number[] = [];
-  readonly #index: BlockIndex = { firsts: [], ats: [], bytes: [] };
+  readonly #index: BlockIndex = { firstKeys: [], offsets: [], bytes: [] };
   readonly #hashes: number[] = [];
 
-  constructor(files: FileMaker) {
+  constructor(files: OutputFiles) {
     this.#store = files.store;
     this.#output = new FileOutput(files, 'keys');
   }
@@ -38,17 +38,17 @@ export class TableWriter {
   add(
     key: ByteString,
     value: Uint8Array | undefined,
-    place: ValuePlace | undefined,
+    pointer: ValuePointer | undefined,
     counted: number,
   ): number {
     this.#begin(key);
     const start = this.#block.length;
-    writeRow(this.#block, key, value, place, counted);
+    writeRow(this.#block, key, value, pointer, counted);
     return this.#end(start);
   }
 
   /** Copies an encoded row from another SSTable. */
-  copy(key: ByteString, { block, start, end }: TableRow): void {
+  copy(key: ByteString, { block, start, end }: SSTableRow): void {
     this.#begin(key);
     const out = this.#block;
     const length = end - start;
@@ -65,13 +65,13 @@ export class TableWriter {
   }
 
   /** Writes the index and the filter, and fsyncs the file, but not the directory. */
-  *finish(): Job<TableInfo> {
+  *finish(): Job<SSTableInfo> {
     this.#endBlock();
     const output = this.#output;
-    const indexAt = output.size;
-    const index = new ByteWriter(this.#index.ats.length * 64);
-    for (const [i, first] of this.#index.firsts.entries()) {
-      index.u32(this.#index.ats[i]!);
+    const indexOffset = output.size;
+    const index = new ByteWriter(this.#index.offsets.length * 64);
+    for (const [i, first] of this.#index.firstKeys.entries()) {
+      index.u32(this.#index.offsets[i]!);
       index.u32(this.#index.bytes[i]!);
       index.u32(first.length);
       index.rawText(first);
@@ -79,19 +79,19 @@ export class TableWriter {
     output.add(FRAME_KIND.index, this.rowCount, index.view());
     yield 50;
     const filter = emptyFilter(this.rowCount);
-    for (let at = 0; at < this.rowCount; at += hashesEach) {
-      fillFilter(filter, this.#hashes, at, Math.min(this.rowCount, at + hashesEach));
-      yield hashesEach / 20;
+    for (let at = 0; at < this.rowCount; at += hashesPerYield) {
+      fillFilter(filter, this.#hashes, at, Math.min(this.rowCount, at + hashesPerYield));
+      yield hashesPerYield / 20;
     }
     output.add(FRAME_KIND.filter, 0, filter);
     yield 50;
     yield* output.finish();
-    return { number: output.number, bytes: output.size, indexAt };
+    return { number: output.number, bytes: output.size, indexOffset };
   }
 
   #begin(key: ByteString): void {
-    if (this.#block.length >= TABLE_BLOCK_BYTES) this.#endBlock();
-    if (this.#block.length === 0) this.#index.firsts.push(key);
+    if (this.#block.length >= SSTABLE_BLOCK_BYTES) this.#endBlock();
+    if (this.#block.length === 0) this.#index.firstKeys.push(key);
     this.#hashes.push(murmur3(key, this.#store));
   }
 
@@ -106,7 +106,7 @@ export class TableWriter {
     for (const start of this.#starts) block.u16(start);
     block.u16(this.#starts.length);
     const { at, bytes } = this.#output.add(FRAME_KIND.block, this.#starts.length, block.view());
-    this.#index.ats.push(at);
+    this.#index.offsets.push(at);
     this.#index.bytes.push(bytes);
     this.#starts.length = 0;
     block.clear();

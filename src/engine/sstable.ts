@@ -8,27 +8,27 @@
 import { ByteReader, type ByteString, byteString } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
-import { filterOf, mayHold } from './bloom-filter.ts';
+import { buildFilter, mayContain } from './bloom-filter.ts';
 import { type Cache, cacheBaseOfFile } from './cache.ts';
 import { fileName } from './file-output.ts';
-import { FRAME_KIND, FrameWalk, readFrame, saltOf } from './frame.ts';
+import { FRAME_KIND, FrameScanner, readFrame, saltOf } from './frame.ts';
 import { countUpTo } from './ordered-keys.ts';
-import type { PassingBlock } from './passing-block.ts';
-import { BLOCK_EMPTY, compareKey, rowCountOf, rowStart, rowsBelow, TableRow } from './sstable-row.ts';
+import type { ScratchBlock } from './passing-block.ts';
+import { BLOCK_EMPTY, compareKey, rowCountOf, rowStart, rowsBelow, SSTableRow } from './sstable-row.ts';
 
 /** An SSTable's entry in the manifest. */
-export interface TableInfo {
+export interface SSTableInfo {
   readonly number: number;
   readonly bytes: number;
   /** The offset of the index, which follows the data blocks. */
-  readonly indexAt: number;
+  readonly indexOffset: number;
 }
 
 /** A table number and a block offset. */
 export type DamagedBlock = readonly [number, number];
 
 /** The services that an SSTable needs from its store. */
-export interface TableHost {
+export interface SSTableHost {
   readonly store: number;
   /** The block cache. */
   readonly blocks: Cache<number, Uint8Array>;
@@ -39,31 +39,31 @@ export interface TableHost {
    * @param at the block's offset; undefined if it was skipped while rebuilding the index
    * @param isNew the damage was not known before
    */
-  damageMet(table: Table, at: number | undefined, isNews: boolean): void;
+  reportDamage(table: SSTable, at: number | undefined, isNew: boolean): void;
 }
 
 /** The first key, offset and size of each data block. */
 export interface BlockIndex {
-  readonly firsts: ByteString[];
-  readonly ats: number[];
+  readonly firstKeys: ByteString[];
+  readonly offsets: number[];
   readonly bytes: number[];
 }
 
-export class Table {
-  readonly info: TableInfo;
+export class SSTable {
+  readonly info: SSTableInfo;
   readonly file: DiskFile;
   /** The offsets of damaged blocks. */
   readonly damaged: Set<number> = new Set();
   /** True if the index was rebuilt and damaged blocks were skipped. */
   hasGaps = false;
-  readonly #host: TableHost;
+  readonly #host: SSTableHost;
   readonly #salt: number;
   readonly #blocks: BlockIndex;
   readonly #filter: Uint8Array;
   readonly #cacheBase = cacheBaseOfFile();
   #blockLast = 0;
 
-  constructor(host: TableHost, info: TableInfo, file: DiskFile, blocks: BlockIndex, filter: Uint8Array) {
+  constructor(host: SSTableHost, info: SSTableInfo, file: DiskFile, blocks: BlockIndex, filter: Uint8Array) {
     this.info = info;
     this.file = file;
     this.#host = host;
@@ -73,119 +73,119 @@ export class Table {
   }
 
   /** Opens an existing SSTable. @throws CodedError if it cannot be opened or read at all */
-  static open(disk: Disk, host: TableHost, info: TableInfo): Table {
+  static open(disk: Disk, host: SSTableHost, info: SSTableInfo): SSTable {
     const file = disk.open(fileName('keys', info.number));
-    const walk = new FrameWalk(file, saltOf(host.store, info.number), info.indexAt, info.bytes);
-    const index = walk.next();
-    const blocks = index?.kind === FRAME_KIND.index ? indexOf(new ByteReader(index.payload)) : undefined;
-    const last = blocks === undefined ? undefined : walk.next();
+    const scanner = new FrameScanner(file, saltOf(host.store, info.number), info.indexOffset, info.bytes);
+    const index = scanner.next();
+    const blocks = index?.kind === FRAME_KIND.index ? decodeIndex(new ByteReader(index.payload)) : undefined;
+    const last = blocks === undefined ? undefined : scanner.next();
     if (blocks !== undefined && last?.kind === FRAME_KIND.filter) {
-      return new Table(host, info, file, blocks, last.payload.slice());
+      return new SSTable(host, info, file, blocks, last.payload.slice());
     }
-    const found = indexAnew(file, host.store, info);
-    const table = new Table(host, info, file, found.blocks, found.filter);
-    if (found.isDamaged) table.damageMet(undefined);
+    const found = rebuildIndex(file, host.store, info);
+    const table = new SSTable(host, info, file, found.blocks, found.filter);
+    if (found.isDamaged) table.reportDamage(undefined);
     return table;
   }
 
-  get first(): ByteString {
-    return this.#blocks.firsts[0] ?? '';
+  get firstKey(): ByteString {
+    return this.#blocks.firstKeys[0] ?? '';
   }
 
   /** Approximate memory use of index and filter. */
   get bytesMemory(): number {
-    return this.#filter.length + this.#blocks.ats.length * 80;
+    return this.#filter.length + this.#blocks.offsets.length * 80;
   }
 
   get blockCount(): number {
-    return this.#blocks.ats.length;
+    return this.#blocks.offsets.length;
   }
 
   /** Looks up a key. @param scratch see `block` */
-  find(key: ByteString, hash: number, passing?: PassingBlock): TableRow | undefined {
-    if (!mayHold(this.#filter, hash)) return undefined;
+  find(key: ByteString, hash: number, scratch?: ScratchBlock): SSTableRow | undefined {
+    if (!mayContain(this.#filter, hash)) return undefined;
     const index = this.blockOf(key);
-    const block = this.block(index, passing);
+    const block = this.block(index, scratch);
     const count = rowCountOf(block);
     const at = rowsBelow(block, key);
     if (at === count) return undefined;
     const start = rowStart(block, count, at);
-    return compareKey(block, start, key) === 0 ? new TableRow(block, start) : undefined;
+    return compareKey(block, start, key) === 0 ? new SSTableRow(block, start) : undefined;
   }
 
   /**
    * Returns a data block, which is empty if damaged.
    * @param scratch a buffer to use instead of the block cache; the block is then valid until its next use
    */
-  block(index: number, passing?: PassingBlock): Uint8Array {
-    const at = this.#blocks.ats[index]!;
-    const name = this.#cacheBase + index;
+  block(index: number, scratch?: ScratchBlock): Uint8Array {
+    const at = this.#blocks.offsets[index]!;
+    const cacheKey = this.#cacheBase + index;
     // Even if the block is still cached: the worker could not read its rows, so the accounting omits them.
-    if (this.damaged.has(at)) return this.damageMet(at);
-    const kept = this.#host.blocks.get(name);
-    if (kept !== undefined) return kept;
-    if (passing?.name === name) return passing.block;
+    if (this.damaged.has(at)) return this.reportDamage(at);
+    const cached = this.#host.blocks.get(cacheKey);
+    if (cached !== undefined) return cached;
+    if (scratch?.cacheKey === cacheKey) return scratch.block;
     this.#host.fileReads++;
     const bytes = this.#blocks.bytes[index]!;
-    const into = passing?.takes(name) === true ? passing : undefined;
-    const frame = readFrame(this.file, at, bytes, this.#salt, into?.memory(bytes));
-    if (frame?.kind !== FRAME_KIND.block) return this.damageMet(at);
-    if (into === undefined) this.#host.blocks.put(name, frame.payload, frame.payload.length);
-    else into.hold(name, frame.payload);
+    const into = scratch?.bypassesCache(cacheKey) === true ? scratch : undefined;
+    const frame = readFrame(this.file, at, bytes, this.#salt, into?.allocate(bytes));
+    if (frame?.kind !== FRAME_KIND.block) return this.reportDamage(at);
+    if (into === undefined) this.#host.blocks.put(cacheKey, frame.payload, frame.payload.length);
+    else into.hold(cacheKey, frame.payload);
     return frame.payload;
   }
 
   /** Marks a block as damaged and notifies the host. Returns an empty block to use in its place. */
-  damageMet(at: number | undefined): Uint8Array {
+  reportDamage(at: number | undefined): Uint8Array {
     const isKnown = at === undefined ? this.hasGaps : this.damaged.has(at);
     if (at === undefined) this.hasGaps = true;
     else this.damaged.add(at);
-    this.#host.damageMet(this, at, !isKnown);
+    this.#host.reportDamage(this, at, !isKnown);
     return BLOCK_EMPTY;
   }
 
   /** Returns the index of the only block that can contain `key`. */
   blockOf(key: ByteString): number {
-    const { firsts } = this.#blocks;
+    const { firstKeys } = this.#blocks;
     // Jobs look up keys in order, so try the previous block first.
     const last = this.#blockLast;
-    const next = firsts[last + 1];
-    if (firsts[last]! <= key && (next === undefined || key < next)) return last;
-    this.#blockLast = Math.max(0, countUpTo(firsts, key) - 1);
+    const next = firstKeys[last + 1];
+    if (firstKeys[last]! <= key && (next === undefined || key < next)) return last;
+    this.#blockLast = Math.max(0, countUpTo(firstKeys, key) - 1);
     return this.#blockLast;
   }
 }
 
-function indexOf(reader: ByteReader): BlockIndex {
-  const blocks: BlockIndex = { firsts: [], ats: [], bytes: [] };
+function decodeIndex(reader: ByteReader): BlockIndex {
+  const blocks: BlockIndex = { firstKeys: [], offsets: [], bytes: [] };
   while (reader.remaining > 0) {
-    blocks.ats.push(reader.u32());
+    blocks.offsets.push(reader.u32());
     blocks.bytes.push(reader.u32());
     const length = reader.u32();
-    blocks.firsts.push(byteString(reader.raw(length)));
+    blocks.firstKeys.push(byteString(reader.raw(length)));
   }
   return blocks;
 }
 
 /** Rebuilds the index and the filter from the intact data blocks. */
-function indexAnew(
+function rebuildIndex(
   file: DiskFile,
   store: number,
-  info: TableInfo,
+  info: SSTableInfo,
 ): { blocks: BlockIndex; filter: Uint8Array; isDamaged: boolean } {
-  const blocks: BlockIndex = { firsts: [], ats: [], bytes: [] };
+  const blocks: BlockIndex = { firstKeys: [], offsets: [], bytes: [] };
   const hashes: number[] = [];
-  const walk = new FrameWalk(file, saltOf(store, info.number), 0, info.indexAt);
-  for (let frame = walk.next(); frame !== undefined; frame = walk.next()) {
+  const scanner = new FrameScanner(file, saltOf(store, info.number), 0, info.indexOffset);
+  for (let frame = scanner.next(); frame !== undefined; frame = scanner.next()) {
     const count = rowCountOf(frame.payload);
     for (let i = 0; i < count; i++) {
-      const { key } = new TableRow(frame.payload, rowStart(frame.payload, count, i));
-      if (i === 0) blocks.firsts.push(key);
+      const { key } = new SSTableRow(frame.payload, rowStart(frame.payload, count, i));
+      if (i === 0) blocks.firstKeys.push(key);
       hashes.push(murmur3(key, store));
     }
-    blocks.ats.push(frame.at);
+    blocks.offsets.push(frame.at);
     blocks.bytes.push(frame.end - frame.at);
   }
-  const isDamaged = walk.gaps > 0 || walk.end < info.indexAt;
-  return { blocks, filter: filterOf(hashes), isDamaged };
+  const isDamaged = scanner.gaps > 0 || scanner.end < info.indexOffset;
+  return { blocks, filter: buildFilter(hashes), isDamaged };
 }

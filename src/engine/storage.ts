@@ -10,7 +10,7 @@
 import { assert } from '../base/assert.ts';
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import type { KeyWords } from '../base/key-words.ts';
+import type { PackedKey } from '../base/key-words.ts';
 import { Slab } from '../base/slab.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { Log } from '../ports/log.ts';
@@ -21,26 +21,32 @@ import type {
   RowCount,
   Storage,
   StorageEntry,
-  StorageFigures,
+  StorageStats,
   StorageWrite,
 } from '../ports/storage.ts';
-import { largeLogs, nextCleaning, nextMerge, runsMax, spaceTargets } from './compaction-policy.ts';
+import {
+  largeStoreWalFiles,
+  pickCompaction,
+  pickSpaceReclamation,
+  runsMax,
+  spaceTargets,
+} from './compaction-policy.ts';
 import type { Direction } from './cursor.ts';
 import { Dispatcher } from './dispatcher.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, JobRunner } from './job.ts';
-import { LOG_ROW_BYTES, type LogEnd } from './log-format.ts';
-import type { Tree } from './lsm-tree.ts';
-import { type LogMemory, Memtable } from './memtable.ts';
+import { WAL_ROW_HEADER_BYTES, type WalEnd } from './log-format.ts';
+import type { LsmTree } from './lsm-tree.ts';
+import { Memtable, type WalBuffer } from './memtable.ts';
 import { readEntries } from './reader.ts';
-import { type LogInMemory, openStore } from './recovery.ts';
+import { openStore, type UnflushedWal } from './recovery.ts';
 import { RowCache } from './row-cache.ts';
-import { countRows, settleCounts } from './row-count.ts';
+import { countMemtableRows, countRows } from './row-count.ts';
 import type { Compression } from './value-file.ts';
 import { LocalWorker } from './worker.ts';
-import type { JobWorker, Work } from './worker-port.ts';
-import { CommitLog } from './write-ahead-log.ts';
-import { Pace } from './write-throttle.ts';
+import type { JobSpec, JobWorker } from './worker-port.ts';
+import { WriteAheadLog } from './write-ahead-log.ts';
+import { WriteThrottle } from './write-throttle.ts';
 
 const mebibyte = 1024 * 1024;
 
@@ -78,11 +84,11 @@ export interface EngineOptions {
 type Done = (error?: CodedError) => void;
 
 /** A key that is written and deleted to probe for free space. */
-const spaceKey: ByteString = '\xff\x00space';
+const spaceProbeKey: ByteString = '\xff\x00space';
 /** Writes stall with more memtables than this, including the active one. */
-const logsMax = 4;
+const memtablesMax = 4;
 /** The job cost that the main thread spends per iteration. */
-const turnCost = 200;
+const jobCostPerIteration = 200;
 
 export class EngineStorage implements Storage {
   /** The engine's name in INFO and in the configuration. */
@@ -92,48 +98,48 @@ export class EngineStorage implements Storage {
   readonly #later: (run: () => void) => void;
   readonly #events: Log;
   readonly #onFail: (failure: string) => void;
-  readonly #logBytes: number;
+  readonly #walBytes: number;
   readonly #queueBytesMax: number;
   readonly #isCounted: IsCounted;
-  readonly #tree: Tree;
-  readonly #log: CommitLog;
+  readonly #tree: LsmTree;
+  readonly #wal: WriteAheadLog;
   readonly #jobs: JobRunner;
   readonly #dispatcher: Dispatcher;
   /** Rows read from the tree lately. */
-  readonly #rows: RowCache;
-  readonly #keys: KeyWords;
+  readonly #rowCache: RowCache;
+  readonly #keys: PackedKey;
   readonly #slab: Slab = new Slab();
   /** The unflushed WAL files with their memtables, newest first. */
-  #logs: LogInMemory[];
+  #unflushed: UnflushedWal[];
   /** The active WAL file. */
-  #current: LogInMemory | undefined;
+  #active: UnflushedWal | undefined;
   /** True until the recovered state is durable. Writes wait meanwhile. */
   #isOpening = true;
-  readonly #tidy: () => Job;
+  readonly #finishRecovery: () => Job;
   #failure: CodedError | undefined;
   #isClosing = false;
   /** The callback of `close`. */
   #onClosed: Done = () => {};
-  #isAwake = false;
+  #isScheduled = false;
   /** A job ran out of disk space, so none starts before the next tick. */
-  #isWithoutSpace = false;
+  #isOutOfSpace = false;
   /** The `storage-full` alarm has been logged and not cleared. */
-  #isFullTold = false;
+  #isFullReported = false;
   /** The loss state has changed since the manifest was last written. */
-  #isNoteDue = false;
-  readonly #pace: Pace;
+  #isManifestDirty = false;
+  readonly #throttle: WriteThrottle;
   /** Rows written since the last tick. */
   #rowsOfTick = 0;
-  #isQuiet = false;
+  #isIdle = false;
   #gets = 0;
   #getsFromFiles = 0;
   #stalls = 0;
-  #isStopped = true;
+  #isStalled = true;
   /**
    * True until the first iteration. Damage found by the node's startup reads is reported through `loss`, and
    * fails no read.
    */
-  #isFirstTurn = true;
+  #isFirstIteration = true;
 
   /**
    * Opens the store, or creates one on an empty disk.
@@ -145,8 +151,8 @@ export class EngineStorage implements Storage {
     this.#later = options.later;
     this.#events = options.log;
     this.#onFail = options.onFail ?? (() => {});
-    this.#logBytes = options.logBytes ?? 32 * mebibyte;
-    this.#pace = new Pace(this.#logBytes);
+    this.#walBytes = options.logBytes ?? 32 * mebibyte;
+    this.#throttle = new WriteThrottle(this.#walBytes);
     this.#queueBytesMax = options.queueBytesMax ?? 64 * mebibyte;
     this.#isCounted = options.isCounted ?? (() => true);
     this.#jobs = new JobRunner(
@@ -161,32 +167,32 @@ export class EngineStorage implements Storage {
       onLoss: () => this.#lossFound(),
     });
     this.#keys = found.keys;
-    this.#rows = new RowCache(rowCacheBytes, found.keys);
+    this.#rowCache = new RowCache(rowCacheBytes, found.keys);
     this.#tree = found.tree;
-    this.#tidy = found.tidy;
+    this.#finishRecovery = found.finishRecovery;
     this.#dispatcher = new Dispatcher({
       tree: found.tree,
       worker: options.worker ?? new LocalWorker({ ...options, isCounted: this.#isCounted }),
-      tableBytes: this.#logBytes / 4,
-      largeBytes: options.largeBytes ?? largeLogs * this.#logBytes,
+      tableBytes: this.#walBytes / 4,
+      largeBytes: options.largeBytes ?? largeStoreWalFiles * this.#walBytes,
       onProgress: (cost, hasMore) => this.#workDone(cost, hasMore),
     });
-    this.#logs = [...found.logs].reverse();
-    this.#log = new CommitLog({
+    this.#unflushed = [...found.logs].reverse();
+    this.#wal = new WriteAheadLog({
       disk,
       store: found.tree.store,
       durable: found.durable,
-      logBytes: this.#logBytes,
+      logBytes: this.#walBytes,
       end: found.end,
       commit: found.commit,
       fileNumber: found.fileNumber,
-      onLog: (number, file, before) => this.#logBegun(number, file, before),
+      onRotate: (number, file, before) => this.#onWalRotated(number, file, before),
       onRows: (rows, memory, at) => this.#apply(rows, memory, at),
       onFail: (error) => this.#fail(error),
       soon: options.soon,
     });
     // A loss found while opening needs no callback: the caller reads `loss`.
-    this.#tree.isLossUntold = false;
+    this.#tree.isLossUnreported = false;
     if (found.isLossNew) this.#lossFound();
     this.#wake();
   }
@@ -197,7 +203,7 @@ export class EngineStorage implements Storage {
 
   lossNoted(): void {
     this.#tree.loss = undefined;
-    this.#isNoteDue = true;
+    this.#isManifestDirty = true;
     this.#wake();
   }
 
@@ -209,29 +215,29 @@ export class EngineStorage implements Storage {
     return this.#get(key, true);
   }
 
-  #get(key: ByteString, isHeadEnough: boolean): Uint8Array | undefined {
+  #get(key: ByteString, headerOnly: boolean): Uint8Array | undefined {
     if (this.#failure !== undefined) throw this.#failure;
     this.#gets++;
-    const kept = this.#rows.get(key);
-    if (kept !== undefined) return kept;
-    for (const { memtable } of this.#logs) {
+    const cached = this.#rowCache.get(key);
+    if (cached !== undefined) return cached;
+    for (const { memtable } of this.#unflushed) {
       const row = memtable.find(key);
       if (row !== undefined) return memtable.valueOf(row);
     }
     const reads = this.#tree.fileReads;
-    const row = this.#undamaged(() => this.#tree.find(key));
+    const row = this.#checkedRead(() => this.#tree.find(key));
     let value: Uint8Array | undefined;
-    if (row?.isDeleted === false) value = isHeadEnough ? row.valueBeside : this.#tree.valueOf(row, true);
+    if (row?.isDeleted === false) value = headerOnly ? row.inlineValue : this.#tree.valueOf(row, true);
     if (this.#tree.fileReads > reads) this.#getsFromFiles++;
-    if (value === undefined || isHeadEnough) return value;
+    if (value === undefined || headerOnly) return value;
     // Copy the value, because the scratch buffer is reused.
-    return this.#rows.offer(key, value) ?? this.#slab.copy(value);
+    return this.#rowCache.offer(key, value) ?? this.#slab.copy(value);
   }
 
   write(batch: readonly StorageWrite[], durability: Durability, done: Done): void {
     assert(!this.#isClosing, 'nothing is written to a closed engine');
     if (this.#failure !== undefined) done(this.#failure);
-    else if (this.#log.bytesWaiting > this.#queueBytesMax) {
+    else if (this.#wal.bytesQueued > this.#queueBytesMax) {
       done(
         new CodedError(
           'overloaded',
@@ -239,7 +245,7 @@ export class EngineStorage implements Storage {
           'too many writes are waiting for the disk; send fewer at a time',
         ),
       );
-    } else this.#log.write(batch, durability, done);
+    } else this.#wal.write(batch, durability, done);
   }
 
   range(
@@ -258,7 +264,7 @@ export class EngineStorage implements Storage {
       done(error, entries);
     };
     // An empty write acts as a barrier behind all earlier batches.
-    if (this.#log.hasWaiting) this.#log.write([], 'interval', read);
+    if (this.#wal.hasQueued) this.#wal.write([], 'interval', read);
     else read();
   }
 
@@ -270,7 +276,7 @@ export class EngineStorage implements Storage {
   readRange(query: RangeQuery, direction: Direction = 'forward'): StorageEntry[] {
     assert(query.limit >= 1 && query.limit <= 10_000, 'a range asks for 1 to 10,000 entries');
     if (this.#failure !== undefined) throw this.#failure;
-    return this.#undamaged(() => readEntries(this.#memtables(), this.#tree, query, direction));
+    return this.#checkedRead(() => readEntries(this.#memtables(), this.#tree, query, direction));
   }
 
   countRows(ranges: readonly number[]): RowCount {
@@ -280,52 +286,54 @@ export class EngineStorage implements Storage {
   /** Call about once a second. Fsyncs the WAL and, if the disk was full, probes for space. */
   tick(): void {
     if (this.#failure !== undefined || this.#isClosing) return;
-    this.#log.tick();
-    this.#lookForSpace();
-    this.#isQuiet = this.#rowsOfTick === 0;
+    this.#wal.tick();
+    this.#probeForSpace();
+    this.#isIdle = this.#rowsOfTick === 0;
     this.#rowsOfTick = 0;
-    this.#isWithoutSpace = false;
+    this.#isOutOfSpace = false;
     this.#wake();
   }
 
-  #lookForSpace(): void {
-    const { bytesRefused } = this.#log;
-    const isFull = bytesRefused > 0;
+  #probeForSpace(): void {
+    const { bytesRejected } = this.#wal;
+    const isFull = bytesRejected > 0;
     if (isFull) {
       // The node may write nothing until it is told that there is space, so the engine has to probe. The
       // probe is exactly as large as the rejected write, or `bytesRejected` would grow with each attempt.
-      const value = new Uint8Array(Math.max(0, bytesRefused - 2 * (LOG_ROW_BYTES + spaceKey.length)));
+      const value = new Uint8Array(
+        Math.max(0, bytesRejected - 2 * (WAL_ROW_HEADER_BYTES + spaceProbeKey.length)),
+      );
       const probe = [
-        { key: spaceKey, value },
-        { key: spaceKey, value: undefined },
+        { key: spaceProbeKey, value },
+        { key: spaceProbeKey, value: undefined },
       ];
-      this.#log.write(probe, 'interval', () => {});
+      this.#wal.write(probe, 'interval', () => {});
     }
-    if (isFull === this.#isFullTold) return;
-    this.#isFullTold = isFull;
+    if (isFull === this.#isFullReported) return;
+    this.#isFullReported = isFull;
     const meaning =
       'the disk is full: writes are rejected and reads continue; free some space, and writes resume automatically';
     if (isFull) this.#events.write('alarm', 'storage-full', { meaning });
     else this.#events.write('info', 'storage-space-recovered');
   }
 
-  figures(): StorageFigures {
+  figures(): StorageStats {
     const { inTables, inValues } = this.#tree.bytesDead;
     return {
       bytesMemory:
-        this.#tree.bytesMemory + this.#rows.bytes + this.#log.bytesWaiting + this.#logBytesInMemory(),
+        this.#tree.bytesMemory + this.#rowCache.bytes + this.#wal.bytesQueued + this.#unflushedBytes(),
       bytesDisk: this.#bytesDisk(),
       evictions: 0,
-      commits: this.#log.commits,
-      syncs: this.#log.syncs,
-      full: this.#log.bytesRefused > 0,
+      commits: this.#wal.commits,
+      syncs: this.#wal.syncs,
+      full: this.#wal.bytesRejected > 0,
       files: {
-        bytesLive: this.#tree.state.liveBytes + this.#logBytesInMemory(),
+        bytesLive: this.#tree.state.liveBytes + this.#unflushedBytes(),
         bytesDead: Math.max(0, Math.round(inTables + inValues)),
         gets: this.#gets,
         getsFromFiles: this.#getsFromFiles,
-        bytesTaken: this.#log.bytesTaken,
-        bytesWritten: this.#log.bytesWritten + this.#dispatcher.bytesWritten,
+        bytesTaken: this.#wal.bytesTaken,
+        bytesWritten: this.#wal.bytesWritten + this.#dispatcher.bytesWritten,
         stalls: this.#stalls,
       },
     };
@@ -342,64 +350,64 @@ export class EngineStorage implements Storage {
   #endWriting(): void {
     this.#jobs.stop();
     this.#dispatcher.stop();
-    this.#log.isHeld = false;
-    this.#log.write([], 'always', (error) => this.#closeFiles(error));
+    this.#wal.isPaused = false;
+    this.#wal.write([], 'always', (error) => this.#closeFiles(error));
   }
 
   #closeFiles(error: CodedError | undefined): void {
     // The callback of an earlier operation may issue another one before `close` completes.
     this.#failure ??= new CodedError('unavailable', 'fail', 'the store is closed');
-    this.#log.close();
+    this.#wal.close();
     this.#tree.close();
-    for (const { file } of this.#logs) file.close();
+    for (const { file } of this.#unflushed) file.close();
     this.#dispatcher.whenStopped(() => this.#onClosed(error));
   }
 
   // ---- writes ----
 
-  #logBegun(log: number, file: DiskFile, before: LogEnd): void {
-    if (this.#current !== undefined) this.#current.end = before;
-    this.#current = { memtable: new Memtable(log, this.#keys), file, end: before };
-    this.#logs.unshift(this.#current);
-    this.#hold();
+  #onWalRotated(log: number, file: DiskFile, before: WalEnd): void {
+    if (this.#active !== undefined) this.#active.end = before;
+    this.#active = { memtable: new Memtable(log, this.#keys), file, end: before };
+    this.#unflushed.unshift(this.#active);
+    this.#updateWriteStall();
     this.#wake();
   }
 
   /** Inserts rows that were just written to the WAL into the memtable. */
-  #apply(rows: readonly StorageWrite[], memory: LogMemory, start: number): void {
-    const { memtable } = this.#current!;
+  #apply(rows: readonly StorageWrite[], memory: WalBuffer, start: number): void {
+    const { memtable } = this.#active!;
     let at = start;
     for (const { key, value } of rows) {
-      this.#rows.delete(key);
-      at += LOG_ROW_BYTES + key.length;
+      this.#rowCache.delete(key);
+      at += WAL_ROW_HEADER_BYTES + key.length;
       memtable.put(key, memory, at, value?.length ?? -1);
       at += value?.length ?? 0;
     }
     this.#rowsOfTick += rows.length;
-    this.#isQuiet = false;
-    const logs = this.#logs.length - 1 + this.#log.fullShare;
-    const backlog = { logs, runs: this.#tree.state.runs.length, fullness: this.#fullness() };
-    this.#pace.written(rows.length, at - start, backlog);
-    if (!this.#pace.isBehind || this.#isClosing) return;
-    this.#log.isHeld = true;
+    this.#isIdle = false;
+    const logs = this.#unflushed.length - 1 + this.#wal.fillRatio;
+    const backlog = { logs, runs: this.#tree.state.runs.length, fullness: this.#spacePressure() };
+    this.#throttle.recordWrite(rows.length, at - start, backlog);
+    if (!this.#throttle.shouldThrottle || this.#isClosing) return;
+    this.#wal.isPaused = true;
     this.#wake();
   }
 
   /** Stalls writes while there are too many memtables, or too much garbage that can be reclaimed. */
-  #hold(): void {
-    const isTooMuch = this.#fullness() > 1 && this.#cleaning() !== undefined;
-    const mustWait = this.#logs.length > logsMax || isTooMuch;
-    const isStopped = this.#isOpening || (mustWait && !this.#isWithoutSpace && !this.#isClosing);
-    if (isStopped && !this.#isStopped) this.#stalls++;
-    this.#isStopped = isStopped;
-    this.#log.isHeld = isStopped || (this.#pace.isBehind && !this.#isClosing);
-    this.#log.proceed();
+  #updateWriteStall(): void {
+    const hasTooMuchGarbage = this.#spacePressure() > 1 && this.#reclamationDue() !== undefined;
+    const mustWait = this.#unflushed.length > memtablesMax || hasTooMuchGarbage;
+    const isStalled = this.#isOpening || (mustWait && !this.#isOutOfSpace && !this.#isClosing);
+    if (isStalled && !this.#isStalled) this.#stalls++;
+    this.#isStalled = isStalled;
+    this.#wal.isPaused = isStalled || (this.#throttle.shouldThrottle && !this.#isClosing);
+    this.#wal.drainQueue();
   }
 
   /** Returns the space pressure: 0 where value-log GC starts, 1 where writes stall. */
-  #fullness(): number {
-    const { clean: from, wait: to } = spaceTargets(this.#tree.state.liveBytes, this.#logBytes);
-    return (this.#bytesDisk() - this.#tree.bytesTwice - from) / (to - from);
+  #spacePressure(): number {
+    const { gcStart: from, stall: to } = spaceTargets(this.#tree.state.liveBytes, this.#walBytes);
+    return (this.#bytesDisk() - this.#tree.bytesTransient - from) / (to - from);
   }
 
   #fail(error: CodedError): void {
@@ -413,30 +421,30 @@ export class EngineStorage implements Storage {
     this.#events.write('alarm', 'storage-failed', { error: error.message });
     this.#jobs.stop();
     this.#dispatcher.stop();
-    this.#log.fail(this.#failure);
+    this.#wal.fail(this.#failure);
     this.#onFail(error.message);
   }
 
   // ---- damage ----
 
   #lossFound(): void {
-    this.#isNoteDue = true;
+    this.#isManifestDirty = true;
     this.#wake();
   }
 
   /** Runs a read, and throws if it hit damage that has not been reported to the node yet. */
-  #undamaged<T>(read: () => T): T {
-    const before = this.#tree.damageMetCount;
+  #checkedRead<T>(read: () => T): T {
+    const before = this.#tree.damagedReadCount;
     const answer = read();
-    if (this.#tree.damageMetCount === before || this.#isFirstTurn) return answer;
+    if (this.#tree.damagedReadCount === before || this.#isFirstIteration) return answer;
     throw new CodedError('corrupt', 'none', `${this.#tree.loss}; ask again to read the remaining data`);
   }
 
-  #tellLoss(): void {
-    if (!this.#tree.isLossUntold) return;
-    this.#tree.isLossUntold = false;
+  #reportLoss(): void {
+    if (!this.#tree.isLossUnreported) return;
+    this.#tree.isLossUnreported = false;
     // `get` must not return rows that range reads no longer see, because the node's counts rely on both.
-    this.#rows.clear();
+    this.#rowCache.clear();
     this.#events.write('alarm', 'storage-loss-found', { loss: this.#tree.loss });
     this.onReopened?.();
   }
@@ -444,65 +452,65 @@ export class EngineStorage implements Storage {
   // ---- background jobs ----
 
   #wake(): void {
-    if (this.#isAwake || (this.#isClosing && !this.#isOpening)) return;
-    this.#isAwake = true;
+    if (this.#isScheduled || (this.#isClosing && !this.#isOpening)) return;
+    this.#isScheduled = true;
     this.#later(() => {
-      this.#isAwake = false;
-      this.#isFirstTurn = false;
+      this.#isScheduled = false;
+      this.#isFirstIteration = false;
       if (this.#failure !== undefined) return;
-      this.#tellLoss();
-      this.#pace.turn();
-      if (this.#jobs.step(turnCost).hasMore) this.#wake();
-      if (!this.#isOpening && this.#log.isHeld) this.#hold();
+      this.#reportLoss();
+      this.#throttle.startIteration();
+      if (this.#jobs.step(jobCostPerIteration).hasMore) this.#wake();
+      if (!this.#isOpening && this.#wal.isPaused) this.#updateWriteStall();
     });
   }
 
   #workDone(cost: number, hasMore: boolean): void {
-    this.#pace.done(cost, hasMore);
-    if (this.#log.isHeld) this.#hold();
+    this.#throttle.recordProgress(cost, hasMore);
+    if (this.#wal.isPaused) this.#updateWriteStall();
   }
 
   #nextJob(): Job | undefined {
     if (this.#isClosing && !this.#isOpening) return undefined;
-    if (this.#dispatcher.hasUnfinished) return this.#dispatcher.discard();
-    if (this.#isWithoutSpace) return undefined;
-    this.#hold();
+    if (this.#dispatcher.hasUninstalledFiles) return this.#dispatcher.discard();
+    if (this.#isOutOfSpace) return undefined;
+    this.#updateWriteStall();
     if (this.#isOpening) return this.#endOpening();
-    if (this.#isNoteDue) {
-      this.#isNoteDue = false;
+    if (this.#isManifestDirty) {
+      this.#isManifestDirty = false;
       return this.#tree.install(this.#tree.info);
     }
-    const oldest = this.#logs.at(-1);
-    if (oldest !== undefined && oldest !== this.#current) return this.#flush(oldest);
+    const oldest = this.#unflushed.at(-1);
+    if (oldest !== undefined && oldest !== this.#active) return this.#flush(oldest);
     const { runs } = this.#tree.state;
-    const work = runs.length > runsMax ? undefined : this.#cleaning();
+    const work = runs.length > runsMax ? undefined : this.#reclamationDue();
     if (work !== undefined) return this.#dispatcher.run(work);
-    const window = nextMerge(runs);
+    const window = pickCompaction(runs);
     if (window !== undefined) return this.#dispatcher.run({ kind: 'compact', window });
-    const isUncounted = this.#logs.some(({ memtable }) => memtable.uncounted > 0);
-    if (!this.#isQuiet || !isUncounted) return undefined;
-    return settleCounts(this.#memtables(), this.#tree, this.#isCounted);
+    const isUncounted = this.#unflushed.some(({ memtable }) => memtable.uncounted > 0);
+    if (!this.#isIdle || !isUncounted) return undefined;
+    return countMemtableRows(this.#memtables(), this.#tree, this.#isCounted);
   }
 
   *#endOpening(): Job {
-    yield* this.#tidy();
+    yield* this.#finishRecovery();
     this.#isOpening = false;
     if (this.#isClosing) this.#endWriting();
-    else this.#hold();
+    else this.#updateWriteStall();
   }
 
-  *#flush(log: LogInMemory): Job {
-    yield this.#log.durable(log.end.commit);
+  *#flush(log: UnflushedWal): Job {
+    yield this.#wal.durable(log.end.commit);
     yield* this.#dispatcher.flush(log, () => {
-      this.#logs = this.#logs.filter((each) => each !== log);
+      this.#unflushed = this.#unflushed.filter((each) => each !== log);
       log.file.close();
     });
   }
 
   /** Returns the job that reclaims the most space, if disk use is above its target. */
-  #cleaning(): Work | undefined {
-    const isDue = this.#bytesDisk() > spaceTargets(this.#tree.state.liveBytes, this.#logBytes).clean;
-    return isDue ? nextCleaning(this.#tree, this.#logBytes) : undefined;
+  #reclamationDue(): JobSpec | undefined {
+    const isDue = this.#bytesDisk() > spaceTargets(this.#tree.state.liveBytes, this.#walBytes).gcStart;
+    return isDue ? pickSpaceReclamation(this.#tree, this.#walBytes) : undefined;
   }
 
   /** Handles a failed job. A full disk is retried later; any other error is fatal. */
@@ -512,22 +520,22 @@ export class EngineStorage implements Storage {
       this.#fail(error);
       return;
     }
-    this.#isWithoutSpace = true;
-    this.#hold();
+    this.#isOutOfSpace = true;
+    this.#updateWriteStall();
   }
 
   #memtables(): Memtable[] {
-    return this.#logs.map(({ memtable }) => memtable);
+    return this.#unflushed.map(({ memtable }) => memtable);
   }
 
   #bytesDisk(): number {
-    return this.#tree.bytesDisk + this.#logBytesInMemory();
+    return this.#tree.bytesDisk + this.#unflushedBytes();
   }
 
   /** Returns the total size of the unflushed WAL files. */
-  #logBytesInMemory(): number {
+  #unflushedBytes(): number {
     let bytes = 0;
-    for (const log of this.#logs) bytes += (log === this.#current ? this.#log : log).end.bytes;
+    for (const log of this.#unflushed) bytes += (log === this.#active ? this.#wal : log).end.bytes;
     return bytes;
   }
 }

@@ -8,20 +8,20 @@ import { CodedError } from '../base/errors.ts';
 import type { DiskFile } from '../ports/disk.ts';
 import { type Cache, cacheBaseOfFile } from './cache.ts';
 import { readFrame, saltOf } from './frame.ts';
-import type { ValueFileInfo } from './manifest.ts';
-import { PassingBlock } from './passing-block.ts';
-import type { ValuePlace } from './sstable-row.ts';
+import type { ValueLogFileInfo } from './manifest.ts';
+import { ScratchBlock } from './passing-block.ts';
+import type { ValuePointer } from './sstable-row.ts';
 
 /** Compresses value blocks. The output must identify its own codec. */
 export interface Compression {
-  pack(bytes: Uint8Array): Uint8Array;
+  compress(bytes: Uint8Array): Uint8Array;
   /**
    * @param length the uncompressed length
    * @param into the output buffer; longer than `length`
    * @returns the filled part of `into`
    * @throws if decompression fails; a CodedError if the cause is not corrupt input
    */
-  unpack(packed: Uint8Array, length: number, into: Uint8Array): Uint8Array;
+  decompress(compressed: Uint8Array, length: number, into: Uint8Array): Uint8Array;
 }
 
 /** The services that reading values needs from the store. */
@@ -34,19 +34,19 @@ export interface ValueHost {
 }
 
 /** Holds a compressed frame until it is decompressed. */
-const packed = new PassingBlock();
+const compressed = new ScratchBlock();
 
-export class ValueFile {
-  readonly info: ValueFileInfo;
+export class ValueLogFile {
+  readonly info: ValueLogFileInfo;
   readonly file: DiskFile;
   readonly salt: number;
   readonly #cacheBase: number;
 
   constructor(
-    info: ValueFileInfo,
+    info: ValueLogFileInfo,
     file: DiskFile,
     store: number,
-    cacheBase: number = info.isLog ? 0 : cacheBaseOfFile(),
+    cacheBase: number = info.isWal ? 0 : cacheBaseOfFile(),
   ) {
     this.info = info;
     this.file = file;
@@ -55,8 +55,8 @@ export class ValueFile {
   }
 
   /** Returns a handle to the same open file with updated accounting. */
-  with(store: number, info: ValueFileInfo): ValueFile {
-    return new ValueFile(info, this.file, store, this.#cacheBase);
+  with(store: number, info: ValueLogFileInfo): ValueLogFile {
+    return new ValueLogFile(info, this.file, store, this.#cacheBase);
   }
 
   /** The estimated disk bytes that garbage collection would free. */
@@ -72,39 +72,39 @@ export class ValueFile {
    * @throws CodedError `corrupt` on a checksum mismatch
    */
   read(
-    { at, check, frameBytes }: ValuePlace,
+    { at, check, frameBytes }: ValuePointer,
     length: number,
     host: ValueHost,
-    { into, passing }: { readonly into?: Uint8Array; readonly passing?: PassingBlock | undefined } = {},
+    { into, scratch }: { readonly into?: Uint8Array; readonly scratch?: ScratchBlock | undefined } = {},
   ): Uint8Array {
     if (frameBytes > 0) {
-      const block = this.#block(at, frameBytes, host, passing);
-      if (check + length > block.length) throw this.#damage(at);
+      const block = this.#block(at, frameBytes, host, scratch);
+      if (check + length > block.length) throw this.#corruptionError(at);
       return new Uint8Array(block.buffer, block.byteOffset + check, length);
     }
     host.fileReads++;
-    const value = (into ?? passing?.memory(length))?.subarray(0, length) ?? new Uint8Array(length);
-    if (this.file.read(at, value) !== length || crc32(value) !== check) throw this.#damage(at);
+    const value = (into ?? scratch?.allocate(length))?.subarray(0, length) ?? new Uint8Array(length);
+    if (this.file.read(at, value) !== length || crc32(value) !== check) throw this.#corruptionError(at);
     return value;
   }
 
-  #block(at: number, bytes: number, host: ValueHost, passing: PassingBlock | undefined): Uint8Array {
+  #block(at: number, bytes: number, host: ValueHost, scratch: ScratchBlock | undefined): Uint8Array {
     const { blocks, compression } = host;
-    const name = this.#cacheBase + at / 8;
-    const kept = blocks.get(name);
-    if (kept !== undefined) return kept;
-    if (passing?.name === name) return passing.block;
+    const cacheKey = this.#cacheBase + at / 8;
+    const cached = blocks.get(cacheKey);
+    if (cached !== undefined) return cached;
+    if (scratch?.cacheKey === cacheKey) return scratch.block;
     host.fileReads++;
-    const frame = readFrame(this.file, at, bytes, this.salt, packed.memory(bytes));
-    if (frame === undefined) throw this.#damage(at);
-    const block = unpacked(frame, compression, passing);
-    if (block === undefined) throw this.#damage(at);
-    if (passing === undefined) blocks.put(name, block, block.length);
-    else passing.hold(name, block);
+    const frame = readFrame(this.file, at, bytes, this.salt, compressed.allocate(bytes));
+    if (frame === undefined) throw this.#corruptionError(at);
+    const block = decodeValueBlock(frame, compression, scratch);
+    if (block === undefined) throw this.#corruptionError(at);
+    if (scratch === undefined) blocks.put(cacheKey, block, block.length);
+    else scratch.hold(cacheKey, block);
     return block;
   }
 
-  #damage(at: number): CodedError {
+  #corruptionError(at: number): CodedError {
     const { number } = this.info;
     return new CodedError('corrupt', 'none', `a value in file ${number} is damaged, at byte ${at}`);
   }
@@ -115,19 +115,19 @@ export class ValueFile {
  * @param scratch the output buffer; by default a new one is allocated
  * @throws CodedError if the block's codec is unavailable
  */
-export function unpacked(
+export function decodeValueBlock(
   { payload, number }: { payload: Uint8Array; number: number },
   compression: Compression,
-  passing?: PassingBlock,
+  scratch?: ScratchBlock,
 ): Uint8Array | undefined {
   const bytes = (number === 0 ? payload.length : number) + 1;
-  const into = passing?.memory(bytes) ?? new Uint8Array(bytes);
+  const into = scratch?.allocate(bytes) ?? new Uint8Array(bytes);
   if (number === 0) {
     into.set(payload);
     return into.subarray(0, payload.length);
   }
   try {
-    const block = compression.unpack(payload, number, into);
+    const block = compression.decompress(payload, number, into);
     return block.length === number ? block : undefined;
   } catch (error) {
     if (error instanceof CodedError) throw error;

@@ -9,19 +9,19 @@
 
 import { type ByteString, byteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { Balance } from './balance.ts';
+import { LiveAccounting } from './balance.ts';
 import { Cache } from './cache.ts';
-import { ColdWriter } from './cold-writer.ts';
-import { FRAME_HEAD_BYTES, FRAME_KIND, type Frame, FrameWalk } from './frame.ts';
+import { ValueLogWriter } from './cold-writer.ts';
+import { FRAME_HEADER_BYTES, FRAME_KIND, type Frame, FrameScanner } from './frame.ts';
 import { type Job, READ_COST } from './job.ts';
 import type { JobContext } from './job-context.ts';
-import { LOG_BEGIN, readLogRows, VALUE_BYTES_BESIDE } from './log-format.ts';
+import { INLINE_VALUE_BYTES_MAX, readWalRows, WAL_FIRST_COMMIT_OFFSET } from './log-format.ts';
 import type { TreeInfo } from './manifest.ts';
 import { sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
-import { finderOf } from './run.ts';
-import type { TableRow } from './sstable-row.ts';
-import { type Compression, unpacked, type ValueFile, type ValueHost } from './value-file.ts';
+import { sequentialFinder } from './run.ts';
+import type { SSTableRow } from './sstable-row.ts';
+import { type Compression, decodeValueBlock, type ValueHost, type ValueLogFile } from './value-file.ts';
 
 /** The fields of a candidate row, in the order of `PackedRows.fill`. */
 const VICTIM = 1;
@@ -35,7 +35,7 @@ const KEY_LENGTH = 5;
 const keysPageBits = 20;
 
 /** The victims' rows, live or dead. Keys are stored as bytes, because there may be half a million. */
-class LyingRows extends PackedRows {
+class CandidateRows extends PackedRows {
   readonly #keys: Uint8Array[] = [];
   #keysEnd = 0;
 
@@ -47,7 +47,7 @@ class LyingRows extends PackedRows {
   addRow(bytes: Uint8Array, key: number, end: number, victim: number, frame: number, at: number): void {
     const length = end - key;
     const row = this.add((length > 0 ? bytes[key]! << 8 : 0) | (length > 1 ? bytes[key + 1]! : 0));
-    this.fill(row, victim, frame, at, this.#keep(bytes, key, length));
+    this.fill(row, victim, frame, at, this.#storeKey(bytes, key, length));
     this.set(row, KEY_LENGTH, length);
   }
 
@@ -58,7 +58,7 @@ class LyingRows extends PackedRows {
   }
 
   /** Copies a key, and returns its page and offset. */
-  #keep(from: Uint8Array, key: number, length: number): number {
+  #storeKey(from: Uint8Array, key: number, length: number): number {
     const last = this.#keys.at(-1);
     if (last === undefined || this.#keysEnd + length > last.length) {
       this.#keys.push(new Uint8Array(Math.max(1 << keysPageBits, length)));
@@ -78,25 +78,25 @@ const blocksBytes = 1024 * 1024;
 /** The initial size of the buffer for a value being moved. */
 const valueBytes = 64 * 1024;
 /** The job yields after this much cost. */
-const pieceCost = 50;
+const costPerYield = 50;
 
-export interface Cleaned {
+export interface ValueLogGcResult {
   readonly tree: TreeInfo;
   /** The victims that are kept because they contain unreadable data. */
   readonly damagedFiles: readonly number[];
 }
 
-export function* clean(context: JobContext, victims: readonly ValueFile[]): Job<Cleaned> {
+export function* valueLogGc(context: JobContext, victims: readonly ValueLogFile[]): Job<ValueLogGcResult> {
   const { tree, files, compression, tableBytes } = context;
-  const balance = new Balance(tree);
-  const rows = new LyingRows();
-  const damaged = new Set<ValueFile>();
+  const accounting = new LiveAccounting(tree);
+  const rows = new CandidateRows();
+  const damaged = new Set<ValueLogFile>();
   for (let i = 0; i < victims.length; i++) {
-    if (!(yield* gather(compression, victims[i]!, i, rows))) damaged.add(victims[i]!);
+    if (!(yield* scanVictim(compression, victims[i]!, i, rows))) damaged.add(victims[i]!);
   }
   const host: ValueHost = { blocks: new Cache(blocksBytes, blocksBytes), compression, fileReads: 0 };
-  const find = finderOf(yield* context.tables.open(tree.runs), files.store);
-  const writer = new ColdWriter(files, compression, balance, tableBytes);
+  const find = sequentialFinder(yield* context.tables.open(tree.runs), files.store);
+  const writer = new ValueLogWriter(files, compression, accounting, tableBytes);
   const { prefixes } = rows;
   let memory = new Uint8Array(valueBytes);
   for (let prefix = prefixes.next(0, 1); prefix >= 0; prefix = prefixes.next(prefix + 1, 1)) {
@@ -106,33 +106,33 @@ export function* clean(context: JobContext, victims: readonly ValueFile[]): Job<
     sortRows(order, (one, other) => keys[one]! < keys[other]!);
     let cost = group.length;
     for (const i of order) {
-      const lying = group[i]!;
+      const candidate = group[i]!;
       const key = keys[i]!;
       const reads = context.host.fileReads + host.fileReads;
       const row = find(key);
-      const victim = victims[rows.get(lying, VICTIM)]!;
-      if (row !== undefined && isAt(row, victim, rows.get(lying, FRAME), rows.get(lying, AT))) {
+      const victim = victims[rows.get(candidate, VICTIM)]!;
+      if (row !== undefined && pointsTo(row, victim, rows.get(candidate, FRAME), rows.get(candidate, AT))) {
         if (row.valueLength > memory.length) memory = new Uint8Array(2 * row.valueLength);
         const value = readValue(row, victim, host, memory);
         if (value === undefined) damaged.add(victim);
         else {
           const { counted } = row;
-          balance.drop(key, row);
+          accounting.drop(key, row);
           yield* writer.add({ key, value, counted });
         }
       }
       cost += 2 + (context.host.fileReads + host.fileReads - reads) * READ_COST;
-      if (cost < pieceCost) continue;
+      if (cost < costPerYield) continue;
       yield cost;
       cost = 0;
     }
     yield cost;
   }
-  const { tables, valueFiles } = yield* writer.finish();
-  const next = balance.treeWith(tables, valueFiles);
+  const { tables, valueLogFiles } = yield* writer.finish();
+  const next = accounting.treeWith(tables, valueLogFiles);
   const emptied = new Set(victims.filter((victim) => !damaged.has(victim)).map(({ info }) => info.number));
   return {
-    tree: { ...next, valueFiles: next.valueFiles.filter(({ number }) => !emptied.has(number)) },
+    tree: { ...next, valueLogFiles: next.valueLogFiles.filter(({ number }) => !emptied.has(number)) },
     damagedFiles: [...damaged].map(({ info }) => info.number),
   };
 }
@@ -141,50 +141,55 @@ export function* clean(context: JobContext, victims: readonly ValueFile[]): Job<
  * Collects the separated values of a victim, grouped by key prefix. Returns false if part of the file is
  * unreadable.
  */
-function* gather(compression: Compression, victim: ValueFile, index: number, rows: LyingRows): Job<boolean> {
+function* scanVictim(
+  compression: Compression,
+  victim: ValueLogFile,
+  index: number,
+  rows: CandidateRows,
+): Job<boolean> {
   const { file, salt, info } = victim;
-  const walk = new FrameWalk(file, salt, info.isLog ? LOG_BEGIN : 0, info.bytes);
-  let isWhole = true;
-  for (let frame = walk.next(); frame !== undefined; frame = walk.next()) {
+  const scanner = new FrameScanner(file, salt, info.isWal ? WAL_FIRST_COMMIT_OFFSET : 0, info.bytes);
+  let isIntact = true;
+  for (let frame = scanner.next(); frame !== undefined; frame = scanner.next()) {
     const payload = rowsOf(frame, compression);
     if (payload === undefined) {
-      isWhole = false;
+      isIntact = false;
       continue;
     }
-    const base = info.isLog ? frame.at + FRAME_HEAD_BYTES : 0;
+    const base = info.isWal ? frame.at + FRAME_HEADER_BYTES : 0;
     let cost = 5 + Math.ceil(payload.length / 1000);
-    readLogRows(payload, (keyAt, at, length) => {
-      if (length <= VALUE_BYTES_BESIDE) return;
+    readWalRows(payload, (keyAt, at, length) => {
+      if (length <= INLINE_VALUE_BYTES_MAX) return;
       cost++;
       rows.addRow(payload, keyAt, at, index, frame.at, base + at);
     });
     yield cost;
   }
-  return isWhole && walk.gaps === 0 && walk.end === info.bytes;
+  return isIntact && scanner.gaps === 0 && scanner.end === info.bytes;
 }
 
 function rowsOf(frame: Frame, compression: Compression): Uint8Array | undefined {
   if (frame.kind === FRAME_KIND.commit) return frame.payload;
-  return frame.kind === FRAME_KIND.values ? unpacked(frame, compression) : new Uint8Array(0);
+  return frame.kind === FRAME_KIND.values ? decodeValueBlock(frame, compression) : new Uint8Array(0);
 }
 
 /** Returns true if the key's newest row points to this location, that is, the value is live. */
-function isAt(row: TableRow, { info }: ValueFile, frame: number, at: number): boolean {
-  if (!row.isApart) return false;
-  const { place } = row;
-  if (place.file !== info.number) return false;
-  return place.frameBytes === 0 ? place.at === at : place.at === frame && place.check === at;
+function pointsTo(row: SSTableRow, { info }: ValueLogFile, frame: number, at: number): boolean {
+  if (!row.isSeparated) return false;
+  const { pointer } = row;
+  if (pointer.file !== info.number) return false;
+  return pointer.frameBytes === 0 ? pointer.at === at : pointer.at === frame && pointer.check === at;
 }
 
 /** Reads a value, using `into` if possible. Returns undefined if it is damaged. */
 function readValue(
-  row: TableRow,
-  file: ValueFile,
+  row: SSTableRow,
+  file: ValueLogFile,
   host: ValueHost,
   into: Uint8Array,
 ): Uint8Array | undefined {
   try {
-    return file.read(row.place, row.valueLength, host, { into });
+    return file.read(row.pointer, row.valueLength, host, { into });
   } catch (error) {
     if (error instanceof CodedError && error.code === 'corrupt') return undefined;
     throw error;

@@ -8,9 +8,9 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import type { ErrorCode } from '../base/errors.ts';
-import type { MergeWindow } from './compaction.ts';
-import type { LogEnd } from './log-format.ts';
-import type { TreeInfo, ValueFileInfo } from './manifest.ts';
+import type { CompactionWindow } from './compaction.ts';
+import type { WalEnd } from './log-format.ts';
+import type { TreeInfo, ValueLogFileInfo } from './manifest.ts';
 import type { DamagedBlock } from './sstable.ts';
 
 export interface JobWorker {
@@ -18,7 +18,7 @@ export interface JobWorker {
    * Starts a task; the previous one must have ended. Reports arrive in order in later iterations, ending with
    * a `TaskResult`.
    */
-  run(task: Task, tell: (report: Report) => void): void;
+  run(task: Task, onReport: (report: WorkerReport) => void): void;
   /**
    * Aborts the current task without further reports. No file is created after `done`, and no calls may
    * follow.
@@ -27,7 +27,7 @@ export interface JobWorker {
 }
 
 /** The newest row of a key in a WAL file. */
-export interface LogRow {
+export interface WalRow {
   readonly key: ByteString;
   /** Undefined for a deletion. */
   readonly value: Uint8Array | undefined;
@@ -35,19 +35,19 @@ export interface LogRow {
   readonly at: number;
 }
 
-export type Work =
+export type JobSpec =
   /** Flushes a durable WAL file. Its rows are read from the file unless `rows` is given. */
   | {
       readonly kind: 'flush';
-      readonly end: LogEnd;
+      readonly end: WalEnd;
       readonly isLarge: boolean;
-      readonly rows?: readonly LogRow[];
+      readonly rows?: readonly WalRow[];
     }
-  | { readonly kind: 'compact'; readonly window: MergeWindow }
-  | { readonly kind: 'value-log-gc'; readonly victims: readonly ValueFileInfo[] };
+  | { readonly kind: 'compact'; readonly window: CompactionWindow }
+  | { readonly kind: 'value-log-gc'; readonly victims: readonly ValueLogFileInfo[] };
 
 export interface Task {
-  readonly work: Work;
+  readonly work: JobSpec;
   readonly store: number;
   readonly tree: TreeInfo;
   /** The blocks known to be damaged. */
@@ -60,7 +60,7 @@ export interface Task {
   readonly storeBytes: number;
 }
 
-export type Ending =
+export type TaskResult =
   /**
    * The new files are fsynced, but the directory is not. `damagedFiles` are value log files that GC had to
    * keep.
@@ -73,7 +73,7 @@ export type Ending =
   /** The worker thread died, and the task can be retried. Output files may remain. */
   | { readonly kind: 'abandoned' };
 
-export type Report =
+export type WorkerReport =
   /**
    * Cost spent and bytes written since the last report. `hasMore` is false if the worker is waiting for I/O
    * or has finished.
@@ -86,4 +86,4 @@ export type Report =
     }
   /** A damaged SSTable block was found; see `SSTableHost`. */
   | { readonly kind: 'damage'; readonly table: number; readonly at: number | undefined }
-  | Ending;
+  | TaskResult;

@@ -8,21 +8,21 @@ import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { Cache } from './cache.ts';
-import { merge } from './compaction.ts';
-import { FileMaker, fileName } from './file-output.ts';
-import { flush, type IsCounted } from './flush.ts';
-import { memtableOf, readFullLog } from './full-log.ts';
+import { compact } from './compaction.ts';
+import { fileName, OutputFiles } from './file-output.ts';
+import { flushMemtable, type IsCounted } from './flush.ts';
+import { memtableOf, readWalFile } from './full-log.ts';
 import { type Job, JobRunner } from './job.ts';
 import type { JobContext } from './job-context.ts';
-import type { LogEnd } from './log-format.ts';
-import { valueFileName } from './manifest.ts';
+import type { WalEnd } from './log-format.ts';
+import { valueLogFileName } from './manifest.ts';
 import type { Memtable } from './memtable.ts';
-import { OpenTables } from './open-tables.ts';
-import type { TableHost } from './sstable.ts';
-import { TABLE_BLOCK_BYTES } from './sstable-row.ts';
-import { type Compression, ValueFile } from './value-file.ts';
-import { clean } from './value-log-gc.ts';
-import type { Ending, JobWorker, Report, Task } from './worker-port.ts';
+import { TableCache } from './open-tables.ts';
+import type { SSTableHost } from './sstable.ts';
+import { SSTABLE_BLOCK_BYTES } from './sstable-row.ts';
+import { type Compression, ValueLogFile } from './value-file.ts';
+import { valueLogGc } from './value-log-gc.ts';
+import type { JobWorker, Task, TaskResult, WorkerReport } from './worker-port.ts';
 
 export interface LocalWorkerOptions {
   readonly disk: Disk;
@@ -33,28 +33,28 @@ export interface LocalWorkerOptions {
   /** See `JobRunner`. */
   readonly clock?: () => number;
   /** The job cost to spend per iteration. The default is small enough to share the thread with requests. */
-  readonly turnCost?: number;
+  readonly iterationCost?: number;
 }
 
 /** The task in progress. */
-interface Begun {
-  readonly tell: (report: Report) => void;
-  readonly files: FileMaker;
+interface RunningTask {
+  readonly onReport: (report: WorkerReport) => void;
+  readonly files: OutputFiles;
   /** The WAL and value log files that it has open. */
   readonly opened: DiskFile[];
   /** Set until the runner takes it. */
   job: Job | undefined;
-  bytesTold: number;
-  ending: Ending | undefined;
+  bytesReported: number;
+  result: TaskResult | undefined;
 }
 
 export class LocalWorker implements JobWorker {
   readonly #options: LocalWorkerOptions;
   readonly #runner: JobRunner;
   #view: Pick<JobContext, 'host' | 'tables'> | undefined;
-  #begun: Begun | undefined;
+  #running: RunningTask | undefined;
   /** A reused buffer for reading WAL files, which avoids faulting in new pages for each. */
-  #logMemory: Uint8Array = new Uint8Array(0);
+  #walBuffer: Uint8Array = new Uint8Array(0);
 
   constructor(options: LocalWorkerOptions) {
     this.#options = options;
@@ -66,110 +66,117 @@ export class LocalWorker implements JobWorker {
     );
   }
 
-  run(task: Task, tell: (report: Report) => void): void {
-    assert(this.#begun === undefined, 'the worker has one task at a time');
-    const files = new FileMaker(this.#options.disk, task.store, task.fileNumberLeast);
-    const begun: Begun = { tell, files, opened: [], job: undefined, bytesTold: 0, ending: undefined };
-    begun.job = this.#job(task, begun);
-    this.#begun = begun;
+  run(task: Task, onReport: (report: WorkerReport) => void): void {
+    assert(this.#running === undefined, 'the worker has one task at a time');
+    const files = new OutputFiles(this.#options.disk, task.store, task.fileNumberLeast);
+    const running: RunningTask = {
+      onReport,
+      files,
+      opened: [],
+      job: undefined,
+      bytesReported: 0,
+      result: undefined,
+    };
+    running.job = this.#job(task, running);
+    this.#running = running;
     this.#wake();
   }
 
   close(done: () => void): void {
     this.#runner.stop();
     this.#endTask();
-    this.#view?.tables.keepOnly([]);
-    this.#logMemory = new Uint8Array(0);
+    this.#view?.tables.retainOnly([]);
+    this.#walBuffer = new Uint8Array(0);
     done();
   }
 
   #wake(): void {
     this.#options.later(() => {
-      const begun = this.#begun;
-      if (begun === undefined) return;
-      const { cost, hasMore } = this.#runner.step(this.#options.turnCost ?? 500);
-      const { ending, files, tell } = begun;
-      const bytesWritten = files.bytesWritten - begun.bytesTold;
-      begun.bytesTold = files.bytesWritten;
-      if (ending === undefined && hasMore) this.#wake();
-      tell({ kind: 'progress', cost, bytesWritten, hasMore: ending === undefined && hasMore });
+      const running = this.#running;
+      if (running === undefined) return;
+      const { cost, hasMore } = this.#runner.step(this.#options.iterationCost ?? 500);
+      const { result, files, onReport } = running;
+      const bytesWritten = files.bytesWritten - running.bytesReported;
+      running.bytesReported = files.bytesWritten;
+      if (result === undefined && hasMore) this.#wake();
+      onReport({ kind: 'progress', cost, bytesWritten, hasMore: result === undefined && hasMore });
       // The report's handler may have closed the worker.
-      if (ending === undefined || this.#begun !== begun) return;
+      if (result === undefined || this.#running !== running) return;
       this.#endTask();
-      tell(ending);
+      onReport(result);
     });
   }
 
   #takeJob(): Job | undefined {
-    const begun = this.#begun!;
-    const { job } = begun;
-    begun.job = undefined;
+    const running = this.#running!;
+    const { job } = running;
+    running.job = undefined;
     return job;
   }
 
   #failed(error: unknown): void {
     if (!(error instanceof CodedError)) throw error;
-    this.#begun!.ending = { kind: 'failed', code: error.code, message: error.message };
+    this.#running!.result = { kind: 'failed', code: error.code, message: error.message };
   }
 
   #endTask(): void {
-    this.#begun?.files.close();
-    for (const file of this.#begun?.opened ?? []) file.close();
-    this.#begun = undefined;
+    this.#running?.files.close();
+    for (const file of this.#running?.opened ?? []) file.close();
+    this.#running = undefined;
   }
 
-  *#job({ work, store, tree, damaged, tableBytes }: Task, begun: Begun): Job {
+  *#job({ work, store, tree, damaged, tableBytes }: Task, running: RunningTask): Job {
     const { disk, compression, isCounted } = this.#options;
     this.#view ??= this.#viewOf(store);
-    const context = { ...this.#view, tree, files: begun.files, compression, tableBytes };
-    context.tables.keepOnly(tree.runs);
+    const context = { ...this.#view, tree, files: running.files, compression, tableBytes };
+    context.tables.retainOnly(tree.runs);
     context.tables.markDamaged(damaged);
     const open = (name: string): DiskFile => {
-      begun.opened.push(disk.open(name));
-      return begun.opened.at(-1)!;
+      running.opened.push(disk.open(name));
+      return running.opened.at(-1)!;
     };
-    let ending: Ending = { kind: 'log-damaged' };
+    let result: TaskResult = { kind: 'log-damaged' };
     if (work.kind === 'compact') {
-      ending = { kind: 'done', tree: yield* merge(context, work.window), damagedFiles: [] };
+      result = { kind: 'done', tree: yield* compact(context, work.window), damagedFiles: [] };
     } else if (work.kind === 'value-log-gc') {
-      const victims = work.victims.map((info) => new ValueFile(info, open(valueFileName(info)), store));
-      ending = { kind: 'done', ...(yield* clean(context, victims)) };
+      const victims = work.victims.map((info) => new ValueLogFile(info, open(valueLogFileName(info)), store));
+      result = { kind: 'done', ...(yield* valueLogGc(context, victims)) };
     } else {
       const { end, rows, isLarge } = work;
       const memtable =
         rows === undefined
-          ? yield* this.#readLog(open(fileName('log', end.log)), store, end, tableBytes)
+          ? yield* this.#readWal(open(fileName('log', end.log)), store, end, tableBytes)
           : memtableOf(rows, store, end);
       if (memtable !== undefined) {
-        const next = yield* flush(context, { memtable, end, isCounted, isLarge });
-        ending = { kind: 'done', tree: next, damagedFiles: [] };
+        const next = yield* flushMemtable(context, { memtable, end, isCounted, isLarge });
+        result = { kind: 'done', tree: next, damagedFiles: [] };
       }
     }
-    if (ending.kind === 'done') context.tables.keepOnly(ending.tree.runs);
-    begun.ending = ending;
+    if (result.kind === 'done') context.tables.retainOnly(result.tree.runs);
+    running.result = result;
   }
 
-  #readLog(file: DiskFile, store: number, end: LogEnd, tableBytes: number): Job<Memtable | undefined> {
+  #readWal(file: DiskFile, store: number, end: WalEnd, tableBytes: number): Job<Memtable | undefined> {
     // WAL file sizes vary with their last commit. Do not retain the buffer for a file of twice the normal
     // size (normal is four SSTables).
     const bytes = Math.ceil(1.1 * end.bytes);
-    if (bytes > 8 * tableBytes) return readFullLog(file, store, end, new Uint8Array(end.bytes));
+    if (bytes > 8 * tableBytes) return readWalFile(file, store, end, new Uint8Array(end.bytes));
     // Not actually shared. V8 lets garbage grow in proportion to a thread's memory, but does not count a
     // SharedArrayBuffer.
-    if (this.#logMemory.length < end.bytes) this.#logMemory = new Uint8Array(new SharedArrayBuffer(bytes));
-    return readFullLog(file, store, end, this.#logMemory);
+    if (this.#walBuffer.length < end.bytes) this.#walBuffer = new Uint8Array(new SharedArrayBuffer(bytes));
+    return readWalFile(file, store, end, this.#walBuffer);
   }
 
   #viewOf(store: number): Pick<JobContext, 'host' | 'tables'> {
-    const host: TableHost = {
+    const host: SSTableHost = {
       store,
       // Jobs read sequentially and cache no blocks.
-      blocks: new Cache(0, TABLE_BLOCK_BYTES),
+      blocks: new Cache(0, SSTABLE_BLOCK_BYTES),
       fileReads: 0,
-      damageMet: ({ info }, at, isNews) => {
-        if (isNews) this.#begun!.tell({ kind: 'damage', table: info.number, at });
+      reportDamage: ({ info }, at, isNew) => {
+        if (isNew) this.#running!.onReport({ kind: 'damage', table: info.number, at });
       },
     };
-    return { host, tables: new OpenTables(this.#options.disk, host) };
+    return { host, tables: new TableCache(this.#options.disk, host) };
   }
 }

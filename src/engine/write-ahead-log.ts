@@ -9,21 +9,21 @@
 import { CodedError } from '../base/errors.ts';
 import type { Disk, DiskDone, DiskFile } from '../ports/disk.ts';
 import type { Durability, StorageWrite } from '../ports/storage.ts';
-import type { DurableNumber } from './durable-number.ts';
+import type { DurableWatermark } from './durable-number.ts';
 import { fileName } from './file-output.ts';
-import { FRAME_HEAD_BYTES, FRAME_KIND, frameBytes, saltOf, sealFrame } from './frame.ts';
+import { FRAME_HEADER_BYTES, FRAME_KIND, frameBytes, saltOf, sealFrame } from './frame.ts';
 import type { Wait } from './job.ts';
 import {
-  LOG_BEGIN,
-  LOG_HEAD_BYTES,
-  LOG_ROW_BYTES,
-  type LogEnd,
-  logHeadSalt,
-  logRowBytes,
-  writeLogHead,
-  writeLogRow,
+  WAL_FIRST_COMMIT_OFFSET,
+  WAL_HEADER_BYTES,
+  WAL_ROW_HEADER_BYTES,
+  type WalEnd,
+  walHeaderSalt,
+  walRowBytes,
+  writeWalHeader,
+  writeWalRow,
 } from './log-format.ts';
-import type { LogMemory } from './memtable.ts';
+import type { WalBuffer } from './memtable.ts';
 
 type Done = (error?: CodedError) => void;
 
@@ -40,21 +40,21 @@ interface Completion {
   readonly done: Done;
 }
 
-export interface CommitLogOptions {
+export interface WriteAheadLogOptions {
   readonly disk: Disk;
   readonly store: number;
-  readonly durable: DurableNumber;
+  readonly durable: DurableWatermark;
   /** The size at which a WAL file is rotated. */
   readonly logBytes: number;
   /** The end of the last existing WAL file. */
-  readonly end: LogEnd;
+  readonly end: WalEnd;
   /** The highest commit number ever used. All existing commits must be durable before the first write. */
   readonly commit: number;
   readonly fileNumber: () => number;
   /** Called on rotation, once the new file has its first commit. */
-  readonly onLog: (log: number, file: DiskFile, before: LogEnd) => void;
+  readonly onRotate: (log: number, file: DiskFile, before: WalEnd) => void;
   /** Called after rows are written. The first one starts at `at` in the buffer. */
-  readonly onRows: (rows: readonly StorageWrite[], memory: LogMemory, at: number) => void;
+  readonly onRows: (rows: readonly StorageWrite[], buffer: WalBuffer, at: number) => void;
   /** Schedules `run` in about a millisecond. If omitted, an fsync is never delayed to gather more writers. */
   readonly soon?: ((run: () => void) => void) | undefined;
   /** Called after an error that leaves the disk contents unknown. */
@@ -66,61 +66,61 @@ export interface CommitLogOptions {
  * to reclaim.
  */
 const rowBytesMin = 256;
-const memoryBytes = 1024 * 1024;
+const bufferBytes = 1024 * 1024;
 /**
  * The target size of a commit. Encoding it blocks the event loop for a millisecond or two, after which the
  * throttle is checked.
  */
 const commitBytesMax = 256 * 1024;
 
-export class CommitLog {
+export class WriteAheadLog {
   /** While true, batches stay queued. */
-  isHeld = true;
+  isPaused = true;
   /** The size of a commit that was rejected for lack of space; reset once one as large succeeds. */
-  bytesRefused = 0;
+  bytesRejected = 0;
   /** Bytes of queued batches. */
-  bytesWaiting = 0;
+  bytesQueued = 0;
   commits = 0;
   syncs = 0;
   /** Key and value bytes ingested, and total bytes written. */
   bytesTaken = 0;
   bytesWritten = 0;
-  #end: LogEnd;
+  #end: WalEnd;
   #commit: number;
   /** The last fsynced commit. */
   #durableCommit: number;
-  readonly #options: CommitLogOptions;
+  readonly #options: WriteAheadLogOptions;
   #file: DiskFile | undefined;
   #number = 0;
   #salt = 0;
   /** Bytes counted towards rotating the current file. */
   #fill = 0;
-  #memory: LogMemory = { bytes: new Uint8Array(0), base: 0 };
-  #waiting: Batch[] = [];
+  #buffer: WalBuffer = { bytes: new Uint8Array(0), base: 0 };
+  #queue: Batch[] = [];
   #completions: Completion[] = [];
   #completed = 0;
   #isWriting = false;
-  #isTaking = false;
+  #isDraining = false;
   #isCompleting = false;
   #isSyncing = false;
-  #areNamesDurable = false;
-  #isNoteDurable = false;
+  #isDirectorySynced = false;
+  #isWatermarkSynced = false;
   /** The number of queued batches that need an fsync. */
-  #durableWaiting = 0;
+  #syncBatchesQueued = 0;
   /**
    * The expected size of the next commit group: the batches that the last fsync served, plus those queued
    * behind it.
    */
-  #company = 0;
+  #expectedGroupSize = 0;
   /** True while batches are delayed so that the commit group can fill. */
-  #isPatient = false;
+  #isGroupDelayed = false;
   /** The last fsync took longer than that delay. Otherwise delaying would cost more than it saves. */
-  #isSlow = false;
+  #isSyncSlow = false;
   readonly #unsynced: Set<DiskFile> = new Set();
   #durableWaits: { readonly commit: number; readonly done: DiskDone }[] = [];
   #failure: CodedError | undefined;
 
-  constructor(options: CommitLogOptions) {
+  constructor(options: WriteAheadLogOptions) {
     this.#options = options;
     this.#end = options.end;
     this.#commit = options.commit;
@@ -128,37 +128,37 @@ export class CommitLog {
   }
 
   /** The end of the current WAL file. */
-  get end(): LogEnd {
+  get end(): WalEnd {
     return this.#end;
   }
 
   /** How full the current file is, from 0 to 1. */
-  get fullShare(): number {
+  get fillRatio(): number {
     return Math.min(1, this.#fill / this.#options.logBytes);
   }
 
   /** True if some batches are not written yet. */
-  get hasWaiting(): boolean {
-    return this.#isWriting || this.#waiting.length > 0;
+  get hasQueued(): boolean {
+    return this.#isWriting || this.#queue.length > 0;
   }
 
   write(rows: readonly StorageWrite[], durability: Durability, done: Done): void {
     let bytes = 0;
-    for (const row of rows) bytes += logRowBytes(row);
+    for (const row of rows) bytes += walRowBytes(row);
     const mustSync = durability === 'always';
-    this.#waiting.push({ rows, bytes, mustSync, done });
-    this.bytesWaiting += bytes;
-    if (mustSync && ++this.#durableWaiting >= this.#company) this.#isPatient = false;
-    else if (mustSync && this.#durableWaiting === 1) this.#endPatience();
-    this.proceed();
+    this.#queue.push({ rows, bytes, mustSync, done });
+    this.bytesQueued += bytes;
+    if (mustSync && ++this.#syncBatchesQueued >= this.#expectedGroupSize) this.#isGroupDelayed = false;
+    else if (mustSync && this.#syncBatchesQueued === 1) this.#limitGroupDelay();
+    this.drainQueue();
   }
 
   /** Writes queued batches, as far as allowed. */
-  proceed(): void {
-    if (this.#isTaking) return;
-    this.#isTaking = true;
+  drainQueue(): void {
+    if (this.#isDraining) return;
+    this.#isDraining = true;
     while (!this.#mustWait) this.#writeNext();
-    this.#isTaking = false;
+    this.#isDraining = false;
   }
 
   /**
@@ -173,15 +173,15 @@ export class CommitLog {
    * millisecond.
    */
   get #mustWait(): boolean {
-    const next = this.#waiting[0];
-    const isBehindSync = this.#isSyncing || this.#isCompleting || this.#isPatient;
-    return next === undefined || this.#isWriting || this.isHeld || (isBehindSync && next.mustSync);
+    const next = this.#queue[0];
+    const isBehindSync = this.#isSyncing || this.#isCompleting || this.#isGroupDelayed;
+    return next === undefined || this.#isWriting || this.isPaused || (isBehindSync && next.mustSync);
   }
 
   /** Call about once a second. Fsyncs any unsynced commits, and the durable watermark. */
   tick(): void {
     if (this.#commit === this.#durableCommit) return;
-    this.#isNoteDurable = false;
+    this.#isWatermarkSynced = false;
     this.sync();
   }
 
@@ -191,11 +191,11 @@ export class CommitLog {
     const commit = this.#commit;
     const { disk, durable } = this.#options;
     const syncs: Wait[] = [...this.#unsynced].map((file) => (done) => file.sync(done));
-    if (!this.#areNamesDurable) syncs.push((done) => disk.syncNames(done));
-    if (!this.#isNoteDurable) syncs.push((done) => durable.sync(done));
+    if (!this.#isDirectorySynced) syncs.push((done) => disk.syncNames(done));
+    if (!this.#isWatermarkSynced) syncs.push((done) => durable.sync(done));
     this.#unsynced.clear();
-    this.#areNamesDurable = true;
-    this.#isNoteDurable = true;
+    this.#isDirectorySynced = true;
+    this.#isWatermarkSynced = true;
     let left = syncs.length;
     const end: DiskDone = (error) => {
       if (error !== undefined && this.#failure === undefined) this.#options.onFail(error);
@@ -206,9 +206,9 @@ export class CommitLog {
     };
     if (left === 0) this.#synced(commit);
     else this.#isSyncing = true;
-    this.#isSlow = false;
-    this.#inAMoment(() => {
-      this.#isSlow = this.#isSyncing;
+    this.#isSyncSlow = false;
+    this.#soonUnlessSynced(() => {
+      this.#isSyncSlow = this.#isSyncing;
     });
     for (const sync of syncs) sync(end);
   }
@@ -230,15 +230,15 @@ export class CommitLog {
   /** Fails all pending batches and waits. */
   fail(error: CodedError): void {
     this.#failure = error;
-    const waiting = [...this.#completions.splice(this.#completed), ...this.#waiting, ...this.#durableWaits];
-    this.#waiting = [];
+    const waiting = [...this.#completions.splice(this.#completed), ...this.#queue, ...this.#durableWaits];
+    this.#queue = [];
     this.#durableWaits = [];
-    this.bytesWaiting = 0;
+    this.bytesQueued = 0;
     for (const { done } of waiting) done(error);
   }
 
   #writeNext(): void {
-    const batches = this.#take();
+    const batches = this.#dequeue();
     const rows = batches.length === 1 ? batches[0]!.rows : batches.flatMap((batch) => batch.rows);
     if (rows.length === 0) {
       this.#stored(batches);
@@ -247,88 +247,93 @@ export class CommitLog {
     let payloadBytes = 0;
     for (const { bytes } of batches) payloadBytes += bytes;
     try {
-      this.#openLog();
+      this.#rotateIfFull();
     } catch (error) {
-      this.#refuse(batches, error as CodedError);
+      this.#reject(batches, error as CodedError);
       return;
     }
     const isFirst = this.#end.log !== this.#number;
     const at = isFirst ? 0 : this.#end.bytes;
-    const headBytes = isFirst ? LOG_BEGIN : 0;
-    const memory = this.#memoryFor(at, headBytes + frameBytes(payloadBytes));
-    const start = at - memory.base;
+    const headerBytes = isFirst ? WAL_FIRST_COMMIT_OFFSET : 0;
+    const buffer = this.#bufferFor(at, headerBytes + frameBytes(payloadBytes));
+    const start = at - buffer.base;
     const commit = this.#commit + 1;
     if (isFirst) {
-      const salt = logHeadSalt(this.#number);
-      writeLogHead(memory.bytes, start + FRAME_HEAD_BYTES, this.#options.store, this.#end);
-      sealFrame(memory.bytes, start, LOG_HEAD_BYTES, { salt, at, kind: FRAME_KIND.logHead, number: commit });
+      const salt = walHeaderSalt(this.#number);
+      writeWalHeader(buffer.bytes, start + FRAME_HEADER_BYTES, this.#options.store, this.#end);
+      sealFrame(buffer.bytes, start, WAL_HEADER_BYTES, {
+        salt,
+        at,
+        kind: FRAME_KIND.logHead,
+        number: commit,
+      });
     }
-    const frameStart = start + headBytes;
-    let rowAt = frameStart + FRAME_HEAD_BYTES;
-    for (const row of rows) rowAt = writeLogRow(memory.bytes, rowAt, row);
-    const frame = { salt: this.#salt, at: at + headBytes, kind: FRAME_KIND.commit, number: commit };
-    const bytes = sealFrame(memory.bytes, frameStart, payloadBytes, frame);
+    const frameStart = start + headerBytes;
+    let rowAt = frameStart + FRAME_HEADER_BYTES;
+    for (const row of rows) rowAt = writeWalRow(buffer.bytes, rowAt, row);
+    const frame = { salt: this.#salt, at: at + headerBytes, kind: FRAME_KIND.commit, number: commit };
+    const bytes = sealFrame(buffer.bytes, frameStart, payloadBytes, frame);
     const file = this.#file!;
-    const written = new Uint8Array(memory.bytes.buffer, start, headBytes + bytes);
+    const written = new Uint8Array(buffer.bytes.buffer, start, headerBytes + bytes);
     this.#isWriting = true;
     file.write(at, written, (error) => {
       if (this.#failure !== undefined || error !== undefined) {
         this.#isWriting = false;
-        if (this.#failure !== undefined) this.#refuse(batches, this.#failure);
-        else this.#cutBack(batches, at, error!);
+        if (this.#failure !== undefined) this.#reject(batches, this.#failure);
+        else this.#onWriteError(batches, at, error!);
       } else {
         const before = this.#end;
-        this.#end = { log: this.#number, bytes: at + headBytes + bytes, commit };
+        this.#end = { log: this.#number, bytes: at + headerBytes + bytes, commit };
         this.#commit = commit;
-        this.bytesTaken += payloadBytes - rows.length * LOG_ROW_BYTES;
+        this.bytesTaken += payloadBytes - rows.length * WAL_ROW_HEADER_BYTES;
         this.bytesWritten += written.length;
         this.#fill += Math.max(bytes, rows.length * rowBytesMin);
         this.#unsynced.add(file);
-        if (bytes >= this.bytesRefused) this.bytesRefused = 0;
-        if (isFirst) this.#options.onLog(this.#number, file, before);
-        this.#options.onRows(rows, memory, frameStart + FRAME_HEAD_BYTES);
+        if (bytes >= this.bytesRejected) this.bytesRejected = 0;
+        if (isFirst) this.#options.onRotate(this.#number, file, before);
+        this.#options.onRows(rows, buffer, frameStart + FRAME_HEADER_BYTES);
         // Cleared only now, because the callbacks above may submit more writes.
         this.#isWriting = false;
         this.#stored(batches);
       }
-      this.proceed();
+      this.drainQueue();
     });
   }
 
   /** Dequeues the batches of the next commit: at least one. */
-  #take(): Batch[] {
+  #dequeue(): Batch[] {
     let count = 0;
     let bytes = 0;
-    while (count < this.#waiting.length && (count === 0 || bytes < commitBytesMax)) {
-      bytes += this.#waiting[count++]!.bytes;
+    while (count < this.#queue.length && (count === 0 || bytes < commitBytesMax)) {
+      bytes += this.#queue[count++]!.bytes;
     }
-    this.bytesWaiting -= bytes;
-    const batches = this.#waiting.splice(0, count);
-    for (const { mustSync } of batches) if (mustSync) this.#durableWaiting--;
+    this.bytesQueued -= bytes;
+    const batches = this.#queue.splice(0, count);
+    for (const { mustSync } of batches) if (mustSync) this.#syncBatchesQueued--;
     return batches;
   }
 
   /** Creates a new WAL file if there is none or the current one is full. */
-  #openLog(): void {
+  #rotateIfFull(): void {
     const { disk, store, fileNumber, logBytes } = this.#options;
     const isWritten = this.#end.log === this.#number;
     if (this.#file !== undefined && (!isWritten || this.#fill < logBytes)) return;
     const number = fileNumber();
     this.#file = disk.create(fileName('log', number));
-    this.#areNamesDurable = false;
+    this.#isDirectorySynced = false;
     this.#fill = 0;
     this.#number = number;
     this.#salt = saltOf(store, number);
-    this.#memory = { bytes: new Uint8Array(0), base: 0 };
+    this.#buffer = { bytes: new Uint8Array(0), base: 0 };
   }
 
-  #memoryFor(at: number, bytes: number): LogMemory {
-    const { base } = this.#memory;
-    if (at - base + bytes > this.#memory.bytes.length) {
-      const least = Math.min(memoryBytes, this.#options.logBytes);
-      this.#memory = { bytes: new Uint8Array(Math.max(least, bytes)), base: at };
+  #bufferFor(at: number, bytes: number): WalBuffer {
+    const { base } = this.#buffer;
+    if (at - base + bytes > this.#buffer.bytes.length) {
+      const least = Math.min(bufferBytes, this.#options.logBytes);
+      this.#buffer = { bytes: new Uint8Array(Math.max(least, bytes)), base: at };
     }
-    return this.#memory;
+    return this.#buffer;
   }
 
   #stored(batches: readonly Batch[]): void {
@@ -343,54 +348,54 @@ export class CommitLog {
    * Handles a failed write. If the disk is full, truncates the partial commit so that the WAL can continue
    * later.
    */
-  #cutBack(batches: readonly Batch[], at: number, error: CodedError): void {
+  #onWriteError(batches: readonly Batch[], at: number, error: CodedError): void {
     try {
       if (error.code !== 'storage-full') throw error;
       this.#file!.truncate(at);
     } catch (failure) {
-      this.#refuse(batches, failure as CodedError);
+      this.#reject(batches, failure as CodedError);
       return;
     }
-    this.#refuse(batches, error);
+    this.#reject(batches, error);
   }
 
-  #refuse(batches: readonly Batch[], error: CodedError): void {
-    let refusal = error;
+  #reject(batches: readonly Batch[], error: CodedError): void {
+    let rejection = error;
     if (error.code === 'storage-full') {
       const bytes = batches.reduce((sum, batch) => sum + batch.bytes, 0);
-      this.bytesRefused = Math.max(this.bytesRefused, bytes);
+      this.bytesRejected = Math.max(this.bytesRejected, bytes);
       // A commit that did not fit is incomplete on disk, so recovery will never apply it.
-      refusal = new CodedError('storage-full', 'fail', error.message);
+      rejection = new CodedError('storage-full', 'fail', error.message);
     } else if (this.#failure === undefined) this.#options.onFail(error);
-    for (const { done } of batches) done(refusal);
+    for (const { done } of batches) done(rejection);
   }
 
   #synced(commit: number): void {
     this.#durableCommit = commit;
     this.#options.durable.write(this.#options.store, commit);
-    this.#awaitCompany(commit);
+    this.#startGroupDelay(commit);
     this.#complete();
   }
 
-  #awaitCompany(commit: number): void {
+  #startGroupDelay(commit: number): void {
     let served = 0;
     for (const each of this.#completions) if (each.mustSync && each.commit <= commit) served++;
-    this.#company = served + this.#durableWaiting;
-    this.#isPatient = this.#isSlow && this.#company > 1 && served > 0;
-    if (this.#durableWaiting > 0) this.#endPatience();
+    this.#expectedGroupSize = served + this.#syncBatchesQueued;
+    this.#isGroupDelayed = this.#isSyncSlow && this.#expectedGroupSize > 1 && served > 0;
+    if (this.#syncBatchesQueued > 0) this.#limitGroupDelay();
   }
 
   /** Limits the group commit delay, now that a batch is waiting. */
-  #endPatience(): void {
-    if (!this.#isPatient) return;
-    this.#inAMoment(() => {
-      this.#isPatient = false;
-      this.proceed();
+  #limitGroupDelay(): void {
+    if (!this.#isGroupDelayed) return;
+    this.#soonUnlessSynced(() => {
+      this.#isGroupDelayed = false;
+      this.drainQueue();
     });
   }
 
   /** Calls `run` in about a millisecond, unless an fsync completes first. */
-  #inAMoment(run: () => void): void {
+  #soonUnlessSynced(run: () => void): void {
     const { syncs } = this;
     this.#options.soon?.(() => {
       if (this.syncs === syncs) run();
@@ -416,6 +421,6 @@ export class CommitLog {
     }
     this.#isCompleting = false;
     if (this.#completions.length > 0 || this.#durableWaits.length > 0) this.sync();
-    this.proceed();
+    this.drainQueue();
   }
 }

@@ -12,16 +12,16 @@ import { runsMax } from './compaction-policy.ts';
 const rowCost = 12;
 const kibibyteCost = 8;
 /** The write cost allowed per iteration, so that the event loop keeps running under any write rate. */
-const turnCostMax = 2000;
+const iterationCostMax = 2000;
 /**
  * The debt limit. It covers several worker reports, because the worker thread may have to wait for a core.
  */
-const owedMax = 10_000;
+const debtMax = 10_000;
 /** Debt per unit of write cost at full space pressure. Cubic, so an eighth of this at half. */
-const fullFactor = 24;
+const spaceFactor = 24;
 /** Additional debt per memtable beyond the one being flushed and a quarter of the next. */
-const logFactor = 4;
-const logsFree = 1.25;
+const memtableFactor = 4;
+const memtablesFree = 1.25;
 /**
  * Additional debt per sorted run beyond `runsFree`. Flushes have priority, so a worker that only just keeps
  * up with them would never compact.
@@ -38,43 +38,43 @@ export interface Backlog {
   readonly fullness: number;
 }
 
-export class Pace {
-  readonly #owedMax: number;
-  #owed = 0;
-  #turnCost = 0;
+export class WriteThrottle {
+  readonly #debtMax: number;
+  #debt = 0;
+  #iterationCost = 0;
   /** The worker has work and is not waiting for I/O. */
-  #isAtWork = false;
+  #isWorkerBusy = false;
 
   constructor(logBytes: number) {
     // Space headroom is measured in WAL files, so smaller files allow less debt.
-    this.#owedMax = Math.min(owedMax, (logBytes / 1024) * kibibyteCost);
+    this.#debtMax = Math.min(debtMax, (logBytes / 1024) * kibibyteCost);
   }
 
   /** Accounts for a write. */
-  written(rows: number, bytes: number, { logs, runs, fullness }: Backlog): void {
+  recordWrite(rows: number, bytes: number, { logs, runs, fullness }: Backlog): void {
     const cost = rows * rowCost + (bytes / 1024) * kibibyteCost;
     const factor =
-      logFactor * Math.max(0, logs - logsFree) +
+      memtableFactor * Math.max(0, logs - memtablesFree) +
       runFactor * Math.max(0, Math.min(runsMax, runs) - runsFree) +
-      fullFactor * Math.max(0, Math.min(1, fullness)) ** 3;
+      spaceFactor * Math.max(0, Math.min(1, fullness)) ** 3;
     // The main thread also needs iterations to install the worker's results.
-    this.#turnCost += (1 + factor) * cost;
-    if (this.#isAtWork) this.#owed = Math.min(3 * this.#owedMax, this.#owed + factor * cost);
+    this.#iterationCost += (1 + factor) * cost;
+    if (this.#isWorkerBusy) this.#debt = Math.min(3 * this.#debtMax, this.#debt + factor * cost);
   }
 
   /** True if writes must wait for the worker or for the next iteration. */
-  get isBehind(): boolean {
-    return this.#owed > this.#owedMax || this.#turnCost > turnCostMax;
+  get shouldThrottle(): boolean {
+    return this.#debt > this.#debtMax || this.#iterationCost > iterationCostMax;
   }
 
   /** Resets the per-iteration budget. */
-  turn(): void {
-    this.#turnCost = 0;
+  startIteration(): void {
+    this.#iterationCost = 0;
   }
 
   /** Credits the worker's progress. @param hasMore false if it is idle or waiting for I/O */
-  done(cost: number, hasMore: boolean): void {
-    this.#isAtWork = hasMore;
-    this.#owed = hasMore ? Math.max(0, this.#owed - cost) : 0;
+  recordProgress(cost: number, hasMore: boolean): void {
+    this.#isWorkerBusy = hasMore;
+    this.#debt = hasMore ? Math.max(0, this.#debt - cost) : 0;
   }
 }

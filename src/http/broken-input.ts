@@ -21,10 +21,10 @@ interface Connection {
   /** Requests whose responses are not complete. */
   readonly requests: Set<IncomingMessage>;
   /** The error in the input that followed those requests. */
-  broken: Error | undefined;
+  pendingError: Error | undefined;
 }
 
-export interface BrokenInputLimits {
+export interface ClientErrorLimits {
   /** Limit on a request's URL and headers, in bytes. */
   readonly headerBytesMax: number;
   /** Time allowed for receiving a request, in milliseconds. */
@@ -34,13 +34,13 @@ export interface BrokenInputLimits {
 /** An error with a code from Node.js or its HTTP parser. */
 type ParserError = Error & { readonly code?: string };
 
-export class BrokenInput {
-  readonly #limits: BrokenInputLimits;
+export class ClientErrorHandler {
+  readonly #limits: ClientErrorLimits;
   readonly #connections: WeakMap<Duplex, Connection> = new WeakMap();
   /** Connections that have been sent their final response. */
   readonly #ended: WeakSet<Duplex> = new WeakSet();
 
-  constructor(limits: BrokenInputLimits) {
+  constructor(limits: ClientErrorLimits) {
     this.#limits = limits;
   }
 
@@ -51,17 +51,17 @@ export class BrokenInput {
     server.on('checkContinue', (request, response) => {
       // For a pipelined request, Node.js would send "100 Continue" between the headers and the body of its
       // response.
-      if (!this.#isAnswering(request.socket)) response.writeContinue();
+      if (!this.#hasPendingResponse(request.socket)) response.writeContinue();
       server.emit('request', request, response);
     });
     server.on('connect', (_request, socket) => {
-      const words = 'CONNECT is not allowed: this server is not a proxy; nothing was done';
+      const detail = 'CONNECT is not allowed: this server is not a proxy; nothing was done';
       const allow = 'GET, HEAD, PUT, POST, DELETE';
-      this.#end(socket, new Problem('method-not-allowed', words, 'fail', { allow }));
+      this.#end(socket, new Problem('method-not-allowed', detail, 'fail', { allow }));
     });
   }
 
-  #isAnswering(socket: Duplex): boolean {
+  #hasPendingResponse(socket: Duplex): boolean {
     return (this.#connections.get(socket)?.requests.size ?? 0) > 0;
   }
 
@@ -70,19 +70,19 @@ export class BrokenInput {
     const { socket } = request;
     let connection = this.#connections.get(socket);
     if (connection === undefined) {
-      connection = { requests: new Set(), broken: undefined };
+      connection = { requests: new Set(), pendingError: undefined };
       this.#connections.set(socket, connection);
     }
     const { requests } = connection;
     requests.add(request);
     response.once('close', () => {
       requests.delete(request);
-      if (connection.broken !== undefined) this.refuse(connection.broken, socket);
+      if (connection.pendingError !== undefined) this.reject(connection.pendingError, socket);
     });
   }
 
   /** Responds to a parse error or request timeout, and closes the connection. */
-  refuse(error: ParserError, socket: Duplex): void {
+  reject(error: ParserError, socket: Duplex): void {
     // Ignore further errors after the final response.
     if (this.#ended.has(socket)) return;
     if (error.code === 'ECONNRESET' || !socket.writable) {
@@ -92,7 +92,7 @@ export class BrokenInput {
     const connection = this.#connections.get(socket);
     // Wait only for complete requests. An incomplete one caused the error and was never executed.
     if (connection !== undefined && [...connection.requests].some(({ complete }) => complete)) {
-      connection.broken ??= error;
+      connection.pendingError ??= error;
       return;
     }
     this.#end(socket, this.#problemOf(error));
@@ -110,9 +110,9 @@ export class BrokenInput {
         `the request did not arrive within ${arrivalMsMax} ms; nothing was done`,
       ],
     };
-    const nonsense = ['invalid', 'this is not a request in HTTP/1.1; nothing was done'] as const;
-    const [kind, words] = kinds[code ?? ''] ?? nonsense;
-    return new Problem(kind, words, 'fail');
+    const malformed = ['invalid', 'this is not a request in HTTP/1.1; nothing was done'] as const;
+    const [kind, detail] = kinds[code ?? ''] ?? malformed;
+    return new Problem(kind, detail, 'fail');
   }
 
   /**

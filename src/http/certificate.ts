@@ -52,22 +52,22 @@ export function warningTimeOf(view: CertificateView): number {
 }
 
 /** The message fragments for client-facing or peer certificates. */
-interface Use {
-  readonly whom: string;
+interface CertificateUse {
+  readonly audience: string;
   readonly meaning: string;
   readonly renewal: string;
 }
 
-const byHand = 'replace the certificate and key files; no restart is needed';
-const ofClients: Use = {
-  whom: 'clients',
+const manualRenewal = 'replace the certificate and key files; no restart is needed';
+const clientUse: CertificateUse = {
+  audience: 'clients',
   meaning: 'after expiry, clients that verify it cannot connect over TLS',
-  renewal: byHand,
+  renewal: manualRenewal,
 };
-const ofPeers: Use = {
-  whom: 'other nodes',
+const peerUse: CertificateUse = {
+  audience: 'other nodes',
   meaning: 'after expiry, this node and its peers cannot connect to each other',
-  renewal: byHand,
+  renewal: manualRenewal,
 };
 
 /** Returns the status with a reason added for each certificate problem. */
@@ -83,10 +83,10 @@ export function withCertificates(
 ): NodeStatus {
   const { node } = status;
   const found: StatusReason[] = [];
-  if (certificates !== undefined) found.push(...reasonsOf(node, certificates, ofClients));
+  if (certificates !== undefined) found.push(...reasonsOf(node, certificates, clientUse));
   if (peers !== undefined) {
     const renewal = `a member that holds the CA key renews it: make sure that one is running, or restart ${node} with a new token`;
-    found.push(...reasonsOf(node, peers.certificates, peers.isOwn ? { ...ofPeers, renewal } : ofPeers));
+    found.push(...reasonsOf(node, peers.certificates, peers.isOwn ? { ...peerUse, renewal } : peerUse));
     for (const [peer, fault] of peers.unproven) {
       found.push({
         code: 'peer-unproven',
@@ -103,36 +103,40 @@ export function withCertificates(
   return { ...status, reasons, verdict: verdictOf(reasons) };
 }
 
-function expiryWords(leftMs: number): string {
+function describeExpiry(leftMs: number): string {
   if (leftMs <= 0) return 'has expired';
   const [unit, ms] = units.find(([, each]) => leftMs >= 2 * each) ?? ['seconds', 1000];
   return `expires in ${Math.floor(leftMs / ms)} ${unit}`;
 }
 
-function expiryReason(node: string, validity: ValidityView, { whom, meaning, renewal }: Use): StatusReason {
+function expiryReason(
+  node: string,
+  validity: ValidityView,
+  { audience, meaning, renewal }: CertificateUse,
+): StatusReason {
   const { role, subject, file, expiresAt, isEssential } = validity;
   const leftMs = expiresAt - Date.now();
   const name = {
-    leaf: `the certificate for ${whom}`,
-    intermediate: `the intermediate certificate "${subject}" for ${whom}, in ${file},`,
-    authority: `the CA certificate "${subject}" for ${whom}, in ${file},`,
+    leaf: `the certificate for ${audience}`,
+    intermediate: `the intermediate certificate "${subject}" for ${audience}, in ${file},`,
+    authority: `the CA certificate "${subject}" for ${audience}, in ${file},`,
   };
   const replace =
     'replace the CA certificate on all nodes, and the certificates that it issued; no restart is needed';
-  const action = { leaf: renewal, intermediate: byHand, authority: replace };
+  const action = { leaf: renewal, intermediate: manualRenewal, authority: replace };
   return {
     code: 'certificate-expires',
     severity: leftMs <= 0 && isEssential ? 'critical' : 'degraded',
     subject: node,
-    what: `${name[role]} ${expiryWords(leftMs)}`,
+    what: `${name[role]} ${describeExpiry(leftMs)}`,
     meaning: role === 'authority' ? 'after expiry, certificates that it issued are rejected' : meaning,
     action: isEssential ? action[role] : `${replace}. If it is no longer used, remove it from the file`,
   };
 }
 
-function reasonsOf(subject: string, view: CertificateView, use: Use): StatusReason[] {
+function reasonsOf(subject: string, view: CertificateView, use: CertificateUse): StatusReason[] {
   const { problem } = view;
-  const { whom } = use;
+  const { audience } = use;
   const due = validitiesOf(view).filter(({ warnsAt }) => warnsAt <= Date.now());
   // A leaf whose lifetime was capped at its issuer's expiry cannot be renewed, so report the issuer instead.
   const endsWithIssuer = ({ expiresAt }: ValidityView): boolean =>
@@ -145,7 +149,7 @@ function reasonsOf(subject: string, view: CertificateView, use: Use): StatusReas
       code: 'certificate-refused',
       severity: 'degraded',
       subject,
-      what: `a new certificate for ${whom} cannot be used: ${problem}`,
+      what: `a new certificate for ${audience} cannot be used: ${problem}`,
       meaning: 'the previous certificate stays in use until it expires',
       action: 'correct the files; no restart is needed',
     });

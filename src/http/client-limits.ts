@@ -9,12 +9,12 @@ import { REFUSED_RECENTLY_MS, verdictOf } from '../node/api/verdict.ts';
  * When the listener last rejected a connection or command, by `performance.now()`. Implemented by
  * `ServerStatistics`.
  */
-export interface RefusalTimes {
+export interface RejectionTimes {
   readonly connectionRejectedAt?: number;
   readonly commandRefusedAt?: number;
 }
 
-export function withClientLimits(status: NodeStatus, times: RefusalTimes): NodeStatus {
+export function withClientLimits(status: NodeStatus, times: RejectionTimes): NodeStatus {
   const { node: subject } = status;
   const isRecent = (at: number | undefined): boolean =>
     at !== undefined && performance.now() - at < REFUSED_RECENTLY_MS;

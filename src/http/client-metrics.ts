@@ -1,11 +1,11 @@
 /** Metric definitions for publish/subscribe and client-side caching. `metrics.ts` registers them. */
 
-import type { PubSubFigures } from '../node/api/pubsub.ts';
-import type { TrackingFigures } from '../node/api/tracking.ts';
+import type { PubSubStats } from '../node/api/pubsub.ts';
+import type { TrackingStats } from '../node/api/tracking.ts';
 
-export type Read<T> = readonly [name: string, help: string, read: (from: T) => number];
+export type MetricDefinition<T> = readonly [name: string, help: string, read: (from: T) => number];
 
-export const PUBSUB_COUNTERS: readonly Read<PubSubFigures>[] = [
+export const PUBSUB_COUNTERS: readonly MetricDefinition<PubSubStats>[] = [
   ['dure_pubsub_published_total', 'Messages published at this node', (p) => p.published],
   [
     'dure_pubsub_forwarded_total',
@@ -20,7 +20,7 @@ export const PUBSUB_COUNTERS: readonly Read<PubSubFigures>[] = [
   ['dure_pubsub_dropped_total', 'Messages dropped because the delivery queue was full', (p) => p.dropped],
 ];
 
-export const PUBSUB_GAUGES: readonly Read<PubSubFigures>[] = [
+export const PUBSUB_GAUGES: readonly MetricDefinition<PubSubStats>[] = [
   ['dure_pubsub_channels', 'Channels that clients of this node subscribed to', (p) => p.channels],
   ['dure_pubsub_patterns', 'Patterns that clients of this node subscribed to', (p) => p.patterns],
   [
@@ -30,7 +30,7 @@ export const PUBSUB_GAUGES: readonly Read<PubSubFigures>[] = [
   ],
 ];
 
-export const TRACKING_COUNTERS: readonly Read<TrackingFigures>[] = [
+export const TRACKING_COUNTERS: readonly MetricDefinition<TrackingStats>[] = [
   [
     'dure_tracking_invalidations_total',
     'Invalidation messages sent to clients of this node, counted per client',
@@ -38,7 +38,7 @@ export const TRACKING_COUNTERS: readonly Read<TrackingFigures>[] = [
   ],
 ];
 
-export const TRACKING_GAUGES: readonly Read<TrackingFigures>[] = [
+export const TRACKING_GAUGES: readonly MetricDefinition<TrackingStats>[] = [
   [
     'dure_tracking_clients',
     'Clients of this node with client-side caching (CLIENT TRACKING) enabled',

@@ -9,7 +9,7 @@
 
 import { type EventLoopUtilization, monitorEventLoopDelay } from 'node:perf_hooks';
 
-export interface EventLoopFigures {
+export interface EventLoopStats {
   /** Fraction of the time that the loop was busy, from 0 to 1. */
   readonly utilization: number;
   /** How late timers ran. */
@@ -32,11 +32,11 @@ const intervalMinMs = 1000;
 const resolutionMs = 50;
 
 /** Call `close` to stop sampling. */
-export class EventLoopWatch {
+export class EventLoopMonitor {
   readonly #delay: ReturnType<typeof monitorEventLoopDelay>;
   #utilization: EventLoopUtilization;
   #beganAt: number;
-  #figures: EventLoopFigures | undefined = undefined;
+  #stats: EventLoopStats | undefined = undefined;
 
   constructor() {
     this.#delay = monitorEventLoopDelay({ resolution: resolutionMs });
@@ -46,27 +46,27 @@ export class EventLoopWatch {
   }
 
   /** Returns the statistics of the last complete interval, or undefined during the first second. */
-  look(): EventLoopFigures | undefined {
+  read(): EventLoopStats | undefined {
     const now = performance.now();
     // Without samples, the loop was blocked throughout and the sampling timer has not run yet.
-    if (now - this.#beganAt < intervalMinMs || this.#delay.count === 0) return this.#figures;
+    if (now - this.#beganAt < intervalMinMs || this.#delay.count === 0) return this.#stats;
     const utilization = performance.eventLoopUtilization();
-    this.#figures = {
+    this.#stats = {
       utilization: performance.eventLoopUtilization(utilization, this.#utilization).utilization,
       lag: {
-        min: lateBy(this.#delay.min),
-        max: lateBy(this.#delay.max),
-        mean: lateBy(this.#delay.mean),
+        min: lagSeconds(this.#delay.min),
+        max: lagSeconds(this.#delay.max),
+        mean: lagSeconds(this.#delay.mean),
         stddev: this.#delay.stddev / 1e9,
-        p50: lateBy(this.#delay.percentile(50)),
-        p90: lateBy(this.#delay.percentile(90)),
-        p99: lateBy(this.#delay.percentile(99)),
+        p50: lagSeconds(this.#delay.percentile(50)),
+        p90: lagSeconds(this.#delay.percentile(90)),
+        p99: lagSeconds(this.#delay.percentile(99)),
       },
     };
     this.#utilization = utilization;
     this.#beganAt = now;
     this.#delay.reset();
-    return this.#figures;
+    return this.#stats;
   }
 
   close(): void {
@@ -75,6 +75,6 @@ export class EventLoopWatch {
 }
 
 /** Converts the measured time between two timer runs, in nanoseconds, into lag in seconds. */
-function lateBy(nanoseconds: number): number {
+function lagSeconds(nanoseconds: number): number {
   return Math.max(0, nanoseconds / 1e9 - resolutionMs / 1000);
 }

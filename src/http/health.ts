@@ -46,9 +46,9 @@ export function readinessOf(node: NodeApi, fault: string | undefined, { reasons 
       code === 'siblings-full' ? 'writes are rejected for keys that have too many siblings' : what,
     );
   }
-  const refusesWrites = reasons.some(({ code }) => notReadyCodes.includes(code));
+  const rejectsWrites = reasons.some(({ code }) => notReadyCodes.includes(code));
   return {
-    ready: fault === undefined && !refusesWrites && without < partitions,
+    ready: fault === undefined && !rejectsWrites && without < partitions,
     problems,
     membersLive,
     members: members.length,

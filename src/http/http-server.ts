@@ -24,33 +24,33 @@ import Fastify, { type FastifyInstance } from 'fastify';
 import type { Log } from '../ports/log.ts';
 import { memberState } from '../topology/member-state.ts';
 import type { ActivitySources } from './api/activity.ts';
-import { Reception } from './api/authentication.ts';
-import { addVary, allowReading, answerPreflight, isPreflight } from './api/cors.ts';
+import { Authenticator } from './api/authentication.ts';
+import { addCorsHeaders, addVary, isPreflight, sendPreflightResponse } from './api/cors.ts';
 import {
+  type AllowedMethods,
   addDataApi,
   DATA_API_LIMITS_DEFAULT,
   type DataApiLimits,
-  type Methods,
-  notThere,
+  noRouteProblem,
   sendProblem,
 } from './api/data-api.ts';
-import { Guard } from './api/guard.ts';
+import { OriginCheck } from './api/guard.ts';
 import { rewriteKeyUrl, splitUrl } from './api/key.ts';
 import { Problem } from './api/problem.ts';
 import { TIMEOUT_MS_MAX } from './api/schemas.ts';
 import type { Commands } from './api/user-node.ts';
-import { BrokenInput } from './broken-input.ts';
+import { ClientErrorHandler } from './broken-input.ts';
 import { withCertificates } from './certificate.ts';
 import { withClientLimits } from './client-limits.ts';
 import { readinessOf } from './health.ts';
 import { withoutKeyNames } from './key-names.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
 import { Metrics, type MetricsSources } from './metrics.ts';
-import { addTreatment, type Treat } from './page/fault-injection.ts';
-import { addPage, siteHeaders } from './page/page.ts';
+import { addFaultInjectionRoutes, type FaultInjector } from './page/fault-injection.ts';
+import { addPageRoutes, siteHeaders } from './page/page.ts';
 import { checkPlainText } from './plain-text.ts';
-import { addRepair } from './repair.ts';
-import { FLAG, listSchema, NUMBER, objectSchema, TEXT, WHOLE } from './schema.ts';
+import { addRepairRoute } from './repair.ts';
+import { BOOLEAN, INTEGER, listSchema, NUMBER, objectSchema, STRING } from './schema.ts';
 import { STATUS_SCHEMA } from './status.ts';
 
 export interface HttpServerOptions {
@@ -60,7 +60,7 @@ export interface HttpServerOptions {
   readonly port: number;
   /** Whether to serve the data API. Defaults to true. */
   readonly api?: boolean;
-  /** See `GuardOptions`. Both lists default to empty. */
+  /** See `OriginCheckOptions`. Both lists default to empty. */
   readonly hosts?: readonly string[];
   readonly origins?: readonly string[];
   /** Provides the users and their permissions. If omitted, access control is disabled. */
@@ -89,9 +89,9 @@ export interface HttpSources extends MetricsSources {
    * Returns the status page's data (`src/main/process/cluster-overview.ts`). If omitted, the page is not
    * served.
    */
-  readonly look?: (authorization: string | undefined) => Promise<object>;
+  readonly overview?: (authorization: string | undefined) => Promise<object>;
   /** Injects faults into nodes. If omitted, the fault injection routes are not served. */
-  readonly treat?: Treat | undefined;
+  readonly faultInjector?: FaultInjector | undefined;
   /** Source of Redis client activity. */
   readonly activity?: ActivitySources;
 }
@@ -107,46 +107,46 @@ const closePollMs = 20;
  * Socket inactivity timeout. It exceeds the longest request timeout, so it never interrupts a pending
  * request.
  */
-const silenceMsMax = TIMEOUT_MS_MAX + 5_000;
+const inactivityMsMax = TIMEOUT_MS_MAX + 5_000;
 /**
  * Further connections are closed immediately. The limit is above that on in-flight requests, so that an
  * overloaded node still responds with 503 and serves health checks.
  */
 const connectionsMaxDefault = 1024;
 /** Above this fraction of the connection limit, each new connection closes the idle ones. */
-const crowdedShare = 0.75;
+const closeIdleThreshold = 0.75;
 
 /** Routes that skip the Host and Origin checks. */
-const openRoutes: ReadonlySet<string> = new Set(['/health/live', '/health/ready', '/metrics']);
+const anyHostRoutes: ReadonlySet<string> = new Set(['/health/live', '/health/ready', '/metrics']);
 
-const liveSchema = objectSchema({ live: FLAG, node: TEXT, version: TEXT });
+const liveSchema = objectSchema({ live: BOOLEAN, node: STRING, version: STRING });
 
 const readinessSchema = objectSchema({
-  ready: FLAG,
-  problems: listSchema(TEXT),
-  membersLive: WHOLE,
-  members: WHOLE,
-  partitions: WHOLE,
-  partitionsWithoutQuorum: WHOLE,
+  ready: BOOLEAN,
+  problems: listSchema(STRING),
+  membersLive: INTEGER,
+  members: INTEGER,
+  partitions: INTEGER,
+  partitionsWithoutQuorum: INTEGER,
 });
 
 const membersSchema = objectSchema({
-  node: TEXT,
-  cluster: TEXT,
-  epoch: WHOLE,
-  replicas: WHOLE,
+  node: STRING,
+  cluster: STRING,
+  epoch: INTEGER,
+  replicas: INTEGER,
   members: {
     type: 'array',
     items: objectSchema({
-      id: TEXT,
-      host: TEXT,
-      respPort: WHOLE,
-      peerPort: WHOLE,
-      httpPort: WHOLE,
-      zone: TEXT,
+      id: STRING,
+      host: STRING,
+      respPort: INTEGER,
+      peerPort: INTEGER,
+      httpPort: INTEGER,
+      zone: STRING,
       weight: NUMBER,
-      state: TEXT,
-      live: FLAG,
+      state: STRING,
+      live: BOOLEAN,
       silenceMs: NUMBER,
       replyP95Ms: NUMBER,
     }),
@@ -159,21 +159,21 @@ export class HttpServer {
   readonly #log: Log;
   readonly #metrics: Metrics;
   readonly #app: FastifyInstance;
-  readonly #broken: BrokenInput;
-  readonly #reception: Reception;
+  readonly #clientErrors: ClientErrorHandler;
+  readonly #authenticator: Authenticator;
 
   constructor(options: HttpServerOptions, sources: HttpSources, log: Log) {
     this.#options = options;
     this.#sources = sources;
     this.#log = log;
     this.#metrics = new Metrics(sources);
-    this.#reception = new Reception(sources.node, options.commands);
+    this.#authenticator = new Authenticator(sources.node, options.commands);
     const arrivalMsMax = options.arrivalMsMax ?? arrivalMsMaxDefault;
-    this.#broken = new BrokenInput({ headerBytesMax, arrivalMsMax });
+    this.#clientErrors = new ClientErrorHandler({ headerBytesMax, arrivalMsMax });
     this.#app = Fastify({
       logger: false,
       bodyLimit: bodyBytesMax,
-      connectionTimeout: silenceMsMax,
+      connectionTimeout: inactivityMsMax,
       requestTimeout: arrivalMsMax,
       keepAliveTimeout: options.keepAliveMs ?? KEEP_ALIVE_MS_DEFAULT,
       forceCloseConnections: 'idle',
@@ -189,17 +189,17 @@ export class HttpServer {
       frameworkErrors: (_error, request, reply) => {
         sendProblem(new Problem('invalid', 'the URL is malformed'), request, reply, log);
       },
-      clientErrorHandler: (error, socket) => this.#broken.refuse(error, socket),
+      clientErrorHandler: (error, socket) => this.#clientErrors.reject(error, socket),
     });
     const { server } = this.#app;
     this.#limitConnections(options.connectionsMax ?? connectionsMaxDefault);
     // Header bytes are already limited. A limit on their count would silently drop the excess, which could
     // include `If-Match`.
     server.maxHeadersCount = 0;
-    this.#broken.attach(server);
-    if (options.tls !== undefined) this.#takeTls(options.tls);
-    this.#addGuard();
-    this.#routes();
+    this.#clientErrors.attach(server);
+    if (options.tls !== undefined) this.#enableTls(options.tls);
+    this.#addRequestChecks();
+    this.#addRoutes();
   }
 
   /** Limits connections, and stops idle keep-alive connections from locking out new clients. */
@@ -209,7 +209,7 @@ export class HttpServer {
     let open = 0;
     server.on('connection', (socket) => {
       open++;
-      if (open > connectionsMax * crowdedShare) server.closeIdleConnections();
+      if (open > connectionsMax * closeIdleThreshold) server.closeIdleConnections();
       socket.once('close', () => {
         open--;
       });
@@ -220,7 +220,7 @@ export class HttpServer {
    * Wraps the `connection` listeners, so that they receive a socket only after TLS or plain text has been
    * detected.
    */
-  #takeTls(tls: NonNullable<HttpServerOptions['tls']>): void {
+  #enableTls(tls: NonNullable<HttpServerOptions['tls']>): void {
     const { server } = this.#app;
     const listeners = server.listeners('connection');
     server.removeAllListeners('connection');
@@ -252,45 +252,46 @@ export class HttpServer {
     const { server } = this.#app;
     // No event signals that a connection has become idle, so poll.
     const sweep = setInterval(() => server.closeIdleConnections(), closePollMs);
-    const cut = setTimeout(() => server.closeAllConnections(), closeWaitMs);
+    const forceClose = setTimeout(() => server.closeAllConnections(), closeWaitMs);
     await this.#app.close();
     clearInterval(sweep);
-    clearTimeout(cut);
+    clearTimeout(forceClose);
   }
 
   /** Adds the checks that run before every route, and the data API. */
-  #addGuard(): void {
+  #addRequestChecks(): void {
     const { api = true, hosts = [], origins = [], limits, tlsRequired = false } = this.#options;
     const { node, version } = this.#sources;
     const names = [this.#options.host ?? 'localhost', ...hosts];
     // Evaluated per request, because membership changes.
     const memberHosts = (): readonly string[] => node.members().map(({ host }) => host);
-    const guard = new Guard({ hosts: names, memberHosts, origins });
-    const reception = this.#reception;
+    const originCheck = new OriginCheck({ hosts: names, memberHosts, origins });
+    const authenticator = this.#authenticator;
     const { peerAddress } = this.#options;
-    const plainText = { tlsRequired, peerAddress, needsLogin: () => reception.isGuarded };
+    const plainText = { tlsRequired, peerAddress, needsLogin: () => authenticator.requiresPassword };
     this.#app.addHook('onRequest', async (request, reply) => {
       const { raw, routeOptions, originalUrl, headers } = request;
-      this.#broken.begin(raw, reply.raw);
+      this.#clientErrors.begin(raw, reply.raw);
       if (headers.host === undefined && raw.httpVersion !== '1.0') {
         throw new Problem('invalid', 'the header Host is missing; nothing was done');
       }
       const { url = '' } = routeOptions;
       if (origins.length > 0) addVary(reply, 'Origin');
-      if (!openRoutes.has(url)) guard.checkSite(siteHeaders(url, headers), splitUrl(originalUrl).host);
+      if (!anyHostRoutes.has(url))
+        originCheck.checkSite(siteHeaders(url, headers), splitUrl(originalUrl).host);
       if (checkPlainText(request, reply, plainText)) return reply;
-      if (guard.isAllowedOrigin(headers.origin)) {
-        allowReading(request, reply);
-        if (isPreflight(request)) return answerPreflight(request, reply);
+      if (originCheck.isAllowedOrigin(headers.origin)) {
+        addCorsHeaders(request, reply);
+        if (isPreflight(request)) return sendPreflightResponse(request, reply);
       }
       // A repair loads the whole cluster, so it needs a login. Read-only monitoring routes do not, and `/v1`
       // has its own hook.
-      if (url === '/repair') (await reception.admit(request)).askToRepair();
+      if (url === '/repair') (await authenticator.authenticate(request)).authorizeRepair();
     });
     addDataApi(this.#app, {
       node,
       data: api,
-      reception,
+      authenticator,
       log: this.#log,
       version,
       limits: { ...DATA_API_LIMITS_DEFAULT, ...limits },
@@ -298,11 +299,11 @@ export class HttpServer {
       peers: this.#sources.peers,
       activity: this.#sources.activity,
     });
-    const { treat } = this.#sources;
-    if (treat !== undefined) addTreatment(this.#app, node, reception, treat);
+    const { faultInjector } = this.#sources;
+    if (faultInjector !== undefined) addFaultInjectionRoutes(this.#app, node, authenticator, faultInjector);
   }
 
-  #routes(): void {
+  #addRoutes(): void {
     const app = this.#app;
     const { node, version } = this.#sources;
     app.get('/health/live', { schema: { response: { 200: liveSchema } } }, () => {
@@ -312,13 +313,13 @@ export class HttpServer {
       '/health/ready',
       { schema: { response: { 200: readinessSchema, 503: readinessSchema } } },
       (_request, reply) => {
-        const status = withClientLimits(node.status(), this.#sources.door.statistics);
+        const status = withClientLimits(node.status(), this.#sources.respServer.statistics);
         const readiness = readinessOf(node, this.#sources.fault(), status);
         reply.code(readiness.ready ? 200 : 503).send(readiness);
       },
     );
     app.get('/metrics', async (_request, reply) => {
-      const page = await this.#metrics.page();
+      const page = await this.#metrics.scrape();
       return reply.type(this.#metrics.registry.contentType).send(page);
     });
     app.get('/members', { schema: { response: { 200: membersSchema } } }, () => ({
@@ -334,9 +335,9 @@ export class HttpServer {
       })),
     }));
     app.get('/status', { schema: { response: { 200: STATUS_SCHEMA } } }, async (request, reply) => {
-      const isAdministrator = await this.#reception.isAdministrator(request);
+      const isAdministrator = await this.#authenticator.isAdministrator(request);
       const status = withCertificates(
-        withClientLimits(node.status(), this.#sources.door.statistics),
+        withClientLimits(node.status(), this.#sources.respServer.statistics),
         this.#sources,
       );
       reply.header('cache-control', 'no-store');
@@ -346,11 +347,11 @@ export class HttpServer {
         fault: this.#sources.fault() ?? '',
       };
     });
-    addRepair(app, node);
-    const { look, treat } = this.#sources;
-    if (look !== undefined) addPage(app, look, this.#reception, treat);
+    addRepairRoute(app, node);
+    const { overview, faultInjector } = this.#sources;
+    if (overview !== undefined) addPageRoutes(app, overview, this.#authenticator, faultInjector);
     app.setNotFoundHandler({}, (request, reply) =>
-      sendProblem(notThere(methods, request), request, reply, this.#log),
+      sendProblem(noRouteProblem(methods, request), request, reply, this.#log),
     );
     app.setErrorHandler((error, request, reply) => sendProblem(error, request, reply, this.#log));
   }
@@ -359,7 +360,7 @@ export class HttpServer {
 const readMethods = 'GET, HEAD';
 
 /** Allowed methods of the routes outside the data API. */
-const methods: Methods = new Map([
+const methods: AllowedMethods = new Map([
   ...['/health/live', '/health/ready', '/metrics', '/members', '/status', '/openapi.json'].map(
     (path) => [path, readMethods] as const,
   ),

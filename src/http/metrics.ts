@@ -15,7 +15,7 @@ import {
   Registry,
 } from 'prom-client';
 import type { MemberView, NodeApi, NodeFigures } from '../node/api/api.ts';
-import type { MoveFigures } from '../node/api/move-figures.ts';
+import type { RebalanceStats } from '../node/api/move-figures.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { SIBLING_BOUNDS } from '../node/shared/sibling-watch.ts';
 import {
@@ -24,15 +24,15 @@ import {
   warningTimeOf,
   withCertificates,
 } from './certificate.ts';
-import { type RefusalTimes, withClientLimits } from './client-limits.ts';
+import { type RejectionTimes, withClientLimits } from './client-limits.ts';
 import {
+  type MetricDefinition,
   PUBSUB_COUNTERS,
   PUBSUB_GAUGES,
-  type Read,
   TRACKING_COUNTERS,
   TRACKING_GAUGES,
 } from './client-metrics.ts';
-import { EventLoopWatch, type Lag } from './event-loop.ts';
+import { EventLoopMonitor, type Lag } from './event-loop.ts';
 import { type Readiness, readinessOf } from './health.ts';
 import { addProcessMetrics } from './process-metrics.ts';
 import { STATUS_METRICS, type StatusMetric } from './status-metrics.ts';
@@ -48,7 +48,7 @@ export interface LatencyView {
 export interface RespServerView {
   readonly connectionCount: number;
   readonly bufferedBytes: number;
-  readonly statistics: RefusalTimes & {
+  readonly statistics: RejectionTimes & {
     readonly connectionsReceived: number;
     readonly connectionsRejected: number;
     readonly connectionsCut: number;
@@ -64,7 +64,7 @@ export interface RespServerView {
 
 export interface MetricsSources {
   readonly node: NodeApi;
-  readonly door: RespServerView;
+  readonly respServer: RespServerView;
   /** The client-facing certificate; undefined if clients cannot use TLS. */
   readonly certificates?: CertificateView | undefined;
   /** The peer certificate; undefined if peer connections do not use TLS. */
@@ -73,7 +73,7 @@ export interface MetricsSources {
   fault(): string | undefined;
 }
 
-const nodeCounters: readonly Read<NodeFigures>[] = [
+const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
   ['dure_reads_total', 'Reads this node coordinated', (f) => f.reads],
   ['dure_reads_shared_total', 'Reads coalesced with an identical in-flight read', (f) => f.readsShared],
   ['dure_writes_total', 'Writes this node coordinated', (f) => f.writes],
@@ -145,7 +145,7 @@ const nodeCounters: readonly Read<NodeFigures>[] = [
   ],
 ];
 
-const nodeGauges: readonly Read<NodeFigures>[] = [
+const nodeGauges: readonly MetricDefinition<NodeFigures>[] = [
   ['dure_requests_in_flight', 'In-flight requests coordinated by this node', (f) => f.requestsInFlight],
   [
     'dure_writes_unsettled',
@@ -166,7 +166,7 @@ const nodeGauges: readonly Read<NodeFigures>[] = [
   ],
 ];
 
-const moveCounters: readonly Read<MoveFigures>[] = [
+const rebalanceCounters: readonly MetricDefinition<RebalanceStats>[] = [
   ['dure_moved_rows_total', 'Rows fetched by this node during rebalancing', (m) => m.rowsTotal],
   [
     'dure_moved_bytes_total',
@@ -180,7 +180,7 @@ const moveCounters: readonly Read<MoveFigures>[] = [
   ],
 ];
 
-const respCounters: readonly Read<RespServerView>[] = [
+const respCounters: readonly MetricDefinition<RespServerView>[] = [
   ['dure_resp_commands_total', 'Commands received', (d) => d.statistics.commands],
   [
     'dure_resp_commands_refused_total',
@@ -208,19 +208,19 @@ const respCounters: readonly Read<RespServerView>[] = [
   ['dure_resp_output_bytes_total', 'Bytes sent to clients', (d) => d.statistics.outputBytes],
 ];
 
-const respGauges: readonly Read<RespServerView>[] = [
+const respGauges: readonly MetricDefinition<RespServerView>[] = [
   ['dure_resp_connections', 'Connections open', (d) => d.connectionCount],
   ['dure_resp_buffered_bytes', 'Bytes buffered for clients', (d) => d.bufferedBytes],
 ];
 
-const memberGauges: readonly Read<MemberView>[] = [
+const memberGauges: readonly MetricDefinition<MemberView>[] = [
   ['dure_peer_live', 'Whether requests are sent to the member', (m) => (m.live ? 1 : 0)],
   ['dure_peer_silence_seconds', 'Time since the last message from the member', (m) => m.silenceMs / 1000],
   ['dure_peer_reply_p95_seconds', "Estimated p95 of the member's reply time", (m) => m.replyP95Ms / 1000],
 ];
 
 /** These use the names that Node.js dashboards expect. */
-const lagGauges: readonly Read<Lag>[] = [
+const lagGauges: readonly MetricDefinition<Lag>[] = [
   ['nodejs_eventloop_lag_seconds', 'Mean event-loop lag', (lag) => lag.mean],
   ['nodejs_eventloop_lag_min_seconds', 'Minimum event-loop lag', (lag) => lag.min],
   ['nodejs_eventloop_lag_max_seconds', 'Maximum event-loop lag', (lag) => lag.max],
@@ -236,38 +236,39 @@ const latencyBounds = [
   50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000, 1_000_000,
   5_000_000,
 ];
-const perSecond = 1e6;
+const microsecondsPerSecond = 1e6;
 
 /** The metrics registry of one node. Call `close` when done. */
 export class Metrics {
   readonly registry: Registry = new Registry();
   readonly #sources: MetricsSources;
-  readonly #eventLoop: EventLoopWatch = new EventLoopWatch();
+  readonly #eventLoop: EventLoopMonitor = new EventLoopMonitor();
   /** Snapshots taken at the start of the current scrape. */
-  #figures: NodeFigures;
+  #stats: NodeFigures;
   #readiness: Readiness;
   #status: NodeStatus;
 
   constructor(sources: MetricsSources) {
     this.#sources = sources;
-    const { node, door } = sources;
-    this.#figures = node.figures();
+    const { node, respServer } = sources;
+    this.#stats = node.figures();
     this.#status = node.status();
     this.#readiness = readinessOf(node, undefined, this.#status);
-    for (const [name, help, read] of nodeCounters) this.#counter(name, help, () => read(this.#figures));
-    for (const [name, help, read] of nodeGauges) this.#gauge(name, help, () => read(this.#figures));
-    for (const [name, help, read] of moveCounters) this.#counter(name, help, () => read(node.moves()));
+    for (const [name, help, read] of nodeCounters) this.#counter(name, help, () => read(this.#stats));
+    for (const [name, help, read] of nodeGauges) this.#gauge(name, help, () => read(this.#stats));
+    for (const [name, help, read] of rebalanceCounters)
+      this.#counter(name, help, () => read(node.rebalanceStats()));
     const { pubsub, tracking } = node;
     for (const [name, help, read] of PUBSUB_COUNTERS) this.#counter(name, help, () => read(pubsub.figures));
     for (const [name, help, read] of PUBSUB_GAUGES) this.#gauge(name, help, () => read(pubsub.figures));
     for (const [name, help, read] of TRACKING_COUNTERS)
       this.#counter(name, help, () => read(tracking.figures));
     for (const [name, help, read] of TRACKING_GAUGES) this.#gauge(name, help, () => read(tracking.figures));
-    for (const [name, help, read] of respCounters) this.#counter(name, help, () => read(door));
-    for (const [name, help, read] of respGauges) this.#gauge(name, help, () => read(door));
+    for (const [name, help, read] of respCounters) this.#counter(name, help, () => read(respServer));
+    for (const [name, help, read] of respGauges) this.#gauge(name, help, () => read(respServer));
     for (const [name, help, read] of memberGauges) this.#memberGauge(name, help, read);
     for (const metric of STATUS_METRICS) this.#statusMetric(metric);
-    this.registry.registerMetric(new LatencyHistogram(door.statistics.latency));
+    this.registry.registerMetric(new LatencyHistogram(respServer.statistics.latency));
     this.registry.registerMetric(new SiblingsHistogram(() => this.#status));
     this.#gauge('dure_ready', 'Whether the node is ready to serve requests', () =>
       this.#readiness.ready ? 1 : 0,
@@ -290,21 +291,21 @@ export class Metrics {
     this.#nodeInfo();
   }
 
-  #expiry(name: string, whom: string, view: CertificateView): void {
-    const help = `Earliest expiry of the certificate for ${whom}, its intermediates and its CA, Unix time`;
+  #expiry(name: string, audience: string, view: CertificateView): void {
+    const help = `Earliest expiry of the certificate for ${audience}, its intermediates and its CA, Unix time`;
     this.#gauge(name, help, () => view.now.expiresAt / 1000);
   }
 
-  #warning(name: string, whom: string, view: CertificateView): void {
-    const help = `When the status starts to warn that a certificate for ${whom} expires, Unix time`;
+  #warning(name: string, audience: string, view: CertificateView): void {
+    const help = `When the status starts to warn that a certificate for ${audience} expires, Unix time`;
     this.#gauge(name, help, () => warningTimeOf(view) / 1000);
   }
 
   /** Collects all metrics and returns them in the text format. */
-  async page(): Promise<string> {
+  async scrape(): Promise<string> {
     const { node } = this.#sources;
-    this.#figures = node.figures();
-    const status = withClientLimits(node.status(), this.#sources.door.statistics);
+    this.#stats = node.figures();
+    const status = withClientLimits(node.status(), this.#sources.respServer.statistics);
     this.#readiness = readinessOf(node, this.#sources.fault(), status);
     this.#status = withCertificates(status, this.#sources);
     return await this.registry.metrics();
@@ -325,9 +326,9 @@ export class Metrics {
       help: 'Event-loop utilization since the last scrape, over at least one second',
       registers: [this.registry],
       collect() {
-        const figures = eventLoop.look();
-        if (figures === undefined) this.remove();
-        else this.set(figures.utilization);
+        const stats = eventLoop.read();
+        if (stats === undefined) this.remove();
+        else this.set(stats.utilization);
       },
     });
     new Gauge({
@@ -336,7 +337,7 @@ export class Metrics {
       labelNames: ['quantile'],
       registers: [this.registry],
       collect() {
-        const lag = eventLoop.look()?.lag;
+        const lag = eventLoop.read()?.lag;
         if (lag === undefined) return;
         this.set({ quantile: '0.5' }, lag.p50);
         this.set({ quantile: '0.99' }, lag.p99);
@@ -349,7 +350,7 @@ export class Metrics {
         help: `${help} since the last scrape, over at least one second`,
         registers: [this.registry],
         collect() {
-          const lag = eventLoop.look()?.lag;
+          const lag = eventLoop.read()?.lag;
           if (lag === undefined) this.remove();
           else this.set(read(lag));
         },
@@ -437,7 +438,7 @@ const latencyHelp = 'Command latency, from arrival until the reply is written';
 const siblingsName = 'dure_siblings_values';
 const siblingsHelp = 'Number of siblings of a key, observed at each read and update under a SIBLINGS policy';
 
-type Shown = MetricObjectWithValues<MetricValueWithName<string>>;
+type HistogramMetric = MetricObjectWithValues<MetricValueWithName<string>>;
 
 /** A snapshot of an externally maintained histogram. */
 interface HistogramData {
@@ -448,7 +449,7 @@ interface HistogramData {
 }
 
 /** Exposes an externally maintained histogram to the Prometheus client. */
-abstract class KeptHistogram extends Histogram<string> {
+abstract class ExternalHistogram extends Histogram<string> {
   /** An empty histogram that supplies the name, help text and type. */
   readonly #empty: Histogram<string>;
   readonly #name: string;
@@ -462,7 +463,7 @@ abstract class KeptHistogram extends Histogram<string> {
   /** Returns the current snapshot, or undefined to emit no samples. */
   protected abstract data(): HistogramData | undefined;
 
-  override async get(): Promise<Shown> {
+  override async get(): Promise<HistogramMetric> {
     const name = this.#name;
     const data = this.data();
     const values: MetricValueWithName<string>[] = [];
@@ -479,12 +480,12 @@ abstract class KeptHistogram extends Histogram<string> {
   }
 
   /** The registry calls this instead of `get` if it is defined. */
-  getForPromString(): Promise<Shown> {
+  getForPromString(): Promise<HistogramMetric> {
     return this.get();
   }
 }
 
-class LatencyHistogram extends KeptHistogram {
+class LatencyHistogram extends ExternalHistogram {
   readonly #latency: LatencyView;
 
   constructor(latency: LatencyView) {
@@ -494,12 +495,14 @@ class LatencyHistogram extends KeptHistogram {
 
   protected override data(): HistogramData {
     const latency = this.#latency;
-    const upTo = latencyBounds.map((bound) => [bound / perSecond, latency.countUpTo(bound)] as const);
-    return { upTo, total: latency.total, sum: latency.sum / perSecond };
+    const upTo = latencyBounds.map(
+      (bound) => [bound / microsecondsPerSecond, latency.countUpTo(bound)] as const,
+    );
+    return { upTo, total: latency.total, sum: latency.sum / microsecondsPerSecond };
   }
 }
 
-class SiblingsHistogram extends KeptHistogram {
+class SiblingsHistogram extends ExternalHistogram {
   readonly #status: () => NodeStatus;
 
   constructor(status: () => NodeStatus) {

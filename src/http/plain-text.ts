@@ -55,13 +55,14 @@ export function checkPlainText(request: FastifyRequest, reply: FastifyReply, rul
     delete headers.authorization;
     return false;
   }
-  if (url === '/v1/nodes/token') throw refusal('hands out join tokens to');
-  if (headers.authorization !== undefined || rules.needsLogin()) throw refusal('accepts passwords from');
+  if (url === '/v1/nodes/token') throw tlsRequiredProblem('hands out join tokens to');
+  if (headers.authorization !== undefined || rules.needsLogin())
+    throw tlsRequiredProblem('accepts passwords from');
   if (url.startsWith('/v1/') && !adminRoutes.some((route) => url.startsWith(route)))
-    throw refusal('takes data of');
+    throw tlsRequiredProblem('takes data of');
   return false;
 }
 
-function refusal(what: string): Problem {
+function tlsRequiredProblem(what: string): Problem {
   return new Problem('tls-required', `this node ${what} other machines by https:// only; nothing was done`);
 }

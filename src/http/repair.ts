@@ -20,7 +20,7 @@ export interface RepairLine extends Omit<RepairProgress, 'beganAt'> {
   readonly error: string;
 }
 
-const lineEveryMs = 500;
+const progressIntervalMs = 500;
 const runsMax = 4;
 /** Lines are dropped while more than this many bytes are buffered for the client. */
 const unreadBytesMax = 64 * 1024;
@@ -30,7 +30,7 @@ interface RepairBody {
   readonly all?: boolean;
 }
 
-export function addRepair(app: FastifyInstance, node: NodeApi): void {
+export function addRepairRoute(app: FastifyInstance, node: NodeApi): void {
   let runs = 0;
   const partitions = node.table.partitionCount;
   const schema = {
@@ -68,7 +68,7 @@ export function addRepair(app: FastifyInstance, node: NodeApi): void {
     };
     const timer = setInterval(() => {
       if (last !== undefined) write(last, false, '');
-    }, lineEveryMs);
+    }, progressIntervalMs);
     timer.unref();
     node.repair(
       { ...(partition === undefined ? {} : { partitions: [partition] }), ...(all === true ? { all } : {}) },

@@ -1,9 +1,9 @@
 /** Helpers for the JSON Schemas of HTTP responses. Fastify serializes only the fields that a schema lists. */
 
-export const TEXT = { type: 'string' } as const;
-export const WHOLE = { type: 'integer' } as const;
+export const STRING = { type: 'string' } as const;
+export const INTEGER = { type: 'integer' } as const;
 export const NUMBER = { type: 'number' } as const;
-export const FLAG = { type: 'boolean' } as const;
+export const BOOLEAN = { type: 'boolean' } as const;
 
 /** Returns the schema of an object with required `properties` and `optional` ones. */
 export function objectSchema(
@@ -23,6 +23,6 @@ export function listSchema(items: unknown): object {
 }
 
 /** Returns the schema of a string enum. */
-export function wordSchema(...words: readonly string[]): object {
-  return { type: 'string', enum: words };
+export function enumSchema(...values: readonly string[]): object {
+  return { type: 'string', enum: values };
 }

@@ -60,7 +60,7 @@ function peersOf(status: NodeStatus): readonly MemberStatus[] {
  * Reads a statistic of the hints for a member. Returns 0 if there are none, and undefined if the status has
  * no hints section.
  */
-function ofHints(
+function hintStat(
   { id }: MemberStatus,
   { hints }: NodeStatus,
   read: (target: { count: number; bytes: number; oldestAgeMs: number }) => number,
@@ -176,15 +176,15 @@ export const STATUS_METRICS: readonly StatusMetric[] = [
     m.clockOffsetMs === null ? null : m.clockOffsetMs / 1000,
   ),
   peerGauge('dure_hints', 'Hints stored on this node for the member', (m, s) =>
-    ofHints(m, s, ({ count }) => count),
+    hintStat(m, s, ({ count }) => count),
   ),
   peerGauge('dure_hints_bytes', 'Size of the hints stored on this node for the member', (m, s) =>
-    ofHints(m, s, ({ bytes }) => bytes),
+    hintStat(m, s, ({ bytes }) => bytes),
   ),
   peerGauge(
     'dure_hints_oldest_seconds',
     'Age of the oldest hint stored on this node for the member',
-    (m, s) => ofHints(m, s, ({ oldestAgeMs }) => oldestAgeMs / 1000),
+    (m, s) => hintStat(m, s, ({ oldestAgeMs }) => oldestAgeMs / 1000),
   ),
   gauge(
     'dure_hints_unreadable',

@@ -16,9 +16,15 @@ import {
 } from './cli/autoscale-commands.ts';
 import { completionScript, SHELLS, type Shell } from './cli/completion.ts';
 import { nodeCommand, ringCommand } from './cli/node-commands.ts';
-import { addSeedOptions, configOption, endWithReader, type Given, seedOptionsOf } from './cli/options.ts';
+import {
+  addSeedOptions,
+  configOption,
+  exitOnBrokenPipe,
+  type ParsedOptions,
+  seedOptionsOf,
+} from './cli/options.ts';
 import { EXIT } from './common/exit-codes.ts';
-import { loadConfig, problemLines } from './config/config.ts';
+import { formatProblems, loadConfig } from './config/config.ts';
 import { configJsonSchema, SETTINGS, type SettingInfo } from './config/schema.ts';
 import { type Problem, suggestion } from './config/sources.ts';
 import { DEV_NODES_DEFAULT, DEV_OWN_SETTINGS, DEV_PORT_DEFAULT, runDev } from './dev/dev-cluster.ts';
@@ -35,7 +41,7 @@ const devAliases: Readonly<Record<string, string>> = {
 
 function addSettings(command: Command, settings: readonly SettingInfo[]): Command {
   for (const info of settings) {
-    const option = new Option(`--${info.flag} <value>`, `${info.description} (default: ${info.fallback})`);
+    const option = new Option(`--${info.flag} <value>`, `${info.description} (default: ${info.defaultText})`);
     command.addOption(option.helpGroup('Settings:'));
   }
   // `unknownArguments` reports these together with the other problems.
@@ -55,7 +61,7 @@ function flagsOf(command: Command, settings: readonly SettingInfo[]): Map<string
 }
 
 /** Returns a problem for each unknown flag and unexpected argument. */
-function strays(command: Command): Problem[] {
+function unknownArguments(command: Command): Problem[] {
   const known = command.options.map((option) => `--${option.name()}`);
   const problems: Problem[] = [];
   let afterFlag = false;
@@ -83,7 +89,7 @@ function startCommand(): Command {
     const { runStart } = await import('./process/start.ts');
     await runStart({
       sources: { file: options.config, flags: flagsOf(command, nodeSettings), environment: process.env },
-      problems: strays(command),
+      problems: unknownArguments(command),
       acceptStorageLoss: options.acceptStorageLoss === true,
     });
   });
@@ -121,7 +127,7 @@ function devCommand(): Command {
       dataDir: options.dataDir!,
       flags,
       autoscale,
-      problems: [...strays(command), ...problems],
+      problems: [...unknownArguments(command), ...problems],
     });
   });
 }
@@ -150,7 +156,7 @@ function statusCommand(): Command {
     )
     .option('--watch [seconds]', `refresh repeatedly (default: every ${watchSecondsDefault} seconds)`)
     .option('--check', 'exit with code 2 unless the cluster is healthy');
-  return command.action(async (options: Given) => {
+  return command.action(async (options: ParsedOptions) => {
     const { watch } = options;
     const seconds = watch === true ? watchSecondsDefault : watch === undefined ? undefined : Number(watch);
     if (seconds !== undefined && !(seconds >= 0.1 && seconds <= 86_400)) {
@@ -158,7 +164,7 @@ function statusCommand(): Command {
       process.exitCode = EXIT.failed;
       return;
     }
-    endWithReader();
+    exitOnBrokenPipe();
     const { runStatus } = await import('./cli/status.ts');
     process.exitCode = await runStatus({
       ...seedOptionsOf(options),
@@ -175,7 +181,7 @@ function repairCommand(): Command {
     .description('run anti-entropy now: compare all replicas and repair differences')
     .option('--partition <number>', 'repair only this partition')
     .option('--json', 'print progress as JSON lines; the last has "done": true');
-  return command.action(async (options: Given) => {
+  return command.action(async (options: ParsedOptions) => {
     const partition = options.partition === undefined ? undefined : Number(options.partition);
     // `Number('')` is 0, so check the text itself.
     if (partition !== undefined && !/^\d{1,9}$/.test(String(options.partition))) {
@@ -183,7 +189,7 @@ function repairCommand(): Command {
       process.exitCode = EXIT.config;
       return;
     }
-    endWithReader();
+    exitOnBrokenPipe();
     const { runRepair } = await import('./cli/repair.ts');
     process.exitCode = await runRepair({
       ...seedOptionsOf(options),
@@ -197,18 +203,22 @@ function policyCommand(): Command {
   const list = addSeedOptions(new Command('list'))
     .description('list the policies in effect on each node, by prefix')
     .option('--json', 'print JSON');
-  list.action(async (options: Given) => {
-    endWithReader();
+  list.action(async (options: ParsedOptions) => {
+    exitOnBrokenPipe();
     const { runPolicyList } = await import('./cli/policy.ts');
     process.exitCode = await runPolicyList({ ...seedOptionsOf(options), json: options.json === true });
   });
-  const change = async (prefix: string, words: string | undefined, options: Given): Promise<void> => {
-    endWithReader();
+  const change = async (
+    prefix: string,
+    policyText: string | undefined,
+    options: ParsedOptions,
+  ): Promise<void> => {
+    exitOnBrokenPipe();
     const { runPolicyChange } = await import('./cli/policy.ts');
     const json = options.json === true;
     const database = Number(options.database ?? 0);
-    const wish = { json, prefix, words, database };
-    process.exitCode = await runPolicyChange({ ...seedOptionsOf(options), ...wish });
+    const request = { json, prefix, policyText, database };
+    process.exitCode = await runPolicyChange({ ...seedOptionsOf(options), ...request });
   };
   const set = addSeedOptions(new Command('set'))
     .description('set the policy of the keys that begin with a prefix, on all nodes')
@@ -219,13 +229,15 @@ function policyCommand(): Command {
     )
     .option('--database <number>', 'database number (default: 0)')
     .option('--json', 'print JSON');
-  set.action((prefix: string, words: string[], options: Given) => change(prefix, words.join(' '), options));
+  set.action((prefix: string, policyText: string[], options: ParsedOptions) =>
+    change(prefix, policyText.join(' '), options),
+  );
   const unset = addSeedOptions(new Command('unset'))
     .description('remove a policy that was set at run time, so that the configured one applies again')
     .argument('<prefix>', '"" for the default')
     .option('--database <number>', 'database number (default: 0)')
     .option('--json', 'print JSON');
-  unset.action((prefix: string, options: Given) => change(prefix, undefined, options));
+  unset.action((prefix: string, options: ParsedOptions) => change(prefix, undefined, options));
   return new Command('policy')
     .description('show and change the consistency policies of key prefixes in a running cluster')
     .addCommand(list)
@@ -241,10 +253,10 @@ function configCommand(): Command {
   check.action((options: { config?: string }) => {
     const sources = { file: options.config, flags: flagsOf(check, nodeSettings), environment: process.env };
     const { config, problems, warnings } = loadConfig(sources);
-    const all = [...strays(check), ...problems];
+    const all = [...unknownArguments(check), ...problems];
     for (const warning of warnings) process.stderr.write(`dure: warning: ${warning}\n`);
     if (config === undefined || all.length > 0) {
-      process.stderr.write(`dure: ${problemLines(all)}\n`);
+      process.stderr.write(`dure: ${formatProblems(all)}\n`);
       process.exitCode = EXIT.config;
       return;
     }
@@ -279,7 +291,7 @@ function completionCommand(): Command {
         'Add the line to ~/.bashrc, ~/.zshrc or config.fish to make it permanent.',
     );
   return command.action((shell: Shell) => {
-    endWithReader();
+    exitOnBrokenPipe();
     process.stdout.write(completionScript(command.parent!, shell));
   });
 }

@@ -2,8 +2,10 @@
 
 import { existsSync, readFileSync } from 'node:fs';
 
-const places = ['../../package.json', '../../../package.json'].map((path) => new URL(path, import.meta.url));
-const manifest = JSON.parse(readFileSync(places.find((place) => existsSync(place))!, 'utf8')) as {
+const candidates = ['../../package.json', '../../../package.json'].map(
+  (path) => new URL(path, import.meta.url),
+);
+const manifest = JSON.parse(readFileSync(candidates.find((url) => existsSync(url))!, 'utf8')) as {
   version: string;
 };
 

@@ -30,7 +30,7 @@ const statusMask = 0b11;
 const flagRebuilding = 0b100;
 
 /** The sorted member ids. A member's number is its index. */
-export class MemberBook {
+export class MemberIndex {
   readonly ids: readonly string[];
   readonly hash: number;
   readonly #numbers: ReadonlyMap<string, number>;
@@ -47,17 +47,17 @@ export class MemberBook {
   }
 }
 
-export function writeGossipHead(writer: ByteWriter, book: MemberBook, numbered: boolean): void {
+export function writeGossipHeader(writer: ByteWriter, index: MemberIndex, numbered: boolean): void {
   writer.u8(numbered ? formNumbered : formNamed);
-  writer.u32(book.hash);
+  writer.u32(index.hash);
 }
 
-export function writeMember(writer: ByteWriter, book: MemberBook, numbered: boolean, member: number): void {
+export function writeMember(writer: ByteWriter, index: MemberIndex, numbered: boolean, member: number): void {
   if (numbered) {
     writer.u16(member);
     return;
   }
-  const id = book.ids[member]!;
+  const id = index.ids[member]!;
   writer.u8(id.length);
   writer.rawText(id);
 }
@@ -78,15 +78,15 @@ export function writeEntry(writer: ByteWriter, entry: Entry): void {
  *
  * @throws CodedError `protocol` for an unknown form
  */
-export function readGossipHead(reader: ByteReader, book: MemberBook, head: GossipHead): void {
+export function readGossipHeader(reader: ByteReader, index: MemberIndex, head: GossipHeader): void {
   const form = reader.u8();
   head.hash = reader.u32();
   head.numbered = form === formNumbered;
-  if (form !== formNumbered && form !== formNamed) throw nonsense(`form ${form}`);
-  head.isForeign = head.numbered && head.hash !== book.hash;
+  if (form !== formNumbered && form !== formNamed) throw invalidGossip(`form ${form}`);
+  head.isForeign = head.numbered && head.hash !== index.hash;
 }
 
-export class GossipHead {
+export class GossipHeader {
   hash = 0;
   numbered = false;
   /** True if the message is indexed by a different member list: one side has changed epoch meanwhile. */
@@ -98,15 +98,15 @@ export class GossipHead {
  *
  * @throws CodedError `protocol` for an index out of range
  */
-export function readMember(reader: ByteReader, book: MemberBook, numbered: boolean): number {
+export function readMember(reader: ByteReader, index: MemberIndex, numbered: boolean): number {
   if (numbered) {
     const member = reader.u16();
-    if (member >= book.ids.length) throw nonsense(`member ${member} of ${book.ids.length}`);
+    if (member >= index.ids.length) throw invalidGossip(`member ${member} of ${index.ids.length}`);
     return member;
   }
   const length = reader.u8();
   const chars = reader.raw(length);
-  return book.numberOf(byteString(chars)) ?? -1;
+  return index.numberOf(byteString(chars)) ?? -1;
 }
 
 /**
@@ -123,9 +123,9 @@ export function readEntry(reader: ByteReader, entry: Entry): void {
   entry.settledEpoch = reader.u32();
   entry.hintsClosedUpTo = reader.u48();
   entry.rebuildingSince = (head & flagRebuilding) === 0 ? 0 : reader.u48();
-  if (entry.incarnation > INCARNATION_MAX) throw nonsense(`incarnation ${entry.incarnation}`);
+  if (entry.incarnation > INCARNATION_MAX) throw invalidGossip(`incarnation ${entry.incarnation}`);
 }
 
-function nonsense(what: string): CodedError {
+function invalidGossip(what: string): CodedError {
   return new CodedError('protocol', 'none', `malformed gossip: ${what}`);
 }

@@ -29,7 +29,7 @@ export const STATUS_NAMES: readonly ['alive', 'suspect', 'down', 'left'] = [
 ];
 
 /** The state that a member reports about itself. It increments its counter on every change. */
-export interface Facts {
+export interface ReportedState {
   /** The latest topology epoch that it has stored durably. */
   readonly epoch: number;
   /** The latest epoch whose work it has durably completed (`src/topology/topology.ts`). */

@@ -9,16 +9,16 @@
 import { assert } from '../base/assert.ts';
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import {
-  GossipHead,
-  MemberBook,
+  GossipHeader,
+  MemberIndex,
   readEntry,
-  readGossipHead,
+  readGossipHeader,
   readMember,
   writeEntry,
-  writeGossipHead,
+  writeGossipHeader,
   writeMember,
 } from './codec.ts';
-import type { Facts } from './entry.ts';
+import type { ReportedState } from './entry.ts';
 import {
   CHANGED_COUNTER,
   CHANGED_NOTHING,
@@ -32,7 +32,7 @@ import {
 } from './entry.ts';
 
 /** An update is sent this many times log2 of the cluster size (SWIM's lambda log n). */
-const newsShare = 3;
+const retransmitFactor = 3;
 
 /** Callbacks for the changes that a received message causes. */
 export interface GossipEvents {
@@ -51,14 +51,14 @@ export interface GossipLimits {
 }
 
 export class GossipList {
-  readonly book: MemberBook;
+  readonly index: MemberIndex;
   readonly self: number;
   readonly entries: readonly Entry[];
   readonly #limits: GossipLimits;
-  readonly #newsSends: number;
+  readonly #sendsPerUpdate: number;
   /** Members with a pending update, each at most once, and the number of sends left for each. */
-  readonly #news: number[] = [];
-  readonly #newsLeft: Uint8Array;
+  readonly #updates: number[] = [];
+  readonly #sendsLeft: Uint8Array;
   /** A circular list of the members in sending order, with `self` as the sentinel. */
   readonly #next: Uint16Array;
   readonly #previous: Uint16Array;
@@ -67,27 +67,27 @@ export class GossipList {
   /**
    * 1 for a peer whose own entry was older than the local copy. It has lost state and must be sent that copy.
    */
-  readonly #forgetful: Uint8Array;
+  readonly #hasLostState: Uint8Array;
   readonly #picked: Uint16Array;
   readonly #scratch: Entry = new Entry();
-  readonly #head: GossipHead = new GossipHead();
+  readonly #header: GossipHeader = new GossipHeader();
 
   /** @param incarnation for this process start, from `bootNumberOfStart` */
   constructor(self: string, members: readonly string[], incarnation: number, limits: GossipLimits) {
-    this.book = new MemberBook(members);
-    const number = this.book.numberOf(self);
+    this.index = new MemberIndex(members);
+    const number = this.index.numberOf(self);
     assert(number !== undefined, 'a node is one of its members');
     this.self = number;
-    const size = this.book.ids.length;
-    this.entries = this.book.ids.map(() => new Entry());
+    const size = this.index.ids.length;
+    this.entries = this.index.ids.map(() => new Entry());
     this.own.incarnation = incarnation;
     this.#limits = limits;
-    this.#newsSends = newsShare * Math.ceil(Math.log2(size + 1));
-    this.#newsLeft = new Uint8Array(size);
-    this.#next = Uint16Array.from(this.entries, (_, place) => (place + 1) % size);
-    this.#previous = Uint16Array.from(this.entries, (_, place) => (place + size - 1) % size);
+    this.#sendsPerUpdate = retransmitFactor * Math.ceil(Math.log2(size + 1));
+    this.#sendsLeft = new Uint8Array(size);
+    this.#next = Uint16Array.from(this.entries, (_, number) => (number + 1) % size);
+    this.#previous = Uint16Array.from(this.entries, (_, number) => (number + size - 1) % size);
     this.#hashOf = new Float64Array(size);
-    this.#forgetful = new Uint8Array(size);
+    this.#hasLostState = new Uint8Array(size);
     this.#picked = new Uint16Array(limits.entriesMax);
     this.#spread(this.self);
   }
@@ -99,27 +99,27 @@ export class GossipList {
    * @param members must include this node
    */
   withMembers(members: readonly string[]): GossipList {
-    const made = new GossipList(this.book.ids[this.self]!, members, 0, this.#limits);
-    const placeOf = (old: number): number | undefined => made.book.numberOf(this.book.ids[old]!);
+    const list = new GossipList(this.index.ids[this.self]!, members, 0, this.#limits);
+    const numberOf = (old: number): number | undefined => list.index.numberOf(this.index.ids[old]!);
     for (const [old, entry] of this.entries.entries()) {
-      const place = placeOf(old);
-      if (place === undefined) continue;
-      copyEntry(made.entries[place]!, entry);
-      made.#hashOf[place] = this.#hashOf[old]!;
-      made.#forgetful[place] = this.#forgetful[old]!;
+      const number = numberOf(old);
+      if (number === undefined) continue;
+      copyEntry(list.entries[number]!, entry);
+      list.#hashOf[number] = this.#hashOf[old]!;
+      list.#hasLostState[number] = this.#hasLostState[old]!;
     }
-    for (const old of this.#news) {
-      const place = placeOf(old);
-      if (place === undefined) continue;
-      made.#news.push(place);
-      made.#newsLeft[place] = this.#newsLeft[old]!;
+    for (const old of this.#updates) {
+      const number = numberOf(old);
+      if (number === undefined) continue;
+      list.#updates.push(number);
+      list.#sendsLeft[number] = this.#sendsLeft[old]!;
     }
     // Keep the sending order. New members, which have no state yet, go last.
     for (let old = this.#previous[this.self]!; old !== this.self; old = this.#previous[old]!) {
-      const place = placeOf(old);
-      if (place !== undefined) made.#moveFirst(place);
+      const number = numberOf(old);
+      if (number !== undefined) list.#moveFirst(number);
     }
-    return made;
+    return list;
   }
 
   get own(): Entry {
@@ -127,13 +127,13 @@ export class GossipList {
   }
 
   /** Increments this node's counter and sets its reported state. Called each round and on every change. */
-  raiseOwn(facts: Facts): void {
+  advanceOwn(state: ReportedState): void {
     const own = this.own;
     own.counter++;
-    own.epoch = facts.epoch;
-    own.settledEpoch = facts.settledEpoch;
-    own.rebuildingSince = facts.rebuildingSince;
-    own.hintsClosedUpTo = facts.hintsClosedUpTo;
+    own.epoch = state.epoch;
+    own.settledEpoch = state.settledEpoch;
+    own.rebuildingSince = state.rebuildingSince;
+    own.hintsClosedUpTo = state.hintsClosedUpTo;
   }
 
   /** Marks this node as having left. */
@@ -155,15 +155,15 @@ export class GossipList {
    * entries.
    */
   write(writer: ByteWriter, peer: number): void {
-    const { book, entries } = this;
-    const numbered = this.#hashOf[peer] === book.hash;
-    writeGossipHead(writer, book, numbered);
+    const { index, entries } = this;
+    const numbered = this.#hashOf[peer] === index.hash;
+    writeGossipHeader(writer, index, numbered);
     writeEntry(writer, this.own);
     const count = this.#pick(peer);
     writer.u8(count);
     for (let i = 0; i < count; i++) {
       const member = this.#picked[i]!;
-      writeMember(writer, book, numbered, member);
+      writeMember(writer, index, numbered, member);
       writeEntry(writer, entries[member]!);
     }
   }
@@ -174,34 +174,34 @@ export class GossipList {
    * @throws CodedError `protocol` if it is malformed; entries before the error stay merged
    */
   read(reader: ByteReader, peer: number, events: GossipEvents): void {
-    const { book } = this;
-    const head = this.#head;
+    const { index } = this;
+    const header = this.#header;
     const entry = this.#scratch;
-    readGossipHead(reader, book, head);
-    this.#hashOf[peer] = head.hash;
+    readGossipHeader(reader, index, header);
+    this.#hashOf[peer] = header.hash;
     readEntry(reader, entry);
     this.#merge(peer, entry, peer, events);
     const known = this.entries[peer]!;
     const older = entry.incarnation < known.incarnation;
-    const again = entry.incarnation === known.incarnation && entry.counter < known.counter;
-    this.#forgetful[peer] = older || again ? 1 : 0;
+    const isBehind = entry.incarnation === known.incarnation && entry.counter < known.counter;
+    this.#hasLostState[peer] = older || isBehind ? 1 : 0;
     // The remaining indexes cannot be resolved. The reply uses full ids, after which the sender does too.
-    if (head.isForeign) return;
+    if (header.isForeign) return;
     for (let left = reader.u8(); left > 0; left--) {
-      const member = readMember(reader, book, head.numbered);
+      const member = readMember(reader, index, header.numbered);
       readEntry(reader, entry);
       if (member !== -1) this.#merge(member, entry, peer, events);
     }
   }
 
   /** Forgets the peer's list hash, which must be learned again on a new connection. */
-  forgetBook(peer: number): void {
+  forgetListHash(peer: number): void {
     this.#hashOf[peer] = 0;
   }
 
   #merge(member: number, entry: Entry, from: number, events: GossipEvents): void {
     if (member === this.self) {
-      this.#answer(entry, events);
+      this.#refute(entry, events);
       return;
     }
     const changed = mergeEntry(this.entries[member]!, entry);
@@ -212,14 +212,14 @@ export class GossipList {
   }
 
   /** Handles a received entry about this node, and refutes it unless it is outdated or accurate. */
-  #answer(said: Entry, events: GossipEvents): void {
+  #refute(received: Entry, events: GossipEvents): void {
     const own = this.own;
-    if (own.status === STATUS_LEFT && said.incarnation <= own.incarnation) return;
-    const older = said.incarnation < own.incarnation;
-    const agrees = said.status === STATUS_ALIVE && said.counter <= own.counter;
-    if (older || (said.incarnation === own.incarnation && agrees)) return;
+    if (own.status === STATUS_LEFT && received.incarnation <= own.incarnation) return;
+    const older = received.incarnation < own.incarnation;
+    const agrees = received.status === STATUS_ALIVE && received.counter <= own.counter;
+    if (older || (received.incarnation === own.incarnation && agrees)) return;
     // A greater incarnation comes from a start that this node forgot when it lost its disk.
-    own.incarnation = said.incarnation + 1;
+    own.incarnation = received.incarnation + 1;
     own.counter = 0;
     this.#spread(this.self);
     events.refuted();
@@ -228,17 +228,17 @@ export class GossipList {
   #spread(member: number): void {
     // The local entry is in every message anyway.
     if (member === this.self) return;
-    if (this.#newsLeft[member] === 0) this.#news.push(member);
-    this.#newsLeft[member] = this.#newsSends;
+    if (this.#sendsLeft[member] === 0) this.#updates.push(member);
+    this.#sendsLeft[member] = this.#sendsPerUpdate;
   }
 
   /** Chooses the entries for `peer`, stores them in `#picked`, and returns their count. */
   #pick(peer: number): number {
     let count = 0;
     // A peer must see its own suspected or newer entry in order to refute it.
-    if (this.entries[peer]!.status !== STATUS_ALIVE || this.#forgetful[peer] === 1)
+    if (this.entries[peer]!.status !== STATUS_ALIVE || this.#hasLostState[peer] === 1)
       this.#picked[count++] = peer;
-    count = this.#pickNews(peer, count);
+    count = this.#pickUpdates(peer, count);
     let member = this.#next[this.self]!;
     const last = this.#previous[this.self]!;
     while (count < this.#limits.entriesUsual && member !== this.self) {
@@ -252,16 +252,16 @@ export class GossipList {
     return count;
   }
 
-  #pickNews(peer: number, before: number): number {
-    const news = this.#news;
+  #pickUpdates(peer: number, before: number): number {
+    const updates = this.#updates;
     let count = before;
-    for (let tries = news.length; tries > 0 && count < this.#limits.entriesMax; tries--) {
-      const member = news.shift()!;
+    for (let tries = updates.length; tries > 0 && count < this.#limits.entriesMax; tries--) {
+      const member = updates.shift()!;
       if (member !== peer) {
         this.#picked[count++] = member;
-        this.#newsLeft[member]!--;
+        this.#sendsLeft[member]!--;
       }
-      if (this.#newsLeft[member]! > 0) news.push(member);
+      if (this.#sendsLeft[member]! > 0) updates.push(member);
     }
     return count;
   }

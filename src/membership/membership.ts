@@ -14,7 +14,7 @@
 import { assert } from '../base/assert.ts';
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { Random } from '../ports/random.ts';
-import type { Entry, Facts } from './entry.ts';
+import type { Entry, ReportedState } from './entry.ts';
 import {
   CHANGED_COUNTER,
   CHANGED_STATUS,
@@ -28,7 +28,7 @@ import { type GossipEvents, type GossipLimits, GossipList } from './gossip-list.
 import { NONE, Peer } from './peer.ts';
 import { Relays } from './relays.ts';
 import type { MembershipTimes } from './times.ts';
-import { ENTRIES_MAX, ENTRIES_USUAL, PEERS_A_ROUND, PHI_SUSPECT, PROBERS, phiOptions } from './times.ts';
+import { ENTRIES_MAX, ENTRIES_USUAL, PEERS_PER_ROUND, PHI_SUSPECT, PROBERS, phiOptions } from './times.ts';
 
 /**
  * The outputs of the state machine. Members are identified by their index in the sorted ids (`list.index`).
@@ -85,7 +85,7 @@ export class Membership implements GossipEvents {
   /** Peers that are being probed or are suspect. They are also reviewed between rounds. */
   readonly #reviewed: Set<Peer> = new Set();
   readonly #relays: Relays = new Relays();
-  #facts: Facts = { epoch: 0, settledEpoch: 0, rebuildingSince: 0, hintsClosedUpTo: 0 };
+  #reportedState: ReportedState = { epoch: 0, settledEpoch: 0, rebuildingSince: 0, hintsClosedUpTo: 0 };
   #begun: boolean;
   /** True if the previous tick was late. */
   #lateBefore = false;
@@ -102,7 +102,7 @@ export class Membership implements GossipEvents {
     this.#random = random;
     this.#actions = actions;
     const phi = phiOptions(times, members.length);
-    this.#peers = this.list.book.ids.map((_, number) =>
+    this.#peers = this.list.index.ids.map((_, number) =>
       number === this.list.self ? undefined : new Peer(number, phi, now),
     );
     this.#order = this.#peers.filter((peer) => peer !== undefined).map((peer) => peer.number);
@@ -124,19 +124,19 @@ export class Membership implements GossipEvents {
   setMembers(members: readonly string[], now: number): void {
     const before = this.#list;
     this.#list = before.withMembers(members);
-    const { book, self } = this.#list;
-    const placeOf = (old: number): number => book.numberOf(before.book.ids[old] ?? '') ?? NONE;
-    const phi = phiOptions(this.#times, book.ids.length);
-    const peers: (Peer | undefined)[] = book.ids.map(() => undefined);
+    const { index, self } = this.#list;
+    const numberOf = (old: number): number => index.numberOf(before.index.ids[old] ?? '') ?? NONE;
+    const phi = phiOptions(this.#times, index.ids.length);
+    const peers: (Peer | undefined)[] = index.ids.map(() => undefined);
     for (const peer of this.#peers) {
       if (peer === undefined) continue;
-      const place = placeOf(peer.number);
+      const place = numberOf(peer.number);
       if (place === NONE) this.#reviewed.delete(peer);
       else peers[place] = peer;
-      peer.renumber(place, placeOf(peer.heardThrough));
-      peer.life.adapt(phi, now);
+      peer.renumber(place, numberOf(peer.heardThrough));
+      peer.detector.adapt(phi, now);
     }
-    const order = this.#order.map(placeOf);
+    const order = this.#order.map(numberOf);
     // Peers already pinged in this pass are not pinged again. New members are appended to the pass.
     const asked = order.slice(0, this.#orderAt).filter((place) => place !== NONE);
     const waiting = order.slice(this.#orderAt).filter((place) => place !== NONE);
@@ -166,13 +166,13 @@ export class Membership implements GossipEvents {
   }
 
   /** Sets the state that this node reports, starting with the next message. */
-  setFacts(facts: Facts): void {
-    const { epoch, settledEpoch, rebuildingSince, hintsClosedUpTo } = this.#facts;
-    const isSameEpoch = epoch === facts.epoch && settledEpoch === facts.settledEpoch;
-    const isSame = isSameEpoch && hintsClosedUpTo === facts.hintsClosedUpTo;
-    if (isSame && rebuildingSince === facts.rebuildingSince) return;
-    this.#facts = { ...facts };
-    this.list.raiseOwn(this.#facts);
+  setReportedState(state: ReportedState): void {
+    const { epoch, settledEpoch, rebuildingSince, hintsClosedUpTo } = this.#reportedState;
+    const isSameEpoch = epoch === state.epoch && settledEpoch === state.settledEpoch;
+    const isSame = isSameEpoch && hintsClosedUpTo === state.hintsClosedUpTo;
+    if (isSame && rebuildingSince === state.rebuildingSince) return;
+    this.#reportedState = { ...state };
+    this.list.advanceOwn(this.#reportedState);
   }
 
   /** Announces in subsequent messages that this node is leaving. */
@@ -187,7 +187,7 @@ export class Membership implements GossipEvents {
     if (now < this.#dueAt || !this.#begun) return;
     const lateMs = now - this.#dueAt;
     const late = lateMs > this.#times.lateMs;
-    if (late) this.#excuse(lateMs, now);
+    if (late) this.#creditPause(lateMs, now);
     // After a local pause, received messages are still unread, so skip the review. A node that is late on
     // every tick still reaches verdicts, though slowly, because it credits that time to its peers.
     const paused = late && !this.#lateBefore;
@@ -206,14 +206,14 @@ export class Membership implements GossipEvents {
   heard(number: number, now: number): void {
     const peer = this.#peers[number];
     if (peer === undefined) return;
-    peer.life.heard(now);
+    peer.detector.heard(now);
     peer.heardAt = now;
     peer.heardThrough = number;
-    peer.wantedAt = NONE;
-    if (this.#relays.waits) {
+    peer.replyExpectedAt = NONE;
+    if (this.#relays.hasPending) {
       for (const asker of this.#relays.answered(number, now)) this.#actions.confirm(asker, number);
     }
-    if (peer.verdict === STATUS_DOWN || peer.verdict === STATUS_SUSPECT) this.#judge(peer, STATUS_ALIVE);
+    if (peer.verdict === STATUS_DOWN || peer.verdict === STATUS_SUSPECT) this.#setVerdict(peer, STATUS_ALIVE);
   }
 
   /**
@@ -225,29 +225,29 @@ export class Membership implements GossipEvents {
     const peer = this.#peers[number];
     if (peer === undefined) return;
     peer.askedAt = NONE;
-    this.#calm(peer);
+    this.#stopProbing(peer);
     this.#avoid(peer, peer.verdict === STATUS_LEFT);
   }
 
   /** Pings the peer on a new connection, so that both sides exchange their state immediately. */
-  greet(number: number, now: number): void {
+  connected(number: number, now: number): void {
     const peer = this.#peers[number];
     if (peer !== undefined && this.#begun) this.#ping(peer, now);
   }
 
   /** Starts probing the peer because the outbound connection broke. */
-  lost(number: number, now: number): void {
+  disconnected(number: number, now: number): void {
     const peer = this.#peers[number];
     if (peer === undefined) return;
-    this.list.forgetBook(number);
+    this.list.forgetListHash(number);
     if (peer.askedAt === NONE) peer.askedAt = now;
     if (peer.verdict !== STATUS_LEFT && peer.verdict !== STATUS_DOWN) this.#probe(peer, now);
   }
 
   /** Records that a reply is expected from the peer. If nothing arrives, it is pinged ahead of schedule. */
-  wanted(number: number, now: number): void {
+  expectReply(number: number, now: number): void {
     const peer = this.#peers[number];
-    if (peer !== undefined && peer.wantedAt === NONE) peer.wantedAt = now;
+    if (peer !== undefined && peer.replyExpectedAt === NONE) peer.replyExpectedAt = now;
   }
 
   /** Pings `target` on behalf of `asker`, which cannot reach it, and reports a reply. */
@@ -295,8 +295,8 @@ export class Membership implements GossipEvents {
       return;
     }
     if (status === STATUS_LEFT) {
-      this.#calm(peer);
-      this.#judge(peer, STATUS_LEFT);
+      this.#stopProbing(peer);
+      this.#setVerdict(peer, STATUS_LEFT);
       this.#avoid(peer, true);
     } else if (status === STATUS_ALIVE) {
       this.#heardOf(peer, from, now, true);
@@ -323,9 +323,9 @@ export class Membership implements GossipEvents {
     return {
       status: STATUS_NAMES[verdict]!,
       incarnation: entry.incarnation,
-      phi: peer.life.phi(now),
+      phi: peer.detector.phi(now),
       avoided,
-      seenThrough: through ? this.list.book.ids[heardThrough] : undefined,
+      seenThrough: through ? this.list.index.ids[heardThrough] : undefined,
       epoch: entry.epoch,
       settledEpoch: entry.settledEpoch,
       rebuildingSince: entry.rebuildingSince,
@@ -335,15 +335,15 @@ export class Membership implements GossipEvents {
 
   // Internals.
 
-  #excuse(lateMs: number, now: number): void {
-    for (const peer of this.#peers) peer?.excuse(lateMs, now);
+  #creditPause(lateMs: number, now: number): void {
+    for (const peer of this.#peers) peer?.creditPause(lateMs, now);
   }
 
   #round(now: number): void {
     // Missed rounds are not made up.
     this.#roundAt = Math.max(this.#roundAt + this.#times.intervalMs, now + this.#times.intervalMs / 2);
-    this.list.raiseOwn(this.#facts);
-    const count = Math.min(PEERS_A_ROUND, this.#order.length);
+    this.list.advanceOwn(this.#reportedState);
+    const count = Math.min(PEERS_PER_ROUND, this.#order.length);
     for (let i = 0; i < count; i++) this.#ping(this.#peers[this.#nextInOrder()]!, now);
   }
 
@@ -353,9 +353,9 @@ export class Membership implements GossipEvents {
       this.#orderAt = 0;
       for (let i = order.length - 1; i > 0; i--) {
         const other = this.#random.u32() % (i + 1);
-        const held = order[i]!;
+        const swapped = order[i]!;
         order[i] = order[other]!;
-        order[other] = held;
+        order[other] = swapped;
       }
     }
     return order[this.#orderAt++]!;
@@ -370,9 +370,9 @@ export class Membership implements GossipEvents {
   /** Records an indirect sign of life. `sure` is true if it is newer than any suspicion. */
   #heardOf(peer: Peer, via: number, now: number, sure: boolean): void {
     if (peer.verdict === STATUS_DOWN && !sure) return;
-    peer.life.heard(now);
+    peer.detector.heard(now);
     peer.heardThrough = via;
-    if (peer.verdict !== STATUS_ALIVE && sure) this.#judge(peer, STATUS_ALIVE);
+    if (peer.verdict !== STATUS_ALIVE && sure) this.#setVerdict(peer, STATUS_ALIVE);
   }
 
   #probe(peer: Peer, now: number): void {
@@ -383,7 +383,7 @@ export class Membership implements GossipEvents {
     this.#ping(peer, now);
   }
 
-  #calm(peer: Peer): void {
+  #stopProbing(peer: Peer): void {
     peer.probingSince = NONE;
     this.#reviewed.delete(peer);
   }
@@ -392,20 +392,21 @@ export class Membership implements GossipEvents {
   #review(peer: Peer, now: number): void {
     const times = this.#times;
     if (peer.verdict === STATUS_LEFT) return;
-    const silent = now - peer.life.lastAt > times.probeAfterMs && peer.life.phi(now) >= PHI_SUSPECT;
+    const silent = now - peer.detector.lastAt > times.probeAfterMs && peer.detector.phi(now) >= PHI_SUSPECT;
     const waitedMs = peer.askedAt === NONE ? 0 : now - peer.askedAt;
-    const mute = waitedMs >= times.avoidAfterMs && now - peer.heardAt > times.silenceMaxMs;
-    const deaf = waitedMs >= times.deafAfterMs;
-    this.#avoid(peer, mute || deaf || silent || peer.verdict === STATUS_DOWN);
+    const isUnresponsive = waitedMs >= times.avoidAfterMs && now - peer.heardAt > times.silenceMaxMs;
+    const ignoresPings = waitedMs >= times.oneWayAfterMs;
+    this.#avoid(peer, isUnresponsive || ignoresPings || silent || peer.verdict === STATUS_DOWN);
     if (peer.verdict === STATUS_DOWN) return;
     if (peer.probingSince === NONE) {
-      const wanting = peer.wantedAt !== NONE && now - peer.wantedAt >= 2 * times.intervalMs;
+      const isReplyOverdue =
+        peer.replyExpectedAt !== NONE && now - peer.replyExpectedAt >= 2 * times.intervalMs;
       if (waitedMs >= times.probeAfterMs || silent || this.#isAccused(peer, now)) this.#probe(peer, now);
-      else if (wanting && peer.askedAt === NONE) this.#ping(peer, now);
+      else if (isReplyOverdue && peer.askedAt === NONE) this.#ping(peer, now);
       return;
     }
-    this.#accuse(peer, now);
-    if (peer.probingSince !== NONE) this.#goOnProbing(peer, now);
+    this.#escalate(peer, now);
+    if (peer.probingSince !== NONE) this.#continueProbing(peer, now);
   }
 
   /**
@@ -414,14 +415,14 @@ export class Membership implements GossipEvents {
    */
   #isAccused(peer: Peer, now: number): boolean {
     const { status } = this.list.entries[peer.number]!;
-    return status !== STATUS_ALIVE && now - peer.life.lastAt >= this.#times.probeAfterMs;
+    return status !== STATUS_ALIVE && now - peer.detector.lastAt >= this.#times.probeAfterMs;
   }
 
-  #goOnProbing(peer: Peer, now: number): void {
+  #continueProbing(peer: Peer, now: number): void {
     const times = this.#times;
     if (now - peer.pingedAt >= times.probeIntervalMs) this.#ping(peer, now);
     const tried = now - peer.probingSince >= times.probeIntervalMs;
-    const unheard = now - peer.life.lastAt >= times.probeAfterMs;
+    const unheard = now - peer.detector.lastAt >= times.probeAfterMs;
     if (!tried || !unheard || now - peer.requestedAt < times.requestIntervalMs) return;
     peer.requestedAt = now;
     const order = this.#order;
@@ -435,11 +436,11 @@ export class Membership implements GossipEvents {
     }
   }
 
-  #accuse(peer: Peer, now: number): void {
+  #escalate(peer: Peer, now: number): void {
     const times = this.#times;
     const entry = this.list.entries[peer.number]!;
     // Any sign of life restarts the timer.
-    const since = Math.max(peer.probingSince, peer.life.lastAt);
+    const since = Math.max(peer.probingSince, peer.detector.lastAt);
     if (now - since < times.suspectAfterMs) return;
     // Indirect probes must have been requested since then, and have had time to succeed.
     if (peer.requestedAt < since) return;
@@ -448,20 +449,20 @@ export class Membership implements GossipEvents {
       this.list.accuse(peer.number, STATUS_SUSPECT);
       peer.accusedAt = now;
     }
-    const silence = now - peer.life.lastAt;
+    const silence = now - peer.detector.lastAt;
     if (entry.status === STATUS_SUSPECT) {
-      this.#judge(peer, STATUS_SUSPECT);
-      if (now - Math.max(peer.accusedAt, peer.life.lastAt) < times.suspicionMs) return;
+      this.#setVerdict(peer, STATUS_SUSPECT);
+      if (now - Math.max(peer.accusedAt, peer.detector.lastAt) < times.suspicionMs) return;
       this.list.accuse(peer.number, STATUS_DOWN);
     }
-    if (entry.status === STATUS_DOWN && silence >= times.disbeliefMs) {
-      this.#judge(peer, STATUS_DOWN);
-      this.#calm(peer);
+    if (entry.status === STATUS_DOWN && silence >= times.rumorSilenceMs) {
+      this.#setVerdict(peer, STATUS_DOWN);
+      this.#stopProbing(peer);
       this.#avoid(peer, true);
     }
   }
 
-  #judge(peer: Peer, verdict: typeof peer.verdict): void {
+  #setVerdict(peer: Peer, verdict: typeof peer.verdict): void {
     if (peer.verdict === verdict || (peer.verdict === STATUS_LEFT && verdict !== STATUS_ALIVE)) return;
     peer.verdict = verdict;
     this.#actions.changed(peer.number);

@@ -16,14 +16,14 @@ export const NONE = -1;
 export class Peer {
   number: number;
   /** Tracks signs of life from any source. */
-  readonly life: Phi;
+  readonly detector: Phi;
   /** When a frame last arrived directly from it. */
   heardAt: number;
   /** Time of the oldest unanswered ping, or NONE. */
   askedAt: number = NONE;
   pingedAt: number = Number.NEGATIVE_INFINITY;
   /** Since when a reply to a message other than a ping has been expected, or NONE. */
-  wantedAt: number = NONE;
+  replyExpectedAt: number = NONE;
   /** When probing began, or NONE. */
   probingSince: number = NONE;
   /** When indirect probes were last requested. */
@@ -39,7 +39,7 @@ export class Peer {
 
   constructor(number: number, options: PhiOptions, now: number) {
     this.number = number;
-    this.life = new Phi(options, now);
+    this.detector = new Phi(options, now);
     this.heardAt = now;
   }
 
@@ -50,11 +50,11 @@ export class Peer {
   }
 
   /** Discounts a local pause from all timers. */
-  excuse(pauseMs: number, now: number): void {
-    this.life.excuse(pauseMs, now);
+  creditPause(pauseMs: number, now: number): void {
+    this.detector.creditPause(pauseMs, now);
     this.heardAt = Math.min(now, this.heardAt + pauseMs);
     if (this.askedAt !== NONE) this.askedAt = Math.min(now, this.askedAt + pauseMs);
-    if (this.wantedAt !== NONE) this.wantedAt = Math.min(now, this.wantedAt + pauseMs);
+    if (this.replyExpectedAt !== NONE) this.replyExpectedAt = Math.min(now, this.replyExpectedAt + pauseMs);
     if (this.probingSince !== NONE) this.probingSince = Math.min(now, this.probingSince + pauseMs);
     this.accusedAt = Math.min(now, this.accusedAt + pauseMs);
   }

@@ -63,7 +63,7 @@ export class Phi {
   }
 
   /** Discounts a local pause from the silence. */
-  excuse(pauseMs: number, now: number): void {
+  creditPause(pauseMs: number, now: number): void {
     this.#lastAt = Math.min(now, this.#lastAt + pauseMs);
     this.#beatAt = Math.min(now, this.#beatAt + pauseMs);
   }
@@ -76,7 +76,7 @@ export class Phi {
     assert(options.window === this.#options.window, 'the window does not change');
     const before = this.phi(now);
     this.#options = options;
-    if (this.phi(now) > before) this.excuse(now - this.#lastAt, now);
+    if (this.phi(now) > before) this.creditPause(now - this.#lastAt, now);
   }
 
   /** Discards the samples, because a restarted process may have different timing. */

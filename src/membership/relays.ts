@@ -18,7 +18,7 @@ export class Relays {
   #relays: Relay[] = [];
 
   /** True if any request is pending. */
-  get waits(): boolean {
+  get hasPending(): boolean {
     return this.#relays.length > 0;
   }
 

@@ -32,13 +32,13 @@ export interface MembershipTimes {
    * Requests also avoid a peer that sends, but answers no ping for this long: the link has failed in one
    * direction.
    */
-  readonly deafAfterMs: number;
+  readonly oneWayAfterMs: number;
   /** A member is suspect after probes have failed for this long. */
   readonly suspectAfterMs: number;
   /** A suspect member is down if no member hears it within this time. */
   readonly suspicionMs: number;
   /** A rumor that a member is down is accepted only after this much silence. */
-  readonly disbeliefMs: number;
+  readonly rumorSilenceMs: number;
   /** A tick delayed by more than this counts as a local pause. */
   readonly lateMs: number;
 }
@@ -56,16 +56,16 @@ export function membershipTimes(intervalMs: number, silenceMaxMs: number): Membe
     requestIntervalMs: silenceMaxMs * 0.5,
     avoidAfterMs: Math.max(intervalMs, silenceMaxMs - intervalMs),
     silenceMaxMs,
-    deafAfterMs: silenceMaxMs * 1.5,
+    oneWayAfterMs: silenceMaxMs * 1.5,
     suspectAfterMs: silenceMaxMs * 0.7,
     suspicionMs: silenceMaxMs * 2.5,
-    disbeliefMs: silenceMaxMs * 1.5,
+    rumorSilenceMs: silenceMaxMs * 1.5,
     lateMs: intervalMs / 2,
   };
 }
 
 /** Peers pinged per round, regardless of cluster size. */
-export const PEERS_A_ROUND = 2;
+export const PEERS_PER_ROUND = 2;
 /** Number of members asked for an indirect probe. */
 export const PROBERS = 3;
 /** Entries of other members per message when many updates are pending, as after a mass failure. */
@@ -84,8 +84,8 @@ const PHI_WINDOW = 64;
  * @param size number of members, including this node
  */
 export function phiOptions(times: MembershipTimes, size: number): PhiOptions {
-  const signsARound = 2 * PEERS_A_ROUND * (ENTRIES_USUAL + 1);
-  const rounds = Math.max(1, (size - 1) / signsARound);
+  const signsPerRound = 2 * PEERS_PER_ROUND * (ENTRIES_USUAL + 1);
+  const rounds = Math.max(1, (size - 1) / signsPerRound);
   const intervalMs = times.intervalMs * rounds;
   const deviationMinMs = Math.max(times.avoidAfterMs / 5.2, (intervalMs - times.intervalMs) / 2);
   return { intervalMs, deviationMinMs, window: PHI_WINDOW };

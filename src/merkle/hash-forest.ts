@@ -34,7 +34,7 @@ export interface Freshness {
   /** It also qualifies if it was hashed after this earlier time and not marked since. */
   readonly unmarkedSince: number;
   /** Require that the rows were read in full and verified. */
-  readonly whole: boolean;
+  readonly requireVerified: boolean;
 }
 
 /** The hash of a tree node: two 32-bit sums. */
@@ -43,23 +43,23 @@ export interface NodeHash {
   readonly b: number;
 }
 
-export class HashForest {
+export class MerkleForest {
   /** The sums `a` and `b` of each leaf, interleaved. */
   readonly #sums: Uint32Array = new Uint32Array(leafCount * 2);
   /** The same per slot, to speed up inner nodes. */
   readonly #slotSums: Uint32Array = new Uint32Array(slotCount * 2);
   readonly #stale: Uint8Array = new Uint8Array(slotCount).fill(1);
   /** When each slot was last hashed, as passed to `begin`. */
-  readonly #weighedAt: Float64Array = new Float64Array(slotCount).fill(Number.NEGATIVE_INFINITY);
+  readonly #hashedAt: Float64Array = new Float64Array(slotCount).fill(Number.NEGATIVE_INFINITY);
   /** Slots whose leaves may be nonzero; the others need no clearing. */
   readonly #filled: Uint8Array = new Uint8Array(slotCount);
   /** Slots whose rows were read in full and verified when last hashed. */
-  readonly #checked: Uint8Array = new Uint8Array(slotCount);
+  readonly #verified: Uint8Array = new Uint8Array(slotCount);
   /** The leaves of the slot being hashed. */
   readonly #slotLeaves: Uint32Array = new Uint32Array(BUCKETS_PER_SLOT * 2);
   #slot = -1;
   #beganAt = 0;
-  #isWhole = true;
+  #isVerified = true;
 
   /** Marks a slot as stale. The only call on the write path. */
   mark(slot: number): void {
@@ -83,7 +83,7 @@ export class HashForest {
   /** Returns true if any of the slots has been hashed and not written since. */
   hasUnmarked({ first, end }: SlotRange): boolean {
     for (let slot = first; slot < end; slot++) {
-      if (this.#stale[slot] === 0 && this.#weighedAt[slot]! >= 0) return true;
+      if (this.#stale[slot] === 0 && this.#hashedAt[slot]! >= 0) return true;
     }
     return false;
   }
@@ -98,15 +98,19 @@ export class HashForest {
     return this.#next(range, freshness, true);
   }
 
-  #next({ first, end }: SlotRange, { since, unmarkedSince, whole }: Freshness, wanted: boolean): number {
+  #next(
+    { first, end }: SlotRange,
+    { since, unmarkedSince, requireVerified }: Freshness,
+    wanted: boolean,
+  ): number {
     const stale = this.#stale;
-    const weighedAt = this.#weighedAt;
-    const checked = this.#checked;
+    const hashedAt = this.#hashedAt;
+    const verified = this.#verified;
     for (let slot = first; slot < end; slot++) {
-      const at = weighedAt[slot]!;
+      const at = hashedAt[slot]!;
       // Within one millisecond, only the stale mark shows which came first.
       const isRecent = at > since || ((at === since || at > unmarkedSince) && stale[slot] === 0);
-      if ((isRecent && (!whole || checked[slot] === 1)) === wanted) return slot;
+      if ((isRecent && (!requireVerified || verified[slot] === 1)) === wanted) return slot;
     }
     return end;
   }
@@ -115,10 +119,10 @@ export class HashForest {
    * Starts hashing a slot that was unmarked at `now`, before its rows were read.
    * @param isVerified the rows are read in full and their checksums verified
    */
-  begin(slot: number, now: number, isWhole = true): void {
+  begin(slot: number, now: number, isVerified = true): void {
     this.#slot = slot;
     this.#beganAt = now;
-    this.#isWhole = isWhole;
+    this.#isVerified = isVerified;
     this.#slotLeaves.fill(0);
   }
 
@@ -146,13 +150,13 @@ export class HashForest {
     }
     this.#slotSums[this.#slot * 2] = a;
     this.#slotSums[this.#slot * 2 + 1] = b;
-    this.#weighedAt[this.#slot] = this.#beganAt;
-    this.#checked[this.#slot] = this.#isWhole ? 1 : 0;
+    this.#hashedAt[this.#slot] = this.#beganAt;
+    this.#verified[this.#slot] = this.#isVerified ? 1 : 0;
     this.#slot = -1;
   }
 
   /** Records a whole range of slots as hashed and empty. Most slots of a small data set are. */
-  empty({ first, end }: SlotRange, now: number, isWhole: boolean): void {
+  empty({ first, end }: SlotRange, now: number, isVerified: boolean): void {
     if (first >= end) return;
     for (let slot = first; slot < end; slot++) {
       if (this.#filled[slot] === 0) continue;
@@ -160,8 +164,8 @@ export class HashForest {
       this.#sums.fill(0, slot * BUCKETS_PER_SLOT * 2, (slot + 1) * BUCKETS_PER_SLOT * 2);
     }
     this.#slotSums.fill(0, first * 2, end * 2);
-    this.#weighedAt.fill(now, first, end);
-    this.#checked.fill(isWhole ? 1 : 0, first, end);
+    this.#hashedAt.fill(now, first, end);
+    this.#verified.fill(isVerified ? 1 : 0, first, end);
   }
 
   /** Abandons the slot being hashed. */

@@ -9,7 +9,7 @@
 
 import type { ByteString } from '../base/bytes.ts';
 
-const stampWords = 5;
+const timestampWords = 5;
 
 /** Holds the hashes of the last row. Reused to avoid allocation. */
 export class RowHash {
@@ -49,10 +49,10 @@ export class RowHash {
   }
 
   /** Combines the key's hash with the timestamp at `offset` in `bytes`. */
-  stamp(bytes: Uint8Array, offset: number): void {
+  timestamp(bytes: Uint8Array, offset: number): void {
     let a = this.keyA;
     let b = this.keyB;
-    for (let i = 0; i < stampWords; i++) {
+    for (let i = 0; i < timestampWords; i++) {
       const at = offset + i * 4;
       const k = (bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!;
       a = roundA(a, k);

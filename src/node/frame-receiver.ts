@@ -26,34 +26,34 @@ export interface FrameListeners {
 
 export class FrameReceiver {
   readonly #context: NodeContext;
-  readonly #hearers: FrameListeners;
+  readonly #listeners: FrameListeners;
 
-  constructor(context: NodeContext, hearers: FrameListeners) {
+  constructor(context: NodeContext, listeners: FrameListeners) {
     this.#context = context;
-    this.#hearers = hearers;
+    this.#listeners = listeners;
   }
 
   /** Processes a frame. Frames from non-members are ignored. */
-  take(peer: NodeId, frame: Uint8Array): void {
-    const { links, tally, log, now } = this.#context;
+  receive(peer: NodeId, frame: Uint8Array): void {
+    const { links, counters, log, now } = this.#context;
     const link = links.get(peer);
     if (link === undefined) return;
-    const { transport, peers, topology, handlers } = this.#hearers;
+    const { transport, peers, topology, handlers } = this.#listeners;
     try {
       checkFrame(frame);
-      if (!link.frameOrder.take(frame)) {
-        tally.framesLate++;
+      if (!link.frameOrder.accept(frame)) {
+        counters.framesLate++;
         return;
       }
-      links.heard(link, now());
-      if (link.frameOrder.isFirst) this.#met(link);
-      topology.heardEpoch(link, frameEpoch(frame));
+      links.frameReceived(link, now());
+      if (link.frameOrder.isFirst) this.#onFirstFrame(link);
+      topology.onPeerEpoch(link, frameEpoch(frame));
       if (link.frameOrder.hasGap) for (const handler of handlers) handler.framesLost?.(link);
       decodeMessages(frame, link, peers);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       // Reset the connection after a malformed frame.
-      tally.framesDamaged++;
+      counters.framesDamaged++;
       log.write('warn', 'frame-damaged', { peer, code: error.code, message: error.message });
       transport.reset(peer, error.message);
     }
@@ -63,11 +63,11 @@ export class FrameReceiver {
    * Handles the first frame of a peer's run, before its messages. After a restart, its earlier
    * acknowledgements may have been lost with its disk.
    */
-  #met(link: Link): void {
-    const { links, flights, peerRecords } = this.#context;
-    peerRecords.met(link.member.id);
-    if (!link.frameOrder.isReborn) return;
-    links.reborn(link);
-    flights.peerReborn(link.member.id);
+  #onFirstFrame(link: Link): void {
+    const { links, inFlight, peerRecords } = this.#context;
+    peerRecords.onFirstContact(link.member.id);
+    if (!link.frameOrder.hasRestarted) return;
+    links.peerRestarted(link);
+    inFlight.peerRestarted(link.member.id);
   }
 }

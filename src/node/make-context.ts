@@ -3,25 +3,25 @@
 import { assert } from '../base/assert.ts';
 import type { TimestampOffset } from '../causality/timestamp-offset.ts';
 import { HedgeBudget } from '../coordinator/hedge.ts';
-import type { PlanBook } from '../coordinator/plan.ts';
+import type { PlanCache } from '../coordinator/plan.ts';
 import { PartitionReadiness } from '../replica/partition-readiness.ts';
-import { RedoRecords } from '../replica/redo-records.ts';
+import { ConsensusLog } from '../replica/redo-records.ts';
 import { Replica } from '../replica/replica.ts';
 import type { ReplicaOptions } from '../replica/replica-options.ts';
 import type { RowKey } from '../rows/key.ts';
 import type { Topology } from '../topology/topology.ts';
 import type { NodeOptions, NodePorts } from './api/options.ts';
 import { OpenCollections } from './collections/open-collections.ts';
-import { HintBook } from './handoff/hint-registry.ts';
+import { HintRegistry } from './handoff/hint-registry.ts';
 import { type LinkEvents, Links } from './peers/links.ts';
 import type { NodeContext } from './shared/context.ts';
 import type { NodeCounters } from './shared/counters.ts';
 import type { Hints } from './shared/hints.ts';
 import type { Identity } from './shared/identity.ts';
-import type { Flights } from './shared/in-flight-requests.ts';
+import type { InFlightRequests } from './shared/in-flight-requests.ts';
 import { OpenFlushes } from './shared/open-flushes.ts';
 import { PeerRecords } from './shared/peer-records.ts';
-import { ScriptBook } from './shared/script-registry.ts';
+import { ScriptRegistry } from './shared/script-registry.ts';
 import { SiblingComposer } from './shared/sibling-composer.ts';
 import { Throttle } from './shared/throttle.ts';
 import { TypeWatch } from './shared/type-watch.ts';
@@ -37,35 +37,35 @@ export interface ContextParts {
   readonly hints: Hints;
   readonly identity: Identity;
   readonly links: Links;
-  readonly plans: PlanBook;
-  readonly flights: Flights;
-  readonly tally: NodeCounters;
+  readonly plans: PlanCache;
+  readonly inFlight: InFlightRequests;
+  readonly counters: NodeCounters;
 }
 
 /** The replica's callbacks and dependencies. */
 type ReplicaParts = Required<Pick<ReplicaOptions, 'watcher' | 'rowDamaged'>> & {
   readonly topology: Topology;
   readonly identity: Identity;
-  readonly tally: NodeCounters;
+  readonly counters: NodeCounters;
   /** Returns true if the key's writes go through consensus. */
-  readonly isSerial: (rowKey: RowKey) => boolean;
+  readonly usesConsensus: (rowKey: RowKey) => boolean;
 };
 
 /** Creates the local replica, which reports damaged rows and commits. */
 export function makeReplica(options: NodeOptions, ports: NodePorts, parts: ReplicaParts): Replica {
   const { durability } = options;
-  const { storage, log, turn } = ports;
-  const { topology, identity, tally, watcher, rowDamaged, isSerial } = parts;
+  const { storage, log, eventLoop } = ports;
+  const { topology, identity, counters, watcher, rowDamaged, usesConsensus } = parts;
   return new Replica({
     watcher,
     storage,
     durability,
     log,
-    wake: () => turn.wake(),
-    noteOfCommit: () => identity.clockNote(),
+    wake: () => eventLoop.wake(),
+    commitMetadata: () => identity.clockRecord(),
     committed: () => identity.committed(),
     rowDamaged,
-    types: new TypeWatch(ports, options.limits, tally, identity.offset, isSerial),
+    types: new TypeWatch(ports, options.limits, counters, identity.offset, usesConsensus),
     offset: identity.offset,
     partitionCount: topology.partitionCount,
   });
@@ -81,20 +81,20 @@ export function makeLinks(
 ): Links {
   const { id, limits } = options;
   const { members, epoch } = topology;
-  const { log, clock, transport, random, turn } = ports;
+  const { log, clock, transport, random, eventLoop } = ports;
   const self = topology.member(id);
   assert(self !== undefined, 'a node is one of its members');
   const now = clock.monotonic();
   const linked = { self, members, transport, random, limits, log, offset, now };
-  const links = new Links(linked, events, () => turn.wake());
+  const links = new Links(linked, events, () => eventLoop.wake());
   links.epoch = epoch;
   return links;
 }
 
 /** Creates the hint registry. */
-export function makeHints(options: NodeOptions, { storage, log }: NodePorts, replica: Replica): HintBook {
+export function makeHints(options: NodeOptions, { storage, log }: NodePorts, replica: Replica): HintRegistry {
   const { hintBytesMax: bytesMax, horizonMarginMs: marginMs } = options.limits;
-  return new HintBook({ storage, store: replica, log, bytesMax, marginMs });
+  return new HintRegistry({ storage, store: replica, log, bytesMax, marginMs });
 }
 
 /**
@@ -102,23 +102,23 @@ export function makeHints(options: NodeOptions, { storage, log }: NodePorts, rep
  * because V8 stores an object literal with getters as a hash table, and each request reads the context dozens
  * of times.
  */
-export interface OwnContext extends NodeContext {
+export interface MutableContext extends NodeContext {
   topology: Topology;
   n: number;
 }
 
-export function makeContext(parts: ContextParts): OwnContext {
-  const { options, ports, topology, replica, hints, identity, links, plans, flights, tally } = parts;
+export function makeContext(parts: ContextParts): MutableContext {
+  const { options, ports, topology, replica, hints, identity, links, plans, inFlight, counters } = parts;
   const { limits } = options;
-  const { log, clock, random, storage, turn } = ports;
-  const context: OwnContext = {
+  const { log, clock, random, storage, eventLoop } = ports;
+  const context: MutableContext = {
     self: options.id,
     topology,
     n: topology.read.listLength,
     limits,
     log,
     replica,
-    records: new RedoRecords(replica, () => clock.monotonic()),
+    records: new ConsensusLog(replica, () => clock.monotonic()),
     // Half the timeout, so that a write that waits for a flush is still answered in time.
     openFlushes: new OpenFlushes(limits.requestTimeoutMs / 2),
     identity,
@@ -127,19 +127,19 @@ export function makeContext(parts: ContextParts): OwnContext {
     peerRecords: new PeerRecords([...links.all()].map(({ member }) => member.id)),
     links,
     plans,
-    flights,
+    inFlight,
     siblings: new SiblingComposer(random),
-    scripts: new ScriptBook(),
+    scripts: new ScriptRegistry(),
     unsafeUpdates: new UnsafeUpdates(options.familyOf),
     hedgeBudget: new HedgeBudget(limits.hedgeShareMax),
-    tally,
+    counters,
     now: () => clock.monotonic(),
     wall: () => clock.wall(),
     throttle: new Throttle(limits),
     collections: new OpenCollections(
       () => context,
       storage,
-      () => turn.wake(),
+      () => eventLoop.wake(),
       limits.parts,
     ),
   };

@@ -11,9 +11,9 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { PlanBook } from '../coordinator/plan.ts';
-import { isSerial, type Policy } from '../coordinator/policy.ts';
-import { HashForest } from '../merkle/hash-forest.ts';
+import { PlanCache } from '../coordinator/plan.ts';
+import { isLinearizablePolicy, type Policy } from '../coordinator/policy.ts';
+import { MerkleForest } from '../merkle/hash-forest.ts';
 import type { NodeId, TransportHandler } from '../ports/transport.ts';
 import type { Replica } from '../replica/replica.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
@@ -42,30 +42,30 @@ import type {
   WriteDone,
   WriteProgress,
 } from './api/api.ts';
-import type { MoveFigures } from './api/move-figures.ts';
+import type { RebalanceStats } from './api/move-figures.ts';
 import type { NodeOptions, NodePorts } from './api/options.ts';
-import type { RepairDemand, RepairDone, RepairProgress } from './api/repair-demand.ts';
+import type { RepairDone, RepairProgress, RepairRequest } from './api/repair-demand.ts';
 import type { NodeStatus } from './api/status.ts';
 import { ClockRecovery } from './clocks/clock-recovery.ts';
-import { StrictSlots } from './consensus/slot-consensus.ts';
-import { KeyEvents, withEventPrograms } from './events/key-events.ts';
+import { SlotConsensus } from './consensus/slot-consensus.ts';
+import { KeyEvents, withEventTransactions } from './events/key-events.ts';
 import { FrameReceiver } from './frame-receiver.ts';
 import { HintHandler } from './handoff/hint-handler.ts';
-import type { HintBook } from './handoff/hint-registry.ts';
-import { makeContext, makeHints, makeLinks, makeReplica, type OwnContext } from './make-context.ts';
+import type { HintRegistry } from './handoff/hint-registry.ts';
+import { type MutableContext, makeContext, makeHints, makeLinks, makeReplica } from './make-context.ts';
 import { GossipHandler } from './peers/gossip-handler.ts';
 import type { FamilyHandler } from './peers/handler.ts';
 import type { Link, LinkEvents, Links } from './peers/links.ts';
 import { PolicyHandler } from './policies/policy-handler.ts';
 import { PubSubHandler } from './pubsub/pubsub-handler.ts';
-import { MoveHandler } from './rebalancing/move-handler.ts';
+import { RebalanceHandler } from './rebalancing/move-handler.ts';
 import { DiskLossDetector } from './recovery/disk-loss-detector.ts';
 import { Rebuild, type RebuildSource } from './recovery/rebuild.ts';
-import { RowMender } from './recovery/row-repair.ts';
+import { RowRepairer } from './recovery/row-repair.ts';
 import { OrphanMarks } from './repair/orphan-marks.ts';
 import { RepairHandler } from './repair/repair-handler.ts';
 import { RepairMarks } from './repair/repair-marks.ts';
-import { WideRequests } from './requests/keyspace/keyspace-requests.ts';
+import { KeyspaceRequests } from './requests/keyspace/keyspace-requests.ts';
 import { LocalScans } from './requests/keyspace/local-scans.ts';
 import { PartCleaner } from './requests/part-cleaner.ts';
 import { PeerHandler } from './requests/peer-handler.ts';
@@ -76,8 +76,8 @@ import { raiseBootNumber } from './shared/boot-number.ts';
 import { NodeCounters } from './shared/counters.ts';
 import { nodeIdHex } from './shared/id-hex.ts';
 import { clockMark, Identity } from './shared/identity.ts';
-import { Flights } from './shared/in-flight-requests.ts';
-import { NodeFacts } from './status/node-facts.ts';
+import { InFlightRequests } from './shared/in-flight-requests.ts';
+import { NodeReporter } from './status/node-facts.ts';
 import { HorizonHandler } from './tombstones/horizon-handler.ts';
 import { knownTopology, TopologyHandler } from './topology/topology-handler.ts';
 import { TrackingHandler } from './tracking/tracking-handler.ts';
@@ -94,15 +94,15 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #replica: Replica;
   readonly #identity: Identity;
   readonly #links: Links;
-  readonly #flights: Flights;
-  readonly #plans: PlanBook;
+  readonly #inFlight: InFlightRequests;
+  readonly #plans: PlanCache;
   readonly #scans: LocalScans;
   readonly #cleaner: PartCleaner;
-  readonly #strict: StrictSlots;
+  readonly #consensus: SlotConsensus;
   readonly #requests: Requests;
   readonly #events: KeyEvents;
   readonly #receiver: FrameReceiver;
-  readonly #hintBook: HintBook;
+  readonly #hintRegistry: HintRegistry;
   readonly #hints: HintHandler;
   readonly #repair: RepairHandler;
   readonly #horizon: HorizonHandler;
@@ -110,16 +110,16 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #policies: Policies;
   readonly #policyHandler: PolicyHandler;
   readonly #topologyHandler: TopologyHandler;
-  readonly #moves: MoveHandler;
+  readonly #rebalancing: RebalanceHandler;
   readonly #orphanMarks: OrphanMarks;
   /** Handlers for the less frequent messages, one per message family. */
   readonly #handlers: readonly FamilyHandler[];
-  readonly #context: OwnContext;
-  readonly #tally: NodeCounters = new NodeCounters();
-  readonly #mender: RowMender;
+  readonly #context: MutableContext;
+  readonly #counters: NodeCounters = new NodeCounters();
+  readonly #rowRepairer: RowRepairer;
   readonly #diskLoss: DiskLossDetector;
-  readonly #wide: WideRequests;
-  readonly #facts: NodeFacts;
+  readonly #clusterRequests: KeyspaceRequests;
+  readonly #reporter: NodeReporter;
   /** Started, and not stopped. */
   #isRunning = false;
   /** Completes the startup in progress. */
@@ -133,16 +133,16 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     const topology = knownTopology(options, ports.storage);
     this.pairBytesMax = options.limits.pairBytesMax;
     const { storage, clock, random } = ports;
-    const wake = (): void => ports.turn.wake();
-    const damaged = (rowKey: RowKey): boolean => this.#mender.damaged(rowKey);
+    const wake = (): void => ports.eventLoop.wake();
+    const damaged = (rowKey: RowKey): boolean => this.#rowRepairer.damaged(rowKey);
     this.#identity = new Identity();
-    const forest = new HashForest();
+    const forest = new MerkleForest();
     this.#orphanMarks = new OrphanMarks(topology.partitionCount);
     const marks = new RepairMarks(forest, this.#orphanMarks);
     this.#replica = makeReplica(options, ports, {
       topology,
       identity: this.#identity,
-      tally: this.#tally,
+      counters: this.#counters,
       watcher: {
         rowChanged: (rowKey, isDeleted) => {
           marks.rowChanged(rowKey, isDeleted);
@@ -155,36 +155,36 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
         partChanged: (rowKey, isLost) => this.#context.collections.partChanged(rowKey, isLost),
       },
       rowDamaged: damaged,
-      isSerial: (rowKey) => isSerial(this.policyOf(rowKeyUserKey(rowKey)), this.#context.n),
+      usesConsensus: (rowKey) => isLinearizablePolicy(this.policyOf(rowKeyUserKey(rowKey)), this.#context.n),
     });
     this.#links = makeLinks(options, ports, topology, this.#identity.offset, this);
-    this.#flights = new Flights(random.u32());
-    this.#plans = new PlanBook(options.id, topology, this.#links);
-    this.#hintBook = makeHints(options, ports, this.#replica);
+    this.#inFlight = new InFlightRequests(random.u32());
+    this.#plans = new PlanCache(options.id, topology, this.#links);
+    this.#hintRegistry = makeHints(options, ports, this.#replica);
     this.#context = makeContext({
       options,
       ports,
       topology,
       replica: this.#replica,
-      hints: this.#hintBook,
+      hints: this.#hintRegistry,
       identity: this.#identity,
       links: this.#links,
       plans: this.#plans,
-      flights: this.#flights,
-      tally: this.#tally,
+      inFlight: this.#inFlight,
+      counters: this.#counters,
     });
     const confirmed = (): boolean => this.#links.isClockConfirmed(clock.monotonic(), clock.wall());
     this.#scans = new LocalScans(storage, this.#replica, () => clock.wall(), confirmed, wake, damaged);
     this.#cleaner = new PartCleaner(this.#context, storage);
-    this.#scans.met = (entries) => this.#cleaner.met(entries);
+    this.#scans.onSwept = (entries) => this.#cleaner.onScanned(entries);
     this.#policies = new Policies(options.policies);
     this.#policyHandler = new PolicyHandler(this.#context, this.#policies, storage);
     this.pubsub = new PubSubHandler(this.#context, wake);
     this.scripts = new ScriptHandler(this.#context);
     this.tracking = new TrackingHandler(this.#context, this.pubsub, wake);
-    this.#strict = new StrictSlots(this.#context, this.#context.records, random);
-    const updates = withEventPrograms(options.updates);
-    this.#requests = new Requests(this.#context, this.#policies, updates, this.#strict, wake);
+    this.#consensus = new SlotConsensus(this.#context, this.#context.records, random);
+    const updates = withEventTransactions(options.updates);
+    this.#requests = new Requests(this.#context, this.#policies, updates, this.#consensus, wake);
     this.#events = new KeyEvents({
       context: this.#context,
       storage,
@@ -193,16 +193,21 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       pubsub: this.pubsub,
       options,
     });
-    this.#wide = new WideRequests(this.#context, this.#policies, this.#requests.admission, this.#scans);
-    this.#mender = new RowMender(this.#context, this.#policies);
+    this.#clusterRequests = new KeyspaceRequests(
+      this.#context,
+      this.#policies,
+      this.#requests.admission,
+      this.#scans,
+    );
+    this.#rowRepairer = new RowRepairer(this.#context, this.#policies);
     this.#repair = new RepairHandler({ context: this.#context, storage, forest, random, damaged });
-    const rebuild = new Rebuild(this.#context, this.#comparisons());
+    const rebuild = new Rebuild(this.#context, this.#rebuildSource());
     this.#diskLoss = new DiskLossDetector(this.#context, random, storage, rebuild);
-    this.#hints = new HintHandler(this.#context, this.#hintBook, storage, wake);
+    this.#hints = new HintHandler(this.#context, this.#hintRegistry, storage, wake);
     storage.onReopened = () => {
       forest.markRange(0, SLOT_COUNT);
       this.#orphanMarks.storageReopened();
-      this.#hintBook.recount();
+      this.#hintRegistry.recount();
       this.#diskLoss.storageReopened();
     };
     storage.onEvicted = (rowKey) => {
@@ -210,7 +215,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     };
     const gossip = new GossipHandler(this.#links, this.#context.now);
     this.#horizon = this.#makeHorizonHandler(confirmed);
-    this.#moves = new MoveHandler(this.#context, storage, {
+    this.#rebalancing = new RebalanceHandler(this.#context, storage, {
       rebuild,
       repair: this.#repair,
       orphans: this.#orphanMarks,
@@ -220,11 +225,11 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#clocks = new ClockRecovery(this.#context, () =>
       Math.max(
         this.#replica.horizons.fenceMax,
-        this.#hintBook.refusedUpTo,
+        this.#hintRegistry.rejectedUpTo,
         this.#policyHandler.timestampUsed,
       ),
     );
-    this.#facts = this.#makeFacts();
+    this.#reporter = this.#makeReporter();
     this.#handlers = [
       gossip,
       this.#clocks,
@@ -234,8 +239,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.#horizon,
       this.#policyHandler,
       this.#topologyHandler,
-      this.#moves,
-      this.#strict,
+      this.#rebalancing,
+      this.#consensus,
       this.pubsub,
       this.scripts,
       this.tracking,
@@ -248,58 +253,58 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
    * Returns the rebuild's data source, which transfers a partition's consensus records first and then its
    * rows.
    */
-  #comparisons(): RebuildSource {
+  #rebuildSource(): RebuildSource {
     const repair = this.#repair;
     return {
       get open() {
         return repair.open;
       },
-      compare: (partition, peer, done, how) =>
-        this.#strict.takeOver(partition, peer, (error) => {
+      compare: (partition, peer, done, compareOptions) =>
+        this.#consensus.transferState(partition, peer, (error) => {
           if (error !== undefined) done(error, undefined);
-          else repair.compare(partition, peer, done, how);
+          else repair.compare(partition, peer, done, compareOptions);
         }),
     };
   }
 
   #makeReceiver(): FrameReceiver {
-    const handedOver = (slot: number): void => this.#repair.handedOver(slot);
+    const hintDelivered = (slot: number): void => this.#repair.hintDelivered(slot);
     return new FrameReceiver(this.#context, {
       transport: this.#ports.transport,
-      peers: new PeerHandler(this.#context, this.#requests, this.#scans, this.#handlers, handedOver),
+      peers: new PeerHandler(this.#context, this.#requests, this.#scans, this.#handlers, hintDelivered),
       topology: this.#topologyHandler,
       handlers: this.#handlers,
     });
   }
 
   #makeTopologyHandler(rebuild: Rebuild): TopologyHandler {
-    const { storage, random, turn } = this.#ports;
+    const { storage, random, eventLoop } = this.#ports;
     return new TopologyHandler(this.#context, storage, random, {
-      coming: (topology) => rebuild.topologyComing(this.#context.topology, topology),
+      beforeStore: (topology) => rebuild.beforeTopologyChange(this.#context.topology, topology),
       adopt: (topology) => this.#adopt(topology),
-      isSettled: () => this.#moves.isSettled,
+      isSettled: () => this.#rebalancing.isSettled,
       unheard: () => this.#diskLoss.unheard,
       isBusy: () => this.#requests.admission.waiting > 0,
-      factsChanged: () => {
-        this.#facts.tell();
+      gossipChanged: () => {
+        this.#reporter.updateGossip();
         this.#links.announce();
       },
-      servingChanged: () => this.#openOrClose(),
-      wake: () => turn.wake(),
+      servingChanged: () => this.#updateAdmission(),
+      wake: () => eventLoop.wake(),
     });
   }
 
   #makeHorizonHandler(isClockConfirmed: () => boolean): HorizonHandler {
     return new HorizonHandler(this.#context, {
       compare: (partition, peer, compared) => this.#repair.compare(partition, peer, compared),
-      hintsClosedUpToOf: (member) => this.#facts.hintsClosedUpToOf(member),
-      isWhole: (partition) => this.#context.readiness.isWholeIn(partition),
+      hintsClosedUpToOf: (member) => this.#reporter.hintsClosedUpToOf(member),
+      isReady: (partition) => this.#context.readiness.isAuthoritativeFor(partition),
       isClockConfirmed,
     });
   }
 
-  #makeFacts(): NodeFacts {
-    return new NodeFacts({
+  #makeReporter(): NodeReporter {
+    return new NodeReporter({
       context: this.#context,
       storage: this.#ports.storage,
       requests: this.#requests,
@@ -339,24 +344,24 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#context.peerRecords.setMembers([...this.#links.all()].map(({ member }) => member.id));
     this.#plans.setTopology(topology);
     for (const handler of this.#handlers) handler.topologyChanged?.(before, topology);
-    this.#flights.topologyChanged();
-    if (!topology.has(this.id)) this.#goodbye();
+    this.#inFlight.topologyChanged();
+    if (!topology.has(this.id)) this.#leaveCluster();
   }
 
   /** Stops serving because this node is no longer a member. A startup in progress fails. */
-  #goodbye(): void {
-    this.#openOrClose();
+  #leaveCluster(): void {
+    this.#updateAdmission();
     this.#policyHandler.stop();
-    this.#flights.expireAll();
+    this.#inFlight.expireAll();
     this.#links.leave();
     this.#starting?.(new CodedError('unavailable', 'none', 'this node is no longer a cluster member'));
   }
 
   /** Starts or stops admitting requests, according to the topology handler. */
-  #openOrClose(): void {
-    const { refusal } = this.#topologyHandler;
-    this.#requests.admission.closedBecause = refusal;
-    const isOpen = this.#isRunning && refusal === undefined;
+  #updateAdmission(): void {
+    const { rejectionReason } = this.#topologyHandler;
+    this.#requests.admission.closedReason = rejectionReason;
+    const isOpen = this.#isRunning && rejectionReason === undefined;
     this.#requests.admission.isServing = isOpen;
     this.#policyHandler.open = isOpen;
   }
@@ -371,7 +376,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.#starting = undefined;
       this.#isRunning = failure === undefined;
       this.#repair.open = failure === undefined;
-      this.#openOrClose();
+      this.#updateAdmission();
       done(failure);
     };
     const { storage } = this.#ports;
@@ -379,7 +384,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.#identity.loadOffset(storage);
       this.#replica.start(clockMark(storage));
       this.#context.records.load(storage, (areRead, damaged) => {
-        if (!areRead) this.#replica.areNotesIntact = false;
+        if (!areRead) this.#replica.isMetadataIntact = false;
         this.#replica.foundDamaged(damaged);
         this.#try(() => this.#startParts());
       });
@@ -387,7 +392,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   /** Call it after `start`; see `PolicyHandler.learn`. */
-  learn(done: () => void): void {
+  syncPolicies(done: () => void): void {
     this.#policyHandler.learn(done);
   }
 
@@ -402,22 +407,22 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   #startParts(): void {
-    this.#hintBook.open();
-    this.#hintBook.load();
+    this.#hintRegistry.open();
+    this.#hintRegistry.load();
     this.#policyHandler.start();
     // All metadata records go to storage in one write batch.
     let waiting = 3;
-    const granted = (error: CodedError | undefined): void => {
+    const stepDone = (error: CodedError | undefined): void => {
       if (--waiting === 0 || error !== undefined) this.#starting?.(error);
     };
     raiseBootNumber(this.#ports.storage, this.#replica, (error, incarnation) => {
       if (error === undefined) this.#links.begin(incarnation, this.monotonic());
-      granted(error);
+      stepDone(error);
     });
-    this.#diskLoss.start(granted);
+    this.#diskLoss.start(stepDone);
     const { records, openFlushes, identity } = this.#context;
-    if (records.wereTaken) openFlushes.votedUpTo(identity.highest());
-    this.#topologyHandler.start(granted);
+    if (records.hadRecordsAtStart) openFlushes.votedUpTo(identity.highest());
+    this.#topologyHandler.start(stepDone);
   }
 
   /** Stops admitting requests. Those in flight continue, and peers are still served. */
@@ -432,7 +437,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#repair.open = false;
     this.#policyHandler.stop();
     this.#topologyHandler.stop();
-    this.#flights.expireAll();
+    this.#inFlight.expireAll();
     this.#links.leave();
     this.#links.flush();
   }
@@ -441,8 +446,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
    * True after `stop` once the peers have acknowledged the shutdown, so that all their earlier requests have
    * arrived.
    */
-  get isGoodbyeHeard(): boolean {
-    return this.#links.isGoodbyeHeard;
+  get isShutdownAcknowledged(): boolean {
+    return this.#links.isShutdownAcknowledged;
   }
 
   // Inputs from the transport.
@@ -453,19 +458,19 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   peerDown(peer: NodeId, reason: string): void {
     this.#links.peerDown(peer, reason, this.#ports.clock.monotonic());
-    this.#flights.peerLost(peer);
+    this.#inFlight.peerLost(peer);
   }
 
   frame(peer: NodeId, frame: Uint8Array): void {
-    this.#receiver.take(peer, frame);
+    this.#receiver.receive(peer, frame);
   }
 
   livenessChanged(link: Link): void {
     this.#plans.invalidate();
-    if (link.live) this.#flights.peerBack(link.member.id);
+    if (link.live) this.#inFlight.peerRecovered(link.member.id);
     // A peer that announced its shutdown still finishes its requests, so it counts as lost only when its
     // connection closes.
-    else if (!link.up || link.status !== 'left') this.#flights.peerLost(link.member.id);
+    else if (!link.up || link.status !== 'left') this.#inFlight.peerLost(link.member.id);
     for (const handler of this.#handlers) handler.livenessChanged?.(link);
   }
 
@@ -474,39 +479,39 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** Deadlines, hedges, heartbeats, clean-up. Call every few milliseconds. */
   tick(): void {
     const now = this.#ports.clock.monotonic();
-    this.#flights.tick(now);
+    this.#inFlight.tick(now);
     this.#requests.tick(now);
     this.#links.tick(now, this.#ports.clock.wall(), this.#replica.flushes);
     this.#scans.sweep(now);
     this.#cleaner.tick();
     this.#events.tick(now);
-    this.#context.throttle.tick(now, this.#ports.turn.lateMs ?? 0, this.#flights.unanswered);
+    this.#context.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, this.#inFlight.unanswered);
     // A departing node starts no background work. It only waits for the remaining members to adopt the epoch.
-    const { isGoing } = this.#topologyHandler;
-    for (const handler of isGoing ? [this.#topologyHandler] : this.#handlers) handler.tick?.(now);
-    if (isGoing) return;
-    this.#facts.tick(now);
-    this.#mender.tick(now);
+    const { isDeparting } = this.#topologyHandler;
+    for (const handler of isDeparting ? [this.#topologyHandler] : this.#handlers) handler.tick?.(now);
+    if (isDeparting) return;
+    this.#reporter.tick(now);
+    this.#rowRepairer.tick(now);
   }
 
   /** True if no work depends on ticks, so that they may be less frequent. */
   get isQuiet(): boolean {
-    const isIdle = this.#flights.unanswered + this.#flights.answered === 0;
+    const isIdle = this.#inFlight.unanswered + this.#inFlight.answered === 0;
     return (
       isIdle &&
-      this.#cleaner.isQuiet &&
+      this.#cleaner.isIdle &&
       this.#repair.isQuiet &&
       this.#policyHandler.isQuiet &&
       this.#topologyHandler.isQuiet &&
-      this.#moves.isQuiet
+      this.#rebalancing.isQuiet
     );
   }
 
   /** Ends an event-loop iteration: sends one write batch to storage and one frame to each peer. */
-  endTurn(): void {
-    this.#requests.turnEnded();
-    this.#scans.turn();
-    for (const handler of this.#handlers) handler.endTurn?.();
+  endIteration(): void {
+    this.#requests.iterationEnded();
+    this.#scans.runIteration();
+    for (const handler of this.#handlers) handler.endIteration?.();
     this.#replica.commit();
     this.#links.flush();
   }
@@ -534,29 +539,29 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#policyHandler.change(prefix, policy, done);
   }
 
-  get notes(): ReadonlyMap<ByteString, Uint8Array> {
+  get metadata(): ReadonlyMap<ByteString, Uint8Array> {
     return this.#policies.notes;
   }
 
-  setNotes(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
-    this.#policyHandler.changeNotes(notes, done);
+  setMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
+    this.#policyHandler.changeMetadata(notes, done);
   }
 
-  changeVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void {
+  updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void {
     this.#policyHandler.changeVersions(changes, done);
   }
 
-  onNotes(heard: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void {
-    this.#policies.onNotes(heard);
+  onMetadata(callback: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void {
+    this.#policies.onNotes(callback);
   }
 
   read(key: ByteString, options: RequestOptions, done: ReadDone): void {
-    const heard = this.#events.reading(key, options, done);
+    const callback = this.#events.wrapRead(key, options, done);
     this.#requests.reads.read(
       key,
       options,
       false,
-      this.tracking.hasClients ? this.tracking.seen(key, heard) : heard,
+      this.tracking.hasClients ? this.tracking.wrapRead(key, callback) : callback,
     );
   }
 
@@ -565,7 +570,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#requests.reads.readVersions(
       key,
       options,
-      tracking.hasClients ? tracking.seenVersions(key, done) : done,
+      tracking.hasClients ? tracking.wrapVersionsRead(key, done) : done,
     );
   }
 
@@ -583,7 +588,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   readNow(key: ByteString, options: RequestOptions, isBrief = false): Row | null | undefined {
-    if (this.#events.hearsMisses) return undefined;
+    if (this.#events.reportsMisses) return undefined;
     return this.#requests.reads.readNow(key, options, isBrief);
   }
 
@@ -612,24 +617,24 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     return this.#events.classes;
   }
 
-  tell(key: ByteString, event: string): void {
-    this.#events.tell(key, event);
+  notifyKeyspaceEvent(key: ByteString, event: string): void {
+    this.#events.publish(key, event);
   }
 
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database?: number): void {
-    this.#wide.scan(cursor, count, options, done, database);
+    this.#clusterRequests.scan(cursor, count, options, done, database);
   }
 
   countDatabase(database: number, options: RequestOptions, done: CountDone): void {
-    this.#wide.countDatabase(database, options, done);
+    this.#clusterRequests.countDatabase(database, options, done);
   }
 
   count(slotFrom: number, slotTo: number, options: RequestOptions, done: CountDone): void {
-    this.#wide.count(slotFrom, slotTo, options, done);
+    this.#clusterRequests.count(slotFrom, slotTo, options, done);
   }
 
   flush(options: RequestOptions, done: FlushDone, database?: number): void {
-    this.#wide.flush(options, done, database);
+    this.#clusterRequests.flush(options, done, database);
   }
 
   changeTopology(request: TopologyRequest, done: TopologyDone): void {
@@ -641,12 +646,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#topologyHandler.learn(topology);
   }
 
-  moves(): MoveFigures {
-    return this.#moves.figures();
+  rebalanceStats(): RebalanceStats {
+    return this.#rebalancing.stats();
   }
 
-  repair(demand: RepairDemand, progress: (progress: RepairProgress) => void, done: RepairDone): void {
-    this.#repair.request(demand, progress, done);
+  repair(request: RepairRequest, progress: (progress: RepairProgress) => void, done: RepairDone): void {
+    this.#repair.request(request, progress, done);
   }
 
   /** For the simulation's oracles: see `RepairHandler.rootOf`. */
@@ -655,20 +660,20 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   members(): readonly MemberView[] {
-    return this.#facts.members();
+    return this.#reporter.members();
   }
 
-  answersFor(partition: number, strict: boolean): boolean {
+  isReadyFor(partition: number, strict: boolean): boolean {
     const { readiness } = this.#context;
-    return readiness.mayAnswer((partition * SLOT_COUNT) / readiness.partitionCount, strict);
+    return readiness.mayServeRead((partition * SLOT_COUNT) / readiness.partitionCount, strict);
   }
 
   figures(): NodeFigures {
-    return this.#facts.figures();
+    return this.#reporter.stats();
   }
 
   status(): NodeStatus {
-    return this.#facts.status(this);
+    return this.#reporter.status(this);
   }
 
   idleSeconds(key: ByteString): number | undefined {

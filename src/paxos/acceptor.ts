@@ -12,7 +12,7 @@
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { sealed, unsealedBody } from '../base/sealed-note.ts';
+import { verifiedBody, withChecksum } from '../base/sealed-note.ts';
 import { type Ballot, isBelow, readBallot, writeBallot } from './ballot.ts';
 
 /** An accepted proposal. */
@@ -70,7 +70,7 @@ export class Acceptor {
   prepare(ballot: Ballot): AcceptorReply {
     const { promised, vote } = this.#state;
     if (isBelow(ballot, promised)) return this.#refused(ballot, promised!);
-    this.#remember(ballot, vote);
+    this.#update(ballot, vote);
     return { answer: { kind: 'promised', ballot, vote }, state: this.#state, mustStore: this.#mustStore };
   }
 
@@ -81,7 +81,7 @@ export class Acceptor {
   accept(ballot: Ballot, value: Uint8Array): AcceptorReply {
     const { promised } = this.#state;
     if (isBelow(ballot, promised)) return this.#refused(ballot, promised!);
-    this.#remember(ballot, { ballot, value });
+    this.#update(ballot, { ballot, value });
     return { answer: { kind: 'accepted', ballot }, state: this.#state, mustStore: this.#mustStore };
   }
 
@@ -98,7 +98,7 @@ export class Acceptor {
     return this.#state !== this.#durable;
   }
 
-  #remember(ballot: Ballot, vote: Vote | undefined): void {
+  #update(ballot: Ballot, vote: Vote | undefined): void {
     const { promised, vote: before } = this.#state;
     const isKnown = promised !== undefined && !isBelow(promised, ballot);
     // A ballot has one value, so a vote for the same ballot is the same vote.
@@ -124,7 +124,7 @@ export function encodeAcceptor(state: AcceptorState): Uint8Array {
     writeBallot(writer, state.vote.ballot);
     writer.blob(state.vote.value);
   }
-  return sealed(writer.view());
+  return withChecksum(writer.view());
 }
 
 /**
@@ -132,8 +132,8 @@ export function encodeAcceptor(state: AcceptorState): Uint8Array {
  * its state must not vote.
  * @throws CodedError `corrupt`
  */
-export function decodeAcceptor(note: Uint8Array): AcceptorState {
-  const body = unsealedBody(note);
+export function decodeAcceptor(bytes: Uint8Array): AcceptorState {
+  const body = verifiedBody(bytes);
   if (body === undefined || body[0] !== format) throw corrupt();
   try {
     const reader = new ByteReader(body, 1);

@@ -37,15 +37,15 @@ export class Proposer {
   /** The quorum size. */
   readonly majority: number;
   readonly #node: string;
-  readonly #own: Uint8Array;
+  readonly #ownValue: Uint8Array;
   #phase: ProposerPhase = 'idle';
   #ballot: Ballot | undefined;
   #value: Uint8Array;
   /** The highest vote reported in this attempt. */
-  #heard: Vote | undefined;
+  #highestVote: Vote | undefined;
   /** The acceptors that acknowledged the current phase. `#rejected` holds those that refused this attempt. */
-  #yes: string[] = [];
-  #no: string[] = [];
+  #acknowledged: string[] = [];
+  #rejected: string[] = [];
   #roundMax = 0;
 
   constructor(options: ProposerOptions) {
@@ -57,7 +57,7 @@ export class Proposer {
     this.acceptors = acceptors;
     this.majority = Math.floor(acceptors.length / 2) + 1;
     this.#node = options.node;
-    this.#own = options.value;
+    this.#ownValue = options.value;
     this.#value = options.value;
   }
 
@@ -78,12 +78,12 @@ export class Proposer {
 
   /** True if `value` is this proposer's own value, by object identity. */
   get isOwn(): boolean {
-    return this.#value === this.#own;
+    return this.#value === this.#ownValue;
   }
 
   /** The acceptors that have not replied in this phase, for retransmission. */
   get awaited(): string[] {
-    return this.acceptors.filter((id) => !this.#yes.includes(id) && !this.#no.includes(id));
+    return this.acceptors.filter((id) => !this.#acknowledged.includes(id) && !this.#rejected.includes(id));
   }
 
   /**
@@ -96,10 +96,10 @@ export class Proposer {
     this.#roundMax = Math.min(this.#roundMax + 1, ROUND_MAX);
     this.#ballot = { round: this.#roundMax, node: this.#node, draw };
     this.#phase = 'prepare';
-    this.#heard = undefined;
-    this.#value = this.#own;
-    this.#yes = [];
-    this.#no = [];
+    this.#highestVote = undefined;
+    this.#value = this.#ownValue;
+    this.#acknowledged = [];
+    this.#rejected = [];
     return this.#ballot;
   }
 
@@ -108,19 +108,19 @@ export class Proposer {
    * phase is then `accept`.
    */
   promised(from: string, ballot: Ballot, vote: Vote | undefined): boolean {
-    if (this.#phase !== 'prepare' || !this.#counts(from, ballot)) return false;
-    if (vote !== undefined) this.#hear(vote);
-    if (!this.#noteYes(from)) return false;
-    this.#value = this.#heard?.value ?? this.#own;
+    if (this.#phase !== 'prepare' || !this.#isCurrentReply(from, ballot)) return false;
+    if (vote !== undefined) this.#recordVote(vote);
+    if (!this.#recordAcknowledgement(from)) return false;
+    this.#value = this.#highestVote?.value ?? this.#ownValue;
     this.#phase = 'accept';
-    this.#yes = [];
+    this.#acknowledged = [];
     return true;
   }
 
   /** Handles a vote (phase 2b). Returns true if `value` is now chosen. */
   accepted(from: string, ballot: Ballot): boolean {
-    if (this.#phase !== 'accept' || !this.#counts(from, ballot)) return false;
-    if (!this.#noteYes(from)) return false;
+    if (this.#phase !== 'accept' || !this.#isCurrentReply(from, ballot)) return false;
+    if (!this.#recordAcknowledgement(from)) return false;
     this.#phase = 'chosen';
     return true;
   }
@@ -132,27 +132,27 @@ export class Proposer {
   refused(from: string, ballot: Ballot, promised: Ballot): boolean {
     if (!this.acceptors.includes(from)) return false;
     this.#roundMax = Math.max(this.#roundMax, promised.round);
-    const isAsking = this.#phase === 'prepare' || this.#phase === 'accept';
-    if (!isAsking || !this.#counts(from, ballot) || this.#no.includes(from)) return false;
-    this.#no.push(from);
-    if (this.acceptors.length - this.#no.length >= this.majority) return false;
+    const isActive = this.#phase === 'prepare' || this.#phase === 'accept';
+    if (!isActive || !this.#isCurrentReply(from, ballot) || this.#rejected.includes(from)) return false;
+    this.#rejected.push(from);
+    if (this.acceptors.length - this.#rejected.length >= this.majority) return false;
     this.#phase = 'idle';
     return true;
   }
 
   /** Returns true if a reply comes from an acceptor and is for the current ballot. */
-  #counts(from: string, ballot: Ballot): boolean {
+  #isCurrentReply(from: string, ballot: Ballot): boolean {
     return this.acceptors.includes(from) && compareBallots(ballot, this.ballot) === 0;
   }
 
-  #hear(vote: Vote): void {
-    const heard = this.#heard;
-    if (heard === undefined || compareBallots(vote.ballot, heard.ballot) > 0) this.#heard = vote;
+  #recordVote(vote: Vote): void {
+    const highest = this.#highestVote;
+    if (highest === undefined || compareBallots(vote.ballot, highest.ballot) > 0) this.#highestVote = vote;
   }
 
   /** Records an acknowledgement. Returns true if a majority has acknowledged. */
-  #noteYes(from: string): boolean {
-    if (!this.#yes.includes(from)) this.#yes.push(from);
-    return this.#yes.length >= this.majority;
+  #recordAcknowledgement(from: string): boolean {
+    if (!this.#acknowledged.includes(from)) this.#acknowledged.push(from);
+    return this.#acknowledged.length >= this.majority;
   }
 }

@@ -49,7 +49,7 @@ export const VALUE_HEAD_BYTES = 32;
 /**
  * Additional statistics of a file-based engine. Cumulative since startup, except `bytesLive` and `bytesDead`.
  */
-export interface FileFigures {
+export interface FileStats {
   /** Uncompressed live keys and values, plus unflushed WAL files: the baseline for space amplification. */
   readonly bytesLive: number;
   /** Disk bytes of overwritten or deleted data, which compaction and value-log garbage collection reclaim. */
@@ -67,7 +67,7 @@ export interface FileFigures {
 }
 
 /** Engine statistics for INFO and metrics. Counters are cumulative since startup. */
-export interface StorageFigures {
+export interface StorageStats {
   /** Bytes of keys and values held in memory by the engine. */
   readonly bytesMemory: number;
   /** Bytes on disk, 0 for a memory engine. Approximate. */
@@ -79,7 +79,7 @@ export interface StorageFigures {
   readonly syncs: number;
   /** True while writes are rejected for lack of space. Omitted by engines that cannot fill up. */
   readonly full?: boolean;
-  readonly files?: FileFigures;
+  readonly files?: FileStats;
 }
 
 /** The number of rows in a range that count as keys. */
@@ -143,7 +143,7 @@ export interface Storage {
    * @param ranges sorted (start, end) pairs over the first two bytes of the key
    */
   countRows?(ranges: readonly number[]): RowCount;
-  figures(): StorageFigures;
+  figures(): StorageStats;
   /** Waits for operations in flight, makes them durable, and closes the engine. No calls may follow. */
   close(done: (error?: CodedError) => void): void;
 }

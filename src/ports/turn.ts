@@ -1,11 +1,11 @@
 /**
  * The event-loop port. Each iteration is a batch: the node handles all input that arrived together, then
  * commits once and writes once to each peer. A node with pending output calls `wake`, and its driver calls
- * `endTurn` when the available input is exhausted.
+ * `endIteration` when the available input is exhausted.
  */
 
-export interface Turn {
-  /** Schedules `endTurn`. Cheap, and idempotent within an iteration. */
+export interface EventLoop {
+  /** Schedules `endIteration`. Cheap, and idempotent within an iteration. */
   wake(): void;
 
   /**

@@ -6,19 +6,19 @@ import type { StoredWaiter } from './write-batch.ts';
 
 /** Notifies one waiter when all `count` writes are durable, or as soon as one fails. */
 export class AllStored implements StoredWaiter {
-  #left: number;
+  #remaining: number;
   readonly #waiter: StoredWaiter;
 
   constructor(count: number, waiter: StoredWaiter) {
     assert(count >= 0, 'the count is not negative');
-    this.#left = count;
+    this.#remaining = count;
     this.#waiter = waiter;
     if (count === 0) waiter.stored(undefined);
   }
 
   stored(error: CodedError | undefined): void {
-    if (this.#left <= 0) return;
-    this.#left = error === undefined ? this.#left - 1 : 0;
-    if (this.#left === 0) this.#waiter.stored(error);
+    if (this.#remaining <= 0) return;
+    this.#remaining = error === undefined ? this.#remaining - 1 : 0;
+    if (this.#remaining === 0) this.#waiter.stored(error);
   }
 }

@@ -18,23 +18,23 @@ export interface RecordId {
 }
 
 /** Mutated by the slot's next record; copy it to retain it. */
-export interface CalmRecord {
+export interface QuiescentRecord {
   ballot: Ballot;
   number: number;
   ancestors: readonly RecordId[];
   /** Not persisted. */
-  isDecided: boolean;
+  isCommitted: boolean;
 }
 
-export class CalmRecords {
-  readonly #records: (CalmRecord | undefined)[] = new Array(SLOT_COUNT);
+export class QuiescentRecords {
+  readonly #records: (QuiescentRecord | undefined)[] = new Array(SLOT_COUNT);
   /** Per slot, the time of the oldest row in the stale stored record; 0 if it is not stale. */
   readonly #staleTimes: Float64Array = new Float64Array(SLOT_COUNT);
   /** When the stored record became stale, in monotonic milliseconds; Infinity while it is being rewritten. */
   readonly #staleSince: Float64Array = new Float64Array(SLOT_COUNT);
   #staleCount = 0;
 
-  get(slot: number): CalmRecord | undefined {
+  get(slot: number): QuiescentRecord | undefined {
     return this.#records[slot];
   }
 
@@ -43,33 +43,33 @@ export class CalmRecords {
     ballot: Ballot,
     number: number,
     ancestors: readonly RecordId[],
-    isDecided: boolean,
+    isCommitted: boolean,
   ): void {
-    const calm = this.#records[slot];
-    if (calm === undefined) {
-      this.#records[slot] = { ballot, number, ancestors, isDecided };
+    const record = this.#records[slot];
+    if (record === undefined) {
+      this.#records[slot] = { ballot, number, ancestors, isCommitted };
       return;
     }
-    calm.ballot = ballot;
-    calm.number = number;
-    calm.ancestors = ancestors;
-    calm.isDecided = isDecided;
+    record.ballot = ballot;
+    record.number = number;
+    record.ancestors = ancestors;
+    record.isCommitted = isCommitted;
   }
 
   delete(slot: number): void {
     this.#records[slot] = undefined;
-    this.noted(slot);
+    this.clearStale(slot);
   }
 
   /** Marks the slot's stored record as stale. `time` is that of its oldest row. */
-  stale(slot: number, time: number, now: number): void {
+  markStale(slot: number, time: number, now: number): void {
     if (this.#staleTimes[slot] === 0) this.#staleCount++;
     this.#staleTimes[slot] = Math.max(time, 1);
     this.#staleSince[slot] = now;
   }
 
   /** Clears the stale mark, because the slot's stored record has been durably replaced. */
-  noted(slot: number): void {
+  clearStale(slot: number): void {
     if (this.#staleTimes[slot] !== 0) this.#staleCount--;
     this.#staleTimes[slot] = 0;
   }

@@ -8,30 +8,30 @@
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { sealed, unsealed, unsealedBody } from '../base/sealed-note.ts';
+import { verifiedBody, verifiedFixedBody, withChecksum } from '../base/sealed-note.ts';
 import type { Storage, StorageWrite } from '../ports/storage.ts';
 import { DATABASE_COUNT, databaseOf, databaseSlot } from '../ring/databases.ts';
 import { META_PREFIX, type RowKey } from '../rows/key.ts';
-import { compareStamps, STAMP_NONE, type Stamp } from '../rows/row.ts';
-import { storedNote } from './stored-bytes.ts';
+import { compareTimestamps, TIMESTAMP_NONE, type Timestamp } from '../rows/row.ts';
+import { readMetadata } from './stored-bytes.ts';
 
-const stampBytes = 20;
+const timestampBytes = 20;
 /** Storage keys of the lowest mark, and of the per-database marks (written only if they differ). */
 const leastKey: ByteString = `${META_PREFIX}floor`;
 const allKey: ByteString = `${META_PREFIX}flushes`;
 
 export interface FlushMark {
   readonly database: number;
-  readonly stamp: Stamp;
+  readonly timestamp: Timestamp;
 }
 
 export const NO_FLUSHES: readonly FlushMark[] = [];
 
 export function writeFlushMarks(writer: ByteWriter, marks: readonly FlushMark[]): void {
   writer.u8(marks.length);
-  for (const { database, stamp } of marks) {
+  for (const { database, timestamp } of marks) {
     writer.u8(database);
-    writer.raw(stamp);
+    writer.raw(timestamp);
   }
 }
 
@@ -44,21 +44,22 @@ export function readFlushMarks(reader: ByteReader): readonly FlushMark[] {
     const database = reader.u8();
     if (database >= DATABASE_COUNT)
       throw new CodedError('protocol', 'none', `a flush of database ${database}`);
-    marks.push({ database, stamp: new Uint8Array(reader.raw(stampBytes)) });
+    marks.push({ database, timestamp: new Uint8Array(reader.raw(timestampBytes)) });
   }
   return marks;
 }
 
 /** Returns true if the mark is above the same database's mark in `others`, or `others` has none. */
-export function isLaterFlush({ database, stamp }: FlushMark, others: readonly FlushMark[]): boolean {
-  for (const other of others) if (other.database === database) return compareStamps(stamp, other.stamp) > 0;
+export function isLaterFlush({ database, timestamp }: FlushMark, others: readonly FlushMark[]): boolean {
+  for (const other of others)
+    if (other.database === database) return compareTimestamps(timestamp, other.timestamp) > 0;
   return true;
 }
 
 export class FlushMarks {
-  readonly #stamps: Stamp[] = new Array(DATABASE_COUNT).fill(STAMP_NONE);
+  readonly #timestamps: Timestamp[] = new Array(DATABASE_COUNT).fill(TIMESTAMP_NONE);
   /** The lowest mark: all databases are flushed up to here. */
-  least: Stamp = STAMP_NONE;
+  least: Timestamp = TIMESTAMP_NONE;
   /** The marks above `least`; usually none. */
   above: readonly FlushMark[] = [];
   /** The number of times a mark was raised; 0 if nothing was ever flushed. */
@@ -79,38 +80,43 @@ export class FlushMarks {
   }
 
   /** Returns the mark of the row's database. */
-  of(rowKey: RowKey): Stamp {
-    return this.#stamps[databaseOf(rowKey, 2)]!;
+  of(rowKey: RowKey): Timestamp {
+    return this.#timestamps[databaseOf(rowKey, 2)]!;
   }
 
   /**
    * Returns true if `timestamp` would raise the mark of the database, or of any database if none is given.
    */
-  isNews(stamp: Stamp, database?: number): boolean {
-    return compareStamps(stamp, database === undefined ? this.least : this.#stamps[database]!) > 0;
+  wouldRaise(timestamp: Timestamp, database?: number): boolean {
+    return (
+      compareTimestamps(timestamp, database === undefined ? this.least : this.#timestamps[database]!) > 0
+    );
   }
 
   /** Raises the mark of one database, or of all. Returns false if nothing changed. */
-  raise(stamp: Stamp, database?: number): boolean {
-    if (!this.isNews(stamp, database)) return false;
-    const own = new Uint8Array(stamp);
+  raise(timestamp: Timestamp, database?: number): boolean {
+    if (!this.wouldRaise(timestamp, database)) return false;
+    const own = new Uint8Array(timestamp);
     for (let i = 0; i < DATABASE_COUNT; i++) {
-      if ((database ?? i) === i && compareStamps(own, this.#stamps[i]!) > 0) this.#stamps[i] = own;
+      if ((database ?? i) === i && compareTimestamps(own, this.#timestamps[i]!) > 0)
+        this.#timestamps[i] = own;
     }
-    this.least = this.#stamps.reduce((least, other) => (compareStamps(other, least) < 0 ? other : least));
-    this.above = this.#stamps.flatMap((other, i) =>
-      compareStamps(other, this.least) > 0 ? [{ database: i, stamp: other }] : [],
+    this.least = this.#timestamps.reduce((least, other) =>
+      compareTimestamps(other, least) < 0 ? other : least,
     );
-    this.#sortBySlot();
+    this.above = this.#timestamps.flatMap((other, i) =>
+      compareTimestamps(other, this.least) > 0 ? [{ database: i, timestamp: other }] : [],
+    );
+    this.#indexBySlot();
     this.changes++;
     return true;
   }
 
-  #sortBySlot(): void {
+  #indexBySlot(): void {
     this.#ofSlots.clear();
-    for (const [database, stamp] of this.#stamps.entries()) {
-      if (stamp === STAMP_NONE) continue;
-      const mark = { database, stamp };
+    for (const [database, timestamp] of this.#timestamps.entries()) {
+      if (timestamp === TIMESTAMP_NONE) continue;
+      const mark = { database, timestamp };
       const slot = database === 0 ? undefined : databaseSlot(database);
       if (slot === undefined) this.#ofOthers = [mark];
       else this.#ofSlots.set(slot, [...(this.#ofSlots.get(slot) ?? this.#ofOthers), mark]);
@@ -119,26 +125,30 @@ export class FlushMarks {
 
   /** Loads the marks from storage. Returns the keys of damaged records, whose marks are ignored. */
   load(storage: Storage): ByteString[] {
-    const least = storedNote(storage, leastKey);
-    const all = storedNote(storage, allKey);
-    const stamp = least === undefined ? undefined : unsealed(least, stampBytes);
-    const stamps = all === undefined ? undefined : unsealedBody(all);
-    if (stamp !== undefined) this.raise(stamp);
-    for (let at = 0; stamps !== undefined && at + stampBytes <= stamps.length; at += stampBytes) {
-      this.raise(stamps.subarray(at, at + stampBytes), at / stampBytes);
+    const least = readMetadata(storage, leastKey);
+    const all = readMetadata(storage, allKey);
+    const timestamp = least === undefined ? undefined : verifiedFixedBody(least, timestampBytes);
+    const timestamps = all === undefined ? undefined : verifiedBody(all);
+    if (timestamp !== undefined) this.raise(timestamp);
+    for (
+      let at = 0;
+      timestamps !== undefined && at + timestampBytes <= timestamps.length;
+      at += timestampBytes
+    ) {
+      this.raise(timestamps.subarray(at, at + timestampBytes), at / timestampBytes);
     }
     const damaged: ByteString[] = [];
-    if (least !== undefined && stamp === undefined) damaged.push(leastKey);
-    if (all !== undefined && stamps === undefined) damaged.push(allKey);
+    if (least !== undefined && timestamp === undefined) damaged.push(leastKey);
+    if (all !== undefined && timestamps === undefined) damaged.push(allKey);
     return damaged;
   }
 
   /** Returns the writes that persist the marks. */
-  notes(): readonly StorageWrite[] {
-    const notes: StorageWrite[] = [{ key: leastKey, value: sealed(this.least) }];
+  toWrites(): readonly StorageWrite[] {
+    const notes: StorageWrite[] = [{ key: leastKey, value: withChecksum(this.least) }];
     if (this.above.length === 0) return notes;
-    const all = new Uint8Array(DATABASE_COUNT * stampBytes);
-    for (const [i, stamp] of this.#stamps.entries()) all.set(stamp, i * stampBytes);
-    return [...notes, { key: allKey, value: sealed(all) }];
+    const all = new Uint8Array(DATABASE_COUNT * timestampBytes);
+    for (const [i, timestamp] of this.#timestamps.entries()) all.set(timestamp, i * timestampBytes);
+    return [...notes, { key: allKey, value: withChecksum(all) }];
   }
 }

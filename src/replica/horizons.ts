@@ -13,7 +13,7 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { readU48, writeU48 } from '../base/bytes.ts';
-import { sealed, unsealed } from '../base/sealed-note.ts';
+import { verifiedFixedBody, withChecksum } from '../base/sealed-note.ts';
 import { TimestampOffset } from '../causality/timestamp-offset.ts';
 import type { Storage } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
@@ -22,14 +22,14 @@ import type { Row } from '../rows/row.ts';
 import { rowDeathTime, rowExpireAt, rowTime } from '../rows/row.ts';
 import { isSiblingsRow, withoutSettled } from '../rows/siblings.ts';
 import type { MergeSource } from './replica-options.ts';
-import { storedNote } from './stored-bytes.ts';
+import { readMetadata } from './stored-bytes.ts';
 
 /**
  * `accept`: store the row; `dead`: it is past the horizon, so discard it; `straggler`: reject it as too late.
  */
 export type HorizonVerdict = 'accept' | 'dead' | 'straggler';
 
-const noteBytes = 12;
+const recordBytes = 12;
 
 /** More than twice the maximum tolerated clock offset, in milliseconds. */
 const settleMs = 2000;
@@ -43,13 +43,13 @@ export class Horizons {
    */
   readonly #proved: Float64Array;
   readonly #provedAt: Float64Array;
-  readonly #forgettable: Float64Array;
+  readonly #collectable: Float64Array;
   readonly #shift: number;
   /** Per partition, rows added or dropped behind the fence since startup, modulo 2^32. */
   readonly #changesBehind: Uint32Array;
 
   /** Per partition, read-repair writes accepted behind the fence since startup, modulo 2^32. */
-  readonly #handed: Uint32Array;
+  readonly #readRepairsBehind: Uint32Array;
 
   readonly #offset: TimestampOffset;
   /** The greatest fence of all partitions. */
@@ -62,9 +62,9 @@ export class Horizons {
     this.#horizons = new Float64Array(partitionCount);
     this.#proved = new Float64Array(partitionCount);
     this.#provedAt = new Float64Array(partitionCount);
-    this.#forgettable = new Float64Array(partitionCount);
+    this.#collectable = new Float64Array(partitionCount);
     this.#changesBehind = new Uint32Array(partitionCount);
-    this.#handed = new Uint32Array(partitionCount);
+    this.#readRepairsBehind = new Uint32Array(partitionCount);
     this.#shift = Math.log2(SLOT_COUNT / partitionCount);
   }
 
@@ -72,29 +72,29 @@ export class Horizons {
   load(storage: Storage): ByteString[] {
     const damaged: ByteString[] = [];
     for (let partition = 0; partition < this.#fences.length; partition++) {
-      const key = this.noteKey(partition);
-      const stored = storedNote(storage, key);
+      const key = this.metadataKey(partition);
+      const stored = readMetadata(storage, key);
       if (stored === undefined) continue;
-      const note = unsealed(stored, noteBytes);
-      if (note === undefined) {
+      const record = verifiedFixedBody(stored, recordBytes);
+      if (record === undefined) {
         damaged.push(key);
         continue;
       }
-      this.raiseFence(partition, readU48(note, 0));
-      this.#horizons[partition] = readU48(note, 6);
+      this.raiseFence(partition, readU48(record, 0));
+      this.#horizons[partition] = readU48(record, 6);
     }
     return damaged;
   }
 
-  noteKey(partition: number): ByteString {
+  metadataKey(partition: number): ByteString {
     return `${META_PREFIX}horizon${String.fromCharCode(partition >> 8, partition & 0xff)}`;
   }
 
-  noteOf(partition: number): Uint8Array {
-    const note = new Uint8Array(noteBytes);
-    writeU48(note, 0, this.#fences[partition]!);
-    writeU48(note, 6, this.#horizons[partition]!);
-    return sealed(note);
+  encode(partition: number): Uint8Array {
+    const record = new Uint8Array(recordBytes);
+    writeU48(record, 0, this.#fences[partition]!);
+    writeU48(record, 6, this.#horizons[partition]!);
+    return withChecksum(record);
   }
 
   /**
@@ -102,21 +102,21 @@ export class Horizons {
    * stay.
    * @returns the partitions whose metadata records must be rewritten
    */
-  forget(): number[] {
-    const forgotten: number[] = [];
+  reset(): number[] {
+    const changed: number[] = [];
     this.#horizons.forEach((horizon, partition) => {
-      if (horizon > 0) forgotten.push(partition);
+      if (horizon > 0) changed.push(partition);
     });
     this.#horizons.fill(0);
     this.#proved.fill(0);
     this.#provedAt.fill(0);
-    this.#forgettable.fill(0);
-    return forgotten;
+    this.#collectable.fill(0);
+    return changed;
   }
 
   /** Resets the horizon of one partition, when this node drops rows that other replicas keep. */
-  forgetOf(partition: number): void {
-    for (const times of [this.#horizons, this.#proved, this.#provedAt, this.#forgettable])
+  resetPartition(partition: number): void {
+    for (const times of [this.#horizons, this.#proved, this.#provedAt, this.#collectable])
       times[partition] = 0;
   }
 
@@ -126,8 +126,8 @@ export class Horizons {
   }
 
   /** Returns the number of read-repair writes accepted behind the partition's fence, modulo 2^32. */
-  handedBehindFence(partition: number): number {
-    return this.#handed[partition]!;
+  readRepairsBehindFence(partition: number): number {
+    return this.#readRepairsBehind[partition]!;
   }
 
   partitionOf(slot: number): number {
@@ -138,7 +138,7 @@ export class Horizons {
    * Returns true if a row behind our fence may be accepted from a read of a replica whose horizon is
    * `theirs`. False if we have no horizon: it may have been reset after its tombstones were collected.
    */
-  mayHand(slot: number, theirs: number): boolean {
+  acceptsReadRepair(slot: number, theirs: number): boolean {
     const ours = this.#horizons[slot >> this.#shift]!;
     return ours > 0 && theirs >= ours;
   }
@@ -184,7 +184,7 @@ export class Horizons {
       this.#proved[partition] = time;
       this.#provedAt[partition] = now;
     } else if (time > this.#provedAt[partition]! + settleMs) {
-      this.#forgettable[partition] = this.#proved[partition]!;
+      this.#collectable[partition] = this.#proved[partition]!;
       this.#proved[partition] = time;
       this.#provedAt[partition] = now;
     }
@@ -197,8 +197,8 @@ export class Horizons {
    * may still arrive with an old value in it, and this row is the only evidence that the value is dead
    * (`docs/internals/siblings.md`).
    */
-  mayForget(slot: number, row: Row): boolean {
-    return !isSiblingsRow(row) || rowTime(row) <= this.#forgettable[slot >> this.#shift]!;
+  mayCollect(slot: number, row: Row): boolean {
+    return !isSiblingsRow(row) || rowTime(row) <= this.#collectable[slot >> this.#shift]!;
   }
 
   /** Returns true if the row was deleted or expired at or before the horizon. */
@@ -212,7 +212,7 @@ export class Horizons {
    * restored old disk could otherwise revive.
    * @param held the local row
    */
-  unsettled(rowKey: RowKey, row: Row, held: Row | undefined, storage: Storage): Row {
+  withoutSettledValues(rowKey: RowKey, row: Row, held: Row | undefined, storage: Storage): Row {
     if (!isSiblingsRow(row)) return row;
     const horizon = this.#horizons[rowKeySlot(rowKey) >> this.#shift]!;
     // After evictions, a missing value does not prove that it was overwritten.
@@ -231,12 +231,12 @@ export class Horizons {
   }
 
   /** Decides whether to accept a row that would change local state, and counts changes behind the fence. */
-  judge(slot: number, row: Row, source: MergeSource): HorizonVerdict {
+  admit(slot: number, row: Row, source: MergeSource): HorizonVerdict {
     const time = rowTime(row);
     if (time > this.#fences[slot >> this.#shift]!) return 'accept';
     if (source === 'request') return 'straggler';
     if (this.isPast(slot, row)) return 'dead';
-    if (source === 'read-repair') this.#handed[slot >> this.#shift]!++;
+    if (source === 'read-repair') this.#readRepairsBehind[slot >> this.#shift]!++;
     this.#changesBehind[slot >> this.#shift]!++;
     return 'accept';
   }

@@ -6,34 +6,34 @@
 import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 import { youngCopy } from '../base/young-map.ts';
-import type { Notes } from './notes.ts';
+import type { MetadataStore } from './notes.ts';
 import type { StoredWaiter } from './write-batch.ts';
 
 interface Version<V> {
   readonly value: V;
   /** The previous version, retained until this one is durable. */
-  before: Version<V> | undefined;
-  fate: 'pending' | 'durable' | 'lost';
+  previous: Version<V> | undefined;
+  state: 'pending' | 'durable' | 'lost';
 }
 
-export interface NotedMapOptions<V> {
-  readonly notes: Notes;
+export interface PersistentMapOptions<V> {
+  readonly metadata: MetadataStore;
   /** Returns the storage key for a map key. */
-  readonly nameOf: (key: number) => ByteString;
+  readonly storageKeyOf: (key: number) => ByteString;
   readonly encode: (value: V) => Uint8Array;
   /** Called with the restored value after a rollback. */
-  readonly returned?: (value: V) => void;
+  readonly onRollback?: (value: V) => void;
 }
 
 /** The map is copied after this many releases; see `youngCopy`. */
 const releasesPerCopy = 64;
 
-export class NotedMap<V> {
-  readonly #options: NotedMapOptions<V>;
+export class PersistentMap<V> {
+  readonly #options: PersistentMapOptions<V>;
   #versions: Map<number, Version<V>> = new Map();
   #releases = 0;
 
-  constructor(options: NotedMapOptions<V>) {
+  constructor(options: PersistentMapOptions<V>) {
     this.#options = options;
   }
 
@@ -51,7 +51,7 @@ export class NotedMap<V> {
 
   /** Adds a value read from storage, unless a newer one has been set since. */
   load(key: number, value: V): void {
-    if (!this.#versions.has(key)) this.#versions.set(key, { value, before: undefined, fate: 'durable' });
+    if (!this.#versions.has(key)) this.#versions.set(key, { value, previous: undefined, state: 'durable' });
   }
 
   /**
@@ -60,29 +60,29 @@ export class NotedMap<V> {
    *   any
    */
   set(key: number, value: V, done: (error: CodedError | undefined, later?: V) => void): void {
-    const version: Version<V> = { value, before: this.#versions.get(key), fate: 'pending' };
+    const version: Version<V> = { value, previous: this.#versions.get(key), state: 'pending' };
     this.#versions.set(key, version);
-    const { notes, nameOf, encode } = this.#options;
+    const { metadata, storageKeyOf, encode } = this.#options;
     const stored = (error: CodedError | undefined): void => {
       if (error === undefined) {
-        version.before = undefined;
-        version.fate = 'durable';
+        version.previous = undefined;
+        version.state = 'durable';
         done(undefined);
         return;
       }
-      version.fate = 'lost';
-      const now = this.#versions.get(key);
-      if (now === version) this.#goBack(key, version);
-      done(error, now === version ? undefined : now?.value);
+      version.state = 'lost';
+      const current = this.#versions.get(key);
+      if (current === version) this.#rollBack(key, version);
+      done(error, current === version ? undefined : current?.value);
     };
-    const refusal = notes.lay(nameOf(key), encode(value), { stored });
-    if (refusal !== undefined) stored(refusal);
+    const rejection = metadata.put(storageKeyOf(key), encode(value), { stored });
+    if (rejection !== undefined) stored(rejection);
   }
 
   /** Notifies `waiter` once the key's value is durable, synchronously if it already is. */
   whenDurable(key: number, waiter: StoredWaiter): void {
-    const { notes, nameOf } = this.#options;
-    notes.whenDurable(nameOf(key), waiter);
+    const { metadata, storageKeyOf } = this.#options;
+    metadata.whenDurable(storageKeyOf(key), waiter);
   }
 
   /**
@@ -90,7 +90,7 @@ export class NotedMap<V> {
    * yet.
    */
   release(key: number): boolean {
-    if (this.#versions.get(key)?.fate !== 'durable') return false;
+    if (this.#versions.get(key)?.state !== 'durable') return false;
     this.#versions.delete(key);
     if (++this.#releases % releasesPerCopy === 0) this.#versions = youngCopy(this.#versions);
     return true;
@@ -98,19 +98,19 @@ export class NotedMap<V> {
 
   /** Deletes a value from memory and storage, even if it was released. */
   delete(key: number): void {
-    const { notes, nameOf } = this.#options;
+    const { metadata, storageKeyOf } = this.#options;
     this.#versions.delete(key);
-    notes.lay(nameOf(key), undefined, undefined);
+    metadata.put(storageKeyOf(key), undefined, undefined);
   }
 
-  #goBack(key: number, { before }: Version<V>): void {
-    let last = before;
-    while (last?.fate === 'lost') last = last.before;
+  #rollBack(key: number, { previous }: Version<V>): void {
+    let last = previous;
+    while (last?.state === 'lost') last = last.previous;
     if (last === undefined) {
       this.#versions.delete(key);
       return;
     }
-    this.#options.returned?.(last.value);
+    this.#options.onRollback?.(last.value);
     this.#versions.set(key, last);
   }
 }

@@ -18,14 +18,14 @@ export interface BatchHolder {
   /** Returns the open write batch. */
   writeBatch(): WriteBatch;
   /** Returns the write batch that storage has not acknowledged yet, if any. */
-  underway(): WriteBatch | undefined;
+  inFlightBatch(): WriteBatch | undefined;
   /** Returns the reason why writes are currently rejected, if any. */
-  refusal(): CodedError | undefined;
+  rejection(): CodedError | undefined;
   waitFor(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void;
   wake(): void;
 }
 
-export class Notes {
+export class MetadataStore {
   readonly #holder: BatchHolder;
   /** Called with the metadata changes of a write batch that failed. */
   onLost: ((lost: ReadonlyMap<ByteString, Uint8Array | undefined>) => void) | undefined = undefined;
@@ -40,7 +40,7 @@ export class Notes {
    */
   get(key: ByteString): Uint8Array | undefined {
     const writeBatch = this.#batchOf(key);
-    return writeBatch === undefined ? this.#holder.storage.get(key) : writeBatch.keyed!.get(key);
+    return writeBatch === undefined ? this.#holder.storage.get(key) : writeBatch.metadata!.get(key);
   }
 
   /** Returns true if a change to the record is not durable yet. */
@@ -49,25 +49,27 @@ export class Notes {
   }
 
   /** Returns true if a blind write of the key, such as a row deletion, is not durable yet. */
-  isUnderway(key: ByteString): boolean {
-    return isAmong(key, this.#holder.writeBatch()) || isAmong(key, this.#holder.underway());
+  hasPendingBlindWrite(key: ByteString): boolean {
+    return hasBlindWrite(key, this.#holder.writeBatch()) || hasBlindWrite(key, this.#holder.inFlightBatch());
   }
 
   /** True if all changes made through `put` are durable. */
   get areDurable(): boolean {
-    return this.#holder.writeBatch().keyed === undefined && this.#holder.underway()?.keyed === undefined;
+    return (
+      this.#holder.writeBatch().metadata === undefined && this.#holder.inFlightBatch()?.metadata === undefined
+    );
   }
 
   /** Returns true if the open write batch changes the record. */
-  isLaid(key: ByteString): boolean {
-    return this.#holder.writeBatch().keyed?.has(key) === true;
+  isInOpenBatch(key: ByteString): boolean {
+    return this.#holder.writeBatch().metadata?.has(key) === true;
   }
 
   /** Returns the keys whose changes are not durable yet. */
   pendingKeys(): ByteString[] {
-    const laid = this.#holder.writeBatch().keyed?.keys() ?? [];
-    const underway = this.#holder.underway()?.keyed?.keys() ?? [];
-    return [...laid, ...underway];
+    const open = this.#holder.writeBatch().metadata?.keys() ?? [];
+    const inFlightBatch = this.#holder.inFlightBatch()?.metadata?.keys() ?? [];
+    return [...open, ...inFlightBatch];
   }
 
   /**
@@ -75,17 +77,17 @@ export class Notes {
    * is durable.
    * @returns the error if the change is rejected, in which case `waiter` is not called
    */
-  lay(
+  put(
     key: ByteString,
     value: Uint8Array | undefined,
     waiter: StoredWaiter | undefined,
   ): CodedError | undefined {
     const holder = this.#holder;
-    const refusal = holder.refusal();
-    if (refusal !== undefined) return refusal;
+    const rejection = holder.rejection();
+    if (rejection !== undefined) return rejection;
     const writeBatch = holder.writeBatch();
-    writeBatch.keyed ??= new Map();
-    writeBatch.keyed.set(key, value);
+    writeBatch.metadata ??= new Map();
+    writeBatch.metadata.set(key, value);
     writeBatch.bytes += key.length + (value?.length ?? 0);
     holder.waitFor(writeBatch, waiter);
     holder.wake();
@@ -105,26 +107,26 @@ export class Notes {
    */
   whenBatchesWritten(waiter: StoredWaiter): void {
     const writeBatch = this.#holder.writeBatch();
-    const last = isBatchEmpty(writeBatch) ? this.#holder.underway() : writeBatch;
+    const last = isBatchEmpty(writeBatch) ? this.#holder.inFlightBatch() : writeBatch;
     if (last === undefined) waiter.stored(undefined);
     else this.#holder.waitFor(last, waiter);
   }
 
   /** Called by the replica after a write batch has failed. */
   lost(writeBatch: WriteBatch): void {
-    if (writeBatch.keyed !== undefined) this.onLost?.(writeBatch.keyed);
+    if (writeBatch.metadata !== undefined) this.onLost?.(writeBatch.metadata);
   }
 
   #batchOf(key: ByteString): WriteBatch | undefined {
     const writeBatch = this.#holder.writeBatch();
-    if (writeBatch.keyed?.has(key)) return writeBatch;
-    const underway = this.#holder.underway();
-    return underway?.keyed?.has(key) ? underway : undefined;
+    if (writeBatch.metadata?.has(key)) return writeBatch;
+    const inFlightBatch = this.#holder.inFlightBatch();
+    return inFlightBatch?.metadata?.has(key) ? inFlightBatch : undefined;
   }
 }
 
-function isAmong(key: ByteString, writeBatch: WriteBatch | undefined): boolean {
+function hasBlindWrite(key: ByteString, writeBatch: WriteBatch | undefined): boolean {
   if (writeBatch === undefined) return false;
-  for (const note of writeBatch.notes) if (note.key === key) return true;
+  for (const write of writeBatch.blindWrites) if (write.key === key) return true;
   return false;
 }

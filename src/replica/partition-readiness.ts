@@ -16,12 +16,12 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { readU48, writeU48 } from '../base/bytes.ts';
-import { sealed, unsealedBody } from '../base/sealed-note.ts';
+import { verifiedBody, withChecksum } from '../base/sealed-note.ts';
 import type { Storage } from '../ports/storage.ts';
 import { slotCounted } from '../ring/databases.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { META_PREFIX } from '../rows/key.ts';
-import { storedNote } from './stored-bytes.ts';
+import { readMetadata } from './stored-bytes.ts';
 
 export const READY_NONE = 0;
 export const READY_LOOSE = 1;
@@ -33,17 +33,17 @@ export type UnreadyReason = 'new' | 'lost';
 export const readinessKey: ByteString = `${META_PREFIX}vouching`;
 
 /** The record's header holds reason and time. The levels follow, four partitions per byte. */
-const headBytes = 7;
+const headerBytes = 7;
 
 export class PartitionReadiness {
   readonly #levels: Uint8Array;
   readonly #shift: number;
   /** The number of partitions at each level. */
   readonly #counts: number[];
-  #isUnsure = true;
-  #strictUnsure = true;
+  #isUnverified = true;
+  #isUnverifiedForLinearizable = true;
   /** True if every read may be served. The only check on the read fast path. */
-  isWhole = false;
+  servesAllReads = false;
   /** Incremented whenever readiness changes. */
   changes = 0;
   /** Why and since when (wall-clock milliseconds) some partitions are below `full`. */
@@ -66,14 +66,14 @@ export class PartitionReadiness {
    * `markUnready`.
    */
   load(storage: Storage): boolean {
-    const stored = storedNote(storage, readinessKey);
+    const stored = readMetadata(storage, readinessKey);
     if (stored === undefined) return true;
-    const note = unsealedBody(stored);
-    if (note?.length !== headBytes + Math.ceil(this.#levels.length / 4)) return false;
-    this.reason = note[0] === 1 ? 'new' : 'lost';
-    this.sinceWall = readU48(note, 1);
+    const record = verifiedBody(stored);
+    if (record?.length !== headerBytes + Math.ceil(this.#levels.length / 4)) return false;
+    this.reason = record[0] === 1 ? 'new' : 'lost';
+    this.sinceWall = readU48(record, 1);
     for (let partition = 0; partition < this.#levels.length; partition++) {
-      const level = (note[headBytes + (partition >> 2)]! >> ((partition & 3) * 2)) & 3;
+      const level = (record[headerBytes + (partition >> 2)]! >> ((partition & 3) * 2)) & 3;
       this.#set(partition, Math.min(level, READY_FULL));
     }
     if (this.isFull) this.reason = undefined;
@@ -84,22 +84,22 @@ export class PartitionReadiness {
   /**
    * Returns the metadata record to store, or undefined if all partitions are `full` and it should be deleted.
    */
-  note(): Uint8Array | undefined {
+  encode(): Uint8Array | undefined {
     if (this.isFull) return undefined;
-    const note = new Uint8Array(headBytes + Math.ceil(this.#levels.length / 4));
-    note[0] = this.reason === 'new' ? 1 : 2;
-    writeU48(note, 1, this.sinceWall);
+    const record = new Uint8Array(headerBytes + Math.ceil(this.#levels.length / 4));
+    record[0] = this.reason === 'new' ? 1 : 2;
+    writeU48(record, 1, this.sinceWall);
     for (let partition = 0; partition < this.#levels.length; partition++) {
-      note[headBytes + (partition >> 2)]! |= this.#levels[partition]! << ((partition & 3) * 2);
+      record[headerBytes + (partition >> 2)]! |= this.#levels[partition]! << ((partition & 3) * 2);
     }
-    return sealed(note);
+    return withChecksum(record);
   }
 
   /**
    * Marks partitions as needing a rebuild.
    * @param partitions those that this node replicates together with other nodes
    */
-  lose(reason: UnreadyReason, partitions: Iterable<number>, wall: number): void {
+  markUnready(reason: UnreadyReason, partitions: Iterable<number>, wall: number): void {
     this.reason = reason;
     this.sinceWall = wall;
     for (const partition of partitions) this.#set(partition, reason === 'new' ? READY_LOOSE : READY_NONE);
@@ -120,9 +120,9 @@ export class PartitionReadiness {
    * Sets whether the node still has to check with its peers. With only `strict` set, just linearizable reads
    * wait for that.
    */
-  setUnsure(unsure: boolean, strict: boolean): void {
-    this.#isUnsure = unsure;
-    this.#strictUnsure = unsure || strict;
+  setUnverified(unverified: boolean, strict: boolean): void {
+    this.#isUnverified = unverified;
+    this.#isUnverifiedForLinearizable = unverified || strict;
     this.#changed();
   }
 
@@ -134,7 +134,7 @@ export class PartitionReadiness {
 
   #changed(): void {
     this.changes++;
-    this.isWhole = this.isFull && !this.#strictUnsure;
+    this.servesAllReads = this.isFull && !this.#isUnverifiedForLinearizable;
   }
 
   /** True if every partition is at `full`. */
@@ -142,8 +142,8 @@ export class PartitionReadiness {
     return this.#counts[READY_FULL] === this.#levels.length;
   }
 
-  get isUnsure(): boolean {
-    return this.#isUnsure;
+  get isUnverified(): boolean {
+    return this.#isUnverified;
   }
 
   /** Returns the number of partitions at a level. */
@@ -156,21 +156,21 @@ export class PartitionReadiness {
   }
 
   /** Returns true if this replica holds every write that it acknowledged for the partition. */
-  isWholeIn(partition: number): boolean {
-    return !this.#isUnsure && this.#levels[partition] === READY_FULL;
+  isAuthoritativeFor(partition: number): boolean {
+    return !this.#isUnverified && this.#levels[partition] === READY_FULL;
   }
 
   /** Returns true if this replica may serve a read of the slot; `strict` means a linearizable read. */
-  mayAnswer(slot: number, strict: boolean): boolean {
-    if (this.isWhole) return true;
-    if (strict ? this.#strictUnsure : this.#isUnsure) return false;
+  mayServeRead(slot: number, strict: boolean): boolean {
+    if (this.servesAllReads) return true;
+    if (strict ? this.#isUnverifiedForLinearizable : this.#isUnverified) return false;
     return this.#levels[slot >> this.#shift]! >= (strict ? READY_FULL : READY_LOOSE);
   }
 
   /** Returns true if this replica may list or count the slots in [`slotFrom`, `slotEnd`). */
   mayList(slotFrom: number, slotEnd: number): boolean {
-    if (this.isWhole) return true;
-    if (this.#isUnsure) return false;
+    if (this.servesAllReads) return true;
+    if (this.#isUnverified) return false;
     if (this.#counts[READY_NONE] === 0) return true;
     for (let partition = slotFrom >> this.#shift; partition <= (slotEnd - 1) >> this.#shift; partition++) {
       if (this.#levels[partition]! < READY_LOOSE) return false;
@@ -181,12 +181,12 @@ export class PartitionReadiness {
 
 /** Returns true if all slot ranges, given as (start, end) pairs, may be listed or counted. */
 export function mayListAll(readiness: PartitionReadiness, ranges: readonly number[]): boolean {
-  if (readiness.isWhole) return true;
+  if (readiness.servesAllReads) return true;
   for (let i = 0; i + 1 < ranges.length; i += 2) {
     const [from, to] = [ranges[i]!, ranges[i + 1]!];
     if (from < Math.min(to, SLOT_COUNT) && !readiness.mayList(from, Math.min(to, SLOT_COUNT))) return false;
-    for (let place = Math.max(from, SLOT_COUNT); place < to; place++) {
-      const slot = slotCounted(place);
+    for (let bucket = Math.max(from, SLOT_COUNT); bucket < to; bucket++) {
+      const slot = slotCounted(bucket);
       if (!readiness.mayList(slot, slot + 1)) return false;
     }
   }

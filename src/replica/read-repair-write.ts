@@ -17,14 +17,14 @@ import type { StoredWaiter } from './write-batch.ts';
  * @param theirs the source replica's horizon in milliseconds, or 0 if unknown; the row is then treated like
  *   any other delayed message
  */
-export function mergeHanded(
+export function mergeReadRepair(
   replica: Replica,
   rowKey: RowKey,
   row: Row,
   theirs: number,
   waiter: StoredWaiter | undefined,
 ): void {
-  const trusted = theirs > 0 && replica.horizons.mayHand(rowKeySlot(rowKey), theirs);
+  const trusted = theirs > 0 && replica.horizons.acceptsReadRepair(rowKeySlot(rowKey), theirs);
   replica.merge(rowKey, row, waiter, trusted ? 'read-repair' : 'request');
 }
 
@@ -33,7 +33,7 @@ export function mergeHanded(
  * being deleted.
  */
 export function horizonOfRow(replica: Replica, rowKey: RowKey): number {
-  const { horizons, notes } = replica;
+  const { horizons, metadata } = replica;
   const horizon = horizons.horizonOf(horizons.partitionOf(rowKeySlot(rowKey)));
-  return horizon > 0 && notes.isUnderway(rowKey) ? 0 : horizon;
+  return horizon > 0 && metadata.hasPendingBlindWrite(rowKey) ? 0 : horizon;
 }

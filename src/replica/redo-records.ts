@@ -19,9 +19,9 @@
  * again, which is idempotent. See docs/internals/consensus.md.
  */
 
-import { ByteReader, type ByteString, ByteWriter, briefWriter } from '../base/bytes.ts';
+import { ByteReader, type ByteString, ByteWriter, transientWriter } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { sealed, sealedInPlace, unsealedBody } from '../base/sealed-note.ts';
+import { appendChecksum, verifiedBody, withChecksum } from '../base/sealed-note.ts';
 import { Slab } from '../base/slab.ts';
 import { type Ballot, compareBallots, isBelow, readBallot, writeBallot } from '../paxos/ballot.ts';
 import type { Storage } from '../ports/storage.ts';
@@ -29,15 +29,15 @@ import { SLOT_COUNT } from '../ring/slots.ts';
 import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
 import { type Row, rowTime } from '../rows/row.ts';
 import { AllStored } from './all-stored.ts';
-import { CalmRecords, type RecordId } from './calm-records.ts';
+import { QuiescentRecords, type RecordId } from './calm-records.ts';
 import { type FlushMark, NO_FLUSHES, readFlushMarks, writeFlushMarks } from './flush-marks.ts';
-import { NotedMap } from './noted-map.ts';
+import { PersistentMap } from './noted-map.ts';
 import type { Replica } from './replica.ts';
 import type { StoredWaiter } from './write-batch.ts';
 
 export type { RecordId };
 
-export interface RedoRecord extends RecordId {
+export interface ConsensusRecord extends RecordId {
   /**
    * The last record of each preceding ballot, newest first; `outcomeOf` resolves in-doubt records from them.
    * Empty in records written long after their ballot was won, when no earlier leader is still asking.
@@ -51,32 +51,38 @@ export interface RedoRecord extends RecordId {
 
 /** The in-memory state of a slot that is not quiescent (see `calm-records.ts`). */
 interface SlotState {
-  readonly record: RedoRecord;
+  readonly record: ConsensusRecord;
   /** The latest record known to be committed: this one or an earlier one. Not persisted. */
-  decided: RecordId | undefined;
+  committed: RecordId | undefined;
   /** The record's rows have been merged into the local key space. Not persisted. */
   isApplied: boolean;
   /** The applied rows are durable. */
-  isMerged: boolean;
+  isAppliedDurably: boolean;
   /** A write quorum has applied the rows, so the record no longer needs them. */
-  isClear: boolean;
+  isAppliedOnQuorum: boolean;
   /** When the record was accepted, in monotonic milliseconds; 0 if it was loaded from storage or adopted. */
-  readonly takenAt: number;
+  readonly acceptedAt: number;
 }
 
 /** The outcome of a record: `committed`, or certain never to commit (`void`). */
-export type Fate = 'committed' | 'void';
+export type InDoubtOutcome = 'committed' | 'void';
 
 /**
  * Derives the outcome of record `id` from a later committed record and its ancestors, which cover everything
  * committed before it. Returns undefined if the ancestors do not reach back far enough, or if `id` is the
  * later of the two.
  */
-export function fateOf(id: RecordId, decided: RecordId, ancestors: readonly RecordId[]): Fate | undefined {
-  if (compareBallots(id.ballot, decided.ballot) === 0)
-    return id.number <= decided.number ? 'committed' : undefined;
-  if (!isBelow(id.ballot, decided.ballot)) return undefined;
-  const last = ancestors.find(({ ballot }) => isBelow(ballot, decided.ballot) && !isBelow(id.ballot, ballot));
+export function outcomeOf(
+  id: RecordId,
+  committed: RecordId,
+  ancestors: readonly RecordId[],
+): InDoubtOutcome | undefined {
+  if (compareBallots(id.ballot, committed.ballot) === 0)
+    return id.number <= committed.number ? 'committed' : undefined;
+  if (!isBelow(id.ballot, committed.ballot)) return undefined;
+  const last = ancestors.find(
+    ({ ballot }) => isBelow(ballot, committed.ballot) && !isBelow(id.ballot, ballot),
+  );
   if (last === undefined) return undefined;
   return compareBallots(last.ballot, id.ballot) === 0 && id.number <= last.number ? 'committed' : 'void';
 }
@@ -85,15 +91,15 @@ export function fateOf(id: RecordId, decided: RecordId, ancestors: readonly Reco
  * The acceptor's response to a proposed record: `accepted`, rejected because a higher ballot was
  * promised (`outbid`), or rejected because a later record is already stored (`late`).
  */
-export type RecordVerdict = 'accepted' | 'outbid' | 'late';
+export type AcceptResult = 'accepted' | 'outbid' | 'late';
 
 /** Storage key prefix of accepted records; the slot number follows. */
-export const REDO_PREFIX: ByteString = `${META_PREFIX}record`;
+export const CONSENSUS_RECORD_PREFIX: ByteString = `${META_PREFIX}record`;
 /** Storage key prefix of promises; the group number follows. */
 const promisePrefix: ByteString = `${META_PREFIX}promise`;
 /** Backs the rows of decoded records, which are all dropped within seconds. */
 const slab = new Slab();
-const notesPerPage = 1000;
+const loadPageSize = 1000;
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
 const noRecords: readonly RecordId[] = [];
 
@@ -112,7 +118,7 @@ export function readRecordId(reader: ByteReader): RecordId {
   return { ballot: readBallot(reader), number: reader.u32() };
 }
 
-export function writeRecord(writer: ByteWriter, record: RedoRecord): void {
+export function writeRecord(writer: ByteWriter, record: ConsensusRecord): void {
   writeRecordId(writer, record);
   writer.u8(record.ancestors.length);
   for (const ancestor of record.ancestors) writeRecordId(writer, ancestor);
@@ -124,7 +130,7 @@ export function writeRecord(writer: ByteWriter, record: RedoRecord): void {
   }
 }
 
-export function readRecord(reader: ByteReader): RedoRecord {
+export function readRecord(reader: ByteReader): ConsensusRecord {
   const { ballot, number } = readRecordId(reader);
   const ancestors: RecordId[] = [];
   for (let left = reader.u8(); left > 0; left--) ancestors.push(readRecordId(reader));
@@ -137,7 +143,7 @@ export function readRecord(reader: ByteReader): RedoRecord {
   return { ballot, number, ancestors: ancestors.length === 0 ? noRecords : ancestors, flushes, rows };
 }
 
-function noteName(prefix: ByteString, key: number): ByteString {
+function storageKeyOf(prefix: ByteString, key: number): ByteString {
   return `${prefix}${String.fromCharCode(key >> 8, key & 0xff)}`;
 }
 
@@ -156,56 +162,62 @@ const writeMsMax = 1000;
  */
 const staleMsMax = 200;
 
-export class RedoRecords {
+export class ConsensusLog {
   readonly #replica: Replica;
   readonly #now: () => number;
-  readonly #states: NotedMap<SlotState>;
+  readonly #states: PersistentMap<SlotState>;
   /** The latest record of each slot that has no entry in `#states`. */
-  readonly #calm: CalmRecords = new CalmRecords();
+  readonly #quiescent: QuiescentRecords = new QuiescentRecords();
   /** The promised ballot per group. Records of lower ballots are rejected. */
-  readonly #promises: NotedMap<Ballot>;
+  readonly #promises: PersistentMap<Ballot>;
   /** The number of slots in a group. */
   readonly groupSlots: number;
   /** True if `load` found any record from before the restart. */
-  wereTaken = false;
+  hadRecordsAtStart = false;
 
   /** @param now monotonic milliseconds */
   constructor(replica: Replica, now: () => number) {
     this.#replica = replica;
     this.#now = now;
-    const { notes, horizons } = replica;
+    const { metadata, horizons } = replica;
     const { slotFirst, slotEnd } = horizons.slotsOf(0);
     this.groupSlots = Math.min(groupSlotsMax, slotEnd - slotFirst);
-    this.#states = new NotedMap({
-      notes,
-      nameOf: (slot) => noteName(REDO_PREFIX, slot),
+    this.#states = new PersistentMap({
+      metadata,
+      storageKeyOf: (slot) => storageKeyOf(CONSENSUS_RECORD_PREFIX, slot),
       encode: ({ record }) => encodeRecord(record),
       // The rows applied since may have been lost along with the later record.
-      returned: (state) => {
-        state.isApplied = state.isMerged = state.record.rows.size === 0;
+      onRollback: (state) => {
+        state.isApplied = state.isAppliedDurably = state.record.rows.size === 0;
       },
     });
-    this.#promises = new NotedMap({
-      notes,
-      nameOf: (group) => noteName(promisePrefix, group),
+    this.#promises = new PersistentMap({
+      metadata,
+      storageKeyOf: (group) => storageKeyOf(promisePrefix, group),
       encode: encodePromise,
     });
   }
 
   /** Loads all promises and records from storage. */
-  load(storage: Storage, done: NotesLoaded): void {
+  load(storage: Storage, done: LoadCallback): void {
     const loadPromise = (group: number, ballot: Ballot): void => this.#promises.load(group, ballot);
-    const loadRecord = (slot: number, record: RedoRecord): void => {
-      this.wereTaken = true;
+    const loadRecord = (slot: number, record: ConsensusRecord): void => {
+      this.hadRecordsAtStart = true;
       // A record accepted since startup is newer than the stored one.
       if (this.#latest(slot) !== undefined) return;
       this.#states.load(slot, stateOf(record, undefined, 0));
-      this.#calmDown(slot);
+      this.#tryQuiesce(slot);
     };
-    loadNotes(storage, promisePrefix, decodePromise, loadPromise, (arePromisesRead, promisesDamaged) => {
-      loadNotes(storage, REDO_PREFIX, decodeRecord, loadRecord, (areRecordsRead, recordsDamaged) => {
-        done(arePromisesRead && areRecordsRead, [...promisesDamaged, ...recordsDamaged]);
-      });
+    loadByPrefix(storage, promisePrefix, decodePromise, loadPromise, (arePromisesRead, promisesDamaged) => {
+      loadByPrefix(
+        storage,
+        CONSENSUS_RECORD_PREFIX,
+        decodeRecord,
+        loadRecord,
+        (areRecordsRead, recordsDamaged) => {
+          done(arePromisesRead && areRecordsRead, [...promisesDamaged, ...recordsDamaged]);
+        },
+      );
     });
   }
 
@@ -217,22 +229,23 @@ export class RedoRecords {
   /** Returns the ballot promised for the slot, if any. Accepting a record implies a promise to its ballot. */
   promised(slot: number): Ballot | undefined {
     const promised = this.#promises.get(this.groupOf(slot));
-    const taken = this.#latest(slot)?.ballot;
-    return taken === undefined || isBelow(taken, promised) ? promised : taken;
+    const accepted = this.#latest(slot)?.ballot;
+    return accepted === undefined || isBelow(accepted, promised) ? promised : accepted;
   }
 
   /** Returns the highest ballot promised for any slot in this slot's group. */
   highestPromised(slot: number): Ballot | undefined {
     let highest = this.#promises.get(this.groupOf(slot));
-    for (const { ballot } of this.recordsWith(slot).values()) if (!isBelow(ballot, highest)) highest = ballot;
+    for (const { ballot } of this.recordsOfGroup(slot).values())
+      if (!isBelow(ballot, highest)) highest = ballot;
     return highest;
   }
 
-  record(slot: number): RedoRecord | undefined {
+  record(slot: number): ConsensusRecord | undefined {
     const state = this.#states.get(slot);
-    const calm = this.#calm.get(slot);
-    if (state !== undefined || calm === undefined) return state?.record;
-    const { ballot, number, ancestors } = calm;
+    const quiescent = this.#quiescent.get(slot);
+    if (state !== undefined || quiescent === undefined) return state?.record;
+    const { ballot, number, ancestors } = quiescent;
     return { ballot, number, ancestors, flushes: NO_FLUSHES, rows: noRows };
   }
 
@@ -241,36 +254,36 @@ export class RedoRecords {
    * it.
    */
   #latest(slot: number): RecordId | undefined {
-    return this.#states.get(slot)?.record ?? this.#calm.get(slot);
+    return this.#states.get(slot)?.record ?? this.#quiescent.get(slot);
   }
 
   /** Returns the id of the slot's latest record that is known to be committed. */
-  #decided(slot: number): RecordId | undefined {
+  #committed(slot: number): RecordId | undefined {
     const state = this.#states.get(slot);
-    if (state !== undefined) return state.decided;
-    const calm = this.#calm.get(slot);
-    return calm?.isDecided ? { ballot: calm.ballot, number: calm.number } : undefined;
+    if (state !== undefined) return state.committed;
+    const quiescent = this.#quiescent.get(slot);
+    return quiescent?.isCommitted ? { ballot: quiescent.ballot, number: quiescent.number } : undefined;
   }
 
   /** Returns the outcome of a record of the slot, if this acceptor can derive it; see `outcomeOf`. */
-  fateOf(slot: number, id: RecordId): Fate | undefined {
-    const decided = this.#decided(slot);
-    return decided && fateOf(id, decided, this.record(slot)!.ancestors);
+  outcomeOf(slot: number, id: RecordId): InDoubtOutcome | undefined {
+    const committed = this.#committed(slot);
+    return committed && outcomeOf(id, committed, this.record(slot)!.ancestors);
   }
 
   /** Returns the latest record of every slot in this slot's group, as reported in a PROMISE. */
-  recordsWith(slot: number): ReadonlyMap<number, RedoRecord> {
-    const records: Map<number, RedoRecord> = new Map();
+  recordsOfGroup(slot: number): ReadonlyMap<number, ConsensusRecord> {
+    const records: Map<number, ConsensusRecord> = new Map();
     const first = this.groupOf(slot) * this.groupSlots;
-    for (let one = first; one < first + this.groupSlots; one++) {
-      const record = this.record(one);
-      if (record !== undefined) records.set(one, record);
+    for (let member = first; member < first + this.groupSlots; member++) {
+      const record = this.record(member);
+      if (record !== undefined) records.set(member, record);
     }
     return records;
   }
 
   /** Deletes the records and promises of slots that this node no longer replicates. */
-  keepOnly(isOwned: (slot: number) => boolean): void {
+  retainOwned(isOwned: (slot: number) => boolean): void {
     for (let slot = 0; slot < SLOT_COUNT; slot++)
       if (this.#latest(slot) !== undefined && !isOwned(slot)) this.forget(slot);
     for (const group of [...this.#promises.keys()])
@@ -281,14 +294,14 @@ export class RedoRecords {
    * Returns true if an accepted, unapplied record contains the key. That write may already be committed, so a
    * linearizable read must not be served from the local row.
    */
-  isOpen(rowKey: RowKey): boolean {
+  hasUnappliedWrite(rowKey: RowKey): boolean {
     if (this.#states.size === 0) return false;
     const state = this.#states.get(rowKeySlot(rowKey));
     return state !== undefined && !state.isApplied && state.record.rows.has(rowKey);
   }
 
   /** Returns true if the slot's record is not truncated: a write quorum may not have applied its rows. */
-  keepsRows(slot: number): boolean {
+  hasPendingRows(slot: number): boolean {
     return (this.#states.get(slot)?.record.rows.size ?? 0) > 0;
   }
 
@@ -296,7 +309,7 @@ export class RedoRecords {
    * True if a record has stayed untruncated for longer than a healthy write takes, so another replica may
    * lack its rows.
    */
-  get areOpen(): boolean {
+  get hasStalledRecords(): boolean {
     return this.unfinished(this.#now() - writeMsMax).length > 0;
   }
 
@@ -304,10 +317,10 @@ export class RedoRecords {
    * Returns the time of the oldest row in any record of these slots, or Infinity. Such a row may be in no
    * replica's key space yet. Stale stored records count, because a restart revives them.
    */
-  oldestOpenTime(slotFirst: number, slotEnd: number): number {
+  oldestPendingTime(slotFirst: number, slotEnd: number): number {
     let oldest = Number.POSITIVE_INFINITY;
     for (let slot = slotFirst; slot < slotEnd; slot++) {
-      oldest = Math.min(oldest, this.#calm.staleTime(slot));
+      oldest = Math.min(oldest, this.#quiescent.staleTime(slot));
       const state = this.#states.get(slot);
       if (state !== undefined) oldest = Math.min(oldest, oldestTime(state.record));
     }
@@ -317,12 +330,12 @@ export class RedoRecords {
   /**
    * Returns one key for each slot whose record was accepted before `acceptedBefore` and is still untruncated.
    */
-  unfinished(takenBefore: number): readonly RowKey[] {
+  unfinished(acceptedBefore: number): readonly RowKey[] {
     const keys: RowKey[] = [];
     for (const slot of this.#states.keys()) {
-      const { record, takenAt } = this.#states.get(slot)!;
+      const { record, acceptedAt } = this.#states.get(slot)!;
       const { value: rowKey } = record.rows.keys().next();
-      if (rowKey !== undefined && takenAt < takenBefore) keys.push(rowKey);
+      if (rowKey !== undefined && acceptedAt < acceptedBefore) keys.push(rowKey);
     }
     return keys;
   }
@@ -343,7 +356,12 @@ export class RedoRecords {
    * @param committed a record known to be committed; if it is the one being replaced, its rows are applied
    *   first
    */
-  take(slot: number, record: RedoRecord, decided: RecordId | undefined, waiter: StoredWaiter): RecordVerdict {
+  accept(
+    slot: number,
+    record: ConsensusRecord,
+    committed: RecordId | undefined,
+    waiter: StoredWaiter,
+  ): AcceptResult {
     if (isBelow(record.ballot, this.promised(slot))) return 'outbid';
     const order = compareRecords(record, this.#latest(slot));
     if (order < 0) return 'late';
@@ -351,9 +369,9 @@ export class RedoRecords {
       this.#states.whenDurable(slot, waiter);
       return 'accepted';
     }
-    if (decided !== undefined) this.apply(slot, decided, undefined);
-    const taken = stateOf(record, this.#decided(slot), this.#now());
-    this.#keep(slot, taken, waiter);
+    if (committed !== undefined) this.apply(slot, committed, undefined);
+    const accepted = stateOf(record, this.#committed(slot), this.#now());
+    this.#persist(slot, accepted, waiter);
     return 'accepted';
   }
 
@@ -366,17 +384,17 @@ export class RedoRecords {
     if (compareRecords(this.#latest(slot), id) !== 0) return false;
     const state = this.#states.get(slot);
     if (state === undefined) {
-      this.#calm.get(slot)!.isDecided = true;
+      this.#quiescent.get(slot)!.isCommitted = true;
       waiter?.stored(undefined);
       return true;
     }
     const { record } = state;
-    state.decided = { ballot: record.ballot, number: record.number };
+    state.committed = { ballot: record.ballot, number: record.number };
     state.isApplied = true;
     const stored = (error: CodedError | undefined): void => {
       // If the write failed, the rows are not applied after all.
-      state.isApplied = state.isMerged = error === undefined;
-      this.#calmDown(slot);
+      state.isApplied = state.isAppliedDurably = error === undefined;
+      this.#tryQuiesce(slot);
       waiter?.stored(error);
     };
     const merged = new AllStored(record.rows.size, { stored });
@@ -388,46 +406,54 @@ export class RedoRecords {
    * Truncates a committed record whose rows a write quorum has applied, applying them locally first if
    * needed.
    */
-  clear(slot: number, id: RecordId): void {
+  truncate(slot: number, id: RecordId): void {
     const state = this.#states.get(slot);
     if (state === undefined || compareRecords(state.record, id) !== 0) return;
-    state.isClear = true;
-    if (state.isApplied) this.#calmDown(slot);
+    state.isAppliedOnQuorum = true;
+    if (state.isApplied) this.#tryQuiesce(slot);
     else this.apply(slot, id, undefined);
   }
 
   /** Makes the slot quiescent once its record is durable and its rows are no longer needed. */
-  #calmDown(slot: number): void {
+  #tryQuiesce(slot: number): void {
     const state = this.#states.get(slot);
-    if (state === undefined || !state.isClear || !state.isMerged) return;
-    const { record, decided } = state;
-    const isDecided = compareRecords(record, decided) === 0;
+    if (state === undefined || !state.isAppliedOnQuorum || !state.isAppliedDurably) return;
+    const { record, committed } = state;
+    const isCommitted = compareRecords(record, committed) === 0;
     // A quiescent record cannot express that an earlier record is committed, so keep the full state.
-    if (!isDecided && decided !== undefined) return;
+    if (!isCommitted && committed !== undefined) return;
     if (!this.#states.release(slot)) return;
     // Share one ballot object per group: every write reads it, so it tends to stay in the CPU cache.
     const promised = this.#promises.get(this.groupOf(slot));
     const isPromised = promised !== undefined && compareBallots(promised, record.ballot) === 0;
-    this.#calm.set(slot, isPromised ? promised : record.ballot, record.number, record.ancestors, isDecided);
-    if (record.rows.size > 0) this.#calm.stale(slot, oldestTime(record), this.#now());
+    this.#quiescent.set(
+      slot,
+      isPromised ? promised : record.ballot,
+      record.number,
+      record.ancestors,
+      isCommitted,
+    );
+    if (record.rows.size > 0) this.#quiescent.markStale(slot, oldestTime(record), this.#now());
   }
 
   /**
    * Rewrites the stored records of slots that have stayed quiescent, without their rows. Call periodically.
    */
-  renewNotes(): void {
+  trimStaleRecords(): void {
     const now = this.#now();
-    for (const slot of this.#calm.takeStale(now - staleMsMax)) {
-      const time = this.#calm.staleTime(slot);
+    for (const slot of this.#quiescent.takeStale(now - staleMsMax)) {
+      const time = this.#quiescent.staleTime(slot);
       const stored = (error: CodedError | undefined): void => {
-        if (error === undefined) this.#calm.noted(slot);
-        else if (this.#calm.get(slot) !== undefined) this.#calm.stale(slot, time, now);
+        if (error === undefined) this.#quiescent.clearStale(slot);
+        else if (this.#quiescent.get(slot) !== undefined) this.#quiescent.markStale(slot, time, now);
       };
       // A later record is being written, but that write may fail: try again later.
-      if (this.#states.get(slot) !== undefined) this.#calm.stale(slot, time, now);
+      if (this.#states.get(slot) !== undefined) this.#quiescent.markStale(slot, time, now);
       else {
-        const note = encodeRecord(this.record(slot)!);
-        const refusal = this.#replica.notes.lay(noteName(REDO_PREFIX, slot), note, { stored });
+        const encoded = encodeRecord(this.record(slot)!);
+        const refusal = this.#replica.metadata.put(storageKeyOf(CONSENSUS_RECORD_PREFIX, slot), encoded, {
+          stored,
+        });
         if (refusal !== undefined) stored(refusal);
       }
     }
@@ -437,7 +463,7 @@ export class RedoRecords {
    * State transfer: adopts a peer's promise and record where they are later than the local ones. Used after
    * data loss, and when the slot moves to this node.
    */
-  adopt(slot: number, promised: Ballot, record: RedoRecord | undefined, waiter: StoredWaiter): void {
+  adopt(slot: number, promised: Ballot, record: ConsensusRecord | undefined, waiter: StoredWaiter): void {
     const group = this.groupOf(slot);
     const both = new AllStored(2, waiter);
     const own = this.#promises.get(group);
@@ -445,93 +471,100 @@ export class RedoRecords {
     else this.#promises.set(group, promised, (error) => both.stored(error));
     if (record === undefined || compareRecords(record, this.#latest(slot)) <= 0)
       this.#states.whenDurable(slot, both);
-    else this.#keep(slot, stateOf(record, undefined, 0), both);
+    else this.#persist(slot, stateOf(record, undefined, 0), both);
   }
 
   /** Deletes the record of a slot that this node no longer replicates. */
   forget(slot: number): void {
     this.#states.delete(slot);
-    this.#calm.delete(slot);
+    this.#quiescent.delete(slot);
   }
 
-  #keep(slot: number, state: SlotState, waiter: StoredWaiter): void {
+  #persist(slot: number, state: SlotState, waiter: StoredWaiter): void {
     this.#states.set(slot, state, (error, later) => {
-      if (error === undefined) this.#calm.noted(slot);
-      this.#calmDown(slot);
+      if (error === undefined) this.#quiescent.clearStale(slot);
+      this.#tryQuiesce(slot);
       // A later write of the same record may still succeed, so the outcome is unknown.
-      const isBuiltUpon = error !== undefined && later?.record === state.record;
-      waiter.stored(isBuiltUpon ? new CodedError(error.code, 'unknown', error.message) : error);
+      const mayStillBeStored = error !== undefined && later?.record === state.record;
+      waiter.stored(mayStillBeStored ? new CodedError(error.code, 'unknown', error.message) : error);
     });
   }
 }
 
-function stateOf(record: RedoRecord, decided: RecordId | undefined, takenAt: number): SlotState {
+function stateOf(record: ConsensusRecord, committed: RecordId | undefined, acceptedAt: number): SlotState {
   const isEmpty = record.rows.size === 0;
-  return { record, decided, isApplied: isEmpty, isMerged: isEmpty, isClear: isEmpty, takenAt };
+  return {
+    record,
+    committed,
+    isApplied: isEmpty,
+    isAppliedDurably: isEmpty,
+    isAppliedOnQuorum: isEmpty,
+    acceptedAt,
+  };
 }
 
 /** Returns the time of the record's oldest row, or Infinity if it has none. */
-function oldestTime({ rows }: RedoRecord): number {
+function oldestTime({ rows }: ConsensusRecord): number {
   let oldest = Number.POSITIVE_INFINITY;
   for (const row of rows.values()) oldest = Math.min(oldest, rowTime(row));
   return oldest;
 }
 
 /** Returns the rows of a stored record, or none if it is damaged. For test oracles. */
-export function rowsOfNote(note: Uint8Array): ReadonlyMap<RowKey, Row> {
-  return decodeRecord(note)?.rows ?? noRows;
+export function rowsOfStoredRecord(encoded: Uint8Array): ReadonlyMap<RowKey, Row> {
+  return decodeRecord(encoded)?.rows ?? noRows;
 }
 
-function encodeRecord(record: RedoRecord): Uint8Array {
+function encodeRecord(record: ConsensusRecord): Uint8Array {
   // Size the buffer up front: a growing writer would copy the rows repeatedly.
   let bytes = 160;
   for (const [rowKey, row] of record.rows) bytes += rowKey.length + row.length + 6;
-  const writer = briefWriter(bytes);
+  const writer = transientWriter(bytes);
   writeRecord(writer, record);
-  return sealedInPlace(writer);
+  return appendChecksum(writer);
 }
 
-function decodeRecord(note: Uint8Array): RedoRecord | undefined {
-  const body = unsealedBody(note);
+function decodeRecord(encoded: Uint8Array): ConsensusRecord | undefined {
+  const body = verifiedBody(encoded);
   return body === undefined ? undefined : readRecord(new ByteReader(body));
 }
 
 function encodePromise(ballot: Ballot): Uint8Array {
   const writer = new ByteWriter(64);
   writeBallot(writer, ballot);
-  return sealed(writer.view());
+  return withChecksum(writer.view());
 }
 
-function decodePromise(note: Uint8Array): Ballot | undefined {
-  const body = unsealedBody(note);
+function decodePromise(encoded: Uint8Array): Ballot | undefined {
+  const body = verifiedBody(encoded);
   return body === undefined ? undefined : readBallot(new ByteReader(body));
 }
 
 /** Receives whether every range read succeeded, and the keys of damaged entries. */
-type NotesLoaded = (areRead: boolean, damaged: readonly ByteString[]) => void;
+type LoadCallback = (areRead: boolean, damaged: readonly ByteString[]) => void;
 
 /** Loads all metadata records under a prefix, one page at a time. */
-function loadNotes<V>(
+function loadByPrefix<V>(
   storage: Storage,
   prefix: ByteString,
-  decode: (note: Uint8Array) => V | undefined,
+  decode: (encoded: Uint8Array) => V | undefined,
   load: (key: number, value: V) => void,
-  done: NotesLoaded,
+  done: LoadCallback,
 ): void {
   let areRead = true;
   const damaged: ByteString[] = [];
-  const page = (from: ByteString): void => {
-    storage.range({ from, to: `${prefix}\xff\xff`, limit: notesPerPage }, (error, entries) => {
+  const loadPage = (from: ByteString): void => {
+    storage.range({ from, to: `${prefix}\xff\xff`, limit: loadPageSize }, (error, entries) => {
       if (error !== undefined) areRead = false;
       for (const { key, value } of entries) {
         const at = prefix.length;
-        const noted = decode(value);
-        if (noted === undefined) damaged.push(key);
-        else load((key.charCodeAt(at) << 8) | key.charCodeAt(at + 1), noted);
+        const decoded = decode(value);
+        if (decoded === undefined) damaged.push(key);
+        else load((key.charCodeAt(at) << 8) | key.charCodeAt(at + 1), decoded);
       }
-      if (error === undefined && entries.length === notesPerPage) page(`${entries.at(-1)!.key}\0`);
+      if (error === undefined && entries.length === loadPageSize) loadPage(`${entries.at(-1)!.key}\0`);
       else done(areRead, damaged);
     });
   };
-  page(prefix);
+  loadPage(prefix);
 }

@@ -5,7 +5,7 @@ import type { TimestampOffset } from '../causality/timestamp-offset.ts';
 import type { Log } from '../ports/log.ts';
 import type { Durability, Storage, StorageWrite } from '../ports/storage.ts';
 import type { RowKey } from '../rows/key.ts';
-import type { Row, Stamp } from '../rows/row.ts';
+import type { Row, Timestamp } from '../rows/row.ts';
 
 /**
  * The origin of a row being merged, which determines whether an old row is trusted:
@@ -30,14 +30,14 @@ export interface TypeWatcher {
   /** Returns true if the row was in transit for longer than the request that wrote it could last. */
   isLate(row: Row): boolean;
   /** @param held the previous row; only its header, unless `merged` is a siblings row */
-  merged(rowKey: RowKey, held: Row, row: Row, merged: Row, flushedUpTo: Stamp): void;
+  merged(rowKey: RowKey, held: Row, row: Row, merged: Row, flushedUpTo: Timestamp): void;
 }
 
 /**
  * Receives the result of a local read: the row and its timestamp, or the flush mark if there is no live row.
  */
 export interface ReadWaiter {
-  local(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void;
+  local(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void;
 }
 
 export interface ReplicaOptions {
@@ -47,7 +47,7 @@ export interface ReplicaOptions {
   /** Schedules the end of the event-loop iteration. */
   readonly wake: () => void;
   /** Returns the metadata record to store with every batch: the clock's high-water mark. */
-  readonly noteOfCommit: () => StorageWrite | undefined;
+  readonly commitMetadata: () => StorageWrite | undefined;
   /** Called when a batch, including that record, is durable. */
   readonly committed?: () => void;
   /**

@@ -21,29 +21,29 @@ import { PARTITION_COUNT_DEFAULT } from '../ring/table.ts';
 import type { RowKey } from '../rows/key.ts';
 import { isHeadKey, rowKeySlot } from '../rows/key.ts';
 import { mergeRows } from '../rows/merge.ts';
-import type { Row, Stamp } from '../rows/row.ts';
+import type { Row, Timestamp } from '../rows/row.ts';
 import {
-  compareRowStamp,
-  compareRowStamps,
+  compareRowTimestamp,
+  compareRowTimestamps,
   isExpired,
   isRowIntact,
   isTombstone,
   ROW_HEADER_BYTES,
-  rowStamp,
   rowTime,
-  STAMP_NONE,
-  stampTime,
+  rowTimestamp,
+  TIMESTAMP_NONE,
+  timestampTime,
   tombstoneOf,
 } from '../rows/row.ts';
 import { isSiblingsRow, withoutFlushed } from '../rows/siblings.ts';
 import { FlushMarks } from './flush-marks.ts';
 import { Horizons } from './horizons.ts';
-import { Notes } from './notes.ts';
+import { MetadataStore } from './notes.ts';
 import type { MergeSource, ReadWaiter, ReplicaOptions } from './replica-options.ts';
 import { SlotMarks } from './slot-marks.ts';
-import { damagedStored, peekHead, peekStored } from './stored-bytes.ts';
+import { damagedStored, peekHeader, peekStored } from './stored-bytes.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
-import { batchOf, emptyBatch, isBatchEmpty, isBatchFull } from './write-batch.ts';
+import { emptyBatch, isBatchEmpty, isBatchFull, toStorageWrites } from './write-batch.ts';
 
 export type { MergeSource, ReadWaiter, ReplicaOptions, RowWatcher } from './replica-options.ts';
 export type { StoredWaiter } from './write-batch.ts';
@@ -57,7 +57,7 @@ const lateMaxMs = 3_600_000;
 /**
  * The longest that a write can be in flight, in milliseconds: the maximum timeout of a request between nodes.
  */
-const underwayMaxMs = 65_536;
+const inFlightMaxMs = 65_536;
 
 function fullError(): CodedError {
   return new CodedError('overloaded', 'fail', 'storage cannot keep up; nothing was written');
@@ -74,7 +74,7 @@ function stragglerError(): CodedError {
 export class Replica {
   readonly #options: ReplicaOptions;
   #writeBatch: WriteBatch = emptyBatch();
-  #underway: WriteBatch | undefined = undefined;
+  #inFlightBatch: WriteBatch | undefined = undefined;
   /** The flush marks. Raised only by `flushUpTo`. */
   readonly flushes: FlushMarks = new FlushMarks();
   /** Whether the flush marks are durable; if not, the write batch that carries them, unless it failed. */
@@ -82,28 +82,28 @@ export class Replica {
   #flushBatch: WriteBatch | undefined = undefined;
   #failure: CodedError | undefined = undefined;
   /** False if any of the node's metadata records was unreadable or failed its checksum at startup. */
-  areNotesIntact = true;
+  isMetadataIntact = true;
   /** The keys of those records. */
-  #notesDamaged: readonly ByteString[] = [];
+  #damagedMetadataKeys: readonly ByteString[] = [];
   /** Rows that failed their checksum on a read since startup. */
   rowsDamaged = 0;
   /** Damaged rows replaced since startup. Any other data that they held is lost on this node. */
   rowsReplaced = 0;
   /** Rows rejected by backpressure since startup. */
-  rowsRefusedFull = 0;
+  rowsRejectedFull = 0;
   readonly #marks: SlotMarks = new SlotMarks();
   /** The tombstone fence and horizon of each partition. */
   readonly horizons: Horizons;
   /** Metadata records that are read back before they are durable, such as hints. */
-  readonly notes: Notes;
+  readonly metadata: MetadataStore;
 
   constructor(options: ReplicaOptions) {
     this.#options = options;
-    this.notes = new Notes({
+    this.metadata = new MetadataStore({
       storage: options.storage,
       writeBatch: () => this.#writeBatch,
-      underway: () => this.#underway,
-      refusal: () => this.#failure ?? (this.#isFull ? fullError() : undefined),
+      inFlightBatch: () => this.#inFlightBatch,
+      rejection: () => this.#failure ?? (this.#isFull ? fullError() : undefined),
       waitFor: (writeBatch, waiter) => this.#await(writeBatch, waiter),
       wake: options.wake,
     });
@@ -127,8 +127,8 @@ export class Replica {
    * loss is recorded, or every start would find them again.
    */
   foundDamaged(keys: readonly ByteString[]): void {
-    if (keys.length > 0) this.areNotesIntact = false;
-    this.#notesDamaged = [...this.#notesDamaged, ...keys];
+    if (keys.length > 0) this.isMetadataIntact = false;
+    this.#damagedMetadataKeys = [...this.#damagedMetadataKeys, ...keys];
   }
 
   /** The error after which storage is no longer trusted, if any. */
@@ -147,7 +147,7 @@ export class Replica {
   }
 
   /** True if a stored row may be missing although it was never overwritten. */
-  get mayHaveForgotten(): boolean {
+  get mayHaveLostData(): boolean {
     return this.evicts || this.rowsReplaced > 0 || this.#options.storage.loss !== undefined;
   }
 
@@ -157,7 +157,7 @@ export class Replica {
    */
   #lookup(rowKey: RowKey): Row | undefined {
     return (
-      this.#writeBatch.rows.get(rowKey) ?? this.#underway?.rows.get(rowKey) ?? this.#lookupStored(rowKey)
+      this.#writeBatch.rows.get(rowKey) ?? this.#inFlightBatch?.rows.get(rowKey) ?? this.#lookupStored(rowKey)
     );
   }
 
@@ -197,7 +197,7 @@ export class Replica {
 
   /** Returns true if the row is at or below its database's flush mark. */
   isFlushed(rowKey: RowKey, row: Row): boolean {
-    return this.flushes.changes > 0 && compareRowStamp(row, this.flushes.of(rowKey)) <= 0;
+    return this.flushes.changes > 0 && compareRowTimestamp(row, this.flushes.of(rowKey)) <= 0;
   }
 
   /** Reads a row. Calls `out` synchronously if the row is durable, otherwise when its write batch is. */
@@ -207,17 +207,17 @@ export class Replica {
       row = this.#lookup(rowKey);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      out.local(error, STAMP_NONE, undefined);
+      out.local(error, TIMESTAMP_NONE, undefined);
       return;
     }
     const waitFor = this.#batchOf(rowKey);
     if (waitFor === undefined) this.answer(rowKey, row, out);
     else if (this.#isFull) {
-      out.local(new CodedError('overloaded', 'none', 'storage cannot keep up'), STAMP_NONE, undefined);
+      out.local(new CodedError('overloaded', 'none', 'storage cannot keep up'), TIMESTAMP_NONE, undefined);
     } else {
       waitFor.waiters.push({
         stored: (error) => {
-          if (error !== undefined) out.local(error, STAMP_NONE, undefined);
+          if (error !== undefined) out.local(error, TIMESTAMP_NONE, undefined);
           else this.answer(rowKey, row, out);
         },
       });
@@ -230,13 +230,13 @@ export class Replica {
    */
   answer(rowKey: RowKey, row: Row | undefined, out: ReadWaiter): void {
     if (row !== undefined && !this.isFlushed(rowKey, row)) {
-      out.local(undefined, rowStamp(row), row);
+      out.local(undefined, rowTimestamp(row), row);
     } else if (this.#isFlushDurable) {
       out.local(undefined, this.flushes.of(rowKey), undefined);
     } else {
       this.#batchOfFlush().waiters.push({
         stored: (error) => {
-          if (error !== undefined) out.local(error, STAMP_NONE, undefined);
+          if (error !== undefined) out.local(error, TIMESTAMP_NONE, undefined);
           else this.answer(rowKey, row, out);
         },
       });
@@ -247,7 +247,7 @@ export class Replica {
   #batchOfFlush(): WriteBatch {
     if (this.#flushBatch === undefined) {
       this.#flushBatch = this.#writeBatch;
-      this.#writeBatch.notes.push(...this.flushes.notes());
+      this.#writeBatch.blindWrites.push(...this.flushes.toWrites());
       this.#options.wake();
     }
     return this.#flushBatch;
@@ -273,13 +273,13 @@ export class Replica {
    * Returns true if a change to the row was submitted to storage, which may expose it, but is not
    * acknowledged yet.
    */
-  isUnderway(rowKey: RowKey): boolean {
-    return this.#underway?.rows.has(rowKey) === true;
+  isInFlight(rowKey: RowKey): boolean {
+    return this.#inFlightBatch?.rows.has(rowKey) === true;
   }
 
   #batchOf(rowKey: RowKey): WriteBatch | undefined {
     if (this.#writeBatch.rows.size > 0 && this.#writeBatch.rows.has(rowKey)) return this.#writeBatch;
-    return this.#underway?.rows.has(rowKey) ? this.#underway : undefined;
+    return this.#inFlightBatch?.rows.has(rowKey) ? this.#inFlightBatch : undefined;
   }
 
   /**
@@ -298,7 +298,7 @@ export class Replica {
     row: Row,
     waiter: StoredWaiter | undefined,
     source: MergeSource = 'request',
-    base?: Stamp,
+    base?: Timestamp,
   ): void {
     if (this.#failure !== undefined) {
       waiter?.stored(this.#failure);
@@ -311,20 +311,21 @@ export class Replica {
       return;
     }
     if (this.#isFull) {
-      this.rowsRefusedFull++;
+      this.rowsRejectedFull++;
       waiter?.stored(fullError());
       return;
     }
-    const isNews = this.#marks.raise(rowKeySlot(rowKey), row);
+    const isAboveMark = this.#marks.raise(rowKeySlot(rowKey), row);
     // A last-write-wins row above its slot's mark supersedes anything stored, including siblings.
-    if (isNews && !isSiblingsRow(row)) {
-      if (this.#options.types?.isLate(row)) this.#tellTypes(rowKey, this.#headerHeld(rowKey), row, row);
-      this.#lay(rowKey, row, waiter);
+    if (isAboveMark && !isSiblingsRow(row)) {
+      if (this.#options.types?.isLate(row))
+        this.#notifyTypeWatcher(rowKey, this.#headerHeld(rowKey), row, row);
+      this.#stage(rowKey, row, waiter);
       return;
     }
-    const mayLayOver = base !== undefined && withoutFlushed(rowKey, row, this.flushes.of(rowKey)) === row;
-    if (mayLayOver && this.holdsStamp(rowKey, base)) {
-      this.#layIfTaken(rowKey, row, row, waiter, source);
+    const mayOverwrite = base !== undefined && withoutFlushed(rowKey, row, this.flushes.of(rowKey)) === row;
+    if (mayOverwrite && this.holdsTimestamp(rowKey, base)) {
+      this.#stageIfAdmitted(rowKey, row, row, waiter, source);
       return;
     }
     let old: Row | undefined;
@@ -343,40 +344,42 @@ export class Replica {
       old = undefined; // an intact row replaces a damaged one
       this.rowsReplaced++;
     }
-    const isOver = mayLayOver && old !== undefined && compareRowStamp(old, base) === 0;
-    const merged = isOver ? row : this.#mergedNews(rowKey, old, row, source);
+    const overwritesBase = mayOverwrite && old !== undefined && compareRowTimestamp(old, base) === 0;
+    const merged = overwritesBase ? row : this.#mergeIncoming(rowKey, old, row, source);
     // A change with a base comes directly from its writer, so a plain write has merely overtaken it.
-    if (!isOver && (base === undefined || isSiblingsRow(merged))) this.#tellTypes(rowKey, old, row, merged);
+    if (!overwritesBase && (base === undefined || isSiblingsRow(merged)))
+      this.#notifyTypeWatcher(rowKey, old, row, merged);
     if (merged === old) {
       const writeBatch = this.#batchOf(rowKey);
       if (writeBatch === undefined) waiter?.stored(undefined);
       else this.#await(writeBatch, waiter);
-    } else if (old !== undefined && compareRowStamps(old, merged) === 0) this.#lay(rowKey, merged, waiter);
-    else this.#layIfTaken(rowKey, row, merged, waiter, source);
+    } else if (old !== undefined && compareRowTimestamps(old, merged) === 0)
+      this.#stage(rowKey, merged, waiter);
+    else this.#stageIfAdmitted(rowKey, row, merged, waiter, source);
   }
 
-  #tellTypes(rowKey: RowKey, held: Row | undefined, row: Row, merged: Row): void {
+  #notifyTypeWatcher(rowKey: RowKey, held: Row | undefined, row: Row, merged: Row): void {
     if (held !== undefined) this.#options.types?.merged(rowKey, held, row, merged, this.flushes.of(rowKey));
   }
 
   /** Returns at least the header of the local row, without verifying its checksum. */
   #headerHeld(rowKey: RowKey): Row | undefined {
     const { storage } = this.#options;
-    const peek = storage.head === undefined ? peekStored : peekHead;
+    const peek = storage.head === undefined ? peekStored : peekHeader;
     const held = this.#batchOf(rowKey)?.rows.get(rowKey) ?? peek(storage, rowKey);
     return held !== undefined && held.length >= ROW_HEADER_BYTES ? held : undefined;
   }
 
   /** Adds the merged row to the batch, unless the fence or horizon rules out the incoming row. */
-  #layIfTaken(
+  #stageIfAdmitted(
     rowKey: RowKey,
     row: Row,
     merged: Row,
     waiter: StoredWaiter | undefined,
     source: MergeSource,
   ): void {
-    const verdict = this.horizons.judge(rowKeySlot(rowKey), row, source);
-    if (verdict === 'accept') this.#lay(rowKey, merged, waiter);
+    const verdict = this.horizons.admit(rowKeySlot(rowKey), row, source);
+    if (verdict === 'accept') this.#stage(rowKey, merged, waiter);
     else waiter?.stored(verdict === 'dead' ? undefined : stragglerError());
   }
 
@@ -385,9 +388,9 @@ export class Replica {
    * row.
    */
   mayPut(rowKey: RowKey): boolean {
-    if (this.#options.storage.put === undefined || this.#underway !== undefined) return false;
-    const { rows, notes } = this.#writeBatch;
-    return notes.length === 0 && (rows.size === 0 || !rows.has(rowKey)) && this.#failure === undefined;
+    if (this.#options.storage.put === undefined || this.#inFlightBatch !== undefined) return false;
+    const { rows, blindWrites } = this.#writeBatch;
+    return blindWrites.length === 0 && (rows.size === 0 || !rows.has(rowKey)) && this.#failure === undefined;
   }
 
   /**
@@ -403,10 +406,12 @@ export class Replica {
     return true;
   }
 
-  #mergedNews(rowKey: RowKey, old: Row | undefined, row: Row, source: MergeSource): Row {
-    const news =
-      source === 'replace-damaged' ? row : this.horizons.unsettled(rowKey, row, old, this.#options.storage);
-    return this.#merged(rowKey, old, news);
+  #mergeIncoming(rowKey: RowKey, old: Row | undefined, row: Row, source: MergeSource): Row {
+    const incoming =
+      source === 'replace-damaged'
+        ? row
+        : this.horizons.withoutSettledValues(rowKey, row, old, this.#options.storage);
+    return this.#merged(rowKey, old, incoming);
   }
 
   /** Returns the merge of the two rows: `old` itself if it subsumes `row`. */
@@ -432,21 +437,21 @@ export class Replica {
    * Returns true if the durable row has this timestamp, reading only its header. False is inconclusive: use
    * `held` for a definite result or an error.
    */
-  holdsStamp(rowKey: RowKey, stamp: Stamp): boolean {
-    if (stampTime(stamp) === 0 || this.#failure !== undefined || this.#batchOf(rowKey) !== undefined)
+  holdsTimestamp(rowKey: RowKey, timestamp: Timestamp): boolean {
+    if (timestampTime(timestamp) === 0 || this.#failure !== undefined || this.#batchOf(rowKey) !== undefined)
       return false;
-    const head = peekHead(this.#options.storage, rowKey);
-    if (head === undefined || head.length < ROW_HEADER_BYTES) return false;
-    return compareRowStamp(head, stamp) === 0 && !this.isFlushed(rowKey, head);
+    const header = peekHeader(this.#options.storage, rowKey);
+    if (header === undefined || header.length < ROW_HEADER_BYTES) return false;
+    return compareRowTimestamp(header, timestamp) === 0 && !this.isFlushed(rowKey, header);
   }
 
   /** Returns the rows under a key prefix that are not durable yet. */
   pendingRows(prefix: ByteString): [RowKey, Row][] {
-    const rows = new Map([...(this.#underway?.rows ?? []), ...this.#writeBatch.rows]);
+    const rows = new Map([...(this.#inFlightBatch?.rows ?? []), ...this.#writeBatch.rows]);
     return [...rows].filter(([rowKey]) => rowKey.startsWith(prefix));
   }
 
-  #lay(rowKey: RowKey, row: Row, waiter: StoredWaiter | undefined): void {
+  #stage(rowKey: RowKey, row: Row, waiter: StoredWaiter | undefined): void {
     this.#writeBatch.rows.set(rowKey, row);
     this.#writeBatch.bytes += rowKey.length + row.length;
     if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, false);
@@ -463,7 +468,7 @@ export class Replica {
     const { slotFirst, slotEnd } = this.horizons.slotsOf(partition);
     for (let slot = slotFirst; slot < slotEnd; slot++) this.#marks.raiseTo(slot, time);
     // Write it even if unchanged: an earlier raise may not be durable yet.
-    this.note(this.horizons.noteKey(partition), this.horizons.noteOf(partition), waiter);
+    this.writeMetadata(this.horizons.metadataKey(partition), this.horizons.encode(partition), waiter);
   }
 
   /**
@@ -481,12 +486,12 @@ export class Replica {
    * Resets all horizons after data loss, and deletes damaged metadata records, with the next batch. See
    * `Horizons.reset`.
    */
-  forgetHorizons(): void {
-    for (const key of this.#notesDamaged) this.#writeBatch.notes.push({ key, value: undefined });
-    this.#notesDamaged = [];
-    for (const partition of this.horizons.forget()) {
-      const value = this.horizons.noteOf(partition);
-      this.#writeBatch.notes.push({ key: this.horizons.noteKey(partition), value });
+  resetHorizons(): void {
+    for (const key of this.#damagedMetadataKeys) this.#writeBatch.blindWrites.push({ key, value: undefined });
+    this.#damagedMetadataKeys = [];
+    for (const partition of this.horizons.reset()) {
+      const value = this.horizons.encode(partition);
+      this.#writeBatch.blindWrites.push({ key: this.horizons.metadataKey(partition), value });
     }
     this.#options.wake();
   }
@@ -511,14 +516,17 @@ export class Replica {
    * finds that other replicas deleted them and collected the tombstones.
    * @returns the number of rows deleted
    */
-  dropRows(entries: readonly { key: RowKey; stamp: Stamp }[], waiter: StoredWaiter | undefined): number {
+  dropRows(
+    entries: readonly { key: RowKey; timestamp: Timestamp }[],
+    waiter: StoredWaiter | undefined,
+  ): number {
     let dropped = 0;
-    for (const { key, stamp } of entries) {
+    for (const { key, timestamp } of entries) {
       if (this.#batchOf(key) !== undefined) continue;
       const held = peekStored(this.#options.storage, key);
-      if (held === undefined || held.length < ROW_HEADER_BYTES || compareRowStamp(held, stamp) !== 0)
+      if (held === undefined || held.length < ROW_HEADER_BYTES || compareRowTimestamp(held, timestamp) !== 0)
         continue;
-      this.#writeBatch.notes.push({ key, value: undefined });
+      this.#writeBatch.blindWrites.push({ key, value: undefined });
       this.horizons.dropped(rowKeySlot(key));
       dropped++;
     }
@@ -538,7 +546,7 @@ export class Replica {
   #isBehindDamaged(rowKey: RowKey, row: Row): boolean {
     const damaged = peekStored(this.#options.storage, rowKey);
     if (damaged === undefined || damaged.length < ROW_HEADER_BYTES) return false;
-    if (compareRowStamps(damaged, row) <= 0) return false;
+    if (compareRowTimestamps(damaged, row) <= 0) return false;
     return this.#marks.isKnown(rowKeySlot(rowKey)) || rowTime(damaged) - rowTime(row) <= lateMaxMs;
   }
 
@@ -555,9 +563,9 @@ export class Replica {
     if (this.#failure !== undefined || this.#isFull || this.#batchOf(rowKey) !== undefined) return false;
     const damaged = damagedStored(this.#options.storage, rowKey);
     if (damaged === undefined) return false;
-    if (damaged.length >= ROW_HEADER_BYTES && Math.abs(rowTime(damaged) - now) < underwayMaxMs) {
+    if (damaged.length >= ROW_HEADER_BYTES && Math.abs(rowTime(damaged) - now) < inFlightMaxMs) {
       // A siblings row with a greater timestamp does not necessarily subsume the damaged one.
-      if (row === undefined || isSiblingsRow(row) || compareRowStamps(damaged, row) > 0) return false;
+      if (row === undefined || isSiblingsRow(row) || compareRowTimestamps(damaged, row) > 0) return false;
     }
     if (row !== undefined && !this.isGone(rowKey, row)) {
       this.merge(rowKey, row, undefined, 'replace-damaged');
@@ -566,7 +574,7 @@ export class Replica {
     // Do not delete on the basis of a flush mark that is not durable yet.
     if (!this.#isFlushDurable) return false;
     this.rowsReplaced++;
-    this.#writeBatch.notes.push({ key: rowKey, value: undefined });
+    this.#writeBatch.blindWrites.push({ key: rowKey, value: undefined });
     this.#options.wake();
     return true;
   }
@@ -577,7 +585,7 @@ export class Replica {
 
   /** True if storage has fallen so far behind that the write batches are at their limit. */
   get #isFull(): boolean {
-    return isBatchFull(this.#writeBatch, this.#underway);
+    return isBatchFull(this.#writeBatch, this.#inFlightBatch);
   }
 
   #await(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void {
@@ -588,8 +596,13 @@ export class Replica {
    * Writes a metadata record (identity, reservations) with the next batch; an undefined value deletes it.
    * @param isSynced fsync the batch regardless of the configured durability
    */
-  note(key: ByteString, value: Uint8Array | undefined, waiter: StoredWaiter, isSynced = false): void {
-    this.#writeBatch.notes.push({ key, value });
+  writeMetadata(
+    key: ByteString,
+    value: Uint8Array | undefined,
+    waiter: StoredWaiter,
+    isSynced = false,
+  ): void {
+    this.#writeBatch.blindWrites.push({ key, value });
     if (isSynced) this.#writeBatch.isSynced = true;
     this.#writeBatch.waiters.push(waiter);
     this.#options.wake();
@@ -599,8 +612,8 @@ export class Replica {
    * Raises the flush mark of one database, or of all, and notifies `waiter` once it is durable. A lower
    * timestamp has no effect.
    */
-  flushUpTo(stamp: Stamp, waiter: StoredWaiter | undefined, database?: number): void {
-    if (this.flushes.raise(stamp, database)) {
+  flushUpTo(timestamp: Timestamp, waiter: StoredWaiter | undefined, database?: number): void {
+    if (this.flushes.raise(timestamp, database)) {
       this.#isFlushDurable = false;
       this.#flushBatch = undefined;
     }
@@ -628,10 +641,10 @@ export class Replica {
       if ((!dead && !isExpired(value, expiredBefore)) || this.#batchOf(key) !== undefined) continue;
       // A newer row may have been stored since the scan, so read it again.
       const held = peekStored(this.#options.storage, key);
-      if (held === undefined || !isRowIntact(key, held) || compareRowStamps(held, value) !== 0) continue;
+      if (held === undefined || !isRowIntact(key, held) || compareRowTimestamps(held, value) !== 0) continue;
       if (!dead) this.#writeBatch.rows.set(key, tombstoneOf(key, value));
-      else if (this.isFlushed(key, value) || this.horizons.mayForget(rowKeySlot(key), value)) {
-        this.#writeBatch.notes.push({ key, value: undefined });
+      else if (this.isFlushed(key, value) || this.horizons.mayCollect(rowKeySlot(key), value)) {
+        this.#writeBatch.blindWrites.push({ key, value: undefined });
       } else continue;
       cleaned++;
     }
@@ -642,22 +655,22 @@ export class Replica {
   /** Submits the open write batch to storage, unless one is in flight. Call at the end of each iteration. */
   commit(): void {
     const writeBatch = this.#writeBatch;
-    if (this.#underway !== undefined || isBatchEmpty(writeBatch)) return;
+    if (this.#inFlightBatch !== undefined || isBatchEmpty(writeBatch)) return;
     this.#writeBatch = emptyBatch();
-    this.#underway = writeBatch;
+    this.#inFlightBatch = writeBatch;
     if (this.#failure !== undefined) {
       // Storage that has failed once is not trusted again.
       this.#committed(writeBatch, this.#failure);
       return;
     }
-    const batch = batchOf(writeBatch);
-    this.#tellWatcher(batch);
+    const batch = toStorageWrites(writeBatch);
+    this.#notifyWatcher(batch);
     if (batch.length === 0) {
       this.#committed(writeBatch, undefined);
       return;
     }
-    const note = this.#options.noteOfCommit();
-    if (note !== undefined) batch.push(note);
+    const metadataWrite = this.#options.commitMetadata();
+    if (metadataWrite !== undefined) batch.push(metadataWrite);
     const durability = writeBatch.isSynced ? 'always' : this.#options.durability;
     this.#options.storage.write(batch, durability, (error) => {
       if (error === undefined) this.#options.committed?.();
@@ -665,7 +678,7 @@ export class Replica {
     });
   }
 
-  #tellWatcher(batch: readonly StorageWrite[]): void {
+  #notifyWatcher(batch: readonly StorageWrite[]): void {
     const { watcher } = this.#options;
     if (watcher === undefined) return;
     for (const { key, value } of batch) {
@@ -674,13 +687,13 @@ export class Replica {
   }
 
   #committed(writeBatch: WriteBatch, error: CodedError | undefined): void {
-    this.#underway = undefined;
+    this.#inFlightBatch = undefined;
     // Tell the watchers that the batch's changes did not happen.
     if (error !== undefined) {
-      this.#tellWatcher(writeBatch.notes);
+      this.#notifyWatcher(writeBatch.blindWrites);
       for (const rowKey of writeBatch.rows.keys())
         if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, true);
-      this.notes.lost(writeBatch);
+      this.metadata.lost(writeBatch);
     }
     if (error?.code === 'storage-failed' && this.#failure === undefined) {
       this.#failure = error;

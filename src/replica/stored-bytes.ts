@@ -17,7 +17,7 @@ export function peekStored(storage: Storage, rowKey: RowKey): Uint8Array | undef
 }
 
 /** Like `peekStored`, for `Storage.head`. Also returns undefined if the engine lacks that method. */
-export function peekHead(storage: Storage, rowKey: RowKey): Uint8Array | undefined {
+export function peekHeader(storage: Storage, rowKey: RowKey): Uint8Array | undefined {
   try {
     return storage.head?.(rowKey);
   } catch (error) {
@@ -41,7 +41,7 @@ export function damagedStored(storage: Storage, rowKey: RowKey): Uint8Array | un
  * Reads a checksummed metadata record. If the engine reports corruption, returns an empty array, which fails
  * the caller's checksum like any other damage instead of preventing startup.
  */
-export function storedNote(storage: Storage, key: ByteString): Uint8Array | undefined {
+export function readMetadata(storage: Storage, key: ByteString): Uint8Array | undefined {
   try {
     return storage.get(key);
   } catch (error) {

@@ -22,9 +22,9 @@ export interface StoredWaiter {
 export interface WriteBatch {
   rows: Map<ByteString, Uint8Array>;
   /** Changes made through `notes.ts`, readable by key; undefined deletes. Allocated on first use. */
-  keyed: Map<ByteString, Uint8Array | undefined> | undefined;
+  metadata: Map<ByteString, Uint8Array | undefined> | undefined;
   /** Writes that are not read back from the batch: node metadata and row deletions. */
-  notes: StorageWrite[];
+  blindWrites: StorageWrite[];
   waiters: StoredWaiter[];
   /** Bytes added to the batch, including rows that were replaced within it. */
   bytes: number;
@@ -33,18 +33,18 @@ export interface WriteBatch {
 }
 
 export function emptyBatch(): WriteBatch {
-  return { rows: new Map(), keyed: undefined, notes: [], waiters: [], bytes: 0, isSynced: false };
+  return { rows: new Map(), metadata: undefined, blindWrites: [], waiters: [], bytes: 0, isSynced: false };
 }
 
 /** Returns true if the batch has no changes and no waiters. */
 export function isBatchEmpty(writeBatch: WriteBatch): boolean {
-  const { waiters, rows, notes, keyed } = writeBatch;
-  return waiters.length === 0 && rows.size === 0 && notes.length === 0 && keyed === undefined;
+  const { waiters, rows, blindWrites, metadata } = writeBatch;
+  return waiters.length === 0 && rows.size === 0 && blindWrites.length === 0 && metadata === undefined;
 }
 
 /** Returns true if the open batch has reached its limits. Waiters of the batch in flight count too. */
-export function isBatchFull(filling: WriteBatch, underway: WriteBatch | undefined): boolean {
-  const waiters = filling.waiters.length + (underway?.waiters.length ?? 0);
+export function isBatchFull(filling: WriteBatch, inFlight: WriteBatch | undefined): boolean {
+  const waiters = filling.waiters.length + (inFlight?.waiters.length ?? 0);
   return filling.bytes > batchBytesMax || waiters > batchWaitersMax;
 }
 
@@ -52,9 +52,10 @@ export function isBatchFull(filling: WriteBatch, underway: WriteBatch | undefine
  * Flattens the batch for storage. Deletions come first, so that a row rewritten in the same iteration
  * survives its cleanup.
  */
-export function batchOf(writeBatch: WriteBatch): StorageWrite[] {
-  const batch: StorageWrite[] = writeBatch.notes;
-  if (writeBatch.keyed !== undefined) for (const [key, value] of writeBatch.keyed) batch.push({ key, value });
+export function toStorageWrites(writeBatch: WriteBatch): StorageWrite[] {
+  const batch: StorageWrite[] = writeBatch.blindWrites;
+  if (writeBatch.metadata !== undefined)
+    for (const [key, value] of writeBatch.metadata) batch.push({ key, value });
   for (const [key, value] of writeBatch.rows) batch.push({ key, value });
   return batch;
 }

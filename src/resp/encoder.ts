@@ -42,28 +42,28 @@ const loopBytesMax = 32;
 const int31 = 0x8000_0000;
 
 /** Shorter arrays are not worth a lookup in the encoding cache. */
-const keptItemsMin = 64;
+const cachedItemsMin = 64;
 /** Cached encodings, per protocol, of long replies that are sent to many clients. */
-const keptBytes: WeakMap<readonly RespValue[], Map<Protocol, Uint8Array>> = new WeakMap();
+const encodingCache: WeakMap<readonly RespValue[], Map<Protocol, Uint8Array>> = new WeakMap();
 
 /**
  * Marks an array reply so that its encoding is cached on first use, for as long as the array lives. The array
  * must not change afterwards.
  */
-export function keepEncoded(items: readonly RespValue[]): readonly RespValue[] {
-  keptBytes.set(items, new Map());
+export function cacheEncoding(items: readonly RespValue[]): readonly RespValue[] {
+  encodingCache.set(items, new Map());
   return items;
 }
 
-function writeKept(writer: ByteWriter, items: readonly RespValue[], protocol: Protocol): boolean {
-  const kept = keptBytes.get(items);
-  if (kept === undefined) return false;
-  let bytes = kept.get(protocol);
+function writeCached(writer: ByteWriter, items: readonly RespValue[], protocol: Protocol): boolean {
+  const cached = encodingCache.get(items);
+  if (cached === undefined) return false;
+  let bytes = cached.get(protocol);
   if (bytes === undefined) {
     const start = writer.length;
     writeItems(writer, STAR, items, protocol);
     bytes = writer.bytes.slice(start, writer.length);
-    kept.set(protocol, bytes);
+    cached.set(protocol, bytes);
   } else writer.raw(bytes);
   return true;
 }
@@ -103,7 +103,7 @@ function encodeObject(
     return;
   }
   if (isArray(value)) {
-    if (value.length < keptItemsMin || !writeKept(writer, value, protocol)) {
+    if (value.length < cachedItemsMin || !writeCached(writer, value, protocol)) {
       writeItems(writer, STAR, value, protocol);
     }
     return;

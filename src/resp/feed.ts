@@ -24,11 +24,11 @@ export const LINE_TOO_LONG = 2;
 export const BULK_BROKEN: Uint8Array = new Uint8Array(0);
 
 /** The first pieces of a bulk are stored individually, however small they are. */
-const piecesFree = 8;
+const uncoalescedPiecesMax = 8;
 /** Later pieces below this size are coalesced into blocks, so that tiny pieces do not accumulate. */
 const pieceBytesMin = 4096;
 const blockBytes = 16_384;
-const lineBytesKept = 1024;
+const lineBufferBytesMax = 1024;
 
 export class ByteFeed {
   /** The current chunk. Its bytes `[at, end)` are unread. */
@@ -50,7 +50,7 @@ export class ByteFeed {
   lineNext = 0;
 
   /** True if the current chunk still belongs to the caller. */
-  #isLent = false;
+  #isBorrowed = false;
   #queue: Uint8Array[] = [];
   #queueAt = 0;
   #queueBytes = 0;
@@ -67,8 +67,8 @@ export class ByteFeed {
   push(chunk: Uint8Array): void {
     if (chunk.length === 0) return;
     if (this.at === this.end && this.#queue.length === 0) {
-      this.#turnTo(chunk);
-      this.#isLent = true;
+      this.#setChunk(chunk);
+      this.#isBorrowed = true;
     } else {
       this.#queue.push(new Uint8Array(chunk));
       this.#queueBytes += chunk.length;
@@ -76,20 +76,20 @@ export class ByteFeed {
   }
 
   /** Copies the unread part of the pushed chunk, so that the caller can reuse it. */
-  keep(): void {
-    if (!this.#isLent) return;
+  detach(): void {
+    if (!this.#isBorrowed) return;
     const { at } = this;
     this.chunk = at === this.end ? BYTES_EMPTY : new Uint8Array(this.chunk.subarray(at, this.end));
     this.unitAt -= at;
     this.end -= at;
     this.at = 0;
-    this.#isLent = false;
+    this.#isBorrowed = false;
   }
 
   /** Releases the exhausted chunk and moves to the next. Returns false if there is none. */
   advance(): boolean {
     if (this.#queueAt === this.#queue.length) {
-      this.#turnTo(BYTES_EMPTY);
+      this.#setChunk(BYTES_EMPTY);
       return false;
     }
     const chunk = this.#queue[this.#queueAt++]!;
@@ -98,13 +98,13 @@ export class ByteFeed {
       this.#queue = [];
       this.#queueAt = 0;
     }
-    this.#turnTo(chunk);
+    this.#setChunk(chunk);
     return true;
   }
 
-  #turnTo(chunk: Uint8Array): void {
+  #setChunk(chunk: Uint8Array): void {
     this.unitAt -= this.end;
-    this.#isLent = false;
+    this.#isBorrowed = false;
     this.chunk = chunk;
     this.at = 0;
     this.end = chunk.length;
@@ -144,7 +144,7 @@ export class ByteFeed {
     this.#lineLength = 0;
     this.lineBytes = BYTES_EMPTY;
     this.#resetPieces();
-    this.#turnTo(BYTES_EMPTY);
+    this.#setChunk(BYTES_EMPTY);
     this.unitAt = 0;
   }
 
@@ -157,29 +157,29 @@ export class ByteFeed {
     for (;;) {
       if (this.at === this.end && !this.advance()) return LINE_PARTIAL;
       const { chunk, at, end } = this;
-      const kept = this.#lineLength;
-      if (after === 1 && kept > 0 && this.#line[kept - 1] === terminator) {
+      const buffered = this.#lineLength;
+      if (after === 1 && buffered > 0 && this.#line[buffered - 1] === terminator) {
         this.lineNext = chunk[at]!;
         this.at = at + 1;
-        this.#useKept(kept - 1);
+        this.#useBufferedLine(buffered - 1);
         return LINE_READY;
       }
-      const searchEnd = Math.min(end, at + bytesMax + 1 - kept);
+      const searchEnd = Math.min(end, at + bytesMax + 1 - buffered);
       let found = at;
       while (found < searchEnd && chunk[found] !== terminator) found++;
-      if (found - at + kept > bytesMax) return LINE_TOO_LONG;
+      if (found - at + buffered > bytesMax) return LINE_TOO_LONG;
       if (found + after >= end) {
-        this.#keep(chunk, at, end);
+        this.#detach(chunk, at, end);
         this.at = end;
         continue;
       }
-      if (kept === 0) {
+      if (buffered === 0) {
         this.lineBytes = chunk;
         this.lineStart = at;
         this.lineEnd = found;
       } else {
-        this.#keep(chunk, at, found);
-        this.#useKept(this.#lineLength);
+        this.#detach(chunk, at, found);
+        this.#useBufferedLine(this.#lineLength);
       }
       this.lineNext = after === 1 ? chunk[found + 1]! : 0;
       this.at = found + 1 + after;
@@ -187,7 +187,7 @@ export class ByteFeed {
     }
   }
 
-  #keep(chunk: Uint8Array, start: number, end: number): void {
+  #detach(chunk: Uint8Array, start: number, end: number): void {
     const length = this.#lineLength + end - start;
     if (length > this.#line.length) {
       const larger = new Uint8Array(Math.max(length, this.#line.length * 2, 64));
@@ -198,12 +198,12 @@ export class ByteFeed {
     this.#lineLength = length;
   }
 
-  #useKept(length: number): void {
+  #useBufferedLine(length: number): void {
     this.lineBytes = this.#line;
     this.lineStart = 0;
     this.lineEnd = length;
     this.#lineLength = 0;
-    if (this.#line.length > lineBytesKept) this.#line = BYTES_EMPTY;
+    if (this.#line.length > lineBufferBytesMax) this.#line = BYTES_EMPTY;
   }
 
   /**
@@ -235,7 +235,7 @@ export class ByteFeed {
   #gather(chunk: Uint8Array, start: number, end: number): void {
     const length = end - start;
     this.#gathered += length;
-    if (length >= pieceBytesMin || this.#pieces.length < piecesFree) {
+    if (length >= pieceBytesMin || this.#pieces.length < uncoalescedPiecesMax) {
       this.#closeBlock();
       this.#pieces.push(new Uint8Array(chunk.subarray(start, end)));
       return;

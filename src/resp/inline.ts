@@ -31,14 +31,14 @@ const escapes: ReadonlyMap<number, number> = new Map([
  * whitespace.
  */
 export function splitInline(bytes: Uint8Array, start: number, end: number): Uint8Array[] | undefined {
-  const words: Uint8Array[] = [];
+  const args: Uint8Array[] = [];
   const out = new Uint8Array(end - start);
   let length = 0;
   let at = start;
   for (;;) {
     while (at < end && isSpace(bytes[at]!)) at++;
-    if (at === end) return words;
-    const wordStart = length;
+    if (at === end) return args;
+    const argStart = length;
     let quote = 0;
     for (; at < end; at++) {
       const byte = bytes[at]!;
@@ -69,7 +69,7 @@ export function splitInline(bytes: Uint8Array, start: number, end: number): Uint
       }
     }
     if (quote !== 0) return undefined;
-    words.push(new Uint8Array(out.buffer, wordStart, length - wordStart));
+    args.push(new Uint8Array(out.buffer, argStart, length - argStart));
   }
 }
 

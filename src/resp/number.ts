@@ -12,7 +12,7 @@
 const ZERO = 0x30;
 const MINUS = 0x2d;
 const digitsFast = 15;
-const digitsMost = 19;
+const digitsMax = 19;
 const integerMin = -(2n ** 63n);
 const integerMax = 2n ** 63n - 1n;
 const half = 1_000_000_000n;
@@ -30,7 +30,7 @@ export function parseInteger(
   const negative = bytes[start] === MINUS;
   const first = negative ? start + 1 : start;
   const count = end - first;
-  if (count === 0 || count > digitsMost) return undefined;
+  if (count === 0 || count > digitsMax) return undefined;
   if (bytes[first] === ZERO) return count === 1 && !negative ? 0 : undefined;
   if (count <= digitsFast) {
     const value = digits(bytes, first, end);
@@ -119,8 +119,8 @@ export function parseDouble(text: string): number | undefined {
   if (text.length > floatCharsMax) return undefined;
   if (decimal.test(text)) {
     const value = Number(text);
-    const isLost = value === 0 && /^[^eE]*[1-9]/.test(text);
-    return Number.isFinite(value) && !isLost ? value : undefined;
+    const isUnderflow = value === 0 && /^[^eE]*[1-9]/.test(text);
+    return Number.isFinite(value) && !isUnderflow ? value : undefined;
   }
   const match = infinite.exec(text);
   if (match === null) return undefined;
@@ -142,8 +142,8 @@ export function formatDouble(value: number): string {
   // Use an exponent if the plain form needs more than 7 trailing zeros or more than 6 decimal places.
   const short = value.toExponential();
   const [mantissa, exponent] = short.split('e') as [string, string];
-  const figures = mantissa.replace('.', '');
-  const zeros = Number(exponent) - figures.replace('-', '').length + 1;
-  if (zeros >= 0) return zeros <= 7 ? figures + '0'.repeat(zeros) : short;
+  const significand = mantissa.replace('.', '');
+  const zeros = Number(exponent) - significand.replace('-', '').length + 1;
+  if (zeros >= 0) return zeros <= 7 ? significand + '0'.repeat(zeros) : short;
   return zeros >= -6 ? String(value) : short;
 }

@@ -64,9 +64,9 @@ const LF = 0x0a;
 const ZERO = 0x30;
 const fastDigitsMax = 9;
 /** Size of the command name cache; a power of two. */
-const namesKept = 16;
+const nameCacheSize = 16;
 const nameBytesMax = 16;
-const namesNone: readonly Uint8Array[] = new Array<Uint8Array>(namesKept).fill(BYTES_EMPTY);
+const emptyNameCache: readonly Uint8Array[] = new Array<Uint8Array>(nameCacheSize).fill(BYTES_EMPTY);
 
 /** Status codes that `#readLength` returns in place of a length. */
 const LENGTH_NEGATIVE = -1;
@@ -83,13 +83,13 @@ export class RequestParser {
   #failure: ProtocolError | undefined;
   /** The announced argument count of the current command, or 0 between commands. */
   #count = 0;
-  #present: Uint8Array[] = [];
+  #args: Uint8Array[] = [];
   /** The number of leading `#args` that were already copied out of the caller's chunk. */
-  #kept = 0;
+  #copiedCount = 0;
   /** The announced length of the argument being read, or -1 before it is known. */
   #bulkLength = -1;
   /** Recently seen command names; see `#takeName`. */
-  readonly #names: Uint8Array[] = [...namesNone];
+  readonly #names: Uint8Array[] = [...emptyNameCache];
 
   constructor(limits: RequestLimits = REQUEST_LIMITS_DEFAULT) {
     this.limits = limits;
@@ -114,11 +114,11 @@ export class RequestParser {
   }
 
   /** Copies everything that the parser still needs from the last chunk, so that the caller can reuse it. */
-  keep(): void {
-    this.#feed.keep();
-    const present = this.#present;
-    for (; this.#kept < present.length; this.#kept++) {
-      present[this.#kept] = new Uint8Array(present[this.#kept]!);
+  detach(): void {
+    this.#feed.detach();
+    const args = this.#args;
+    for (; this.#copiedCount < args.length; this.#copiedCount++) {
+      args[this.#copiedCount] = new Uint8Array(args[this.#copiedCount]!);
     }
   }
 
@@ -134,8 +134,8 @@ export class RequestParser {
       if (this.#count === 0) {
         if (feed.at === feed.end && !feed.advance()) return undefined;
         if (feed.lineFirst !== STAR) {
-          const words = this.#nextInline();
-          if (words === undefined || words.length > 0) return words;
+          const inlineArgs = this.#nextInline();
+          if (inlineArgs === undefined || inlineArgs.length > 0) return inlineArgs;
           continue;
         }
         const count = this.#readLength();
@@ -155,33 +155,33 @@ export class RequestParser {
   /** Continues reading the arguments of the current command. Returns `undefined` if more bytes are needed. */
   #nextArguments(): Uint8Array[] | undefined {
     const feed = this.#feed;
-    const present = this.#present;
+    const args = this.#args;
     const count = this.#count;
-    while (present.length < count) {
+    while (args.length < count) {
       let length = this.#bulkLength;
       const fresh = length < 0;
       if (fresh) {
         if (feed.at === feed.end && !feed.advance()) return undefined;
-        if (feed.lineFirst !== DOLLAR) this.#fail(`expected '$', got '${shown(feed.lineFirst)}'`);
+        if (feed.lineFirst !== DOLLAR) this.#fail(`expected '$', got '${formatByte(feed.lineFirst)}'`);
         length = this.#readLength();
         if (length === LENGTH_PARTIAL) return undefined;
         this.#checkLength(length);
         if (feed.unitBytes + length + 2 > this.limits.commandBytesMax) this.#fail('too big command');
       }
-      const bulk = fresh && present.length === 0 ? this.#takeName(length) : feed.takeBulk(length);
+      const bulk = fresh && args.length === 0 ? this.#takeName(length) : feed.takeBulk(length);
       if (bulk === undefined) {
         this.#bulkLength = length;
         return undefined;
       }
       if (bulk === BULK_BROKEN) this.#fail('expected CRLF after bulk');
       this.#bulkLength = -1;
-      present.push(bulk);
+      args.push(bulk);
     }
-    this.#present = [];
-    this.#kept = 0;
+    this.#args = [];
+    this.#copiedCount = 0;
     this.#count = 0;
     feed.endUnit();
-    return present;
+    return args;
   }
 
   /**
@@ -193,8 +193,8 @@ export class RequestParser {
     const feed = this.#feed;
     const { chunk, at } = feed;
     if (length > nameBytesMax || length === 0 || at + length + 2 > feed.end) return feed.takeBulk(length);
-    const place = (chunk[at]! + length) & (namesKept - 1);
-    const name = this.#names[place]!;
+    const index = (chunk[at]! + length) & (nameCacheSize - 1);
+    const name = this.#names[index]!;
     let i = name.length === length ? 0 : -1;
     while (i >= 0 && i < length) i = chunk[at + i] === name[i] ? i + 1 : -1;
     if (i === length && chunk[at + i] === CR && chunk[at + i + 1] === LF) {
@@ -204,7 +204,7 @@ export class RequestParser {
     const bulk = feed.takeBulk(length);
     if (bulk === undefined || bulk === BULK_BROKEN) return bulk;
     const copy = bulk.slice();
-    this.#names[place] = copy;
+    this.#names[index] = copy;
     return copy;
   }
 
@@ -244,16 +244,17 @@ export class RequestParser {
   #checkCount(count: number): void {
     const { argumentsMax, unauthenticated } = this.limits;
     if (count <= argumentsMax) return;
-    const early = unauthenticated === true && count <= REQUEST_LIMITS_DEFAULT.argumentsMax;
-    this.#fail(early ? 'unauthenticated multibulk length' : 'invalid multibulk length');
+    const isUnauthenticatedLimit = unauthenticated === true && count <= REQUEST_LIMITS_DEFAULT.argumentsMax;
+    this.#fail(isUnauthenticatedLimit ? 'unauthenticated multibulk length' : 'invalid multibulk length');
   }
 
   #checkLength(length: number): void {
     const { bulkBytesMax, unauthenticated } = this.limits;
     if (length >= 0 && length <= bulkBytesMax) return;
     if (length === LENGTH_TOO_LONG) this.#fail('too big bulk count string');
-    const early = unauthenticated === true && length >= 0 && length <= REQUEST_LIMITS_DEFAULT.bulkBytesMax;
-    this.#fail(early ? 'unauthenticated bulk length' : 'invalid bulk length');
+    const isUnauthenticatedLimit =
+      unauthenticated === true && length >= 0 && length <= REQUEST_LIMITS_DEFAULT.bulkBytesMax;
+    this.#fail(isUnauthenticatedLimit ? 'unauthenticated bulk length' : 'invalid bulk length');
   }
 
   #failCount(count: number): never {
@@ -270,28 +271,28 @@ export class RequestParser {
     if (status === LINE_PARTIAL) return undefined;
     if (status === LINE_TOO_LONG) this.#fail('too big inline request');
     const { lineBytes, lineStart } = feed;
-    const bare = feed.lineEnd > lineStart && lineBytes[feed.lineEnd - 1] === CR;
-    const words = splitInline(lineBytes, lineStart, bare ? feed.lineEnd - 1 : feed.lineEnd);
-    if (words === undefined) this.#fail('unbalanced quotes in request');
-    this.#checkCount(words.length);
-    for (const word of words) this.#checkLength(word.length);
+    const endsWithCr = feed.lineEnd > lineStart && lineBytes[feed.lineEnd - 1] === CR;
+    const inlineArgs = splitInline(lineBytes, lineStart, endsWithCr ? feed.lineEnd - 1 : feed.lineEnd);
+    if (inlineArgs === undefined) this.#fail('unbalanced quotes in request');
+    this.#checkCount(inlineArgs.length);
+    for (const arg of inlineArgs) this.#checkLength(arg.length);
     feed.endUnit();
-    return words;
+    return inlineArgs;
   }
 
   /** Discards buffered data and fails the parser permanently. */
   #fail(problem: string): never {
     this.#failure = new ProtocolError(problem);
     this.#feed.clear();
-    this.#present = [];
-    this.#kept = 0;
+    this.#args = [];
+    this.#copiedCount = 0;
     this.#count = 0;
     throw this.#failure;
   }
 }
 
 /** Formats a byte for an error message: as is if it is printable, otherwise in hexadecimal. */
-function shown(byte: number): string {
+function formatByte(byte: number): string {
   if (byte >= 0x20 && byte < 0x7f) return String.fromCharCode(byte);
   return `\\x${byte.toString(16).padStart(2, '0')}`;
 }

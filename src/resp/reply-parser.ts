@@ -105,7 +105,7 @@ export class ReplyParser {
       const item = this.#bulkType === '' ? this.#readItem() : this.#readBulk();
       if (item === partial) return undefined;
       if (item === opened) continue;
-      const reply = this.#place(item);
+      const reply = this.#addValue(item);
       if (reply === undefined) continue;
       this.#feed.endUnit();
       this.#values = 0;
@@ -117,7 +117,7 @@ export class ReplyParser {
    * Adds a value to the top aggregate and closes the aggregates that are full. Returns the reply once it is
    * complete.
    */
-  #place(item: RespValue): RespValue | undefined {
+  #addValue(item: RespValue): RespValue | undefined {
     let value = item;
     for (;;) {
       const aggregate = this.#openAggregates.at(-1);
@@ -127,7 +127,7 @@ export class ReplyParser {
       if (aggregate.missing > 0) return undefined;
       this.#openAggregates.pop();
       if (aggregate.type === '|') return undefined;
-      value = closed(aggregate);
+      value = aggregateValue(aggregate);
     }
   }
 
@@ -189,7 +189,7 @@ export class ReplyParser {
     const missing = type === '%' || type === '|' ? count * 2 : count;
     if (missing < 0 || missing > this.limits.valuesMax) this.#fail('invalid multibulk length');
     const aggregate: Aggregate = { type, missing, items: [] };
-    if (missing === 0) return type === '|' ? opened : closed(aggregate);
+    if (missing === 0) return type === '|' ? opened : aggregateValue(aggregate);
     if (this.#openAggregates.length >= this.limits.depthMax) this.#fail('too deep');
     this.#openAggregates.push(aggregate);
     return opened;
@@ -228,7 +228,7 @@ export class ReplyParser {
 }
 
 /** Converts a complete aggregate to its value. */
-function closed(aggregate: Aggregate): RespValue {
+function aggregateValue(aggregate: Aggregate): RespValue {
   const { type, items } = aggregate;
   if (type === '*') return items;
   if (type === '~') return new SetReply(items);

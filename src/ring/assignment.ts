@@ -28,7 +28,7 @@ const UNREACHED = 0x7fffffff;
 
 /** `evenOut` stops after this many passes, or when no exchange narrows a gap by `GAP_MIN`. */
 const EVENING_PASSES = 64;
-const GAP_LEAST = 1e-6;
+const GAP_MIN = 1e-6;
 
 /** Dijkstra's state per member: the cost to reach it, its predecessor, and the partition of that link. */
 interface Search {
@@ -93,7 +93,7 @@ export class Assignment {
     return this.#held[partition * this.#options.memberCount + member] === 1;
   }
 
-  holes(partition: number): number {
+  vacancies(partition: number): number {
     return this.#options.placeCount - this.#sizes[partition]!;
   }
 
@@ -118,7 +118,7 @@ export class Assignment {
   }
 
   /** Records the current assignment as the baseline: keeping a place is free, and anything else is a move. */
-  markBefore(): void {
+  markBaseline(): void {
     this.#heldBefore.set(this.#held);
   }
 
@@ -157,7 +157,7 @@ export class Assignment {
     for (let other = 0; other < zoneLow.length; other++) {
       owed += Math.max(0, zoneLow[other]! - this.#zoneCounts[base + other]!);
     }
-    return this.holes(partition) > owed;
+    return this.vacancies(partition) > owed;
   }
 
   /** Returns true if `from`, a member of the partition, may transfer its place to `to`. */
@@ -194,11 +194,11 @@ export class Assignment {
   fill(): void {
     let left = 0;
     for (let partition = 0; partition < this.#options.partitionCount; partition++) {
-      if (this.holes(partition) > 0) left++;
+      if (this.vacancies(partition) > 0) left++;
     }
     for (let partition = 0; partition < this.#options.partitionCount; partition++) {
-      if (this.holes(partition) === 0) continue;
-      while (this.holes(partition) > 0) {
+      if (this.vacancies(partition) === 0) continue;
+      while (this.vacancies(partition) > 0) {
         const member = this.#neediest(partition, left);
         if (member === NOBODY) break;
         this.add(partition, member);
@@ -224,7 +224,7 @@ export class Assignment {
    * Returns the highest-priority candidate that satisfies `fit` and may take the place of `from`, or
    * `NOBODY`.
    */
-  heir(partition: number, from: number, fit: (member: number) => boolean): number {
+  bestRecipient(partition: number, from: number, fit: (member: number) => boolean): number {
     let best = NOBODY;
     for (const member of this.#options.candidates(partition)) {
       if (!fit(member) || !this.maySwap(partition, from, member)) continue;
@@ -238,11 +238,11 @@ export class Assignment {
    * below their share rounded down, or with no place at all. A deficit of one is tolerated, since fixing it
    * costs an extra move. In an initial table (`isInitial`) moves are free, so no deficit is tolerated.
    */
-  lacking(strict: boolean): Set<number> {
+  lacking(isInitial: boolean): Set<number> {
     const found = new Set<number>();
     this.counts.forEach((count, member) => {
       const lack = this.#low[member]! - count;
-      if (lack >= 2 || (lack === 1 && (strict || count === 0))) found.add(member);
+      if (lack >= 2 || (lack === 1 && (isInitial || count === 0))) found.add(member);
     });
     return found;
   }
@@ -251,7 +251,7 @@ export class Assignment {
   unneeded(): number {
     let sum = 0;
     for (let partition = 0; partition < this.#options.partitionCount; partition++)
-      sum += this.holes(partition);
+      sum += this.vacancies(partition);
     this.counts.forEach((count, member) => {
       sum -= Math.max(0, this.#low[member]! - count);
     });
@@ -281,9 +281,9 @@ export class Assignment {
       for (const partition of order) {
         for (const member of this.placesOf(partition).slice()) {
           if (member === NOBODY || !gives(member) || this.#options.favoured(partition, member)) continue;
-          const heir = this.heir(partition, member, takes);
-          if (heir === NOBODY) continue;
-          this.swap(partition, member, heir);
+          const recipient = this.bestRecipient(partition, member, takes);
+          if (recipient === NOBODY) continue;
+          this.swap(partition, member, recipient);
           moved = true;
           break;
         }
@@ -316,7 +316,7 @@ export class Assignment {
   /** Exchanges the pair of members that best halves the gap between a light and a heavy partition. */
   #exchange(light: number, heavy: number, gap: number): boolean {
     const { shares } = this.#options;
-    let [bestA, bestB, bestLeft] = [NOBODY, NOBODY, gap - GAP_LEAST];
+    let [bestA, bestB, bestLeft] = [NOBODY, NOBODY, gap - GAP_MIN];
     for (const a of this.placesOf(light)) {
       for (const b of this.placesOf(heavy)) {
         const left = Math.abs(gap - 2 * (shares[b]! - shares[a]!));
@@ -336,10 +336,10 @@ export class Assignment {
    */
   reroute(lacking: ReadonlySet<number>): void {
     const { partitionCount, memberCount } = this.#options;
-    const everybody = new Set(this.counts.keys());
+    const allMembers = new Set(this.counts.keys());
     for (let partition = 0; partition < partitionCount; partition++) {
-      while (this.holes(partition) > 0) {
-        if (!this.#chain(partition, () => false, everybody)) this.#fillAnyhow(partition);
+      while (this.vacancies(partition) > 0) {
+        if (!this.#chain(partition, () => false, allMembers)) this.#forceFill(partition);
       }
     }
     let attempts = memberCount;
@@ -347,12 +347,12 @@ export class Assignment {
       attempts += 2 * Math.max(0, this.counts[member]! - this.#high[member]!);
       attempts += 2 * Math.max(0, this.#low[member]! - this.counts[member]!);
     }
-    while (attempts-- > 0 && this.#chain(NOBODY, (member) => this.over(member), everybody));
+    while (attempts-- > 0 && this.#chain(NOBODY, (member) => this.over(member), allMembers));
     while (attempts-- > 0 && this.#chain(NOBODY, (member) => this.spares(member), lacking));
   }
 
   /** Fills a vacancy with the least loaded eligible member, even if that has no room. */
-  #fillAnyhow(partition: number): void {
+  #forceFill(partition: number): void {
     let best = NOBODY;
     for (const member of this.#options.candidates(partition)) {
       if (!this.mayAdd(partition, member)) continue;
@@ -367,7 +367,7 @@ export class Assignment {
    * source is a vacancy or an overloaded member, the chain may also end at a member with room, at the cost of
    * one more move. Returns false if there is no chain.
    */
-  #chain(hole: number, gives: (member: number) => boolean, takers: ReadonlySet<number>): boolean {
+  #chain(vacancy: number, gives: (member: number) => boolean, takers: ReadonlySet<number>): boolean {
     const { memberCount } = this.#options;
     const search: Search = {
       cost: new Int32Array(memberCount).fill(UNREACHED),
@@ -375,18 +375,18 @@ export class Assignment {
       at: new Uint16Array(memberCount).fill(NOBODY),
       done: new Uint8Array(memberCount),
     };
-    let must = hole !== NOBODY;
-    if (hole === NOBODY) {
+    let must = vacancy !== NOBODY;
+    if (vacancy === NOBODY) {
       for (let member = 0; member < memberCount; member++) {
         if (!gives(member)) continue;
         search.cost[member] = 0;
         must ||= this.over(member);
       }
     } else {
-      for (const member of this.#options.candidates(hole)) {
-        if (!this.mayAdd(hole, member)) continue;
-        search.cost[member] = COST_LINK + (this.#isNew(hole, member) ? COST_MOVE : 0);
-        search.at[member] = hole;
+      for (const member of this.#options.candidates(vacancy)) {
+        if (!this.mayAdd(vacancy, member)) continue;
+        search.cost[member] = COST_LINK + (this.#isNew(vacancy, member) ? COST_MOVE : 0);
+        search.at[member] = vacancy;
       }
     }
     let end = NOBODY;

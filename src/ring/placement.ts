@@ -33,7 +33,7 @@ export interface PlacementOptions {
 }
 
 /** The inputs that are the same for every partition. */
-interface Frame {
+interface Layout {
   readonly members: readonly RingMember[];
   readonly ids: readonly string[];
   readonly partitionCount: number;
@@ -55,52 +55,52 @@ export function place(
   members: readonly RingMember[],
   options: PlacementOptions = {},
 ): Table {
-  const frame = frameOf(previous, members, options);
-  const shares = replicaShares(frame);
-  const replicas = replicaAssignment(frame, shares, (partition, member) => primaries.has(partition, member));
-  const primaries = primaryAssignment(frame, primaryShares(frame, shares), replicas);
-  if (previous) keep(frame, previous, replicas, primaries, shares);
-  replicas.markBefore();
-  primaries.markBefore();
-  const order = visitingOrder(frame, replicas);
+  const layout = layoutOf(previous, members, options);
+  const shares = replicaShares(layout);
+  const replicas = replicaAssignment(layout, shares, (partition, member) => primaries.has(partition, member));
+  const primaries = primaryAssignment(layout, primaryShares(layout, shares), replicas);
+  if (previous) keep(layout, previous, replicas, primaries, shares);
+  replicas.markBaseline();
+  primaries.markBaseline();
+  const order = visitingOrder(layout, replicas);
   // At bootstrap there is no data and moves are free, so shares are met exactly.
-  const strict = previous === undefined;
-  settleReplicas(frame, order, replicas, primaries, strict);
+  const isInitial = previous === undefined;
+  settleReplicas(layout, order, replicas, primaries, isInitial);
   // With several zones, measurements showed that these exchanges help one decommission and harm another.
-  if (strict && frame.zoneLow.length === 1) replicas.evenOut();
-  for (let partition = 0; partition < frame.partitionCount; partition++) {
+  if (isInitial && layout.zoneLow.length === 1) replicas.evenOut();
+  for (let partition = 0; partition < layout.partitionCount; partition++) {
     const primary = primaries.placesOf(partition)[0]!;
     if (primary !== NOBODY && !replicas.has(partition, primary)) primaries.remove(partition, primary);
   }
   primaries.fill();
-  const lacking = primaries.lacking(strict);
+  const lacking = primaries.lacking(isInitial);
   primaries.shift(order, lacking);
   primaries.reroute(lacking);
   return new Table({
     epoch: previous ? previous.epoch + 1 : 1,
-    partitionCount: frame.partitionCount,
-    replicaCount: frame.replicaCount,
-    members: frame.members,
-    lists: listsOf(frame, replicas, primaries),
+    partitionCount: layout.partitionCount,
+    replicaCount: layout.replicaCount,
+    members: layout.members,
+    lists: listsOf(layout, replicas, primaries),
   });
 }
 
 /** Balances the replicas, moving primaries with them where one move serves both. */
 function settleReplicas(
-  frame: Frame,
+  layout: Layout,
   order: Uint16Array,
   replicas: Assignment,
   primaries: Assignment,
-  strict: boolean,
+  isInitial: boolean,
 ): void {
-  fillWithPrimary(frame, replicas, primaries);
+  fillWithPrimary(layout, replicas, primaries);
   replicas.fill();
   for (const primaryGives of [primaries.over, primaries.spares]) {
     for (const replicaGives of [replicas.over, replicas.spares]) {
       handOverPrimaries(order, replicas, primaries, primaryGives, replicaGives);
     }
   }
-  const lacking = replicas.lacking(strict);
+  const lacking = replicas.lacking(isInitial);
   replicas.shift(order, lacking);
   replicas.reroute(lacking);
 }
@@ -110,16 +110,16 @@ export function fairSharesOf(table: Table): {
   readonly replicas: readonly number[];
   readonly primaries: readonly number[];
 } {
-  const frame = frameOf(table, table.members, {});
-  const replicas = replicaShares(frame);
-  return { replicas, primaries: primaryShares(frame, replicas) };
+  const layout = layoutOf(table, table.members, {});
+  const replicas = replicaShares(layout);
+  return { replicas, primaries: primaryShares(layout, replicas) };
 }
 
-function frameOf(
+function layoutOf(
   previous: Table | undefined,
   unsorted: readonly RingMember[],
   options: PlacementOptions,
-): Frame {
+): Layout {
   const partitionCount = options.partitionCount ?? previous?.partitionCount ?? PARTITION_COUNT_DEFAULT;
   const replicaCount = options.replicaCount ?? previous?.replicaCount ?? REPLICA_COUNT_DEFAULT;
   checkShape(partitionCount, replicaCount);
@@ -140,21 +140,21 @@ function frameOf(
   return { members, ids, partitionCount, replicaCount, placeCount, zoneOf, zoneLow: low, zoneHigh: high };
 }
 
-function replicaShares(frame: Frame): number[] {
-  const { members, partitionCount } = frame;
+function replicaShares(layout: Layout): number[] {
+  const { members, partitionCount } = layout;
   return fairShares({
     weights: members.map((member) => member.weight),
     caps: members.map(() => partitionCount),
-    zoneOf: frame.zoneOf,
-    zoneLow: frame.zoneLow.map((low) => low * partitionCount),
-    zoneHigh: frame.zoneHigh.map((high) => high * partitionCount),
-    total: frame.placeCount * partitionCount,
+    zoneOf: layout.zoneOf,
+    zoneLow: layout.zoneLow.map((low) => low * partitionCount),
+    zoneHigh: layout.zoneHigh.map((high) => high * partitionCount),
+    total: layout.placeCount * partitionCount,
   });
 }
 
 /** A primary is one of the replicas, so a member's share of replicas caps its share of primaries. */
-function primaryShares(frame: Frame, caps: readonly number[]): number[] {
-  const { members, partitionCount } = frame;
+function primaryShares(layout: Layout, caps: readonly number[]): number[] {
+  const { members, partitionCount } = layout;
   return fairShares({
     weights: members.map((member) => member.weight),
     caps,
@@ -166,57 +166,57 @@ function primaryShares(frame: Frame, caps: readonly number[]): number[] {
 }
 
 function replicaAssignment(
-  frame: Frame,
+  layout: Layout,
   shares: readonly number[],
   favoured: (partition: number, member: number) => boolean,
 ): Assignment {
-  const everybody = Uint16Array.from(frame.members.keys());
+  const allMembers = Uint16Array.from(layout.members.keys());
   return new Assignment({
-    memberCount: frame.members.length,
-    partitionCount: frame.partitionCount,
-    placeCount: frame.placeCount,
+    memberCount: layout.members.length,
+    partitionCount: layout.partitionCount,
+    placeCount: layout.placeCount,
     shares,
-    zoneOf: frame.zoneOf,
-    zoneLow: frame.zoneLow,
-    zoneHigh: frame.zoneHigh,
-    candidates: () => everybody,
+    zoneOf: layout.zoneOf,
+    zoneLow: layout.zoneLow,
+    zoneHigh: layout.zoneHigh,
+    candidates: () => allMembers,
     favoured,
-    tie: (partition, member) => murmur3(frame.ids[member]!, partition),
+    tie: (partition, member) => murmur3(layout.ids[member]!, partition),
   });
 }
 
-function primaryAssignment(frame: Frame, shares: readonly number[], replicas: Assignment): Assignment {
+function primaryAssignment(layout: Layout, shares: readonly number[], replicas: Assignment): Assignment {
   return new Assignment({
-    memberCount: frame.members.length,
-    partitionCount: frame.partitionCount,
+    memberCount: layout.members.length,
+    partitionCount: layout.partitionCount,
     placeCount: 1,
     shares,
-    zoneOf: frame.members.map(() => 0),
+    zoneOf: layout.members.map(() => 0),
     zoneLow: [1],
     zoneHigh: [1],
     candidates: (partition) => replicas.placesOf(partition),
     favoured: () => false,
-    tie: (partition, member) => murmur3(frame.ids[member]!, partition + frame.partitionCount),
+    tie: (partition, member) => murmur3(layout.ids[member]!, partition + layout.partitionCount),
   });
 }
 
 /** Keeps the previous table's replicas that are still members and within the zone bounds. */
 function keep(
-  frame: Frame,
+  layout: Layout,
   previous: Table,
   replicas: Assignment,
   primaries: Assignment,
   shares: readonly number[],
 ): void {
-  const indexOfId = new Map(frame.members.map((member, index) => [member.id, index]));
+  const indexOfId = new Map(layout.members.map((member, index) => [member.id, index]));
   const now = previous.members.map((member) => indexOfId.get(member.id) ?? NOBODY);
-  const heldBefore = new Array<number>(frame.members.length).fill(0);
+  const heldBefore = new Array<number>(layout.members.length).fill(0);
   previous.replicaCounts().forEach((count, old) => {
     if (now[old] !== NOBODY) heldBefore[now[old]!] = count;
   });
   // If not all can stay (a zone has too many, or N is smaller), the most overloaded go first.
   const surplus = (member: number): number => heldBefore[member]! / Math.max(shares[member]!, 1e-9);
-  for (let partition = 0; partition < frame.partitionCount; partition++) {
+  for (let partition = 0; partition < layout.partitionCount; partition++) {
     const stay = Array.from(previous.replicaIndices(partition), (old) => now[old]!).filter(
       (m) => m !== NOBODY,
     );
@@ -225,11 +225,11 @@ function keep(
       (a, b) =>
         Number(b === primary) - Number(a === primary) ||
         surplus(a) - surplus(b) ||
-        murmur3(frame.ids[b]!, partition) - murmur3(frame.ids[a]!, partition),
+        murmur3(layout.ids[b]!, partition) - murmur3(layout.ids[a]!, partition),
     );
     const kept = new Set<number>();
     for (const member of ranked) {
-      if (replicas.holes(partition) === 0 || !replicas.mayAdd(partition, member)) continue;
+      if (replicas.vacancies(partition) === 0 || !replicas.mayAdd(partition, member)) continue;
       replicas.add(partition, member);
       kept.add(member);
     }
@@ -247,24 +247,24 @@ function keep(
  * Returns the partitions in a pseudo-random order seeded by the members in need, so that nodes that join one
  * after another do not end up in the same partitions.
  */
-function visitingOrder(frame: Frame, replicas: Assignment): Uint16Array {
+function visitingOrder(layout: Layout, replicas: Assignment): Uint16Array {
   let seed = 0;
-  frame.ids.forEach((id, member) => {
+  layout.ids.forEach((id, member) => {
     if (replicas.needs(member)) seed = murmur3(id, seed);
   });
-  const keys = Array.from({ length: frame.partitionCount }, (_, partition) =>
+  const keys = Array.from({ length: layout.partitionCount }, (_, partition) =>
     murmur3(String(partition), seed),
   );
   return Uint16Array.from([...keys.keys()].sort((a, b) => keys[a]! - keys[b]! || a - b));
 }
 
 /** Where a partition lacks both a primary and a replica, assigns both to one node, which saves a move. */
-function fillWithPrimary(frame: Frame, replicas: Assignment, primaries: Assignment): void {
+function fillWithPrimary(layout: Layout, replicas: Assignment, primaries: Assignment): void {
   let unneeded = primaries.unneeded();
-  for (let partition = 0; partition < frame.partitionCount; partition++) {
-    if (primaries.holes(partition) === 0 || replicas.holes(partition) === 0) continue;
+  for (let partition = 0; partition < layout.partitionCount; partition++) {
+    if (primaries.vacancies(partition) === 0 || replicas.vacancies(partition) === 0) continue;
     let best = NOBODY;
-    for (let member = 0; member < frame.members.length; member++) {
+    for (let member = 0; member < layout.members.length; member++) {
       if (!(unneeded > 0 ? primaries.hasRoom(member) : primaries.needs(member))) continue;
       if (!replicas.hasRoom(member)) continue;
       if (!replicas.mayAdd(partition, member)) continue;
@@ -297,25 +297,25 @@ function handOverPrimaries(
     );
     givers.sort((a, b) => (replicas.behind(partition, a, b) ? 1 : -1));
     for (const giver of givers) {
-      const heir = replicas.heir(partition, giver, inNeed);
-      if (heir === NOBODY) continue;
-      replicas.swap(partition, giver, heir);
-      primaries.swap(partition, primary, heir);
+      const recipient = replicas.bestRecipient(partition, giver, inNeed);
+      if (recipient === NOBODY) continue;
+      replicas.swap(partition, giver, recipient);
+      primaries.swap(partition, primary, recipient);
       break;
     }
   }
 }
 
 /** Builds the preference lists, swapping each primary into the first position. */
-function listsOf(frame: Frame, replicas: Assignment, primaries: Assignment): Uint16Array {
-  const lists = new Uint16Array(frame.partitionCount * frame.placeCount);
-  for (let partition = 0; partition < frame.partitionCount; partition++) {
+function listsOf(layout: Layout, replicas: Assignment, primaries: Assignment): Uint16Array {
+  const lists = new Uint16Array(layout.partitionCount * layout.placeCount);
+  for (let partition = 0; partition < layout.partitionCount; partition++) {
     const list = replicas.placesOf(partition).slice();
     const primary = primaries.placesOf(partition)[0]!;
     const place = list.indexOf(primary);
     list[place] = list[0]!;
     list[0] = primary;
-    lists.set(list, partition * frame.placeCount);
+    lists.set(list, partition * layout.placeCount);
   }
   return lists;
 }

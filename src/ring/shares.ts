@@ -26,7 +26,7 @@ export interface ShareBounds {
 const HALVINGS = 110;
 
 /** A share this close to an integer is rounded to it, to remove floating-point error. */
-const WHOLE_WITHIN = 1e-6;
+const INTEGER_TOLERANCE = 1e-6;
 
 /**
  * Returns the minimum and maximum replicas of one partition in each zone, as even as the zone sizes allow.
@@ -72,7 +72,8 @@ export function fairShares(bounds: ShareBounds): number[] {
   zones.forEach((inZone, zone) => {
     const share = bounded(zone, common);
     const level = levelFor(share, levelMax, (candidate) => amount(zone, candidate));
-    for (const member of inZone) members[member] = whole(Math.min(caps[member]!, weights[member]! * level));
+    for (const member of inZone)
+      members[member] = snapToInteger(Math.min(caps[member]!, weights[member]! * level));
   });
   return members;
 }
@@ -89,7 +90,7 @@ function levelFor(amount: number, levelMax: number, amountAt: (level: number) =>
   return high;
 }
 
-function whole(value: number): number {
+function snapToInteger(value: number): number {
   const nearest = Math.round(value);
-  return Math.abs(value - nearest) < WHOLE_WITHIN ? nearest : value;
+  return Math.abs(value - nearest) < INTEGER_TOLERANCE ? nearest : value;
 }

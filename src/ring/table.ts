@@ -69,7 +69,7 @@ export class Table {
   readonly #lists: Uint16Array;
   readonly #preferenceLists: readonly (readonly string[])[];
   readonly #indexOfId: ReadonlyMap<string, number>;
-  readonly #standIns: (readonly string[] | undefined)[];
+  readonly #fallbacks: (readonly string[] | undefined)[];
   /** Computed on first use and cached, because monitoring asks several times a second. */
   #shares: readonly Shares[] | undefined;
   #hash: number | undefined;
@@ -86,7 +86,7 @@ export class Table {
     this.#shift = Math.log2(this.slotsPerPartition);
     this.#lists = content.lists.slice();
     this.#indexOfId = new Map(this.members.map((member, index) => [member.id, index]));
-    this.#standIns = new Array(this.partitionCount).fill(undefined);
+    this.#fallbacks = new Array(this.partitionCount).fill(undefined);
     this.owners = new Uint16Array(this.partitionCount);
     const preferenceLists: (readonly string[])[] = [];
     for (let partition = 0; partition < this.partitionCount; partition++) {
@@ -127,9 +127,9 @@ export class Table {
    * clockwise ring walk (Dynamo, section 4.6). Members that are the primary of no partition come last. Cached
    * per partition.
    */
-  standIns(slot: number): readonly string[] {
+  fallbacks(slot: number): readonly string[] {
     const partition = slot >>> this.#shift;
-    const known = this.#standIns[partition];
+    const known = this.#fallbacks[partition];
     if (known) return known;
     const seen = new Set<number>(this.replicaIndices(partition));
     const listed = seen.size;
@@ -138,7 +138,7 @@ export class Table {
     }
     for (let index = 0; index < this.members.length; index++) seen.add(index);
     const walk = Object.freeze([...seen].slice(listed).map((index) => this.members[index]!.id));
-    this.#standIns[partition] = walk;
+    this.#fallbacks[partition] = walk;
     return walk;
   }
 

@@ -6,7 +6,7 @@
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { Collection } from './collection.ts';
 
-export function bytesOfCollection(collection: Collection): Uint8Array {
+export function serializeCollection(collection: Collection): Uint8Array {
   const writer = new ByteWriter(collection.bytes + 64);
   writer.u8(collection.kind);
   writer.u48(collection.expireAt);
@@ -20,7 +20,7 @@ export function bytesOfCollection(collection: Collection): Uint8Array {
 }
 
 /** Deserializes into an empty collection. @throws CodedError as `Collection.set` */
-export function fillFrom(collection: Collection, bytes: Uint8Array): void {
+export function deserializeInto(collection: Collection, bytes: Uint8Array): void {
   const reader = new ByteReader(bytes);
   collection.kindNew = reader.u8();
   const expireAt = reader.u48();

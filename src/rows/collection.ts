@@ -13,7 +13,7 @@
 import { unreachable } from '../base/assert.ts';
 import { type ByteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import type { Ordered } from '../base/ordered.ts';
+import type { SortedList } from '../base/ordered.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import {
   changeIn,
@@ -39,16 +39,16 @@ import {
   bytesOfEntry,
   deletedIn,
   deletedValue,
+  deletionFingerprintOf,
   digestValue,
   headBytesOf,
   isSameDigest,
-  limitsOf,
   PART_LIMITS,
   type PartLimits,
   Parts,
   seriesIn,
 } from './parts.ts';
-import { KIND_STRING, type Row, type Stamp } from './row.ts';
+import { KIND_STRING, type Row, type Timestamp } from './row.ts';
 import { liveSet, type RowVersions, rowOfVersions, type Version } from './siblings.ts';
 
 export type { NamedValue } from './part.ts';
@@ -73,7 +73,7 @@ const noMark = (): never => unreachable('a read-only collection has no writer ma
 const noSeries: readonly ByteString[] = [];
 
 /** An entry of the undo log. */
-interface Step {
+interface UndoEntry {
   /** Omitted for a change to the whole collection. */
   readonly name?: ByteString;
   /** The previous entry. */
@@ -92,11 +92,11 @@ export class Collection {
   /** Returns the writer's next mark. Set only on writable collections. */
   mark: () => WriterMark = noMark;
   /** Whether the collection may be split into part rows. False if storage evicts rows. */
-  mayPart = false;
+  maySplit = false;
   /** Whether `reaffirm` writes. Needed only where a concurrent removal is possible. */
   mayReaffirm = false;
   /** Series that the last change removed from the head row. Their parts can be deleted. */
-  seriesLeft: readonly ByteString[] = noSeries;
+  abandonedSeries: readonly ByteString[] = noSeries;
   /** The last head row written also contains other writers' values that this view lacks. */
   isBehind = false;
   #kind = 0;
@@ -109,17 +109,17 @@ export class Collection {
   #bytes = 0;
   /** Bytes changed since the last `rowsOfChange`. */
   #bytesChanged = 0;
-  #steps: Step[] = [];
+  #undoLog: UndoEntry[] = [];
   #state: Uint8Array | undefined = undefined;
   /** Every value in the version set that was read is a visible entry; none is dead or metadata. */
-  #isAllShown: boolean;
+  #isAllVisible: boolean;
   /** The head row's deletion and expiry bounds at the time the parts were loaded. */
   readonly #limits: string;
 
   readonly #partLimits: PartLimits;
 
   /** @param set the versions of the head row. Parts are loaded later (`loadPart`) */
-  constructor(set: RowVersions, wall: number, flushedUpTo: Stamp, limits: PartLimits = PART_LIMITS) {
+  constructor(set: RowVersions, wall: number, flushedUpTo: Timestamp, limits: PartLimits = PART_LIMITS) {
     this.#partLimits = limits;
     const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, wall, flushedUpTo);
     this.#kind = kind;
@@ -128,9 +128,9 @@ export class Collection {
     this.#offsetMs = offsetMs;
     const series = seriesIn(siblings, kind);
     this.#layout = this.isCollection ? new Layout(limits, kind, siblings, series) : new Layout(limits, 0);
-    this.#limits = series.size === 0 ? '' : limitsOf(set);
-    const shown = this.#layout.head.entries.length;
-    this.#isAllShown = series.size === 0 && set.register === undefined && set.siblings.length === shown;
+    this.#limits = series.size === 0 ? '' : deletionFingerprintOf(set);
+    const visible = this.#layout.head.entries.length;
+    this.#isAllVisible = series.size === 0 && set.register === undefined && set.siblings.length === visible;
     this.#countHead();
   }
 
@@ -163,7 +163,7 @@ export class Collection {
   }
 
   set expireAt(at: number) {
-    if (at !== this.#expireAt) this.#become(this.#kind, at);
+    if (at !== this.#expireAt) this.#setKindAndExpiry(this.#kind, at);
   }
 
   /** @throws CodedError if the row that holds the value cannot be read */
@@ -189,23 +189,23 @@ export class Collection {
   }
 
   /** Returns the name at a rank; a negative rank counts from the end. */
-  nameAt(place: number): ByteString | undefined {
-    return this.#layout.entries.byName.at(place)?.name;
+  nameAt(rank: number): ByteString | undefined {
+    return this.#layout.entries.byName.at(rank)?.name;
   }
 
   /** Returns the rank that the name has, or would have if inserted. */
-  placeOf(name: ByteString): number {
+  rankOf(name: ByteString): number {
     const { entries } = this.#layout;
-    return entries.byName.placeOf(entries.spotOf(name));
+    return entries.byName.rankOf(entries.spotOf(name));
   }
 
   /** The members of a sorted set, ordered by score. */
-  get byScore(): Ordered<Entry> {
+  get byScore(): SortedList<Entry> {
     return this.#layout.entries.byScore;
   }
 
   /** All entries, ordered by the hash of their names. */
-  get byHash(): Ordered<Entry> {
+  get byHash(): SortedList<Entry> {
     return this.#layout.entries.byHash;
   }
 
@@ -220,14 +220,14 @@ export class Collection {
       throw new CodedError('pair-too-large', 'fail', message);
     }
     if (this.#kind === 0) {
-      this.#become(this.kindNew, this.expireAtNew);
+      this.#setKindAndExpiry(this.kindNew, this.expireAtNew);
       // The key may have been a sorted set before.
-      this.#layout.entries.forgetOrders();
+      this.#layout.entries.dropSecondaryIndexes();
     }
     const before = this.#layout.entries.get(name);
     const after: Entry = { name, value: { value, expireAt, origin }, part: undefined };
     const bytes = bytesOfEntry(after);
-    const isOneRow = this.#layout.parts === undefined && !this.mayPart;
+    const isOneRow = this.#layout.parts === undefined && !this.maySplit;
     const total = isOneRow ? this.#bytes + bytes - this.#layout.bytesInHead(before) : bytes;
     if (total > COLLECTION_BYTES_MAX && (!isOneRow || total > this.#bytes)) {
       const what = isOneRow ? 'the collection' : 'the value';
@@ -259,7 +259,7 @@ export class Collection {
     if (before === undefined) return false;
     this.#swap(before, undefined);
     this.#bytesChanged += name.length;
-    if (this.size === 0) this.#become(0, 0);
+    if (this.size === 0) this.#setKindAndExpiry(0, 0);
     return true;
   }
 
@@ -269,19 +269,19 @@ export class Collection {
       this.#layout = layout;
       this.#bytes = bytes;
     };
-    this.#note({ isClear: true, undo });
+    this.#logUndo({ isClear: true, undo });
     this.#layout = new Layout(this.#partLimits, 0);
     this.#bytes = 0;
-    this.#become(0, 0);
+    this.#setKindAndExpiry(0, 0);
   }
 
-  #become(kind: number, expireAt: number): void {
+  #setKindAndExpiry(kind: number, expireAt: number): void {
     const [kindBefore, expireAtBefore] = [this.#kind, this.#expireAt];
     const undo = (): void => {
       this.#kind = kindBefore;
       this.#expireAt = expireAtBefore;
     };
-    this.#note({ undo });
+    this.#logUndo({ undo });
     this.#kind = kind;
     this.#expireAt = expireAt;
   }
@@ -294,19 +294,19 @@ export class Collection {
       entries.swap(after, before);
       this.#bytes = bytes;
     };
-    this.#note({ name, before, isReaffirmed, undo });
+    this.#logUndo({ name, before, isReaffirmed, undo });
     entries.swap(before, after);
     this.#bytes += this.#layout.bytesInHead(after) - this.#layout.bytesInHead(before);
   }
 
   /** The number of changes so far: a savepoint for `rollBack`. */
   get changes(): number {
-    return this.#steps.length;
+    return this.#undoLog.length;
   }
 
   /** Returns true if any change other than `reaffirm` was made since the savepoint. */
   differsSince(changes: number): boolean {
-    return this.#steps.findLastIndex(({ isReaffirmed }) => isReaffirmed !== true) >= changes;
+    return this.#undoLog.findLastIndex(({ isReaffirmed }) => isReaffirmed !== true) >= changes;
   }
 
   /** Total bytes of names and values. */
@@ -325,15 +325,15 @@ export class Collection {
     return this.#state;
   }
 
-  #note(step: Step): void {
-    this.#steps.push(step);
+  #logUndo(step: UndoEntry): void {
+    this.#undoLog.push(step);
     this.#state = undefined;
   }
 
   /** Rolls back to a savepoint (see `changes`). */
   rollBack(changes: number): void {
-    if (this.#steps.length > changes) this.#state = undefined;
-    while (this.#steps.length > changes) this.#steps.pop()!.undo();
+    if (this.#undoLog.length > changes) this.#state = undefined;
+    while (this.#undoLog.length > changes) this.#undoLog.pop()!.undo();
     if (changes === 0) this.#bytesChanged = 0;
   }
 
@@ -351,59 +351,59 @@ export class Collection {
     held: RowVersions,
     event: WriteEvent,
     prune: Prune = unpruned,
-    bases?: Map<RowKey, Stamp>,
+    bases?: Map<RowKey, Timestamp>,
     offsetMs = 0,
   ): Map<RowKey, Row> {
-    if (this.#isAnew) this.#offsetMs = offsetMs;
+    if (this.#isWholeKeyChange) this.#offsetMs = offsetMs;
     const layout = this.#layout;
     const rows: Map<RowKey, Row> = new Map();
-    const origins = this.#origins();
+    const originals = this.#originalEntries();
     const written: Entry[] = [];
-    for (const name of origins.keys()) {
+    for (const name of originals.keys()) {
       const entry = layout.entries.get(name);
       if (entry !== undefined && entry.part === undefined) written.push(entry);
     }
     written.sort((a, b) => (a.name < b.name ? -1 : 1));
     layout.kind = this.#kind;
-    const isTooLarge = this.mayPart && !this.#fitsHead && written.length > 0;
+    const isTooLarge = this.maySplit && !this.#fitsHead && written.length > 0;
     if (isTooLarge) layout.parts ??= new Parts(this.#partLimits);
     const { parts, head } = layout;
-    const keeps = this.#keeper(origins);
+    const keeps = this.#keepPredicate(originals);
     if (parts !== undefined) {
-      for (const [part, entries] of parts.place(written, origins, event)) {
+      for (const [part, entries] of parts.assign(written, originals, event)) {
         const own = rowKey + part.element;
         const before = layout.versionsOf(part);
         // Only a non-empty part is certain to have been loaded from this row.
-        if (part.entries.length > 0) bases?.set(own, part.stamp);
+        if (part.entries.length > 0) bases?.set(own, part.timestamp);
         const next = entries.map((entry) => this.#sibling(entry, event));
         // Looking up each of the part's names in the index would cost more than the rest of the write.
-        const stays: IsAlive = layout.knowsAll(part, before)
-          ? ({ name = '' }) => !origins.has(name.slice(1))
+        const stays: IsAlive = layout.hasEntryForEveryValue(part, before)
+          ? ({ name = '' }) => !originals.has(name.slice(1))
           : keeps;
         const row = rowOfVersions(own, prune(own, changeIn(before, before, event, stays, next)))!;
         rows.set(own, row);
-        parts.wrote(part, row);
-        layout.wrote(part, entries, origins);
+        parts.recordWrite(part, row);
+        layout.recordWrite(part, entries, originals);
       }
     }
     const inHead = parts === undefined ? written : [];
-    const said = [...this.#digests(seen, event), ...this.#asides(seen, event)];
+    const metadata = [...this.#digests(seen, event), ...this.#markers(seen, event)];
     const next = inHead.map((entry) => this.#sibling(entry, event));
     let keepsInHead = keeps;
-    if (said.length > 0) {
-      next.push(...said);
+    if (metadata.length > 0) {
+      next.push(...metadata);
       next.sort((a, b) => (a.name! < b.name! ? -1 : 1));
-      keepsInHead = (sibling) => keeps(sibling) && !said.some(({ name }) => name === sibling.name);
+      keepsInHead = (sibling) => keeps(sibling) && !metadata.some(({ name }) => name === sibling.name);
     }
     const row = rowOfVersions(rowKey, prune(rowKey, changeIn(held, seen, event, keepsInHead, next)))!;
     rows.set(rowKey, row);
     this.isBehind = held !== seen && held.siblings.some((sibling) => !covers(seen.vector, sibling.event));
-    layout.wrote(head, inHead, origins);
+    layout.recordWrite(head, inHead, originals);
     if (!this.isCollection) this.#layout = new Layout(this.#partLimits, 0);
     this.#countHead();
     this.#bytesChanged = 0;
-    this.#steps = [];
-    this.#isAllShown = false;
+    this.#undoLog = [];
+    this.#isAllVisible = false;
     return rows;
   }
 
@@ -421,37 +421,37 @@ export class Collection {
   }
 
   /** Returns the changed names, each with its original entry. */
-  #origins(): Map<ByteString, Entry | undefined> {
-    const origins = new Map<ByteString, Entry | undefined>();
-    for (const { name, before, isClear } of this.#steps) {
-      if (name !== undefined && !origins.has(name)) origins.set(name, before);
+  #originalEntries(): Map<ByteString, Entry | undefined> {
+    const originals = new Map<ByteString, Entry | undefined>();
+    for (const { name, before, isClear } of this.#undoLog) {
+      if (name !== undefined && !originals.has(name)) originals.set(name, before);
       // The parts that held these entries are abandoned unchanged.
-      if (isClear) for (const cleared of origins.keys()) origins.set(cleared, undefined);
+      if (isClear) for (const cleared of originals.keys()) originals.set(cleared, undefined);
     }
-    return origins;
+    return originals;
   }
 
   /** Returns a predicate for the values that rewritten rows keep: those that are live and unchanged. */
-  #keeper(origins: ReadonlyMap<ByteString, unknown>): IsAlive {
+  #keepPredicate(originals: ReadonlyMap<ByteString, unknown>): IsAlive {
     const { entries, parts } = this.#layout;
     const letter = this.isCollection ? letterOf(this.#kind) : '';
     const letterOfSeries = letter.toUpperCase();
-    const isAnew = this.#isAnew;
-    if (this.#isAllShown && !isAnew) {
-      if (origins.size === 1) {
-        const only = letter + origins.keys().next().value;
+    const isWholeKeyChange = this.#isWholeKeyChange;
+    if (this.#isAllVisible && !isWholeKeyChange) {
+      if (originals.size === 1) {
+        const only = letter + originals.keys().next().value;
         return ({ name }) => name !== only;
       }
       const changed: Set<ByteString> = new Set();
-      for (const own of origins.keys()) changed.add(letter + own);
+      for (const own of originals.keys()) changed.add(letter + own);
       return ({ name = '' }) => !changed.has(name);
     }
     return ({ name = '' }) => {
-      if (name === EXPIRY_NAME) return !isAnew;
+      if (name === EXPIRY_NAME) return !isWholeKeyChange;
       if (name === DELETED_NAME) return true;
       const own = name.slice(1);
       if (isSeriesName(name)) return name[0] === letterOfSeries && parts?.series.has(own) === true;
-      return letter !== '' && name[0] === letter && !origins.has(own) && entries.get(own) !== undefined;
+      return letter !== '' && name[0] === letter && !originals.has(own) && entries.get(own) !== undefined;
     };
   }
 
@@ -467,57 +467,57 @@ export class Collection {
    */
   #originOf({ time }: WriteEvent): HlcReading | undefined {
     const endsAt = this.#expireAt + this.#offsetMs;
-    if (this.#expireAt === 0 || time < endsAt || this.#isAnew) return undefined;
+    if (this.#expireAt === 0 || time < endsAt || this.#isWholeKeyChange) return undefined;
     return { time: Math.max(endsAt - 1, this.#begunAt), logical: 0 };
   }
 
   /** True if the whole collection changed: it was created, emptied, or given a new expiry. */
-  get #isAnew(): boolean {
-    return this.#steps.some(({ name }) => name === undefined);
+  get #isWholeKeyChange(): boolean {
+    return this.#undoLog.some(({ name }) => name === undefined);
   }
 
-  #said(name: ByteString, value: Uint8Array, event: WriteEvent): Sibling<Version> {
+  #metadataSibling(name: ByteString, value: Uint8Array, event: WriteEvent): Sibling<Version> {
     return { event, name, value: { kind: this.#kind, expireAt: 0, value, origin: this.#originOf(event) } };
   }
 
   /** Returns the series digests that changed, as head row entries. */
   #digests(seen: RowVersions, event: WriteEvent): Sibling<Version>[] {
-    const said: Sibling<Version>[] = [];
+    const metadata: Sibling<Version>[] = [];
     const { parts } = this.#layout;
-    if (parts === undefined || !this.isCollection || this.isClosed) return said;
-    const told = seriesIn(seen.siblings, this.#kind);
+    if (parts === undefined || !this.isCollection || this.isClosed) return metadata;
+    const declared = seriesIn(seen.siblings, this.#kind);
     for (const [series, digest] of parts.series) {
-      if (isSameDigest(told.get(series), digest)) continue;
-      said.push(this.#said(partsLetterOf(this.#kind) + series, digestValue(digest), event));
+      if (isSameDigest(declared.get(series), digest)) continue;
+      metadata.push(this.#metadataSibling(partsLetterOf(this.#kind) + series, digestValue(digest), event));
     }
-    return said;
+    return metadata;
   }
 
   /** Returns the expiry and deletion markers that changed, as head row entries. */
-  #asides(seen: RowVersions, event: WriteEvent): Sibling<Version>[] {
-    const said: Sibling<Version>[] = [];
+  #markers(seen: RowVersions, event: WriteEvent): Sibling<Version>[] {
+    const metadata: Sibling<Version>[] = [];
     // An existing expiry marker is always rewritten, because the latest one wins.
-    const isTold = this.#expireAt !== 0 || seen.siblings.some(({ name }) => name === EXPIRY_NAME);
-    const isAnew = this.#isAnew;
+    const needsExpiryMarker = this.#expireAt !== 0 || seen.siblings.some(({ name }) => name === EXPIRY_NAME);
+    const isWholeKeyChange = this.#isWholeKeyChange;
     // After an expiry, write the marker even for an empty key: other replicas may still deliver expired
     // values.
-    if (isAnew && ((isTold && this.isCollection) || this.#begunAt !== 0)) {
+    if (isWholeKeyChange && ((needsExpiryMarker && this.isCollection) || this.#begunAt !== 0)) {
       // A value timestamped after the expiry time would outlive it, and timestamps follow the fastest clock.
       if (this.#expireAt !== 0) this.#expireAt = Math.max(this.#expireAt, event.time + 1 - this.#offsetMs);
       const lifetime = { expireAt: this.#expireAt, begunAt: this.#begunAt, offsetMs: this.#offsetMs };
-      said.push(this.#said(EXPIRY_NAME, expiryValue(lifetime), event));
+      metadata.push(this.#metadataSibling(EXPIRY_NAME, expiryValue(lifetime), event));
     }
-    const told = seen.siblings.filter(({ name = '' }) => isSeriesName(name));
-    this.seriesLeft = noSeries;
-    if (told.length === 0) return said;
-    const isLeft = ({ name, value }: Sibling<Version>): boolean =>
+    const declared = seen.siblings.filter(({ name = '' }) => isSeriesName(name));
+    this.abandonedSeries = noSeries;
+    if (declared.length === 0) return metadata;
+    const isRetained = ({ name, value }: Sibling<Version>): boolean =>
       value.kind === this.#kind && this.#layout.parts?.series.has(name!.slice(1)) === true;
-    this.seriesLeft = told.filter((one) => !isLeft(one)).map(({ name }) => name!.slice(1));
-    if (!told.some(isLeft)) {
+    this.abandonedSeries = declared.filter((one) => !isRetained(one)).map(({ name }) => name!.slice(1));
+    if (!declared.some(isRetained)) {
       const deleted = deletedValue(prunedByHorizon(mergeVectors(deletedIn(seen), seen.vector), []));
-      said.push(this.#said(DELETED_NAME, deleted, event));
+      metadata.push(this.#metadataSibling(DELETED_NAME, deleted, event));
     }
-    return said;
+    return metadata;
   }
 
   // True if the collection has part rows.
@@ -535,7 +535,7 @@ export class Collection {
   readParts(rowOf: (element: ByteString) => Row | undefined): void {
     this.#layout.rowOf = rowOf;
     // Index members by score as they load, because sorting them all later would be slow.
-    if (this.#kind === KIND_SORTED_SET) this.#layout.entries.keepScores();
+    if (this.#kind === KIND_SORTED_SET) this.#layout.entries.indexByScore();
   }
 
   /** True if a loaded part has disappeared or cannot be read. */
@@ -544,8 +544,8 @@ export class Collection {
   }
 
   /** See `Layout.onLost`. */
-  set onLost(told: (() => void) | undefined) {
-    this.#layout.onLost = told;
+  set onLost(declared: (() => void) | undefined) {
+    this.#layout.onLost = declared;
   }
 
   /** Indexes the entries incrementally after all parts are loaded. Returns true when finished. */
@@ -557,26 +557,31 @@ export class Collection {
    * Loads the current row of a part.
    * @param isAlive selects its live values (`isAliveInPart`)
    */
-  lay(element: ByteString, row: Row | undefined, isAlive: IsAlive): void {
-    if (this.#layout.parts !== undefined) this.#layout.lay(element, row, isAlive);
+  loadPart(element: ByteString, row: Row | undefined, isAlive: IsAlive): void {
+    if (this.#layout.parts !== undefined) this.#layout.loadPart(element, row, isAlive);
   }
 
   /**
    * Refreshes the view for the current time and head row, which another writer may have changed.
    * @returns false if the head row describes its parts differently now, so they must be reloaded
    */
-  renew(set: RowVersions, wall: number, flushedUpTo: Stamp): boolean {
+  refresh(set: RowVersions, wall: number, flushedUpTo: Timestamp): boolean {
     const layout = this.#layout;
     const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, wall, flushedUpTo);
-    const told = seriesIn(siblings, kind);
+    const declared = seriesIn(siblings, kind);
     const isSame =
-      told.size === layout.parts?.series.size &&
-      [...told.keys()].every((one) => layout.parts!.series.has(one));
-    if (kind !== this.#kind || !isSame || limitsOf(set) !== this.#limits || begunAt !== this.#begunAt)
+      declared.size === layout.parts?.series.size &&
+      [...declared.keys()].every((one) => layout.parts!.series.has(one));
+    if (
+      kind !== this.#kind ||
+      !isSame ||
+      deletionFingerprintOf(set) !== this.#limits ||
+      begunAt !== this.#begunAt
+    )
       return false;
     this.#expireAt = expireAt;
     this.#offsetMs = offsetMs;
-    layout.show(layout.head, siblings);
+    layout.reindex(layout.head, siblings);
     this.#countHead();
     return true;
   }
@@ -589,7 +594,7 @@ export class Collection {
   }
 
   /** Returns true if the loaded parts match the digests in the head row. */
-  hasAll(set: RowVersions, wall: number, flushedUpTo: Stamp): boolean {
+  hasAll(set: RowVersions, wall: number, flushedUpTo: Timestamp): boolean {
     const { kind, siblings } = liveSet(set, wall, flushedUpTo);
     const own = this.#layout.parts?.series;
     return [...seriesIn(siblings, kind)].every(([series, digest]) => isSameDigest(digest, own?.get(series)));

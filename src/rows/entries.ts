@@ -6,7 +6,7 @@
 import { type ByteString, readF64, writeF64 } from '../base/bytes.ts';
 import { MergeSort } from '../base/merge-sort.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import { Ordered, type Spot } from '../base/ordered.ts';
+import { type ListPosition, SortedList } from '../base/ordered.ts';
 import type { Entry, NamedValue } from './part.ts';
 
 export function scoreOfValue({ value }: NamedValue): number {
@@ -27,70 +27,70 @@ export function scoreOfEntry({ value }: Entry): number {
 /** Returns true if the first entry sorts before the second. */
 type IsBefore = (one: Entry, other: Entry) => boolean;
 
-const isLower: IsBefore = (one, other) => {
+const isBeforeByScore: IsBefore = (one, other) => {
   const a = scoreOfEntry(one);
   const b = scoreOfEntry(other);
   return a < b || (a === b && one.name < other.name);
 };
 
 /** Orders by hash, then by name. */
-const isHashedBefore: IsBefore = (one, other) => {
+const isBeforeByHash: IsBefore = (one, other) => {
   const [a, b] = [murmur3(one.name), murmur3(other.name)];
   return a < b || (a === b && one.name < other.name);
 };
 
-export class Entries {
-  readonly byName: Ordered<Entry>;
+export class EntryIndex {
+  readonly byName: SortedList<Entry>;
   /** Secondary indexes, built on first use and maintained from then on. */
-  #others: Map<IsBefore, Ordered<Entry>> | undefined = undefined;
+  #secondary: Map<IsBefore, SortedList<Entry>> | undefined = undefined;
 
   /**
    * @param entries sorted by name
    * @param byScore the same entries, sorted by score
    */
   constructor(entries: Entry[] = [], byScore?: Entry[]) {
-    this.byName = new Ordered(entries);
-    if (byScore !== undefined) this.#others = new Map([[isLower, new Ordered(byScore)]]);
+    this.byName = new SortedList(entries);
+    if (byScore !== undefined) this.#secondary = new Map([[isBeforeByScore, new SortedList(byScore)]]);
   }
 
   /** Ordered by score, then by name. Only for sorted sets. */
-  get byScore(): Ordered<Entry> {
-    return this.#ordered(isLower, scoreOfEntry);
+  get byScore(): SortedList<Entry> {
+    return this.#ordered(isBeforeByScore, scoreOfEntry);
   }
 
   /** Ordered by the name's hash (`murmur3`): a pseudo-random order that is the same on every node. */
-  get byHash(): Ordered<Entry> {
-    return this.#ordered(isHashedBefore, ({ name }) => murmur3(name));
+  get byHash(): SortedList<Entry> {
+    return this.#ordered(isBeforeByHash, ({ name }) => murmur3(name));
   }
 
-  #ordered(isBefore: IsBefore, numberOf: (entry: Entry) => number): Ordered<Entry> {
-    this.#others ??= new Map();
-    let order = this.#others.get(isBefore);
+  #ordered(isBefore: IsBefore, numberOf: (entry: Entry) => number): SortedList<Entry> {
+    this.#secondary ??= new Map();
+    let order = this.#secondary.get(isBefore);
     if (order === undefined) {
       // The entries are already in name order, so a stable sort of the numbers suffices, and is ten times
       // faster.
       const entries = this.byName.slice();
       const numbers = Float64Array.from(entries, numberOf);
-      const places = Uint32Array.from(entries.keys()).sort((a, b) =>
+      const indexes = Uint32Array.from(entries.keys()).sort((a, b) =>
         numbers[a]! < numbers[b]! ? -1 : numbers[a] === numbers[b] ? a - b : 1,
       );
-      order = new Ordered(Array.from(places, (place) => entries[place]!));
-      this.#others.set(isBefore, order);
+      order = new SortedList(Array.from(indexes, (index) => entries[index]!));
+      this.#secondary.set(isBefore, order);
     }
     return order;
   }
 
   /** Builds the score index, which is maintained from then on. */
-  keepScores(): void {
-    this.#ordered(isLower, scoreOfEntry);
+  indexByScore(): void {
+    this.#ordered(isBeforeByScore, scoreOfEntry);
   }
 
   /** Drops the secondary indexes. */
-  forgetOrders(): void {
-    this.#others = undefined;
+  dropSecondaryIndexes(): void {
+    this.#secondary = undefined;
   }
 
-  spotOf(name: ByteString): Spot {
+  spotOf(name: ByteString): ListPosition {
     return this.byName.find((entry) => entry.name < name);
   }
 
@@ -105,8 +105,8 @@ export class Entries {
     if (before === undefined) this.byName.insert(spot, after!);
     else if (after === undefined) this.byName.remove(spot);
     else this.byName.replace(spot, after);
-    if (this.#others === undefined) return;
-    for (const [isBefore, order] of this.#others) {
+    if (this.#secondary === undefined) return;
+    for (const [isBefore, order] of this.#secondary) {
       if (before !== undefined) order.remove(order.find((entry) => isBefore(entry, before)));
       if (after !== undefined)
         order.insert(
@@ -123,7 +123,7 @@ const stepItems = 10_000;
 /** Sorts the entries of a large collection incrementally. */
 export class EntrySorter {
   /** Names that occurred more than once. */
-  readonly doubles: Set<ByteString> = new Set();
+  readonly duplicates: Set<ByteString> = new Set();
   readonly #names: MergeSort<Entry>;
   readonly #scores: MergeSort<Entry> | undefined;
   #byName: Entry[] | undefined = undefined;
@@ -131,10 +131,10 @@ export class EntrySorter {
   constructor(withScores: boolean) {
     this.#names = new MergeSort((one, other) => {
       if (one.name < other.name) return -1;
-      if (one.name === other.name) this.doubles.add(one.name);
+      if (one.name === other.name) this.duplicates.add(one.name);
       return 1;
     });
-    if (withScores) this.#scores = new MergeSort((one, other) => (isLower(one, other) ? -1 : 1));
+    if (withScores) this.#scores = new MergeSort((one, other) => (isBeforeByScore(one, other) ? -1 : 1));
   }
 
   add(entries: readonly Entry[]): void {
@@ -143,12 +143,12 @@ export class EntrySorter {
   }
 
   /** Runs one step. Returns the index once sorting is complete. */
-  step(): Entries | undefined {
+  step(): EntryIndex | undefined {
     this.#byName ??= this.#names.step(stepItems);
     if (this.#byName === undefined) return undefined;
     const byScore = this.#scores?.step(stepItems);
     return byScore === undefined && this.#scores !== undefined
       ? undefined
-      : new Entries(this.#byName, byScore);
+      : new EntryIndex(this.#byName, byScore);
   }
 }

@@ -4,16 +4,16 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import { Ordered, type Spot } from '../base/ordered.ts';
+import { type ListPosition, SortedList } from '../base/ordered.ts';
 
 interface Due {
   readonly at: number;
   readonly name: ByteString;
 }
 
-export class Expiring {
+export class ExpiryQueue {
   readonly #byName: Map<ByteString, Due> = new Map();
-  readonly #byTime: Ordered<Due> = new Ordered();
+  readonly #byTime: SortedList<Due> = new SortedList();
 
   /** Schedules a check of the field no later than `at` (wall-clock milliseconds). */
   add(name: ByteString, at: number): void {
@@ -41,7 +41,7 @@ export class Expiring {
     this.#byName.delete(name);
   }
 
-  #spotOf({ at, name }: Due): Spot {
+  #spotOf({ at, name }: Due): ListPosition {
     return this.#byTime.find((other) => other.at < at || (other.at === at && other.name < name));
   }
 }

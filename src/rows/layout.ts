@@ -7,12 +7,19 @@
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Sibling } from '../causality/version-set.ts';
-import { Entries, EntrySorter, scoreOfValue, valueOfScore } from './entries.ts';
-import { Expiring } from './expiring.ts';
+import { EntryIndex, EntrySorter, scoreOfValue, valueOfScore } from './entries.ts';
+import { ExpiryQueue } from './expiring.ts';
 import { KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
 import { type Entry, type NamedValue, Part, seriesOf } from './part.ts';
 import { bytesOfEntry, type PartLimits, Parts, type SeriesDigests } from './parts.ts';
-import { compareRowStamp, compareStamps, type Row, rowStamp, STAMP_NONE, type Stamp } from './row.ts';
+import {
+  compareRowTimestamp,
+  compareTimestamps,
+  type Row,
+  rowTimestamp,
+  TIMESTAMP_NONE,
+  type Timestamp,
+} from './row.ts';
 import { compareNamed, findInRow, type RowVersions, type Version, versionsOfRow } from './siblings.ts';
 
 const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
@@ -20,15 +27,17 @@ const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
 const noRow = (): undefined => undefined;
 
 /** The part read last, with its decoded values once more than one has been requested. */
-let lastRead: { part: Part; stamp: Stamp; values: Map<ByteString, Sibling<Version>> | undefined } | undefined;
+let lastRead:
+  | { part: Part; timestamp: Timestamp; values: Map<ByteString, Sibling<Version>> | undefined }
+  | undefined;
 
 /**
  * Reads a value from a part row. The first read searches the encoded row; only a second one decodes all of
  * it.
  */
 function readNamed(part: Part, row: Row, name: ByteString): Sibling<Version> | undefined {
-  if (lastRead?.part !== part || compareRowStamp(row, lastRead.stamp) !== 0) {
-    lastRead = { part, stamp: rowStamp(row), values: undefined };
+  if (lastRead?.part !== part || compareRowTimestamp(row, lastRead.timestamp) !== 0) {
+    lastRead = { part, timestamp: rowTimestamp(row), values: undefined };
     return findInRow(row, name);
   }
   if (lastRead.values === undefined) {
@@ -49,7 +58,7 @@ export type IsAlive = (sibling: Sibling<Version>) => boolean;
 
 export class Layout {
   kind: number;
-  entries: Entries;
+  entries: EntryIndex;
   readonly head: Part = new Part('');
   parts: Parts | undefined = undefined;
   /** True until the parts are loaded and indexed. Only whole-collection operations are possible meanwhile. */
@@ -63,11 +72,11 @@ export class Layout {
   onLost: (() => void) | undefined = undefined;
   /** Returns a part's row, given its element. */
   rowOf: (element: ByteString) => Row | undefined = noRow;
-  #expiring: Expiring | undefined = undefined;
+  #expiring: ExpiryQueue | undefined = undefined;
   /** Sorts the entries of all parts while they are being loaded. */
   #sorter: EntrySorter | undefined = undefined;
   /** Deferred reloads of parts that changed during the sort. */
-  #late: (() => void)[] = [];
+  #deferredLoads: (() => void)[] = [];
 
   /**
    * @param siblings the head row's values, in order
@@ -86,9 +95,9 @@ export class Layout {
       for (const name of series.keys()) this.parts.series.set(name, [0, 0]);
     }
     this.head.entries = entriesOf(siblings, kind, this.head);
-    this.entries = new Entries(this.head.entries.slice());
+    this.entries = new EntryIndex(this.head.entries.slice());
     if (this.isClosed) {
-      for (const entry of this.head.entries) this.#settle(entry, this.head);
+      for (const entry of this.head.entries) this.#assignToPart(entry, this.head);
       this.#sorter = new EntrySorter(kind === KIND_SORTED_SET);
       this.#sorter.add(this.head.entries);
     }
@@ -109,24 +118,24 @@ export class Layout {
     if (typeof value === 'number') return valueOfScore(value);
     const own = letterOf(this.kind) + name;
     // Avoid fetching and verifying the row again for each value of a scan.
-    const isRead = lastRead?.part === part && compareStamps(lastRead!.stamp, part!.stamp) === 0;
+    const isRead = lastRead?.part === part && compareTimestamps(lastRead!.timestamp, part!.timestamp) === 0;
     const known = isRead ? lastRead!.values?.get(own) : undefined;
     if (known !== undefined) return known.value;
     const row = this.#rowAt(part!);
     const found = row === undefined ? undefined : readNamed(part!, row, own);
-    return found === undefined ? this.#lost() : found.value;
+    return found === undefined ? this.#throwLost() : found.value;
   }
 
   #rowAt({ element }: Part): Row | undefined {
     try {
       return this.rowOf(element);
     } catch (error) {
-      if (error instanceof CodedError && error.code === 'corrupt') this.#lost();
+      if (error instanceof CodedError && error.code === 'corrupt') this.#throwLost();
       throw error;
     }
   }
 
-  #lost(): never {
+  #throwLost(): never {
     this.isLost = true;
     this.onLost?.();
     throw new CodedError(
@@ -139,20 +148,21 @@ export class Layout {
   /** Returns a part's versions for modification. @throws CodedError if the row differs from the one loaded */
   versionsOf(part: Part): RowVersions {
     const row = this.#rowAt(part);
-    const isSame = row === undefined ? part.stamp === STAMP_NONE : compareRowStamp(row, part.stamp) === 0;
-    return isSame || part.entries.length === 0 ? versionsOfRow(row) : this.#lost();
+    const isSame =
+      row === undefined ? part.timestamp === TIMESTAMP_NONE : compareRowTimestamp(row, part.timestamp) === 0;
+    return isSame || part.entries.length === 0 ? versionsOfRow(row) : this.#throwLost();
   }
 
   /**
    * Returns true if every value in the part's row has an entry: none is dead, hidden or expired.
    * @param set the result of `versionsOf`
    */
-  knowsAll(part: Part, set: RowVersions): boolean {
+  hasEntryForEveryValue(part: Part, set: RowVersions): boolean {
     return this.#expiring === undefined && set.siblings.length === part.entries.length;
   }
 
   /** Returns what the index caches of a value in a part: a score, a set's empty value, or nothing. */
-  #kept(value: NamedValue): Entry['value'] {
+  #cachedValue(value: NamedValue): Entry['value'] {
     if (this.kind === KIND_SORTED_SET) return scoreOfValue(value);
     return this.kind === KIND_SET ? noValue : undefined;
   }
@@ -161,41 +171,44 @@ export class Layout {
    * Records that entries were written to a part or to the head row. @param origins all names that the write
    * changed
    */
-  wrote(part: Part, entries: readonly Entry[], origins: ReadonlyMap<ByteString, unknown>): void {
+  recordWrite(part: Part, entries: readonly Entry[], origins: ReadonlyMap<ByteString, unknown>): void {
     if (this.#expiring !== undefined)
       for (const { name } of part.entries) if (origins.has(name)) this.#expiring.changed(name);
     part.entries = part.entries.filter(({ name }) => !origins.has(name)).concat(entries);
-    for (const entry of entries) this.#settle(entry, part);
+    for (const entry of entries) this.#assignToPart(entry, part);
   }
 
-  #settle(entry: Entry, part: Part): void {
+  #assignToPart(entry: Entry, part: Part): void {
     const value = entry.value as NamedValue;
     if (value.expireAt > 0) {
-      this.#expiring ??= new Expiring();
+      this.#expiring ??= new ExpiryQueue();
       this.#expiring.add(entry.name, value.expireAt);
     }
     entry.part = part;
-    if (part !== this.head) entry.value = this.#kept(value);
+    if (part !== this.head) entry.value = this.#cachedValue(value);
     // Copy the value, or it would pin the whole slab that it was cut from.
     else if (this.parts !== undefined) entry.value = { ...value, value: new Uint8Array(value.value) };
   }
 
   /** Loads the current row of a part. */
-  lay(element: ByteString, row: Row | undefined, isAlive: IsAlive): void {
+  loadPart(element: ByteString, row: Row | undefined, isAlive: IsAlive): void {
     const parts = this.parts!;
     // A part may arrive before the head row that names its series, or long after the series was deleted.
     if (!parts.series.has(seriesOf(element))) return;
     const part = parts.part(element);
-    if (row === undefined ? part.stamp === STAMP_NONE : compareRowStamp(row, part.stamp) === 0) return;
-    if (this.#sorter !== undefined && part.stamp !== STAMP_NONE) {
-      this.#late.push(() => this.lay(element, row, isAlive));
+    if (
+      row === undefined ? part.timestamp === TIMESTAMP_NONE : compareRowTimestamp(row, part.timestamp) === 0
+    )
+      return;
+    if (this.#sorter !== undefined && part.timestamp !== TIMESTAMP_NONE) {
+      this.#deferredLoads.push(() => this.loadPart(element, row, isAlive));
       return;
     }
     const siblings = row === undefined ? [] : versionsOfRow(row).siblings.filter(isAlive);
-    parts.wrote(part, row);
+    parts.recordWrite(part, row);
     if (this.#sorter === undefined) {
       try {
-        this.show(part, siblings);
+        this.reindex(part, siblings);
       } catch (error) {
         // A conflicting row was unreadable, so this part counts as loaded but is only partly indexed.
         this.isLost = true;
@@ -204,7 +217,7 @@ export class Layout {
       return;
     }
     part.entries = entriesOf(siblings, this.kind, part);
-    for (const entry of part.entries) this.#settle(entry, part);
+    for (const entry of part.entries) this.#assignToPart(entry, part);
     this.#sorter.add(part.entries);
   }
 
@@ -220,53 +233,54 @@ export class Layout {
     this.entries = entries;
     this.#sorter = undefined;
     this.isClosed = false;
-    for (const name of sorter.doubles) this.#showNewest(name);
-    for (const lay of this.#late) lay();
-    this.#late = [];
+    for (const name of sorter.duplicates) this.#resolveDuplicate(name);
+    for (const loadPart of this.#deferredLoads) loadPart();
+    this.#deferredLoads = [];
     return true;
   }
 
   /** Resolves a name that occurs in several parts to its newest value. */
-  #showNewest(name: ByteString): void {
+  #resolveDuplicate(name: ByteString): void {
     const all: Entry[] = [];
     for (let entry = this.entries.get(name); entry !== undefined; entry = this.entries.get(name)) {
       all.push(entry);
       this.entries.swap(entry, undefined);
     }
-    this.parts!.doubles.set(name, new Set(all.map(({ part }) => part!)));
+    this.parts!.duplicates.set(name, new Set(all.map(({ part }) => part!)));
     this.entries.swap(undefined, this.#newest(all));
   }
 
   /** Replaces a row's entries in the index with its current values. */
-  show(part: Part, siblings: readonly Sibling<Version>[]): void {
-    const { doubles } = this.parts!;
-    const gone = new Map(part.entries.map((entry) => [entry.name, entry]));
-    const come: Entry[] = [];
+  reindex(part: Part, siblings: readonly Sibling<Version>[]): void {
+    const { duplicates } = this.parts!;
+    const removed = new Map(part.entries.map((entry) => [entry.name, entry]));
+    const added: Entry[] = [];
     // Most writes change one value of many, so skip the costly index updates for the others.
     part.entries = entriesOf(siblings, this.kind, part).map((entry) => {
-      this.#settle(entry, part);
-      const before = gone.get(entry.name);
-      if (before !== undefined && this.#mayStay(before, entry)) {
-        gone.delete(entry.name);
+      this.#assignToPart(entry, part);
+      const before = removed.get(entry.name);
+      if (before !== undefined && this.#canReuseEntry(before, entry)) {
+        removed.delete(entry.name);
         return before;
       }
-      come.push(entry);
+      added.push(entry);
       return entry;
     });
-    for (const name of gone.keys()) {
+    for (const name of removed.keys()) {
       this.#expiring?.changed(name);
-      const others = doubles.get(name);
-      if (others?.delete(part) && others.size === 0) doubles.delete(name);
-      const shown = this.entries.get(name);
-      if (shown?.part !== part) continue;
+      const others = duplicates.get(name);
+      if (others?.delete(part) && others.size === 0) duplicates.delete(name);
+      const visible = this.entries.get(name);
+      if (visible?.part !== part) continue;
       const left = [...(others ?? [])].map((other) => other.entries.find((one) => one.name === name)!);
-      this.entries.swap(shown, this.#newest(left));
+      this.entries.swap(visible, this.#newest(left));
     }
-    for (const entry of come) {
+    for (const entry of added) {
       const { name } = entry;
-      const shown = this.entries.get(name);
-      if (shown !== undefined) doubles.set(name, (doubles.get(name) ?? new Set()).add(shown.part!).add(part));
-      this.entries.swap(shown, shown === undefined ? entry : this.#newest([shown, entry]));
+      const visible = this.entries.get(name);
+      if (visible !== undefined)
+        duplicates.set(name, (duplicates.get(name) ?? new Set()).add(visible.part!).add(part));
+      this.entries.swap(visible, visible === undefined ? entry : this.#newest([visible, entry]));
     }
   }
 
@@ -274,23 +288,23 @@ export class Layout {
    * Returns true if the old entry can stand for the new one: it is visible, has no duplicate, and caches the
    * same value.
    */
-  #mayStay(before: Entry, { name, value }: Entry): boolean {
-    if (!Object.is(before.value, value) || this.parts!.doubles.has(name)) return false;
+  #canReuseEntry(before: Entry, { name, value }: Entry): boolean {
+    if (!Object.is(before.value, value) || this.parts!.duplicates.has(name)) return false;
     return this.#expiring === undefined || this.entries.get(name) === before;
   }
 
   /** Returns the most recently written of several entries with the same name. */
   #newest(entries: readonly Entry[]): Entry | undefined {
     let newest: Entry | undefined;
-    let shown: Sibling<Version> | undefined;
+    let visible: Sibling<Version> | undefined;
     for (const entry of entries) {
       const row = this.rowOf(entry.part!.element);
       const found = row === undefined ? undefined : findInRow(row, letterOf(this.kind) + entry.name);
       // A row that has changed and is about to be reloaded may no longer contain the name.
-      const isNewer = found !== undefined && (shown === undefined || compareNamed(found, shown) > 0);
+      const isNewer = found !== undefined && (visible === undefined || compareNamed(found, visible) > 0);
       if (newest !== undefined && !isNewer) continue;
       newest = entry;
-      shown = found;
+      visible = found;
     }
     return newest;
   }
@@ -313,16 +327,16 @@ export class Layout {
 function entriesOf(siblings: readonly Sibling<Version>[], kind: number, part: Part): Entry[] {
   const letter = kind === 0 ? '' : letterOf(kind);
   const entries: Entry[] = [];
-  let shown: Sibling<Version> | undefined;
+  let visible: Sibling<Version> | undefined;
   for (const sibling of siblings) {
     const { name = '', value } = sibling;
     if (name[0] !== letter) continue;
     const own = name.slice(1);
     const isAnother = own !== entries.at(-1)?.name;
-    if (!isAnother && compareNamed(sibling, shown!) < 0) continue;
+    if (!isAnother && compareNamed(sibling, visible!) < 0) continue;
     if (!isAnother) entries.pop();
     entries.push({ name: own, value, part });
-    shown = sibling;
+    visible = sibling;
   }
   return entries;
 }

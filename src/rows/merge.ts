@@ -12,12 +12,12 @@ import { compareBytes, equalBytes } from '../base/bytes.ts';
 import { isSameSet, mergeSets } from '../causality/version-set.ts';
 import type { RowKey } from './key.ts';
 import type { Row } from './row.ts';
-import { compareRowStamps, KIND_SIBLINGS } from './row.ts';
+import { compareRowTimestamps, KIND_SIBLINGS } from './row.ts';
 import { isSiblingsRow, rowOfVersions, versionsOfRow } from './siblings.ts';
 
 /** Returns the merged row, which is one of the arguments unless it differs from both. */
 export function mergeRows(rowKey: RowKey, a: Row, b: Row): Row {
-  const order = compareRowStamps(a, b);
+  const order = compareRowTimestamps(a, b);
   if (a[1]! >= KIND_SIBLINGS || b[1]! >= KIND_SIBLINGS) return order === 0 ? a : mergeSiblings(rowKey, a, b);
   if (order !== 0) return order > 0 ? a : b;
   return compareBytes(a, b) >= 0 ? a : b;

@@ -14,7 +14,7 @@ export const KIND_SORTED_SET = 18;
 export const KIND_LIST = 19;
 export const KIND_STREAM = 20;
 /** The pseudo-kind of markers, which describe the whole collection. */
-const kindAside = 15;
+const kindMarker = 15;
 
 const letters: ReadonlyMap<number, string> = new Map([
   [KIND_HASH, 'h'],
@@ -34,8 +34,8 @@ const kinds: ReadonlyMap<string, number> = new Map([
     [letter, kind],
     [letter.toUpperCase(), kind],
   ]),
-  [EXPIRY_NAME, kindAside],
-  [DELETED_NAME, kindAside],
+  [EXPIRY_NAME, kindMarker],
+  [DELETED_NAME, kindMarker],
 ]);
 
 /** The same, indexed by character code, because it is consulted for every value read. */
@@ -45,12 +45,12 @@ const kindsByCode = Uint8Array.from(
 );
 
 /** Returns true if the name is that of a marker rather than a value. */
-export function isAside(name: ByteString | undefined): boolean {
+export function isMarkerName(name: ByteString | undefined): boolean {
   return name === EXPIRY_NAME || name === DELETED_NAME;
 }
 
 export function isCollectionKind(kind: number): boolean {
-  return kind > kindAside && letters.has(kind);
+  return kind > kindMarker && letters.has(kind);
 }
 
 /** Returns the name prefix of a collection kind. */

@@ -3,7 +3,7 @@
 import { type ByteString, byteString } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { HlcReading } from '../causality/hlc.ts';
-import { isTombstone, type Row, rowStamp, STAMP_NONE, type Stamp } from './row.ts';
+import { isTombstone, type Row, rowTimestamp, TIMESTAMP_NONE, type Timestamp } from './row.ts';
 
 export interface NamedValue {
   readonly value: Uint8Array;
@@ -38,7 +38,7 @@ export type Digest = [number, number];
 export class Part {
   /** The suffix of its row key; empty for the head row. */
   readonly element: ByteString;
-  stamp: Stamp = STAMP_NONE;
+  timestamp: Timestamp = TIMESTAMP_NONE;
   /** The size of its row. */
   bytes = 0;
   /** The newest value of each name in the row. */
@@ -54,13 +54,13 @@ export class Part {
   }
 
   /** Updates timestamp, size and digest for a new version of the row. */
-  wrote(row: Row | undefined): void {
-    this.stamp = row === undefined ? STAMP_NONE : rowStamp(row).slice();
+  update(row: Row | undefined): void {
+    this.timestamp = row === undefined ? TIMESTAMP_NONE : rowTimestamp(row).slice();
     this.bytes = row?.length ?? 0;
     this.digest = [0, 0];
     // Empty rows are excluded from the digest, because each replica collects them at its own time.
     if (row === undefined || isTombstone(row)) return;
-    const text = this.element + byteString(this.stamp);
+    const text = this.element + byteString(this.timestamp);
     this.digest = [murmur3(text, 1), murmur3(text, 2)];
   }
 }

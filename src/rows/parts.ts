@@ -19,7 +19,7 @@ import {
 } from '../causality/version-set.ts';
 import { DELETED_NAME, isCollectionKind, isSeriesName, KIND_HASH, partsLetterOf } from './names.ts';
 import { type Digest, type Entry, type NamedValue, Part, SERIES_BYTES } from './part.ts';
-import type { Row, Stamp } from './row.ts';
+import type { Row, Timestamp } from './row.ts';
 import { isAliveIn, type RowVersions, readEvent, type Version, writeEvent } from './siblings.ts';
 
 /**
@@ -40,7 +40,7 @@ export interface PartLimits {
    */
   readonly standbyBytes: number;
   /** The number of values of large collections that a node caches. Simulations lower it. */
-  readonly valuesKept?: number;
+  readonly cachedValuesMax?: number;
 }
 
 export const PART_LIMITS: PartLimits = {
@@ -65,7 +65,7 @@ export function headBytesOf(
 const elementEnd = 'p';
 
 /** Encodes an event's dot, which identifies the series and parts that the write creates. */
-function nameOf({ actor, counter }: WriteEvent): ByteString {
+function encodeDot({ actor, counter }: WriteEvent): ByteString {
   const writer = new ByteWriter(SERIES_BYTES);
   writer.u48(actor);
   writer.u48(counter);
@@ -82,7 +82,7 @@ export class Parts {
   /** The combined digest of each series' parts. */
   readonly series: Map<ByteString, Digest> = new Map();
   /** Names that occur in several parts, after concurrent writes on both sides of a network partition. */
-  readonly doubles: Map<ByteString, Set<Part>> = new Map();
+  readonly duplicates: Map<ByteString, Set<Part>> = new Map();
   /** The part that receives new values. */
   #open: Part | undefined = undefined;
   /** Mostly empty parts that can be refilled, without duplicates. */
@@ -106,11 +106,11 @@ export class Parts {
   }
 
   /** Records a new version of a part's row, and updates the digest of its series. */
-  wrote(part: Part, row: Row | undefined): void {
+  recordWrite(part: Part, row: Row | undefined): void {
     const digest = this.series.get(part.series);
     this.bytes -= part.bytes;
     const [high, low] = part.digest;
-    part.wrote(row);
+    part.update(row);
     this.bytes += part.bytes;
     if (digest === undefined) return;
     digest[0] = (digest[0] ^ high ^ part.digest[0]) >>> 0;
@@ -124,10 +124,10 @@ export class Parts {
    * Takes a part that is less than half full. Parts in the current write are skipped; `recordWrite` queues
    * them again.
    */
-  #takeSparse(placed: ReadonlyMap<Part, unknown>): Part | undefined {
+  #takeSparse(assigned: ReadonlyMap<Part, unknown>): Part | undefined {
     for (let part = this.#sparse.pop(); part !== undefined; part = this.#sparse.pop()) {
       this.#isSparse.delete(part);
-      if (part.bytes < this.#partBytes / 2 && !placed.has(part)) return part;
+      if (part.bytes < this.#partBytes / 2 && !assigned.has(part)) return part;
     }
     return undefined;
   }
@@ -137,34 +137,34 @@ export class Parts {
    * otherwise all go to the open part.
    * @param origins the previous entry of each changed name
    */
-  place(
+  assign(
     written: readonly Entry[],
     origins: ReadonlyMap<ByteString, Entry | undefined>,
     event: WriteEvent,
   ): Map<Part, Entry[]> {
-    const placed: Map<Part, Entry[]> = new Map();
+    const assigned: Map<Part, Entry[]> = new Map();
     const put = (part: Part, entry?: Entry): void => {
-      const known = placed.get(part) ?? [];
-      placed.set(part, known);
+      const known = assigned.get(part) ?? [];
+      assigned.set(part, known);
       if (entry !== undefined) known.push(entry);
     };
     // Rewrite every part that loses a value, whether deleted or moved.
     for (const [name, origin] of origins) {
       if (origin?.part !== undefined && origin.part.element !== '') put(origin.part);
-      for (const part of this.doubles.get(name) ?? []) if (part.element !== '') put(part);
-      this.doubles.delete(name);
+      for (const part of this.duplicates.get(name) ?? []) if (part.element !== '') put(part);
+      this.duplicates.delete(name);
     }
-    if (written.length === 0) return placed;
+    if (written.length === 0) return assigned;
     const partBytes = this.#partBytes;
     const hasNew = written.some(({ name }) => origins.get(name) === undefined);
-    let made = 0;
+    let created = 0;
     const next = (): Part => {
-      const sparse = this.#takeSparse(placed);
+      const sparse = this.#takeSparse(assigned);
       if (sparse !== undefined) return sparse;
-      const [series = nameOf(event)] = this.series.keys();
+      const [series = encodeDot(event)] = this.series.keys();
       if (!this.series.has(series)) this.series.set(series, [0, 0]);
-      const element = `${series}${nameOf(event)}${String.fromCharCode(made >> 8, made & 0xff)}${elementEnd}`;
-      made++;
+      const element = `${series}${encodeDot(event)}${String.fromCharCode(created >> 8, created & 0xff)}${elementEnd}`;
+      created++;
       return this.part(element);
     };
     let open = this.#open ?? next();
@@ -184,7 +184,7 @@ export class Parts {
       bytes += size;
     }
     this.#open = open;
-    return placed;
+    return assigned;
   }
 }
 
@@ -239,7 +239,7 @@ export function deletedIn({ siblings }: RowVersions): readonly WriteEvent[] {
 }
 
 /** Returns a comparable string that identifies which part values the head row declares dead. */
-export function limitsOf(set: RowVersions): string {
+export function deletionFingerprintOf(set: RowVersions): string {
   const events = [...deletedIn(set), ...(set.register === undefined ? [] : [set.register.event])];
   return events.map(({ actor, counter }) => `${actor}-${counter}`).join();
 }
@@ -254,7 +254,7 @@ export function deletedValue(vector: readonly WriteEvent[]): Uint8Array {
 export function isAliveInPart(
   head: RowVersions,
   wall: number,
-  flushedUpTo: Stamp,
+  flushedUpTo: Timestamp,
 ): (sibling: Sibling<Version>) => boolean {
   const deleted = deletedIn(head);
   const { register } = head;

@@ -26,13 +26,13 @@ import type { RowKey } from './key.ts';
 export type Row = Uint8Array;
 
 /** The 20 timestamp bytes of a row. */
-export type Stamp = Uint8Array;
+export type Timestamp = Uint8Array;
 
 export const ROW_HEADER_BYTES = 32;
-export const STAMP_BYTES = 20;
+export const TIMESTAMP_BYTES = 20;
 const formatVersion = 1;
-const stampStart = 2;
-const stampEnd = stampStart + STAMP_BYTES;
+const timestampStart = 2;
+const timestampEnd = timestampStart + TIMESTAMP_BYTES;
 
 export const KIND_TOMBSTONE = 0;
 export const KIND_STRING = 1;
@@ -41,7 +41,7 @@ export const KIND_SIBLINGS = 2;
 export const KIND_SIBLINGS_DEAD = 3;
 
 /** The minimum timestamp, used for a missing row. */
-export const STAMP_NONE: Stamp = new Uint8Array(STAMP_BYTES);
+export const TIMESTAMP_NONE: Timestamp = new Uint8Array(TIMESTAMP_BYTES);
 
 /** A row's contents without its timestamp: what a request writes and an update function sees. */
 export interface RowBody {
@@ -63,7 +63,7 @@ export const BODY_TOMBSTONE: RowBody = { kind: KIND_TOMBSTONE, value: new Uint8A
 export const BODY_DELETE_UNSEEN: RowBody = { ...BODY_TOMBSTONE };
 
 /** The decoded fields of a timestamp. */
-export interface StampParts {
+export interface TimestampParts {
   readonly time: number;
   readonly logical: number;
   readonly actor: number;
@@ -71,15 +71,15 @@ export interface StampParts {
 }
 
 const slab = new Slab();
-const passingBytes = 65_536;
-const passingMemory = new ArrayBuffer(passingBytes);
+const scratchBytes = 65_536;
+const scratchBuffer = new ArrayBuffer(scratchBytes);
 
 /**
  * Encodes a row, copying the value. The row is allocated from a shared slab, so long-term holders, such as
  * storage engines, must copy it.
  */
-export function encodeRow(rowKey: RowKey, body: RowBody, stamp: StampParts): Row {
-  return encodeInto(slab.take(ROW_HEADER_BYTES + body.value.length), rowKey, body, stamp);
+export function encodeRow(rowKey: RowKey, body: RowBody, timestamp: TimestampParts): Row {
+  return encodeInto(slab.take(ROW_HEADER_BYTES + body.value.length), rowKey, body, timestamp);
 }
 
 /** Encodes a row only for reading its body. It has no timestamp or checksum, so no replica accepts it. */
@@ -91,24 +91,24 @@ export function rowOfBody({ kind, value, expireAt }: RowBody): Row {
   return row;
 }
 
-let passing: Row = new Uint8Array(0);
+let scratch: Row = new Uint8Array(0);
 
 /** Like `encodeRow`, but into a shared buffer that is valid only until the next call. */
-export function encodeRowPassing(rowKey: RowKey, body: RowBody, stamp: StampParts): Row {
+export function encodeRowTransient(rowKey: RowKey, body: RowBody, timestamp: TimestampParts): Row {
   const length = ROW_HEADER_BYTES + body.value.length;
-  if (length > passingBytes) return encodeRow(rowKey, body, stamp);
-  if (passing.length !== length) passing = new Uint8Array(passingMemory, 0, length);
-  return encodeInto(passing, rowKey, body, stamp);
+  if (length > scratchBytes) return encodeRow(rowKey, body, timestamp);
+  if (scratch.length !== length) scratch = new Uint8Array(scratchBuffer, 0, length);
+  return encodeInto(scratch, rowKey, body, timestamp);
 }
 
-function encodeInto(row: Uint8Array, rowKey: RowKey, body: RowBody, stamp: StampParts): Row {
+function encodeInto(row: Uint8Array, rowKey: RowKey, body: RowBody, timestamp: TimestampParts): Row {
   row[0] = formatVersion;
   row[1] = body.kind;
-  writeU48(row, 2, stamp.time);
-  row[8] = stamp.logical >>> 8;
-  row[9] = stamp.logical;
-  writeU48(row, 10, stamp.actor);
-  writeU48(row, 16, stamp.counter);
+  writeU48(row, 2, timestamp.time);
+  row[8] = timestamp.logical >>> 8;
+  row[9] = timestamp.logical;
+  writeU48(row, 10, timestamp.actor);
+  writeU48(row, 16, timestamp.counter);
   writeU48(row, 22, body.expireAt);
   row.set(body.value, ROW_HEADER_BYTES);
   writeU32(row, 28, checksum(rowKey, row));
@@ -116,13 +116,13 @@ function encodeInto(row: Uint8Array, rowKey: RowKey, body: RowBody, stamp: Stamp
 }
 
 /** Encodes a standalone 20-byte timestamp. */
-export function encodeStamp(stamp: StampParts): Stamp {
-  const bytes = new Uint8Array(STAMP_BYTES);
-  writeU48(bytes, 0, stamp.time);
-  bytes[6] = stamp.logical >>> 8;
-  bytes[7] = stamp.logical;
-  writeU48(bytes, 8, stamp.actor);
-  writeU48(bytes, 14, stamp.counter);
+export function encodeTimestamp(timestamp: TimestampParts): Timestamp {
+  const bytes = new Uint8Array(TIMESTAMP_BYTES);
+  writeU48(bytes, 0, timestamp.time);
+  bytes[6] = timestamp.logical >>> 8;
+  bytes[7] = timestamp.logical;
+  writeU48(bytes, 8, timestamp.actor);
+  writeU48(bytes, 14, timestamp.counter);
   return bytes;
 }
 
@@ -172,22 +172,22 @@ export function rowValue(row: Row): Uint8Array {
 }
 
 /** Returns a view of the timestamp. */
-export function rowStamp(row: Row): Stamp {
-  return new Uint8Array(row.buffer, row.byteOffset + stampStart, STAMP_BYTES);
+export function rowTimestamp(row: Row): Timestamp {
+  return new Uint8Array(row.buffer, row.byteOffset + timestampStart, TIMESTAMP_BYTES);
 }
 
 /** Returns the time of a standalone timestamp, in milliseconds. */
-export function stampTime(stamp: Stamp): number {
-  return readU48(stamp, 0);
+export function timestampTime(timestamp: Timestamp): number {
+  return readU48(timestamp, 0);
 }
 
-export function stampLogical(stamp: Stamp): number {
-  return (stamp[6]! << 8) | stamp[7]!;
+export function timestampLogical(timestamp: Timestamp): number {
+  return (timestamp[6]! << 8) | timestamp[7]!;
 }
 
 /** Compares timestamps by time, logical counter, actor and dot counter. */
-export function compareStamps(a: Stamp, b: Stamp): number {
-  for (let i = 0; i < STAMP_BYTES; i++) {
+export function compareTimestamps(a: Timestamp, b: Timestamp): number {
+  for (let i = 0; i < TIMESTAMP_BYTES; i++) {
     const difference = a[i]! - b[i]!;
     if (difference !== 0) return difference;
   }
@@ -195,17 +195,17 @@ export function compareStamps(a: Stamp, b: Stamp): number {
 }
 
 /** Compares a row's timestamp with a standalone one. */
-export function compareRowStamp(row: Row, stamp: Stamp): number {
-  for (let i = 0; i < STAMP_BYTES; i++) {
-    const difference = row[stampStart + i]! - stamp[i]!;
+export function compareRowTimestamp(row: Row, timestamp: Timestamp): number {
+  for (let i = 0; i < TIMESTAMP_BYTES; i++) {
+    const difference = row[timestampStart + i]! - timestamp[i]!;
     if (difference !== 0) return difference;
   }
   return 0;
 }
 
 /** Compares two rows by timestamp. */
-export function compareRowStamps(a: Row, b: Row): number {
-  for (let i = stampStart; i < stampEnd; i++) {
+export function compareRowTimestamps(a: Row, b: Row): number {
+  for (let i = timestampStart; i < timestampEnd; i++) {
     const difference = a[i]! - b[i]!;
     if (difference !== 0) return difference;
   }

@@ -30,17 +30,17 @@
 
 import { ByteReader, type ByteString, ByteWriter, readU48, writeU32, writeU48 } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { murmur3Thrice } from '../base/murmur3.ts';
+import { murmur3Triple } from '../base/murmur3.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import type { Register, Sibling, VersionSet, WriteEvent } from '../causality/version-set.ts';
 import { compareEvents, compareSiblings, emptySet, withoutDead } from '../causality/version-set.ts';
 import type { RowKey } from './key.ts';
-import { EXPIRY_NAME, expiryOf, isAside, kindOfName, LIFETIME_NONE, type Lifetime } from './names.ts';
-import type { Row, RowBody, Stamp } from './row.ts';
+import { EXPIRY_NAME, expiryOf, isMarkerName, kindOfName, LIFETIME_NONE, type Lifetime } from './names.ts';
+import type { Row, RowBody, Timestamp } from './row.ts';
 import {
-  compareStamps,
+  compareTimestamps,
   encodeRow,
-  encodeStamp,
+  encodeTimestamp,
   KIND_SIBLINGS,
   KIND_SIBLINGS_DEAD,
   KIND_STRING,
@@ -53,7 +53,7 @@ import {
   rowLogical,
   rowTime,
   rowValue,
-  stampTime,
+  timestampTime,
 } from './row.ts';
 
 /** A sibling's value, with the fields of a `RowBody`. */
@@ -72,7 +72,7 @@ const formatVersionNamed = 2;
 const bodyNone: Uint8Array = new Uint8Array(0);
 const eventBytes = 20;
 /** The size of the fixed fields before a value's name. */
-const namedHeadBytes = 22;
+const namedHeaderBytes = 22;
 /** Set in the actor index if the value ends with its origin. */
 export const ORIGIN_BIT = 0x8000;
 export const ORIGIN_BYTES = 8;
@@ -84,7 +84,7 @@ export const ORIGIN_BYTES = 8;
 export const SIBLINGS_BYTES_MAX: number = 4 * 1024 * 1024;
 
 /** The top bit of the actor field: set in derived timestamps, and never in real actors. */
-const madeBit = 0x8000_0000_0000;
+const derivedBit = 0x8000_0000_0000;
 
 /** Returns true if the row holds a version set. */
 export function isSiblingsRow(row: Row): boolean {
@@ -92,14 +92,14 @@ export function isSiblingsRow(row: Row): boolean {
 }
 
 /** Returns the kind that readers see: unnamed siblings are strings. */
-export function shownKind(row: Row): number {
+export function visibleKind(row: Row): number {
   const kind = rowKind(row);
   return kind === KIND_SIBLINGS || kind === KIND_SIBLINGS_DEAD ? KIND_STRING : kind;
 }
 
 /** Returns true if the timestamp is derived from a version set, in which case its order is meaningless. */
-export function isMade(stamp: Stamp): boolean {
-  return (stamp[8]! & 0x80) !== 0;
+export function isDerivedTimestamp(timestamp: Timestamp): boolean {
+  return (timestamp[8]! & 0x80) !== 0;
 }
 
 /** Encodes an event in 20 bytes. */
@@ -173,8 +173,8 @@ function readNamed(
   vector: readonly WriteEvent[],
   before: WriteEvent | undefined,
 ): Sibling<Version> {
-  const place = reader.u16();
-  const actor = vector[place & ~ORIGIN_BIT]?.actor;
+  const actorIndex = reader.u16();
+  const actor = vector[actorIndex & ~ORIGIN_BIT]?.actor;
   if (actor === undefined) throw new CodedError('corrupt', 'none', 'a value refers to an unknown actor');
   const counter = reader.u48();
   const time = reader.u48();
@@ -183,18 +183,18 @@ function readNamed(
   const event = isSame ? before : { actor, counter, time, logical };
   const expireAt = reader.u48();
   const name = reader.text();
-  return { event, name, value: readNamedVersion(reader, place, event, name, expireAt) };
+  return { event, name, value: readNamedVersion(reader, actorIndex, event, name, expireAt) };
 }
 
 /** Reads the part of a named value that follows its name. */
 function readNamedVersion(
   reader: ByteReader,
-  place: number,
+  actorIndex: number,
   event: WriteEvent,
   name: ByteString,
   expireAt: number,
 ): Version {
-  const hasOrigin = (place & ORIGIN_BIT) !== 0;
+  const hasOrigin = (actorIndex & ORIGIN_BIT) !== 0;
   const length = reader.u32() - (hasOrigin ? ORIGIN_BYTES : 0);
   if (length < 0) throw new CodedError('corrupt', 'none', 'a value lacks its origin');
   const value = length === 0 ? bodyNone : reader.raw(length);
@@ -226,20 +226,20 @@ export function findInRow(row: Row, name: ByteString): Sibling<Version> | undefi
   }
   for (let left = reader.u32(); left > 0; left--) {
     const { offset } = reader;
-    reader.skip(namedHeadBytes);
+    reader.skip(namedHeaderBytes);
     if (!reader.isText(name)) {
       reader.skip(reader.u32());
       continue;
     }
     const valueAt = reader.offset;
     reader.offset = offset;
-    const place = reader.u16();
-    const actor = readU48(reader.bytes, vectorAt + (place & ~ORIGIN_BIT) * eventBytes);
+    const actorIndex = reader.u16();
+    const actor = readU48(reader.bytes, vectorAt + (actorIndex & ~ORIGIN_BIT) * eventBytes);
     const counter = reader.u48();
     const event = { actor, counter, time: reader.u48(), logical: reader.u16() };
     const expireAt = reader.u48();
     reader.offset = valueAt;
-    found = newer({ event, name, value: readNamedVersion(reader, place, event, name, expireAt) }, found);
+    found = newer({ event, name, value: readNamedVersion(reader, actorIndex, event, name, expireAt) }, found);
   }
   return found;
 }
@@ -255,18 +255,18 @@ export function namedValuesOf(row: Row): ByteReader | undefined {
   return reader.u8() === 0 ? reader : undefined;
 }
 
-type SeeWrite = (place: number, counter: number, time: number, logical: number) => void;
+type WriteVisitor = (actorIndex: number, counter: number, time: number, logical: number) => void;
 
 /**
  * Calls `visit` with the event of each value (the actor as its vector index), skipping the values. Returns
  * false, without any call, if the values are unnamed or there is a register.
  */
-function seeWrites(row: Row, see: SeeWrite): boolean {
+function forEachWrite(row: Row, visit: WriteVisitor): boolean {
   const reader = namedValuesOf(row);
   if (reader === undefined) return false;
   for (let left = reader.u32(); left > 0; left--) {
-    see(reader.u16() & ~ORIGIN_BIT, reader.u48(), reader.u48(), reader.u16());
-    reader.skip(namedHeadBytes - 16);
+    visit(reader.u16() & ~ORIGIN_BIT, reader.u48(), reader.u48(), reader.u16());
+    reader.skip(namedHeaderBytes - 16);
     reader.skip(reader.u16());
     reader.skip(reader.u32());
   }
@@ -286,14 +286,14 @@ export function hasActor(row: Row, isWanted: (actor: number) => boolean): boolea
 /** Returns each actor's latest write among the row's values. @throws CodedError as `versionsOfRow` */
 export function writesIn(row: Row): readonly WriteEvent[] {
   const latest: (WriteEvent | undefined)[] = [];
-  const isSeen = seeWrites(row, (place, counter, time, logical) => {
-    const known = latest[place];
+  const wasVisited = forEachWrite(row, (actorIndex, counter, time, logical) => {
+    const known = latest[actorIndex];
     if (known !== undefined && known.counter >= counter) return;
     // The vector follows the version byte and the count.
-    const actor = readU48(row, ROW_HEADER_BYTES + 3 + place * eventBytes);
-    latest[place] = { actor, counter, time, logical };
+    const actor = readU48(row, ROW_HEADER_BYTES + 3 + actorIndex * eventBytes);
+    latest[actorIndex] = { actor, counter, time, logical };
   });
-  if (!isSeen) return versionsOfRow(row).siblings.map(({ event }) => event);
+  if (!wasVisited) return versionsOfRow(row).siblings.map(({ event }) => event);
   return latest.filter((event) => event !== undefined);
 }
 
@@ -363,26 +363,26 @@ export function rowOfVersions(rowKey: RowKey, set: RowVersions): Row | undefined
 function writeNamed(payload: ByteWriter, causal: ByteWriter, { vector, siblings }: RowVersions): void {
   payload.u32(siblings.length);
   let length = 0;
-  for (const { name = '' } of siblings) length += namedHeadBytes + 2 + name.length;
+  for (const { name = '' } of siblings) length += namedHeaderBytes + 2 + name.length;
   causal.reserve(length);
   payload.reserve(payloadBytes({ vector: [], register: undefined, siblings }));
   // Write directly into the reserved space: this loop dominates the cost of changing a collection.
   const { bytes } = payload;
   let at = payload.length;
-  let place = 0;
+  let actorIndex = 0;
   for (const { event, name = '', value } of siblings) {
     const from = at;
     const { actor, counter, time, logical } = event;
-    if (vector[place]?.actor !== actor) place = vector.findIndex((entry) => entry.actor === actor);
+    if (vector[actorIndex]?.actor !== actor) actorIndex = vector.findIndex((entry) => entry.actor === actor);
     const { origin = event } = value;
     const hasOrigin = origin.time !== time || origin.logical !== logical;
-    writeU16(bytes, at, hasOrigin ? place | ORIGIN_BIT : place);
+    writeU16(bytes, at, hasOrigin ? actorIndex | ORIGIN_BIT : actorIndex);
     writeU48(bytes, at + 2, counter);
     writeU48(bytes, at + 8, time);
     writeU16(bytes, at + 14, logical);
     writeU48(bytes, at + 16, value.expireAt);
-    writeU16(bytes, at + namedHeadBytes, name.length);
-    at += namedHeadBytes + 2;
+    writeU16(bytes, at + namedHeaderBytes, name.length);
+    at += namedHeaderBytes + 2;
     for (let i = 0; i < name.length; i++) bytes[at++] = name.charCodeAt(i);
     for (let i = from; i < at; i++) causal.bytes[causal.length++] = bytes[i]!;
     writeU32(bytes, at, value.value.length + (hasOrigin ? ORIGIN_BYTES : 0));
@@ -407,7 +407,7 @@ function newestOf({ siblings, register }: RowVersions): Sibling<Version> | undef
   let newest: Sibling<Version> | undefined;
   if (register?.value !== undefined) newest = { event: register.event, value: register.value };
   for (const sibling of siblings) {
-    if (isAside(sibling.name)) continue;
+    if (isMarkerName(sibling.name)) continue;
     if (newest === undefined || compareEvents(sibling.event, newest.event) > 0) newest = sibling;
   }
   return newest;
@@ -438,15 +438,18 @@ function isLater(event: WriteEvent, other: WriteEvent | undefined): boolean {
 
 /** Returns when the last value expires; 0 if one never does, or there is none. */
 function lastExpiry({ register, siblings }: RowVersions): number {
-  const { expireAt: whole, begunAt, offsetMs } = lifetimeOf(siblings);
+  const { expireAt: keyExpireAt, begunAt, offsetMs } = lifetimeOf(siblings);
   if (register?.value?.expireAt === 0) return 0;
   let last = Math.max(begunAt - offsetMs, register?.value?.expireAt ?? 0);
   for (const { event, name, value } of siblings) {
     const { time } = value.origin ?? event;
-    if (isAside(name) || (name !== undefined && time < begunAt)) continue;
-    const isUnderWhole = name !== undefined && whole !== 0 && time < whole + offsetMs;
-    if (value.expireAt === 0 && !isUnderWhole) return 0;
-    last = Math.max(last, isUnderWhole ? Math.min(value.expireAt || whole, whole) : value.expireAt);
+    if (isMarkerName(name) || (name !== undefined && time < begunAt)) continue;
+    const expiresWithKey = name !== undefined && keyExpireAt !== 0 && time < keyExpireAt + offsetMs;
+    if (value.expireAt === 0 && !expiresWithKey) return 0;
+    last = Math.max(
+      last,
+      expiresWithKey ? Math.min(value.expireAt || keyExpireAt, keyExpireAt) : value.expireAt,
+    );
   }
   return last;
 }
@@ -470,8 +473,8 @@ function lifetimeOf(siblings: readonly Sibling<Version>[]): Lifetime {
 
 /** Returns a 95-bit digest and the derived bit, as a timestamp's actor and counter. */
 function digestOf(causal: Uint8Array): [number, number] {
-  const [a, b, c] = murmur3Thrice(causal);
-  const actor = madeBit + (a & 0x7fff) * 0x1_0000_0000 + b;
+  const [a, b, c] = murmur3Triple(causal);
+  const actor = derivedBit + (a & 0x7fff) * 0x1_0000_0000 + b;
   return [actor, (a >>> 16) * 0x1_0000_0000 + c];
 }
 
@@ -484,10 +487,10 @@ export function rowOldestTime(row: Row): number {
   let oldest = rowTime(row);
   let set: RowVersions;
   try {
-    const isSeen = seeWrites(row, (_place, _counter, time) => {
+    const wasVisited = forEachWrite(row, (_actorIndex, _counter, time) => {
       oldest = Math.min(oldest, time);
     });
-    if (isSeen) return oldest;
+    if (wasVisited) return oldest;
     set = versionsOfRow(row);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
@@ -500,12 +503,12 @@ export function rowOldestTime(row: Row): number {
 }
 
 /** Removes the values at or below the flush mark. Returns the same row if there are none. */
-export function withoutFlushed(rowKey: RowKey, row: Row, flushedUpTo: Stamp): Row {
-  const flushedAt = stampTime(flushedUpTo);
+export function withoutFlushed(rowKey: RowKey, row: Row, flushedUpTo: Timestamp): Row {
+  const flushedAt = timestampTime(flushedUpTo);
   if (flushedAt === 0 || !isSiblingsRow(row) || rowOldestTime(row) > flushedAt) return row;
   const set = versionsOfRow(row);
-  const living = withoutDead(set, (event) => isFlushed(event, flushedUpTo));
-  return living === set ? row : rowOfVersions(rowKey, living)!;
+  const live = withoutDead(set, (event) => isFlushed(event, flushedUpTo));
+  return live === set ? row : rowOfVersions(rowKey, live)!;
 }
 
 /**
@@ -517,20 +520,20 @@ export function withoutFlushed(rowKey: RowKey, row: Row, flushedUpTo: Stamp): Ro
 export function withoutSettled(rowKey: RowKey, row: Row, held: Row | undefined, horizon: number): Row {
   if (!isSiblingsRow(row) || rowKind(row) === KIND_SIBLINGS_DEAD || rowOldestTime(row) > horizon) return row;
   const set = versionsOfRow(row);
-  const shown = versionsOfRow(held);
-  const plain = shown.register?.value === undefined ? undefined : shown.register.event;
+  const local = versionsOfRow(held);
+  const plain = local.register?.value === undefined ? undefined : local.register.event;
   // Both sets are in sibling order, and the register is visited last.
   let at = 0;
-  const living = withoutDead(set, (event, value, name) => {
+  const live = withoutDead(set, (event, value, name) => {
     if (event.time > horizon) return false;
     if (plain !== undefined && name === undefined && compareEvents(plain, event) === 0) return false;
     const sibling = name === undefined ? { event, value } : { event, value, name };
     const isRegister = event === set.register?.event;
-    if (isRegister) return !shown.siblings.some((one) => compareSiblings(one, sibling) === 0);
-    while (at < shown.siblings.length && compareSiblings(shown.siblings[at]!, sibling) < 0) at++;
-    return at === shown.siblings.length || compareSiblings(shown.siblings[at]!, sibling) !== 0;
+    if (isRegister) return !local.siblings.some((one) => compareSiblings(one, sibling) === 0);
+    while (at < local.siblings.length && compareSiblings(local.siblings[at]!, sibling) < 0) at++;
+    return at === local.siblings.length || compareSiblings(local.siblings[at]!, sibling) !== 0;
   });
-  return living === set ? row : rowOfVersions(rowKey, living)!;
+  return live === set ? row : rowOfVersions(rowKey, live)!;
 }
 
 /** The live values of a key. */
@@ -554,25 +557,29 @@ export interface LiveSet {
   readonly hasHidden: boolean;
 }
 
-interface LifetimeNow {
-  readonly said: Lifetime;
+interface CurrentLifetime {
+  readonly declared: Lifetime;
   readonly isOver: boolean;
   readonly begunAt: number;
 }
 
-const endless: LifetimeNow = { said: LIFETIME_NONE, isOver: false, begunAt: 0 };
+const endless: CurrentLifetime = { declared: LIFETIME_NONE, isOver: false, begunAt: 0 };
 
 /** Evaluates the lifetime in a head row at time `wall`, by which it may have ended. */
-function lifetimeAt(head: readonly Sibling<Version>[], wall: number, flushedUpTo: Stamp): LifetimeNow {
+function lifetimeAt(
+  head: readonly Sibling<Version>[],
+  wall: number,
+  flushedUpTo: Timestamp,
+): CurrentLifetime {
   if (!head.some(({ name }) => name === EXPIRY_NAME)) return endless;
-  const said = lifetimeOf(
+  const declared = lifetimeOf(
     head.filter(({ name, event }) => name === EXPIRY_NAME && !isFlushed(event, flushedUpTo)),
   );
-  const isOver = said.expireAt !== 0 && said.expireAt <= wall;
+  const isOver = declared.expireAt !== 0 && declared.expireAt <= wall;
   return {
-    said,
+    declared,
     isOver,
-    begunAt: isOver ? Math.max(said.begunAt, said.expireAt + said.offsetMs) : said.begunAt,
+    begunAt: isOver ? Math.max(declared.begunAt, declared.expireAt + declared.offsetMs) : declared.begunAt,
   };
 }
 
@@ -583,7 +590,7 @@ function lifetimeAt(head: readonly Sibling<Version>[], wall: number, flushedUpTo
 export function isAliveIn(
   head: readonly Sibling<Version>[],
   wall: number,
-  flushedUpTo: Stamp,
+  flushedUpTo: Timestamp,
 ): (sibling: Sibling<Version>) => boolean {
   return isAliveSince(lifetimeAt(head, wall, flushedUpTo).begunAt, wall, flushedUpTo);
 }
@@ -591,48 +598,50 @@ export function isAliveIn(
 function isAliveSince(
   begunAt: number,
   wall: number,
-  flushedUpTo: Stamp,
+  flushedUpTo: Timestamp,
 ): (sibling: Sibling<Version>) => boolean {
   return ({ event, name, value }) =>
     (value.expireAt === 0 || value.expireAt > wall) &&
     !(name !== undefined && (value.origin ?? event).time < begunAt) &&
-    !isAside(name) &&
+    !isMarkerName(name) &&
     !isFlushed(event, flushedUpTo);
 }
 
-function isFlushed(event: WriteEvent, flushedUpTo: Stamp): boolean {
-  return event.time <= stampTime(flushedUpTo) && compareStamps(encodeStamp(event), flushedUpTo) <= 0;
+function isFlushed(event: WriteEvent, flushedUpTo: Timestamp): boolean {
+  return (
+    event.time <= timestampTime(flushedUpTo) && compareTimestamps(encodeTimestamp(event), flushedUpTo) <= 0
+  );
 }
 
 /** Returns what a reader sees of a version set: the values that are neither expired nor flushed. */
-export function liveSet({ siblings, register }: RowVersions, wall: number, flushedUpTo: Stamp): LiveSet {
-  const { said, isOver, begunAt } = lifetimeAt(siblings, wall, flushedUpTo);
+export function liveSet({ siblings, register }: RowVersions, wall: number, flushedUpTo: Timestamp): LiveSet {
+  const { declared, isOver, begunAt } = lifetimeAt(siblings, wall, flushedUpTo);
   const isAlive = isAliveSince(begunAt, wall, flushedUpTo);
-  const living = siblings.filter(isAlive);
+  const live = siblings.filter(isAlive);
   if (register?.value !== undefined) {
     const plain = { event: register.event, value: register.value };
-    if (isAlive(plain)) living.unshift(plain);
+    if (isAlive(plain)) live.unshift(plain);
   }
   let newest: Sibling<Version> | undefined;
-  for (const sibling of living) {
+  for (const sibling of live) {
     if (newest === undefined || compareEvents(sibling.event, newest.event) > 0) newest = sibling;
   }
   const kind = newest === undefined ? 0 : kindOfName(newest.name);
   const isOfKind = ({ name }: Sibling<Version>): boolean => kindOfName(name) === kind;
-  const hasHidden = !living.every(isOfKind);
+  const hasHidden = !live.every(isOfKind);
   return {
     kind,
-    expireAt: isOver ? 0 : said.expireAt,
+    expireAt: isOver ? 0 : declared.expireAt,
     begunAt,
-    offsetMs: said.offsetMs,
+    offsetMs: declared.offsetMs,
     newest: newest?.event,
-    siblings: hasHidden ? living.filter(isOfKind) : living,
+    siblings: hasHidden ? live.filter(isOfKind) : live,
     hasHidden,
   };
 }
 
 /** Returns a row's visible plain values, newest first. A collection appears as one empty value. */
-export function liveVersions(row: Row | undefined, wall: number, flushedUpTo: Stamp): Sibling<Version>[] {
+export function liveVersions(row: Row | undefined, wall: number, flushedUpTo: Timestamp): Sibling<Version>[] {
   const { kind, expireAt, newest, siblings } = liveSet(versionsOfRow(row), wall, flushedUpTo);
   if (newest !== undefined && kind !== KIND_STRING)
     return [{ event: newest, value: { kind, value: bodyNone, expireAt } }];

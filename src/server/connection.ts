@@ -22,7 +22,7 @@ import { readFrom } from './input.ts';
 import type { ServerLimits } from './limits.ts';
 import { Output } from './output.ts';
 import { type Protocol, type Reply, ReplyQueue, type ReplySink, type TicketPool } from './reply-queue.ts';
-import { StallWatch } from './stall-watch.ts';
+import { StallDetector } from './stall-watch.ts';
 import type { ServerStatistics } from './statistics.ts';
 
 /** Executes commands: the command layer's dispatcher, or a fake in tests. */
@@ -106,7 +106,7 @@ export class Connection implements SessionLink, ReplySink {
   #paused = false;
   /** The expected size of a command or reply: a decaying maximum of recent ones. */
   #expectedBytes: number;
-  readonly #stall: StallWatch = new StallWatch(() => this.#onWatched());
+  readonly #stall: StallDetector = new StallDetector(() => this.#onStallCheck());
   /** True once no more commands are accepted: after QUIT, a protocol error or a kill. */
   #closing = false;
   /** True once the client has closed its sending side. */
@@ -114,7 +114,7 @@ export class Connection implements SessionLink, ReplySink {
   /** When this side was closed and began to wait for the client to close; 0 before that. */
   #endedAt = 0;
   /** True once the socket is closed. The session may have ended earlier. */
-  #gone = false;
+  #socketClosed = false;
   /** Since when the client has been unauthenticated. */
   #unauthenticatedSince: number;
   /**
@@ -165,7 +165,7 @@ export class Connection implements SessionLink, ReplySink {
     return this.#host.overfull;
   }
 
-  noteRefused(): void {
+  countRejected(): void {
     this.#host.statistics.commandsRefused++;
     this.#host.statistics.commandRefusedAt = performance.now();
   }
@@ -185,26 +185,26 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   /** Closes the connection for a server-side reason, and counts and logs that. */
-  cut(event: string, fields: LogFields = {}): void {
-    if (this.#gone) return;
+  disconnect(event: string, fields: LogFields = {}): void {
+    if (this.#socketClosed) return;
     this.#host.statistics.connectionsCut++;
     this.#log('warn', event, fields);
     this.#destroy();
   }
 
   /** Like `disconnect`, for a client that does not read its output. */
-  cutForOutput(event: string, fields: LogFields = {}): void {
-    const subscriptions = this.session.listener?.size ?? 0;
+  disconnectForOutput(event: string, fields: LogFields = {}): void {
+    const subscriptions = this.session.subscriptions?.size ?? 0;
     if (subscriptions > 0) this.#host.statistics.subscribersCut++;
-    this.cut(event, { outputBytes: this.outputBytesQueued, subscriptions, ...fields });
+    this.disconnect(event, { outputBytes: this.outputBytesQueued, subscriptions, ...fields });
   }
 
   /** Enforces the timeouts. Called about once a second. */
   sweep(now: number): void {
     const { limits } = this.#host;
     if (this.#endedAt > 0) {
-      const patience = this.#socket.writableLength > 0 ? limits.outputSoftMs : limits.lingerMs;
-      if (now - this.#endedAt > patience) this.#destroy();
+      const timeoutMs = this.#socket.writableLength > 0 ? limits.outputSoftMs : limits.lingerMs;
+      if (now - this.#endedAt > timeoutMs) this.#destroy();
       return;
     }
     if (this.#inputEnded && this.session.blocked) {
@@ -212,11 +212,11 @@ export class Connection implements SessionLink, ReplySink {
       return;
     }
     this.#output.refresh();
-    this.#noteSoft(now);
+    this.#updateSoftTimer(now);
     this.#account();
     if (this.#replies.length > 0) this.#commandAt = now;
     if (this.#softSince > 0 && now - this.#softSince > limits.outputSoftMs) {
-      this.cutForOutput('client-output-over-soft-limit', {
+      this.disconnectForOutput('client-output-over-soft-limit', {
         meaning: `the client read nothing for ${limits.outputSoftMs} ms; read replies while sending, or send fewer commands at a time`,
       });
     } else if (
@@ -224,13 +224,13 @@ export class Connection implements SessionLink, ReplySink {
       limits.handshakeTimeoutMs > 0 &&
       now - this.#unauthenticatedSince > limits.handshakeTimeoutMs
     ) {
-      this.cut('client-handshake-timeout');
+      this.disconnect('client-handshake-timeout');
     } else if (
       limits.idleTimeoutMs > 0 &&
-      (this.session.listener?.size ?? 0) === 0 &&
+      (this.session.subscriptions?.size ?? 0) === 0 &&
       now - this.#commandAt > limits.idleTimeoutMs
     ) {
-      this.cut('client-idle-timeout');
+      this.disconnect('client-idle-timeout');
     }
   }
 
@@ -246,7 +246,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#parser.push(chunk);
     if (this.#paused) this.#pause();
     else this.#parse();
-    this.#parser.keep();
+    this.#parser.detach();
     this.#account();
   }
 
@@ -261,10 +261,10 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   #onDrain(): void {
-    this.#stall.noteTaken();
+    this.#stall.recordProgress();
     this.#output.pump();
     this.#softSince = 0;
-    this.#noteSoft(performance.now());
+    this.#updateSoftTimer(performance.now());
     if (this.#closing || this.#inputEnded) this.#markDirty();
     if (this.#paused) this.#resume();
     this.#account();
@@ -279,7 +279,7 @@ export class Connection implements SessionLink, ReplySink {
     let count = 0;
     try {
       while (!this.#closing) {
-        if (!this.#mayTake()) {
+        if (!this.#mayDispatch()) {
           this.#pause();
           break;
         }
@@ -288,7 +288,7 @@ export class Connection implements SessionLink, ReplySink {
         if (args === undefined) break;
         this.#expectedBytes = Math.max(this.#expectedBytes, before - this.#parser.bufferedBytes);
         count++;
-        if (this.#take(args, arrivedAt)) done++;
+        if (this.#dispatch(args, arrivedAt)) done++;
       }
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error;
@@ -301,12 +301,12 @@ export class Connection implements SessionLink, ReplySink {
     if (count === 0) return;
     this.#commandAt = arrivedAt;
     this.#host.statistics.commands += count;
-    if (done > 0) this.#host.statistics.noteReplies(arrivedAt, done);
+    if (done > 0) this.#host.statistics.recordReplies(arrivedAt, done);
     if (this.#closing || this.#writer !== undefined) this.#markDirty();
   }
 
   /** Executes one command. Returns true if it completed synchronously. */
-  #take(args: readonly Uint8Array[], arrivedAt: number): boolean {
+  #dispatch(args: readonly Uint8Array[], arrivedAt: number): boolean {
     const name = args[0]!;
     const length = name.length;
     if (length === 4) {
@@ -319,22 +319,22 @@ export class Connection implements SessionLink, ReplySink {
     this.session.hasMoreInput = this.#parser.bufferedBytes > 0;
     this.#host.executor.execute(this.session, args, ticket.complete);
     const done = this.#replies.settle(ticket, arrivedAt);
-    if (this.session.authenticated !== this.#authenticated) this.#followAuthentication();
+    if (this.session.authenticated !== this.#authenticated) this.#syncAuthentication();
     return done;
   }
 
-  #followAuthentication(): void {
+  #syncAuthentication(): void {
     const { limits } = this.#host;
     this.#authenticated = this.session.authenticated;
     this.#unauthenticatedSince = performance.now();
     this.#parser.limits = this.#authenticated ? limits.request : limits.requestUnauthenticated;
   }
 
-  #mayTake(): boolean {
+  #mayDispatch(): boolean {
     return (
-      this.#mayBeUnderWay(1) &&
+      this.#isBelowPendingLimits(1) &&
       !this.session.blocked &&
-      (this.outputBytesQueued < this.#outputBytesPause || this.#mayPileUp())
+      (this.outputBytesQueued < this.#outputBytesPause || this.#mayBufferMore())
     );
   }
 
@@ -343,7 +343,7 @@ export class Connection implements SessionLink, ReplySink {
    *
    * @param share the fraction of the limits to apply, from 0 to 1
    */
-  #mayBeUnderWay(share: number): boolean {
+  #isBelowPendingLimits(share: number): boolean {
     const { limits } = this.#host;
     const count = this.#replies.length;
     const bytes = count * this.#expectedBytes;
@@ -356,7 +356,7 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   /** Returns true if more replies may be buffered for a stalled client. */
-  #mayPileUp(): boolean {
+  #mayBufferMore(): boolean {
     if (!this.#stall.stalled) return false;
     this.#account();
     return !this.#host.crowded && this.outputBytesQueued < this.#host.limits.outputBytesHard * 0.75;
@@ -364,7 +364,7 @@ export class Connection implements SessionLink, ReplySink {
 
   /** Returns true if the queued output allows parsing to resume. */
   #hasRoom(): boolean {
-    return this.outputBytesQueued <= this.#outputBytesPause / 2 || this.#mayPileUp();
+    return this.outputBytesQueued <= this.#outputBytesPause / 2 || this.#mayBufferMore();
   }
 
   #pause(): void {
@@ -373,7 +373,7 @@ export class Connection implements SessionLink, ReplySink {
     if (this.outputBytesQueued > 0) this.#stall.start(this.#host.limits.outputStallMs);
   }
 
-  #onWatched(): void {
+  #onStallCheck(): void {
     if (!this.#paused || this.session.closed) return;
     this.#resume();
     if (this.#paused) this.#pause();
@@ -382,7 +382,7 @@ export class Connection implements SessionLink, ReplySink {
 
   /** Resumes parsing once the backlog has halved, or if the client has stalled. */
   #resume(): void {
-    if (!this.#mayBeUnderWay(0.5) || !this.#hasRoom()) return;
+    if (!this.#isBelowPendingLimits(0.5) || !this.#hasRoom()) return;
     this.#paused = false;
     this.#parse();
     if (this.#paused) return;
@@ -402,7 +402,7 @@ export class Connection implements SessionLink, ReplySink {
 
   /** A web page has made a browser connect to this port. None of its input may be executed. */
   #failHttp(): false {
-    this.cut('client-speaks-http', {
+    this.disconnect('client-speaks-http', {
       meaning: 'a POST or Host: line came to the Redis port: possibly a cross-protocol attack; closed',
     });
     return false;
@@ -440,7 +440,7 @@ export class Connection implements SessionLink, ReplySink {
       return true;
     } catch (error) {
       if (!(error instanceof WriterFull)) throw error;
-      this.cutForOutput('client-output-over-hard-limit');
+      this.disconnectForOutput('client-output-over-hard-limit');
       return false;
     } finally {
       writer.bytesMax = Number.POSITIVE_INFINITY;
@@ -455,14 +455,14 @@ export class Connection implements SessionLink, ReplySink {
     if (this.#messageBytes > writeBytes) this.#write();
   }
 
-  afterReplies(act: () => void): void {
+  afterReplies(callback: () => void): void {
     if (this.session.closed) return;
     // A blocking command might never finish, so the callback runs after the replies that precede it.
     const isBehind = this.session.blocked && this.#replies.length > 1;
-    if (this.#parsing || isBehind) this.#following.push(act);
-    else if (this.session.blocked) act();
-    else if (this.#replies.length < followersMax) this.#replies.follow(act);
-    else this.cutForOutput('client-invalidations-over-limit');
+    if (this.#parsing || isBehind) this.#following.push(callback);
+    else if (this.session.blocked) callback();
+    else if (this.#replies.length < followersMax) this.#replies.follow(callback);
+    else this.disconnectForOutput('client-invalidations-over-limit');
   }
 
   /** Returns this iteration's writer, after appending any earlier push messages to it. */
@@ -478,16 +478,17 @@ export class Connection implements SessionLink, ReplySink {
   replyLate(value: RespValue, protocol: Protocol, arrivedAt: number): void {
     this.reply(value, protocol);
     this.#markDirty();
-    this.#host.statistics.noteReplies(arrivedAt, 1);
+    this.#host.statistics.recordReplies(arrivedAt, 1);
   }
 
   #follow(): void {
-    if (this.#following.length > 0) for (const act of this.#following.splice(0)) this.afterReplies(act);
+    if (this.#following.length > 0)
+      for (const callback of this.#following.splice(0)) this.afterReplies(callback);
   }
 
   progressed(): void {
     if (!this.#parsing) this.#follow();
-    if (this.session.authenticated !== this.#authenticated) this.#followAuthentication();
+    if (this.session.authenticated !== this.#authenticated) this.#syncAuthentication();
     if (this.#paused || this.#closing || this.#inputEnded) this.#markDirty();
   }
 
@@ -529,11 +530,11 @@ export class Connection implements SessionLink, ReplySink {
     const { limits } = this.#host;
     const unsent = this.#output.queuedBytes;
     if (!this.#authenticated && unsent > limits.outputBytesUnauthenticated) {
-      this.cut('client-output-unauthenticated', { outputBytes: unsent });
+      this.disconnect('client-output-unauthenticated', { outputBytes: unsent });
     } else if (unsent > limits.outputBytesHard) {
-      this.cutForOutput('client-output-over-hard-limit');
+      this.disconnectForOutput('client-output-over-hard-limit');
     } else {
-      this.#noteSoft(performance.now());
+      this.#updateSoftTimer(performance.now());
     }
   }
 
@@ -541,7 +542,7 @@ export class Connection implements SessionLink, ReplySink {
    * Starts or clears the soft-limit timer. It runs while output exceeds the soft limit, or a stalled client
    * keeps parsing paused.
    */
-  #noteSoft(now: number): void {
+  #updateSoftTimer(now: number): void {
     const waits =
       this.#output.queuedBytes > this.#host.limits.outputBytesSoft ||
       (this.#stall.stalled && !this.#hasRoom());
@@ -550,7 +551,7 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   #account(): void {
-    const bytes = this.#gone ? 0 : this.#parser.bufferedBytes + this.outputBytesQueued;
+    const bytes = this.#socketClosed ? 0 : this.#parser.bufferedBytes + this.outputBytesQueued;
     const difference = bytes - this.#bufferedBytes;
     if (difference === 0) return;
     this.#bufferedBytes = bytes;
@@ -580,8 +581,8 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   #onClose(): void {
-    if (this.#gone) return;
-    this.#gone = true;
+    if (this.#socketClosed) return;
+    this.#socketClosed = true;
     this.session.end();
     this.#closing = true;
     this.#messages = [];

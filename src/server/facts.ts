@@ -5,13 +5,13 @@
 
 import { createHash } from 'node:crypto';
 import { totalmem } from 'node:os';
-import type { ServerFacts, ServerFigures, Setting } from '../commands/core/server-context.ts';
+import type { ServerContext, ServerStats, Setting } from '../commands/core/server-context.ts';
 import type { Session } from '../commands/core/session.ts';
 import type { Random } from '../ports/random.ts';
 import type { ServerStatistics } from './statistics.ts';
 
-/** A description of the node's storage; see `ServerFigures` for the fields. */
-export interface StorageFacts {
+/** A description of the node's storage; see `ServerStats` for the fields. */
+export interface StorageDescription {
   readonly engine: string;
   readonly durable: boolean;
   readonly durability: string;
@@ -19,7 +19,7 @@ export interface StorageFacts {
   readonly eviction: string;
 }
 
-export interface ProcessFactsOptions {
+export interface ProcessContextOptions {
   /** Dure's own version. */
   readonly version: string;
   /** Path of the configuration file, or empty. */
@@ -27,7 +27,7 @@ export interface ProcessFactsOptions {
   readonly random: Random;
   /** Omitted if clients need no password. */
   readonly password?: string;
-  readonly storage: StorageFacts;
+  readonly storage: StorageDescription;
 }
 
 /** The subset of `RespServer` that the context uses. */
@@ -41,7 +41,7 @@ export interface ServerView {
 /** Polling interval for waiting commands. */
 const pollIntervalMs = 5;
 
-export class ProcessFacts implements ServerFacts {
+export class ProcessContext implements ServerContext {
   readonly version: string;
   readonly runId: string;
   readonly random: Random;
@@ -49,14 +49,14 @@ export class ProcessFacts implements ServerFacts {
   isDraining = false;
   settings: readonly Setting[] = [];
 
-  readonly #options: ProcessFactsOptions;
+  readonly #options: ProcessContextOptions;
   readonly #startedAt = Date.now();
   #server: ServerView | undefined;
   #checks: (() => boolean)[] = [];
   #poller: NodeJS.Timeout | undefined;
   readonly #repeated: NodeJS.Timeout[] = [];
 
-  constructor(options: ProcessFactsOptions) {
+  constructor(options: ProcessContextOptions) {
     this.#options = options;
     this.version = options.version;
     this.random = options.random;
@@ -82,7 +82,7 @@ export class ProcessFacts implements ServerFacts {
     return this.#server?.sessions() ?? [];
   }
 
-  figures(): ServerFigures {
+  stats(): ServerStats {
     const { storage, configFile } = this.#options;
     const server = this.#server;
     const memory = process.memoryUsage();
@@ -115,7 +115,7 @@ export class ProcessFacts implements ServerFacts {
     };
   }
 
-  resetFigures(): void {
+  resetStats(): void {
     this.#server?.statistics.reset();
   }
 
@@ -125,8 +125,8 @@ export class ProcessFacts implements ServerFacts {
   }
 
   /** Calls `callback` at an interval until `close`. For permanent work, which `poll` would run too often. */
-  repeat(intervalMs: number, act: () => void): void {
-    this.#repeated.push(setInterval(act, intervalMs).unref());
+  repeat(intervalMs: number, callback: () => void): void {
+    this.#repeated.push(setInterval(callback, intervalMs).unref());
   }
 
   /** Stops the timers and drops pending checks. */

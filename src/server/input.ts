@@ -11,12 +11,12 @@ import { Socket } from 'node:net';
 const bufferBytes = 64 * 1024;
 
 /** Receives a chunk, which is valid only until the call returns. */
-type Take = (chunk: Uint8Array) => void;
+type ChunkHandler = (chunk: Uint8Array) => void;
 
 /**
  * The shared buffer, and the private symbols under which a socket stores its `onread` buffer and callback.
  */
-interface Way {
+interface OnreadInternals {
   readonly buffer: Uint8Array;
   readonly bufferKey: symbol;
   readonly callbackKey: symbol;
@@ -26,7 +26,7 @@ interface Handle {
   useUserBuffer?: (buffer: Uint8Array) => void;
 }
 
-function findWay(): Way | undefined {
+function probeOnread(): OnreadInternals | undefined {
   const buffer = new Uint8Array(bufferBytes);
   const callback = (): boolean => true;
   const socket = new Socket({ onread: { buffer, callback } });
@@ -41,23 +41,23 @@ function findWay(): Way | undefined {
     : { buffer, bufferKey, callbackKey };
 }
 
-const way = findWay();
+const internals = probeOnread();
 
 /** Passes all input of an accepted socket to `onChunk`. */
-export function readFrom(socket: Socket, take: Take): void {
+export function readFrom(socket: Socket, onChunk: ChunkHandler): void {
   const { _handle: handle } = socket as unknown as { _handle?: Handle | null };
-  if (way === undefined || typeof handle?.useUserBuffer !== 'function') {
-    socket.on('data', take);
+  if (internals === undefined || typeof handle?.useUserBuffer !== 'function') {
+    socket.on('data', onChunk);
     return;
   }
   // TLS detection may have read the first bytes and put them back.
   const early = socket.readableLength > 0 ? (socket.read() as Uint8Array | null) : null;
-  if (early !== null) process.nextTick(take, early);
-  const { buffer, bufferKey, callbackKey } = way;
+  if (early !== null) process.nextTick(onChunk, early);
+  const { buffer, bufferKey, callbackKey } = internals;
   const fields = socket as unknown as Record<symbol, unknown>;
   fields[bufferKey] = buffer;
   fields[callbackKey] = (length: number): boolean => {
-    take(new Uint8Array(buffer.buffer, 0, length));
+    onChunk(new Uint8Array(buffer.buffer, 0, length));
     return true;
   };
   handle.useUserBuffer(buffer);

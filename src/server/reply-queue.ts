@@ -11,7 +11,7 @@ import { assert } from '../base/assert.ts';
 import type { RespValue } from '../resp/value.ts';
 
 /** Unused, or its command is being dispatched, so a completion now is synchronous. */
-const HANDED = 0;
+const DISPATCHING = 0;
 /** Queued, with its command in flight. */
 const WAITING = 1;
 /** Completed. If still queued, it waits for an earlier ticket. */
@@ -37,7 +37,7 @@ export interface ReplySink {
 export class Ticket {
   /** Must be called once, with the reply. */
   readonly complete: (value: Reply) => void;
-  state: number = HANDED;
+  state: number = DISPATCHING;
   /** The reply, or a callback to run once all earlier replies are sent. */
   value: Reply | (() => void) = undefined;
   protocol: Protocol = 2;
@@ -74,7 +74,7 @@ export class TicketPool {
   }
 
   give(ticket: Ticket): void {
-    ticket.state = HANDED;
+    ticket.state = DISPATCHING;
     ticket.value = undefined;
     ticket.queue = undefined;
     ticket.next = undefined;
@@ -109,7 +109,7 @@ export class ReplyQueue {
     } else {
       this.#spare = undefined;
     }
-    ticket.state = HANDED;
+    ticket.state = DISPATCHING;
     return ticket;
   }
 
@@ -120,7 +120,7 @@ export class ReplyQueue {
    * @returns true if it completed synchronously and its reply, if any, went to the sink
    */
   settle(ticket: Ticket, arrivedAt: number): boolean {
-    if (ticket.state === HANDED) {
+    if (ticket.state === DISPATCHING) {
       ticket.state = WAITING;
     } else if (this.#first === undefined) {
       const value = ticket.value as Reply;
@@ -145,15 +145,15 @@ export class ReplyQueue {
   }
 
   /** Runs `callback` once all currently pending replies have been sent. */
-  follow(act: () => void): void {
+  follow(callback: () => void): void {
     if (this.#first === undefined) {
-      act();
+      callback();
       return;
     }
     const ticket = this.#pool.take();
     ticket.queue = this;
     ticket.state = ANSWERED;
-    ticket.value = act;
+    ticket.value = callback;
     this.#append(ticket);
   }
 

@@ -11,7 +11,7 @@ import { createServer, type Server, type Socket } from 'node:net';
 import { ByteWriter } from '../base/bytes.ts';
 import type { Session } from '../commands/core/session.ts';
 import type { Log } from '../ports/log.ts';
-import type { Turn } from '../ports/turn.ts';
+import type { EventLoop } from '../ports/turn.ts';
 import type { Account } from '../users/account.ts';
 import { Connection, type ConnectionHost, type Executor } from './connection.ts';
 import type { ServerLimits } from './limits.ts';
@@ -59,7 +59,7 @@ export class RespServer implements ConnectionHost {
   crowded = false;
 
   readonly #options: RespServerOptions;
-  readonly #turn: Turn;
+  readonly #eventLoop: EventLoop;
   readonly #server: Server;
   readonly #connections = new Map<number, Connection>();
   readonly #writers: ByteWriter[] = [];
@@ -71,17 +71,17 @@ export class RespServer implements ConnectionHost {
   #sweeper: NodeJS.Timeout | undefined;
   #whenEmpty: (() => void) | undefined;
   /** The promise from the first call of `stopListening`. */
-  #shut: Promise<void> | undefined;
+  #listenerClosed: Promise<void> | undefined;
 
   /**
-   * @param turn the node's driver, which must call `flush` at the end of each iteration that it was woken for
+   * @param eventLoop the node's driver, which must call `flush` at the end of each iteration that it was woken for
    */
-  constructor(options: RespServerOptions, executor: Executor, log: Log, turn: Turn) {
+  constructor(options: RespServerOptions, executor: Executor, log: Log, eventLoop: EventLoop) {
     this.#options = options;
     this.limits = options.limits;
     this.executor = executor;
     this.log = log;
-    this.#turn = turn;
+    this.#eventLoop = eventLoop;
     this.#server = createServer(
       {
         noDelay: true,
@@ -135,9 +135,9 @@ export class RespServer implements ConnectionHost {
   }
 
   /** Stops accepting connections but keeps serving open ones. Resolves when they have closed. */
-  shut(): Promise<void> {
-    this.#shut ??= new Promise((resolve) => this.#server.close(() => resolve()));
-    return this.#shut;
+  stopListening(): Promise<void> {
+    this.#listenerClosed ??= new Promise((resolve) => this.#server.close(() => resolve()));
+    return this.#listenerClosed;
   }
 
   /**
@@ -145,7 +145,7 @@ export class RespServer implements ConnectionHost {
    * connections. The node must keep running meanwhile.
    */
   async close(): Promise<void> {
-    const stopped = this.shut();
+    const stopped = this.stopListening();
     for (const connection of this.#connections.values()) connection.close('after-replies');
     if (this.#connections.size > 0) {
       await new Promise<void>((resolve) => {
@@ -169,7 +169,7 @@ export class RespServer implements ConnectionHost {
     for (const connection of dirty) connection.flush();
     dirty.length = 0;
     this.#dirtySpare = dirty;
-    if (this.crowded) this.#cutSlowSubscribers();
+    if (this.crowded) this.#evictSlowSubscribers();
     this.statistics.settle(performance.now());
   }
 
@@ -206,7 +206,7 @@ export class RespServer implements ConnectionHost {
   // The `ConnectionHost` interface.
 
   dirtied(connection: Connection): void {
-    if (this.#dirty.push(connection) === 1) this.#turn.wake();
+    if (this.#dirty.push(connection) === 1) this.#eventLoop.wake();
   }
 
   buffered(difference: number): void {
@@ -221,15 +221,17 @@ export class RespServer implements ConnectionHost {
    * Closes the subscribers with the largest buffers until subscribers use at most a quarter of the total
    * limit, so that they cannot starve other clients.
    */
-  #cutSlowSubscribers(): void {
-    const listening = [...this.#connections.values()].filter(({ session }) => session.listener !== undefined);
-    let bytes = listening.reduce((sum, { bufferedBytes }) => sum + bufferedBytes, 0);
+  #evictSlowSubscribers(): void {
+    const subscribers = [...this.#connections.values()].filter(
+      ({ session }) => session.subscriptions !== undefined,
+    );
+    let bytes = subscribers.reduce((sum, { bufferedBytes }) => sum + bufferedBytes, 0);
     const bytesMax = this.limits.bufferedBytesMax / 4;
     if (bytes <= bytesMax) return;
-    for (const connection of listening.sort((a, b) => b.bufferedBytes - a.bufferedBytes)) {
+    for (const connection of subscribers.sort((a, b) => b.bufferedBytes - a.bufferedBytes)) {
       if (bytes <= bytesMax) return;
       bytes -= connection.bufferedBytes;
-      connection.cutForOutput('subscriber-evicted-for-memory');
+      connection.disconnectForOutput('subscriber-evicted-for-memory');
     }
   }
 
@@ -238,7 +240,7 @@ export class RespServer implements ConnectionHost {
     const largest = [...this.#connections.values()].sort((a, b) => b.bufferedBytes - a.bufferedBytes);
     for (const connection of largest) {
       if (this.#bufferedBytes <= bytesMax) return;
-      connection.cut('client-evicted-for-memory', { bufferedBytes: connection.bufferedBytes });
+      connection.disconnect('client-evicted-for-memory', { bufferedBytes: connection.bufferedBytes });
     }
   }
 

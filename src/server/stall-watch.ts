@@ -6,12 +6,12 @@
  * are queued and parsing is paused.
  */
 
-export class StallWatch {
+export class StallDetector {
   /** True if the client has read nothing during the last interval or since. */
   stalled = false;
   readonly #onElapsed: () => void;
   #timer: NodeJS.Timeout | undefined;
-  #taken = false;
+  #progressed = false;
 
   /** @param onElapsed called after each interval, with `stalled` updated */
   constructor(onElapsed: () => void) {
@@ -21,18 +21,18 @@ export class StallWatch {
   /** Starts an interval of `ms`, unless one is running. */
   start(ms: number): void {
     if (this.#timer !== undefined) return;
-    this.#taken = false;
+    this.#progressed = false;
     this.#timer = setTimeout(() => {
       this.#timer = undefined;
-      this.stalled = !this.#taken;
+      this.stalled = !this.#progressed;
       this.#onElapsed();
     }, ms);
     this.#timer.unref();
   }
 
   /** Records that the client read some output. */
-  noteTaken(): void {
-    this.#taken = true;
+  recordProgress(): void {
+    this.#progressed = true;
     this.stalled = false;
   }
 

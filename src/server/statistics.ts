@@ -8,7 +8,7 @@
 
 import { Histogram } from '../base/histogram.ts';
 
-const notesMax = 1024;
+const samplesMax = 1024;
 
 export class ServerStatistics {
   connectionsReceived = 0;
@@ -29,28 +29,28 @@ export class ServerStatistics {
   /** Microseconds. */
   readonly latency: Histogram = new Histogram();
 
-  readonly #arrivals: Float64Array = new Float64Array(notesMax);
-  readonly #counts: Float64Array = new Float64Array(notesMax);
-  #notes = 0;
+  readonly #arrivals: Float64Array = new Float64Array(samplesMax);
+  readonly #counts: Float64Array = new Float64Array(samplesMax);
+  #sampleCount = 0;
 
   /** Records `count` replies to commands that arrived at `arrivedAt` (monotonic milliseconds). */
-  noteReplies(arrivedAt: number, count: number): void {
-    const last = this.#notes - 1;
+  recordReplies(arrivedAt: number, count: number): void {
+    const last = this.#sampleCount - 1;
     if (last >= 0 && this.#arrivals[last] === arrivedAt) {
       this.#counts[last]! += count;
       return;
     }
-    if (this.#notes === notesMax) this.settle(performance.now());
-    this.#arrivals[this.#notes] = arrivedAt;
-    this.#counts[this.#notes++] = count;
+    if (this.#sampleCount === samplesMax) this.settle(performance.now());
+    this.#arrivals[this.#sampleCount] = arrivedAt;
+    this.#counts[this.#sampleCount++] = count;
   }
 
   /** Adds the recorded replies to the histogram, as written at `now` (monotonic milliseconds). */
   settle(now: number): void {
-    for (let i = 0; i < this.#notes; i++) {
+    for (let i = 0; i < this.#sampleCount; i++) {
       this.latency.record((now - this.#arrivals[i]!) * 1000, this.#counts[i]!);
     }
-    this.#notes = 0;
+    this.#sampleCount = 0;
   }
 
   /** Resets all counters, for CONFIG RESETSTAT. */

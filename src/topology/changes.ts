@@ -15,10 +15,10 @@
 
 import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
-import { durationWords, plural } from '../base/words.ts';
+import { formatDuration, plural } from '../base/words.ts';
 import { place } from '../ring/placement.ts';
 import { Table } from '../ring/table.ts';
-import { checkAddresses, checkMember, checkWeight, refusal, ringMember } from './checks.ts';
+import { checkAddresses, checkMember, checkWeight, invalidRequest, ringMember } from './checks.ts';
 import type { TopologyRequest } from './request.ts';
 import {
   type ChangeKind,
@@ -39,7 +39,7 @@ export interface Transition {
 }
 
 /** The parameters of a change's first epoch. */
-interface Beginning {
+interface ChangeStart {
   readonly kind: ChangeKind;
   readonly nodes: readonly string[];
   readonly gone: readonly string[];
@@ -51,7 +51,7 @@ interface Beginning {
 }
 
 /** The id of a requested change, and the time of the request. */
-interface Asker {
+interface ChangeOrigin {
   readonly id: number;
   readonly wall: number;
 }
@@ -63,28 +63,28 @@ interface Asker {
  * @param wall the current wall-clock time in milliseconds
  * @throws CodedError `invalid` if the request can never succeed, `unavailable` if it cannot succeed now
  */
-export function begun(
+export function applyRequest(
   topology: Topology,
   request: TopologyRequest,
   changeId: number,
   wall: number,
 ): Transition {
-  const asker = { id: changeId, wall: Math.floor(wall) };
+  const origin = { id: changeId, wall: Math.floor(wall) };
   switch (request.kind) {
     case 'join':
-      return joined(topology, request.member, asker);
+      return startJoin(topology, request.member, origin);
     case 'leave':
-      return left(topology, request.id, asker);
+      return startLeave(topology, request.id, origin);
     case 'remove':
-      return removed(topology, request.ids, asker);
+      return removeMembers(topology, request.ids, origin);
     case 'replace':
-      return replaced(topology, request.id, request.member, asker);
+      return startReplace(topology, request.id, request.member, origin);
     case 'weight':
-      return weighed(topology, request.id, request.weight, asker);
+      return startWeightChange(topology, request.id, request.weight, origin);
     case 'cancel':
-      return cancelled(topology);
+      return cancelChange(topology);
     case 'force':
-      return forced(topology, request.gone, asker.id, asker.wall);
+      return forceRemove(topology, request.gone, origin.id, origin.wall);
   }
 }
 
@@ -93,14 +93,14 @@ export function begun(
  * `steady`. A change that cannot finish is rolled back instead: `switch` to `copy`, and `copy` or `enrol` to
  * the former `steady`.
  */
-export function advanced(topology: Topology): Topology {
+export function advanceEpoch(topology: Topology): Topology {
   const { phase, members, read, other, change } = topology;
   assert(phase !== 'steady' && change !== undefined, 'a change is in progress');
   const epoch = epochAfter(topology);
-  const isBack = isInVain(topology);
-  if (isBack && phase !== 'switch') return takenBack(topology, change.gone, epoch);
-  if (other === undefined) return enrolled(topology, change, epoch);
-  if (isBack || phase === 'copy') {
+  const isRollback = mustRollBack(topology);
+  if (isRollback && phase !== 'switch') return rollBack(topology, change.gone, epoch);
+  if (other === undefined) return finishEnrol(topology, change, epoch);
+  if (isRollback || phase === 'copy') {
     return new Topology({
       epoch,
       phase: phase === 'copy' ? 'switch' : 'copy',
@@ -119,7 +119,7 @@ export function advanced(topology: Topology): Topology {
  * partition are lost while an old one still holds it. Nothing needs copying then, and the next epoch is due
  * once all members know this one.
  */
-export function isInVain(topology: Topology): boolean {
+export function mustRollBack(topology: Topology): boolean {
   const { phase, read, old, next, change } = topology;
   if (phase === 'steady' || change === undefined || change.gone.length === 0) return false;
   const isLost = (id: string): boolean => !topology.has(id);
@@ -149,21 +149,21 @@ export function mayFollowSwitch({ phase, epoch, change }: Topology): boolean {
  *
  * @throws CodedError `invalid` if there is nothing to cancel, `unavailable` if it is too late
  */
-export function cancelled(topology: Topology): Transition {
+export function cancelChange(topology: Topology): Transition {
   const { phase, change } = topology;
   if (phase === 'steady') {
     if (change?.isCancelled) return { topology, warnings: [] };
-    throw refusal('there is no change in progress to cancel');
+    throw invalidRequest('there is no change in progress to cancel');
   }
   if (phase === 'switch') {
-    throw notNow(
+    throw unavailable(
       'the change in progress has finished copying: it can no longer be cancelled, and completes soon',
     );
   }
   if (!topology.members.some(({ id }) => topology.read.has(id))) {
-    throw refusal('none of the members from before the change is left: it cannot be cancelled');
+    throw invalidRequest('none of the members from before the change is left: it cannot be cancelled');
   }
-  return { topology: takenBack(topology, [], epochAfter(topology)), warnings: [] };
+  return { topology: rollBack(topology, [], epochAfter(topology)), warnings: [] };
 }
 
 /**
@@ -173,7 +173,7 @@ export function cancelled(topology: Topology): Transition {
  *
  * @throws CodedError `invalid`
  */
-export function forced(
+export function forceRemove(
   topology: Topology,
   gone: readonly string[],
   changeId: number,
@@ -191,116 +191,129 @@ export function forced(
   const epoch = epochAfter(topology, FORCED_EPOCHS);
   const next =
     topology.phase === 'steady'
-      ? withoutLost(topology, lost, { id: changeId, wall }, epoch)
-      : lostMeanwhile(topology, lost, epoch);
-  return { topology: next, warnings: [...warnings, ...shortWarnings(next)] };
+      ? startRemoval(topology, lost, { id: changeId, wall }, epoch)
+      : markGone(topology, lost, epoch);
+  return { topology: next, warnings: [...warnings, ...replicationWarnings(next)] };
 }
 
 /**
  * Starts the change that removes, from a steady table, the members lost during the previous change. Returns
  * undefined if there are none.
  */
-export function cleared(topology: Topology, changeId: number, wall: number): Topology | undefined {
+export function removeGhosts(topology: Topology, changeId: number, wall: number): Topology | undefined {
   const { ghosts } = topology;
   if (topology.phase !== 'steady' || ghosts.length === 0) return undefined;
-  return withoutLost(topology, ghosts, { id: changeId, wall: Math.floor(wall) }, epochAfter(topology));
+  return startRemoval(topology, ghosts, { id: changeId, wall: Math.floor(wall) }, epochAfter(topology));
 }
 
 /**
  * Returns the same topology as the next epoch, to get past an epoch on which voters that lost their disks
  * must abstain.
  */
-export function renewed(topology: Topology): Topology {
+export function renewEpoch(topology: Topology): Topology {
   const { phase, members, read, other, change, lost } = topology;
   return new Topology({ epoch: epochAfter(topology), phase, members, read, other, change, lost });
 }
 
-function joined(topology: Topology, member: TopologyMember, asker: Asker): Transition {
+function startJoin(topology: Topology, member: TopologyMember, origin: ChangeOrigin): Transition {
   checkMember(member);
   const known = topology.member(member.id);
-  if (known !== undefined && isToOwn(topology, member.id)) {
+  if (known !== undefined && willOwn(topology, member.id)) {
     const differs = differenceOf(known, member);
     if (differs === undefined) return { topology, warnings: [] };
-    throw refusal(`${member.id} is a member already, with another ${differs}`);
+    throw invalidRequest(`${member.id} is a member already, with another ${differs}`);
   }
-  checkSteady(topology, asker.wall);
-  checkNewcomer(topology, member, []);
+  checkSteady(topology, origin.wall);
+  checkJoiningNode(topology, member, []);
   const members = [...topology.members, member];
-  return beginning(topology, asker, { kind: 'join', nodes: [member.id], members });
+  return startChange(topology, origin, { kind: 'join', nodes: [member.id], members });
 }
 
-function left(topology: Topology, id: string, asker: Asker): Transition {
+function startLeave(topology: Topology, id: string, origin: ChangeOrigin): Transition {
   const { change, members, next } = topology;
   const isDone = change?.kind === 'leave' && change.nodes.includes(id) && !next.has(id);
   if (isDone) return { topology, warnings: [] };
   checkKnown(topology, [id]);
-  checkSteady(topology, asker.wall);
-  if (members.length === 1) throw refusal(`${id} is the last member: no other node can take over its data`);
-  return beginning(topology, asker, { kind: 'leave', nodes: [id], leaving: [id] });
+  checkSteady(topology, origin.wall);
+  if (members.length === 1)
+    throw invalidRequest(`${id} is the last member: no other node can take over its data`);
+  return startChange(topology, origin, { kind: 'leave', nodes: [id], leaving: [id] });
 }
 
-function weighed(topology: Topology, id: string, weight: number, asker: Asker): Transition {
+function startWeightChange(topology: Topology, id: string, weight: number, origin: ChangeOrigin): Transition {
   checkWeight(id, weight);
   checkKnown(topology, [id]);
   if (ringMember(topology.next, id)?.weight === weight) return { topology, warnings: [] };
-  checkSteady(topology, asker.wall);
+  checkSteady(topology, origin.wall);
   const members = topology.members.map((member) => (member.id === id ? { ...member, weight } : member));
-  return beginning(topology, asker, { kind: 'weight', nodes: [id], members });
+  return startChange(topology, origin, { kind: 'weight', nodes: [id], members });
 }
 
-function removed(topology: Topology, ids: readonly string[], asker: Asker): Transition {
+function removeMembers(topology: Topology, ids: readonly string[], origin: ChangeOrigin): Transition {
   const lost = lostAmong(topology, ids);
   if (lost.length === 0) return { topology, warnings: [] };
   const empty = partitionsOnlyOf(topology, lost);
   if (empty > 0) {
-    throw refusal(
+    throw invalidRequest(
       `${plural(empty, 'partition')} would lose ${empty === 1 ? 'its' : 'their'} last replica with ` +
         `${lost.join(', ')}: remove fewer at a time, or use force if they are permanently lost`,
     );
   }
   const epoch = epochAfter(topology);
   if (topology.phase === 'steady') {
-    const next = withoutLost(topology, lost, asker, epoch);
-    return { topology: next, warnings: shortWarnings(next) };
+    const next = startRemoval(topology, lost, origin, epoch);
+    return { topology: next, warnings: replicationWarnings(next) };
   }
-  const without = lostMeanwhile(topology, lost, epoch);
-  if (without.phase === 'switch' || !isInVain(without)) return { topology: without, warnings: [] };
+  const without = markGone(topology, lost, epoch);
+  if (without.phase === 'switch' || !mustRollBack(without)) return { topology: without, warnings: [] };
   // All members know the previous epoch, so this one can roll back immediately. A member that was being
   // replaced is reinstated, and can be replaced again.
   const { kind, gone } = topology.change!;
   const stayGone = kind === 'replace' ? lost : [...gone, ...lost];
-  return { topology: takenBack(topology, stayGone, epoch), warnings: [] };
+  return { topology: rollBack(topology, stayGone, epoch), warnings: [] };
 }
 
-function replaced(topology: Topology, id: string, member: TopologyMember, asker: Asker): Transition {
+function startReplace(
+  topology: Topology,
+  id: string,
+  member: TopologyMember,
+  origin: ChangeOrigin,
+): Transition {
   checkMember(member);
   const { change } = topology;
-  const isSame = change?.kind === 'replace' && change.gone.includes(id) && isToOwn(topology, member.id);
+  const isSame = change?.kind === 'replace' && change.gone.includes(id) && willOwn(topology, member.id);
   if (isSame && differenceOf(topology.member(member.id), member) === undefined)
     return { topology, warnings: [] };
   if (id === member.id) {
-    throw refusal(`${id} cannot replace itself: to recover a member that lost its disk, just restart it`);
+    throw invalidRequest(
+      `${id} cannot replace itself: to recover a member that lost its disk, just restart it`,
+    );
   }
   checkKnown(topology, [id]);
-  checkSteady(topology, asker.wall);
-  if (topology.has(member.id)) throw refusal(`${member.id} is a member already, and not a new node`);
-  checkNewcomer(topology, member, [id]);
+  checkSteady(topology, origin.wall);
+  if (topology.has(member.id)) throw invalidRequest(`${member.id} is a member already, and not a new node`);
+  checkJoiningNode(topology, member, [id]);
   const empty = partitionsOnlyOf(topology, [id]);
   if (empty > 0) {
-    throw refusal(`${plural(empty, 'partition')} would lose the last replica: only ${id} holds it`);
+    throw invalidRequest(`${plural(empty, 'partition')} would lose the last replica: only ${id} holds it`);
   }
   const members = [...topology.members.filter((other) => other.id !== id), member];
-  return beginning(topology, asker, { kind: 'replace', nodes: [member.id], gone: [id], members });
+  return startChange(topology, origin, { kind: 'replace', nodes: [member.id], gone: [id], members });
 }
 
 /** Starts the change that removes permanently lost members from a steady table. */
-function withoutLost(topology: Topology, lost: readonly string[], asker: Asker, epoch: number): Topology {
+function startRemoval(
+  topology: Topology,
+  lost: readonly string[],
+  origin: ChangeOrigin,
+  epoch: number,
+): Topology {
   const members = topology.members.filter(({ id }) => !lost.includes(id));
-  return beginning(topology, asker, { kind: 'remove', nodes: lost, gone: lost, members, epoch }).topology;
+  return startChange(topology, origin, { kind: 'remove', nodes: lost, gone: lost, members, epoch }).topology;
 }
 
 /** Marks members as gone during a change, which continues without them. */
-function lostMeanwhile(topology: Topology, ids: readonly string[], epoch: number): Topology {
+function markGone(topology: Topology, ids: readonly string[], epoch: number): Topology {
   const { phase, read, other, change, members } = topology;
   assert(change !== undefined, 'a change is in progress');
   const gone = [...new Set([...change.gone, ...ids])];
@@ -316,7 +329,7 @@ function lostMeanwhile(topology: Topology, ids: readonly string[], epoch: number
 }
 
 /** Returns a steady epoch with the placement from before the change, and without the members in `gone`. */
-function takenBack(topology: Topology, gone: readonly string[], epoch: number): Topology {
+function rollBack(topology: Topology, gone: readonly string[], epoch: number): Topology {
   const { read, members, lost, change } = topology;
   const before = [...members.filter(({ id }) => read.has(id)), ...lost]
     .filter(({ id }) => !gone.includes(id))
@@ -336,7 +349,7 @@ function takenBack(topology: Topology, gone: readonly string[], epoch: number): 
  * Returns the epoch after `enrol`, with placement computed for the surviving members. A replacement node
  * inherits the places of the member that it replaces, so nothing else moves.
  */
-function enrolled(topology: Topology, change: TopologyChange, epoch: number): Topology {
+function finishEnrol(topology: Topology, change: TopologyChange, epoch: number): Topology {
   const { members, read, lost } = topology;
   const renamed = new Map<string, TopologyMember>();
   if (change.kind === 'replace') renamed.set(lost[0]!.id, topology.member(change.nodes[0]!)!);
@@ -345,16 +358,16 @@ function enrolled(topology: Topology, change: TopologyChange, epoch: number): To
 }
 
 /** Returns the first epoch of a change: `enrol` if a node joins, otherwise `copy`. */
-function beginning(
+function startChange(
   topology: Topology,
-  asker: Asker,
-  draft: Pick<Beginning, 'kind' | 'nodes'> & Partial<Beginning>,
+  origin: ChangeOrigin,
+  draft: Pick<ChangeStart, 'kind' | 'nodes'> & Partial<ChangeStart>,
 ): Transition {
   const { kind, nodes, gone = [], members = topology.members, leaving = [] } = draft;
   const { read } = topology;
   const epoch = draft.epoch ?? epochAfter(topology);
   const owners = members.filter(({ id }) => !leaving.includes(id));
-  if (owners.length === 0) throw refusal('at least one member must remain to hold the data');
+  if (owners.length === 0) throw invalidRequest('at least one member must remain to hold the data');
   const isEnrolling = members.some(({ id }) => !read.has(id));
   const lost = topology.members.filter(({ id }) => gone.includes(id));
   const next = new Topology({
@@ -365,16 +378,16 @@ function beginning(
     other: isEnrolling ? undefined : place(tableWith(read, epoch - 1), owners),
     change: {
       kind,
-      id: asker.id,
+      id: origin.id,
       nodes,
       // Members lost in an earlier change that this table still lists are gone too.
       gone: [...new Set([...gone, ...topology.ghosts])],
       epoch,
-      beganAt: asker.wall,
+      beganAt: origin.wall,
     },
     lost,
   });
-  return { topology: next, warnings: shortWarnings(next) };
+  return { topology: next, warnings: replicationWarnings(next) };
 }
 
 /**
@@ -405,7 +418,7 @@ function tableWith(
 }
 
 /** Returns true if the member is in the table after the change in progress, or now if there is none. */
-function isToOwn(topology: Topology, id: string): boolean {
+function willOwn(topology: Topology, id: string): boolean {
   return topology.has(id) && (topology.phase === 'enrol' || topology.next.has(id));
 }
 
@@ -416,7 +429,7 @@ function isToOwn(topology: Topology, id: string): boolean {
  */
 function lostAmong(topology: Topology, ids: readonly string[]): string[] {
   const distinct = [...new Set(ids)];
-  if (distinct.length === 0) throw refusal('specify which members are lost');
+  if (distinct.length === 0) throw invalidRequest('specify which members are lost');
   const { gone = [], nodes = [], isCancelled } = topology.change ?? {};
   // Losing a joining node cancels its change, which leaves no other trace of it.
   const isGone = (id: string): boolean => gone.includes(id) || (isCancelled === true && nodes.includes(id));
@@ -426,7 +439,7 @@ function lostAmong(topology: Topology, ids: readonly string[]): string[] {
   );
   const lost = distinct.filter((id) => topology.has(id));
   if (lost.length === topology.members.length) {
-    throw refusal('at least one member must remain, and these are all the members');
+    throw invalidRequest('at least one member must remain, and these are all the members');
   }
   return lost;
 }
@@ -443,9 +456,9 @@ function partitionsOnlyOf(topology: Topology, ids: readonly string[]): number {
   return count;
 }
 
-function checkNewcomer(topology: Topology, member: TopologyMember, gone: readonly string[]): void {
+function checkJoiningNode(topology: Topology, member: TopologyMember, gone: readonly string[]): void {
   if (topology.ghosts.includes(member.id)) {
-    throw notNow(`${member.id} is being removed: wait until that completes, or use another ID`);
+    throw unavailable(`${member.id} is being removed: wait until that completes, or use another ID`);
   }
   checkAddresses(
     member,
@@ -458,7 +471,7 @@ function checkKnown(topology: Topology, ids: readonly string[]): void {
   if (unknown.length === 0) return;
   const names = topology.members.map(({ id }) => id);
   const shown = names.length > 20 ? `${names.slice(0, 20).join(', ')}, …` : names.join(', ');
-  throw refusal(`${unknown.join(', ')} is not a member; the members are ${shown}`);
+  throw invalidRequest(`${unknown.join(', ')} is not a member; the members are ${shown}`);
 }
 
 /** @throws CodedError `unavailable` while a change is in progress */
@@ -466,24 +479,24 @@ function checkSteady(topology: Topology, wall: number): void {
   const { phase, change } = topology;
   if (phase === 'steady' || change === undefined) return;
   const { kind, nodes, id, beganAt } = change;
-  const since = durationWords(wall - beganAt);
+  const since = formatDuration(wall - beganAt);
   const advice = phase === 'switch' ? 'wait for it' : 'wait for it, or cancel it';
-  throw notNow(
+  throw unavailable(
     `another change is in progress: ${kind} ${nodes.join(', ')} (change ${id}, phase ${phase}, started ${since} ago); ${advice}`,
   );
 }
 
 /** Describes how a member differs from the requested one, or returns undefined if they match. */
-function differenceOf(known: TopologyMember | undefined, said: TopologyMember): string | undefined {
+function differenceOf(known: TopologyMember | undefined, requested: TopologyMember): string | undefined {
   if (known === undefined) return 'name';
   const fields = ['host', 'respPort', 'peerPort', 'httpPort', 'zone', 'weight'] as const;
-  const differing = fields.filter((field) => known[field] !== said[field]);
+  const differing = fields.filter((field) => known[field] !== requested[field]);
   if (differing.length === 0) return undefined;
-  return differing.map((field) => `${field} (${known[field]}, not ${said[field]})`).join(' and ');
+  return differing.map((field) => `${field} (${known[field]}, not ${requested[field]})`).join(' and ');
 }
 
 /** Warns if the change leaves partitions with fewer replicas. */
-function shortWarnings(topology: Topology): string[] {
+function replicationWarnings(topology: Topology): string[] {
   const { old, next } = topology;
   if (old === undefined || next.listLength >= old.listLength) return [];
   const { listLength, replicaCount } = next;
@@ -494,10 +507,10 @@ function shortWarnings(topology: Topology): string[] {
 }
 
 function epochAfter({ epoch }: Topology, step = 1): number {
-  if (epoch + step > EPOCH_MAX) throw refusal('epochs are used up');
+  if (epoch + step > EPOCH_MAX) throw invalidRequest('epochs are used up');
   return epoch + step;
 }
 
-function notNow(fault: string): CodedError {
+function unavailable(fault: string): CodedError {
   return new CodedError('unavailable', 'fail', `${fault}; nothing was changed`);
 }

@@ -13,25 +13,25 @@ const zoneLengthMax = 64;
 const portMax = 0xffff;
 
 /** Returns the error for an invalid request; nothing was changed. */
-export function refusal(fault: string): CodedError {
+export function invalidRequest(fault: string): CodedError {
   return new CodedError('invalid', 'fail', `${fault}; nothing was changed`);
 }
 
 /** @throws CodedError `invalid` if one of the member's own fields is invalid */
 export function checkMember(member: TopologyMember): void {
   const { id, host, zone, respPort, peerPort, httpPort } = member;
-  if (!idPattern.test(id)) throw refusal(`a node ID is 1 to 64 of A-Z a-z 0-9 . _ -, not "${id}"`);
-  if (!hostPattern.test(host)) throw refusal(`"${host}" is not a valid host for ${id}`);
+  if (!idPattern.test(id)) throw invalidRequest(`a node ID is 1 to 64 of A-Z a-z 0-9 . _ -, not "${id}"`);
+  if (!hostPattern.test(host)) throw invalidRequest(`"${host}" is not a valid host for ${id}`);
   if (zone.length < 1 || zone.length > zoneLengthMax || !zone.isWellFormed()) {
-    throw refusal(`the zone of ${id} is not a text of 1 to ${zoneLengthMax} characters`);
+    throw invalidRequest(`the zone of ${id} is not a text of 1 to ${zoneLengthMax} characters`);
   }
   checkWeight(id, member.weight);
   const ports = [respPort, peerPort, httpPort];
   for (const port of ports) {
     if (!Number.isInteger(port) || port < 0 || port > portMax)
-      throw refusal(`${port} is not a valid port for ${id}`);
+      throw invalidRequest(`${port} is not a valid port for ${id}`);
     if (port !== 0 && ports.indexOf(port) !== ports.lastIndexOf(port)) {
-      throw refusal(`${id} has port ${port} twice`);
+      throw invalidRequest(`${id} has port ${port} twice`);
     }
   }
 }
@@ -39,7 +39,7 @@ export function checkMember(member: TopologyMember): void {
 /** @throws CodedError `invalid`. */
 export function checkWeight(id: string, weight: number): void {
   if (!(weight > 0 && weight <= WEIGHT_MAX)) {
-    throw refusal(`the weight of ${id} must be above 0 and at most ${WEIGHT_MAX}, not ${weight}`);
+    throw invalidRequest(`the weight of ${id} must be above 0 and at most ${WEIGHT_MAX}, not ${weight}`);
   }
 }
 
@@ -54,7 +54,9 @@ export function checkAddresses(member: TopologyMember, others: Iterable<Topology
     if (other.id === member.id || other.host !== member.host) continue;
     const taken = portsOf(other).find((port) => own.includes(port));
     if (taken === undefined) continue;
-    throw refusal(`${member.host}:${taken} cannot be an address of ${member.id}: it belongs to ${other.id}`);
+    throw invalidRequest(
+      `${member.host}:${taken} cannot be an address of ${member.id}: it belongs to ${other.id}`,
+    );
   }
 }
 
@@ -78,14 +80,14 @@ export function checkTopology(content: TopologyContent): void {
     if (table.partitionCount !== read.partitionCount) throw invalid('tables of two clusters');
   }
   for (const member of members) checkMember(member);
-  checkEverybody(content, tables);
+  checkMembership(content, tables);
   if (change === undefined) return;
   if (change.epoch > epoch) throw invalid('the change begins in a future epoch');
   for (const { id } of members) if (change.gone.includes(id)) throw invalid(`${id} is a member and gone`);
 }
 
 /** Checks that the members match the nodes in the tables, except for those that are gone or enrolling. */
-function checkEverybody(content: TopologyContent, tables: readonly Table[]): void {
+function checkMembership(content: TopologyContent, tables: readonly Table[]): void {
   const { phase, members, read, other, change, lost = [] } = content;
   const next = phase === 'copy' ? other! : read;
   const ids = new Set(members.map(({ id }) => id));
@@ -93,7 +95,7 @@ function checkEverybody(content: TopologyContent, tables: readonly Table[]): voi
   for (const member of members) {
     const named =
       ringMember(next, member.id) ?? tables.map((table) => ringMember(table, member.id)).find(Boolean);
-    if (named === undefined && isExpected(content, member.id)) continue;
+    if (named === undefined && isEnrolling(content, member.id)) continue;
     if (named === undefined) throw invalid(`${member.id} is a member and owns nothing`);
     if (named.weight !== member.weight || named.zone !== member.zone) {
       throw invalid(`${member.id} has a different weight or zone in the table`);
@@ -114,7 +116,7 @@ function checkEverybody(content: TopologyContent, tables: readonly Table[]): voi
 }
 
 /** Returns true if the member is in no table because it is still enrolling. */
-function isExpected({ phase, change }: TopologyContent, id: string): boolean {
+function isEnrolling({ phase, change }: TopologyContent, id: string): boolean {
   return phase === 'enrol' && change !== undefined && change.nodes.includes(id);
 }
 

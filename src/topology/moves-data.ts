@@ -10,6 +10,6 @@ export function movesData(now: Topology, next: Topology): boolean {
   if (next.phase !== 'copy' || next.other === undefined) return false;
   // A decommissioned node is compared with the remaining ones, even if they already replicate all its
   // partitions.
-  const isLeft = next.members.some(({ id }) => now.read.has(id) && !next.next.has(id));
-  return isLeft || difference(now.read, next.next).replicasMoved > 0;
+  const isDecommission = next.members.some(({ id }) => now.read.has(id) && !next.next.has(id));
+  return isDecommission || difference(now.read, next.next).replicasMoved > 0;
 }

@@ -100,7 +100,7 @@ export class Topology {
   }
 
   /** Returns the bootstrap epoch for the configured members and their initial table. */
-  static founding(members: readonly TopologyMember[], read: Table): Topology {
+  static bootstrap(members: readonly TopologyMember[], read: Table): Topology {
     return new Topology({
       epoch: read.epoch,
       phase: 'steady',
@@ -125,12 +125,12 @@ export class Topology {
    * `force`).
    */
   get voters(): readonly TopologyMember[] {
-    const asked = this.members.filter(({ id }) => this.read.has(id));
-    return asked.length > 0 ? asked : this.members;
+    const readers = this.members.filter(({ id }) => this.read.has(id));
+    return readers.length > 0 ? readers : this.members;
   }
 
   /** The joining members, which serve no reads yet; empty except in `enrol` and `copy`. */
-  get newcomers(): readonly TopologyMember[] {
+  get joiningNodes(): readonly TopologyMember[] {
     if (this.phase !== 'enrol' && this.phase !== 'copy') return [];
     return this.members.filter(({ id }) => !this.read.has(id));
   }

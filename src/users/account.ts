@@ -4,7 +4,7 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import { Rights } from './permissions.ts';
+import { Permissions } from './permissions.ts';
 import type { UserRules } from './user-rules.ts';
 
 /** The user of connections that give no username. */
@@ -13,39 +13,41 @@ export const DEFAULT_USER = 'default';
 export class Account {
   readonly name: ByteString;
   /** The user's permissions; undefined if the user is unrestricted. */
-  rights: Rights | undefined = undefined;
+  permissions: Permissions | undefined = undefined;
   /** One rule set per concurrent version of the user. An action is allowed only if all of them allow it. */
   rules: readonly UserRules[] = [];
   /** True once the user has been deleted. */
-  isGone = false;
+  isDeleted = false;
 
   constructor(name: ByteString, rules: readonly UserRules[] = []) {
     this.name = name;
-    if (rules.length > 0) this.use(rules);
+    if (rules.length > 0) this.setRules(rules);
   }
 
   /** Creates an account that has only permissions and cannot log in. */
-  static of(rights: Rights): Account {
-    const account = new Account(rights.user);
-    account.rights = rights;
+  static of(permissions: Permissions): Account {
+    const account = new Account(permissions.user);
+    account.permissions = permissions;
     return account;
   }
 
-  use(rules: readonly UserRules[]): void {
+  setRules(rules: readonly UserRules[]): void {
     this.rules = rules;
-    this.rights = rules.every(({ isUnlimited }) => isUnlimited) ? undefined : new Rights(this.name, rules);
+    this.permissions = rules.every(({ isUnlimited }) => isUnlimited)
+      ? undefined
+      : new Permissions(this.name, rules);
   }
 
   /** Marks the user as deleted, and revokes all permissions. */
-  end(): void {
-    this.isGone = true;
+  markDeleted(): void {
+    this.isDeleted = true;
     this.rules = [];
-    this.rights = new Rights(this.name, []);
+    this.permissions = new Permissions(this.name, []);
   }
 
   /** Returns true if the user may see the name of a key. */
-  showsKey(key: ByteString): boolean {
-    return this.rights === undefined || this.rights.showsKey(key);
+  canSeeKey(key: ByteString): boolean {
+    return this.permissions === undefined || this.permissions.canSeeKey(key);
   }
 
   /** True if the user is enabled and needs no password. */

@@ -8,54 +8,55 @@ import type { KnownCommand } from './known-command.ts';
 import { ACCESS_READ, ACCESS_WRITE } from './selector.ts';
 
 /** The access needed to the first key, and to the other keys. */
-type Uses = readonly [first: number, others: number];
+type KeyAccess = readonly [first: number, others: number];
 
 function isWord(bytes: Uint8Array, word: string): boolean {
   return bytes.length === word.length && byteString(bytes).toUpperCase() === word;
 }
 
-const usesOf: WeakMap<KnownCommand, Uses> = new WeakMap();
+const accessCache: WeakMap<KnownCommand, KeyAccess> = new WeakMap();
 
 /** Returns the `ACCESS_…` bits for a set of key flags. Reading only a key's existence or type needs none. */
 function accessOf(flags: string): number {
-  const words = flags.split(' ');
-  const isWritten = ['insert', 'update', 'delete'].some((word) => words.includes(word));
-  return (words.includes('access') ? ACCESS_READ : 0) | (isWritten ? ACCESS_WRITE : 0);
+  const tokens = flags.split(' ');
+  const isWritten = ['insert', 'update', 'delete'].some((word) => tokens.includes(word));
+  return (tokens.includes('access') ? ACCESS_READ : 0) | (isWritten ? ACCESS_WRITE : 0);
 }
 
-function usesOfTable(command: KnownCommand): Uses {
-  let uses = usesOf.get(command);
-  if (uses === undefined) {
+function declaredAccess(command: KnownCommand): KeyAccess {
+  let access = accessCache.get(command);
+  if (access === undefined) {
     const each = command.spec.keys!.flags.split('; ').map(accessOf);
-    uses = [each[0]!, each.at(-1)!];
-    usesOf.set(command, uses);
+    access = [each[0]!, each.at(-1)!];
+    accessCache.set(command, access);
   }
-  return uses;
+  return access;
 }
 
-const write: Uses = [ACCESS_WRITE, ACCESS_WRITE];
-const read: Uses = [ACCESS_READ, ACCESS_READ];
+const write: KeyAccess = [ACCESS_WRITE, ACCESS_WRITE];
+const read: KeyAccess = [ACCESS_READ, ACCESS_READ];
 
 /** SET needs read access only with the GET option. */
-function usesOfSet(command: KnownCommand, args: readonly Uint8Array[]): Uses {
-  return args.some((arg, at) => at > 2 && isWord(arg, 'GET')) ? usesOfTable(command) : write;
+function setAccess(command: KnownCommand, args: readonly Uint8Array[]): KeyAccess {
+  return args.some((arg, at) => at > 2 && isWord(arg, 'GET')) ? declaredAccess(command) : write;
 }
 
 /** BITFIELD is read-only if all its operations are GET. */
-function usesOfBitfield(command: KnownCommand, args: readonly Uint8Array[]): Uses {
+function bitfieldAccess(command: KnownCommand, args: readonly Uint8Array[]): KeyAccess {
   let at = 2;
   while (at < args.length) {
     if (isWord(args[at]!, 'GET') && at + 2 < args.length) at += 3;
     else if (isWord(args[at]!, 'OVERFLOW') && at + 1 < args.length) at += 2;
-    else return usesOfTable(command);
+    else return declaredAccess(command);
   }
   return read;
 }
 
-const variable: ReadonlyMap<string, (command: KnownCommand, args: readonly Uint8Array[]) => Uses> = new Map([
-  ['set', usesOfSet],
-  ['bitfield', usesOfBitfield],
-]);
+const variable: ReadonlyMap<string, (command: KnownCommand, args: readonly Uint8Array[]) => KeyAccess> =
+  new Map([
+    ['set', setAccess],
+    ['bitfield', bitfieldAccess],
+  ]);
 
 /** Returns true if a command's key arguments are keys, rather than shard channels. */
 export function hasKeys({ spec }: KnownCommand): boolean {
@@ -63,6 +64,6 @@ export function hasKeys({ spec }: KnownCommand): boolean {
 }
 
 /** Returns the access that a command needs to its keys. The command must have keys. */
-export function keyUsesOf(command: KnownCommand, args: readonly Uint8Array[]): Uses {
-  return variable.get(command.fullName)?.(command, args) ?? usesOfTable(command);
+export function keyAccessOf(command: KnownCommand, args: readonly Uint8Array[]): KeyAccess {
+  return variable.get(command.fullName)?.(command, args) ?? declaredAccess(command);
 }

@@ -11,9 +11,9 @@
  */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../base/bytes.ts';
-import { packWords, unpackWords } from '../base/packed-words.ts';
+import { packArguments, unpackArguments } from '../base/packed-words.ts';
 import { ErrorReply } from '../resp/value.ts';
-import { hasKeys, keyUsesOf } from './key-access.ts';
+import { hasKeys, keyAccessOf } from './key-access.ts';
 import type { KnownCommand, KnownCommands } from './known-command.ts';
 import type { Selector } from './selector.ts';
 import { type Digests, UserRules } from './user-rules.ts';
@@ -28,10 +28,10 @@ export interface Denial {
 }
 
 /** If several selectors deny a request, the reason that comes last in this order is reported. */
-const order: readonly DenialReason[] = ['command', 'key', 'auth', 'channel'];
+const reasonOrder: readonly DenialReason[] = ['command', 'key', 'auth', 'channel'];
 
 /** A command to be checked. */
-export interface Asked {
+export interface AccessRequest {
   readonly command: KnownCommand;
   /** Including the command name. */
   readonly args: readonly Uint8Array[];
@@ -39,12 +39,12 @@ export interface Asked {
   readonly keys: readonly ByteString[];
 }
 
-interface Refused extends Denial {
+interface SelectorDenial extends Denial {
   /** The index of the denied key or channel among those of the command. */
   readonly at: number;
 }
 
-export class Rights {
+export class Permissions {
   readonly user: ByteString;
   readonly #rules: readonly UserRules[];
 
@@ -55,27 +55,27 @@ export class Rights {
   }
 
   /** Returns the reason why a command is denied, or undefined if it is allowed. */
-  denialOf(asked: Asked): Denial | undefined {
-    if (this.#rules.length === 0) return { reason: 'command', object: asked.command.fullName };
+  denialOf(request: AccessRequest): Denial | undefined {
+    if (this.#rules.length === 0) return { reason: 'command', object: request.command.fullName };
     for (const rules of this.#rules) {
-      const denial = denialBy(rules, asked);
+      const denial = denialBy(rules, request);
       if (denial !== undefined) return denial;
     }
     return undefined;
   }
 
   /** Returns true if the user may see a key's name, which requires some permission on the key. */
-  showsKey(key: ByteString): boolean {
+  canSeeKey(key: ByteString): boolean {
     return this.#allow((selector) => selector.allowsKey(key, 0));
   }
 
-  showsChannel(channel: ByteString, isPattern = false): boolean {
+  canSeeChannel(channel: ByteString, isPattern = false): boolean {
     return this.#allow((selector) => selector.allowsChannel(channel, isPattern));
   }
 
   /** Returns true if a command may read keys that it does not name. */
-  readsAllKeys({ command, args }: Pick<Asked, 'command' | 'args'>): boolean {
-    return this.#allow((selector) => selector.readsAllKeys && allowsCommand(selector, command, args));
+  canReadAllKeys({ command, args }: Pick<AccessRequest, 'command' | 'args'>): boolean {
+    return this.#allow((selector) => selector.canReadAllKeys && allowsCommand(selector, command, args));
   }
 
   #allow(isAllowedBy: (selector: Selector) => boolean): boolean {
@@ -84,14 +84,14 @@ export class Rights {
 
   /** Serializes the permissions for the node that runs a script. */
   encode(): Uint8Array {
-    return packWords([bytesOf(this.user), ...this.#rules.map((rules) => rules.encode())]);
+    return packArguments([bytesOf(this.user), ...this.#rules.map((rules) => rules.encode())]);
   }
 
   /** @throws CodedError `protocol` */
-  static decode(encoded: Uint8Array, table: KnownCommands): Rights {
-    const [user, ...rules] = unpackWords(encoded);
+  static decode(encoded: Uint8Array, table: KnownCommands): Permissions {
+    const [user, ...rules] = unpackArguments(encoded);
     const all = rules.map((each) => UserRules.decode(each, table, noDigests));
-    return new Rights(byteString(user!), all);
+    return new Permissions(byteString(user!), all);
   }
 }
 
@@ -102,24 +102,28 @@ function allowsCommand(selector: Selector, command: KnownCommand, args: readonly
   return command.beforeAuth || selector.allowsCommand(command, args[1]);
 }
 
-function denialBy({ selectors }: UserRules, asked: Asked): Denial | undefined {
-  let worst: Refused | undefined;
+function denialBy({ selectors }: UserRules, request: AccessRequest): Denial | undefined {
+  let worst: SelectorDenial | undefined;
   for (const selector of selectors) {
-    const refused = refusedBy(selector, asked);
-    if (refused === undefined) return undefined;
-    const further = worst === undefined ? 1 : order.indexOf(refused.reason) - order.indexOf(worst.reason);
-    if (worst === undefined || further > 0 || (further === 0 && refused.at > worst.at)) worst = refused;
+    const denied = selectorDenial(selector, request);
+    if (denied === undefined) return undefined;
+    const further =
+      worst === undefined ? 1 : reasonOrder.indexOf(denied.reason) - reasonOrder.indexOf(worst.reason);
+    if (worst === undefined || further > 0 || (further === 0 && denied.at > worst.at)) worst = denied;
   }
   return worst;
 }
 
-function refusedBy(selector: Selector, { command, args, keys }: Asked): Refused | undefined {
+function selectorDenial(
+  selector: Selector,
+  { command, args, keys }: AccessRequest,
+): SelectorDenial | undefined {
   if (!allowsCommand(selector, command, args)) {
     return { reason: 'command', object: command.fullName, at: 0 };
   }
   if (keys.length > 0 && hasKeys(command)) {
-    const [first, others] = keyUsesOf(command, args);
-    const at = keys.findIndex((key, place) => !selector.allowsKey(key, place === 0 ? first : others));
+    const [first, others] = keyAccessOf(command, args);
+    const at = keys.findIndex((key, index) => !selector.allowsKey(key, index === 0 ? first : others));
     if (at >= 0) return { reason: 'key', object: keys[at]!, at };
   }
   const { channels } = command.spec;
@@ -130,7 +134,7 @@ function refusedBy(selector: Selector, { command, args, keys }: Asked): Refused 
   return at < 0 ? undefined : { reason: 'channel', object: names[at]!, at };
 }
 
-function shown(text: ByteString): string {
+function displayText(text: ByteString): string {
   return utf8Text(bytesOf(text));
 }
 
@@ -138,15 +142,15 @@ function shown(text: ByteString): string {
  * Formats a denial as Redis 7.2 does.
  * @param isNamed include the key or channel; only for callers that already know it
  */
-export function wordsOfDenial({ reason, object }: Denial, user: ByteString, isNamed = false): string {
+export function formatDenial({ reason, object }: Denial, user: ByteString, isNamed = false): string {
   if (reason === 'command') {
-    return `User ${shown(user)} has no permissions to run the '${shown(object)}' command`;
+    return `User ${displayText(user)} has no permissions to run the '${displayText(object)}' command`;
   }
   if (!isNamed) return `No permissions to access a ${reason}`;
-  return `User ${shown(user)} has no permissions to access the '${shown(object)}' ${reason}`;
+  return `User ${displayText(user)} has no permissions to access the '${displayText(object)}' ${reason}`;
 }
 
 /** Returns the NOPERM reply for a denial. */
 export function replyOfDenial(denial: Denial, user: ByteString): ErrorReply {
-  return new ErrorReply('NOPERM', wordsOfDenial(denial, user));
+  return new ErrorReply('NOPERM', formatDenial(denial, user));
 }

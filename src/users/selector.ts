@@ -55,9 +55,9 @@ export function categoriesOfCommand(command: KnownCommand): ReadonlySet<string> 
 export class Selector {
   readonly #table: KnownCommands;
   /** True if the rules start with `+@all`, which also allows future commands. */
-  #isOpen = false;
+  #allowsFutureCommands = false;
   /** Every command is allowed. */
-  #isWhole = false;
+  #allowsAllCommands = false;
   /**
    * The command rules since the last `+@all` or `-@all` (`+get`, `-@write`), keyed by the text after the
    * sign.
@@ -67,9 +67,9 @@ export class Selector {
   readonly #allowed: Uint8Array;
   /** The lowercase first arguments with which an otherwise denied command is allowed. */
   readonly #firstArguments: Map<number, Set<string>> = new Map();
-  #isOfAllKeys = false;
+  #allowsAllKeys = false;
   readonly #patterns: Map<ByteString, KeyPattern> = new Map();
-  #isOfAllChannels = false;
+  #allowsAllChannels = false;
   readonly #channels: Set<ByteString> = new Set();
 
   constructor(table: KnownCommands) {
@@ -79,7 +79,7 @@ export class Selector {
 
   /** True if everything is allowed. */
   get isUnlimited(): boolean {
-    return this.#isWhole && this.#isOfAllKeys && this.#isOfAllChannels;
+    return this.#allowsAllCommands && this.#allowsAllKeys && this.#allowsAllChannels;
   }
 
   // Applying rules.
@@ -90,7 +90,7 @@ export class Selector {
    *   category is not an error
    * @returns the error message, or undefined
    */
-  apply(rule: ByteString, isKept = false): string | undefined {
+  apply(rule: ByteString, isStored = false): string | undefined {
     const word = rule.toLowerCase();
     if (word === 'allkeys' || word === '~*') return this.#setAllKeys(true);
     if (word === 'resetkeys') return this.#setAllKeys(false);
@@ -102,32 +102,32 @@ export class Selector {
     if (first === '~' || first === '%') return this.#addPattern(rule);
     if (first === '&') return this.#addChannel(rule.slice(1));
     if (first !== '+' && first !== '-') return RULE_SYNTAX;
-    const problem = word[1] === '@' ? this.#category(word) : this.#command(word);
-    if (problem !== RULE_UNKNOWN || !isKept) return problem;
-    this.#note(word);
+    const problem = word[1] === '@' ? this.#applyCategoryRule(word) : this.#applyCommandRule(word);
+    if (problem !== RULE_UNKNOWN || !isStored) return problem;
+    this.#recordRule(word);
     return undefined;
   }
 
   #setAllKeys(isAll: boolean): undefined {
-    this.#isOfAllKeys = isAll;
+    this.#allowsAllKeys = isAll;
     this.#patterns.clear();
   }
 
   #setAllChannels(isAll: boolean): undefined {
-    this.#isOfAllChannels = isAll;
+    this.#allowsAllChannels = isAll;
     this.#channels.clear();
   }
 
   #setAllCommands(isAll: boolean): undefined {
-    this.#isOpen = isAll;
-    this.#isWhole = isAll;
+    this.#allowsFutureCommands = isAll;
+    this.#allowsAllCommands = isAll;
     this.#allowed.fill(isAll ? 1 : 0);
     this.#firstArguments.clear();
     this.#rules.clear();
   }
 
   #addPattern(rule: ByteString): string | undefined {
-    if (this.#isOfAllKeys) return ruleAllKeys;
+    if (this.#allowsAllKeys) return ruleAllKeys;
     let access = accessAll;
     let at = 1;
     if (rule[0] === '%') {
@@ -146,7 +146,7 @@ export class Selector {
   }
 
   #addChannel(pattern: ByteString): string | undefined {
-    if (this.#isOfAllChannels) return ruleAllChannels;
+    if (this.#allowsAllChannels) return ruleAllChannels;
     if (hasSpaces(pattern)) return RULE_SYNTAX;
     if (pattern.length > PATTERN_CHARS_MAX) return ruleLongPattern;
     this.#channels.add(pattern);
@@ -154,7 +154,7 @@ export class Selector {
   }
 
   /** Applies a command rule: `+get`, `-config|set` or `+select|0`. */
-  #command(word: string): string | undefined {
+  #applyCommandRule(word: string): string | undefined {
     const isAllowed = word[0] === '+';
     const name = word.slice(1);
     const bar = isAllowed ? name.lastIndexOf('|') : -1;
@@ -162,7 +162,7 @@ export class Selector {
     if (command === undefined) return RULE_UNKNOWN;
     if (bar < 0) {
       this.#set(command, isAllowed);
-      this.#note(word[0]! + command.fullName);
+      this.#recordRule(word[0]! + command.fullName);
       return undefined;
     }
     if (command.fullName.includes('|')) return ruleFirstArgument;
@@ -177,7 +177,7 @@ export class Selector {
       if (known === undefined) this.#firstArguments.set(command.index, new Set([argument]));
       else known.add(argument);
     }
-    this.#note(word);
+    this.#recordRule(word);
     return undefined;
   }
 
@@ -187,11 +187,11 @@ export class Selector {
   }
 
   /** Applies a category rule, such as `+@read`. */
-  #category(word: string): string | undefined {
+  #applyCategoryRule(word: string): string | undefined {
     const category = word.slice(2);
     const all = this.#table.all.filter((command) => categoriesOfCommand(command).has(category));
     if (all.length === 0) return RULE_UNKNOWN;
-    this.#note(word);
+    this.#recordRule(word);
     for (const command of all) this.#set(command, word[0] === '+');
     return undefined;
   }
@@ -200,11 +200,11 @@ export class Selector {
     this.#allowed[command.index] = isAllowed ? 1 : 0;
     this.#firstArguments.delete(command.index);
     for (const { index } of command.subcommands?.values() ?? []) this.#allowed[index] = isAllowed ? 1 : 0;
-    if (!isAllowed) this.#isWhole = false;
+    if (!isAllowed) this.#allowsAllCommands = false;
   }
 
   /** Records a rule, and removes the rules that it overrides. */
-  #note(rule: string): void {
+  #recordRule(rule: string): void {
     const name = rule.slice(1);
     this.#rules.delete(name);
     // Skip the scan for subcommand and first-argument rules: they override no others, and their number is
@@ -219,31 +219,31 @@ export class Selector {
 
   /** The command rules as ACL GETUSER reports them: `-@all +get`. */
   get commands(): string {
-    return [this.#isOpen ? '+@all' : '-@all', ...this.#rules.values()].join(' ');
+    return [this.#allowsFutureCommands ? '+@all' : '-@all', ...this.#rules.values()].join(' ');
   }
 
   get keys(): ByteString {
-    if (this.#isOfAllKeys) return '~*';
+    if (this.#allowsAllKeys) return '~*';
     const signs = ['', '%R~', '%W~', '~'];
     return [...this.#patterns.values()].map(({ pattern, access }) => signs[access] + pattern).join(' ');
   }
 
   get channels(): ByteString {
-    return this.#isOfAllChannels ? '&*' : [...this.#channels].map((channel) => `&${channel}`).join(' ');
+    return this.#allowsAllChannels ? '&*' : [...this.#channels].map((channel) => `&${channel}`).join(' ');
   }
 
   /** The rules that rebuild this selector from an empty one, as ACL LIST shows them. */
-  get words(): readonly ByteString[] {
+  get tokens(): readonly ByteString[] {
     const { keys, channels, commands } = this;
-    const ofChannels = this.#isOfAllChannels ? channels : `resetchannels ${channels}`;
-    return `${keys} ${ofChannels} ${commands}`.split(' ').filter((word) => word !== '');
+    const channelRules = this.#allowsAllChannels ? channels : `resetchannels ${channels}`;
+    return `${keys} ${channelRules} ${commands}`.split(' ').filter((word) => word !== '');
   }
 
   /**
    * Like `tokens`, but lossless: a `*` pattern differs from `allkeys`, after which no pattern can be added.
    */
-  get keptWords(): readonly ByteString[] {
-    return this.#isOfAllKeys ? this.words : this.words.map((word) => (word === '~*' ? '%RW~*' : word));
+  get storedTokens(): readonly ByteString[] {
+    return this.#allowsAllKeys ? this.tokens : this.tokens.map((word) => (word === '~*' ? '%RW~*' : word));
   }
 
   /** @param first the command's first argument, if any */
@@ -255,7 +255,7 @@ export class Selector {
 
   /** @param access the `ACCESS_…` bits needed; 0 if only the key's existence or type is read */
   allowsKey(key: ByteString, access: number): boolean {
-    if (this.#isOfAllKeys) return true;
+    if (this.#allowsAllKeys) return true;
     for (const each of this.#patterns.values()) {
       if ((each.access & access) === access && matchesGlob(each.pattern, key)) return true;
     }
@@ -263,13 +263,13 @@ export class Selector {
   }
 
   /** True if every key may be read, as SORT with BY or GET requires. */
-  get readsAllKeys(): boolean {
-    return this.#isOfAllKeys || ((this.#patterns.get('*')?.access ?? 0) & ACCESS_READ) !== 0;
+  get canReadAllKeys(): boolean {
+    return this.#allowsAllKeys || ((this.#patterns.get('*')?.access ?? 0) & ACCESS_READ) !== 0;
   }
 
   /** @param isPattern a PSUBSCRIBE pattern, which must equal an allowed pattern literally */
   allowsChannel(channel: ByteString, isPattern: boolean): boolean {
-    if (this.#isOfAllChannels) return true;
+    if (this.#allowsAllChannels) return true;
     if (isPattern) return this.#channels.has(channel);
     for (const each of this.#channels) if (matchesGlob(each, channel)) return true;
     return false;

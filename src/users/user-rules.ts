@@ -7,12 +7,12 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
-import { packWords, unpackWords } from '../base/packed-words.ts';
+import { packArguments, unpackArguments } from '../base/packed-words.ts';
 import { splitInline } from '../resp/inline.ts';
 import type { KnownCommands } from './known-command.ts';
 import { RULE_SYNTAX, Selector } from './selector.ts';
 
-/** The hashing and configuration that rules depend on. `ServerFacts` implements it. */
+/** The hashing and configuration that rules depend on. `ServerContext` implements it. */
 export interface Digests {
   /** Returns the SHA-256 digest as 64 lowercase hex digits. */
   sha256(bytes: Uint8Array): string;
@@ -26,7 +26,7 @@ const ruleNoPassword = 'The password you are trying to remove from the user does
 const digestPattern = /^[0-9a-f]{64}$/;
 
 /** A Dure-specific rule: accept the configured password, or require none if none is configured. */
-const configured = 'configpass';
+const ruleConfigPass = 'configpass';
 
 export class UserRules {
   readonly #table: KnownCommands;
@@ -34,9 +34,9 @@ export class UserRules {
   isOn = false;
   #isWithoutPassword = false;
   /** The `skip-sanitize-payload` flag. It is only reported: RESTORE always validates its payload. */
-  #isTrusting = false;
+  #skipsSanitize = false;
   /** The `configpass` rule is in effect. */
-  #isConfigured = false;
+  #usesConfiguredPassword = false;
   /** SHA-256 digests in hex. */
   readonly #passwords: Set<string> = new Set();
   /** The root selector, followed by those in parentheses. */
@@ -51,14 +51,14 @@ export class UserRules {
   /** Returns the initial rules of the default user: all permissions, with the configured password. */
   static ofDefault(table: KnownCommands, digests: Digests): UserRules {
     const rules = new UserRules(table, digests);
-    for (const word of ['on', configured, '~*', '&*', '+@all']) rules.apply(word);
+    for (const word of ['on', ruleConfigPass, '~*', '&*', '+@all']) rules.apply(word);
     return rules;
   }
 
   // Applying rules.
 
   /** See `Selector.apply`. */
-  apply(rule: ByteString, isKept = false): string | undefined {
+  apply(rule: ByteString, isStored = false): string | undefined {
     const digest = rule.slice(1);
     switch (rule.toLowerCase()) {
       case '':
@@ -69,11 +69,11 @@ export class UserRules {
         return undefined;
       case 'sanitize-payload':
       case 'skip-sanitize-payload':
-        this.#isTrusting = rule.length > 16;
+        this.#skipsSanitize = rule.length > 16;
         return undefined;
       case 'nopass':
       case 'resetpass':
-      case configured:
+      case ruleConfigPass:
         this.#setPasswords(rule.toLowerCase());
         return undefined;
       case 'clearselectors':
@@ -94,22 +94,22 @@ export class UserRules {
       case '!':
         return digestPattern.test(digest) ? this.#remove(digest) : ruleDigest;
       case '(':
-        return this.#addSelector(rule, isKept);
+        return this.#addSelector(rule, isStored);
       default:
-        return this.selectors[0]!.apply(rule, isKept);
+        return this.selectors[0]!.apply(rule, isStored);
     }
   }
 
   #setPasswords(word: string): void {
     this.#passwords.clear();
     this.#isWithoutPassword = word === 'nopass';
-    this.#isConfigured = word === configured;
+    this.#usesConfiguredPassword = word === ruleConfigPass;
   }
 
   #reset(): void {
     this.#setPasswords('resetpass');
     this.isOn = false;
-    this.#isTrusting = false;
+    this.#skipsSanitize = false;
     this.selectors = [new Selector(this.#table)];
   }
 
@@ -119,19 +119,19 @@ export class UserRules {
   }
 
   #remove(digest: string): string | undefined {
-    const wasThere = this.#passwords.delete(digest);
-    const isConfigured = this.#isConfigured && this.#digests.passwordDigest === digest;
-    if (!wasThere && !isConfigured) return ruleNoPassword;
-    if (isConfigured) this.#isConfigured = false;
+    const wasPresent = this.#passwords.delete(digest);
+    const isConfigured = this.#usesConfiguredPassword && this.#digests.passwordDigest === digest;
+    if (!wasPresent && !isConfigured) return ruleNoPassword;
+    if (isConfigured) this.#usesConfiguredPassword = false;
     return undefined;
   }
 
-  #addSelector(rule: ByteString, isKept: boolean): string | undefined {
+  #addSelector(rule: ByteString, isStored: boolean): string | undefined {
     if (!rule.endsWith(')') || rule.length < 2) return RULE_SYNTAX;
     const inner = bytesOf(rule.slice(1, -1));
     const selector = new Selector(this.#table);
     for (const word of splitInline(inner, 0, inner.length) ?? []) {
-      const problem = selector.apply(byteString(word), isKept);
+      const problem = selector.apply(byteString(word), isStored);
       if (problem !== undefined) return problem;
     }
     this.selectors.push(selector);
@@ -143,7 +143,9 @@ export class UserRules {
   /** True if no password is required. */
   get isOpen(): boolean {
     if (this.#isWithoutPassword) return true;
-    return this.#isConfigured && this.#digests.passwordDigest === undefined && this.#passwords.size === 0;
+    return (
+      this.#usesConfiguredPassword && this.#digests.passwordDigest === undefined && this.#passwords.size === 0
+    );
   }
 
   accepts(password: Uint8Array): boolean {
@@ -153,7 +155,7 @@ export class UserRules {
     let isKnown = false;
     for (const known of this.#passwords) if (isSameDigest(known, digest)) isKnown = true;
     const { passwordDigest } = this.#digests;
-    if (!this.#isConfigured || passwordDigest === undefined) return isKnown;
+    if (!this.#usesConfiguredPassword || passwordDigest === undefined) return isKnown;
     // Ignore a trailing newline, because nodes and applications often read the password from the same file.
     const plain = withoutLineEnd(password);
     return isSameDigest(passwordDigest, this.#digests.sha256(plain)) || isKnown;
@@ -163,20 +165,22 @@ export class UserRules {
   get passwords(): readonly string[] {
     const { passwordDigest } = this.#digests;
     const isListed = passwordDigest === undefined || this.#passwords.has(passwordDigest);
-    return !this.#isConfigured || isListed ? [...this.#passwords] : [passwordDigest, ...this.#passwords];
+    return !this.#usesConfiguredPassword || isListed
+      ? [...this.#passwords]
+      : [passwordDigest, ...this.#passwords];
   }
 
   /** The flags as ACL GETUSER lists them. */
   get flags(): readonly string[] {
     const flags = [this.isOn ? 'on' : 'off'];
     if (this.isOpen) flags.push('nopass');
-    flags.push(this.#isTrusting ? 'skip-sanitize-payload' : 'sanitize-payload');
+    flags.push(this.#skipsSanitize ? 'skip-sanitize-payload' : 'sanitize-payload');
     return flags;
   }
 
   /** The rules that rebuild this user from a new one, as ACL LIST shows them. */
   get line(): ByteString {
-    const [own, ...others] = this.selectors.map(({ words }) => words.join(' '));
+    const [own, ...others] = this.selectors.map(({ tokens }) => tokens.join(' '));
     const passwords = this.passwords.map((digest) => `#${digest}`);
     return [...this.flags, ...passwords, own!, ...others.map((selector) => `(${selector})`)].join(' ');
   }
@@ -190,21 +194,21 @@ export class UserRules {
 
   encode(): Uint8Array {
     const passwords = [...this.#passwords].map((digest) => `#${digest}`);
-    const own = [this.isOn ? 'on' : 'off', ...(this.#isTrusting ? ['skip-sanitize-payload'] : [])];
-    if (this.#isConfigured) own.push(configured);
+    const own = [this.isOn ? 'on' : 'off', ...(this.#skipsSanitize ? ['skip-sanitize-payload'] : [])];
+    if (this.#usesConfiguredPassword) own.push(ruleConfigPass);
     if (this.#isWithoutPassword) own.push('nopass');
-    const selectors = this.selectors.map(({ keptWords }) => packWords(keptWords.map(bytesOf)));
-    return packWords([packWords([...own, ...passwords].map(bytesOf)), ...selectors]);
+    const selectors = this.selectors.map(({ storedTokens }) => packArguments(storedTokens.map(bytesOf)));
+    return packArguments([packArguments([...own, ...passwords].map(bytesOf)), ...selectors]);
   }
 
   /** @throws CodedError `protocol` */
   static decode(encoded: Uint8Array, table: KnownCommands, digests: Digests): UserRules {
     const rules = new UserRules(table, digests);
-    const [own, ...selectors] = unpackWords(encoded).map((packed) => unpackWords(packed).map(textOf));
+    const [own, ...selectors] = unpackArguments(encoded).map((packed) => unpackArguments(packed).map(textOf));
     for (const word of own ?? []) rules.apply(word, true);
-    rules.selectors = selectors.map((words) => {
+    rules.selectors = selectors.map((tokens) => {
       const selector = new Selector(table);
-      for (const word of words) selector.apply(word, true);
+      for (const word of tokens) selector.apply(word, true);
       return selector;
     });
     if (rules.selectors.length === 0) rules.selectors.push(new Selector(table));
@@ -233,11 +237,11 @@ function textOf(bytes: Uint8Array): ByteString {
  * Splits arguments into rules, joining the parts of a parenthesized selector that spans several arguments.
  * @returns the rules, or the argument with an unmatched opening parenthesis
  */
-export function mergedRules(words: readonly ByteString[]): readonly ByteString[] | ByteString {
+export function mergedRules(tokens: readonly ByteString[]): readonly ByteString[] | ByteString {
   const merged: ByteString[] = [];
   let open: ByteString | undefined;
   let opening = '';
-  for (const word of words) {
+  for (const word of tokens) {
     if (open !== undefined) {
       open += ` ${word}`;
       if (!word.endsWith(')')) continue;

@@ -8,7 +8,7 @@
 
 import type { ByteWriter } from '../base/bytes.ts';
 import type { TimestampOffset } from '../causality/timestamp-offset.ts';
-import { writeFamilyHead } from './messages.ts';
+import { writeFamilyHeader } from './messages.ts';
 
 export const TIMESTAMP_OFFSET = 150;
 
@@ -16,7 +16,7 @@ export const TIMESTAMP_OFFSET = 150;
 export const TIMESTAMP_OFFSET_PROTOCOL = 7;
 
 export function writeTimestampOffset(writer: ByteWriter, { ms, since }: TimestampOffset): void {
-  writeFamilyHead(writer, TIMESTAMP_OFFSET, 0);
+  writeFamilyHeader(writer, TIMESTAMP_OFFSET, 0);
   writer.u48(ms);
   writer.u48(since);
 }

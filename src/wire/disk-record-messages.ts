@@ -11,9 +11,9 @@
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
-import { writeFamilyHead } from './messages.ts';
+import { writeFamilyHeader } from './messages.ts';
 
-const stampBytes = 20;
+const timestampBytes = 20;
 
 export const DISK_RECORD_ASK = 60;
 export const DISK_RECORD_TELL = 61;
@@ -32,7 +32,7 @@ export interface DiskRecord {
 }
 
 export function writeDiskRecordAsk(writer: ByteWriter, id: number): void {
-  writeFamilyHead(writer, DISK_RECORD_ASK, id);
+  writeFamilyHeader(writer, DISK_RECORD_ASK, id);
 }
 
 /**
@@ -45,14 +45,14 @@ export function writeDiskRecordTell(
   flushedUpTo: Uint8Array,
   record: DiskRecord | undefined,
 ): void {
-  writeFamilyHead(writer, DISK_RECORD_TELL, id);
+  writeFamilyHeader(writer, DISK_RECORD_TELL, id);
   writer.raw(flushedUpTo);
   writer.u8(record === undefined ? 0 : 1);
   if (record !== undefined) writeDiskRecord(writer, record);
 }
 
 export function writeDiskRecordMark(writer: ByteWriter, record: DiskRecord): void {
-  writeFamilyHead(writer, DISK_RECORD_MARK, 0);
+  writeFamilyHeader(writer, DISK_RECORD_MARK, 0);
   writeDiskRecord(writer, record);
 }
 
@@ -81,6 +81,6 @@ export function readDiskRecordTell(reader: ByteReader): {
   readonly flushedUpTo: Uint8Array;
   readonly record: DiskRecord | undefined;
 } {
-  const flushedUpTo = reader.raw(stampBytes);
+  const flushedUpTo = reader.raw(timestampBytes);
   return { flushedUpTo, record: reader.u8() === 0 ? undefined : readDiskRecord(reader) };
 }

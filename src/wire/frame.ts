@@ -26,7 +26,7 @@ import { CodedError } from '../base/errors.ts';
 export const PROTOCOL_VERSION = 7;
 
 /** The oldest supported version, for rolling upgrades. */
-export const PROTOCOL_VERSION_LEAST = 6;
+export const PROTOCOL_VERSION_MIN = 6;
 
 const versionAt = 8;
 const bootIdAt = 9;
@@ -99,7 +99,7 @@ export function checkFrame(frame: Uint8Array): void {
     throw new CodedError('corrupt', 'none', `frame of ${frame.length} bytes fails its checksum`);
   }
   const version = frame[versionAt]!;
-  if (version < PROTOCOL_VERSION_LEAST || version > PROTOCOL_VERSION) {
+  if (version < PROTOCOL_VERSION_MIN || version > PROTOCOL_VERSION) {
     throw new CodedError(
       'protocol',
       'none',
@@ -136,14 +136,14 @@ export class FrameOrder {
   /** True if the last accepted frame is the first from its process. */
   isFirst = false;
   /** True if, in addition, an earlier process was seen: the peer has restarted. */
-  isReborn = false;
+  hasRestarted = false;
 
   /** Records a checked frame. Returns false if it is a duplicate or out of order and must be dropped. */
-  take(frame: Uint8Array): boolean {
+  accept(frame: Uint8Array): boolean {
     const bootId = readU32(frame, bootIdAt);
     const sequence = readU48(frame, sequenceAt);
     this.isFirst = bootId !== this.#bootId;
-    this.isReborn = this.isFirst && this.#bootId !== undefined;
+    this.hasRestarted = this.isFirst && this.#bootId !== undefined;
     if (this.isFirst) {
       this.#bootId = bootId;
       this.#sequence = -1;

@@ -10,20 +10,20 @@
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { NodeId } from '../ports/transport.ts';
-import { writeFamilyHead } from './messages.ts';
+import { writeFamilyHeader } from './messages.ts';
 
 export const GOSSIP_PROBE = 20;
 export const GOSSIP_HEARD = 21;
 
 /** Asks the receiver to ping `target` and to report a reply. */
 export function writeGossipProbe(writer: ByteWriter, target: NodeId): void {
-  writeFamilyHead(writer, GOSSIP_PROBE, 0);
+  writeFamilyHeader(writer, GOSSIP_PROBE, 0);
   writer.text(target);
 }
 
 /** Reports that `target` replied after the probe was requested. */
 export function writeGossipHeard(writer: ByteWriter, target: NodeId): void {
-  writeFamilyHead(writer, GOSSIP_HEARD, 0);
+  writeFamilyHeader(writer, GOSSIP_HEARD, 0);
   writer.text(target);
 }
 

@@ -10,16 +10,16 @@
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
-import { FAMILY_GUARDED, writeFamilyHead } from './messages.ts';
+import { FAMILY_CONDITIONAL_WRITES, writeFamilyHeader } from './messages.ts';
 
-export const GUARDED: number = FAMILY_GUARDED * 10;
+export const CONDITIONAL_WRITE: number = FAMILY_CONDITIONAL_WRITES * 10;
 
-export const OVER: number = FAMILY_GUARDED * 10 + 1;
+export const OVER: number = FAMILY_CONDITIONAL_WRITES * 10 + 1;
 
-const stampBytes = 20;
+const timestampBytes = 20;
 
 /** A key in a batch's read set. */
-export interface GuardedKey {
+export interface ConditionalKey {
   readonly rowKey: ByteString;
   /** The newest timestamp that the sender knows for the key. */
   readonly base: Uint8Array;
@@ -27,8 +27,8 @@ export interface GuardedKey {
   readonly row: Uint8Array | undefined;
 }
 
-export function writeGuarded(writer: ByteWriter, id: number, keys: readonly GuardedKey[]): void {
-  writeFamilyHead(writer, GUARDED, id);
+export function writeConditionalWrite(writer: ByteWriter, id: number, keys: readonly ConditionalKey[]): void {
+  writeFamilyHeader(writer, CONDITIONAL_WRITE, id);
   writer.u32(keys.length);
   for (const { rowKey, base, row } of keys) {
     writer.text(rowKey);
@@ -45,7 +45,7 @@ export function writeOver(
   row: Uint8Array,
   base: Uint8Array,
 ): void {
-  writeFamilyHead(writer, OVER, id);
+  writeFamilyHeader(writer, OVER, id);
   writer.text(rowKey);
   writer.raw(base);
   writer.blob(row);
@@ -56,11 +56,11 @@ export function writeOver(
  *
  * @throws CodedError `protocol` if it is truncated
  */
-export function readGuarded(reader: ByteReader): GuardedKey[] {
-  const keys: GuardedKey[] = [];
+export function readConditionalWrite(reader: ByteReader): ConditionalKey[] {
+  const keys: ConditionalKey[] = [];
   for (let left = reader.u32(); left > 0; left--) {
     const rowKey = reader.text();
-    const base = reader.raw(stampBytes);
+    const base = reader.raw(timestampBytes);
     keys.push({ rowKey, base, row: reader.u8() === 0 ? undefined : reader.blob() });
   }
   return keys;

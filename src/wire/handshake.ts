@@ -183,41 +183,41 @@ export function explainRefusal(peer: NodeId, reason: string): string {
 const namesMax = 8;
 
 /** Validates a hello. Returns undefined to accept it, or the reason for refusing it, which both ends log. */
-export function checkHello(mine: HandshakeIdentity, hello: Hello): string | undefined {
-  if (hello.clusterName !== mine.clusterName) {
-    return `wrong cluster: "${hello.clusterName}" dialled a node of cluster "${mine.clusterName}"`;
+export function checkHello(local: HandshakeIdentity, hello: Hello): string | undefined {
+  if (hello.clusterName !== local.clusterName) {
+    return `wrong cluster: "${hello.clusterName}" dialled a node of cluster "${local.clusterName}"`;
   }
-  const version = checkVersion(mine, hello);
+  const version = checkVersion(local, hello);
   if (version !== undefined) return version;
-  if (hello.nodeId === mine.nodeId) {
-    return hello.bootId === mine.bootId
-      ? `node "${mine.nodeId}" dialled itself: the address of a member is wrong in its configuration`
-      : `duplicate id: another process also calls itself "${mine.nodeId}"; give each node its own nodeId`;
+  if (hello.nodeId === local.nodeId) {
+    return hello.bootId === local.bootId
+      ? `node "${local.nodeId}" dialled itself: the address of a member is wrong in its configuration`
+      : `duplicate id: another process also calls itself "${local.nodeId}"; give each node its own nodeId`;
   }
-  if (hello.nodeIdExpected !== mine.nodeId) {
+  if (hello.nodeIdExpected !== local.nodeId) {
     return (
       `wrong node: "${hello.nodeId}" meant to dial "${hello.nodeIdExpected}" and reached ` +
-      `"${mine.nodeId}"; check the addresses of the members`
+      `"${local.nodeId}"; check the addresses of the members`
     );
   }
-  if (!mine.memberIds.has(hello.nodeId)) {
+  if (!local.memberIds.has(hello.nodeId)) {
     return (
-      `unknown node: "${hello.nodeId}" is not among the members that "${mine.nodeId}" knows in epoch ` +
-      `${mine.epoch} (${namesOf(mine.memberIds)}); it may have left, or not have joined yet`
+      `unknown node: "${hello.nodeId}" is not among the members that "${local.nodeId}" knows in epoch ` +
+      `${local.epoch} (${namesOf(local.memberIds)}); it may have left, or not have joined yet`
     );
   }
   return undefined;
 }
 
-function checkVersion(mine: HandshakeIdentity, hello: Hello): string | undefined {
-  const { protocolVersion: latest, protocolVersionLeast: least } = mine;
+function checkVersion(local: HandshakeIdentity, hello: Hello): string | undefined {
+  const { protocolVersion: latest, protocolVersionLeast: least } = local;
   if (hello.protocolVersion <= latest && hello.protocolVersion >= least) return undefined;
   if (hello.protocolVersion <= firstReleaseProtocol && least > firstReleaseProtocol) {
     // 0.1.0 tries 5 and then 4. Both get the same reason, because only a new reason is logged as a warning.
-    const versions = `"${hello.nodeId}" speaks ${firstReleaseProtocol} or earlier, "${mine.nodeId}" speaks ${least} to ${latest}`;
+    const versions = `"${hello.nodeId}" speaks ${firstReleaseProtocol} or earlier, "${local.nodeId}" speaks ${least} to ${latest}`;
     return `${versionRefusal}: ${versions}; ${firstReleaseAdvice(hello.nodeId)}`;
   }
-  const theirs = `${versionRefusal}: "${hello.nodeId}" speaks ${hello.protocolVersion}, "${mine.nodeId}" speaks`;
+  const theirs = `${versionRefusal}: "${hello.nodeId}" speaks ${hello.protocolVersion}, "${local.nodeId}" speaks`;
   if (least >= latest) return `${theirs} ${latest}; run the same release on both`;
   return `${theirs} ${least} to ${latest}; run releases on both that follow each other`;
 }

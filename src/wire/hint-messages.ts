@@ -4,7 +4,7 @@
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
-import { FAMILY_HINTS, writeFamilyHead } from './messages.ts';
+import { FAMILY_HINTS, writeFamilyHeader } from './messages.ts';
 
 export const HINT: number = FAMILY_HINTS * 10;
 
@@ -21,7 +21,7 @@ export function writeHint(
   rowKey: ByteString,
   row: Uint8Array,
 ): void {
-  writeFamilyHead(writer, HINT, id);
+  writeFamilyHeader(writer, HINT, id);
   writer.text(target);
   writer.text(rowKey);
   writer.blob(row);

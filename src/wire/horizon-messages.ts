@@ -5,7 +5,7 @@
  */
 
 import type { ByteWriter } from '../base/bytes.ts';
-import { writeFamilyHead } from './messages.ts';
+import { writeFamilyHeader } from './messages.ts';
 
 /** u16 partition, u48 time. */
 export const FENCE = 50;
@@ -26,22 +26,22 @@ export const FENCE_REFUSALS: readonly string[] = [
 ];
 
 export function writeFence(writer: ByteWriter, id: number, partition: number, time: number): void {
-  writeFamilyHead(writer, FENCE, id);
+  writeFamilyHeader(writer, FENCE, id);
   writer.u16(partition);
   writer.u48(time);
 }
 
 export function writeFenced(writer: ByteWriter, id: number): void {
-  writeFamilyHead(writer, FENCED, id);
+  writeFamilyHeader(writer, FENCED, id);
 }
 
 export function writeFenceRefused(writer: ByteWriter, id: number, reason: number): void {
-  writeFamilyHead(writer, FENCE_REFUSED, id);
+  writeFamilyHeader(writer, FENCE_REFUSED, id);
   writer.u8(reason);
 }
 
 export function writeHorizon(writer: ByteWriter, id: number, partition: number, time: number): void {
-  writeFamilyHead(writer, HORIZON, id);
+  writeFamilyHeader(writer, HORIZON, id);
   writer.u16(partition);
   writer.u48(time);
 }

@@ -16,7 +16,7 @@ import { FRAME_HEADER_BYTES } from './frame.ts';
 
 const READ = 1;
 const READ_EQUAL = 2;
-const READ_STAMP = 3;
+const READ_TIMESTAMP = 3;
 const READ_ROW = 4;
 const READ_FLUSHED_UP_TO = 5;
 const WRITE = 6;
@@ -34,9 +34,9 @@ const COUNT_REPLY = 17;
 const HAND = 18;
 const DATABASE_FLOOR = 19;
 
-const STAMP_BYTES = 20;
+const TIMESTAMP_BYTES = 20;
 /** Flags of a READ. */
-const readStampOnly = 1;
+const readTimestampOnly = 1;
 const readStrict = 2;
 const readAsLeader = 4;
 const readHeadEnough = 8;
@@ -46,7 +46,7 @@ const timeoutMaxMs = 0xffff;
  * The header of a request forwarded to a replica of its key. The handler decodes the body according to
  * `kind`.
  */
-export interface ForwardHead {
+export interface ForwardHeader {
   readonly id: number;
   readonly timeoutMs: number;
   readonly r: number;
@@ -75,15 +75,15 @@ export interface ScanRow {
   readonly key: ByteString;
   readonly kind: number;
   readonly live: boolean;
-  readonly stamp: Uint8Array;
+  readonly timestamp: Uint8Array;
 }
 
 /** Receives the messages of a frame. `peer` is its sender. */
 export interface MessageHandler<Peer> {
   /**
-   * Requests a row; the sender holds the version `stamp`.
+   * Requests a row; the sender holds the version `timestamp`.
    *
-   * @param stampOnly reply with the timestamp even if the row is newer
+   * @param timestampOnly reply with the timestamp even if the row is newer
    * @param strict a linearizable request, which a replica that may have lost data must not answer
    * @param asLeader the sender leads the slot and knows the contents of its consensus records
    * @param isHeadEnough if the row has that timestamp, its value need not be verified
@@ -92,9 +92,9 @@ export interface MessageHandler<Peer> {
     peer: Peer,
     id: number,
     timeoutMs: number,
-    stampOnly: boolean,
+    timestampOnly: boolean,
     rowKey: ByteString,
-    stamp: Uint8Array,
+    timestamp: Uint8Array,
     strict: boolean,
     asLeader: boolean,
     isHeadEnough: boolean,
@@ -105,21 +105,21 @@ export interface MessageHandler<Peer> {
    * The replica holds this older timestamp (all zero for no row), or any timestamp if only that was
    * requested.
    */
-  readStamp(peer: Peer, id: number, stamp: Uint8Array): void;
+  readTimestamp(peer: Peer, id: number, timestamp: Uint8Array): void;
   /**
    * The replica holds this newer row. `horizon` is its tombstone horizon for the partition, in milliseconds;
    * 0 if it has none or is a fallback node.
    */
   readRow(peer: Peer, id: number, row: Uint8Array, horizon: number): void;
   /** The key was deleted by a flush with this timestamp, which is newer than the requested one. */
-  readFlushedUpTo(peer: Peer, id: number, stamp: Uint8Array): void;
+  readFlushedUpTo(peer: Peer, id: number, timestamp: Uint8Array): void;
   /** Requests merging a row. Answered by `stored` once durable, unless `id` is 0. */
   write(peer: Peer, id: number, rowKey: ByteString, row: Uint8Array): void;
   /**
    * A read-repair write: like `write`, for a row that was read from a replica with this horizon. With horizon
    * 0, another node kept the row for this one, and the other replicas may lack it too.
    */
-  hand(peer: Peer, id: number, rowKey: ByteString, row: Uint8Array, horizon: number): void;
+  readRepair(peer: Peer, id: number, rowKey: ByteString, row: Uint8Array, horizon: number): void;
   stored(peer: Peer, id: number): void;
   refused(peer: Peer, id: number, code: ErrorCode): void;
   /** `gossip` is read by membership (`src/membership/codec.ts`); it may be empty. */
@@ -128,10 +128,10 @@ export interface MessageHandler<Peer> {
   /**
    * A flush mark: every row with a timestamp at or below it is deleted, in one database or (undefined) in
    * all. Answered by `stored`, unless `id` is 0. An all-zero timestamp instead requests the highest one
-   * issued or seen, and is answered by `readStamp`.
+   * issued or seen, and is answered by `readTimestamp`.
    */
-  flushedUpTo(peer: Peer, id: number, stamp: Uint8Array, database: number | undefined): void;
-  forward(peer: Peer, head: ForwardHead, body: ByteReader): void;
+  flushedUpTo(peer: Peer, id: number, timestamp: Uint8Array, database: number | undefined): void;
+  forward(peer: Peer, header: ForwardHeader, body: ByteReader): void;
   forwardReply(peer: Peer, id: number, status: number, body: ByteReader): void;
   /** Requests about `count` keys, from position `cursor` up to the start of slot `slotEnd`. */
   scan(peer: Peer, id: number, timeoutMs: number, cursor: number, slotEnd: number, count: number): void;
@@ -157,19 +157,19 @@ export const FAMILY_DISK_RECORDS = 6;
 export const FAMILY_POLICY = 7;
 export const FAMILY_TOPOLOGY = 8;
 export const FAMILY_PUBSUB = 9;
-export const FAMILY_RECORDS = 10;
+export const FAMILY_CONSENSUS = 10;
 export const FAMILY_SCRIPTS = 11;
 export const FAMILY_TRACKING = 12;
-export const FAMILY_GUARDED = 13;
+export const FAMILY_CONDITIONAL_WRITES = 13;
 export const FAMILY_PARTS = 14;
 export const FAMILY_CLOCKS = 15;
 
 /** Begins a family message; `type` is ten times the family plus 0 to 9. The caller appends the body. */
-export function writeFamilyHead(writer: ByteWriter, type: number, id: number): void {
-  head(writer, type, id);
+export function writeFamilyHeader(writer: ByteWriter, type: number, id: number): void {
+  header(writer, type, id);
 }
 
-function head(writer: ByteWriter, type: number, id: number): void {
+function header(writer: ByteWriter, type: number, id: number): void {
   writer.u8(type);
   writer.u32(id);
 }
@@ -182,101 +182,107 @@ export function writeRead(
   writer: ByteWriter,
   id: number,
   timeoutMs: number,
-  stampOnly: boolean,
+  timestampOnly: boolean,
   rowKey: ByteString,
-  stamp: Uint8Array,
+  timestamp: Uint8Array,
   strict = false,
   asLeader = false,
   isHeadEnough = false,
 ): void {
-  head(writer, READ, id);
+  header(writer, READ, id);
   writer.u16(clampTimeout(timeoutMs));
-  const flags = (stampOnly ? readStampOnly : 0) | (strict ? readStrict : 0) | (asLeader ? readAsLeader : 0);
+  const flags =
+    (timestampOnly ? readTimestampOnly : 0) | (strict ? readStrict : 0) | (asLeader ? readAsLeader : 0);
   writer.u8(flags | (isHeadEnough ? readHeadEnough : 0));
   writer.text(rowKey);
-  writer.raw(stamp);
+  writer.raw(timestamp);
 }
 
 export function writeReadEqual(writer: ByteWriter, id: number): void {
-  head(writer, READ_EQUAL, id);
+  header(writer, READ_EQUAL, id);
 }
 
-export function writeReadStamp(writer: ByteWriter, id: number, stamp: Uint8Array): void {
-  head(writer, READ_STAMP, id);
-  writer.raw(stamp);
+export function writeReadTimestamp(writer: ByteWriter, id: number, timestamp: Uint8Array): void {
+  header(writer, READ_TIMESTAMP, id);
+  writer.raw(timestamp);
 }
 
 export function writeReadRow(writer: ByteWriter, id: number, row: Uint8Array, horizon = 0): void {
-  head(writer, READ_ROW, id);
+  header(writer, READ_ROW, id);
   writer.blob(row);
   writer.u48(horizon);
 }
 
-export function writeReadFlushedUpTo(writer: ByteWriter, id: number, stamp: Uint8Array): void {
-  head(writer, READ_FLUSHED_UP_TO, id);
-  writer.raw(stamp);
+export function writeReadFlushedUpTo(writer: ByteWriter, id: number, timestamp: Uint8Array): void {
+  header(writer, READ_FLUSHED_UP_TO, id);
+  writer.raw(timestamp);
 }
 
 export function writeWrite(writer: ByteWriter, id: number, rowKey: ByteString, row: Uint8Array): void {
-  head(writer, WRITE, id);
+  header(writer, WRITE, id);
   writer.text(rowKey);
   writer.blob(row);
 }
 
-export function writeHand(
+export function writeReadRepair(
   writer: ByteWriter,
   id: number,
   rowKey: ByteString,
   row: Uint8Array,
   horizon: number,
 ): void {
-  head(writer, HAND, id);
+  header(writer, HAND, id);
   writer.text(rowKey);
   writer.blob(row);
   writer.u48(horizon);
 }
 
 export function writeStored(writer: ByteWriter, id: number): void {
-  head(writer, STORED, id);
+  header(writer, STORED, id);
 }
 
 export function writeRefused(writer: ByteWriter, id: number, code: ErrorCode): void {
-  head(writer, REFUSED, id);
+  header(writer, REFUSED, id);
   writer.u8(codes.indexOf(code));
 }
 
 /** Begins a PING: append the gossip and end it with `writer.blobEnd(result)`. */
-export function writePingHead(
+export function writePingHeader(
   writer: ByteWriter,
   sequence: number,
   wall: number,
   flushedUpTo: Uint8Array,
 ): number {
-  head(writer, PING, sequence);
+  header(writer, PING, sequence);
   writer.u48(wall);
   writer.raw(flushedUpTo);
   return writer.blobBegin();
 }
 
-/** Begins a PONG, as `writePingHead` does. */
-export function writePongHead(writer: ByteWriter, sequence: number, wall: number): number {
-  head(writer, PONG, sequence);
+/** Begins a PONG, as `writePingHeader` does. */
+export function writePongHeader(writer: ByteWriter, sequence: number, wall: number): number {
+  header(writer, PONG, sequence);
   writer.u48(wall);
   return writer.blobBegin();
 }
 
-export function writeFlushedUpTo(writer: ByteWriter, id: number, stamp: Uint8Array, database?: number): void {
-  head(writer, database === undefined ? FLOOR : DATABASE_FLOOR, id);
+export function writeFlushedUpTo(
+  writer: ByteWriter,
+  id: number,
+  timestamp: Uint8Array,
+  database?: number,
+): void {
+  header(writer, database === undefined ? FLOOR : DATABASE_FLOOR, id);
   if (database !== undefined) writer.u8(database);
-  writer.raw(stamp);
+  writer.raw(timestamp);
 }
 
 /**
  * Begins a FORWARD. The caller appends the body of its kind (`src/node/requests/forward-codec.ts`) and ends it
  * with `writer.blobEnd(result)`.
  */
-export function writeForwardHead(writer: ByteWriter, forward: ForwardHead): number {
-  head(writer, FORWARD, forward.id);
+export function writeForwardHeader(writer: ByteWriter, forward: ForwardHeader): number {
+  header(writer, FORWARD, forward.id);
   writer.u16(clampTimeout(forward.timeoutMs));
   writer.u8(forward.r);
   writer.u8(forward.w);
@@ -288,9 +294,9 @@ export function writeForwardHead(writer: ByteWriter, forward: ForwardHead): numb
   return writer.blobBegin();
 }
 
-/** Begins a FORWARD_REPLY, as `writeForwardHead` does: append the body, then `blobEnd`. */
-export function writeForwardReplyHead(writer: ByteWriter, id: number, status: number): number {
-  head(writer, FORWARD_REPLY, id);
+/** Begins a FORWARD_REPLY, as `writeForwardHeader` does: append the body, then `blobEnd`. */
+export function writeForwardReplyHeader(writer: ByteWriter, id: number, status: number): number {
+  header(writer, FORWARD_REPLY, id);
   writer.u8(status);
   return writer.blobBegin();
 }
@@ -303,7 +309,7 @@ export function writeScan(
   slotEnd: number,
   count: number,
 ): void {
-  head(writer, SCAN, id);
+  header(writer, SCAN, id);
   writer.u16(clampTimeout(timeoutMs));
   writer.u48(cursor);
   writer.u16(slotEnd);
@@ -316,7 +322,7 @@ export function writeScanReply(
   cursorNext: number,
   rows: readonly ScanRow[],
 ): void {
-  head(writer, SCAN_REPLY, id);
+  header(writer, SCAN_REPLY, id);
   writer.u48(cursorNext);
   writer.u32(rows.length);
   for (const row of rows) {
@@ -324,7 +330,7 @@ export function writeScanReply(
     writer.text(row.key);
     writer.u8(row.kind);
     writer.u8(row.live ? 1 : 0);
-    writer.raw(row.stamp);
+    writer.raw(row.timestamp);
   }
 }
 
@@ -334,14 +340,14 @@ export function writeCount(
   timeoutMs: number,
   ranges: readonly number[],
 ): void {
-  head(writer, COUNT, id);
+  header(writer, COUNT, id);
   writer.u16(clampTimeout(timeoutMs));
   writer.u16(ranges.length);
   for (const bound of ranges) writer.u16(bound);
 }
 
 export function writeCountReply(writer: ByteWriter, id: number, count: number): void {
-  head(writer, COUNT_REPLY, id);
+  header(writer, COUNT_REPLY, id);
   writer.u48(count);
 }
 
@@ -363,17 +369,17 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       const timeoutMs = reader.u16();
       const flags = reader.u8();
       const rowKey = reader.text();
-      const stamp = reader.raw(STAMP_BYTES);
-      const stampOnly = (flags & readStampOnly) !== 0;
+      const timestamp = reader.raw(TIMESTAMP_BYTES);
+      const timestampOnly = (flags & readTimestampOnly) !== 0;
       const strict = (flags & readStrict) !== 0;
       const asLeader = (flags & readAsLeader) !== 0;
       handler.read(
         peer,
         id,
         timeoutMs,
-        stampOnly,
+        timestampOnly,
         rowKey,
-        stamp,
+        timestamp,
         strict,
         asLeader,
         (flags & readHeadEnough) !== 0,
@@ -383,8 +389,8 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
     case READ_EQUAL:
       handler.readEqual(peer, id);
       return;
-    case READ_STAMP:
-      handler.readStamp(peer, id, reader.raw(STAMP_BYTES));
+    case READ_TIMESTAMP:
+      handler.readTimestamp(peer, id, reader.raw(TIMESTAMP_BYTES));
       return;
     case READ_ROW: {
       const row = reader.blob();
@@ -392,7 +398,7 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       return;
     }
     case READ_FLUSHED_UP_TO:
-      handler.readFlushedUpTo(peer, id, reader.raw(STAMP_BYTES));
+      handler.readFlushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES));
       return;
     case WRITE: {
       const rowKey = reader.text();
@@ -407,7 +413,7 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       return;
     case PING: {
       const wall = reader.u48();
-      const flushedUpTo = reader.raw(STAMP_BYTES);
+      const flushedUpTo = reader.raw(TIMESTAMP_BYTES);
       handler.ping(peer, id, wall, flushedUpTo, reader.blobReader());
       return;
     }
@@ -417,7 +423,7 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       return;
     }
     case FLOOR:
-      handler.flushedUpTo(peer, id, reader.raw(STAMP_BYTES), undefined);
+      handler.flushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES), undefined);
       return;
     default:
       decodeRareMessage(type, id, reader, peer, handler);
@@ -441,8 +447,8 @@ function decodeRareMessage<Peer>(
       const ttlMs = (flags & 8) !== 0 ? reader.u48() : 0;
       const kind = reader.u8();
       const key = reader.text();
-      const head = { id, timeoutMs, r, w, strict, siblings, siblingsError, ttlMs, kind, key };
-      handler.forward(peer, head, reader.blobReader());
+      const header = { id, timeoutMs, r, w, strict, siblings, siblingsError, ttlMs, kind, key };
+      handler.forward(peer, header, reader.blobReader());
       return;
     }
     case FORWARD_REPLY: {
@@ -472,12 +478,12 @@ function decodeRareMessage<Peer>(
     case HAND: {
       const rowKey = reader.text();
       const row = reader.blob();
-      handler.hand(peer, id, rowKey, row, reader.u48());
+      handler.readRepair(peer, id, rowKey, row, reader.u48());
       return;
     }
     case DATABASE_FLOOR: {
       const database = reader.u8();
-      handler.flushedUpTo(peer, id, reader.raw(STAMP_BYTES), database);
+      handler.flushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES), database);
       return;
     }
     case COUNT_REPLY:
@@ -499,7 +505,7 @@ function readScanRows(reader: ByteReader): ScanRow[] {
     const key = reader.text();
     const kind = reader.u8();
     const live = reader.u8() === 1;
-    rows.push({ position, key, kind, live, stamp: reader.raw(STAMP_BYTES) });
+    rows.push({ position, key, kind, live, timestamp: reader.raw(TIMESTAMP_BYTES) });
   }
   return rows;
 }

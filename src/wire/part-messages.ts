@@ -5,9 +5,9 @@
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
-import { writeFamilyHead } from './messages.ts';
+import { writeFamilyHeader } from './messages.ts';
 
-const stampBytes = 20;
+const timestampBytes = 20;
 
 /** u8 1 for a linearizable request, then the head row's key followed by one series. */
 export const LIST = 140;
@@ -18,12 +18,12 @@ export const LISTED = 141;
 export const KEPT = 142;
 
 export function writeKept(writer: ByteWriter, head: ByteString): void {
-  writeFamilyHead(writer, KEPT, 0);
+  writeFamilyHeader(writer, KEPT, 0);
   writer.text(head);
 }
 
 export function writeList(writer: ByteWriter, id: number, isStrict: boolean, prefix: ByteString): void {
-  writeFamilyHead(writer, LIST, id);
+  writeFamilyHeader(writer, LIST, id);
   writer.u8(isStrict ? 1 : 0);
   writer.text(prefix);
 }
@@ -33,11 +33,11 @@ export function writeListed(
   id: number,
   parts: ReadonlyMap<ByteString, Uint8Array>,
 ): void {
-  writeFamilyHead(writer, LISTED, id);
+  writeFamilyHeader(writer, LISTED, id);
   writer.u32(parts.size);
-  for (const [element, stamp] of parts) {
+  for (const [element, timestamp] of parts) {
     writer.text(element);
-    writer.raw(stamp);
+    writer.raw(timestamp);
   }
 }
 
@@ -45,7 +45,7 @@ export function readListed(reader: ByteReader): Map<ByteString, Uint8Array> {
   const parts: Map<ByteString, Uint8Array> = new Map();
   for (let left = reader.u32(); left > 0; left--) {
     const element = reader.text();
-    parts.set(element, reader.raw(stampBytes).slice());
+    parts.set(element, reader.raw(timestampBytes).slice());
   }
   return parts;
 }

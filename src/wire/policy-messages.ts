@@ -18,7 +18,7 @@
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { FAMILY_POLICY, writeFamilyHead } from './messages.ts';
+import { FAMILY_POLICY, writeFamilyHeader } from './messages.ts';
 
 export const POLICY_CHANGE: number = FAMILY_POLICY * 10;
 export const POLICY_STORED: number = FAMILY_POLICY * 10 + 1;
@@ -27,7 +27,7 @@ export const POLICY_DIGEST: number = FAMILY_POLICY * 10 + 3;
 export const POLICY_RULES: number = FAMILY_POLICY * 10 + 4;
 
 /** The wire form of `Policy` (`src/coordinator/policy.ts`). */
-export interface WiredPolicy {
+export interface WirePolicy {
   readonly r: number;
   readonly w: number;
   readonly strict: boolean;
@@ -37,9 +37,9 @@ export interface WiredPolicy {
 }
 
 /** The wire form of a rule. A rule without a policy unsets its prefix. */
-export interface WiredRule {
+export interface WireRule {
   readonly prefix: ByteString;
-  readonly policy: WiredPolicy | undefined;
+  readonly policy: WirePolicy | undefined;
   /** The value, if the rule is a cluster metadata entry instead of a policy. */
   readonly note?: Uint8Array;
   /** The rule's version: a hybrid logical clock reading, and the node that made the change. */
@@ -67,12 +67,12 @@ const flagSiblings = 8;
 const flagReads = 16;
 const flagReadsFail = 32;
 const flagTtl = 64;
-const flagNote = 128;
+const flagMetadata = 128;
 
 const pageLast = 1;
 const pageWanted = 2;
 
-function flagsOf(policy: WiredPolicy | undefined): number {
+function flagsOf(policy: WirePolicy | undefined): number {
   if (policy === undefined) return 0;
   const { strict, conflicts, siblingsRead, ttlMs } = policy;
   return (
@@ -87,14 +87,14 @@ function flagsOf(policy: WiredPolicy | undefined): number {
 }
 
 /** Encodes rules, for messages and for storage. */
-export function writeRules(writer: ByteWriter, rules: readonly WiredRule[]): void {
+export function writeRules(writer: ByteWriter, rules: readonly WireRule[]): void {
   writer.u16(rules.length);
   for (const { prefix, policy, note, time, logical, node } of rules) {
     writer.text(prefix);
     writer.u48(time);
     writer.u16(logical);
     writer.text(node);
-    writer.u8(note === undefined ? flagsOf(policy) : flagNote);
+    writer.u8(note === undefined ? flagsOf(policy) : flagMetadata);
     if (note !== undefined) writer.blob(note);
     if (policy === undefined) continue;
     writer.u8(policy.r);
@@ -104,8 +104,8 @@ export function writeRules(writer: ByteWriter, rules: readonly WiredRule[]): voi
 }
 
 /** @throws CodedError `protocol` */
-export function readRules(reader: ByteReader): WiredRule[] {
-  const rules: WiredRule[] = [];
+export function readRules(reader: ByteReader): WireRule[] {
+  const rules: WireRule[] = [];
   for (let left = reader.u16(); left > 0; left--) {
     const prefix = reader.text();
     if (prefix.length > POLICY_PREFIX_MAX) {
@@ -115,15 +115,15 @@ export function readRules(reader: ByteReader): WiredRule[] {
     const logical = reader.u16();
     const node = reader.text();
     const flags = reader.u8();
-    const stamp = { time, logical, node };
-    if ((flags & flagNote) !== 0) {
-      rules.push({ prefix, policy: undefined, note: reader.blob().slice(), ...stamp });
-    } else rules.push({ prefix, policy: readPolicy(flags, reader), ...stamp });
+    const timestamp = { time, logical, node };
+    if ((flags & flagMetadata) !== 0) {
+      rules.push({ prefix, policy: undefined, note: reader.blob().slice(), ...timestamp });
+    } else rules.push({ prefix, policy: readPolicy(flags, reader), ...timestamp });
   }
   return rules;
 }
 
-function readPolicy(flags: number, reader: ByteReader): WiredPolicy | undefined {
+function readPolicy(flags: number, reader: ByteReader): WirePolicy | undefined {
   if ((flags & flagSet) === 0) return undefined;
   const r = reader.u8();
   const w = reader.u8();
@@ -143,22 +143,22 @@ function readPolicy(flags: number, reader: ByteReader): WiredPolicy | undefined 
   };
 }
 
-export function writePolicyChange(writer: ByteWriter, id: number, ...rules: readonly WiredRule[]): void {
-  writeFamilyHead(writer, POLICY_CHANGE, id);
+export function writePolicyChange(writer: ByteWriter, id: number, ...rules: readonly WireRule[]): void {
+  writeFamilyHeader(writer, POLICY_CHANGE, id);
   writeRules(writer, rules);
 }
 
 export function writePolicyStored(writer: ByteWriter, id: number): void {
-  writeFamilyHead(writer, POLICY_STORED, id);
+  writeFamilyHeader(writer, POLICY_STORED, id);
 }
 
 export function writePolicyRefused(writer: ByteWriter, id: number, code: string): void {
-  writeFamilyHead(writer, POLICY_REFUSED, id);
+  writeFamilyHeader(writer, POLICY_REFUSED, id);
   writer.text(code);
 }
 
 export function writePolicyDigest(writer: ByteWriter, digest: PolicyDigest): void {
-  writeFamilyHead(writer, POLICY_DIGEST, 0);
+  writeFamilyHeader(writer, POLICY_DIGEST, 0);
   writeDigest(writer, digest);
 }
 
@@ -177,11 +177,11 @@ export interface RulesPage {
   /** True if the sender requests the receiver's rules in return. */
   readonly wanted: boolean;
   readonly digest: PolicyDigest;
-  readonly rules: readonly WiredRule[];
+  readonly rules: readonly WireRule[];
 }
 
 export function writePolicyRules(writer: ByteWriter, { isLast, wanted, digest, rules }: RulesPage): void {
-  writeFamilyHead(writer, POLICY_RULES, 0);
+  writeFamilyHeader(writer, POLICY_RULES, 0);
   writer.u8((isLast ? pageLast : 0) | (wanted ? pageWanted : 0));
   writeDigest(writer, digest);
   writeRules(writer, rules);

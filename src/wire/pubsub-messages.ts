@@ -14,7 +14,7 @@
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { FAMILY_PUBSUB, writeFamilyHead } from './messages.ts';
+import { FAMILY_PUBSUB, writeFamilyHeader } from './messages.ts';
 
 export const PUBSUB_INTEREST: number = FAMILY_PUBSUB * 10;
 export const PUBSUB_KNOWN: number = FAMILY_PUBSUB * 10 + 1;
@@ -32,8 +32,8 @@ export const TOPIC_SHARD = 2;
 export type InterestKind = TopicKind | 3;
 export const TOPIC_NODES = 3;
 
-const flagWhole = 1;
-const unwanted = 128;
+const flagSnapshot = 1;
+const flagRemoved = 128;
 
 /** A name, and whether the sender's clients subscribe to it. */
 export interface TopicChange {
@@ -45,14 +45,14 @@ export interface TopicChange {
 export function writeInterest(
   writer: ByteWriter,
   id: number,
-  isWhole: boolean,
+  isSnapshot: boolean,
   changes: Iterable<TopicChange>,
 ): void {
-  writeFamilyHead(writer, PUBSUB_INTEREST, id);
-  writer.u8(isWhole ? flagWhole : 0);
+  writeFamilyHeader(writer, PUBSUB_INTEREST, id);
+  writer.u8(isSnapshot ? flagSnapshot : 0);
   const at = writer.blobBegin();
   for (const { kind, name, isWanted } of changes) {
-    writer.u8(isWanted ? kind : kind | unwanted);
+    writer.u8(isWanted ? kind : kind | flagRemoved);
     writer.text(name);
   }
   writer.blobEnd(at);
@@ -61,20 +61,20 @@ export function writeInterest(
 /** Reads an INTEREST body, and passes each change to `onChange`. */
 export function readInterest(
   reader: ByteReader,
-  begin: (isWhole: boolean) => void,
-  take: (kind: InterestKind, name: ByteString, isWanted: boolean) => void,
+  begin: (isSnapshot: boolean) => void,
+  onChange: (kind: InterestKind, name: ByteString, isWanted: boolean) => void,
 ): void {
-  begin((reader.u8() & flagWhole) !== 0);
+  begin((reader.u8() & flagSnapshot) !== 0);
   const changes = reader.blobReader();
   while (changes.remaining > 0) {
-    const word = changes.u8();
-    const kind = word & ~unwanted;
-    take(interestOf(kind), changes.text(), (word & unwanted) === 0);
+    const byte = changes.u8();
+    const kind = byte & ~flagRemoved;
+    onChange(interestOf(kind), changes.text(), (byte & flagRemoved) === 0);
   }
 }
 
 export function writeKnown(writer: ByteWriter, id: number): void {
-  writeFamilyHead(writer, PUBSUB_KNOWN, id);
+  writeFamilyHeader(writer, PUBSUB_KNOWN, id);
 }
 
 export function writePublish(
@@ -84,7 +84,7 @@ export function writePublish(
   channel: ByteString,
   payload: Uint8Array,
 ): void {
-  writeFamilyHead(writer, PUBSUB_PUBLISH, id);
+  writeFamilyHeader(writer, PUBSUB_PUBLISH, id);
   writer.u8(kind);
   writer.text(channel);
   writer.blob(payload);
@@ -96,7 +96,7 @@ export function writeCountSubscribers(
   kind: TopicKind,
   name: ByteString,
 ): void {
-  writeFamilyHead(writer, PUBSUB_COUNT, id);
+  writeFamilyHeader(writer, PUBSUB_COUNT, id);
   writer.u8(kind);
   writer.text(name);
 }
@@ -112,15 +112,15 @@ export function readInterestKind(reader: ByteReader): InterestKind {
 }
 
 export function writeReceived(writer: ByteWriter, id: number, count: number): void {
-  writeFamilyHead(writer, PUBSUB_RECEIVED, id);
+  writeFamilyHeader(writer, PUBSUB_RECEIVED, id);
   writer.u32(count);
 }
 
-function interestOf(word: number): InterestKind {
-  return word === TOPIC_NODES ? word : kindOf(word);
+function interestOf(byte: number): InterestKind {
+  return byte === TOPIC_NODES ? byte : kindOf(byte);
 }
 
-function kindOf(word: number): TopicKind {
-  if (word === TOPIC_CHANNEL || word === TOPIC_PATTERN || word === TOPIC_SHARD) return word;
-  throw new CodedError('protocol', 'none', `a subscription of unknown kind ${word}`);
+function kindOf(byte: number): TopicKind {
+  if (byte === TOPIC_CHANNEL || byte === TOPIC_PATTERN || byte === TOPIC_SHARD) return byte;
+  throw new CodedError('protocol', 'none', `a subscription of unknown kind ${byte}`);
 }

@@ -18,11 +18,11 @@
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { type Ballot, writeBallot } from '../paxos/ballot.ts';
-import { writeFamilyHead } from './messages.ts';
+import { writeFamilyHeader } from './messages.ts';
 
 /**
  * u16 slot, ballot, and optionally the id of a record of this slot that is in doubt. The ballot covers the
- * slot's whole group (`RedoRecords.groupOf`).
+ * slot's whole group (`ConsensusLog.groupOf`).
  */
 export const PREPARE = 100;
 /**
@@ -31,18 +31,18 @@ export const PREPARE = 100;
  */
 export const PROMISE = 101;
 /** u16 slot, ballot, u8 outcome of the record in doubt: 0 unknown, 1 committed, 2 not committed. */
-export const OUTBID = 102;
+export const NACK = 102;
 /**
  * u16 slot, u8 count and preconditions (key, timestamp), u32 number of the ballot's last committed record or
  * 0, record.
  */
-export const RECORD = 103;
+export const ACCEPT = 103;
 /** u16 slot, ballot, u8 count and the slot's flush marks known to the leader (u8 database, timestamp). */
 export const CONFIRM = 104;
 /** Precedes the STORED for a flush mark if the sender has voted for a record above that mark. */
 export const OVERTAKEN = 105;
 /** u16 slot, u8 clear flag (1 if a write quorum has applied the rows), record id. */
-export const DECIDED = 106;
+export const COMMIT = 106;
 /** u16 partition. */
 export const FETCH = 107;
 /** u16 slot, ballot, optional record. */
@@ -51,18 +51,18 @@ export const FETCHED_ALL = 109;
 
 export function writeSlotBallot(
   writer: ByteWriter,
-  type: typeof PREPARE | typeof CONFIRM | typeof OUTBID,
+  type: typeof PREPARE | typeof CONFIRM | typeof NACK,
   id: number,
   slot: number,
   ballot: Ballot,
 ): void {
-  writeFamilyHead(writer, type, id);
+  writeFamilyHeader(writer, type, id);
   writer.u16(slot);
   writeBallot(writer, ballot);
 }
 
 /** Writes an optional value, preceded by a presence byte. */
-export function writeMaybe<T>(
+export function writeOptional<T>(
   writer: ByteWriter,
   value: T | undefined,
   write: (writer: ByteWriter, value: T) => void,
@@ -71,6 +71,6 @@ export function writeMaybe<T>(
   if (value !== undefined) write(writer, value);
 }
 
-export function readMaybe<T>(reader: ByteReader, read: (reader: ByteReader) => T): T | undefined {
+export function readOptional<T>(reader: ByteReader, read: (reader: ByteReader) => T): T | undefined {
   return reader.u8() === 0 ? undefined : read(reader);
 }

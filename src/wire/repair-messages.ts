@@ -23,7 +23,7 @@ export const REPAIR_PUSH = 48;
 export const REPAIR_PUSHED = 49;
 
 /** The header of every request. */
-export interface RepairHead {
+export interface RepairHeader {
   /**
    * Use full hashes. Required when the result advances a tombstone horizon, where a collision is
    * unacceptable.
@@ -45,13 +45,15 @@ const flagRescan = 4;
 const ageMax = 0xffff_ffff;
 
 /** Begins a request's body. Bodies are blobs, so that an obsolete one can be skipped. */
-export function writeRepairHead(writer: ByteWriter, head: RepairHead): void {
-  writer.u8((head.wide ? flagWide : 0) | (head.urgent ? flagUrgent : 0) | (head.rescan ? flagRescan : 0));
-  writer.u16(head.salt);
-  writer.u32(Math.max(0, Math.min(ageMax, Math.floor(head.ageMs))));
+export function writeRepairHeader(writer: ByteWriter, header: RepairHeader): void {
+  writer.u8(
+    (header.wide ? flagWide : 0) | (header.urgent ? flagUrgent : 0) | (header.rescan ? flagRescan : 0),
+  );
+  writer.u16(header.salt);
+  writer.u32(Math.max(0, Math.min(ageMax, Math.floor(header.ageMs))));
 }
 
-export function readRepairHead(reader: ByteReader): RepairHead {
+export function readRepairHeader(reader: ByteReader): RepairHeader {
   const flags = reader.u8();
   const salt = reader.u16();
   return {
@@ -73,11 +75,11 @@ export const REPAIR_FAILED = 2;
 export const REPAIR_MISSED = 3;
 
 /** Writes the low `bytes` bytes of a 32-bit hash. */
-export function writeShort(writer: ByteWriter, hash: number, bytes: number): void {
+export function writeShortHash(writer: ByteWriter, hash: number, bytes: number): void {
   for (let shift = (bytes - 1) * 8; shift >= 0; shift -= 8) writer.u8((hash >>> shift) & 0xff);
 }
 
-export function readShort(reader: ByteReader, bytes: number): number {
+export function readShortHash(reader: ByteReader, bytes: number): number {
   let hash = 0;
   for (let i = 0; i < bytes; i++) hash = hash * 256 + reader.u8();
   return hash;

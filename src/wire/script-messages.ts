@@ -7,23 +7,23 @@
  */
 
 import type { ByteWriter } from '../base/bytes.ts';
-import { FAMILY_SCRIPTS, writeFamilyHead } from './messages.ts';
+import { FAMILY_SCRIPTS, writeFamilyHeader } from './messages.ts';
 
 export const SCRIPT_ASK: number = FAMILY_SCRIPTS * 10;
 export const SCRIPT_SOURCE: number = FAMILY_SCRIPTS * 10 + 1;
 export const SCRIPT_FORGET: number = FAMILY_SCRIPTS * 10 + 2;
 
 export function writeScriptAsk(writer: ByteWriter, id: number, sha: string): void {
-  writeFamilyHead(writer, SCRIPT_ASK, id);
+  writeFamilyHeader(writer, SCRIPT_ASK, id);
   writer.text(sha);
 }
 
 export function writeScriptSource(writer: ByteWriter, id: number, sha: string, source: Uint8Array): void {
-  writeFamilyHead(writer, SCRIPT_SOURCE, id);
+  writeFamilyHeader(writer, SCRIPT_SOURCE, id);
   writer.text(sha);
   writer.blob(source);
 }
 
 export function writeScriptForget(writer: ByteWriter): void {
-  writeFamilyHead(writer, SCRIPT_FORGET, 0);
+  writeFamilyHeader(writer, SCRIPT_FORGET, 0);
 }

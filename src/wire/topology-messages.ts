@@ -19,7 +19,7 @@ import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { type AcceptorAnswer, VALUE_BYTES_MAX, type Vote } from '../paxos/acceptor.ts';
 import { type Ballot, readBallot, writeBallot } from '../paxos/ballot.ts';
-import { FAMILY_TOPOLOGY, writeFamilyHead } from './messages.ts';
+import { FAMILY_TOPOLOGY, writeFamilyHeader } from './messages.ts';
 
 export const TOPOLOGY_PREPARE: number = FAMILY_TOPOLOGY * 10;
 export const TOPOLOGY_PROMISE: number = FAMILY_TOPOLOGY * 10 + 1;
@@ -30,35 +30,35 @@ export const TOPOLOGY_TOPOLOGY: number = FAMILY_TOPOLOGY * 10 + 5;
 export const TOPOLOGY_ASK: number = FAMILY_TOPOLOGY * 10 + 6;
 
 export function writePrepare(writer: ByteWriter, epoch: number, ballot: Ballot): void {
-  writeFamilyHead(writer, TOPOLOGY_PREPARE, 0);
+  writeFamilyHeader(writer, TOPOLOGY_PREPARE, 0);
   writer.u32(epoch);
   writeBallot(writer, ballot);
 }
 
-export interface WiredPrepare {
+export interface WirePrepare {
   readonly epoch: number;
   readonly ballot: Ballot;
 }
 
 /** Reads the body of a PREPARE or an ACCEPTED. @throws CodedError `protocol` */
-export function readPrepare(reader: ByteReader): WiredPrepare {
+export function readPrepare(reader: ByteReader): WirePrepare {
   const epoch = reader.u32();
   return { epoch, ballot: readBallot(reader) };
 }
 
 export function writeAccept(writer: ByteWriter, epoch: number, ballot: Ballot, value: Uint8Array): void {
-  writeFamilyHead(writer, TOPOLOGY_ACCEPT, 0);
+  writeFamilyHeader(writer, TOPOLOGY_ACCEPT, 0);
   writer.u32(epoch);
   writeBallot(writer, ballot);
   writer.blob(value);
 }
 
-export interface WiredAccept extends WiredPrepare {
+export interface WireAccept extends WirePrepare {
   readonly value: Uint8Array;
 }
 
 /** Reads the body of an ACCEPT, copying the value. @throws CodedError `protocol` */
-export function readAccept(reader: ByteReader): WiredAccept {
+export function readAccept(reader: ByteReader): WireAccept {
   const epoch = reader.u32();
   const ballot = readBallot(reader);
   return { epoch, ballot, value: readValue(reader) };
@@ -68,7 +68,7 @@ export function readAccept(reader: ByteReader): WiredAccept {
 export function writeAnswer(writer: ByteWriter, epoch: number, answer: AcceptorAnswer): void {
   const { kind, ballot } = answer;
   const type = { promised: TOPOLOGY_PROMISE, accepted: TOPOLOGY_ACCEPTED, refused: TOPOLOGY_REFUSED }[kind];
-  writeFamilyHead(writer, type, 0);
+  writeFamilyHeader(writer, type, 0);
   writer.u32(epoch);
   writeBallot(writer, ballot);
   if (kind === 'refused') writeBallot(writer, answer.promised);
@@ -79,13 +79,13 @@ export function writeAnswer(writer: ByteWriter, epoch: number, answer: AcceptorA
   writer.blob(answer.vote.value);
 }
 
-export interface WiredAnswer {
+export interface WireAnswer {
   readonly epoch: number;
   readonly answer: AcceptorAnswer;
 }
 
 /** Reads the body of a PROMISE, ACCEPTED or REFUSED, according to `type`. @throws CodedError `protocol` */
-export function readAnswer(type: number, reader: ByteReader): WiredAnswer {
+export function readAnswer(type: number, reader: ByteReader): WireAnswer {
   const { epoch, ballot } = readPrepare(reader);
   if (type === TOPOLOGY_ACCEPTED) return { epoch, answer: { kind: 'accepted', ballot } };
   if (type === TOPOLOGY_REFUSED) {
@@ -111,7 +111,7 @@ function readValue(reader: ByteReader): Uint8Array {
 }
 
 export function writeTopology(writer: ByteWriter, value: Uint8Array): void {
-  writeFamilyHead(writer, TOPOLOGY_TOPOLOGY, 0);
+  writeFamilyHeader(writer, TOPOLOGY_TOPOLOGY, 0);
   writer.blob(value);
 }
 
@@ -121,7 +121,7 @@ export function readTopology(reader: ByteReader): Uint8Array {
 }
 
 export function writeAsk(writer: ByteWriter, epoch: number): void {
-  writeFamilyHead(writer, TOPOLOGY_ASK, 0);
+  writeFamilyHeader(writer, TOPOLOGY_ASK, 0);
   writer.u32(epoch);
 }
 

@@ -6,16 +6,16 @@
  */
 
 import type { ByteString, ByteWriter } from '../base/bytes.ts';
-import { FAMILY_TRACKING, writeFamilyHead } from './messages.ts';
+import { FAMILY_TRACKING, writeFamilyHeader } from './messages.ts';
 
 export const TRACKING_CHANGED: number = FAMILY_TRACKING * 10;
 export const TRACKING_ANY: number = FAMILY_TRACKING * 10 + 1;
 
 export function writeChanged(writer: ByteWriter, key: ByteString): void {
-  writeFamilyHead(writer, TRACKING_CHANGED, 0);
+  writeFamilyHeader(writer, TRACKING_CHANGED, 0);
   writer.text(key);
 }
 
 export function writeAnyChanged(writer: ByteWriter): void {
-  writeFamilyHead(writer, TRACKING_ANY, 0);
+  writeFamilyHeader(writer, TRACKING_ANY, 0);
 }

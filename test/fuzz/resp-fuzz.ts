@@ -160,7 +160,7 @@ function parse(chunks: readonly Uint8Array[], limits: RequestLimits, lazy: numbe
   let handedBytes = 0;
   try {
     for (let i = 0; i < chunks.length; i++) {
-      parser.keep();
+      parser.detach();
       memory.fill(0x21, 0, 256);
       memory.set(chunks[i]!);
       parser.push(memory.subarray(0, chunks[i]!.length));

@@ -9,8 +9,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { TopologyAnswer } from '../../src/http/api/topology-json.ts';
-import { httpCall, wholeText } from '../../src/main/common/http-call.ts';
+import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
+import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import { OpenLoop } from '../support/open-loop.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, Started } from '../support/process.ts';
@@ -62,14 +62,14 @@ class Witness {
       await delay(lookMs);
       try {
         const answer = await httpCall(`127.0.0.1:${this.#httpPort}`, '/v1/topology', { timeoutMs: 1000 });
-        this.#note(JSON.parse(await wholeText(answer)) as TopologyAnswer);
+        this.#note(JSON.parse(await readBodyText(answer)) as TopologyResponse);
       } catch {
         // A look that is missed shows in the chart as a longer step.
       }
     }
   }
 
-  #note({ phase, change, members }: TopologyAnswer): void {
+  #note({ phase, change, members }: TopologyResponse): void {
     const at = performance.now() - this.#origin;
     if (phase !== 'steady' && this.#began === undefined) {
       this.#began = { at, kind: change!.kind, node: change!.nodes.join() };

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { type Client, connect, DureError } from '../../client/index.ts';
-import { type Dial, dialTcp, type Pipe } from '../../client/socket.ts';
+import { type Dial, dialTcp, type Transport } from '../../client/socket.ts';
 import type { Op } from '../nemesis/history.ts';
 import { judge } from '../nemesis/judge.ts';
 import { TestCluster } from '../support/cluster.ts';
@@ -69,7 +69,7 @@ class Witness {
 /** Connections whose replies can be held back, and which can be cut. */
 class Holding {
   isHeld = false;
-  #open: { readonly pipe: Pipe; readonly closed: (reason: string) => void }[] = [];
+  #open: { readonly pipe: Transport; readonly closed: (reason: string) => void }[] = [];
 
   readonly dial: Dial = (host, port, events) => {
     const pipe = dialTcp(host, port, {

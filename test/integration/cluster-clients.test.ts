@@ -8,7 +8,7 @@ import { spawn } from 'node:child_process';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { Cluster, Redis } from 'ioredis';
 import { createCluster } from 'redis';
-import type { TopologyAnswer } from '../../src/http/api/topology-json.ts';
+import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
 import { CalmCluster } from '../nemesis/calm.ts';
 import type { NemesisCluster } from '../nemesis/cluster.ts';
 import { letLeave, topologyOf } from '../nemesis/members.ts';
@@ -116,7 +116,7 @@ class Load {
 /** RESP ports of the owners of each slot, the master first. */
 type Map16 = readonly (readonly number[])[];
 
-function mapOfTopology({ lists, members }: TopologyAnswer): Map16 {
+function mapOfTopology({ lists, members }: TopologyResponse): Map16 {
   const { ids, read } = lists!;
   const portOf = new Map(members.map(({ id, respPort }) => [id, respPort!]));
   const slotsEach = slotCount / read.length;
@@ -155,7 +155,7 @@ async function mapOfClients(client: Redis): Promise<Map16> {
 /** Waits until everybody knows a steady epoch of so many members, and checks the maps as soon as they do. */
 async function steady(test: TestContext, cluster: NemesisCluster, members: number): Promise<void> {
   const deadline = performance.now() + changeMaxMs;
-  const answers = async (): Promise<readonly (TopologyAnswer | undefined)[]> =>
+  const answers = async (): Promise<readonly (TopologyResponse | undefined)[]> =>
     Promise.all(cluster.nodes.map((node) => topologyOf(node, '?lists=true')));
   let seen = await answers();
   while (!seen.every((answer) => answer?.phase === 'steady' && answer.members.length === members)) {

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { judgeKey } from '../../sim/linearizability/checker.ts';
+import { checkKey } from '../../sim/linearizability/checker.ts';
 import { UPDATES, type UpdateAction } from '../../sim/linearizability/model.ts';
 import type { Operation } from '../../sim/linearizability/search.ts';
 import { TestCluster } from '../support/cluster.ts';
@@ -56,7 +56,7 @@ describe('a flush among increments', () => {
       assert.ok(turn < historiesMax, `requests failed in all but ${judged} of ${turn} histories`);
       const operations = await history(turn);
       if (operations === undefined) continue;
-      const { verdict, text } = judgeKey(turn, UPDATES, operations);
+      const { verdict, text } = checkKey(turn, UPDATES, operations);
       assert.equal(verdict, 'linearizable', text);
       judged++;
     }

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import type { Redis } from 'ioredis';
-import { httpCall, wholeText } from '../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
 import { LightLoad, plainRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';
@@ -25,7 +25,7 @@ const keyOf = (i: number): string => `key:${i}`;
 
 async function post(httpPort: number, path: string): Promise<{ status: number; text: string }> {
   const answer = await httpCall(`127.0.0.1:${httpPort}`, path, { method: 'POST', timeoutMs: 20_000 });
-  return { status: answer.status, text: await wholeText(answer) };
+  return { status: answer.status, text: await readBodyText(answer) };
 }
 
 async function withClient<T>(port: number, use: (client: Redis) => Promise<T>): Promise<T> {

@@ -13,8 +13,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { V1Deployment, V1PodSpec } from '@kubernetes/client-node';
-import type { TopologyAnswer } from '../../src/http/api/topology-json.ts';
-import { httpCall, wholeText } from '../../src/main/common/http-call.ts';
+import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
+import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import { FakeKubelet, type PodSet, provide, type Secrets } from '../support/fake-kubelet.ts';
 import { FakeKubernetes } from '../support/fake-kubernetes.ts';
 import { renderChart, type Values } from '../support/helm.ts';
@@ -64,7 +64,7 @@ function render(base: number, more: Values = {}, secrets: Secrets = {}): Rendere
 async function membersAt(port: number): Promise<string> {
   try {
     const answer = await httpCall(`${FakeKubelet.addressOf(0)}:${port}`, '/v1/topology', { timeoutMs: 2000 });
-    const { phase, members } = JSON.parse(await wholeText(answer)) as TopologyAnswer;
+    const { phase, members } = JSON.parse(await readBodyText(answer)) as TopologyResponse;
     return `${phase}: ${members.map(({ id }) => id).join(' ')}`;
   } catch (error) {
     return (error as Error).message;
@@ -75,7 +75,7 @@ async function isReady(ordinal: number, port: number): Promise<boolean> {
   const answer = await httpCall(`${FakeKubelet.addressOf(ordinal)}:${port}`, '/health/ready', {
     timeoutMs: 2000,
   });
-  await wholeText(answer);
+  await readBodyText(answer);
   return answer.status === 200;
 }
 

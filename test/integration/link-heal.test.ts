@@ -60,7 +60,7 @@ async function seat(id: string, members: readonly Member[], proxies: Map<string,
     updates: new Map(),
   };
   const storage = new MemoryStorage({ clock, random });
-  const node = new Node(options, { clock, random, transport, storage, log: LOG_SILENT, turn: driver });
+  const node = new Node(options, { clock, random, transport, storage, log: LOG_SILENT, eventLoop: driver });
   driver.start(node);
   const started = new Promise<void>((resolve, reject) =>
     node.start((error) => (error === undefined ? resolve() : reject(error))),

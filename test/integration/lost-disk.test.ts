@@ -8,7 +8,7 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync, truncateSync, wr
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
-import type { StatusAnswer } from '../../src/http/status.ts';
+import type { StatusResponse } from '../../src/http/status.ts';
 import { TestCluster } from '../support/cluster.ts';
 import type { Started } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
@@ -138,9 +138,9 @@ describe('lost and damaged disks', () => {
     return readdirSync(store).flatMap((name) => (name.startsWith(kind) ? [join(store, name)] : []));
   }
 
-  async function past(): Promise<NonNullable<StatusAnswer['past']>> {
+  async function past(): Promise<NonNullable<StatusResponse['past']>> {
     const response = await fetch(`http://127.0.0.1:${cluster.node(node).httpPort}/status`);
-    const { past } = (await response.json()) as StatusAnswer;
+    const { past } = (await response.json()) as StatusResponse;
     assert.ok(past !== undefined);
     return past;
   }

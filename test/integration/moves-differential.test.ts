@@ -11,7 +11,7 @@ import { it, type TestContext } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
-import { httpCall, wholeText } from '../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { PART_LIMITS } from '../../src/rows/parts.ts';
 import { untilAway, untilLinked } from '../support/away.ts';
@@ -234,7 +234,7 @@ async function play(seed: number, test: TestContext): Promise<void> {
   ports.delete('n1');
   const call = { method: 'POST', timeoutMs: 60_000 } as const;
   const answer = await httpCall(`127.0.0.1:${httpPorts()[0]}`, '/v1/nodes/n1/leave', call);
-  assert.equal(answer.status, 200, await wholeText(answer));
+  assert.equal(answer.status, 200, await readBodyText(answer));
   await steadyTopology(httpPorts(), ['n2', 'n3', 'n4']);
   await untilHeld(server.port, port);
   await goOn('when n1 has left');

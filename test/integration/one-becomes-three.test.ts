@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
-import { httpCall, wholeText } from '../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { untilAway } from '../support/away.ts';
 import { LightLoad, plainRedis } from '../support/light-load.ts';
@@ -172,7 +172,7 @@ it('a node that is given up while it starts ends, and says that it is no member'
   assert.equal(await client.set('key', 'value'), 'OK');
   const call = { method: 'POST', timeoutMs: 5000 } as const;
   const answer = await httpCall(`127.0.0.1:${house.httpPort(1)}`, '/v1/topology/cancel', call);
-  assert.equal(answer.status, 200, await wholeText(answer));
+  assert.equal(answer.status, 200, await readBodyText(answer));
   const { code, stderr, stdout } = await second.finished(30_000);
   assert.equal(code, 5, `${stdout}\n${stderr}`);
   assert.match(`${stdout}${stderr}`, /no longer a member of cluster|the cluster continues without this node/);

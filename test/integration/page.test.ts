@@ -9,8 +9,8 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import type { TopologyAnswer } from '../../src/http/api/topology-json.ts';
-import type { StatusAnswer } from '../../src/http/status.ts';
+import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
+import type { StatusResponse } from '../../src/http/status.ts';
 import { BROWSER_MS, openBrowser, openPage, skipWithoutBrowser } from '../support/browser.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { isAlive } from '../support/process.ts';
@@ -41,7 +41,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
   const pageOf = (index: number): string => `http://127.0.0.1:${cluster.node(index).httpPort}/`;
   /** What a node makes of a member. */
   const statusOf = async (index: number, id: string): Promise<string | undefined> => {
-    const { members } = (await (await fetch(`${pageOf(index)}status`)).json()) as StatusAnswer;
+    const { members } = (await (await fetch(`${pageOf(index)}status`)).json()) as StatusResponse;
     return members.find((member) => member.id === id)?.status;
   };
   /** What the buttons of the page do. */
@@ -103,7 +103,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     const slot = Number(await client.ask(['CLUSTER', 'KEYSLOT', 'cart:7']));
     client.end();
     const answer = await fetch(`${pageOf(1)}v1/topology?lists=true`);
-    const { partitions, lists } = (await answer.json()) as TopologyAnswer;
+    const { partitions, lists } = (await answer.json()) as TopologyResponse;
     const owners = lists!.read[Math.floor((slot / 16_384) * partitions)]!.map((index) => lists!.ids[index]);
     await page.getByRole('link', { name: 'Ring' }).click();
     await page.getByLabel('Where is this key stored?').fill('cart:7');
@@ -270,7 +270,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
       assert.ok(answer.ok, await answer.text());
     };
     const isSteady = async (): Promise<boolean> =>
-      ((await (await fetch(`${pageOf(1)}status`)).json()) as StatusAnswer).change === undefined;
+      ((await (await fetch(`${pageOf(1)}status`)).json()) as StatusResponse).change === undefined;
     await page.getByRole('link', { name: 'Overview' }).click();
     await until(isSteady, 'the change before is over', BROWSER_MS);
     // The newcomer never says a word, so the change stays under way.

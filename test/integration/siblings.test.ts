@@ -8,7 +8,7 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
-import type { StatusAnswer } from '../../src/http/status.ts';
+import type { StatusResponse } from '../../src/http/status.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { delay, until } from '../support/wait.ts';
 
@@ -67,9 +67,9 @@ describe('siblings on real processes', () => {
     return { context: text, values: [...list].sort() };
   }
 
-  async function status(index: number): Promise<StatusAnswer> {
+  async function status(index: number): Promise<StatusResponse> {
     const { httpPort } = cluster.node(index);
-    return (await (await fetch(`http://127.0.0.1:${httpPort}/status`)).json()) as StatusAnswer;
+    return (await (await fetch(`http://127.0.0.1:${httpPort}/status`)).json()) as StatusResponse;
   }
 
   async function settled(indexes: readonly number[]): Promise<void> {

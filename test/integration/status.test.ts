@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
-import type { StatusAnswer } from '../../src/http/status.ts';
+import type { StatusResponse } from '../../src/http/status.ts';
 import type { ClusterView, NodeView } from '../../src/main/cli/status-view.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { freePortBase } from '../support/ports.ts';
@@ -16,7 +16,7 @@ import { until } from '../support/wait.ts';
 interface Told extends Omit<ClusterView, 'nodes'> {
   readonly nodes: readonly (Omit<NodeView, 'answer'> & {
     readonly answers: boolean;
-    readonly status: StatusAnswer | null;
+    readonly status: StatusResponse | null;
   })[];
 }
 

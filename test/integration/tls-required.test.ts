@@ -11,7 +11,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { readToken, writeToken } from '../../src/main/pki/join-token.ts';
-import type { PageLook } from '../../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../../src/main/process/cluster-overview.ts';
 import { Authority, writeSigned } from '../support/certificates.ts';
 import { writePeerFiles } from '../support/peer-certificates.ts';
 import { freePortBase } from '../support/ports.ts';
@@ -126,7 +126,7 @@ describe('a cluster that requires TLS', () => {
 
   it('shows the activity of all nodes on the page', async () => {
     const shown = async (): Promise<number> =>
-      (await get<PageLook>('/app/look')).nodes.filter(({ activity }) => activity !== undefined).length;
+      (await get<ClusterOverview>('/app/look')).nodes.filter(({ activity }) => activity !== undefined).length;
     await until(async () => (await shown()) === 2, 'both nodes report their activity', patienceMs);
   });
 });

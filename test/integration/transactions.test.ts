@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { connect } from '../../client/index.ts';
-import { loadWithBug } from '../../sim/mutants/load.ts';
+import { loadMutant } from '../../sim/mutants/load.ts';
 import { byteString } from '../../src/base/bytes.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { run } from '../support/process.ts';
@@ -221,7 +221,7 @@ describe('a lock of the client', () => {
   });
 
   it('planted bug lock-taken-over: two hold it', async () => {
-    const broken = await loadWithBug<Library>('lock-taken-over', 'client/index.ts');
+    const broken = await loadMutant<Library>('lock-taken-over', 'client/index.ts');
     const place = await watch(broken, (seen) => until(() => seen.overlaps.length > 0, 'two hold it'));
     assert.ok(place.overlaps.length > 0);
   });

@@ -11,7 +11,7 @@
  * | a lock is held by one | no two clients hold it at once; who gives it back in time finds its own token |
  */
 
-import { judgeKey } from '../../sim/linearizability/checker.ts';
+import { checkKey } from '../../sim/linearizability/checker.ts';
 import { UPDATES, type UpdateAction } from '../../sim/linearizability/model.ts';
 import type { Operation } from '../../sim/linearizability/search.ts';
 import { type Broken, examplesMax, timeText } from './judge.ts';
@@ -115,7 +115,7 @@ function notLinearizable(key: string, ops: readonly Count[]): string[] {
     const action = { kind: 'increment', by: 1, result: isKnown ? count : undefined } as const;
     return [{ invoke: at, return: outcome === 'ok' ? end : Number.POSITIVE_INFINITY, action }];
   });
-  const { verdict, text } = judgeKey(key, UPDATES, operations, undefined, timeText);
+  const { verdict, text } = checkKey(key, UPDATES, operations, undefined, timeText);
   // What the search cannot decide has not passed.
   return verdict === 'linearizable' ? [] : [`${key}: ${text}`];
 }

@@ -9,7 +9,7 @@
  * | P6 strict keys are registers | the linearizability search, and by itself: no read went backwards |
  */
 
-import { judgeKey } from '../../sim/linearizability/checker.ts';
+import { checkKey } from '../../sim/linearizability/checker.ts';
 import { REGISTER, type RegisterAction } from '../../sim/linearizability/model.ts';
 import type { Operation } from '../../sim/linearizability/search.ts';
 import { byKey, endOf, mayApply, type Op } from './history.ts';
@@ -169,7 +169,7 @@ function judgeStrict(
     const operations = ops.flatMap((op) => toOperation(op) ?? []);
     findings.keys++;
     findings.operations += operations.length;
-    const { verdict, text } = judgeKey(key, REGISTER, operations, undefined, timeText);
+    const { verdict, text } = checkKey(key, REGISTER, operations, undefined, timeText);
     if (verdict === 'violated') findings.violated.push(`${key}: ${text}`);
     if (verdict === 'unknown') findings.unknown.push(`${key}: ${text}`);
     findings.backwards.push(...backwardReads(ops, writer));

@@ -13,7 +13,7 @@ import { Collection } from '../../src/rows/collection.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import { KIND_HASH } from '../../src/rows/names.ts';
-import { type Row, STAMP_NONE } from '../../src/rows/row.ts';
+import { type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import { versionsOfRow } from '../../src/rows/siblings.ts';
 
 const rowKey = rowKeyOf('h');
@@ -63,7 +63,7 @@ function shown(known: ReadonlySet<Written>): Record<string, string> {
 }
 
 function fieldsOf(row: Row | undefined): Record<string, string> {
-  const hash = new Collection(versionsOfRow(row), 0, STAMP_NONE);
+  const hash = new Collection(versionsOfRow(row), 0, TIMESTAMP_NONE);
   return Object.fromEntries(hash.names().map((name) => [name, byteString(hash.get(name)!.value)]));
 }
 
@@ -82,7 +82,7 @@ function play(history: readonly Step[], merge: Merge): void {
     time++;
     const event: WriteEvent = { time, logical: 0, actor: actor + 1, counter: time };
     const versions = versionsOfRow(replica.row);
-    const hash = new Collection(versions, 0, STAMP_NONE);
+    const hash = new Collection(versions, 0, TIMESTAMP_NONE);
     hash.kindNew = KIND_HASH;
     const before = [...replica.known];
     for (const [name, value] of changes) {
@@ -131,7 +131,7 @@ describe('collections', () => {
       act: (hash: Collection) => void,
     ): Row => {
       const versions = versionsOfRow(row);
-      const hash = new Collection(versions, time, STAMP_NONE);
+      const hash = new Collection(versions, time, TIMESTAMP_NONE);
       hash.kindNew = KIND_HASH;
       act(hash);
       const event = { time, logical: 0, actor, counter: ++counter };
@@ -145,7 +145,7 @@ describe('collections', () => {
     const other = change(begun, 20, 2, set('b'));
     const anew = change(begun, 60, 1, set('c'));
     const names = (row: Row, time: number) =>
-      new Collection(versionsOfRow(row), time, STAMP_NONE).names().join('');
+      new Collection(versionsOfRow(row), time, TIMESTAMP_NONE).names().join('');
     assert.equal(names(mergeRows(rowKey, begun, other), 40), 'ab');
     assert.equal(names(mergeRows(rowKey, anew, other), 60), 'c');
     const lasting = change(anew, 70, 1, (hash) => {

@@ -5,13 +5,13 @@ import { describe, test } from 'node:test';
 import { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { Collection } from '../../src/rows/collection.ts';
-import { Entries, scoreOfEntry, valueOfScore } from '../../src/rows/entries.ts';
+import { EntryIndex, scoreOfEntry, valueOfScore } from '../../src/rows/entries.ts';
 import { type RowKey, rowKeyOf } from '../../src/rows/key.ts';
 import { Layout } from '../../src/rows/layout.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../../src/rows/names.ts';
 import { isAliveInPart } from '../../src/rows/parts.ts';
-import { type Row, STAMP_NONE } from '../../src/rows/row.ts';
+import { type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import { versionsOfRow } from '../../src/rows/siblings.ts';
 import { openFrom } from '../support/parts.ts';
 
@@ -41,8 +41,8 @@ class Rows {
 
   open(): Collection {
     const head = versionsOfRow(this.rows.get(rowKey));
-    const collection = new Collection(head, this.wall, STAMP_NONE);
-    collection.mayPart = true;
+    const collection = new Collection(head, this.wall, TIMESTAMP_NONE);
+    collection.maySplit = true;
     return openFrom(collection, head, rowKey, this.rows, this.wall);
   }
 
@@ -58,8 +58,9 @@ class Rows {
   }
 
   layOn(kept: Collection): void {
-    const isAlive = isAliveInPart(versionsOfRow(this.rows.get(rowKey)), this.wall, STAMP_NONE);
-    for (const [key, row] of this.rows) if (key !== rowKey) kept.lay(key.slice(rowKey.length), row, isAlive);
+    const isAlive = isAliveInPart(versionsOfRow(this.rows.get(rowKey)), this.wall, TIMESTAMP_NONE);
+    for (const [key, row] of this.rows)
+      if (key !== rowKey) kept.loadPart(key.slice(rowKey.length), row, isAlive);
     kept.expire(this.wall);
   }
 }
@@ -128,7 +129,7 @@ describe('a collection that follows what others write', () => {
       const rows = Rows.filled(kind);
       const kept = rows.open();
       rows.write((collection) => collection.set('n7', bytesOf(1000)));
-      const { mock } = context.mock.method(Entries.prototype, 'spotOf');
+      const { mock } = context.mock.method(EntryIndex.prototype, 'spotOf');
       rows.layOn(kept);
       assert.ok(mock.callCount() <= 4, `${mock.callCount()} looks`);
       mock.restore();
@@ -138,7 +139,7 @@ describe('a collection that follows what others write', () => {
   test('is written without a look for the other values of a part', (context) => {
     const rows = Rows.filled(KIND_SORTED_SET);
     const kept = rows.open();
-    const { mock } = context.mock.method(Entries.prototype, 'spotOf');
+    const { mock } = context.mock.method(EntryIndex.prototype, 'spotOf');
     rows.write((collection) => collection.set('n7', bytesOf(1000)), 1, kept);
     assert.ok(mock.callCount() <= 4, `${mock.callCount()} looks`);
   });

@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { CodedError } from '../../src/base/errors.ts';
 import { HINTS_FIRST, hintKey, hintTarget } from '../../src/node/handoff/hint-keys.ts';
-import { HintBook } from '../../src/node/handoff/hint-registry.ts';
+import { HintRegistry } from '../../src/node/handoff/hint-registry.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import type { RangeQuery, StorageEntry } from '../../src/ports/storage.ts';
 import { Replica } from '../../src/replica/replica.ts';
@@ -37,7 +37,7 @@ class SlowStorage extends ManualStorage {
 class House {
   storage = new SlowStorage(false);
   replica!: Replica;
-  book!: HintBook;
+  book!: HintRegistry;
   time = 1_700_000_000_000;
 
   constructor() {
@@ -50,10 +50,10 @@ class House {
       durability: 'always',
       log: LOG_SILENT,
       wake: () => {},
-      noteOfCommit: () => undefined,
+      commitMetadata: () => undefined,
     });
     this.replica.start();
-    this.book = new HintBook({
+    this.book = new HintRegistry({
       storage: this.storage,
       store: this.replica,
       log: LOG_SILENT,
@@ -70,7 +70,7 @@ class House {
     for (const id of targets) {
       for (const rowKey of rowKeys) {
         const key = hintKey(id, rowKey);
-        const value = this.replica.notes.get(key);
+        const value = this.replica.metadata.get(key);
         if (value === undefined) continue;
         assert.equal(hintTarget(key), id);
         const sum = sums.get(id)!;
@@ -136,13 +136,13 @@ test('rows, bytes and full hints of each target are exact at any time', () => {
           }
         } else if (one.do === 'refer')
           house.book.refer(targets[one.target]!, rowKeys[one.key]!, house.time++);
-        else if (one.do === 'forget') house.book.forget(targets[one.target]!, rowKeys[one.key]!);
+        else if (one.do === 'forget') house.book.delete(targets[one.target]!, rowKeys[one.key]!);
         else if (one.do === 'commit') house.replica.commit();
         else if (one.do === 'complete' && house.storage.pending.length > 0) {
           house.storage.complete(one.full ? new CodedError('storage-full', 'fail', 'full') : undefined);
         } else if (one.do === 'page') house.storage.asked.shift()?.();
         else if (one.do === 'restart') {
-          refusedAtBound += house.book.refused;
+          refusedAtBound += house.book.rejected;
           restarts++;
           const old = house.storage;
           house.storage = new SlowStorage(false);
@@ -151,7 +151,7 @@ test('rows, bytes and full hints of each target are exact at any time', () => {
         }
         house.check();
       }
-      refusedAtBound += house.book.refused;
+      refusedAtBound += house.book.rejected;
       while (house.storage.asked.length > 0) house.storage.asked.shift()!();
       assert.equal(house.book.isLoading, false);
       house.check();

@@ -7,7 +7,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
-import { joinedNote, type NoteStamp, replacedNote, versionsOf } from '../../src/coordinator/joined-note.ts';
+import {
+  mergeRegisters,
+  type VersionId,
+  versionsOf,
+  writeRegister,
+} from '../../src/coordinator/joined-note.ts';
 
 const nodes = ['a', 'b', 'c'];
 
@@ -39,8 +44,8 @@ function happen(all: readonly Event[], merge: Merge): History {
   for (const [number, { at, from }] of all.entries()) {
     if (from === undefined) {
       clocks[at]!++;
-      const stamp: NoteStamp = { time: clocks[at]!, logical: 0, node: nodes[at]! };
-      copies[at] = replacedNote(copies[at], bytesOf(String(number)), stamp);
+      const stamp: VersionId = { time: clocks[at]!, logical: 0, node: nodes[at]! };
+      copies[at] = writeRegister(copies[at], bytesOf(String(number)), stamp);
       for (const known of seen[at]!) unseen.delete(known);
       unseen.add(String(number));
       seen[at]!.add(String(number));
@@ -71,7 +76,7 @@ function checkLaws(merge: Merge): void {
 }
 
 test('no change is lost to one that has not seen it, and all copies end the same', () => {
-  checkLaws(joinedNote);
+  checkLaws(mergeRegisters);
 });
 
 test('were the later change to win, it would be', () => {

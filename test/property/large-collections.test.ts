@@ -15,7 +15,7 @@ import { mergeRows } from '../../src/rows/merge.ts';
 import { DELETED_NAME, KIND_HASH, KIND_SET, letterOf } from '../../src/rows/names.ts';
 import { seriesOf } from '../../src/rows/part.ts';
 import { isAliveInPart, seriesIn } from '../../src/rows/parts.ts';
-import { type Row, STAMP_NONE } from '../../src/rows/row.ts';
+import { type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import { rowOfVersions, versionsOfRow } from '../../src/rows/siblings.ts';
 import { openFrom } from '../support/parts.ts';
 
@@ -40,8 +40,8 @@ function take(rows: Rows, key: RowKey, row: Row, how: Merge): void {
 
 function open(rows: Rows): Collection {
   const head = versionsOfRow(rows.get(rowKey));
-  const collection = new Collection(head, 0, STAMP_NONE, limits);
-  collection.mayPart = true;
+  const collection = new Collection(head, 0, TIMESTAMP_NONE, limits);
+  collection.maySplit = true;
   return openFrom(collection, head, rowKey, rows, 0, earlier.get(rows));
 }
 
@@ -49,9 +49,9 @@ function open(rows: Rows): Collection {
 function valuesIn(rows: Rows): Map<string, string[]> {
   const head = versionsOfRow(rows.get(rowKey));
   const values: Map<string, string[]> = new Map();
-  const collection = new Collection(head, 0, STAMP_NONE);
+  const collection = new Collection(head, 0, TIMESTAMP_NONE);
   if (collection.kind === 0) return values;
-  const isAlive = isAliveInPart(head, 0, STAMP_NONE);
+  const isAlive = isAliveInPart(head, 0, TIMESTAMP_NONE);
   const series = seriesIn(head.siblings, collection.kind);
   for (const [key, row] of rows) {
     if (key !== rowKey && !series.has(seriesOf(key.slice(rowKey.length)))) continue;
@@ -93,15 +93,16 @@ function play(random: Prng, how: Merge, figures: Figures): void {
   const change = (at: number): void => {
     const rows = replicas[at]!;
     let collection = open(rows);
-    if (!collection.hasAll(versionsOfRow(rows.get(rowKey)), 0, STAMP_NONE)) {
+    if (!collection.hasAll(versionsOfRow(rows.get(rowKey)), 0, TIMESTAMP_NONE)) {
       for (const other of replicas) exchange(rows, other);
       collection = open(rows);
     }
     const before = kept[at];
     const head = versionsOfRow(rows.get(rowKey));
-    if (before?.renew(head, 0, STAMP_NONE) === true) {
-      const isAlive = isAliveInPart(head, 0, STAMP_NONE);
-      for (const [key, row] of rows) if (key !== rowKey) before.lay(key.slice(rowKey.length), row, isAlive);
+    if (before?.refresh(head, 0, TIMESTAMP_NONE) === true) {
+      const isAlive = isAliveInPart(head, 0, TIMESTAMP_NONE);
+      for (const [key, row] of rows)
+        if (key !== rowKey) before.loadPart(key.slice(rowKey.length), row, isAlive);
       assert.deepEqual(shownIn(before), shownIn(collection), 'what is kept shows the same as what is read');
       collection = before;
       figures.kept++;
@@ -148,7 +149,7 @@ function play(random: Prng, how: Merge, figures: Figures): void {
     kept[at] = made.size > 1 || collection.bytes > 200 ? collection : undefined;
     kept[at]?.readParts((element) => rows.get(rowKey + element));
     assert.deepEqual(shownIn(open(rows)), shown, 'what was written is read again');
-    assert.ok(open(rows).hasAll(versionsOfRow(rows.get(rowKey)), 0, STAMP_NONE), 'and nothing is missed');
+    assert.ok(open(rows).hasAll(versionsOfRow(rows.get(rowKey)), 0, TIMESTAMP_NONE), 'and nothing is missed');
   };
   for (let step = 0; step < 60; step++) {
     const at = random.below(replicaCount);
@@ -226,7 +227,7 @@ describe('collections in many rows', () => {
       const rows = collection.rowsOfChange(rowKey, versionsOfRow(seen), versionsOfRow(held), event);
       return rows.get(rowKey)!;
     };
-    const read = (row?: Row): Collection => new Collection(versionsOfRow(row), 0, STAMP_NONE);
+    const read = (row?: Row): Collection => new Collection(versionsOfRow(row), 0, TIMESTAMP_NONE);
     const own = write(read(), 'own', 1, undefined);
     const held = mergeRows(rowKey, own, write(read(), 'unseen', 2, undefined));
     const collection = read(own);
@@ -242,8 +243,8 @@ describe('collections in many rows', () => {
 describe('a queue in parts', () => {
   test('that is filled and emptied again and again takes no more rows than the first time', () => {
     const rows: Rows = new Map();
-    const collection = new Collection(versionsOfRow(undefined), 0, STAMP_NONE);
-    collection.mayPart = true;
+    const collection = new Collection(versionsOfRow(undefined), 0, TIMESTAMP_NONE);
+    collection.maySplit = true;
     collection.kindNew = KIND_HASH;
     let time = 0;
     const write = (): void => {

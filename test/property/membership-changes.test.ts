@@ -34,11 +34,11 @@ class Process {
   }
 
   idOf(number: number): string {
-    return this.core.list.book.ids[number]!;
+    return this.core.list.index.ids[number]!;
   }
 
   numberOf(id: string): number {
-    return this.core.list.book.numberOf(id) ?? -1;
+    return this.core.list.index.numberOf(id) ?? -1;
   }
 }
 
@@ -217,7 +217,7 @@ function play(run: typeof history extends fc.Arbitrary<infer T> ? T : never, ado
   world.run(lagMs + 4000);
   for (const id of world.members) {
     const { core, numberOf } = world.processes.get(id)!;
-    assert.deepEqual(core.list.book.ids, world.members, `${id} has the list`);
+    assert.deepEqual(core.list.index.ids, world.members, `${id} has the list`);
     for (const other of world.members) {
       if (other === id) continue;
       const view = core.view(numberOf.call(world.processes.get(id), other), world.now)!;

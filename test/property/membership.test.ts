@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { loadWithBug } from '../../sim/mutants/load.ts';
+import { loadMutant } from '../../sim/mutants/load.ts';
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { ENTRY_BYTES } from '../../src/membership/codec.ts';
@@ -73,7 +73,7 @@ test('merging entries is commutative, associative, idempotent, and never goes ba
 
 test('the laws notice a merge by which an old incarnation wins', async () => {
   const file = 'src/membership/entry.ts';
-  const broken = await loadWithBug<typeof import('../../src/membership/entry.ts')>(oldWins, file);
+  const broken = await loadMutant<typeof import('../../src/membership/entry.ts')>(oldWins, file);
   assert.throws(() => laws((a, b) => merged(a, b, broken.mergeEntry)));
 });
 
@@ -113,7 +113,7 @@ class Lists {
 
   message(from: number, to: number): Uint8Array {
     const writer = new ByteWriter();
-    this.lists[from]!.raiseOwn(facts);
+    this.lists[from]!.advanceOwn(facts);
     this.lists[from]!.write(writer, to);
     return writer.take();
   }
@@ -185,7 +185,7 @@ test('whatever is repeated and however rumours fly, old state never returns and 
 
 test('an old state that returns is noticed', async () => {
   const file = 'src/membership/gossip-list.ts';
-  const broken = await loadWithBug<typeof import('../../src/membership/gossip-list.ts')>(oldWins, file);
+  const broken = await loadMutant<typeof import('../../src/membership/gossip-list.ts')>(oldWins, file);
   assert.throws(() =>
     fc.assert(
       fc.property(steps, (run) => history(run, broken.GossipList)),

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { Ordered } from '../../src/base/ordered.ts';
+import { SortedList } from '../../src/base/ordered.ts';
 import { Prng } from '../../src/base/prng.ts';
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
@@ -18,7 +18,7 @@ describe('a long list in order', () => {
   test('tells places and items as an array does', () => {
     const random = new Prng(1);
     const model = numbers(3000).map((id) => ({ id }));
-    const list = new Ordered(model.slice());
+    const list = new SortedList(model.slice());
     const spotOf = (place: number): ReturnType<typeof list.find> =>
       list.find((item) => model.indexOf(item) < place);
     for (let phase = 0; phase < 24; phase++) {
@@ -34,7 +34,7 @@ describe('a long list in order', () => {
           model.splice(place, 1);
         }
         const place = random.below(model.length + 1);
-        assert.equal(list.placeOf(spotOf(place)), place);
+        assert.equal(list.rankOf(spotOf(place)), place);
         assert.equal(list.at(place), model.at(place));
         assert.equal(list.at(-1 - place), model.at(-1 - place));
         if (step % 50 === 0)
@@ -45,7 +45,7 @@ describe('a long list in order', () => {
   });
 
   test('keeps no more blocks than its items need, when most have gone', () => {
-    const list = new Ordered(numbers(100_000));
+    const list = new SortedList(numbers(100_000));
     for (const gone of numbers(100_000)) if (gone % 100 !== 0) list.remove(list.find((item) => item < gone));
     assert.equal(list.size, 1000);
     assert.ok(list.find(() => true).block < 10);
@@ -53,14 +53,14 @@ describe('a long list in order', () => {
 
   test('finds a place among a million about as fast as among ten thousand', () => {
     const microsecondsOf = (size: number): number => {
-      const list = new Ordered(numbers(size));
+      const list = new SortedList(numbers(size));
       const place = Math.floor(size * 0.9);
       const spot = list.find((item) => item < place);
       const tries = numbers(5).map(() => {
         const began = process.threadCpuUsage();
         let sum = 0;
         for (let i = 0; i < 100_000; i++)
-          sum += list.placeOf(spot) + list.at(place)! + list.slice(place, place + 1)[0]!;
+          sum += list.rankOf(spot) + list.at(place)! + list.slice(place, place + 1)[0]!;
         const { user, system } = process.threadCpuUsage(began);
         assert.equal(sum, 300_000 * place);
         return user + system;

@@ -10,7 +10,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { judgeKey } from '../../sim/linearizability/checker.ts';
+import { checkKey } from '../../sim/linearizability/checker.ts';
 import { REGISTER, type RegisterAction } from '../../sim/linearizability/model.ts';
 import type { Operation } from '../../sim/linearizability/search.ts';
 import { Prng } from '../../src/base/prng.ts';
@@ -196,7 +196,7 @@ class Run {
 /** What is wrong with a run, in words; and how many requests were answered. */
 function judge(seed: number, options: PumpedOptions = {}): { answered: number; text: string } {
   const history = new Run(seed, options).run();
-  const { verdict, text } = judgeKey(key, REGISTER, history);
+  const { verdict, text } = checkKey(key, REGISTER, history);
   assert.notEqual(verdict, 'unknown');
   const answered = history.filter((each) => each.return !== Number.POSITIVE_INFINITY).length;
   return { answered, text };

@@ -7,8 +7,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { AGREEMENT_BUGS } from '../../sim/mutants/agreement.ts';
-import { loadWithBug } from '../../sim/mutants/load.ts';
+import { AGREEMENT_MUTANTS } from '../../sim/mutants/agreement.ts';
+import { loadMutant } from '../../sim/mutants/load.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { type AcceptorState, decodeAcceptor, encodeAcceptor } from '../../src/paxos/acceptor.ts';
 import type { Ballot } from '../../src/paxos/ballot.ts';
@@ -53,10 +53,10 @@ describe('each way to get it wrong is seen', () => {
     assert.ok(seed < seedCount, `not seen in ${seedCount} runs`);
   }
 
-  for (const { name } of AGREEMENT_BUGS.filter((bug) => bug.name.startsWith('paxos-'))) {
+  for (const { name } of AGREEMENT_MUTANTS.filter((bug) => bug.name.startsWith('paxos-'))) {
     test(name, async () => {
       const file = 'test/support/paxos-world.ts';
-      const broken = await loadWithBug<typeof import('../support/paxos-world.ts')>(name, file);
+      const broken = await loadMutant<typeof import('../support/paxos-world.ts')>(name, file);
       mustBeSeen((seed) => run(seed, undefined, broken.PaxosWorld).fault !== undefined);
     });
   }

@@ -116,10 +116,10 @@ describe('documents of policies', () => {
   test('notes and messages come back as they were written; a flipped bit is no document', () => {
     fc.assert(
       fc.property(document, fc.nat(), (given, at) => {
-        const note = given.note();
-        assert.deepEqual(PolicyDocument.ofNote(note)?.rules(), given.rules());
+        const note = given.encode();
+        assert.deepEqual(PolicyDocument.decode(note)?.rules(), given.rules());
         note[at % note.length]! ^= 1 << (at & 7);
-        assert.equal(PolicyDocument.ofNote(note), undefined);
+        assert.equal(PolicyDocument.decode(note), undefined);
         const writer = new ByteWriter(64);
         const page = {
           isLast: (at & 1) === 0,

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { HashForest } from '../../src/merkle/hash-forest.ts';
+import { MerkleForest } from '../../src/merkle/hash-forest.ts';
 import { RowHash } from '../../src/merkle/row-hash.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
@@ -111,12 +111,12 @@ describe('the hash forest', () => {
         fc.nat(),
         (rows, which) => {
           const sumOf = (some: readonly (readonly [string, number])[]): string => {
-            const forest = new HashForest();
+            const forest = new MerkleForest();
             forest.begin(5, 0);
             for (const [key, ms] of some) {
               const rowKey = rowKeyOf(key);
               hash.key(rowKey);
-              hash.stamp(rowOf(rowKey, ms, 'x'), 2);
+              hash.timestamp(rowOf(rowKey, ms, 'x'), 2);
               forest.add(hash.bucket, hash.a, hash.b);
             }
             forest.end();

@@ -22,11 +22,11 @@ import {
 } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import {
-  compareRowStamp,
-  compareRowStamps,
-  compareStamps,
+  compareRowTimestamp,
+  compareRowTimestamps,
+  compareTimestamps,
   encodeRow,
-  encodeStamp,
+  encodeTimestamp,
   isRowIntact,
   isRowLive,
   KIND_STRING,
@@ -40,13 +40,13 @@ import {
   rowExpireAt,
   rowKind,
   rowLogical,
-  rowStamp,
   rowTime,
+  rowTimestamp,
   rowValue,
-  STAMP_NONE,
-  type StampParts,
-  stampLogical,
-  stampTime,
+  TIMESTAMP_NONE,
+  type TimestampParts,
+  timestampLogical,
+  timestampTime,
 } from '../../src/rows/row.ts';
 
 const u48Max = 2 ** 48 - 1;
@@ -60,21 +60,21 @@ const u48: fc.Arbitrary<number> = fc.oneof(
   fc.constantFrom(0, 1, 255, 256, 2 ** 31, 2 ** 32 - 1, 2 ** 32, u48Max),
   fc.maxSafeNat().map((value) => value % (u48Max + 1)),
 );
-const anyStamp: fc.Arbitrary<StampParts> = record({
+const anyStamp: fc.Arbitrary<TimestampParts> = record({
   time: u48,
   logical: fc.nat(0xffff),
   actor: u48,
   counter: u48,
 });
 /** Stamps that differ in a part or two. */
-const closeStamp: fc.Arbitrary<StampParts> = record({
+const closeStamp: fc.Arbitrary<TimestampParts> = record({
   time: fc.nat(1),
   logical: fc.nat(1),
   actor: fc.nat(1),
   counter: fc.nat(1),
 });
 /** So few that equal ones meet in a fourth of all pairs. */
-const fewStamps: fc.Arbitrary<StampParts> = fc.constantFrom(
+const fewStamps: fc.Arbitrary<TimestampParts> = fc.constantFrom(
   { time: 1, logical: 0, actor: 1, counter: 1 },
   { time: 1, logical: 0, actor: 2, counter: 1 },
   { time: 1, logical: 1, actor: 1, counter: 2 },
@@ -132,7 +132,7 @@ const laws: Readonly<Record<string, (merge: Merge) => void>> = {
       fc.property(anyRow, anyRow, (a, b) => {
         const merged = merge(a, b);
         assert.ok(merged === a || merged === b);
-        assert.ok(compareRowStamps(merged, a) >= 0 && compareRowStamps(merged, b) >= 0);
+        assert.ok(compareRowTimestamps(merged, a) >= 0 && compareRowTimestamps(merged, b) >= 0);
       }),
     ),
 };
@@ -178,7 +178,7 @@ describe('merge', () => {
     const brokenMerges: Readonly<Record<string, Merge>> = {
       'last arrival wins': (_, b) => b,
       'first arrival wins': (a) => a,
-      'equal stamps: the first wins': (a, b) => (compareRowStamps(a, b) >= 0 ? a : b),
+      'equal stamps: the first wins': (a, b) => (compareRowTimestamps(a, b) >= 0 ? a : b),
       'only the time counts': byTimeAlone,
       'the larger value wins': (a, b) => (a.length >= b.length ? a : b),
       'tombstones lose': (a, b) => {
@@ -210,9 +210,9 @@ describe('row', () => {
           { time: rowTime(row), logical: rowLogical(row), actor: rowActor(row), counter: rowCounter(row) },
           stamp,
         );
-        assert.deepEqual(rowStamp(row), encodeStamp(stamp));
-        assert.equal(stampTime(rowStamp(row)), stamp.time);
-        assert.equal(stampLogical(rowStamp(row)), stamp.logical);
+        assert.deepEqual(rowTimestamp(row), encodeTimestamp(stamp));
+        assert.equal(timestampTime(rowTimestamp(row)), stamp.time);
+        assert.equal(timestampLogical(rowTimestamp(row)), stamp.logical);
       }),
     );
   });
@@ -291,7 +291,7 @@ describe('row', () => {
 });
 
 describe('stamp', () => {
-  const numeric = (a: StampParts, b: StampParts): number =>
+  const numeric = (a: TimestampParts, b: TimestampParts): number =>
     a.time - b.time || a.logical - b.logical || a.actor - b.actor || a.counter - b.counter;
 
   test('byte order is numeric order', () => {
@@ -300,10 +300,10 @@ describe('stamp', () => {
       fc.property(either, either, anyBody, anyBody, (a, b, bodyA, bodyB) => {
         const expected = Math.sign(numeric(a, b));
         const [rowA, rowB] = [encodeRow(mergeKey, bodyA, a), encodeRow(mergeKey, bodyB, b)];
-        assert.equal(Math.sign(compareStamps(encodeStamp(a), encodeStamp(b))), expected);
-        assert.equal(Math.sign(compareBytes(encodeStamp(a), encodeStamp(b))), expected);
-        assert.equal(Math.sign(compareRowStamp(rowA, encodeStamp(b))), expected);
-        assert.equal(Math.sign(compareRowStamps(rowA, rowB)), expected);
+        assert.equal(Math.sign(compareTimestamps(encodeTimestamp(a), encodeTimestamp(b))), expected);
+        assert.equal(Math.sign(compareBytes(encodeTimestamp(a), encodeTimestamp(b))), expected);
+        assert.equal(Math.sign(compareRowTimestamp(rowA, encodeTimestamp(b))), expected);
+        assert.equal(Math.sign(compareRowTimestamps(rowA, rowB)), expected);
       }),
     );
   });
@@ -311,9 +311,9 @@ describe('stamp', () => {
   test('none is below every other', () => {
     fc.assert(
       fc.property(anyStamp, (stamp) => {
-        const bytes = encodeStamp(stamp);
+        const bytes = encodeTimestamp(stamp);
         const zero = bytes.every((byte) => byte === 0);
-        assert.equal(Math.sign(compareStamps(STAMP_NONE, bytes)), zero ? 0 : -1);
+        assert.equal(Math.sign(compareTimestamps(TIMESTAMP_NONE, bytes)), zero ? 0 : -1);
       }),
     );
   });
@@ -386,6 +386,6 @@ describe('row key', () => {
   });
 });
 
-function stampOf(time: number): StampParts {
+function stampOf(time: number): TimestampParts {
   return { time, logical: 1, actor: 2, counter: 3 };
 }

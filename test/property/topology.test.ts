@@ -9,7 +9,7 @@ import fc from 'fast-check';
 import { CodedError } from '../../src/base/errors.ts';
 import { balanceOf, movementOf } from '../../src/ring/balance.ts';
 import type { Table } from '../../src/ring/table.ts';
-import { advanced, begun, cancelled, cleared } from '../../src/topology/changes.ts';
+import { advanceEpoch, applyRequest, cancelChange, removeGhosts } from '../../src/topology/changes.ts';
 import { checkTopology } from '../../src/topology/checks.ts';
 import { decodeTopology, encodeTopology } from '../../src/topology/codec.ts';
 import type { TopologyRequest } from '../../src/topology/request.ts';
@@ -84,10 +84,10 @@ function epochsOf(
   for (const event of events) {
     let after: Topology | undefined;
     if (event.what === 'step') {
-      after = topology.phase === 'steady' ? cleared(topology, event.pick, 0) : advanced(topology);
+      after = topology.phase === 'steady' ? removeGhosts(topology, event.pick, 0) : advanceEpoch(topology);
     } else {
       try {
-        after = begun(topology, requestOf(event, topology, next++), event.pick, 5).topology;
+        after = applyRequest(topology, requestOf(event, topology, next++), event.pick, 5).topology;
       } catch (error) {
         // What cannot be done is refused in words, and changes nothing.
         assert.ok(error instanceof CodedError && error.outcome === 'fail');
@@ -166,9 +166,9 @@ test('a change that is cancelled leaves table and members as they were', () => {
         if (before.phase !== 'steady' || now.phase === 'steady' || now.epoch !== before.epoch + 1) continue;
         cancellations++;
         if (now.phase === 'enrol') {
-          assert.deepEqual(cancelled(advanced(now)).topology.members, before.members);
+          assert.deepEqual(cancelChange(advanceEpoch(now)).topology.members, before.members);
         }
-        const back = cancelled(now).topology;
+        const back = cancelChange(now).topology;
         assert.equal(back.read, before.read);
         assert.deepEqual(back.members, before.members);
         assert.deepEqual(back.ghosts, before.ghosts);
@@ -204,7 +204,7 @@ test('with equal weights and one zone a change moves the least it can', () => {
         );
         const { primaries, replicas } = balanceOf(copy.next);
         assert.ok(primaries.surplusMax < 1 && replicas.surplusMax < 1);
-        topology = advanced(advanced(copy));
+        topology = advanceEpoch(advanceEpoch(copy));
       }
     }),
     { numRuns: 25 },

@@ -8,7 +8,7 @@ import { Collection } from '../../src/rows/collection.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import { KIND_HASH, KIND_SET, KIND_STREAM } from '../../src/rows/names.ts';
-import { encodeRow, encodeStamp, type Row, STAMP_NONE } from '../../src/rows/row.ts';
+import { encodeRow, encodeTimestamp, type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import { versionsOfRow } from '../../src/rows/siblings.ts';
 import { type Values, valuesOfRow } from '../../src/rows/values.ts';
 import { textBody } from '../support/pumped-values.ts';
@@ -36,10 +36,10 @@ function changed(prng: Prng, row: Row | undefined, actor: number, time: number):
   const event = { time, logical: 0, actor, counter: time };
   if (prng.chance(0.02)) return encodeRow(rowKey, textBody('plain'), event);
   const set = versionsOfRow(row);
-  const collection = new Collection(set, time, STAMP_NONE, limits);
+  const collection = new Collection(set, time, TIMESTAMP_NONE, limits);
   if (!collection.isCollection || collection.isClosed || prng.chance(0.05)) collection.clear();
   collection.kindNew = prng.pick([KIND_HASH, KIND_HASH, KIND_SET, KIND_STREAM]);
-  collection.mayPart = prng.chance(0.3);
+  collection.maySplit = prng.chance(0.3);
   for (let left = 1 + prng.below(4); left > 0; left--) {
     const value = bytesOf(`${time}`.repeat(prng.below(12)));
     if (prng.chance(0.2)) collection.delete(prng.pick(names));
@@ -66,7 +66,7 @@ test('values in a row, through expiry, flushes and merges', () => {
       rows[at] = row;
       const wall = time + prng.below(4);
       const flush = { time: 1 + prng.below(time), logical: 0, actor: prng.below(4), counter: 0 };
-      const flushedUpTo = prng.chance(0.2) ? encodeStamp(flush) : STAMP_NONE;
+      const flushedUpTo = prng.chance(0.2) ? encodeTimestamp(flush) : TIMESTAMP_NONE;
       const values = valuesOfRow(row, wall, flushedUpTo);
       const expected = new Collection(versionsOfRow(row), wall, flushedUpTo);
       assert.deepEqual(shown(values), shown(expected), `run ${run}, time ${time}`);

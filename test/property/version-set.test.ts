@@ -31,16 +31,16 @@ import { decodeContext, encodeContext } from '../../src/rows/context.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import {
-  compareRowStamps,
+  compareRowTimestamps,
   encodeRow,
   isRowIntact,
   KIND_STRING,
   type Row,
-  rowStamp,
   rowTime,
+  rowTimestamp,
 } from '../../src/rows/row.ts';
 import {
-  isMade,
+  isDerivedTimestamp,
   isSiblingsRow,
   type RowVersions,
   rowOfVersions,
@@ -490,11 +490,11 @@ describe('rows of siblings', () => {
           const read = versionsOfRow(row);
           if (isSiblingsRow(row)) {
             assert.deepEqual(read, set);
-            assert.ok(isMade(rowStamp(row)));
+            assert.ok(isDerivedTimestamp(rowTimestamp(row)));
             for (const { time } of set.vector) assert.ok(rowTime(row) >= time);
           } else {
             // A last-write-wins write that is later than all others: its own row, as it was.
-            assert.ok(!isMade(rowStamp(row)));
+            assert.ok(!isDerivedTimestamp(rowTimestamp(row)));
             assert.deepEqual(read.register, set.register);
             assert.deepEqual(set.siblings, []);
           }
@@ -526,7 +526,7 @@ describe('rows of siblings', () => {
     fc.assert(
       fc.property(rows, (all) => {
         for (const a of all) {
-          for (const b of all) assert.equal(compareRowStamps(a, b) === 0, equalBytes(a, b));
+          for (const b of all) assert.equal(compareRowTimestamps(a, b) === 0, equalBytes(a, b));
         }
       }),
       { numRuns: 1000 },

@@ -18,7 +18,7 @@ import {
   writeUpdateCall,
   writeWriteCall,
 } from '../../src/node/requests/forward-codec.ts';
-import { ScriptBook } from '../../src/node/shared/script-registry.ts';
+import { ScriptRegistry } from '../../src/node/shared/script-registry.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { encodeRow } from '../../src/rows/row.ts';
 import { checkFrame, openFrame, sealFrame } from '../../src/wire/frame.ts';
@@ -30,7 +30,7 @@ const u16 = fc.integer({ min: 0, max: 0xffff });
 const timeout = fc.integer({ min: 1, max: 0xffff });
 const u32 = fc.integer({ min: 0, max: 0xffff_ffff });
 const u48 = fc.integer({ min: 0, max: 2 ** 48 - 1 });
-const stamp = fc.uint8Array({ minLength: 20, maxLength: 20 });
+const timestamp = fc.uint8Array({ minLength: 20, maxLength: 20 });
 const bytes = fc.uint8Array({ maxLength: 200 });
 const text = bytes.map((array) => String.fromCharCode(...array));
 const code = fc.constantFrom('overloaded', 'storage-full', 'invalid', 'quorum-unreachable' as const);
@@ -67,42 +67,42 @@ const forwardHead = fc.record(
   { noNullPrototype: true },
 );
 const scanRow = fc.record(
-  { position: u48, key: text, kind: u8, live: fc.boolean(), stamp },
+  { position: u48, key: text, kind: u8, live: fc.boolean(), timestamp },
   { noNullPrototype: true },
 );
 
 const anyMessage: fc.Arbitrary<Sent> = fc.oneof(
   message(
     'read',
-    [u32, timeout, fc.boolean(), text, stamp, fc.boolean(), fc.boolean(), fc.boolean()],
+    [u32, timeout, fc.boolean(), text, timestamp, fc.boolean(), fc.boolean(), fc.boolean()],
     wire.writeRead,
   ),
   message('readEqual', [u32], wire.writeReadEqual),
-  message('readStamp', [u32, stamp], wire.writeReadStamp),
+  message('readStamp', [u32, timestamp], wire.writeReadTimestamp),
   message('readRow', [u32, bytes, u48], wire.writeReadRow),
-  message('readFlushedUpTo', [u32, stamp], wire.writeReadFlushedUpTo),
+  message('readFlushedUpTo', [u32, timestamp], wire.writeReadFlushedUpTo),
   message('write', [u32, text, bytes], wire.writeWrite),
-  message('hand', [u32, text, bytes, u48], wire.writeHand),
+  message('hand', [u32, text, bytes, u48], wire.writeReadRepair),
   message('stored', [u32], wire.writeStored),
   message('refused', [u32, code as fc.Arbitrary<'overloaded'>], wire.writeRefused),
-  message('ping', [u32, u48, stamp, bytes], (writer, sequence, wall, flushedUpTo, gossip) => {
-    const at = wire.writePingHead(writer, sequence, wall, flushedUpTo);
+  message('ping', [u32, u48, timestamp, bytes], (writer, sequence, wall, flushedUpTo, gossip) => {
+    const at = wire.writePingHeader(writer, sequence, wall, flushedUpTo);
     writer.raw(gossip);
     writer.blobEnd(at);
   }),
   message('pong', [u32, u48, bytes], (writer, sequence, wall, gossip) => {
-    const at = wire.writePongHead(writer, sequence, wall);
+    const at = wire.writePongHeader(writer, sequence, wall);
     writer.raw(gossip);
     writer.blobEnd(at);
   }),
-  message('flushedUpTo', [u32, stamp, fc.option(fc.nat(15), { nil: undefined })], wire.writeFlushedUpTo),
+  message('flushedUpTo', [u32, timestamp, fc.option(fc.nat(15), { nil: undefined })], wire.writeFlushedUpTo),
   message('forward', [forwardHead, bytes], (writer, head, body) => {
-    const at = wire.writeForwardHead(writer, head);
+    const at = wire.writeForwardHeader(writer, head);
     writer.raw(body);
     writer.blobEnd(at);
   }),
   message('forwardReply', [u32, u8, bytes], (writer, id, status, body) => {
-    const at = wire.writeForwardReplyHead(writer, id, status);
+    const at = wire.writeForwardReplyHeader(writer, id, status);
     writer.raw(body);
     writer.blobEnd(at);
   }),
@@ -194,7 +194,7 @@ test('replies of updates, their calls, and bodies come back as they were sent', 
       const writer = new ByteWriter(16);
       writeReply(writer, sent);
       assert.deepEqual(readReply(new ByteReader(writer.take())), sent);
-      const scripts = new ScriptBook();
+      const scripts = new ScriptRegistry();
       writeUpdateCall(writer, { operation: name, args }, scripts, false);
       assert.deepEqual(readUpdateCall(new ByteReader(writer.take()), scripts), { operation: name, args });
       const sentContext = value.slice(0, 3);
@@ -210,7 +210,7 @@ test('replies of updates, their calls, and bodies come back as they were sent', 
 test('random bytes for a reply are a coded error or a reply', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (random) => {
-      const readUpdate = (reader: ByteReader) => readUpdateCall(reader, new ScriptBook());
+      const readUpdate = (reader: ByteReader) => readUpdateCall(reader, new ScriptRegistry());
       for (const read of [readReply, readUpdate, readWriteCall, wire.readError]) {
         try {
           read(new ByteReader(random));
@@ -292,32 +292,32 @@ class Hostile {
       key: this.#key(),
       kind: prng.below(4),
       live: prng.chance(0.5),
-      stamp: this.#stamp(),
+      timestamp: this.#stamp(),
     });
     const list = <T>(make: () => T): T[] => Array.from({ length: prng.below(4) }, make);
     const forms: (() => void)[] = [
       () => wire.writeRead(writer, id, this.#number(), prng.chance(0.5), this.#key(), this.#stamp()),
       () => wire.writeReadEqual(writer, id),
-      () => wire.writeReadStamp(writer, id, this.#stamp()),
+      () => wire.writeReadTimestamp(writer, id, this.#stamp()),
       () => wire.writeReadRow(writer, id, this.#row()),
       () => wire.writeReadFlushedUpTo(writer, id, this.#stamp()),
       () => wire.writeWrite(writer, id, this.#key(), this.#row()),
       () => wire.writeStored(writer, id),
       () => wire.writeRefused(writer, id, prng.pick(['corrupt', 'storage-full', 'invalid'])),
       () => {
-        const at = wire.writePingHead(writer, id, this.#number(), this.#stamp());
+        const at = wire.writePingHeader(writer, id, this.#number(), this.#stamp());
         writer.raw(this.#bytes(prng.below(60)));
         writer.blobEnd(at);
       },
       () => {
-        const at = wire.writePongHead(writer, id, this.#number());
+        const at = wire.writePongHeader(writer, id, this.#number());
         writer.raw(this.#bytes(prng.below(60)));
         writer.blobEnd(at);
       },
       () => wire.writeFlushedUpTo(writer, id, this.#stamp()),
       () => this.#forward(writer, id),
       () => {
-        const at = wire.writeForwardReplyHead(writer, id, prng.pick([0, 1, 2, 3, 255, 77]));
+        const at = wire.writeForwardReplyHeader(writer, id, prng.pick([0, 1, 2, 3, 255, 77]));
         writer.raw(this.#bytes(prng.below(30)));
         writer.blobEnd(at);
       },
@@ -350,13 +350,13 @@ class Hostile {
       kind: prng.below(5),
       key: prng.pick(['plum', 'key-1', 'x'.repeat(40_000), '\0'.repeat(32_000)]),
     };
-    const at = wire.writeForwardHead(writer, head);
+    const at = wire.writeForwardHeader(writer, head);
     if (prng.chance(0.3)) writer.raw(this.#bytes(prng.below(40)));
     else if (head.kind === wire.FORWARD_WRITE)
       writeWriteCall(writer, textBody('v'), this.#bytes(prng.below(20)));
     else {
       const call = { operation: prng.pick(['look', 'nope']), args: [this.#bytes(4)] };
-      writeUpdateCall(writer, call, new ScriptBook(), false);
+      writeUpdateCall(writer, call, new ScriptRegistry(), false);
     }
     writer.blobEnd(at);
   }
@@ -377,11 +377,11 @@ test('a hostile peer: the node never throws, answers every request once, and lea
         cluster.count('n1', { timeoutMs: 20 }),
       ];
       if (round % 10 === 0) calls.push(cluster.flush('n1', { timeoutMs: 20 }));
-      cluster.endTurn('n1');
+      cluster.endIteration('n1');
       for (const frame of cluster.waiting('n1', 'n2')) hostile.learn(frame);
       for (let i = 0; i < 10; i++) {
         cluster.seat('n1').node.frame('n2', hostile.frame(cluster, 'n2', 'n1'));
-        if (i % 3 === 0) cluster.endTurn('n1');
+        if (i % 3 === 0) cluster.endIteration('n1');
       }
       cluster.advance(25);
       for (const call of calls) assert.equal(call.isDone, true, `seed ${seed}, round ${round}`);

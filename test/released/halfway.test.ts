@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import type { MoveFigures } from '../../src/node/api/move-figures.ts';
+import type { RebalanceStats } from '../../src/node/api/move-figures.ts';
 import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { Nodes } from './nodes.ts';
@@ -38,7 +38,7 @@ describe('a node of 0.2.0 that was killed halfway', () => {
     rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
   });
 
-  async function moves(name: string): Promise<{ phase: string; moves: MoveFigures }> {
+  async function moves(name: string): Promise<{ phase: string; moves: RebalanceStats }> {
     return (await (await fetch(nodes.url(name, '/v1/topology'))).json()) as never;
   }
 

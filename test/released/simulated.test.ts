@@ -11,7 +11,7 @@ import { after, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import type { Cluster, NodeFactory, SimulatedNode } from '../../sim/cluster.ts';
 import { drawPlan, type Plan, type PlanBias } from '../../sim/plan.ts';
-import { type Guest, NODE_FACTORY, runPlan, simMembers } from '../../sim/run.ts';
+import { NODE_FACTORY, type RunExtension, runPlan, simMembers } from '../../sim/run.ts';
 import type { Schedule } from '../../sim/schedule.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
@@ -24,6 +24,20 @@ interface Released extends Release {
   readonly Node: new (...given: Parameters<NodeFactory>) => SimulatedNode;
 }
 
+/** Internal members of `Node` that the simulation calls, and that the release has under another name. */
+const formerMemberNames = {
+  endIteration: 'endTurn',
+  syncPolicies: 'learn',
+  isShutdownAcknowledged: 'isGoodbyeHeard',
+  notifyKeyspaceEvent: 'tell',
+  metadata: 'notes',
+  setMetadata: 'setNotes',
+  onMetadata: 'onNotes',
+  updateMetadataVersions: 'changeVersions',
+  rebalanceStats: 'moves',
+  isReadyFor: 'answersFor',
+};
+
 async function load(release: Release): Promise<Released> {
   const { root } = installReleased(release, join(directory, release.commit));
   // Both tell errors of the simulated ports by their class, so it has to be one.
@@ -31,11 +45,15 @@ async function load(release: Release): Promise<Released> {
     join(root, 'dist/src/base/errors.js'),
     `export * from '${new URL('../../src/base/errors.ts', import.meta.url).href}';\n`,
   );
-  return Object.assign({}, release, await import(pathToFileURL(join(root, 'dist/src/node/node.js')).href));
+  const { Node } = await import(pathToFileURL(join(root, 'dist/src/node/node.js')).href);
+  for (const [present, former] of Object.entries(formerMemberNames)) {
+    Object.defineProperty(Node.prototype, present, Object.getOwnPropertyDescriptor(Node.prototype, former)!);
+  }
+  return { ...release, Node };
 }
 
 /** Nodes are of the release when they first start, and each is stopped once to be started as a present one. */
-class Upgrade implements Guest {
+class Upgrade implements RunExtension {
   readonly #released: Released;
   readonly #plan: Plan;
   readonly #isReleased: Map<string, boolean>;
@@ -68,7 +86,7 @@ class Upgrade implements Guest {
     }
   }
 
-  judge(): readonly string[] {
+  check(): readonly string[] {
     return [...this.#isReleased].flatMap(([id, isReleased]) => (isReleased ? `${id} was not upgraded` : []));
   }
 
@@ -83,7 +101,7 @@ class Upgrade implements Guest {
       node.peerUp = (peer) => up(peer, this.#isReleased.get(peer) ? released.protocol : PROTOCOL_VERSION);
       return node;
     }
-    const node = new released.Node(options, ports);
+    const node = new released.Node(options, Object.assign({ turn: ports.eventLoop }, ports));
     const up = node.peerUp.bind(node);
     node.peerUp = (peer) => up(peer, released.protocol);
     return node;
@@ -109,12 +127,12 @@ async function upgradeSeeds(release: Release): Promise<void> {
   const released = await load(release);
   for (let seed = 1; seed <= 25; seed++) {
     const plan = drawPlan(seed, biasOf(seed));
-    const guest = new Upgrade(released, plan);
+    const extension = new Upgrade(released, plan);
     const damaged: string[] = [];
     const sink = (line: string): void => {
       if (line.includes('frame-damaged')) damaged.push(line);
     };
-    const { findings } = runPlan(plan, { guest, nodes: guest.nodes, sink });
+    const { findings } = runPlan(plan, { extension, nodes: extension.nodes, sink });
     // Nodes that stop are a fault that the plan does not know of.
     const broken = findings.filter(({ oracle }) => oracle !== 'calm');
     assert.deepEqual([broken, damaged], [[], []], `seed ${seed}`);

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Caches } from '../../sim/caches.ts';
-import { hasWildClocks } from '../../sim/faults.ts';
+import { hasLargeClockJumps } from '../../sim/faults.ts';
 import { drawPlan, type PlanBias } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
-import { runnerWithBug } from '../../sim/targeted-search.ts';
+import { mutantRunner } from '../../sim/targeted-search.ts';
 
 /** One replica a key, of four nodes: while it is away, others answer for it, who may know nothing. */
 const oneCopy: PlanBias = { n: 1, r: 1, w: 1, strict: false, nodes: [4], keys: 6, ops: 150 };
@@ -21,10 +21,10 @@ function judged(
 ): { findings: readonly string[]; compared: number } {
   const plan = drawPlan(seed, bias);
   // Whose clock is off by hours drops what expires by hours too late.
-  if (hasWildClocks(plan)) return { findings: [], compared: 0 };
-  const guest = new Caches(plan);
-  const { findings } = run(plan, { guest });
-  return { findings: findings.map(({ text }) => text), compared: guest.compared };
+  if (hasLargeClockJumps(plan)) return { findings: [], compared: 0 };
+  const extension = new Caches(plan);
+  const { findings } = run(plan, { extension });
+  return { findings: findings.map(({ text }) => text), compared: extension.compared };
 }
 
 describe('caches in simulated clusters', () => {
@@ -41,7 +41,7 @@ describe('caches in simulated clusters', () => {
   }
 
   it('do not where a replica that learns late says nothing', async () => {
-    const run = await runnerWithBug('coordinator-tells-alone');
+    const run = await mutantRunner('coordinator-tells-alone');
     const seeds = Array.from({ length: 40 }, (_, at) => at + 1);
     assert.ok(seeds.some((seed) => judged(seed, oneAnswer, run).findings.length > 0));
   });

@@ -6,10 +6,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { hasWildClocks } from '../../sim/faults.ts';
+import { hasLargeClockJumps } from '../../sim/faults.ts';
 import { drawPlan, type Plan } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
-import { runnerWithBug } from '../../sim/targeted-search.ts';
+import { mutantRunner } from '../../sim/targeted-search.ts';
 
 const seedsMax = 1000;
 
@@ -27,7 +27,7 @@ const mutants: readonly { bug: string; oracle: string; mayReveal: (plan: Plan) =
   {
     bug: 'clock-never-recovers',
     oracle: 'bounds',
-    mayReveal: hasWildClocks,
+    mayReveal: hasLargeClockJumps,
   },
   {
     bug: 'mget-not-atomic',
@@ -45,7 +45,7 @@ const mutants: readonly { bug: string; oracle: string; mayReveal: (plan: Plan) =
 describe('ordinary plans', () => {
   for (const { bug, oracle, mayReveal } of mutants) {
     it(`find ${bug} within ${seedsMax} seeds`, async () => {
-      const runBroken = await runnerWithBug(bug);
+      const runBroken = await mutantRunner(bug);
       for (let seed = 1; seed <= seedsMax; seed++) {
         const plan = drawPlan(seed);
         if (!mayReveal(plan) || !runBroken(plan).findings.some((finding) => finding.oracle === oracle))

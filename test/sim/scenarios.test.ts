@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../sim/mutants/load.ts';
+import { loadMutant } from '../../sim/mutants/load.ts';
 import { runScenario, ScenarioError } from '../../sim/scenario.ts';
 
 const folder = new URL('../scenarios/', import.meta.url);
@@ -83,7 +83,7 @@ describe('scenarios', () => {
     ['flush-unheard-by-leader', 'record-before-flush'],
   ] as const) {
     it(`${name} goes otherwise with the planted bug ${bug}`, async () => {
-      const broken = await loadWithBug<typeof import('../../sim/scenario.ts')>(bug, 'sim/scenario.ts');
+      const broken = await loadMutant<typeof import('../../sim/scenario.ts')>(bug, 'sim/scenario.ts');
       const story = readFileSync(new URL(`${name}.txt`, folder), 'utf8');
       assert.throws(() => broken.runScenario(story), broken.ScenarioError);
     });

@@ -3,12 +3,12 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { describe, it } from 'node:test';
-import { FAULT_KINDS, isAllowed, isForgetful } from '../../sim/faults.ts';
-import { isCalm } from '../../sim/oracles/calm.ts';
-import { drawPlan, isJudgedAsRegisters, type Plan, readPlan, writePlan } from '../../sim/plan.ts';
+import { causesDataLoss, FAULT_KINDS, isAllowed } from '../../sim/faults.ts';
+import { isFaultFree } from '../../sim/oracles/calm.ts';
+import { drawPlan, isLinearizablePlan, type Plan, readPlan, writePlan } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
 import { shrinkPlan } from '../../sim/shrink.ts';
-import { huntOf, runnerWithBug } from '../../sim/targeted-search.ts';
+import { mutantRunner, targetedSearchOf } from '../../sim/targeted-search.ts';
 
 const main = new URL('../../sim/main.ts', import.meta.url).pathname;
 
@@ -34,7 +34,7 @@ describe('plans', () => {
     const kindsOf = (some: readonly Plan[]): string =>
       [...new Set(some.flatMap(({ ops }) => ops.map(({ kind }) => kind)))].sort().join(' ');
     assert.equal(
-      kindsOf(plans.filter(isJudgedAsRegisters)),
+      kindsOf(plans.filter(isLinearizablePlan)),
       'check collection del exists expire flush incr locate open place read rename renew setnx touch write',
     );
     assert.equal(
@@ -51,7 +51,7 @@ describe('plans', () => {
       for (const fault of plan.faults) kinds.add(fault.kind);
       if (plan.strict) assert.ok(plan.r + plan.w > plan.n);
       const forgetful = plan.faults.filter(
-        ({ kind }) => isForgetful(kind, plan.durability) || kind === 'rot',
+        ({ kind }) => causesDataLoss(kind, plan.durability) || kind === 'rot',
       );
       const machines = new Set(forgetful.map((fault) => fault.node));
       assert.ok(machines.size === 0 || machines.size < plan.w, `seed ${seed} forgets too much`);
@@ -104,7 +104,7 @@ describe('clocks that are wrong by hours', () => {
       const faultKinds = ['clock-jump', 'crash', 'cut'] as const;
       const plan = drawPlan(seed, {
         strict: true,
-        wildClocks: true,
+        largeClockJumps: true,
         nodes: [3, 5],
         faultKinds,
         faults: [4, 10],
@@ -135,15 +135,15 @@ describe('members that come, go and weigh otherwise while all is calm', () => {
       const network = { ...drawn.network, tailShare: 0, queueFramesMax: 10_000 };
       const disk = { ...drawn.disk, logBytes: Math.max(drawn.disk.logBytes, 16 * 1024) };
       const plan = { ...drawn, network, disk, requestsMax: 20_000, requestTimeoutMs: 1000 };
-      assert.ok(isCalm(plan));
+      assert.ok(isFaultFree(plan));
       assert.deepEqual(runPlan(plan).findings, [], `seed ${seed}`);
     }
   });
 });
 
 describe('failures', async () => {
-  const { bias } = huntOf('repair-skipped');
-  const runBroken = await runnerWithBug('repair-skipped');
+  const { bias } = targetedSearchOf('repair-skipped');
+  const runBroken = await mutantRunner('repair-skipped');
   const seed = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].find(
     (one) => runBroken(drawPlan(one, bias)).findings.length > 0,
   );
@@ -161,8 +161,8 @@ describe('failures', async () => {
 
   it('shrink to few changes of the members, and to machines that are there', async () => {
     const bug = 'epoch-skips-adoption';
-    const run = await runnerWithBug(bug);
-    const plans = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].map((one) => drawPlan(one, huntOf(bug).bias));
+    const run = await mutantRunner(bug);
+    const plans = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].map((one) => drawPlan(one, targetedSearchOf(bug).bias));
     const plan = plans.find((one) => one.churn!.changes.length > 2 && run(one).findings.length > 0)!;
     const { plan: small } = shrinkPlan(plan, run, 40);
     assert.ok(small.churn !== undefined && small.churn.changes.length < plan.churn!.changes.length);

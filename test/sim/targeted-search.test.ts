@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { bugNamed } from '../../sim/mutants/load.ts';
-import { HUNTS, hunt } from '../../sim/targeted-search.ts';
+import { mutantNamed } from '../../sim/mutants/load.ts';
+import { runTargetedSearch, TARGETED_SEARCHES } from '../../sim/targeted-search.ts';
 
 describe('planted bugs are found', () => {
-  for (const one of HUNTS) {
-    it(`${one.bug}: ${bugNamed(one.bug).bug}`, async () => {
-      const { caughtBy, finding, falseAlarms } = await hunt(one);
+  for (const one of TARGETED_SEARCHES) {
+    it(`${one.mutant}: ${mutantNamed(one.mutant).description}`, async () => {
+      const { caughtBy, finding, falseAlarms } = await runTargetedSearch(one);
       assert.deepEqual(falseAlarms, [], 'these seeds fail without the bug');
       assert.notEqual(caughtBy, undefined, `not found within ${one.seedsMax} seeds`);
       assert.ok(finding.length > 0);

@@ -1,11 +1,11 @@
 /** Pumped clusters whose nodes have a planted bug: by them a test shows that it would notice. */
 
-import { loadWithBug } from '../../sim/mutants/load.ts';
+import { loadMutant } from '../../sim/mutants/load.ts';
 import type { PumpedOptions } from './pumped-cluster.ts';
 
 /** Options for such a cluster. @param bug its name in `sim/mutants/`; undefined for sound nodes */
 export async function nodesWith(bug: string | undefined): Promise<Pick<PumpedOptions, 'nodeClass'>> {
   if (bug === undefined) return {};
-  const { Node } = await loadWithBug<typeof import('../../src/node/node.ts')>(bug, 'src/node/node.ts');
+  const { Node } = await loadMutant<typeof import('../../src/node/node.ts')>(bug, 'src/node/node.ts');
   return { nodeClass: Node };
 }

@@ -29,7 +29,7 @@ const rows = Array.from({ length: 2000 }, (_, i) => ({
 await makeLevelDb(dataDir, rows, false);
 const database = await LevelDbReader.open(dataDir);
 const converted = (): Promise<CodedError | undefined> =>
-  convert({ dataDir, database, random, log, isCounted: () => true, mayLack: false }).then(
+  convert({ dataDir, database, random, log, isCounted: () => true, acceptLoss: false }).then(
     () => undefined,
     (error: CodedError) => error,
   );

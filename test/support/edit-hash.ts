@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
-import type { Program, UpdateFunction } from '../../src/node/api/api.ts';
+import type { TransactionFunction, UpdateFunction } from '../../src/node/api/api.ts';
 import { KIND_HASH } from '../../src/rows/names.ts';
 import { updatesForTests } from './pumped-cluster.ts';
 
 /** Changes a hash: `+a` sets a field, `~a` one that expires in 100 ms, `-a` deletes it, `*` deletes all, `!` has all expire in 100 ms. Replies how many fields there are, and which. */
-const edit: Program = {
+const edit: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...steps]): string {
     const hash = view.collection(byteString(key!));
@@ -24,7 +24,7 @@ const edit: Program = {
   },
 };
 
-export const updatesWithEdit: ReadonlyMap<string, UpdateFunction | Program> = new Map<
+export const updatesWithEdit: ReadonlyMap<string, UpdateFunction | TransactionFunction> = new Map<
   string,
-  UpdateFunction | Program
+  UpdateFunction | TransactionFunction
 >([...updatesForTests, ['edit', edit]]);

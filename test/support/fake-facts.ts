@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 import { ByteWriter, byteString, utf8Bytes } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
-import type { ServerFacts, ServerFigures, Setting } from '../../src/commands/core/server-context.ts';
+import type { ServerContext, ServerStats, Setting } from '../../src/commands/core/server-context.ts';
 import { Session } from '../../src/commands/core/session.ts';
 import { Dispatcher } from '../../src/commands/dispatcher.ts';
 import type { NodeApi } from '../../src/node/api/api.ts';
@@ -14,7 +14,7 @@ import { encodeReply } from '../../src/resp/encoder.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { SCRIPTS } from './scripts.ts';
 
-export class FakeFacts implements ServerFacts {
+export class FakeFacts implements ServerContext {
   readonly version = '0.1.0';
   readonly runId: string = '0123456789'.repeat(4);
   readonly random: Prng = new Prng(1);
@@ -38,7 +38,7 @@ export class FakeFacts implements ServerFacts {
     return this.open;
   }
 
-  figures(): ServerFigures {
+  stats(): ServerStats {
     return {
       processId: 42,
       tcpPort: 6371,
@@ -67,7 +67,7 @@ export class FakeFacts implements ServerFacts {
     };
   }
 
-  resetFigures(): void {
+  resetStats(): void {
     this.resets++;
   }
 
@@ -115,7 +115,7 @@ export class FakeClient {
         inputBytes: 0,
         outputBytes: 0,
         overfull: false,
-        noteRefused: () => {},
+        countRejected: () => {},
         afterReplies: (act) => act(),
       },
     );

@@ -9,13 +9,13 @@ import { CodedError } from '../../src/base/errors.ts';
 import { murmur3 } from '../../src/base/murmur3.ts';
 import { Hlc } from '../../src/causality/hlc.ts';
 import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
-import { replacedNote, versionsOf } from '../../src/coordinator/joined-note.ts';
+import { versionsOf, writeRegister } from '../../src/coordinator/joined-note.ts';
 import { POLICY_PRESETS, type Policy } from '../../src/coordinator/policy.ts';
 import {
   type CollectionDone,
   type CountDone,
   type FlushDone,
-  KeyUnknown,
+  KeyNotLoaded,
   type MemberView,
   type NodeApi,
   type NodeFigures,
@@ -34,19 +34,19 @@ import {
   type WriteDone,
   type WriteProgress,
 } from '../../src/node/api/api.ts';
-import type { MoveFigures } from '../../src/node/api/move-figures.ts';
-import { NO_MOVES } from '../../src/node/api/move-figures.ts';
+import type { RebalanceStats } from '../../src/node/api/move-figures.ts';
+import { NO_REBALANCING } from '../../src/node/api/move-figures.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
-import type { RepairDemand, RepairDone, RepairProgress } from '../../src/node/api/repair-demand.ts';
+import type { RepairDone, RepairProgress, RepairRequest } from '../../src/node/api/repair-demand.ts';
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { PubSubHandler } from '../../src/node/pubsub/pubsub-handler.ts';
-import { KeyState, ProgramView } from '../../src/node/requests/batches/transaction-view.ts';
+import { KeyState, TransactionView } from '../../src/node/requests/batches/transaction-view.ts';
 import { ScriptHandler } from '../../src/node/scripts/script-handler.ts';
 import type { NodeContext } from '../../src/node/shared/context.ts';
 import { nodeIdHex } from '../../src/node/shared/id-hex.ts';
-import { ScriptBook } from '../../src/node/shared/script-registry.ts';
+import { ScriptRegistry } from '../../src/node/shared/script-registry.ts';
 import { nodeStatus, type StatusParts } from '../../src/node/status/node-status.ts';
-import { reachOf } from '../../src/node/status/reach.ts';
+import { availabilityOf } from '../../src/node/status/reach.ts';
 import { TrackingHandler } from '../../src/node/tracking/tracking-handler.ts';
 import { databaseOf } from '../../src/ring/databases.ts';
 import { place } from '../../src/ring/placement.ts';
@@ -61,11 +61,11 @@ import {
   isRowLive,
   type Row,
   type RowBody,
-  rowStamp,
-  STAMP_NONE,
-  type StampParts,
+  rowTimestamp,
+  TIMESTAMP_NONE,
+  type TimestampParts,
 } from '../../src/rows/row.ts';
-import { isSiblingsRow, liveVersions, shownKind, versionsOfRow } from '../../src/rows/siblings.ts';
+import { isSiblingsRow, liveVersions, versionsOfRow, visibleKind } from '../../src/rows/siblings.ts';
 import { Topology } from '../../src/topology/topology.ts';
 import { openFrom } from './parts.ts';
 import { OPERATIONS } from './scripts.ts';
@@ -120,7 +120,7 @@ export class FakeNode implements NodeApi {
     const members = this.#members.map((id) => ({ id, weight: 1, zone: 'z' }));
     const addresses = { host: '127.0.0.1', respPort: 6371, peerPort: 7371, httpPort: 8371 };
     const table = place(undefined, members, { partitionCount: 1024, replicaCount: 3 });
-    this.topology = Topology.founding(
+    this.topology = Topology.bootstrap(
       members.map((member) => ({ ...member, ...addresses })),
       table,
     );
@@ -134,7 +134,7 @@ export class FakeNode implements NodeApi {
     const own = { self: this.id, plans, limits: NODE_LIMITS_DEFAULT };
     const context = { ...own, links, now: wall, wall, replica, readiness };
     this.pubsub = new PubSubHandler(context, () => {});
-    this.scripts = new ScriptHandler({ ...context, scripts: new ScriptBook() });
+    this.scripts = new ScriptHandler({ ...context, scripts: new ScriptRegistry() });
     this.tracking = new TrackingHandler(context, this.pubsub, () => {});
     this.progress = () => ({ acknowledgements: this.replicas, settled: true });
   }
@@ -149,8 +149,8 @@ export class FakeNode implements NodeApi {
     );
   }
 
-  moves(): MoveFigures {
-    return NO_MOVES;
+  rebalanceStats(): RebalanceStats {
+    return NO_REBALANCING;
   }
 
   wall(): number {
@@ -167,35 +167,35 @@ export class FakeNode implements NodeApi {
 
   readonly eventClasses = 0;
 
-  tell(): void {}
+  notifyKeyspaceEvent(): void {}
 
-  notes: ReadonlyMap<ByteString, Uint8Array> = new Map();
+  metadata: ReadonlyMap<ByteString, Uint8Array> = new Map();
 
-  setNotes(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
-    const all = new Map(this.notes);
+  setMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
+    const all = new Map(this.metadata);
     for (const [name, note] of notes) {
       all.delete(name);
       if (note !== undefined) all.set(name, note.slice());
     }
-    this.notes = all;
+    this.metadata = all;
     for (const heard of this.#hearers) heard(all);
     this.#answer('notes', (error) => done(error, { acknowledged: [this.id], missed: [] }));
   }
 
-  changeVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void {
+  updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void {
     const notes = [...changes].map(([name, change]): [ByteString, Uint8Array] => {
-      const known = this.notes.get(name);
+      const known = this.metadata.get(name);
       const stamp = { ...this.#hlc.next(this.now), node: this.id };
-      return [name, replacedNote(known, change(versionsOf(known)), stamp)];
+      return [name, writeRegister(known, change(versionsOf(known)), stamp)];
     });
-    this.setNotes(new Map(notes), done);
+    this.setMetadata(new Map(notes), done);
   }
 
   readonly #hearers: ((notes: ReadonlyMap<ByteString, Uint8Array>) => void)[] = [];
 
-  onNotes(heard: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void {
+  onMetadata(heard: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void {
     this.#hearers.push(heard);
-    heard(this.notes);
+    heard(this.metadata);
   }
 
   /** Set at run time, by prefix. */
@@ -222,7 +222,7 @@ export class FakeNode implements NodeApi {
     });
   }
 
-  answersFor(): boolean {
+  isReadyFor(): boolean {
     return !this.forgetful;
   }
 
@@ -238,7 +238,7 @@ export class FakeNode implements NodeApi {
     else act(failure);
   }
 
-  #nextStamp(): StampParts {
+  #nextStamp(): TimestampParts {
     const counter = ++this.#counter;
     return { time: this.now, logical: counter & 0xffff, actor: this.actor, counter };
   }
@@ -257,7 +257,7 @@ export class FakeNode implements NodeApi {
     const row = this.rows.get(key);
     if (!isRowLive(row, this.now)) return undefined;
     if (!isSiblingsRow(row)) return row;
-    const [newest] = liveVersions(row, this.now, STAMP_NONE);
+    const [newest] = liveVersions(row, this.now, TIMESTAMP_NONE);
     return newest === undefined ? undefined : encodeRow(rowKeyOf(key), newest.value, newest.event);
   }
 
@@ -266,7 +266,7 @@ export class FakeNode implements NodeApi {
       if (error !== undefined) done(error, undefined);
       else {
         const versions = versionsOfRow(this.rows.get(key));
-        const collection = new Collection(versions, this.now, STAMP_NONE);
+        const collection = new Collection(versions, this.now, TIMESTAMP_NONE);
         done(undefined, openFrom(collection, versions, rowKeyOf(key), this.parts, this.now));
       }
     });
@@ -285,7 +285,7 @@ export class FakeNode implements NodeApi {
 
   #versions(key: ByteString): Versions {
     const row = this.rows.get(key);
-    const shown = liveVersions(row, this.now, STAMP_NONE);
+    const shown = liveVersions(row, this.now, TIMESTAMP_NONE);
     return {
       versions: shown.map(({ event, value }) => ({ ...value, time: event.time })),
       context: encodeContext(rowKeyOf(key), versionsOfRow(row)),
@@ -333,7 +333,7 @@ export class FakeNode implements NodeApi {
         this.#run((view) => known.run(view, args), key, done);
         return;
       }
-      const run = (view: ProgramView): UpdateReply => {
+      const run = (view: TransactionView): UpdateReply => {
         const context = { key, wall: this.now, contextOf: () => view.contextOf(key) };
         const { reply, body, isNew } = known(view.get(key), args, context);
         if (body !== undefined) view.put(key, body, isNew === true);
@@ -344,50 +344,50 @@ export class FakeNode implements NodeApi {
   }
 
   /** As a round does it, with what is held here for what a quorum holds. */
-  #run(run: (view: ProgramView) => UpdateReply, key: ByteString, done: UpdateDone): void {
+  #run(run: (view: TransactionView) => UpdateReply, key: ByteString, done: UpdateDone): void {
     const states: Map<RowKey, KeyState> = new Map();
     const context = {
       limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: this.pairBytesMax },
       topology: { members: [{}] },
       n: 1,
-      replica: { flushes: { of: () => STAMP_NONE }, held: () => undefined, isFlushed: () => false },
+      replica: { flushes: { of: () => TIMESTAMP_NONE }, held: () => undefined, isFlushed: () => false },
       siblings: { watch: { read: () => {} } },
       identity: { hlc: this.#hlc, actor: this.actor, offset: new TimestampOffset() },
       collections: {
-        mayPart: () => true,
-        take: ({ rowKey, versions }: KeyState) => {
-          const collection = new Collection(versions, this.now, STAMP_NONE);
+        maySplit: () => true,
+        getIfLoaded: ({ rowKey, versions }: KeyState) => {
+          const collection = new Collection(versions, this.now, TIMESTAMP_NONE);
           return openFrom(collection, versions, rowKey, this.parts, this.now);
         },
       },
       links: { all: () => [].values(), isClockDoubted: () => false },
-      tally: {},
+      counters: {},
       now: () => this.now,
       wall: () => this.now,
     } as unknown as NodeContext;
     // Found, and yet not at once: so programs run again, as they must be able to.
-    const look = (unnamed: ByteString): undefined => this.#look(states, unnamed);
+    const read = (unnamed: ByteString): undefined => this.#look(states, unnamed);
     // All parts are at hand.
     const open = (): void => {};
-    const keys = { slot: slotOf(key), wall: this.now, states, look, open };
+    const keys = { slot: slotOf(key), wall: this.now, states, read, open };
     let reply: UpdateReply | undefined;
     while (reply === undefined) {
       this.programRuns++;
       for (const state of states.values()) {
-        state.isAwaited = false;
+        state.isReading = false;
         state.reset();
       }
-      const view = new ProgramView(context, keys, () => this.policy);
+      const view = new TransactionView(context, keys, () => this.policy);
       try {
         reply = run(view);
         view.commit();
       } catch (error) {
-        view.abandon();
+        view.rollBack();
         if (error instanceof CodedError) {
           done(error, null, undefined);
           return;
         }
-        if (!(error instanceof KeyUnknown)) throw error;
+        if (!(error instanceof KeyNotLoaded)) throw error;
       }
     }
     const written = [...states.values()].filter((state) => state.written !== undefined);
@@ -398,8 +398,8 @@ export class FakeNode implements NodeApi {
   #look(states: Map<RowKey, KeyState>, key: ByteString): undefined {
     const state = new KeyState(key, rowKeyOf(key), this.policy);
     const row = this.rows.get(key);
-    if (row !== undefined) [state.row, state.stamp] = [row, rowStamp(row)];
-    state.isAwaited = true;
+    if (row !== undefined) [state.row, state.timestamp] = [row, rowTimestamp(row)];
+    state.isReading = true;
     states.set(state.rowKey, state);
   }
 
@@ -436,7 +436,7 @@ export class FakeNode implements NodeApi {
       const isOwn = (key: ByteString): boolean => database === undefined || databaseOf(key) === database;
       const from = this.#places().filter(({ place, key }) => place >= cursor && isOwn(key));
       const page = from.slice(0, count);
-      const entries = page.map(({ key }) => ({ key, kind: shownKind(this.rows.get(key)!) }));
+      const entries = page.map(({ key }) => ({ key, kind: visibleKind(this.rows.get(key)!) }));
       const next = from.length > page.length ? from[page.length]!.place : 0;
       done(error, error === undefined ? { cursor: next, entries } : undefined);
     });
@@ -466,7 +466,7 @@ export class FakeNode implements NodeApi {
     });
   }
 
-  repair(_demand: RepairDemand, _progress: (progress: RepairProgress) => void, done: RepairDone): void {
+  repair(_demand: RepairRequest, _progress: (progress: RepairProgress) => void, done: RepairDone): void {
     const nothing = { pairs: 0, equal: 0, failed: 0, failure: '', beganAt: 0, bytes: 0, rowBytes: 0 };
     done(undefined, { ...nothing, rowsDiffering: 0, rowsSent: 0, rowsTaken: 0, rowsDropped: 0 });
   }
@@ -550,7 +550,7 @@ export class FakeNode implements NodeApi {
 
   status(): NodeStatus {
     return nodeStatus({
-      reach: reachOf(this),
+      reach: availabilityOf(this),
       node: this,
       uptimeMs: 90_000,
       storage: { engine: 'memory', durable: false },

@@ -1,19 +1,19 @@
 /**
  * A make-believe cluster for the autoscaler: members that share a load, changes of the topology that take a number
- * of looks, as `Lookout` would see them.
+ * of looks, as `MetricsPoller` would see them.
  */
 
 import type { Reading } from '../../src/autoscale/samples.ts';
-import type { TopologyAnswer, TopologyMemberJson } from '../../src/http/api/topology-json.ts';
-import type { Sight } from '../../src/main/autoscale/metrics-poller.ts';
-import { NO_MOVES } from '../../src/node/api/move-figures.ts';
+import type { TopologyMemberJson, TopologyResponse } from '../../src/http/api/topology-json.ts';
+import type { ClusterSnapshot } from '../../src/main/autoscale/metrics-poller.ts';
+import { NO_REBALANCING } from '../../src/node/api/move-figures.ts';
 
-type Change = NonNullable<TopologyAnswer['change']>;
+type Change = NonNullable<TopologyResponse['change']>;
 
 export class FakeTopology {
   members: string[];
   epoch = 1;
-  phase: TopologyAnswer['phase'] = 'steady';
+  phase: TopologyResponse['phase'] = 'steady';
   change: Change | undefined;
   /** Operations a second of all clients. */
   load = 0;
@@ -68,7 +68,7 @@ export class FakeTopology {
     return Promise.resolve();
   }
 
-  look(): Promise<Sight> {
+  poll(): Promise<ClusterSnapshot> {
     if (this.dark) {
       const problems = ['127.0.0.1:1: nothing listens there'];
       return Promise.resolve({ topology: undefined, topologies: new Map(), readings: new Map(), problems });
@@ -83,7 +83,7 @@ export class FakeTopology {
       return { id, state: 'owning', zone: 'z', weight: 1, ...address, ...shares, live: !this.down.has(id) };
     });
     const { epoch, phase, change } = this;
-    const topology: TopologyAnswer = {
+    const topology: TopologyResponse = {
       node: this.members[0]!,
       cluster: 'c',
       epoch,
@@ -93,7 +93,7 @@ export class FakeTopology {
       ...(change === undefined ? {} : { change }),
       members,
       zones: [],
-      moves: { ...NO_MOVES, epoch, partitions: 20, partitionsDone: 5, waitsFor: [...this.down] },
+      moves: { ...NO_REBALANCING, epoch, partitions: 20, partitionsDone: 5, waitsFor: [...this.down] },
     };
     const topologies = new Map([[topology.node, topology]]);
     return Promise.resolve({ topology, topologies, readings: this.#readings(all), problems: [] });

@@ -64,7 +64,7 @@ export async function withHttpApi(
   const log: Log = { write: (_level, event, fields) => logged.push(`${event} ${JSON.stringify(fields)}`) };
   const sources = {
     node,
-    door: quietServer(),
+    respServer: quietServer(),
     version: '1.2.3',
     fault: () => undefined,
     drain,

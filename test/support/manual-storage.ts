@@ -11,7 +11,7 @@ import type {
   RangeQuery,
   Storage,
   StorageEntry,
-  StorageFigures,
+  StorageStats,
   StorageWrite,
 } from '../../src/ports/storage.ts';
 
@@ -110,7 +110,7 @@ export class ManualStorage implements Storage {
     done(undefined, found);
   }
 
-  figures(): StorageFigures {
+  figures(): StorageStats {
     return { bytesMemory: 0, bytesDisk: 0, evictions: 0, commits: this.commits, syncs: this.commits };
   }
 

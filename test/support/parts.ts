@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import type { Collection } from '../../src/rows/collection.ts';
 import type { RowKey } from '../../src/rows/key.ts';
 import { isAliveInPart } from '../../src/rows/parts.ts';
-import { type Row, STAMP_NONE } from '../../src/rows/row.ts';
+import { type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import type { RowVersions } from '../../src/rows/siblings.ts';
 
 /**
@@ -21,10 +21,10 @@ export function openFrom(
   earlier: ReadonlyMap<RowKey, Row> = new Map(),
 ): Collection {
   if (!collection.isClosed) return collection;
-  const isAlive = isAliveInPart(head, wall, STAMP_NONE);
+  const isAlive = isAliveInPart(head, wall, TIMESTAMP_NONE);
   collection.readParts((element) => rows.get(rowKey + element));
   for (const [key, row] of [...earlier, ...rows])
-    if (key.startsWith(rowKey) && key !== rowKey) collection.lay(key.slice(rowKey.length), row, isAlive);
+    if (key.startsWith(rowKey) && key !== rowKey) collection.loadPart(key.slice(rowKey.length), row, isAlive);
   while (!collection.open()) assert.ok(collection.isClosed);
   return collection;
 }

@@ -14,7 +14,13 @@ import { bytesOf } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import type { Policy, PolicyPreset, PolicyRule } from '../../src/coordinator/policy.ts';
 import { PolicyTable, policyFor } from '../../src/coordinator/policy.ts';
-import type { CountDone, Program, RequestOptions, ScanPage, UpdateFunction } from '../../src/node/api/api.ts';
+import type {
+  CountDone,
+  RequestOptions,
+  ScanPage,
+  TransactionFunction,
+  UpdateFunction,
+} from '../../src/node/api/api.ts';
 import { REQUEST_DEFAULTS } from '../../src/node/api/api.ts';
 import type { Member, NodeLimits } from '../../src/node/api/options.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
@@ -79,7 +85,7 @@ export interface PumpedOptions {
   readonly policy?: Policy | PolicyPreset;
   readonly rules?: readonly PolicyRule[];
   readonly limits?: Partial<NodeLimits>;
-  readonly updates?: ReadonlyMap<string, UpdateFunction | Program>;
+  readonly updates?: ReadonlyMap<string, UpdateFunction | TransactionFunction>;
   /** Complete storage batches at once; else the test completes them. */
   readonly storageAutomatic?: boolean;
   /** What the nodes are made of: `bug-in-nodes.ts` has broken ones. */
@@ -117,7 +123,7 @@ export class PumpedCluster extends PumpedNetwork {
     const policy = options.policy ?? 'PA/EC';
     const fallback = typeof policy === 'string' ? policyFor(policy, n) : policy;
     this.#policies = new PolicyTable(fallback, options.rules ?? [], n);
-    const topology = options.topology?.(Topology.founding(this.#members, this.table));
+    const topology = options.topology?.(Topology.bootstrap(this.#members, this.table));
     for (const id of this.ids) this.seats.set(id, this.#seat(id, topology));
     for (const id of this.ids) this.#start(id);
     this.pump();
@@ -174,7 +180,7 @@ export class PumpedCluster extends PumpedNetwork {
         transport,
         storage: seat.storage,
         log: { write: (_level, event) => void seat.events.push(event) },
-        turn: {
+        eventLoop: {
           wake: () => {
             seat.awake = true;
           },
@@ -195,15 +201,15 @@ export class PumpedCluster extends PumpedNetwork {
   /** Ends the turns that were asked for. */
   endTurns(): boolean {
     let any = false;
-    for (const seat of this.seats.values()) any = this.endTurn(seat.id) || any;
+    for (const seat of this.seats.values()) any = this.endIteration(seat.id) || any;
     return any;
   }
 
-  endTurn(id: NodeId): boolean {
+  endIteration(id: NodeId): boolean {
     const seat = this.seats.get(id)!;
     if (!seat.awake || !seat.running) return false;
     seat.awake = false;
-    seat.node.endTurn();
+    seat.node.endIteration();
     return true;
   }
 

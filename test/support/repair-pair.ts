@@ -8,7 +8,7 @@ import { ByteReader, ByteWriter, bytesOf } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
-import { HashForest } from '../../src/merkle/hash-forest.ts';
+import { MerkleForest } from '../../src/merkle/hash-forest.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import type { PartitionOutcome } from '../../src/node/repair/outcome.ts';
 import { RepairMarks } from '../../src/node/repair/repair-marks.ts';
@@ -26,7 +26,7 @@ import { rowKeyOf } from '../../src/rows/key.ts';
 import type { Row } from '../../src/rows/row.ts';
 import { encodeRow, KIND_STRING, KIND_TOMBSTONE } from '../../src/rows/row.ts';
 import { Topology } from '../../src/topology/topology.ts';
-import { REPAIR_BUSY, REPAIR_OK, writeRepairHead } from '../../src/wire/repair-messages.ts';
+import { REPAIR_BUSY, REPAIR_OK, writeRepairHeader } from '../../src/wire/repair-messages.ts';
 import { ManualStorage } from './manual-storage.ts';
 
 export const WALL_MS = 1_700_000_000_000;
@@ -38,7 +38,7 @@ export class Side {
   readonly id: string;
   readonly storage: Storage & { readonly entries?: Map<RowKey, Uint8Array> };
   readonly replica: Replica;
-  readonly forest: HashForest = new HashForest();
+  readonly forest: MerkleForest = new MerkleForest();
   readonly rows: RepairRows;
   readonly table: Table;
   /** What this side knows of the owners. */
@@ -57,13 +57,13 @@ export class Side {
       durability: 'always',
       log: { write: () => undefined },
       wake: () => pair.post(() => this.replica.commit()),
-      noteOfCommit: () => undefined,
+      commitMetadata: () => undefined,
       watcher: new RepairMarks(this.forest),
       rowDamaged: () => false,
       partitionCount: pair.table.partitionCount,
     } as unknown as ConstructorParameters<typeof Replica>[0]);
     this.replica.start();
-    this.topology = Topology.founding([], pair.table);
+    this.topology = Topology.bootstrap([], pair.table);
     const topology = (): Topology => this.topology;
     const context = {
       self: id,
@@ -74,8 +74,8 @@ export class Side {
       limits: NODE_LIMITS_DEFAULT,
       replica: this.replica,
       identity: { observe: () => undefined, offset: new TimestampOffset() },
-      flights: { unanswered: 0 },
-      tally: { rowsRefusedClock: 0 },
+      inFlight: { unanswered: 0 },
+      counters: { rowsRefusedClock: 0 },
       now: () => this.nowMs,
       wall: () => WALL_MS,
       throttle: this.throttle,
@@ -198,17 +198,17 @@ export class Pair {
         gives: how.gives ?? false,
         moves: how.moves ?? false,
         salt: how.salt ?? this.#prng.u32() & 0xffff,
-        lookWithinMs: 30_000,
+        scanTimeoutMs: 30_000,
         local: from.rows,
         call: (type, head, write, done) => {
           const writer = new ByteWriter();
-          writeRepairHead(writer, head);
+          writeRepairHeader(writer, head);
           write(writer);
           const question = this.#count(writer);
           this.post(() => {
             this.#options.between?.(this);
             const reader = new ByteReader(question);
-            responder.ask(from.id, type, reader, (_type, status, body) => {
+            responder.handle(from.id, type, reader, (_type, status, body) => {
               assert.equal(reader.remaining, 0, 'a question is read whole');
               const answer = new ByteWriter();
               answer.u8(status);

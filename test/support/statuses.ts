@@ -1,7 +1,7 @@
 /** Answers of `GET /status` made by hand: a cluster that is well, and what a test does to it. */
 
-import type { StatusAnswer } from '../../src/http/status.ts';
-import type { ClusterLook, NodeLook } from '../../src/main/cli/status-fetch.ts';
+import type { StatusResponse } from '../../src/http/status.ts';
+import type { ClusterReport, NodeReport } from '../../src/main/cli/status-fetch.ts';
 import type { ChangeStatus, HintTargetStatus, MemberStatus } from '../../src/node/api/status.ts';
 import { isSettled, reasonsOf, verdictOf } from '../../src/node/api/verdict.ts';
 
@@ -14,7 +14,7 @@ export type Draft<T> = T extends readonly (infer Item)[]
     ? { -readonly [Name in keyof T]: Draft<T[Name]> }
     : T;
 
-export type AnswerDraft = Draft<Required<Omit<StatusAnswer, 'change'>>> & { change?: Draft<ChangeStatus> };
+export type AnswerDraft = Draft<Required<Omit<StatusResponse, 'change'>>> & { change?: Draft<ChangeStatus> };
 
 /** A cluster of which each node answers, and all is well. */
 export class Statuses {
@@ -67,9 +67,9 @@ export class Statuses {
   }
 
   /** Judges anew, as a node does, and gives what `dure status` would have fetched. */
-  look(clockDoubted: ReadonlySet<string> = new Set()): ClusterLook {
-    const nodes = this.answers.map((draft, i): NodeLook => {
-      const answer = draft as StatusAnswer;
+  look(clockDoubted: ReadonlySet<string> = new Set()): ClusterReport {
+    const nodes = this.answers.map((draft, i): NodeReport => {
+      const answer = draft as StatusResponse;
       const reasons = reasonsOf(answer, { clockDoubted: clockDoubted.has(answer.node) });
       const judged = { ...answer, reasons, verdict: verdictOf(reasons), settled: isSettled(answer) };
       const problem = this.silent.get(answer.node);

@@ -1,7 +1,7 @@
 /** Topologies for tests: members with addresses, a founding, and changes carried through to their end. */
 
 import { place } from '../../src/ring/placement.ts';
-import { advanced, begun } from '../../src/topology/changes.ts';
+import { advanceEpoch, applyRequest } from '../../src/topology/changes.ts';
 import type { TopologyRequest } from '../../src/topology/request.ts';
 import { Topology, type TopologyMember } from '../../src/topology/topology.ts';
 
@@ -17,7 +17,7 @@ export function foundingOf(
   partitionCount = 64,
   replicaCount = 3,
 ): Topology {
-  return Topology.founding(members, place(undefined, members, { partitionCount, replicaCount }));
+  return Topology.bootstrap(members, place(undefined, members, { partitionCount, replicaCount }));
 }
 
 /** Members `n1` to `n<count>`, in as many zones. */
@@ -28,18 +28,18 @@ export function foundingOfCount(count: number, zoneCount = 1, partitionCount = 6
 
 /** The first epoch of a change; no warnings asked for. */
 export function begin(topology: Topology, request: TopologyRequest, changeId = 1): Topology {
-  return begun(topology, request, changeId, 1_000).topology;
+  return applyRequest(topology, request, changeId, 1_000).topology;
 }
 
 /** The epoch in which a change begins to copy: whoever comes is there. */
 export function beginCopy(topology: Topology, request: TopologyRequest, changeId = 1): Topology {
   const first = begin(topology, request, changeId);
-  return first.phase === 'enrol' ? advanced(first) : first;
+  return first.phase === 'enrol' ? advanceEpoch(first) : first;
 }
 
 /** The steady epoch that a change leads to. */
 export function carryOut(topology: Topology, request: TopologyRequest, changeId = 1): Topology {
-  return advanced(advanced(beginCopy(topology, request, changeId)));
+  return advanceEpoch(advanceEpoch(beginCopy(topology, request, changeId)));
 }
 
 /** The lists of all partitions. */

@@ -96,7 +96,7 @@ export class TwoLists extends PumpedCluster {
         this.forge(from, id, (writer) => writeTopology(writer, value)),
       );
       for (let turn = 0; turn < 10 && node.topology.epoch < epoch; turn++) {
-        this.endTurn(id);
+        this.endIteration(id);
         if (!storage.automatic) while (storage.pending.length > 0) storage.complete();
       }
       assert.equal(node.topology.epoch, epoch, `${id} adopted the epoch`);
@@ -111,7 +111,7 @@ export class TwoLists extends PumpedCluster {
       const frame = this.forge(from, to, (writer) => writeWrite(writer, 0, rowKeyOf(key), row));
       node.frame(from, frame);
     }
-    for (let turn = 0; turn < 10 && (this.endTurn(to) || storage.pending.length > 0); turn++) {
+    for (let turn = 0; turn < 10 && (this.endIteration(to) || storage.pending.length > 0); turn++) {
       while (storage.pending.length > 0) storage.complete();
     }
   }

@@ -33,7 +33,7 @@ function hex(bits: number, digits: number): string {
 export function bitFunctions(lua: LuaState): Readonly<Record<string, LuaFunction>> {
   const { api } = lua;
   const bits = (L: number, argument: number): number => toBits(lua.checkNumber(L, argument));
-  const answer = (L: number, value: number): number => {
+  const pushResult = (L: number, value: number): number => {
     api.lua_pushnumber(L, value | 0);
     return 1;
   };
@@ -41,16 +41,16 @@ export function bitFunctions(lua: LuaState): Readonly<Record<string, LuaFunction
     return (L) => {
       let value = bits(L, 1);
       for (let at = api.lua_gettop(L); at > 1; at--) value = join(value, bits(L, at));
-      return answer(L, value);
+      return pushResult(L, value);
     };
   };
   const shift = (move: (value: number, count: number) => number): LuaFunction => {
-    return (L) => answer(L, move(bits(L, 1), bits(L, 2) & 31));
+    return (L) => pushResult(L, move(bits(L, 1), bits(L, 2) & 31));
   };
   return {
-    tobit: (L) => answer(L, bits(L, 1)),
-    bnot: (L) => answer(L, ~bits(L, 1)),
-    bswap: (L) => answer(L, swap(bits(L, 1))),
+    tobit: (L) => pushResult(L, bits(L, 1)),
+    bnot: (L) => pushResult(L, ~bits(L, 1)),
+    bswap: (L) => pushResult(L, swap(bits(L, 1))),
     band: fold((a, b) => a & b),
     bor: fold((a, b) => a | b),
     bxor: fold((a, b) => a ^ b),

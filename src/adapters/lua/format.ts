@@ -7,12 +7,12 @@
 import { byteString } from '../../base/bytes.ts';
 import { NIL, NUMBER, STRING } from './exports.ts';
 import type { LuaFunction, LuaState } from './state.ts';
-import { ofC } from './values.ts';
+import { truncateAtNul } from './values.ts';
 
 /** A conversion specifier: flags, width, precision and conversion character. */
 const place = /%(%|([-+ #0]*)(\d*)(?:\.(\d*))?(.?))/gs;
 
-const placeMax = 2 ** 31 - 1;
+const positionMax = 2 ** 31 - 1;
 
 /** C whitespace, an optional sign, and digits. */
 const anyBase = /^[ \t-\r]*([-+]?)([\da-z]+)[ \t-\r]*$/i;
@@ -36,17 +36,17 @@ export function formatInteger(
   const fits = value > -(2 ** 63) && value < 2 ** 63;
   const isSigned = kind === 'd' || kind === 'i';
   // An out-of-range value converts as it does in hardware.
-  const outside = isSigned || !(value > 0) ? -(2n ** 63n) : value < 2 ** 64 ? BigInt(value) : 0n;
-  const whole = fits ? BigInt(Math.trunc(value)) : outside;
-  const size = isSigned ? (whole < 0n ? -whole : whole) : BigInt.asUintN(64, whole);
+  const overflowValue = isSigned || !(value > 0) ? -(2n ** 63n) : value < 2 ** 64 ? BigInt(value) : 0n;
+  const integer = fits ? BigInt(Math.trunc(value)) : overflowValue;
+  const size = isSigned ? (integer < 0n ? -integer : integer) : BigInt.asUintN(64, integer);
   const base = kind === 'o' ? 8 : kind === 'x' || kind === 'X' ? 16 : 10;
   let digits = size.toString(base).padStart(Number(precision ?? 1), '0');
   let sign = '';
-  if (isSigned) sign = whole < 0n ? '-' : flags.includes('+') ? '+' : flags.includes(' ') ? ' ' : '';
+  if (isSigned) sign = integer < 0n ? '-' : flags.includes('+') ? '+' : flags.includes(' ') ? ' ' : '';
   else if (flags.includes('#') && base === 16) sign = '0x';
   else if (flags.includes('#') && base === 8 && !digits.startsWith('0')) sign = '0';
-  const isFilled = flags.includes('0') && !flags.includes('-') && precision === undefined;
-  if (isFilled) digits = digits.padStart(Number(width) - sign.length, '0');
+  const isZeroPadded = flags.includes('0') && !flags.includes('-') && precision === undefined;
+  if (isZeroPadded) digits = digits.padStart(Number(width) - sign.length, '0');
   const text = kind === 'X' ? (sign + digits).toUpperCase() : sign + digits;
   return flags.includes('-') ? text.padEnd(Number(width)) : text.padStart(Number(width));
 }
@@ -104,9 +104,9 @@ export function parseLong(lua: LuaState, original: LuaFunction): LuaFunction {
     const base = api.lua_type(L, 2) <= NIL ? 10 : lua.checkInteger(L, 2);
     const type = api.lua_type(L, 1);
     // Leave invalid arguments for Lua to reject.
-    const isOurs = base !== 10 && base >= 2 && base <= 36 && (type === STRING || type === NUMBER);
-    if (!isOurs) return original(L);
-    const value = parseInteger(ofC(lua.textAt(L, 1)), base);
+    const isHandled = base !== 10 && base >= 2 && base <= 36 && (type === STRING || type === NUMBER);
+    if (!isHandled) return original(L);
+    const value = parseInteger(truncateAtNul(lua.textAt(L, 1)), base);
     if (value === undefined) api.lua_pushnil(L);
     else api.lua_pushnumber(L, value);
     return 1;
@@ -118,14 +118,14 @@ export function parseLong(lua: LuaState, original: LuaFunction): LuaFunction {
  * result is the same.
  * @param first index of the first position argument; all later arguments are positions too
  */
-export function placeLong(lua: LuaState, first: number, original: LuaFunction): LuaFunction {
+export function clampPositions(lua: LuaState, first: number, original: LuaFunction): LuaFunction {
   const { api } = lua;
   return (L) => {
     for (let argument = api.lua_gettop(L); argument >= first; argument--) {
       const place = api.lua_tonumber(L, argument);
       if (Math.abs(place) < 2 ** 31) continue;
-      const isBehind = place > 0 && place < 2 ** 63;
-      api.lua_pushnumber(L, isBehind ? placeMax : -placeMax);
+      const isPastEnd = place > 0 && place < 2 ** 63;
+      api.lua_pushnumber(L, isPastEnd ? positionMax : -positionMax);
       api.lua_replace(L, argument);
     }
     return original(L);

@@ -11,9 +11,9 @@ export interface DecodeOptions {
 
 type Token =
   | { readonly kind: 'string' | 'number' | 'invalid'; readonly at: number; readonly value: string }
-  | { readonly kind: keyof typeof marks; readonly at: number };
+  | { readonly kind: keyof typeof tokenNames; readonly at: number };
 
-const marks = {
+const tokenNames = {
   '{': 'T_OBJ_BEGIN',
   '}': 'T_OBJ_END',
   '[': 'T_ARR_BEGIN',
@@ -92,10 +92,10 @@ export class JsonDecoder {
     if (char === '"') return this.#string(at);
     if ('{}[],:'.includes(char)) {
       this.#at++;
-      return { kind: char as keyof typeof marks, at };
+      return { kind: char as keyof typeof tokenNames, at };
     }
     const known = this.#match(word);
-    if (known !== undefined) return { kind: known as keyof typeof marks, at };
+    if (known !== undefined) return { kind: known as keyof typeof tokenNames, at };
     const isDigit = char === '-' || (char >= '0' && char <= '9');
     const isInvalid = this.#isInvalidNumber();
     if (isInvalid && !this.#options.takesInvalidNumbers) {
@@ -225,7 +225,7 @@ export class JsonDecoder {
   }
 }
 
-function unexpected(wanted: string, token: Token): LuaError {
+function unexpected(expected: string, token: Token): LuaError {
   const found =
     token.kind === 'invalid'
       ? token.value
@@ -233,8 +233,8 @@ function unexpected(wanted: string, token: Token): LuaError {
         ? 'T_STRING'
         : token.kind === 'number'
           ? 'T_NUMBER'
-          : marks[token.kind];
-  return new LuaError(`Expected ${wanted} but found ${found} at character ${token.at + 1}`);
+          : tokenNames[token.kind];
+  return new LuaError(`Expected ${expected} but found ${found} at character ${token.at + 1}`);
 }
 
 function numberOf(text: string): number {

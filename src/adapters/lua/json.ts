@@ -25,7 +25,7 @@ interface Options {
 
 const integerMax = 0x7fffffff;
 
-const usual: Options = {
+const defaultOptions: Options = {
   sparseConvert: false,
   sparseRatio: 2,
   sparseSafe: 10,
@@ -70,11 +70,11 @@ class JsonEncoder {
     else if (type === TABLE) this.#table(depth + 1);
     else if (type === NIL || (type === LIGHT_USERDATA && api.lua_topointer(L, -1) === 0))
       this.out.rawText('null');
-    else throw this.#refused('type not supported');
+    else throw this.#encodeError('type not supported');
   }
 
-  #refused(why: string): LuaError {
-    return new LuaError(`Cannot serialise ${this.#lua.typeName(this.#L, -1)}: ${why}`);
+  #encodeError(reason: string): LuaError {
+    return new LuaError(`Cannot serialise ${this.#lua.typeName(this.#L, -1)}: ${reason}`);
   }
 
   #string(): void {
@@ -94,7 +94,7 @@ class JsonEncoder {
   #number(value: number): void {
     const { encodesInvalid, precision } = this.#options;
     if (!Number.isFinite(value)) {
-      if (encodesInvalid === false) throw this.#refused('must not be NaN or Inf');
+      if (encodesInvalid === false) throw this.#encodeError('must not be NaN or Inf');
       if (encodesInvalid === 'null') {
         this.out.rawText('null');
         return;
@@ -132,7 +132,7 @@ class JsonEncoder {
   #listLength(): number {
     const { api, machine } = this.#lua;
     const L = this.#L;
-    let greatest = 0;
+    let largestKey = 0;
     let count = 0;
     api.lua_pushnil(L);
     while (api.lua_next(L, -2) !== 0) {
@@ -143,13 +143,13 @@ class JsonEncoder {
         this.#lua.pop(L);
         return 0;
       }
-      greatest = Math.max(greatest, key);
+      largestKey = Math.max(largestKey, key);
       count++;
     }
     const { sparseConvert, sparseRatio, sparseSafe } = this.#options;
-    const isSparse = sparseRatio > 0 && greatest > count * sparseRatio && greatest > sparseSafe;
-    if (isSparse && !sparseConvert) throw this.#refused('excessively sparse array');
-    return isSparse ? 0 : greatest;
+    const isSparse = sparseRatio > 0 && largestKey > count * sparseRatio && largestKey > sparseSafe;
+    if (isSparse && !sparseConvert) throw this.#encodeError('excessively sparse array');
+    return isSparse ? 0 : largestKey;
   }
 
   #object(depth: number): void {
@@ -168,7 +168,7 @@ class JsonEncoder {
         this.out.u8(0x22);
         this.#number(api.lua_tonumber(L, -1));
         this.out.u8(0x22);
-      } else throw this.#refused('table key must be a number or string');
+      } else throw this.#encodeError('table key must be a number or string');
       this.#lua.pop(L);
       this.out.u8(0x3a);
       this.write(depth);
@@ -181,7 +181,7 @@ class JsonEncoder {
 export class LuaJson {
   readonly #lua: LuaState;
   /** The options of the global `cjson`, then those of each `cjson.new()` in the running script. */
-  #options: Options[] = [{ ...usual }];
+  #options: Options[] = [{ ...defaultOptions }];
   readonly #pointers: readonly (readonly [string, number])[];
 
   constructor(lua: LuaState) {
@@ -192,7 +192,7 @@ export class LuaJson {
 
   /** Discards the settings of earlier scripts. */
   reset(): void {
-    this.#options = [{ ...usual }];
+    this.#options = [{ ...defaultOptions }];
   }
 
   /** Pushes the library table. */
@@ -245,7 +245,7 @@ export class LuaJson {
         return 1;
       },
       new: (L) => {
-        this.#push(L, this.#options.push({ ...usual }) - 1);
+        this.#push(L, this.#options.push({ ...defaultOptions }) - 1);
         return 1;
       },
     };
@@ -253,24 +253,24 @@ export class LuaJson {
 
   #settings(): Readonly<Record<string, LuaFunction>> {
     const { api } = this.#lua;
-    const answer = (L: number, value: boolean | number | string): number => {
+    const pushResult = (L: number, value: boolean | number | string): number => {
       if (typeof value === 'number') api.lua_pushnumber(L, value);
       else if (typeof value === 'boolean') api.lua_pushboolean(L, value ? 1 : 0);
       else this.#lua.pushText(L, value);
       return 1;
     };
-    const number = (name: 'encodeDepthMax' | 'decodeDepthMax' | 'precision', most: number): LuaFunction => {
+    const number = (name: 'encodeDepthMax' | 'decodeDepthMax' | 'precision', max: number): LuaFunction => {
       return (L) => {
         const options = this.#optionsToSet(L, 1);
-        options[name] = this.#integer(L, 1, 1, most) ?? options[name];
-        return answer(L, options[name]);
+        options[name] = this.#integer(L, 1, 1, max) ?? options[name];
+        return pushResult(L, options[name]);
       };
     };
     const choice = (name: 'keepsBuffer' | 'takesInvalidNumbers'): LuaFunction => {
       return (L) => {
         const options = this.#optionsToSet(L, 1);
         options[name] = (this.#choice(L, 1, false) ?? options[name]) === true;
-        return answer(L, options[name]);
+        return pushResult(L, options[name]);
       };
     };
     return {
@@ -282,16 +282,16 @@ export class LuaJson {
       encode_invalid_numbers: (L) => {
         const options = this.#optionsToSet(L, 1);
         options.encodesInvalid = this.#choice(L, 1, true) ?? options.encodesInvalid;
-        return answer(L, options.encodesInvalid);
+        return pushResult(L, options.encodesInvalid);
       },
       encode_sparse_array: (L) => {
         const options = this.#optionsToSet(L, 3);
         options.sparseConvert = (this.#choice(L, 1, false) ?? options.sparseConvert) === true;
         options.sparseRatio = this.#integer(L, 2, 0, integerMax) ?? options.sparseRatio;
         options.sparseSafe = this.#integer(L, 3, 0, integerMax) ?? options.sparseSafe;
-        answer(L, options.sparseConvert);
-        answer(L, options.sparseRatio);
-        return answer(L, options.sparseSafe) + 2;
+        pushResult(L, options.sparseConvert);
+        pushResult(L, options.sparseRatio);
+        return pushResult(L, options.sparseSafe) + 2;
       },
     };
   }
@@ -300,16 +300,16 @@ export class LuaJson {
    * Checks the argument count of a setter and returns its options.
    * @param max the maximum number of arguments
    */
-  #optionsToSet(L: number, most: number): Options {
-    if (this.#lua.api.lua_gettop(L) <= most) return this.#optionsOf(L);
-    throw new LuaArgumentError(most + 1, 'found too many arguments');
+  #optionsToSet(L: number, max: number): Options {
+    if (this.#lua.api.lua_gettop(L) <= max) return this.#optionsOf(L);
+    throw new LuaArgumentError(max + 1, 'found too many arguments');
   }
 
-  #integer(L: number, argument: number, least: number, most: number): number | undefined {
+  #integer(L: number, argument: number, min: number, max: number): number | undefined {
     if (this.#lua.api.lua_type(L, argument) <= NIL) return undefined;
     const value = this.#lua.checkInteger(L, argument);
-    if (value >= least && value <= most) return value;
-    throw new LuaArgumentError(argument, `expected integer between ${least} and ${most}`);
+    if (value >= min && value <= max) return value;
+    throw new LuaArgumentError(argument, `expected integer between ${min} and ${max}`);
   }
 
   #choice(L: number, argument: number, takesNull: boolean): boolean | 'null' | undefined {

@@ -10,7 +10,7 @@ import { type LibraryFunction, SCRIPT_FLAGS } from '../../ports/scripts.ts';
 import { FUNCTION, NIL, TABLE } from './exports.ts';
 import { LuaError, type LuaState } from './state.ts';
 
-const wrongName =
+const invalidNameMessage =
   'Library names can only contain letters, numbers, or underscores(_) and must be at least one character long';
 
 /** A registered function and the Lua registry reference to its callback. */
@@ -18,7 +18,7 @@ export interface RegisteredFunction extends LibraryFunction {
   readonly reference: number;
 }
 
-function refuse(message: string): never {
+function fail(message: string): never {
   throw new LuaError(message, false);
 }
 
@@ -34,11 +34,11 @@ export class LuaLibrary {
   /** Implements `redis.register_function(name, callback)` and its form with a table of named arguments. */
   register(L: number): number {
     const count = this.#lua.api.lua_gettop(L);
-    if (count < 1 || count > 2) refuse('wrong number of arguments to redis.register_function');
+    if (count < 1 || count > 2) fail('wrong number of arguments to redis.register_function');
     const registered = count === 1 ? this.#named(L) : this.#positional(L);
     const { name } = registered;
-    if (!/^\w+$/.test(name)) refuse(wrongName);
-    if (this.functions.has(name)) refuse('Function already exists in the library');
+    if (!/^\w+$/.test(name)) fail(invalidNameMessage);
+    if (this.functions.has(name)) fail('Function already exists in the library');
     this.functions.set(name, registered);
     return 0;
   }
@@ -49,9 +49,9 @@ export class LuaLibrary {
 
   #positional(L: number): RegisteredFunction {
     const name = this.#string(L, 1);
-    if (name === undefined) refuse('first argument to redis.register_function must be a string');
+    if (name === undefined) fail('first argument to redis.register_function must be a string');
     if (this.#lua.api.lua_type(L, 2) !== FUNCTION) {
-      refuse('second argument to redis.register_function must be a function');
+      fail('second argument to redis.register_function must be a function');
     }
     return { name, description: undefined, flags: [], reference: this.#lua.reference(L) };
   }
@@ -59,7 +59,7 @@ export class LuaLibrary {
   #named(L: number): RegisteredFunction {
     const { api } = this.#lua;
     if (api.lua_type(L, 1) !== TABLE) {
-      refuse(
+      fail(
         'calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).',
       );
     }
@@ -70,7 +70,7 @@ export class LuaLibrary {
     api.lua_pushnil(L);
     while (api.lua_next(L, 1) !== 0) {
       if (api.lua_isstring(L, -2) === 0) {
-        refuse('named argument key given to redis.register_function is not a string');
+        fail('named argument key given to redis.register_function is not a string');
       }
       // Convert a copy: turning a numeric key into a string in place would break `lua_next`.
       api.lua_pushvalue(L, -2);
@@ -79,33 +79,33 @@ export class LuaLibrary {
       if (key === 'function_name') {
         name = this.#string(L, -1);
         if (name === undefined) {
-          refuse('function_name argument given to redis.register_function must be a string');
+          fail('function_name argument given to redis.register_function must be a string');
         }
       } else if (key === 'description') {
         description = this.#string(L, -1);
         if (description === undefined) {
-          refuse('description argument given to redis.register_function must be a string');
+          fail('description argument given to redis.register_function must be a string');
         }
       } else if (key === 'callback') {
         if (api.lua_type(L, -1) !== FUNCTION) {
-          refuse('callback argument given to redis.register_function must be a function');
+          fail('callback argument given to redis.register_function must be a function');
         }
         api.lua_pushvalue(L, -1);
         reference = this.#lua.reference(L);
       } else if (key === 'flags') {
         flags = this.#flags(L);
-      } else refuse('unknown argument given to redis.register_function');
+      } else fail('unknown argument given to redis.register_function');
       this.#lua.pop(L);
     }
-    if (name === undefined) refuse('redis.register_function must get a function name argument');
-    if (reference === undefined) refuse('redis.register_function must get a callback argument');
+    if (name === undefined) fail('redis.register_function must get a function name argument');
+    if (reference === undefined) fail('redis.register_function must get a callback argument');
     return { name, description, flags, reference };
   }
 
   #flags(L: number): readonly string[] {
     const { api } = this.#lua;
     if (api.lua_type(L, -1) !== TABLE) {
-      refuse('flags argument to redis.register_function must be a table representing function flags');
+      fail('flags argument to redis.register_function must be a table representing function flags');
     }
     const given = new Set<string>();
     for (let at = 1; ; at++) {
@@ -114,7 +114,7 @@ export class LuaLibrary {
       const flag = this.#string(L, -1)?.toLowerCase() ?? '';
       this.#lua.pop(L);
       if (isEnd) return SCRIPT_FLAGS.filter((known) => given.has(known));
-      if (!SCRIPT_FLAGS.includes(flag)) refuse('unknown flag given');
+      if (!SCRIPT_FLAGS.includes(flag)) fail('unknown flag given');
       given.add(flag);
     }
   }

@@ -32,11 +32,11 @@ class LongJump {}
 
 const pageBytes = 65_536;
 /** Loop iterations between two clock checks, which is 50 to 500 µs. */
-const fuelOfTick = 50_000;
+const fuelPerTick = 50_000;
 /** Steps reported to `spend` between two clock checks. */
-const stepsOfTick = 10_000;
+const stepsPerTick = 10_000;
 /** Number of bytes that count as one step. */
-const bytesOfStep = 100;
+const bytesPerStep = 100;
 
 const wrapPlain = wrapperOf(0, 0);
 const wrapFunction = wrapperOf(1, 1);
@@ -71,12 +71,12 @@ function compile(): { readonly module: WasmModule; readonly tickAt: number } {
 }
 
 /** Returns the CPU time used by this thread, or by the process on older Node.js releases. */
-export function busyMilliseconds(): number {
+export function cpuTimeMs(): number {
   const { user, system } = process.threadCpuUsage?.() ?? process.cpuUsage();
   return (user + system) / 1000;
 }
 
-function refuse(name: string): never {
+function panic(name: string): never {
   throw new LuaPanic(`Lua gave up (${name})`);
 }
 
@@ -88,12 +88,12 @@ export class LuaMachine {
   readonly #bytesMax: number;
   /** The earliest time at which the CPU time limit can be exceeded. */
   #deadline = 0;
-  #time = Number.POSITIVE_INFINITY;
+  #timeLimitMs = Number.POSITIVE_INFINITY;
   /** CPU time at the first clock check; 0 before it. */
-  #busySince = 0;
+  #cpuStartMs = 0;
   #spent = 0;
-  #kept: { readonly at: number; readonly bytes: Uint8Array }[] = [];
-  #bytesKept = 0;
+  #snapshot: { readonly at: number; readonly bytes: Uint8Array }[] = [];
+  #snapshotBytes = 0;
 
   /** @param bytesMax the memory limit, including the 4 MiB stack */
   constructor(bytesMax: number) {
@@ -103,7 +103,7 @@ export class LuaMachine {
     const imports: Record<string, Record<string, unknown>> = {};
     for (const { module: space, name } of WASM.Module.imports(module)) {
       imports[space] ??= {};
-      imports[space][name] = known[name] ?? (() => refuse(name));
+      imports[space][name] = known[name] ?? (() => panic(name));
     }
     this.exports = new WASM.Instance(module, imports).exports as LuaExports;
     const { memory, __indirect_function_table: table } = this.exports;
@@ -169,40 +169,40 @@ export class LuaMachine {
    * @throws LuaTimeout
    */
   tick(): void {
-    this.exports.fuel.value = fuelOfTick;
-    if (performance.now() < this.#deadline && this.#busySince !== 0) return;
+    this.exports.fuel.value = fuelPerTick;
+    if (performance.now() < this.#deadline && this.#cpuStartMs !== 0) return;
     // The limit is on CPU time, because wall time also passes while a busy host deschedules this thread.
-    const busy = busyMilliseconds();
-    if (this.#busySince === 0) this.#busySince = busy;
-    if (busy >= this.#busySince + this.#time) throw new LuaTimeout('the time of a script is up');
+    const cpuMs = cpuTimeMs();
+    if (this.#cpuStartMs === 0) this.#cpuStartMs = cpuMs;
+    if (cpuMs >= this.#cpuStartMs + this.#timeLimitMs) throw new LuaTimeout('the time of a script is up');
   }
 
   /** Accounts for work done outside WebAssembly, such as the values that a host function processed. */
   spend(steps: number): void {
     this.#spent += steps;
-    if (this.#spent < stepsOfTick) return;
+    if (this.#spent < stepsPerTick) return;
     this.#spent = 0;
     this.tick();
   }
 
   /** Accounts for bytes copied or read outside WebAssembly. */
   spendBytes(count: number): void {
-    if (count > bytesOfStep) this.spend(count / bytesOfStep);
+    if (count > bytesPerStep) this.spend(count / bytesPerStep);
   }
 
   /**
    * Calls `run` with a limit on its CPU time.
    * @throws LuaTimeout
    */
-  within<T>(milliseconds: number, run: () => T): T {
+  withTimeLimit<T>(milliseconds: number, run: () => T): T {
     this.#deadline = performance.now() + milliseconds;
-    this.#time = milliseconds;
-    this.#busySince = 0;
+    this.#timeLimitMs = milliseconds;
+    this.#cpuStartMs = 0;
     this.#spent = 0;
     try {
       return run();
     } finally {
-      this.#time = Number.POSITIVE_INFINITY;
+      this.#timeLimitMs = Number.POSITIVE_INFINITY;
     }
   }
 
@@ -218,21 +218,21 @@ export class LuaMachine {
   }
 
   /** Saves the contents of the memory for `restore`. */
-  keep(): void {
+  snapshot(): void {
     const { exports, bytes } = this;
     const stackEnd = exports.emscripten_stack_get_end();
     const heap = exports.emscripten_stack_get_base();
     // Trailing zero pages were never used, so they are not saved.
     let end = bytes.length;
-    const nothing = new Uint8Array(pageBytes);
-    while (end - pageBytes > heap && Buffer.compare(bytes.subarray(end - pageBytes, end), nothing) === 0) {
+    const zeroPage = new Uint8Array(pageBytes);
+    while (end - pageBytes > heap && Buffer.compare(bytes.subarray(end - pageBytes, end), zeroPage) === 0) {
       end -= pageBytes;
     }
-    this.#kept = [
+    this.#snapshot = [
       { at: 0, bytes: bytes.slice(0, stackEnd) },
       { at: heap, bytes: bytes.slice(heap, end) },
     ];
-    this.#bytesKept = bytes.length;
+    this.#snapshotBytes = bytes.length;
   }
 
   /**
@@ -241,8 +241,8 @@ export class LuaMachine {
    */
   restore(): boolean {
     const { exports, bytes } = this;
-    if (bytes.length > this.#bytesKept) return false;
-    for (const kept of this.#kept) bytes.set(kept.bytes, kept.at);
+    if (bytes.length > this.#snapshotBytes) return false;
+    for (const region of this.#snapshot) bytes.set(region.bytes, region.at);
     exports.stackRestore(exports.emscripten_stack_get_base());
     exports.setThrew(0, 0);
     return true;
@@ -250,6 +250,6 @@ export class LuaMachine {
 
   /** True if the memory has grown since the snapshot. */
   get hasGrown(): boolean {
-    return this.bytes.length > this.#bytesKept;
+    return this.bytes.length > this.#snapshotBytes;
   }
 }

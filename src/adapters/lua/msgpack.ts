@@ -18,7 +18,7 @@ const about: Readonly<Record<string, string>> = {
  * Writes the header of a string, array or map.
  * @param codes the type code for counts up to `shortMax`, then those for 8, 16 and 32-bit counts
  */
-function writeHead(
+function writeHeader(
   out: ByteWriter,
   count: number,
   shortMax: number,
@@ -90,7 +90,7 @@ class Packer {
     if (type === STRING) {
       const bytes = this.#lua.viewAt(L, -1);
       machine.spend(bytes.length >> 6);
-      writeHead(this.out, bytes.length, 31, [0xa0, 0xd9, 0xda, 0xdb]);
+      writeHeader(this.out, bytes.length, 31, [0xa0, 0xd9, 0xda, 0xdb]);
       this.out.raw(bytes);
     } else if (type === BOOLEAN) this.out.u8(api.lua_toboolean(L, -1) === 0 ? 0xc2 : 0xc3);
     else if (type === NUMBER) writeNumber(this.out, api.lua_tonumber(L, -1));
@@ -103,16 +103,16 @@ class Packer {
     const { api } = this.#lua;
     const L = this.#L;
     this.#lua.reserve(L, 4);
-    const [count, isList] = this.#look();
+    const [count, isList] = this.#inspectTable();
     if (isList) {
-      writeHead(this.out, count, 15, [0x90, undefined, 0xdc, 0xdd]);
+      writeHeader(this.out, count, 15, [0x90, undefined, 0xdc, 0xdd]);
       for (let at = 1; at <= count; at++) {
         api.lua_rawgeti(L, -1, at);
         this.write(depth);
       }
       return;
     }
-    writeHead(this.out, count, 15, [0x80, undefined, 0xde, 0xdf]);
+    writeHeader(this.out, count, 15, [0x80, undefined, 0xde, 0xdf]);
     api.lua_pushnil(L);
     while (api.lua_next(L, -2) !== 0) {
       api.lua_pushvalue(L, -2);
@@ -125,11 +125,11 @@ class Packer {
    * Returns the number of entries in the table on top of the stack, and whether its keys are 1 to that
    * number.
    */
-  #look(): [number, boolean] {
+  #inspectTable(): [number, boolean] {
     const { api, machine } = this.#lua;
     const L = this.#L;
     let count = 0;
-    let greatest = 0;
+    let largestKey = 0;
     let isList = true;
     api.lua_pushnil(L);
     while (api.lua_next(L, -2) !== 0) {
@@ -137,10 +137,10 @@ class Packer {
       this.#lua.pop(L);
       count++;
       const key = api.lua_type(L, -1) === NUMBER ? api.lua_tonumber(L, -1) : 0;
-      if (key > 0 && Number.isInteger(key)) greatest = Math.max(greatest, key);
+      if (key > 0 && Number.isInteger(key)) largestKey = Math.max(largestKey, key);
       else isList = false;
     }
-    return [count, isList && greatest === count];
+    return [count, isList && largestKey === count];
   }
 }
 
@@ -269,7 +269,7 @@ function pack(lua: LuaState, L: number): number {
  * @param limit maximum number of values; 0 for all
  * @param returnsOffset first return the offset of the next value, or -1 at the end
  */
-function unpack(lua: LuaState, L: number, limit: number, offset: number, isPart: boolean): number {
+function unpack(lua: LuaState, L: number, limit: number, offset: number, returnsOffset: boolean): number {
   const { api } = lua;
   const bytes = lua.checkBytes(L, 1).slice();
   if (offset < 0 || limit < 0) {
@@ -286,7 +286,7 @@ function unpack(lua: LuaState, L: number, limit: number, offset: number, isPart:
     lua.reserve(L, 1);
     reader.push();
   }
-  if (isPart && limit > 0) {
+  if (returnsOffset && limit > 0) {
     lua.reserve(L, 1);
     api.lua_pushnumber(L, reader.isAtEnd ? -1 : reader.at);
     api.lua_insert(L, before + 1);

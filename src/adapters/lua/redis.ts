@@ -13,7 +13,7 @@ import { formatDouble } from '../../resp/number.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { NUMBER, STRING } from './exports.ts';
 import type { LuaFunction, LuaState } from './state.ts';
-import { type LuaValues, ofC } from './values.ts';
+import { type LuaValues, truncateAtNul } from './values.ts';
 
 /** Log levels, indexed by the level argument of `redis.log`. */
 const levels = ['debug', 'debug', 'info', 'warn'] as const;
@@ -30,10 +30,10 @@ const constants: Readonly<Record<string, number>> = {
   REPL_ALL: 3,
 };
 
-const notArguments = 'Lua redis lib command arguments must be strings or integers';
-const stepsOfCommand = 2000;
-const notLoading = 'redis.register_function can only be called on FUNCTION LOAD command';
-const noArguments = 'Please specify at least one argument for this redis lib call';
+const invalidArgumentsMessage = 'Lua redis lib command arguments must be strings or integers';
+const stepsPerCommand = 2000;
+const notLoadingMessage = 'redis.register_function can only be called on FUNCTION LOAD command';
+const noArgumentsMessage = 'Please specify at least one argument for this redis lib call';
 
 export function sha1Of(bytes: Uint8Array): string {
   // `crypto.hash` is a one-shot API, available since Node.js 20.12.
@@ -84,7 +84,7 @@ export class LuaRedis {
   pushLoading(version: string, register: LuaFunction): void {
     this.#lua.pushTable({
       // A function may have captured it and call it after loading.
-      register_function: (L) => (this.host === undefined ? register(L) : this.#refuse(L, notLoading)),
+      register_function: (L) => (this.host === undefined ? register(L) : this.#raise(L, notLoadingMessage)),
       log: (L) => this.#logLine(L),
     });
     this.#setConstants(
@@ -97,7 +97,7 @@ export class LuaRedis {
   #setConstants(version: string, numbers: readonly [string, number][]): void {
     const { api, main } = this.#lua;
     // Valkey began as Redis 7.2.4, so one version stands for both.
-    const versionNumber = numberOf(version);
+    const versionNumber = encodeVersion(version);
     const versions = { REDIS_VERSION_NUM: versionNumber, VALKEY_VERSION_NUM: versionNumber };
     for (const [name, value] of [...numbers, ...Object.entries(versions)]) {
       api.lua_pushnumber(main, value);
@@ -140,11 +140,15 @@ export class LuaRedis {
   #call(L: number, raises: boolean): number {
     const args = this.#arguments(L);
     if (args === undefined || args.length === 0) {
-      return this.#fail(L, `ERR ${args === undefined ? notArguments : noArguments}`, raises);
+      return this.#fail(
+        L,
+        `ERR ${args === undefined ? invalidArgumentsMessage : noArgumentsMessage}`,
+        raises,
+      );
     }
     const reply = this.host!.call(args);
     // Commands can be slow, so check the time limit every few commands.
-    this.#lua.machine.spend(stepsOfCommand);
+    this.#lua.machine.spend(stepsPerCommand);
     if (reply instanceof ErrorReply) return this.#fail(L, reply.line, raises, true);
     this.#values.push(L, reply);
     return 1;
@@ -165,7 +169,7 @@ export class LuaRedis {
   }
 
   /** Raises an `ERR` error for an invalid call. */
-  #refuse(L: number, message: string): number {
+  #raise(L: number, message: string): number {
     return this.#fail(L, `ERR ${message}`, true);
   }
 
@@ -186,7 +190,7 @@ export class LuaRedis {
 
   #errorReply(L: number): number {
     const given = this.#line(L);
-    const line = given === undefined ? undefined : ofC(given).replace(/^-/, '');
+    const line = given === undefined ? undefined : truncateAtNul(given).replace(/^-/, '');
     if (line === undefined) this.#pushLine(L, 'err', 'ERR wrong number or type of arguments');
     else this.#pushLine(L, 'err', line.includes(' ') ? line : `ERR ${line}`);
     return 1;
@@ -201,7 +205,7 @@ export class LuaRedis {
 
   #sha1hex(L: number): number {
     const { api } = this.#lua;
-    if (api.lua_gettop(L) !== 1) return this.#refuse(L, 'wrong number of arguments');
+    if (api.lua_gettop(L) !== 1) return this.#raise(L, 'wrong number of arguments');
     this.#lua.pushText(L, sha1Of(api.lua_isstring(L, 1) === 0 ? new Uint8Array(0) : this.#lua.viewAt(L, 1)));
     return 1;
   }
@@ -209,39 +213,39 @@ export class LuaRedis {
   #logLine(L: number): number {
     const { api } = this.#lua;
     const count = api.lua_gettop(L);
-    if (count < 2) return this.#refuse(L, 'redis.log() requires two arguments or more.');
-    if (api.lua_isnumber(L, 1) === 0) return this.#refuse(L, 'First argument must be a number (log level).');
+    if (count < 2) return this.#raise(L, 'redis.log() requires two arguments or more.');
+    if (api.lua_isnumber(L, 1) === 0) return this.#raise(L, 'First argument must be a number (log level).');
     const level = levels[Math.trunc(api.lua_tonumber(L, 1))];
-    if (level === undefined) return this.#refuse(L, 'Invalid debug level.');
-    const words: string[] = [];
+    if (level === undefined) return this.#raise(L, 'Invalid debug level.');
+    const parts: string[] = [];
     for (let at = 2; at <= count; at++) {
-      if (api.lua_isstring(L, at) !== 0) words.push(utf8Text(this.#lua.viewAt(L, at)));
+      if (api.lua_isstring(L, at) !== 0) parts.push(utf8Text(this.#lua.viewAt(L, at)));
     }
-    this.#log.write(level, 'script', { message: words.join(' ') });
+    this.#log.write(level, 'script', { message: parts.join(' ') });
     return 0;
   }
 
   #setProtocol(L: number): number {
     const { api } = this.#lua;
-    if (api.lua_gettop(L) !== 1) return this.#refuse(L, 'redis.setresp() requires one argument.');
+    if (api.lua_gettop(L) !== 1) return this.#raise(L, 'redis.setresp() requires one argument.');
     const version = api.lua_tonumber(L, 1);
-    if (version !== 2 && version !== 3) return this.#refuse(L, 'RESP version must be 2 or 3.');
+    if (version !== 2 && version !== 3) return this.#raise(L, 'RESP version must be 2 or 3.');
     this.#values.protocol = version;
     return 0;
   }
 
   #checkCommand(L: number): number {
     const args = this.#arguments(L);
-    if (args === undefined) return this.#refuse(L, notArguments);
-    if (args.length === 0) return this.#refuse(L, noArguments);
+    if (args === undefined) return this.#raise(L, invalidArgumentsMessage);
+    if (args.length === 0) return this.#raise(L, noArgumentsMessage);
     const isPermitted = this.host!.permits(args);
-    if (isPermitted === undefined) return this.#refuse(L, 'Invalid command passed to redis.acl_check_cmd()');
+    if (isPermitted === undefined) return this.#raise(L, 'Invalid command passed to redis.acl_check_cmd()');
     return this.#pushBoolean(L, isPermitted);
   }
 }
 
 /** Encodes a version as a number: `7.2.4` becomes 0x070204. */
-function numberOf(version: string): number {
+function encodeVersion(version: string): number {
   const [major = 0, minor = 0, patch = 0] = version.split('.').map(Number);
   return major * 65_536 + minor * 256 + patch;
 }

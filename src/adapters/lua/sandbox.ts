@@ -8,7 +8,7 @@
  */
 
 import { FUNCTION, GLOBALS, LIGHT_USERDATA, STRING, TABLE, UPVALUE } from './exports.ts';
-import { formatLong, parseLong, placeLong } from './format.ts';
+import { clampPositions, formatLong, parseLong } from './format.ts';
 import { Random48, randomFunctions } from './random.ts';
 import { LuaError, type LuaFunction, type LuaState } from './state.ts';
 
@@ -16,7 +16,7 @@ import { LuaError, type LuaFunction, type LuaState } from './state.ts';
  * The first byte of Lua bytecode, which could escape the sandbox. Prepending a space makes Lua parse it as
  * source, which fails.
  */
-const compiledMark = 0x1b;
+const bytecodeSignature = 0x1b;
 /** Valkey's name for the `redis` table. */
 const redisAlias = 'server';
 const readOnly = 'Attempt to modify a readonly table';
@@ -26,13 +26,13 @@ const removed = ['print', 'dofile', 'loadfile', 'setfenv', 'getfenv', 'newproxy'
 const writers = ['rawset', 'setmetatable', 'table.insert', 'table.remove', 'table.sort', 'table.setn'];
 const readers = ['rawget', 'next', 'table.foreach', 'table.maxn'];
 /** Functions that take string positions, with the index of the first such argument. */
-const placers = { 'string.sub': 2, 'string.byte': 2, 'string.find': 3, 'string.match': 3 };
+const positionArguments = { 'string.sub': 2, 'string.byte': 2, 'string.find': 3, 'string.match': 3 };
 
 /** Options of `lua_gc`: restart the collector, and return the memory in use in KiB. */
 const gcRestart = 1;
 const gcCount = 3;
 /** The collector's default settings: running, with a pause and a step multiplier of 200%. */
-const gcUsual = [
+const gcDefaults = [
   [gcRestart, 0],
   [6, 200],
   [7, 200],
@@ -43,12 +43,12 @@ const garbageKiB = 4096;
 export class LuaSandbox {
   readonly #lua: LuaState;
   /** Registry reference to the target of each proxy, keyed by the proxy's address. */
-  readonly #behind: Map<number, number> = new Map();
+  readonly #targets: Map<number, number> = new Map();
   /** Registry reference to the real globals table. */
   #globals = 0;
   /** Registry references to the globals of a loading library, and to the metatable of the globals proxy. */
   #loading = 0;
-  #metatableOfFront = 0;
+  #proxyMetatable = 0;
   /** True if a script has called `collectgarbage`. */
   #isCollectorSet = false;
   /** Must be seeded before each script. */
@@ -78,8 +78,8 @@ export class LuaSandbox {
     for (const path of writers) this.#wrap(path, (original) => (state) => this.#write(state, original));
     for (const path of readers) this.#wrap(path, (original) => (state) => this.#read(state, original));
     this.#wrap('string.format', (original) => formatLong(this.#lua, original));
-    for (const [path, first] of Object.entries(placers))
-      this.#wrap(path, (original) => placeLong(this.#lua, first, original));
+    for (const [path, first] of Object.entries(positionArguments))
+      this.#wrap(path, (original) => clampPositions(this.#lua, first, original));
     this.#wrap('tonumber', (original) => parseLong(this.#lua, original));
     this.#wrap('collectgarbage', (original) => (state) => {
       this.#isCollectorSet = true;
@@ -88,15 +88,16 @@ export class LuaSandbox {
     this.#wrap('getmetatable', (original) => (state) => this.#metatable(state, original));
     this.#wrap('pcall', (original) => (state) => this.#protectedCall(state, original));
     this.#wrap('loadstring', (original) => (state) => this.#loadString(state, original));
-    const reader = this.#lua.pointerTo((state) => this.#nextPiece(state));
+    const reader = this.#lua.pointerTo((state) => this.#nextChunk(state));
     this.#wrap('load', (original) => (state) => this.#load(state, original, reader));
     this.#wrapPairs();
-    for (const name of ['string', 'table', 'math', 'coroutine', ...Object.keys(libraries)]) this.#front(name);
+    for (const name of ['string', 'table', 'math', 'coroutine', ...Object.keys(libraries)])
+      this.#protectGlobal(name);
     this.#getGlobal('redis');
     this.#setGlobal(redisAlias);
-    this.#frontOfStrings();
+    this.#protectStringMetatable();
     this.#nameNull();
-    this.#frontOfGlobals();
+    this.#protectGlobals();
   }
 
   /**
@@ -105,7 +106,7 @@ export class LuaSandbox {
    */
   resetCollector(): void {
     const { api, main } = this.#lua;
-    if (this.#isCollectorSet) for (const [what, value] of gcUsual) api.lua_gc(main, what, value);
+    if (this.#isCollectorSet) for (const [option, value] of gcDefaults) api.lua_gc(main, option, value);
     else if (api.lua_gc(main, gcCount, 0) > garbageKiB) api.lua_gc(main, gcRestart, 0);
     this.#isCollectorSet = false;
   }
@@ -124,19 +125,19 @@ export class LuaSandbox {
     const { api, main: L } = this.#lua;
     api.lua_createtable(L, 0, 1);
     push();
-    this.#refuseMissing();
-    this.#pushFront();
+    this.#errorOnMissing();
+    this.#pushProxy();
     api.lua_pushvalue(L, -1);
     api.lua_setfield(L, -3, this.#lua.name(redisAlias));
     api.lua_setfield(L, -2, this.#lua.name('redis'));
-    this.#refuseMissing();
+    this.#errorOnMissing();
     this.#loading = this.#lua.reference(L);
   }
 
   /** Switches the globals proxy to the globals of a loading library, or back to those of scripts. */
   setLoading(isLoading: boolean): void {
     const { api, main: L } = this.#lua;
-    this.#lua.pushReference(L, this.#metatableOfFront);
+    this.#lua.pushReference(L, this.#proxyMetatable);
     this.#lua.pushReference(L, isLoading ? this.#loading : this.#globals);
     api.lua_setfield(L, -2, this.#lua.name('__index'));
     this.#lua.pop(L);
@@ -170,28 +171,28 @@ export class LuaSandbox {
     this.#lua.pop(L);
   }
 
-  #behindOf(L: number): number | undefined {
+  #targetOf(L: number): number | undefined {
     const { api } = this.#lua;
-    return api.lua_type(L, 1) === TABLE ? this.#behind.get(api.lua_topointer(L, 1)) : undefined;
+    return api.lua_type(L, 1) === TABLE ? this.#targets.get(api.lua_topointer(L, 1)) : undefined;
   }
 
   #write(L: number, original: LuaFunction): number {
-    if (this.#behindOf(L) !== undefined) throw new LuaError(readOnly, false);
+    if (this.#targetOf(L) !== undefined) throw new LuaError(readOnly, false);
     return original(L);
   }
 
   #read(L: number, original: LuaFunction): number {
-    const behind = this.#behindOf(L);
-    if (behind !== undefined) {
-      this.#lua.pushReference(L, behind);
+    const target = this.#targetOf(L);
+    if (target !== undefined) {
+      this.#lua.pushReference(L, target);
       this.#lua.api.lua_replace(L, 1);
     }
     return original(L);
   }
 
   #metatable(L: number, original: LuaFunction): number {
-    const isOpen = this.#behindOf(L) === undefined && this.#lua.api.lua_type(L, 1) !== LIGHT_USERDATA;
-    if (isOpen) return original(L);
+    const isUnprotected = this.#targetOf(L) === undefined && this.#lua.api.lua_type(L, 1) !== LIGHT_USERDATA;
+    if (isUnprotected) return original(L);
     this.#lua.api.lua_pushnil(L);
     return 1;
   }
@@ -211,7 +212,7 @@ export class LuaSandbox {
   /** Wraps `loadstring` to reject bytecode. */
   #loadString(L: number, original: LuaFunction): number {
     const { api } = this.#lua;
-    if (api.lua_isstring(L, 1) === 0 || this.#lua.viewAt(L, 1)[0] !== compiledMark) return original(L);
+    if (api.lua_isstring(L, 1) === 0 || this.#lua.viewAt(L, 1)[0] !== bytecodeSignature) return original(L);
     if (api.lua_type(L, 2) <= 0) {
       api.lua_settop(L, 1);
       api.lua_pushvalue(L, 1);
@@ -236,12 +237,13 @@ export class LuaSandbox {
    * Returns the next chunk for `load`. Its upvalues are the script's reader function, and whether this is the
    * first chunk.
    */
-  #nextPiece(L: number): number {
+  #nextChunk(L: number): number {
     const { api } = this.#lua;
     api.lua_pushvalue(L, UPVALUE);
     api.lua_call(L, 0, 1);
     if (api.lua_toboolean(L, UPVALUE - 1) === 0 || api.lua_type(L, -1) !== STRING) return 1;
-    if (this.#lua.viewAt(L, -1)[0] === compiledMark) this.#lua.pushText(L, ` ${this.#lua.textAt(L, -1)}`);
+    if (this.#lua.viewAt(L, -1)[0] === bytecodeSignature)
+      this.#lua.pushText(L, ` ${this.#lua.textAt(L, -1)}`);
     api.lua_pushboolean(L, 0);
     api.lua_replace(L, UPVALUE - 1);
     return 1;
@@ -262,7 +264,7 @@ export class LuaSandbox {
     this.#lua.pushFunction(
       L,
       (state) => {
-        if (this.#behindOf(state) === undefined) return pairs(state);
+        if (this.#targetOf(state) === undefined) return pairs(state);
         this.#lua.pushReference(state, next);
         api.lua_pushvalue(state, 1);
         api.lua_pushnil(state);
@@ -275,7 +277,7 @@ export class LuaSandbox {
   }
 
   /** Replaces the table on top of the stack with a read-only proxy for it. */
-  #pushFront(): void {
+  #pushProxy(): void {
     const { api, main: L } = this.#lua;
     api.lua_createtable(L, 0, 0);
     api.lua_createtable(L, 0, 3);
@@ -286,26 +288,26 @@ export class LuaSandbox {
     });
     api.lua_setfield(L, -2, this.#lua.name('__newindex'));
     api.lua_setmetatable(L, -2);
-    const place = api.lua_topointer(L, -1);
+    const address = api.lua_topointer(L, -1);
     api.lua_insert(L, -2);
-    this.#behind.set(place, this.#lua.reference(L));
+    this.#targets.set(address, this.#lua.reference(L));
   }
 
-  #front(name: string): void {
+  #protectGlobal(name: string): void {
     this.#getGlobal(name);
-    this.#pushFront();
+    this.#pushProxy();
     this.#setGlobal(name);
   }
 
   /** Protects the shared string metatable, which method calls such as `('x'):rep(3)` use. */
-  #frontOfStrings(): void {
+  #protectStringMetatable(): void {
     const { api, main: L } = this.#lua;
     this.#lua.pushText(L, '');
     api.lua_getmetatable(L, -1);
     this.#getGlobal('string');
     api.lua_setfield(L, -2, this.#lua.name('__index'));
     api.lua_pushvalue(L, -1);
-    this.#pushFront();
+    this.#pushProxy();
     api.lua_setfield(L, -2, this.#lua.name('__metatable'));
     api.lua_settop(L, 0);
   }
@@ -325,7 +327,7 @@ export class LuaSandbox {
   }
 
   /** Makes reading a missing field of the table on top of the stack an error. */
-  #refuseMissing(): void {
+  #errorOnMissing(): void {
     const { api, main: L } = this.#lua;
     api.lua_createtable(L, 0, 1);
     this.#lua.pushFunction(L, (state) => {
@@ -336,15 +338,15 @@ export class LuaSandbox {
     api.lua_setmetatable(L, -2);
   }
 
-  #frontOfGlobals(): void {
+  #protectGlobals(): void {
     const { api, main: L } = this.#lua;
     api.lua_pushvalue(L, GLOBALS);
-    this.#refuseMissing();
+    this.#errorOnMissing();
     api.lua_pushvalue(L, -1);
     this.#globals = this.#lua.reference(L);
-    this.#pushFront();
+    this.#pushProxy();
     api.lua_getmetatable(L, -1);
-    this.#metatableOfFront = this.#lua.reference(L);
+    this.#proxyMetatable = this.#lua.reference(L);
     api.lua_pushvalue(L, -1);
     this.set(L, '_G');
     // Code compiled from now on has the proxy as its globals.

@@ -15,7 +15,7 @@ import { bitFunctions } from './bit.ts';
 import { MULTIPLE, STRING, TABLE } from './exports.ts';
 import { LuaJson } from './json.ts';
 import { LuaLibrary } from './library.ts';
-import { busyMilliseconds, LuaPanic, LuaTimeout } from './machine.ts';
+import { cpuTimeMs, LuaPanic, LuaTimeout } from './machine.ts';
 import { pushMsgpack } from './msgpack.ts';
 import { LuaRedis, sha1Of } from './redis.ts';
 import { LuaSandbox } from './sandbox.ts';
@@ -26,15 +26,15 @@ import { errorOfLine, LuaValues } from './values.ts';
 /** Maximum number of cached compiled scripts. */
 const compiledMax = 1000;
 /** `LUA_ERRMEM`, the out-of-memory status of `lua_pcall`. */
-const errorOfMemory = 4;
-/** Offsets of `what`, `source` and `currentline` in `lua_Debug`, and its size. */
+const outOfMemoryStatus = 4;
+/** Offsets of `subject`, `source` and `currentline` in `lua_Debug`, and its size. */
 const debugWhat = 12;
 const debugSource = 16;
 const debugLine = 20;
 const debugBytes = 100;
 
 /** A Lua state with its libraries. It is rebuilt if it must be restored after its memory has grown. */
-interface Room {
+interface Runtime {
   readonly lua: LuaState;
   readonly values: LuaValues;
   readonly redis: LuaRedis;
@@ -55,11 +55,11 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   readonly #limits: ScriptLimits;
   readonly #version: string;
   readonly #log: Log;
-  #room: Room | undefined;
+  #runtime: Runtime | undefined;
   /** The last script hashed. Clients that use EVAL send the same source repeatedly. */
-  #hashed: Script | undefined;
+  #lastHashed: Script | undefined;
   /** The source location of the last uncaught error, such as `, on @user_script:3.` */
-  #place = '';
+  #errorLocation = '';
 
   /** @param version the Redis version reported to scripts */
   constructor(limits: ScriptLimits, version: string, log: Log) {
@@ -70,21 +70,21 @@ export class LuaScripts implements ScriptEngine<RespValue> {
 
   /** Creates the Lua state ahead of time (about 50 ms), so that the first script does not wait for it. */
   prepare(): void {
-    this.#room ??= this.#makeRoom();
+    this.#runtime ??= this.#createRuntime();
   }
 
   sha1(bytes: Uint8Array): string {
-    if (this.#hashed === undefined || Buffer.compare(this.#hashed.source, bytes) !== 0)
-      this.#hashed = { sha: sha1Of(bytes), source: new Uint8Array(bytes) };
-    return this.#hashed.sha;
+    if (this.#lastHashed === undefined || Buffer.compare(this.#lastHashed.source, bytes) !== 0)
+      this.#lastHashed = { sha: sha1Of(bytes), source: new Uint8Array(bytes) };
+    return this.#lastHashed.sha;
   }
 
   problemOf(source: Uint8Array): RespValue | undefined {
-    return this.#guarded((room) => {
-      const { main } = room.lua;
-      const isFunction = room.lua.load(main, source, '@user_script');
-      const problem = isFunction ? undefined : this.#compileError(room);
-      room.lua.pop(main);
+    return this.#withRuntime((runtime) => {
+      const { main } = runtime.lua;
+      const isFunction = runtime.lua.load(main, source, '@user_script');
+      const problem = isFunction ? undefined : this.#compileError(runtime);
+      runtime.lua.pop(main);
       return problem;
     });
   }
@@ -92,11 +92,11 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   functionsOf(
     library: Script,
   ): { readonly functions: readonly LibraryFunction[] } | { readonly problem: RespValue } {
-    return this.#guarded((room) => {
-      room.lua.api.lua_settop(room.lua.main, 0);
-      const problem = this.#loadLibrary(room, library);
+    return this.#withRuntime((runtime) => {
+      runtime.lua.api.lua_settop(runtime.lua.main, 0);
+      const problem = this.#loadLibrary(runtime, library);
       if (problem !== undefined) return { problem };
-      const functions = [...room.library.functions.values()];
+      const functions = [...runtime.library.functions.values()];
       return { functions: functions.map(({ name, description, flags }) => ({ name, description, flags })) };
     });
   }
@@ -109,25 +109,25 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     host: ScriptHost<RespValue>,
     name?: string,
   ): RespValue {
-    return this.#guarded((room) => this.#run(room, script, keys, args, seed, host, name));
+    return this.#withRuntime((runtime) => this.#run(runtime, script, keys, args, seed, host, name));
   }
 
   /** Runs `use` under the time limit, and restores the state if it is interrupted. */
-  #guarded<T>(use: (room: Room) => T): T {
-    this.#room ??= this.#makeRoom();
-    const room = this.#room;
+  #withRuntime<T>(use: (runtime: Runtime) => T): T {
+    this.#runtime ??= this.#createRuntime();
+    const runtime = this.#runtime;
     const { timeMs } = this.#limits;
     try {
-      return room.lua.machine.within(timeMs, () => use(room));
+      return runtime.lua.machine.withTimeLimit(timeMs, () => use(runtime));
     } catch (error) {
-      room.redis.host = undefined;
-      room.compiled.clear();
-      if (!room.lua.restore()) this.#room = undefined;
-      throw this.#reasonOf(error);
+      runtime.redis.host = undefined;
+      runtime.compiled.clear();
+      if (!runtime.lua.restore()) this.#runtime = undefined;
+      throw this.#translateError(error);
     }
   }
 
-  #reasonOf(error: unknown): unknown {
+  #translateError(error: unknown): unknown {
     const { timeMs, memoryBytes } = this.#limits;
     if (error instanceof LuaTimeout) {
       const message = `Script killed: it ran longer than ${timeMs} ms, and a node serves nobody else meanwhile; nothing was written`;
@@ -139,7 +139,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     return new CodedError('invalid', 'fail', message);
   }
 
-  #makeRoom(): Room {
+  #createRuntime(): Runtime {
     const lua = new LuaState(this.#limits.memoryBytes);
     const values = new LuaValues(lua);
     const redis = new LuaRedis(lua, values, this.#log);
@@ -156,16 +156,16 @@ export class LuaScripts implements ScriptEngine<RespValue> {
       os: () =>
         lua.pushTable({
           clock: (L) => {
-            lua.api.lua_pushnumber(L, busyMilliseconds() / 1000);
+            lua.api.lua_pushnumber(L, cpuTimeMs() / 1000);
             return 1;
           },
         }),
     });
     sandbox.buildLoading(() => redis.pushLoading(this.#version, (L) => library.register(L)));
     const debug = lua.api.malloc(debugBytes);
-    lua.pushFunction(lua.main, (L) => this.#noteError(lua, debug, L));
+    lua.pushFunction(lua.main, (L) => this.#recordErrorLocation(lua, debug, L));
     const handler = lua.reference(lua.main);
-    lua.keep();
+    lua.snapshot();
     return { lua, values, redis, json, sandbox, library, compiled: new Map(), handler, debug };
   }
 
@@ -173,9 +173,9 @@ export class LuaScripts implements ScriptEngine<RespValue> {
    * The error handler: records the error's source location before the stack unwinds, and leaves the error
    * unchanged.
    */
-  #noteError(lua: LuaState, debug: number, L: number): number {
+  #recordErrorLocation(lua: LuaState, debug: number, L: number): number {
     const { api, machine } = lua;
-    this.#place = '';
+    this.#errorLocation = '';
     // If a C function failed, report its caller one level up.
     for (const level of [1, 2]) {
       if (api.lua_getstack(L, level, debug) === 0) return 1;
@@ -183,38 +183,38 @@ export class LuaScripts implements ScriptEngine<RespValue> {
       const { view } = machine;
       if (level === 1 && lua.cText(view.getUint32(debug + debugWhat, true)) === 'C') continue;
       const source = lua.cText(view.getUint32(debug + debugSource, true));
-      this.#place = `, on ${source}:${view.getInt32(debug + debugLine, true)}.`;
+      this.#errorLocation = `, on ${source}:${view.getInt32(debug + debugLine, true)}.`;
       return 1;
     }
     return 1;
   }
 
-  #compileError({ lua }: Room, what = 'script (new function)'): ErrorReply {
-    return errorOfLine(`ERR Error compiling ${what}: ${lua.textAt(lua.main, -1)}`);
+  #compileError({ lua }: Runtime, subject = 'script (new function)'): ErrorReply {
+    return errorOfLine(`ERR Error compiling ${subject}: ${lua.textAt(lua.main, -1)}`);
   }
 
   /** Runs a library and caches the functions that it registers. Returns an error reply on failure. */
-  #loadLibrary(room: Room, { sha, source }: Script): ErrorReply | undefined {
-    const { lua, sandbox, library, compiled } = room;
+  #loadLibrary(runtime: Runtime, { sha, source }: Script): ErrorReply | undefined {
+    const { lua, sandbox, library, compiled } = runtime;
     const { api, main: L } = lua;
     library.functions.clear();
-    if (!lua.load(L, source, '@user_function')) return this.#compileError(room, 'function');
+    if (!lua.load(L, source, '@user_function')) return this.#compileError(runtime, 'function');
     sandbox.setLoading(true);
     const status = api.lua_pcall(L, 0, 0, 0);
     sandbox.setLoading(false);
-    if (status === errorOfMemory) throw new LuaPanic('not enough memory');
+    if (status === outOfMemoryStatus) throw new LuaPanic('not enough memory');
     const { functions } = library;
     if (status !== 0) {
       for (const { reference } of functions.values()) lua.unreference(reference);
       return errorOfLine(`ERR Error registering functions: ERR ${lua.describe(L, -1)}`);
     }
-    if (compiled.size + functions.size > compiledMax) this.#forget(room);
+    if (compiled.size + functions.size > compiledMax) this.#clearCompiled(runtime);
     for (const { name, reference } of functions.values()) compiled.set(`${sha} ${name}`, reference);
     return undefined;
   }
 
   #run(
-    room: Room,
+    runtime: Runtime,
     script: Script,
     keys: readonly (Uint8Array | ByteString)[],
     args: readonly Uint8Array[],
@@ -222,19 +222,19 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     host: ScriptHost<RespValue>,
     name: string | undefined,
   ): RespValue {
-    const { lua, values, redis, json, sandbox, handler } = room;
+    const { lua, values, redis, json, sandbox, handler } = runtime;
     const { api, main: L } = lua;
     api.lua_settop(L, 0);
     sandbox.resetCollector();
     lua.pushReference(L, handler);
     const problem =
-      name === undefined ? this.#pushScript(room, script) : this.#pushFunction(room, script, name);
+      name === undefined ? this.#pushScript(runtime, script) : this.#pushFunction(runtime, script, name);
     if (problem !== undefined) return problem;
     const isFunction = name !== undefined;
-    this.#pushList(room, keys);
+    this.#pushList(runtime, keys);
     if (isFunction) api.lua_pushnil(L);
     sandbox.set(L, 'KEYS');
-    this.#pushList(room, args);
+    this.#pushList(runtime, args);
     if (isFunction) api.lua_pushnil(L);
     sandbox.set(L, 'ARGV');
     sandbox.random.seed(seed);
@@ -243,13 +243,13 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     redis.host = host;
     const status = api.lua_pcall(L, isFunction ? 2 : 0, MULTIPLE, 1);
     redis.host = undefined;
-    if (status === errorOfMemory) throw new LuaPanic('not enough memory');
-    if (status !== 0) return this.#errorOf(room, name ?? script.sha);
+    if (status === outOfMemoryStatus) throw new LuaPanic('not enough memory');
+    if (status !== 0) return this.#errorOf(runtime, name ?? script.sha);
     // The first result is the reply.
     if (api.lua_gettop(L) === 1) return null;
     api.lua_settop(L, 2);
     try {
-      return values.take(L);
+      return values.popReply(L);
     } catch (error) {
       if (error instanceof LuaError) return new ErrorReply('ERR', error.message);
       throw error;
@@ -257,37 +257,37 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   }
 
   /** Pushes the compiled script. Returns an error reply if it does not compile. */
-  #pushScript(room: Room, { sha, source }: Script): ErrorReply | undefined {
-    const { lua, compiled } = room;
+  #pushScript(runtime: Runtime, { sha, source }: Script): ErrorReply | undefined {
+    const { lua, compiled } = runtime;
     const known = compiled.get(sha);
     if (known !== undefined) {
       lua.pushReference(lua.main, known);
       return undefined;
     }
-    if (!lua.load(lua.main, source, '@user_script')) return this.#compileError(room);
-    if (compiled.size >= compiledMax) this.#forget(room);
+    if (!lua.load(lua.main, source, '@user_script')) return this.#compileError(runtime);
+    if (compiled.size >= compiledMax) this.#clearCompiled(runtime);
     lua.api.lua_pushvalue(lua.main, -1);
     compiled.set(sha, lua.reference(lua.main));
     return undefined;
   }
 
   /** Pushes a library function, loading its library if needed. Returns an error reply on failure. */
-  #pushFunction(room: Room, library: Script, name: string): ErrorReply | undefined {
-    const { lua, compiled } = room;
-    const place = `${library.sha} ${name}`;
-    const problem = compiled.has(place) ? undefined : this.#loadLibrary(room, library);
-    const known = compiled.get(place);
+  #pushFunction(runtime: Runtime, library: Script, name: string): ErrorReply | undefined {
+    const { lua, compiled } = runtime;
+    const cacheKey = `${library.sha} ${name}`;
+    const problem = compiled.has(cacheKey) ? undefined : this.#loadLibrary(runtime, library);
+    const known = compiled.get(cacheKey);
     if (known === undefined) return problem ?? new ErrorReply('ERR', 'Function not found');
     lua.pushReference(lua.main, known);
     return undefined;
   }
 
-  #forget({ lua, compiled }: Room): void {
+  #clearCompiled({ lua, compiled }: Runtime): void {
     for (const reference of compiled.values()) lua.unreference(reference);
     compiled.clear();
   }
 
-  #pushList({ lua }: Room, items: readonly (Uint8Array | ByteString)[]): void {
+  #pushList({ lua }: Runtime, items: readonly (Uint8Array | ByteString)[]): void {
     const { api, main: L } = lua;
     api.lua_createtable(L, items.length, 0);
     for (let at = 0; at < items.length; at++) {
@@ -299,7 +299,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   }
 
   /** Returns the reply for the uncaught error on top of the stack. */
-  #errorOf({ lua }: Room, name: string): ErrorReply {
+  #errorOf({ lua }: Runtime, name: string): ErrorReply {
     const { api, main: L } = lua;
     let line: ByteString;
     if (api.lua_type(L, -1) === TABLE) {
@@ -308,6 +308,6 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     } else {
       line = `ERR ${lua.describe(L, -1)}`;
     }
-    return errorOfLine(`${line} script: ${name}${this.#place}`);
+    return errorOfLine(`${line} script: ${name}${this.#errorLocation}`);
   }
 }

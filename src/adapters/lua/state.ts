@@ -19,11 +19,11 @@ import { LuaMachine, LuaPanic } from './machine.ts';
 export class LuaError {
   readonly message: ByteString;
   /** True to prefix the message with the position in the script. */
-  readonly isPlaced: boolean;
+  readonly includesPosition: boolean;
 
-  constructor(message: ByteString, isPlaced = true) {
+  constructor(message: ByteString, includesPosition = true) {
     this.message = message;
-    this.isPlaced = isPlaced;
+    this.includesPosition = includesPosition;
   }
 }
 
@@ -70,7 +70,7 @@ export class LuaState {
   readonly #format: number;
   /** Interned C strings by their text. Those created after the snapshot are dropped by `restore`. */
   #names: Map<string, number> = new Map();
-  #namesKept: Map<string, number> = new Map();
+  #namesAtSnapshot: Map<string, number> = new Map();
 
   /** @param bytesMax the memory limit */
   constructor(bytesMax: number) {
@@ -89,14 +89,14 @@ export class LuaState {
   }
 
   /** See `LuaMachine.snapshot`. */
-  keep(): void {
-    this.#namesKept = new Map(this.#names);
-    this.machine.keep();
+  snapshot(): void {
+    this.#namesAtSnapshot = new Map(this.#names);
+    this.machine.snapshot();
   }
 
   /** See `LuaMachine.restore`. */
   restore(): boolean {
-    this.#names = new Map(this.#namesKept);
+    this.#names = new Map(this.#namesAtSnapshot);
     return this.machine.restore();
   }
 
@@ -200,9 +200,9 @@ export class LuaState {
       return api.luaL_argerror(L, error.argument, this.name(error.message));
     }
     if (!(error instanceof LuaError)) throw error;
-    if (error.isPlaced) api.luaL_where(L, 1);
+    if (error.includesPosition) api.luaL_where(L, 1);
     this.pushText(L, error.message);
-    if (error.isPlaced) this.concat(L);
+    if (error.includesPosition) this.concat(L);
     return api.lua_error(L);
   }
 
@@ -287,8 +287,8 @@ export class LuaState {
     return Math.abs(value) < 2 ** 63 ? value : -(2 ** 63);
   }
 
-  wrongType(L: number, argument: number, wanted: string): LuaArgumentError {
-    return new LuaArgumentError(argument, `${wanted} expected, got ${this.typeName(L, argument)}`);
+  wrongType(L: number, argument: number, expected: string): LuaArgumentError {
+    return new LuaArgumentError(argument, `${expected} expected, got ${this.typeName(L, argument)}`);
   }
 
   /** Returns a human-readable form of a value. */

@@ -9,7 +9,7 @@
 
 import { ByteWriter, byteString } from '../../base/bytes.ts';
 import { LuaArgumentError, LuaError, type LuaFunction, type LuaState } from './state.ts';
-import { ofC } from './values.ts';
+import { truncateAtNul } from './values.ts';
 
 /** Maximum size of an integer field. */
 const integerBytesMax = 32;
@@ -20,7 +20,7 @@ const sizes: ReadonlyMap<string, number> = new Map([
   ...[...'LlTd'].map((letter): [string, number] => [letter, 8]),
 ]);
 const isInteger = /[bBhHlLTiI]/;
-const isWordLetter = /[a-z\d]/i;
+const alphanumeric = /[a-z\d]/i;
 
 /** One option of a format. */
 interface Field {
@@ -28,18 +28,18 @@ interface Field {
   readonly size: number;
   /** Alignment padding before the field, in bytes. */
   readonly padding: number;
-  readonly isLittle: boolean;
+  readonly isLittleEndian: boolean;
 }
 
 /** Parses a format incrementally, because the padding of a field depends on the current data offset. */
 class Format {
   readonly #text: string;
   #at = 0;
-  #isLittle = true;
+  #isLittleEndian = true;
   #alignment = 1;
 
   constructor(text: string) {
-    this.#text = ofC(text);
+    this.#text = truncateAtNul(text);
   }
 
   /**
@@ -54,14 +54,14 @@ class Format {
     const unit = isAligned ? Math.min(size, this.#alignment) : 1;
     const padding = (unit - (offset & (unit - 1))) & (unit - 1);
     this.#control(letter);
-    return { letter, size, padding, isLittle: this.#isLittle };
+    return { letter, size, padding, isLittleEndian: this.#isLittleEndian };
   }
 
-  #number(usual: number): number {
+  #number(defaultValue: number): number {
     const digits = /^\d*/.exec(this.#text.slice(this.#at, this.#at + 12))![0];
     this.#at += digits.length;
     if (Number(digits) > 0x7fffffff) throw new LuaError('integral size overflow');
-    return digits === '' ? usual : Number(digits);
+    return digits === '' ? defaultValue : Number(digits);
   }
 
   #sizeOf(letter: string): number {
@@ -73,39 +73,39 @@ class Format {
   }
 
   #control(letter: string): void {
-    if (letter === '<') this.#isLittle = true;
-    else if (letter === '>') this.#isLittle = false;
+    if (letter === '<') this.#isLittleEndian = true;
+    else if (letter === '>') this.#isLittleEndian = false;
     else if (letter === '!') {
       const alignment = this.#number(8);
       if (alignment === 0 || (alignment & (alignment - 1)) !== 0) {
         throw new LuaError(`alignment ${alignment} is not a power of 2`);
       }
       this.#alignment = alignment;
-    } else if (letter !== ' ' && !isWordLetter.test(letter)) refuseOption(letter);
+    } else if (letter !== ' ' && !alphanumeric.test(letter)) throwInvalidOption(letter);
   }
 }
 
-function refuseOption(letter: string): never {
+function throwInvalidOption(letter: string): never {
   throw new LuaArgumentError(1, `invalid format option '${letter}'`);
 }
 
 /** Writes an integer. As in C, it is not sign-extended beyond 64 bits. */
-function writeInteger(out: ByteWriter, value: number, { size, isLittle }: Field): void {
+function writeInteger(out: ByteWriter, value: number, { size, isLittleEndian }: Field): void {
   // An out-of-range value converts as it does in hardware.
-  const outside = value >= 0 ? 0n : -(2n ** 63n);
+  const overflowValue = value >= 0 ? 0n : -(2n ** 63n);
   const fits = value > -(2 ** 63) && value < 2 ** 64;
-  const bits = BigInt.asUintN(64, fits ? BigInt(Math.trunc(value)) : outside);
+  const bits = BigInt.asUintN(64, fits ? BigInt(Math.trunc(value)) : overflowValue);
   const bytes = new Uint8Array(size);
   for (let at = 0; at < size; at++) {
-    bytes[isLittle ? at : size - 1 - at] = Number((bits >> BigInt(8 * at)) & 0xffn);
+    bytes[isLittleEndian ? at : size - 1 - at] = Number((bits >> BigInt(8 * at)) & 0xffn);
   }
   out.raw(bytes);
 }
 
-function readInteger(data: Uint8Array, at: number, { letter, size, isLittle }: Field): number {
+function readInteger(data: Uint8Array, at: number, { letter, size, isLittleEndian }: Field): number {
   let bits = 0n;
   for (let index = 0; index < size; index++) {
-    bits = (bits << 8n) | BigInt(data[isLittle ? at + size - 1 - index : at + index]!);
+    bits = (bits << 8n) | BigInt(data[isLittleEndian ? at + size - 1 - index : at + index]!);
   }
   const width = Math.min(64, size * 8);
   const isSigned = letter >= 'a';
@@ -120,15 +120,15 @@ function pack(lua: LuaState, L: number): number {
   let argument = 2;
   for (let field = format.next(0); field !== undefined; field = format.next(out.length)) {
     lua.machine.spend(1);
-    const { letter, size, isLittle } = field;
+    const { letter, size, isLittleEndian } = field;
     for (let left = field.padding; left > 0; left--) out.u8(0);
     if (isInteger.test(letter)) writeInteger(out, lua.checkNumber(L, argument++), field);
     else if (letter === 'x') out.u8(0);
     else if (letter === 'f' || letter === 'd') {
       const view = new DataView(new ArrayBuffer(size));
       const value = lua.checkNumber(L, argument++);
-      if (letter === 'f') view.setFloat32(0, value, isLittle);
-      else view.setFloat64(0, value, isLittle);
+      if (letter === 'f') view.setFloat32(0, value, isLittleEndian);
+      else view.setFloat64(0, value, isLittleEndian);
       out.raw(new Uint8Array(view.buffer));
     } else if (letter === 'c' || letter === 's') {
       const text = lua.checkBytes(L, argument++);
@@ -136,7 +136,7 @@ function pack(lua: LuaState, L: number): number {
       if (text.length < length) throw new LuaArgumentError(argument, 'string too short');
       out.raw(text.subarray(0, length));
       if (letter === 's') out.u8(0);
-    } else if (isWordLetter.test(letter)) refuseOption(letter);
+    } else if (alphanumeric.test(letter)) throwInvalidOption(letter);
   }
   lua.pushBytes(L, out.view());
   return 1;
@@ -156,7 +156,7 @@ function unpack(lua: LuaState, L: number): number {
   let results = 0;
   for (let field = format.next(at); field !== undefined; field = format.next(at)) {
     lua.machine.spend(1);
-    const { letter, isLittle } = field;
+    const { letter, isLittleEndian } = field;
     let { size } = field;
     at += field.padding;
     need(size);
@@ -165,7 +165,10 @@ function unpack(lua: LuaState, L: number): number {
     if (isInteger.test(letter)) api.lua_pushnumber(L, readInteger(data, at, field));
     else if (letter === 'f' || letter === 'd') {
       const view = new DataView(data.buffer, data.byteOffset + at);
-      api.lua_pushnumber(L, letter === 'f' ? view.getFloat32(0, isLittle) : view.getFloat64(0, isLittle));
+      api.lua_pushnumber(
+        L,
+        letter === 'f' ? view.getFloat32(0, isLittleEndian) : view.getFloat64(0, isLittleEndian),
+      );
     } else if (letter === 'c') {
       if (size === 0) {
         if (results === 1 || api.lua_isnumber(L, -1) === 0) {
@@ -184,7 +187,7 @@ function unpack(lua: LuaState, L: number): number {
       size = end - at + 1;
     } else {
       results--;
-      if (letter !== 'x' && isWordLetter.test(letter)) refuseOption(letter);
+      if (letter !== 'x' && alphanumeric.test(letter)) throwInvalidOption(letter);
     }
     at += size;
   }

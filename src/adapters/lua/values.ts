@@ -21,20 +21,20 @@ import { BOOLEAN, NUMBER, STRING, TABLE } from './exports.ts';
 import { LuaError, type LuaState } from './state.ts';
 
 /** The result of Redis's C cast for an out-of-range number. */
-const integerLeast = -(2n ** 63n);
+const integerMin = -(2n ** 63n);
 
 /** Maximum nesting depth of tables in a reply. */
 const depthMax = 200;
 
 /** Truncates a string at its first NUL byte, as C would. */
-export function ofC(text: string): string {
+export function truncateAtNul(text: string): string {
   const end = text.indexOf('\0');
   return end < 0 ? text : text.slice(0, end);
 }
 
 /** Builds an error reply from its line, truncated at the first NUL byte. */
 export function errorOfLine(line: ByteString): ErrorReply {
-  return ErrorReply.ofLine(ofC(line));
+  return ErrorReply.ofLine(truncateAtNul(line));
 }
 
 export class LuaValues {
@@ -80,7 +80,7 @@ export class LuaValues {
     L: number,
     value: Exclude<RespValue, null | number | bigint | boolean | string | Uint8Array | readonly RespValue[]>,
   ): void {
-    const isNew = this.protocol === 3;
+    const isResp3 = this.protocol === 3;
     switch (value.kind) {
       case 'simple':
         this.#pushField(L, 'ok', () => {
@@ -92,15 +92,15 @@ export class LuaValues {
         this.#pushField(L, 'err', () => this.#lua.pushText(L, value.line));
         return;
       case 'double':
-        if (isNew) this.#pushField(L, 'double', () => this.#lua.api.lua_pushnumber(L, value.value));
+        if (isResp3) this.#pushField(L, 'double', () => this.#lua.api.lua_pushnumber(L, value.value));
         else this.push(L, formatDouble(value.value));
         return;
       case 'map':
-        if (isNew) this.#pushField(L, 'map', () => this.#pushPairs(L, value.pairs));
+        if (isResp3) this.#pushField(L, 'map', () => this.#pushPairs(L, value.pairs));
         else this.#pushList(L, value.pairs.flat());
         return;
       case 'set':
-        if (isNew)
+        if (isResp3)
           this.#pushField(L, 'set', () =>
             this.#pushPairs(
               L,
@@ -113,7 +113,7 @@ export class LuaValues {
         this.#pushList(L, value.items);
         return;
       case 'verbatim':
-        if (!isNew) this.push(L, value.bytes);
+        if (!isResp3) this.push(L, value.bytes);
         else {
           const fields: [RespValue, RespValue][] = [
             ['format', value.format],
@@ -154,7 +154,7 @@ export class LuaValues {
    * Pops the top of the stack and converts it to a reply.
    * @throws LuaError if it is nested too deeply
    */
-  take(L: number, depth = 0): RespValue {
+  popReply(L: number, depth = 0): RespValue {
     const { api, machine } = this.#lua;
     machine.spend(1);
     if (depth > depthMax || api.lua_checkstack(L, 5) === 0)
@@ -166,23 +166,24 @@ export class LuaValues {
     else if (type === BOOLEAN) {
       const isTrue = api.lua_toboolean(L, -1) !== 0;
       value = this.protocol === 3 ? isTrue : isTrue ? 1 : null;
-    } else if (type === TABLE) value = this.#takeTable(L, depth + 1);
+    } else if (type === TABLE) value = this.#convertTable(L, depth + 1);
     this.#lua.pop(L);
     return value;
   }
 
-  #takeTable(L: number, depth: number): RespValue {
+  #convertTable(L: number, depth: number): RespValue {
     const { api } = this.#lua;
     const error = this.#field(L, 'err', STRING);
     if (error !== undefined) return errorOfLine(byteString(error));
     const status = this.#field(L, 'ok', STRING);
-    if (status !== undefined) return isOk(status) ? OK : new SimpleString(bytesOf(ofC(byteString(status))));
+    if (status !== undefined)
+      return isOk(status) ? OK : new SimpleString(bytesOf(truncateAtNul(byteString(status))));
     this.#pushRaw(L, 'double');
     const isDouble = api.lua_type(L, -1) === NUMBER;
     const double = api.lua_tonumber(L, -1);
     this.#lua.pop(L);
     if (isDouble) return new DoubleReply(double);
-    return this.#takePairs(L, depth) ?? this.#takeLong(L) ?? this.#takeList(L, depth);
+    return this.#convertMapOrSet(L, depth) ?? this.#convertBigOrVerbatim(L) ?? this.#convertArray(L, depth);
   }
 
   #pushRaw(L: number, name: string): void {
@@ -192,14 +193,14 @@ export class LuaValues {
 
   #field(L: number, name: string, type: number): Uint8Array | undefined {
     this.#pushRaw(L, name);
-    const isThere = this.#lua.api.lua_type(L, -1) === type;
-    const value = isThere ? this.#lua.bytesAt(L, -1) : undefined;
+    const isPresent = this.#lua.api.lua_type(L, -1) === type;
+    const value = isPresent ? this.#lua.bytesAt(L, -1) : undefined;
     this.#lua.pop(L);
     return value;
   }
 
   /** Converts a table with a `map` or `set` field. */
-  #takePairs(L: number, depth: number): RespValue | undefined {
+  #convertMapOrSet(L: number, depth: number): RespValue | undefined {
     const { api } = this.#lua;
     for (const name of ['map', 'set']) {
       this.#pushRaw(L, name);
@@ -207,11 +208,11 @@ export class LuaValues {
         const pairs: [RespValue, RespValue][] = [];
         api.lua_pushnil(L);
         while (api.lua_next(L, -2) !== 0) {
-          const value = name === 'map' ? this.take(L, depth) : null;
+          const value = name === 'map' ? this.popReply(L, depth) : null;
           if (name === 'set') this.#lua.pop(L);
           // Convert a copy of the key, because `lua_next` needs the original.
           api.lua_pushvalue(L, -1);
-          pairs.push([this.take(L, depth), value]);
+          pairs.push([this.popReply(L, depth), value]);
         }
         this.#lua.pop(L);
         return name === 'map' ? new MapReply(pairs) : new SetReply(pairs.map(([key]) => key));
@@ -222,7 +223,7 @@ export class LuaValues {
   }
 
   /** Converts a table with a `big_number` or `verbatim_string` field. */
-  #takeLong(L: number): RespValue | undefined {
+  #convertBigOrVerbatim(L: number): RespValue | undefined {
     const digits = this.#field(L, 'big_number', STRING);
     if (digits !== undefined) {
       const text = utf8Text(digits);
@@ -243,13 +244,13 @@ export class LuaValues {
   }
 
   /** Converts the array part of a table, from index 1 to the first nil. */
-  #takeList(L: number, depth: number): readonly RespValue[] {
+  #convertArray(L: number, depth: number): readonly RespValue[] {
     const { api } = this.#lua;
     const items: RespValue[] = [];
     for (;;) {
       api.lua_rawgeti(L, -1, items.length + 1);
       if (api.lua_type(L, -1) === 0) break;
-      items.push(this.take(L, depth));
+      items.push(this.popReply(L, depth));
     }
     this.#lua.pop(L);
     return items;
@@ -266,10 +267,10 @@ function isList(value: object): value is readonly RespValue[] {
 }
 
 function integerOf(value: number): number | bigint {
-  const whole = Math.trunc(value);
+  const truncated = Math.trunc(value);
   // Adding 0 turns -0 into 0.
-  if (Number.isSafeInteger(whole)) return whole + 0;
-  if (!Number.isFinite(whole)) return integerLeast;
-  const exact = BigInt(whole);
-  return fitsInteger64(exact) ? exact : integerLeast;
+  if (Number.isSafeInteger(truncated)) return truncated + 0;
+  if (!Number.isFinite(truncated)) return integerMin;
+  const exact = BigInt(truncated);
+  return fitsInteger64(exact) ? exact : integerMin;
 }

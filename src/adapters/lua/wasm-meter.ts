@@ -167,7 +167,7 @@ function meteredCode(reader: Reader, check: readonly number[]): Uint8Array {
 }
 
 /** Returns the index of the function type with no parameters and no results. */
-function plainFunctionType(reader: Reader): number {
+function voidFunctionType(reader: Reader): number {
   const count = reader.leb();
   for (let type = 0; type < count; type++) {
     reader.u8();
@@ -193,7 +193,7 @@ export function meter(module: Uint8Array): MeteredModule {
     const size = reader.leb();
     const end = reader.at + size;
     let content: Uint8Array | undefined;
-    if (section === SECTION_TYPE) type = plainFunctionType(reader);
+    if (section === SECTION_TYPE) type = voidFunctionType(reader);
     else if (section === SECTION_TABLE) {
       reader.leb();
       reader.at += 2;
@@ -212,8 +212,8 @@ export function meter(module: Uint8Array): MeteredModule {
       // if fuel = 0 then tick() end; fuel = fuel - 1
       const isEmpty = [0x23, ...fuel, 0x45, 0x04, 0x40];
       const tick = [0x41, ...signedLebOf(tickAt), 0x11, ...lebOf(type), 0, 0x0b];
-      const less = [0x23, ...fuel, 0x41, 1, 0x6b, 0x24, ...fuel];
-      content = meteredCode(reader, [...isEmpty, ...tick, ...less]);
+      const decrement = [0x23, ...fuel, 0x41, 1, 0x6b, 0x24, ...fuel];
+      content = meteredCode(reader, [...isEmpty, ...tick, ...decrement]);
     }
     if (content === undefined) parts.push(module.subarray(from, end));
     else parts.push([section], lebOf(content.length), content);

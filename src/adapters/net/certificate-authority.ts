@@ -55,7 +55,7 @@ export interface Signed {
 
 const dayMs = 24 * 3_600_000;
 /** Long, because replacing the CA requires a change on every node. */
-const authorityDays = 20 * 365;
+const caDays = 20 * 365;
 /** Long enough for a node that was off for months to be accepted again. */
 const nodeDays = 365;
 /** Allowance for clock skew between nodes. */
@@ -86,18 +86,18 @@ export function makeAuthority(clusterName: string): Signed {
     .update(publicKey.export({ type: 'spki', format: 'der' }))
     .digest();
   const extensions = [
-    extension(id_ce_subjectKeyIdentifier, new SubjectKeyIdentifier(exact(id.subarray(0, 20))), false),
+    extension(id_ce_subjectKeyIdentifier, new SubjectKeyIdentifier(toArrayBuffer(id.subarray(0, 20))), false),
     extension(id_ce_basicConstraints, new BasicConstraints({ cA: true, pathLenConstraint: 0 }), true),
     extension(id_ce_keyUsage, new KeyUsage(usage), true),
   ];
-  const wish = {
+  const template = {
     issuer: name,
     subject: name,
     publicKey,
-    until: Date.now() + authorityDays * dayMs,
+    until: Date.now() + caDays * dayMs,
     extensions,
   };
-  return { cert: certificateOf(wish, createPrivateKey(key)), key };
+  return { cert: certificateOf(template, createPrivateKey(key)), key };
 }
 
 /**
@@ -125,8 +125,11 @@ export function signNode(
   const until = Math.min(Date.now() + days * dayMs, expiryOf(earliest));
   if (!own.checkPrivateKey(signer))
     throw new Error('the private key of the CA does not match its certificate');
-  const { subject: issuer, extensions: itsOwn = [] } = AsnConvert.parse(own.raw, Certificate).tbsCertificate;
-  const itsId = itsOwn.find(({ extnID }) => extnID === id_ce_subjectKeyIdentifier);
+  const { subject: issuer, extensions: caExtensions = [] } = AsnConvert.parse(
+    own.raw,
+    Certificate,
+  ).tbsCertificate;
+  const caKeyId = caExtensions.find(({ extnID }) => extnID === id_ce_subjectKeyIdentifier);
   const names = new SubjectAlternativeName([new GeneralName({ dNSName: nodeId })]);
   const extensions = [
     extension(id_ce_basicConstraints, new BasicConstraints({ cA: false }), true),
@@ -134,16 +137,22 @@ export function signNode(
     extension(id_ce_extKeyUsage, new ExtendedKeyUsage([id_kp_serverAuth, id_kp_clientAuth]), false),
     extension(id_ce_subjectAltName, names, false),
   ];
-  if (itsId !== undefined) {
-    const keyIdentifier = AsnConvert.parse(itsId.extnValue.buffer, SubjectKeyIdentifier);
+  if (caKeyId !== undefined) {
+    const keyIdentifier = AsnConvert.parse(caKeyId.extnValue.buffer, SubjectKeyIdentifier);
     const of = new AuthorityKeyIdentifier({ keyIdentifier });
     extensions.push(extension(id_ce_authorityKeyIdentifier, of, false));
   }
-  const wish = { issuer, subject: nameOf(nodeId), publicKey: createPublicKey(publicKey), until, extensions };
-  return certificateOf(wish, signer);
+  const template = {
+    issuer,
+    subject: nameOf(nodeId),
+    publicKey: createPublicKey(publicKey),
+    until,
+    extensions,
+  };
+  return certificateOf(template, signer);
 }
 
-interface Wish {
+interface CertificateTemplate {
   readonly issuer: Name;
   readonly subject: Name;
   readonly publicKey: KeyObject;
@@ -152,7 +161,10 @@ interface Wish {
   readonly extensions: Extension[];
 }
 
-function certificateOf({ issuer, subject, publicKey, until, extensions }: Wish, signer: KeyObject): string {
+function certificateOf(
+  { issuer, subject, publicKey, until, extensions }: CertificateTemplate,
+  signer: KeyObject,
+): string {
   const [algorithm, hash] = signatures[signer.asymmetricKeyType ?? ''] ?? [];
   if (algorithm === undefined) throw new Error(`unsupported CA key type: ${signer.asymmetricKeyType}`);
   const signature = new AlgorithmIdentifier({
@@ -165,7 +177,7 @@ function certificateOf({ issuer, subject, publicKey, until, extensions }: Wish, 
   const now = Date.now();
   const tbsCertificate = new TBSCertificate({
     version: Version.v3,
-    serialNumber: exact(serial),
+    serialNumber: toArrayBuffer(serial),
     signature,
     issuer,
     validity: new Validity({
@@ -180,9 +192,9 @@ function certificateOf({ issuer, subject, publicKey, until, extensions }: Wish, 
     extensions: new Extensions(extensions),
   });
   const body = AsnConvert.serialize(tbsCertificate);
-  const signatureValue = exact(sign(hash, Buffer.from(body), signer));
-  const whole = new Certificate({ tbsCertificate, signatureAlgorithm: signature, signatureValue });
-  return new X509Certificate(Buffer.from(AsnConvert.serialize(whole))).toString();
+  const signatureValue = toArrayBuffer(sign(hash, Buffer.from(body), signer));
+  const certificate = new Certificate({ tbsCertificate, signatureAlgorithm: signature, signatureValue });
+  return new X509Certificate(Buffer.from(AsnConvert.serialize(certificate))).toString();
 }
 
 function nameOf(text: string): Name {
@@ -195,6 +207,6 @@ function extension(extnID: string, value: unknown, critical: boolean): Extension
 }
 
 /** Copies the bytes into an ArrayBuffer of exactly their size. */
-function exact(bytes: Uint8Array): ArrayBuffer {
+function toArrayBuffer(bytes: Uint8Array): ArrayBuffer {
   return new Uint8Array(bytes).buffer;
 }

@@ -111,7 +111,7 @@ export function validitiesOf(own: Bundle, authorities: readonly Bundle[]): Valid
 }
 
 /** Names a certificate other than the leaf, for messages. */
-export function issuerWords({ role, subject, file }: Validity): string {
+export function describeIssuer({ role, subject, file }: Validity): string {
   return `the ${role === 'authority' ? 'authority' : 'intermediate certificate'} "${subject}" in ${file}`;
 }
 
@@ -121,7 +121,7 @@ export function expiredIssuer(validities: readonly Validity[]): string | undefin
   const found = validities.find(
     ({ role, isEssential, expiresAt }) => role !== 'leaf' && isEssential && expiresAt <= now,
   );
-  return found && `${issuerWords(found)} expired on ${new Date(found.expiresAt).toISOString()}`;
+  return found && `${describeIssuer(found)} expired on ${new Date(found.expiresAt).toISOString()}`;
 }
 
 /** OpenSSL's auxiliary trust settings, in DER: SEQUENCE { trust SEQUENCE { serverAuth, clientAuth } }. */

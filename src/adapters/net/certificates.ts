@@ -38,7 +38,7 @@ export interface Certificate {
   readonly validities: readonly Validity[];
 }
 
-const lookEveryMs = 10_000;
+const pollIntervalMs = 10_000;
 
 export class Certificates {
   readonly #files: CertificateFiles;
@@ -57,10 +57,14 @@ export class Certificates {
   }
 
   /** @throws Error with a message for the operator if the files are unusable */
-  static async open(files: CertificateFiles, log: Log, everyMs: number = lookEveryMs): Promise<Certificates> {
+  static async open(
+    files: CertificateFiles,
+    log: Log,
+    everyMs: number = pollIntervalMs,
+  ): Promise<Certificates> {
     const certificates = new Certificates(files, await read(files), log);
     certificates.#logExpiries();
-    certificates.#lookIn(everyMs);
+    certificates.#schedulePoll(everyMs);
     return certificates;
   }
 
@@ -83,12 +87,12 @@ export class Certificates {
     this.#timer = undefined;
   }
 
-  #lookIn(everyMs: number): void {
+  #schedulePoll(everyMs: number): void {
     this.#timer = setTimeout(() => {
-      const looked = this.#timer;
-      void this.#look().then(() => {
+      const timer = this.#timer;
+      void this.#reload().then(() => {
         this.#logExpiries();
-        if (this.#timer === looked) this.#lookIn(everyMs);
+        if (this.#timer === timer) this.#schedulePoll(everyMs);
       });
     }, everyMs);
     this.#timer.unref();
@@ -108,7 +112,7 @@ export class Certificates {
     this.#logged = logged;
   }
 
-  async #look(): Promise<void> {
+  async #reload(): Promise<void> {
     try {
       const next = await read(this.#files);
       this.#problem = '';
@@ -149,8 +153,8 @@ async function read(files: CertificateFiles): Promise<Certificate> {
   const leaf = own.certificates[0]!;
   if (expiryOf(leaf) <= Date.now()) {
     const issuer = expiredIssuer(validities);
-    const words = `the certificate in ${certificateFile} expired on ${leaf.validTo}`;
-    throw new Error(issuer === undefined ? words : `${issuer}, and ${words}`);
+    const message = `the certificate in ${certificateFile} expired on ${leaf.validTo}`;
+    throw new Error(issuer === undefined ? message : `${issuer}, and ${message}`);
   }
   // createSecureContext accepts a key of a different type than the certificate's, and then fails every
   // handshake. A mismatch is normal while the two files are being replaced.

@@ -24,7 +24,7 @@ export type ReadFrom = (socket: Socket, take: (chunk: Uint8Array) => void) => vo
 
 const slab = new Slab();
 
-export interface AcceptedHost {
+export interface InboundHost {
   readonly nodeId: NodeId;
   readonly bootId: number;
   readonly handshakeTimeoutMs: number;
@@ -33,15 +33,15 @@ export interface AcceptedHost {
   /** Monotonic time in milliseconds. */
   readonly monotonic: () => number;
   /** Validates a hello. Returns the reason for refusing it, or undefined to accept the connection. */
-  readonly onHello: (connection: AcceptedConnection, hello: Hello, socket: Socket) => string | undefined;
+  readonly onHello: (connection: InboundConnection, hello: Hello, socket: Socket) => string | undefined;
   /** Returns the log level for a refusal. */
   readonly refusalLevel: (hello: Hello, reason: string) => LogLevel;
   readonly onFrame: (peer: NodeId, frame: Uint8Array) => void;
-  readonly onClosed: (connection: AcceptedConnection) => void;
+  readonly onClosed: (connection: InboundConnection) => void;
 }
 
-export class AcceptedConnection {
-  readonly #host: AcceptedHost;
+export class InboundConnection {
+  readonly #host: InboundHost;
   readonly #socket: Socket;
   readonly #splitter: FrameSplitter;
   #timer: ReturnType<typeof setTimeout>;
@@ -49,12 +49,12 @@ export class AcceptedConnection {
   /** Once refused, further input is ignored. */
   #isRefused = false;
   #handling = false;
-  #heardAt = 0;
+  #receivedAt = 0;
 
-  constructor(socket: Socket, host: AcceptedHost) {
+  constructor(socket: Socket, host: InboundHost) {
     this.#host = host;
     this.#socket = socket;
-    this.#splitter = new FrameSplitter((frame) => this.#take(frame), HANDSHAKE_BYTES_MAX);
+    this.#splitter = new FrameSplitter((frame) => this.#onFrame(frame), HANDSHAKE_BYTES_MAX);
     this.#timer = setTimeout(
       () => this.close(`no hello within ${host.handshakeTimeoutMs} ms`),
       host.handshakeTimeoutMs,
@@ -86,8 +86,8 @@ export class AcceptedConnection {
   }
 
   /** Monotonic time at which bytes last arrived. */
-  get heardAt(): number {
-    return this.#heardAt;
+  get receivedAt(): number {
+    return this.#receivedAt;
   }
 
   /** Closes the connection, and logs `reason` if given. */
@@ -115,7 +115,7 @@ export class AcceptedConnection {
 
   #push(chunk: Uint8Array): void {
     if (this.#isRefused) return;
-    this.#heardAt = this.#host.monotonic();
+    this.#receivedAt = this.#host.monotonic();
     if (this.#hello === undefined && chunk[0] === TLS_HANDSHAKE_BYTE) {
       this.close('it uses TLS, and this node has no peer certificate');
       return;
@@ -129,10 +129,10 @@ export class AcceptedConnection {
     }
   }
 
-  #take(frame: Uint8Array): void {
+  #onFrame(frame: Uint8Array): void {
     if (this.#socket.destroyed || this.#isRefused) return;
     if (this.#hello === undefined) {
-      this.#greet(frame);
+      this.#handleHello(frame);
       return;
     }
     this.#handling = true;
@@ -140,7 +140,7 @@ export class AcceptedConnection {
     this.#handling = false;
   }
 
-  #greet(frame: Uint8Array): void {
+  #handleHello(frame: Uint8Array): void {
     const hello = decodeHandshake(frame);
     if (hello.kind !== 'hello')
       throw new CodedError('protocol', 'none', `expected a hello, received a ${hello.kind}`);

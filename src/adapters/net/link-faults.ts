@@ -16,21 +16,21 @@ export interface LinkFault {
   readonly delayMs: number;
 }
 
-const whole: LinkFault = { isCut: false, delayMs: 0 };
+const noFault: LinkFault = { isCut: false, delayMs: 0 };
 /** Maximum bytes queued per direction of a link; beyond that the connection is reset. */
-const heldBytesMax = 16 * 1024 * 1024;
+const queuedBytesMax = 16 * 1024 * 1024;
 const stepMs = 5;
 
 /** Frames delayed in one direction of the link to a peer. */
 interface Queue {
-  frames: { readonly frame: Uint8Array; readonly cameAt: number }[];
+  frames: { readonly frame: Uint8Array; readonly queuedAt: number }[];
   bytes: number;
 }
 
-export class TrialLinks implements Transport {
+export class FaultInjectingTransport implements Transport {
   readonly #inner: TcpTransport;
   #handler: TransportHandler | undefined;
-  #fault: LinkFault = whole;
+  #fault: LinkFault = noFault;
   readonly #outgoing: Map<NodeId, Queue> = new Map();
   readonly #incoming: Map<NodeId, Queue> = new Map();
   /**
@@ -46,7 +46,7 @@ export class TrialLinks implements Transport {
 
   set(fault: LinkFault): void {
     this.#fault = fault;
-    this.#inner.isDeaf = fault.isCut;
+    this.#inner.rejectsConnections = fault.isCut;
     if (!fault.isCut) {
       for (const [peer, version] of this.#opened) this.#handler?.peerUp(peer, version);
       this.#opened.clear();
@@ -55,7 +55,7 @@ export class TrialLinks implements Transport {
   }
 
   /** Wraps `handler` in one that applies the fault, to be passed to the inner transport. */
-  hearFor(handler: TransportHandler): TransportHandler {
+  wrapHandler(handler: TransportHandler): TransportHandler {
     this.#handler = handler;
     return {
       peerUp: (peer, version) => {
@@ -69,20 +69,20 @@ export class TrialLinks implements Transport {
       },
       frame: (peer, frame) => {
         // A queued frame is copied, because its memory may be reused after the call.
-        if (!this.#hold(this.#incoming, peer, frame)) handler.frame(peer, frame);
+        if (!this.#enqueue(this.#incoming, peer, frame)) handler.frame(peer, frame);
       },
     };
   }
 
   /** Queues the frame and returns true, unless there is no fault and the queue is empty. */
-  #hold(queues: Map<NodeId, Queue>, peer: NodeId, frame: Uint8Array): boolean {
+  #enqueue(queues: Map<NodeId, Queue>, peer: NodeId, frame: Uint8Array): boolean {
     const { isCut, delayMs } = this.#fault;
     const queue = queues.get(peer) ?? { frames: [], bytes: 0 };
     if (!isCut && delayMs === 0 && queue.frames.length === 0) return false;
     queues.set(peer, queue);
-    queue.frames.push({ frame: frame.slice(), cameAt: performance.now() });
+    queue.frames.push({ frame: frame.slice(), queuedAt: performance.now() });
     queue.bytes += frame.length;
-    if (queue.bytes > heldBytesMax) this.#inner.reset(peer, 'the injected fault queued too many frames');
+    if (queue.bytes > queuedBytesMax) this.#inner.reset(peer, 'the injected fault queued too many frames');
     return true;
   }
 
@@ -91,7 +91,7 @@ export class TrialLinks implements Transport {
     const until = performance.now() - this.#fault.delayMs;
     const release = (queues: Map<NodeId, Queue>, pass: (peer: NodeId, frame: Uint8Array) => void): void => {
       for (const [peer, queue] of queues) {
-        while (queue.frames.length > 0 && queue.frames[0]!.cameAt <= until) {
+        while (queue.frames.length > 0 && queue.frames[0]!.queuedAt <= until) {
           const { frame } = queue.frames.shift()!;
           queue.bytes -= frame.length;
           pass(peer, frame);
@@ -114,7 +114,7 @@ export class TrialLinks implements Transport {
   }
 
   send(peer: NodeId, frame: Uint8Array): boolean {
-    return this.#hold(this.#outgoing, peer, frame) || this.#inner.send(peer, frame);
+    return this.#enqueue(this.#outgoing, peer, frame) || this.#inner.send(peer, frame);
   }
 
   isDrained(peer: NodeId): boolean {

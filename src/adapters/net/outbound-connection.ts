@@ -44,7 +44,7 @@ export interface TransportTimes {
   readonly redialRefusedMs: number;
 }
 
-export interface DialledOptions {
+export interface OutboundOptions {
   readonly peer: NodeId;
   readonly target: () => DialTarget;
   /** Returns the current identity; its members and epoch change over time. */
@@ -70,8 +70,8 @@ const staleMs = 200;
 /** A peer that is unreachable for longer than this is logged as a warning. */
 const lateMs = 3000;
 
-export class DialledConnection {
-  readonly #options: DialledOptions;
+export class OutboundConnection {
+  readonly #options: OutboundOptions;
   #state: State = 'waiting';
   #socket: Socket | undefined = undefined;
   #timer: ReturnType<typeof setTimeout> | undefined = undefined;
@@ -92,7 +92,7 @@ export class DialledConnection {
   /** The boot id in the peer's welcome. */
   #bootIdOfPeer: number | undefined = undefined;
 
-  constructor(options: DialledOptions) {
+  constructor(options: OutboundOptions) {
     this.#options = options;
   }
 
@@ -136,8 +136,8 @@ export class DialledConnection {
   }
 
   /** Drops the connection or attempt and redials, because the peer's address has changed. */
-  moved(): void {
-    if (this.#state === 'up') this.#lose("the peer's address has changed", false);
+  addressChanged(): void {
+    if (this.#state === 'up') this.#fail("the peer's address has changed", false);
     this.#failures = 0;
     this.#abandon();
     this.#dial();
@@ -152,7 +152,7 @@ export class DialledConnection {
 
   /** Drops a connection that is up, and redials. */
   reset(reason: string): void {
-    if (this.#state === 'up') this.#lose(reason, false);
+    if (this.#state === 'up') this.#fail(reason, false);
   }
 
   close(): void {
@@ -201,8 +201,11 @@ export class DialledConnection {
     const target = this.#options.target();
     const socket = tls?.dial(target.host, target.port) ?? connect(target);
     this.#socket = socket;
-    const splitter = new FrameSplitter((frame) => this.#answered(socket, frame), HANDSHAKE_BYTES_MAX);
-    let isSpoken = tls === undefined;
+    const splitter = new FrameSplitter(
+      (frame) => this.#handleHandshakeReply(socket, frame),
+      HANDSHAKE_BYTES_MAX,
+    );
+    let isEstablished = tls === undefined;
     if (tls !== undefined) {
       socket.on('connect', () => {
         if (!this.#owns(socket)) return;
@@ -212,18 +215,18 @@ export class DialledConnection {
     }
     socket.on(tls === undefined ? 'connect' : 'secureConnect', () => {
       if (!this.#owns(socket)) return;
-      isSpoken = true;
+      isEstablished = true;
       if (tls !== undefined) this.#timer?.refresh();
       socket.setNoDelay(true);
       socket.setKeepAlive(true, keepAliveMs);
       const fault = tls?.isRequired ? tls.faultOf(socket, peer) : undefined;
       if (fault !== undefined) {
-        this.#lose(`${target.host}:${target.port} ${fault}, where "${peer}" was dialled`, true);
+        this.#fail(`${target.host}:${target.port} ${fault}, where "${peer}" was dialled`, true);
         return;
       }
       const { clusterName, nodeId, bootId } = identity;
-      const whom = { clusterName, nodeId, nodeIdExpected: peer, bootId };
-      socket.write(encodeHandshake({ kind: 'hello', protocolVersion: version, ...whom }));
+      const names = { clusterName, nodeId, nodeIdExpected: peer, bootId };
+      socket.write(encodeHandshake({ kind: 'hello', protocolVersion: version, ...names }));
     });
     socket.on('data', (chunk) => {
       if (!this.#owns(socket)) return;
@@ -231,16 +234,16 @@ export class DialledConnection {
         splitter.push(chunk);
       } catch (error) {
         if (!(error instanceof CodedError)) throw error;
-        this.#lose(`${target.host}:${target.port} does not answer like a Dure node: ${error.message}`, true);
+        this.#fail(`${target.host}:${target.port} does not answer like a Dure node: ${error.message}`, true);
       }
     });
     socket.on('error', (error: NodeJS.ErrnoException) => {
       if (!this.#owns(socket)) return;
-      const hungUp = !isSpoken && (error.code === 'ECONNRESET' || error.code === 'EPIPE');
+      const hungUp = !isEstablished && (error.code === 'ECONNRESET' || error.code === 'EPIPE');
       // A peer that was just stopped also hangs up, so fall back to plaintext only on the second hang-up.
       const isFirst = hungUp && ++this.#hangUps % 2 === 1;
-      if (!hungUp) this.#lose(wordsOf(error, target), false);
-      else if (tls?.isRequired || isFirst) this.#lose(hungUpWords, false);
+      if (!hungUp) this.#fail(describeSocketError(error, target), false);
+      else if (tls?.isRequired || isFirst) this.#fail(hungUpMessage, false);
       else {
         // The peer has no certificate, or its release lacks TLS between nodes.
         this.#abandon();
@@ -248,10 +251,10 @@ export class DialledConnection {
       }
     });
     socket.on('close', () => {
-      if (this.#owns(socket)) this.#lose('the peer closed the connection', false);
+      if (this.#owns(socket)) this.#fail('the peer closed the connection', false);
     });
     this.#timer = setTimeout(() => {
-      this.#lose(`no answer from ${target.host}:${target.port} in ${times.handshakeTimeoutMs} ms`, false);
+      this.#fail(`no answer from ${target.host}:${target.port} in ${times.handshakeTimeoutMs} ms`, false);
     }, times.handshakeTimeoutMs);
   }
 
@@ -263,7 +266,7 @@ export class DialledConnection {
     return this.#socket === socket && this.#state !== 'finishing';
   }
 
-  #answered(socket: Socket, frame: Uint8Array): void {
+  #handleHandshakeReply(socket: Socket, frame: Uint8Array): void {
     if (!this.#owns(socket)) return;
     const { peer, clock, log, onUp } = this.#options;
     if (this.#state !== 'dialling') throw new CodedError('protocol', 'none', 'bytes after the welcome');
@@ -276,7 +279,7 @@ export class DialledConnection {
         this.#dial(this.#version - 1, this.#isPlain);
         return;
       }
-      this.#lose(`refused: ${explainRefusal(peer, answer.reason)}`, true);
+      this.#fail(`refused: ${explainRefusal(peer, answer.reason)}`, true);
       return;
     }
     if (answer.kind !== 'welcome' || answer.nodeId !== peer) {
@@ -293,7 +296,7 @@ export class DialledConnection {
   }
 
   /** Ends the attempt or connection, and schedules the next attempt. */
-  #lose(reason: string, refused: boolean): void {
+  #fail(reason: string, refused: boolean): void {
     const { times, clock, random, onDown } = this.#options;
     const wasUp = this.#state === 'up';
     const now = clock.monotonic();
@@ -302,7 +305,7 @@ export class DialledConnection {
     // Only a connection that was stable for a while resets the backoff.
     if (wasUp && now - this.#upAt > times.redialMaxMs) this.#failures = 0;
     if (wasUp || this.#failures === 0) this.#failingSince = wasUp ? now : this.#attemptAt;
-    this.#tell(wasUp, reason, refused, now);
+    this.#logFailure(wasUp, reason, refused, now);
     const backoffMs = refused
       ? times.redialRefusedMs
       : Math.min(times.redialMaxMs, times.redialMinMs * 2 ** Math.min(this.#failures, 20));
@@ -318,7 +321,7 @@ export class DialledConnection {
    * Logs a failure. A repeated reason, or a peer that is only slightly late (as when a cluster starts), is
    * logged at debug level.
    */
-  #tell(wasUp: boolean, reason: string, refused: boolean, now: number): void {
+  #logFailure(wasUp: boolean, reason: string, refused: boolean, now: number): void {
     const { log, peer } = this.#options;
     const repeated = reason === this.#reasonLogged;
     const late = !wasUp && !refused && now - this.#failingSince < lateMs;
@@ -328,10 +331,10 @@ export class DialledConnection {
   }
 }
 
-const hungUpWords =
+const hungUpMessage =
   'the peer closed the connection before the TLS handshake: it was stopped, or has no peer certificate';
 
-function wordsOf(error: NodeJS.ErrnoException, target: DialTarget): string {
+function describeSocketError(error: NodeJS.ErrnoException, target: DialTarget): string {
   switch (error.code) {
     case 'ECONNREFUSED':
       return `nothing listens on ${target.host}:${target.port}`;

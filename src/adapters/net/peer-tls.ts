@@ -21,7 +21,7 @@ import {
 import type { Log } from '../../ports/log.ts';
 import { expiredIssuer, expiryOf } from './certificate-chain.ts';
 import type { Certificates } from './certificates.ts';
-import { hearFirst } from './tls-detection.ts';
+import { detectTls } from './tls-detection.ts';
 
 export interface PeerTlsOptions {
   /** Includes the CAs that sign node certificates. */
@@ -34,13 +34,13 @@ export interface PeerTlsOptions {
 }
 
 /** ALPN name with which a node that has no certificate yet connects to the peer port. */
-export const NEWCOMER_PROTOCOL = 'dure-newcomer';
+export const JOINING_NODE_PROTOCOL = 'dure-newcomer';
 /** ALPN name for HTTP calls between nodes that carry a password; they also use the peer port. */
 export const HTTP_PROTOCOL = 'dure-http';
 const peerProtocol = 'dure';
 
 /** Limit from connecting to the end of the TLS handshake. */
-const patienceMs = 5000;
+const handshakeTimeoutMs = 5000;
 
 const faults: Readonly<Record<string, string>> = {
   CERT_NOT_YET_VALID: 'is not valid yet: the clock of one of the two nodes is wrong',
@@ -52,7 +52,7 @@ export class PeerTls {
   readonly #server: Server;
   #context: SecureContext;
   #servePeer: (socket: Socket) => void = (socket) => socket.destroy();
-  #serveNewcomer: (socket: TLSSocket) => void = (socket) => socket.destroy();
+  #serveJoiningNode: (socket: TLSSocket) => void = (socket) => socket.destroy();
   #serveHttp: (socket: Socket) => void = (socket) => socket.destroy();
 
   constructor(options: PeerTlsOptions) {
@@ -63,15 +63,15 @@ export class PeerTls {
       ...contextOf(certificates),
       requestCert: true,
       rejectUnauthorized: false,
-      handshakeTimeout: patienceMs,
-      ALPNProtocols: [peerProtocol, NEWCOMER_PROTOCOL, HTTP_PROTOCOL],
+      handshakeTimeout: handshakeTimeoutMs,
+      ALPNProtocols: [peerProtocol, JOINING_NODE_PROTOCOL, HTTP_PROTOCOL],
     });
     certificates.onChange(() => {
       this.#context = createSecureContext(contextOf(certificates));
       this.#server.setSecureContext(contextOf(certificates));
     });
     this.#server.on('secureConnection', (socket) => {
-      if (socket.alpnProtocol === NEWCOMER_PROTOCOL) this.#serveNewcomer(socket);
+      if (socket.alpnProtocol === JOINING_NODE_PROTOCOL) this.#serveJoiningNode(socket);
       else if (socket.alpnProtocol === HTTP_PROTOCOL) this.#acceptHttp(socket);
       else this.#servePeer(socket);
     });
@@ -93,8 +93,8 @@ export class PeerTls {
   }
 
   /** @param serve receives the connections of nodes that request a first or a renewed certificate */
-  onNewcomer(serve: (socket: TLSSocket) => void): void {
-    this.#serveNewcomer = serve;
+  onJoiningNode(serve: (socket: TLSSocket) => void): void {
+    this.#serveJoiningNode = serve;
   }
 
   /** @param serve receives the HTTP connections of nodes whose certificate the CA signed */
@@ -114,7 +114,7 @@ export class PeerTls {
 
   /** Accepts a connection to the peer port, in TLS or plaintext. */
   accept(socket: Socket): void {
-    hearFirst(socket, patienceMs, (isTls) => {
+    detectTls(socket, handshakeTimeoutMs, (isTls) => {
       if (isTls) this.#server.emit('connection', socket);
       else this.#servePeer(socket);
     });

@@ -2,7 +2,7 @@
 
 import type { Transport } from '../../ports/transport.ts';
 
-export const LONE_TRANSPORT: Transport = {
+export const SINGLE_NODE_TRANSPORT: Transport = {
   bootId: 0,
   send: () => false,
   isDrained: () => true,

@@ -15,10 +15,10 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Log, LogLevel } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../ports/transport.ts';
-import { PROTOCOL_VERSION, PROTOCOL_VERSION_LEAST } from '../../wire/frame.ts';
+import { PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from '../../wire/frame.ts';
 import { checkHello, type HandshakeIdentity, type Hello } from '../../wire/handshake.ts';
-import { AcceptedConnection, type ReadFrom } from './inbound-connection.ts';
-import { DialledConnection, type DialTarget, type TransportTimes } from './outbound-connection.ts';
+import { InboundConnection, type ReadFrom } from './inbound-connection.ts';
+import { type DialTarget, OutboundConnection, type TransportTimes } from './outbound-connection.ts';
 import type { PeerTls } from './peer-tls.ts';
 
 export type { DialTarget, TransportTimes } from './outbound-connection.ts';
@@ -80,16 +80,16 @@ export class TcpTransport implements Transport {
   /** Replaced, not mutated, when the members change. */
   #identity: HandshakeIdentity;
   readonly #times: TransportTimes;
-  readonly #dialled: Map<NodeId, DialledConnection> = new Map();
+  readonly #outbound: Map<NodeId, OutboundConnection> = new Map();
   /** The peer addresses of the other members. */
   readonly #addresses: Map<NodeId, DialTarget> = new Map();
   /** Connections to former members that are still draining. */
-  readonly #finishing: Set<DialledConnection> = new Set();
+  readonly #finishing: Set<OutboundConnection> = new Set();
   /** Each peer's one inbound connection that completed the handshake. */
-  readonly #accepted: Map<NodeId, AcceptedConnection> = new Map();
-  readonly #open: Set<AcceptedConnection> = new Set();
+  readonly #inbound: Map<NodeId, InboundConnection> = new Map();
+  readonly #open: Set<InboundConnection> = new Set();
   /** With TLS: the raw socket of every connection to the port. */
-  readonly #arrived: Set<Socket> = new Set();
+  readonly #rawSockets: Set<Socket> = new Set();
   /** The reason for each peer's last refusal. */
   readonly #refused: Map<NodeId, string> = new Map();
   /** Peers that were accepted without authentication. */
@@ -98,21 +98,21 @@ export class TcpTransport implements Transport {
   #handler: TransportHandler | undefined = undefined;
   #closed = false;
   /** If true, new inbound connections are dropped; see `link-faults.ts`. */
-  isDeaf = false;
+  rejectsConnections = false;
 
   constructor(options: TcpTransportOptions) {
     this.#options = options;
     this.#times = { ...TRANSPORT_TIMES_DEFAULT, ...options.times };
     const { clusterName, nodeId, bootId, members, epoch = 1 } = options;
-    const { protocolVersion = PROTOCOL_VERSION, protocolVersionLeast = PROTOCOL_VERSION_LEAST } = options;
+    const { protocolVersion = PROTOCOL_VERSION, protocolVersionLeast = PROTOCOL_VERSION_MIN } = options;
     const memberIds = new Set(members.map(({ id }) => id));
     const versions = { protocolVersion, protocolVersionLeast };
     this.#identity = { ...versions, clusterName, nodeId, bootId, memberIds, epoch };
     const { tls } = options;
     this.#server = createServer((socket) => {
-      if (this.isDeaf) socket.destroy();
+      if (this.rejectsConnections) socket.destroy();
       else if (tls === undefined) this.#accept(socket);
-      else this.#hear(socket, tls);
+      else this.#acceptWithTls(socket, tls);
     });
     tls?.onPeer((socket) => this.#accept(socket));
     for (const member of members) if (member.id !== nodeId) this.#add(member);
@@ -132,7 +132,7 @@ export class TcpTransport implements Transport {
       this.#server.on('error', (error) => {
         this.#options.log.write('error', 'peer-port-failed', { reason: error.message });
       });
-      for (const connection of this.#dialled.values()) connection.dialNow();
+      for (const connection of this.#outbound.values()) connection.dialNow();
       done();
     });
   }
@@ -148,18 +148,18 @@ export class TcpTransport implements Transport {
   }
 
   isDrained(peer: NodeId): boolean {
-    return this.#dialled.get(peer)?.isDrained ?? false;
+    return this.#outbound.get(peer)?.isDrained ?? false;
   }
 
   send(peer: NodeId, frame: Uint8Array): boolean {
-    const connection = this.#dialled.get(peer);
+    const connection = this.#outbound.get(peer);
     return connection?.send(frame) ?? false;
   }
 
   setPeers(peers: readonly PeerAddress[], epoch = 1): void {
     const memberIds = new Set(peers.map(({ id }) => id));
     this.#identity = { ...this.#identity, memberIds, epoch };
-    for (const id of [...this.#dialled.keys()]) if (!memberIds.has(id)) this.#remove(id);
+    for (const id of [...this.#outbound.keys()]) if (!memberIds.has(id)) this.#remove(id);
     for (const peer of peers) {
       if (peer.id === this.#identity.nodeId) continue;
       const before = this.#addresses.get(peer.id);
@@ -171,44 +171,44 @@ export class TcpTransport implements Transport {
   #add(peer: PeerAddress): void {
     this.#addresses.set(peer.id, { host: peer.host, port: peer.peerPort });
     const connection = this.#connectionTo(peer.id);
-    this.#dialled.set(peer.id, connection);
-    this.#accepted.get(peer.id)?.resume();
+    this.#outbound.set(peer.id, connection);
+    this.#inbound.get(peer.id)?.resume();
     if (this.#handler !== undefined) connection.dialNow();
   }
 
   #move(peer: PeerAddress): void {
     this.#addresses.set(peer.id, { host: peer.host, port: peer.peerPort });
-    if (this.#handler !== undefined) this.#dialled.get(peer.id)?.moved();
+    if (this.#handler !== undefined) this.#outbound.get(peer.id)?.addressChanged();
   }
 
   #remove(id: NodeId): void {
-    const connection = this.#dialled.get(id)!;
-    this.#dialled.delete(id);
+    const connection = this.#outbound.get(id)!;
+    this.#outbound.delete(id);
     this.#unproven.delete(id);
     this.#addresses.delete(id);
     this.#finishing.add(connection);
     connection.finish(() => this.#finishing.delete(connection));
-    this.#accepted.get(id)?.finish();
+    this.#inbound.get(id)?.finish();
   }
 
   reset(peer: NodeId, reason: string): void {
-    this.#dialled.get(peer)?.reset(reason);
+    this.#outbound.get(peer)?.reset(reason);
   }
 
   /** Closes all connections and the port. The handler receives no further calls. */
   close(done: () => void): void {
     this.#closed = true;
-    for (const connection of this.#dialled.values()) connection.close();
+    for (const connection of this.#outbound.values()) connection.close();
     for (const connection of this.#finishing) connection.close();
     for (const connection of this.#open) connection.close();
-    for (const socket of this.#arrived) socket.destroy();
+    for (const socket of this.#rawSockets) socket.destroy();
     if (this.#server.listening) this.#server.close(() => done());
     else done();
   }
 
-  #connectionTo(peer: NodeId): DialledConnection {
+  #connectionTo(peer: NodeId): OutboundConnection {
     const { clock, random, log, dialTarget, queueBytesMax, tls } = this.#options;
-    return new DialledConnection({
+    return new OutboundConnection({
       peer,
       target: () => dialTarget?.(peer) ?? this.#addresses.get(peer)!,
       identity: () => this.#identity,
@@ -224,36 +224,36 @@ export class TcpTransport implements Transport {
   }
 
   /** Accepts a connection that may be TLS or plaintext. */
-  #hear(socket: Socket, tls: PeerTls): void {
-    if (this.#closed || this.#arrived.size - this.#accepted.size >= withoutHelloMax) {
+  #acceptWithTls(socket: Socket, tls: PeerTls): void {
+    if (this.#closed || this.#rawSockets.size - this.#inbound.size >= withoutHelloMax) {
       socket.destroy();
       return;
     }
-    this.#arrived.add(socket);
-    socket.once('close', () => this.#arrived.delete(socket));
+    this.#rawSockets.add(socket);
+    socket.once('close', () => this.#rawSockets.delete(socket));
     tls.accept(socket);
   }
 
   #accept(socket: Socket): void {
-    if (this.#closed || this.#open.size - this.#accepted.size >= withoutHelloMax) {
+    if (this.#closed || this.#open.size - this.#inbound.size >= withoutHelloMax) {
       socket.destroy();
       return;
     }
     const { clock, log, readFrom = byEvents } = this.#options;
-    const connection = new AcceptedConnection(socket, {
+    const connection = new InboundConnection(socket, {
       nodeId: this.#identity.nodeId,
       bootId: this.#identity.bootId,
       handshakeTimeoutMs: this.#times.handshakeTimeoutMs,
       log,
       readFrom,
       monotonic: () => clock.monotonic(),
-      onHello: (from, hello, socket) => this.#proofRefusal(hello, socket) ?? this.#judge(from, hello),
+      onHello: (from, hello, socket) => this.#authenticate(hello, socket) ?? this.#admit(from, hello),
       refusalLevel: (hello, reason) => this.#refusalLevel(hello.nodeId, reason),
       onFrame: (peer, frame) => this.#handler?.frame(peer, frame),
       onClosed: (closed) => {
         this.#open.delete(closed);
-        if (closed.peer !== undefined && this.#accepted.get(closed.peer) === closed) {
-          this.#accepted.delete(closed.peer);
+        if (closed.peer !== undefined && this.#inbound.get(closed.peer) === closed) {
+          this.#inbound.delete(closed.peer);
         }
       },
     });
@@ -269,7 +269,7 @@ export class TcpTransport implements Transport {
    * Returns the reason to refuse a peer that fails authentication, or undefined if it passes or TLS is
    * optional.
    */
-  #proofRefusal({ nodeId }: Hello, socket: Socket): string | undefined {
+  #authenticate({ nodeId }: Hello, socket: Socket): string | undefined {
     const { tls, log } = this.#options;
     const fault = tls?.faultOf(socket, nodeId);
     if (fault === undefined) this.#unproven.delete(nodeId);
@@ -286,13 +286,13 @@ export class TcpTransport implements Transport {
   }
 
   /** Registers a peer's connection in place of any older one, or returns the reason for refusing it. */
-  #judge(connection: AcceptedConnection, hello: Hello): string | undefined {
+  #admit(connection: InboundConnection, hello: Hello): string | undefined {
     const reason = checkHello(this.#identity, hello);
     if (reason !== undefined) return reason;
     const peer = hello.nodeId;
-    const older = this.#accepted.get(peer);
+    const older = this.#inbound.get(peer);
     if (older !== undefined) {
-      const silenceMs = this.#options.clock.monotonic() - older.heardAt;
+      const silenceMs = this.#options.clock.monotonic() - older.receivedAt;
       // A restarted peer has lost its old connection. If that is still active, this is another process.
       if (older.bootId !== hello.bootId && silenceMs < aliveMs) {
         return (
@@ -302,11 +302,11 @@ export class TcpTransport implements Transport {
       }
       older.close();
     }
-    this.#accepted.set(peer, connection);
-    const dialled = this.#dialled.get(peer);
-    if (dialled?.isUp && dialled.bootIdOfPeer !== hello.bootId) dialled.reset('the peer was restarted');
+    this.#inbound.set(peer, connection);
+    const outbound = this.#outbound.get(peer);
+    if (outbound?.isUp && outbound.bootIdOfPeer !== hello.bootId) outbound.reset('the peer was restarted');
     // The peer is up, so skip the backoff.
-    dialled?.dialNow();
+    outbound?.dialNow();
     return undefined;
   }
 

@@ -10,18 +10,18 @@ export const TLS_HANDSHAKE_BYTE = 22;
  *
  * @param timeoutMs a connection that is silent for this long is treated as plaintext
  */
-export function hearFirst(socket: Socket, patienceMs: number, tell: (isTls: boolean) => void): void {
-  const look = (): void => {
+export function detectTls(socket: Socket, timeoutMs: number, done: (isTls: boolean) => void): void {
+  const peek = (): void => {
     clearTimeout(timer);
-    socket.off('readable', look);
+    socket.off('readable', peek);
     socket.off('error', ignore);
     const first = socket.read() as Buffer | null;
     if (first !== null) socket.unshift(first);
-    tell(first?.[0] === TLS_HANDSHAKE_BYTE);
+    done(first?.[0] === TLS_HANDSHAKE_BYTE);
   };
   const ignore = (): void => {};
-  const timer = setTimeout(look, patienceMs);
+  const timer = setTimeout(peek, timeoutMs);
   socket.on('error', ignore);
   socket.once('close', () => clearTimeout(timer));
-  socket.on('readable', look);
+  socket.on('readable', peek);
 }

@@ -8,9 +8,9 @@ import { createServer, type Server } from 'node:tls';
 import { isLoopback } from '../../base/loopback.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Certificates } from './certificates.ts';
-import { hearFirst } from './tls-detection.ts';
+import { detectTls } from './tls-detection.ts';
 
-export interface TlsDoorOptions {
+export interface TlsListenerOptions {
   readonly certificates: Certificates;
   /** If true, clients that are not on the loopback interface must use TLS. */
   readonly isRequired: boolean;
@@ -21,15 +21,15 @@ export interface TlsDoorOptions {
 export type AcceptClient = (socket: Socket) => void;
 
 /** Limit for the TLS handshake. A client that is silent for this long is treated as plaintext. */
-const patienceMs = 10_000;
+const handshakeTimeoutMs = 10_000;
 
-export class TlsDoor {
-  readonly #options: TlsDoorOptions;
+export class TlsListener {
+  readonly #options: TlsListenerOptions;
   readonly #server: Server;
   readonly #serve: AcceptClient;
 
   /** @param serve receives each client's socket, which reads and writes plaintext by then */
-  constructor(options: TlsDoorOptions, serve: AcceptClient) {
+  constructor(options: TlsListenerOptions, serve: AcceptClient) {
     const { certificates, log } = options;
     this.#options = options;
     this.#serve = serve;
@@ -38,7 +38,7 @@ export class TlsDoor {
       ...certificates.now,
       requestCert,
       rejectUnauthorized: requestCert,
-      handshakeTimeout: patienceMs,
+      handshakeTimeout: handshakeTimeoutMs,
     });
     certificates.onChange((now) => this.#server.setSecureContext(now));
     this.#server.on('secureConnection', (socket) => {
@@ -54,9 +54,9 @@ export class TlsDoor {
 
   /** Accepts a client connection, in TLS or plaintext. */
   readonly accept: AcceptClient = (socket) => {
-    hearFirst(socket, patienceMs, (isTls) => {
+    detectTls(socket, handshakeTimeoutMs, (isTls) => {
       if (isTls) this.#handshake(socket);
-      else if (this.#options.isRequired && !isLoopback(socket.remoteAddress)) this.#refuse(socket);
+      else if (this.#options.isRequired && !isLoopback(socket.remoteAddress)) this.#reject(socket);
       else this.#serve(socket);
     });
   };
@@ -68,7 +68,7 @@ export class TlsDoor {
   }
 
   /** Rejects with a RESP error. The HTTP server does its own rejecting, per request. */
-  #refuse(socket: Socket): void {
+  #reject(socket: Socket): void {
     socket.on('error', () => {});
     socket.write('-ERR this node requires TLS for remote clients: connect with rediss://\r\n');
     socket.destroySoon();

@@ -24,7 +24,7 @@ const zstandardParams = { [zlib.constants.ZSTD_c_compressionLevel]: 1 };
 const spareBytes = 512;
 
 /** A reused output buffer for blocks of normal size. */
-const packedMemory = new Uint8Array(32 * 1024);
+const compressedBuffer = new Uint8Array(32 * 1024);
 
 /** The internals of a `node:zlib` stream that are used here. */
 interface ZlibStream {
@@ -67,30 +67,30 @@ function convertWith({ _handle: handle, _writeState: left }: ZlibStream): Conver
 }
 
 /** A stream that is reused for all blocks, and replaced after an error. */
-class Reused {
+class ReusedStream {
   readonly #make: () => ZlibStream;
-  readonly #isSound: (convert: Convert) => boolean;
-  #isKnown: boolean | undefined;
+  readonly #selfTest: (convert: Convert) => boolean;
+  #isUsable: boolean | undefined;
   #convert: Convert | undefined;
 
   /** @param selfTest checks the stream on a sample */
-  constructor(make: () => unknown, isSound: (convert: Convert) => boolean) {
+  constructor(make: () => unknown, selfTest: (convert: Convert) => boolean) {
     this.#make = make as () => ZlibStream;
-    this.#isSound = isSound;
+    this.#selfTest = selfTest;
   }
 
   /** False if the stream internals fail the self-test. */
-  get isKnown(): boolean {
-    if (this.#isKnown === undefined) {
+  get isUsable(): boolean {
+    if (this.#isUsable === undefined) {
       try {
         const convert = convertWith(this.#make());
         // Test twice, because the stream must be reusable.
-        this.#isKnown = this.#isSound(convert) && this.#isSound(convert);
+        this.#isUsable = this.#selfTest(convert) && this.#selfTest(convert);
       } catch {
-        this.#isKnown = false;
+        this.#isUsable = false;
       }
     }
-    return this.#isKnown;
+    return this.#isUsable;
   }
 
   run(...block: Parameters<Convert>): number {
@@ -104,22 +104,22 @@ class Reused {
   }
 }
 
-function packAsDocumented(bytes: Uint8Array): Uint8Array {
+function compressWithPublicApi(bytes: Uint8Array): Uint8Array {
   const chunkSize = bytes.length + spareBytes;
-  const packed = hasZstandard
+  const compressed = hasZstandard
     ? zlib.zstdCompressSync(bytes, { params: zstandardParams, chunkSize })
     : zlib.deflateRawSync(bytes, { level: 1, chunkSize });
-  const marked = new Uint8Array(packed.length + 1);
+  const marked = new Uint8Array(compressed.length + 1);
   marked[0] = hasZstandard ? zstandard : deflate;
-  marked.set(packed, 1);
+  marked.set(compressed, 1);
   return marked;
 }
 
-function unpackAsDocumented(packed: Uint8Array, length: number, into: Uint8Array): Uint8Array {
+function decompressWithPublicApi(compressed: Uint8Array, length: number, into: Uint8Array): Uint8Array {
   const options = { maxOutputLength: length, chunkSize: length + spareBytes };
-  const body = packed.subarray(1);
+  const body = compressed.subarray(1);
   const block =
-    packed[0] === zstandard ? zlib.zstdDecompressSync(body, options) : zlib.inflateRawSync(body, options);
+    compressed[0] === zstandard ? zlib.zstdDecompressSync(body, options) : zlib.inflateRawSync(body, options);
   into.set(block);
   return into.subarray(0, block.length);
 }
@@ -130,28 +130,31 @@ const sample = Uint8Array.from({ length: 1000 }, (_, i) => (i * i) >>> 7);
  * @param makeCompressor creates a Zstandard compression stream of `node:zlib`
  * @param makeDecompressor creates a decompression stream
  */
-export function blockCompressionWith(makePacker: () => unknown, makeUnpacker: () => unknown): Compression {
-  const packer = new Reused(makePacker, (convert) => {
+export function blockCompressionWith(
+  makeCompressor: () => unknown,
+  makeDecompressor: () => unknown,
+): Compression {
+  const compressor = new ReusedStream(makeCompressor, (convert) => {
     const into = new Uint8Array(sample.length + spareBytes);
-    const packed = into.subarray(0, convert(sample, 0, into, 0, into.length));
-    return zlib.zstdDecompressSync(packed).equals(sample);
+    const compressed = into.subarray(0, convert(sample, 0, into, 0, into.length));
+    return zlib.zstdDecompressSync(compressed).equals(sample);
   });
-  const unpacker = new Reused(makeUnpacker, (convert) => {
+  const decompressor = new ReusedStream(makeDecompressor, (convert) => {
     const into = new Uint8Array(sample.length + 1);
-    const length = convert(packAsDocumented(sample), 1, into, 0, into.length);
+    const length = convert(compressWithPublicApi(sample), 1, into, 0, into.length);
     return length === sample.length && sample.every((byte, i) => byte === into[i]);
   });
   return {
-    pack(bytes) {
-      if (!hasZstandard || !packer.isKnown) return packAsDocumented(bytes);
+    compress(bytes) {
+      if (!hasZstandard || !compressor.isUsable) return compressWithPublicApi(bytes);
       // Incompressible data grows by 1/256, plus a few bytes.
       const room = bytes.length + (bytes.length >>> 8) + spareBytes;
-      const into = room < packedMemory.length ? packedMemory : new Uint8Array(room + 1);
+      const into = room < compressedBuffer.length ? compressedBuffer : new Uint8Array(room + 1);
       into[0] = zstandard;
-      return into.slice(0, 1 + packer.run(bytes, 0, into, 1, room));
+      return into.slice(0, 1 + compressor.run(bytes, 0, into, 1, room));
     },
-    unpack(packed, length, into) {
-      if (packed[0] !== zstandard) return unpackAsDocumented(packed, length, into);
+    decompress(compressed, length, into) {
+      if (compressed[0] !== zstandard) return decompressWithPublicApi(compressed, length, into);
       if (!hasZstandard) {
         const advice = 'start this node with Node.js 22.15 or later, as before';
         throw new CodedError(
@@ -160,8 +163,8 @@ export function blockCompressionWith(makePacker: () => unknown, makeUnpacker: ()
           `values are compressed with Zstandard, which this Node.js lacks: ${advice}`,
         );
       }
-      if (!unpacker.isKnown) return unpackAsDocumented(packed, length, into);
-      return into.subarray(0, unpacker.run(packed, 1, into, 0, length + 1));
+      if (!decompressor.isUsable) return decompressWithPublicApi(compressed, length, into);
+      return into.subarray(0, decompressor.run(compressed, 1, into, 0, length + 1));
     },
   };
 }

@@ -20,7 +20,7 @@ const bootIdPath = '/proc/sys/kernel/random/boot_id';
 const atWork = 'at-work';
 const clean = 'clean';
 
-function markPath(directory: string): string {
+function markerPath(directory: string): string {
   return join(directory, 'machine');
 }
 
@@ -35,7 +35,7 @@ export function bootTime(): string {
   return String(Math.round(Date.now() / 1000 - uptime()));
 }
 
-function bootName(): string {
+function bootId(): string {
   try {
     return readFileSync(bootIdPath, 'utf8').trim() || bootTime();
   } catch {
@@ -47,7 +47,7 @@ function isSameBoot(one: string, other: string): boolean {
   return one === other || Math.abs(Number(one) - Number(other)) < bootSlackSeconds;
 }
 
-export class MachineMark {
+export class BootMarker {
   readonly #directory: string;
   readonly #boot: string;
   /** A description of the possible loss, if the machine went down with unsynced commits. */
@@ -55,17 +55,17 @@ export class MachineMark {
   #text = '';
 
   /** Reads the marker left by the previous process. */
-  constructor(directory: string, boot: string = bootName()) {
+  constructor(directory: string, boot: string = bootId()) {
     this.#directory = directory;
     this.#boot = boot;
     try {
-      this.#text = readFileSync(markPath(directory), 'utf8').trim();
+      this.#text = readFileSync(markerPath(directory), 'utf8').trim();
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     }
     const [state, bootBefore] = this.#text.split(' ');
-    const went = state === atWork && bootBefore !== undefined && !isSameBoot(bootBefore, boot);
-    this.loss = went
+    const wasUncleanReboot = state === atWork && bootBefore !== undefined && !isSameBoot(bootBefore, boot);
+    this.loss = wasUncleanReboot
       ? 'the machine went down before the last writes were synced (durability interval), so some that were acknowledged may be gone'
       : undefined;
   }
@@ -75,14 +75,14 @@ export class MachineMark {
    * are synced.
    * @throws the system's error
    */
-  set(isAtWork: boolean): void {
-    const text = `${isAtWork ? atWork : clean} ${this.#boot}`;
-    const isNeeded = isAtWork || this.#text.startsWith(atWork);
+  set(mayHaveUnsynced: boolean): void {
+    const text = `${mayHaveUnsynced ? atWork : clean} ${this.#boot}`;
+    const isNeeded = mayHaveUnsynced || this.#text.startsWith(atWork);
     if (!isNeeded || text === this.#text) return;
     // Overwrite in place, because the disk may be full. With a fixed length, a torn write leaves the old
     // state, the new one, or garbage.
-    closeSync(openSync(markPath(this.#directory), 'a', PRIVATE_FILE));
-    const handle = openSync(markPath(this.#directory), 'r+');
+    closeSync(openSync(markerPath(this.#directory), 'a', PRIVATE_FILE));
+    const handle = openSync(markerPath(this.#directory), 'r+');
     try {
       writeSync(handle, text.padEnd(63).concat('\n'), 0);
       fsyncSync(handle);

@@ -16,8 +16,8 @@
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
-import type { KeyWords } from '../../base/key-words.ts';
-import { ROW_AT, ROW_SLAB, ROW_WORDS, type RowTable } from './row-table.ts';
+import type { PackedKey } from '../../base/key-words.ts';
+import { ROW_OFFSET, ROW_SLAB, ROW_WORDS, type RowTable } from './row-table.ts';
 
 export const slabBytes = 262_144;
 /** Records longer than this get a slab of their own. */
@@ -37,11 +37,11 @@ interface Slab {
 }
 
 /** Returns the size of a record, rounded up to a multiple of 8. */
-function roomOf(keyLength: number, valueLength: number): number {
+function recordBytesOf(keyLength: number, valueLength: number): number {
   return (headerWords * 4 + ((keyLength + 3) & ~3) + valueLength + 7) & ~7;
 }
 
-function slabNew(length: number): Slab {
+function newSlab(length: number): Slab {
   const memory = new ArrayBuffer(length);
   return {
     memory,
@@ -65,7 +65,7 @@ export class ByteArena {
   /** @param table stores the location of each row */
   constructor(table: RowTable) {
     this.#table = table;
-    this.#current = this.#slabAdd(slabBytes);
+    this.#current = this.#addSlab(slabBytes);
   }
 
   /** Allocated memory, including garbage. At most about twice the live bytes, plus one slab. */
@@ -74,10 +74,10 @@ export class ByteArena {
   }
 
   /** Returns true if the row's key equals `key`. */
-  isKey(row: number, key: KeyWords): boolean {
+  isKey(row: number, key: PackedKey): boolean {
     const table = this.#table.words;
     const words = this.#slabs[table[row * ROW_WORDS + ROW_SLAB]!]!.words;
-    const at = table[row * ROW_WORDS + ROW_AT]!;
+    const at = table[row * ROW_WORDS + ROW_OFFSET]!;
     if (words[at + 1] !== key.length) return false;
     const wanted = key.words;
     const first = at + headerWords;
@@ -89,7 +89,7 @@ export class ByteArena {
   value(row: number, isBrief = false): Uint8Array {
     const table = this.#table.words;
     const slab = this.#slabs[table[row * ROW_WORDS + ROW_SLAB]!]!;
-    const at = table[row * ROW_WORDS + ROW_AT]!;
+    const at = table[row * ROW_WORDS + ROW_OFFSET]!;
     if (!isBrief && slab.words[at]! > 0) slab.words[at] = -row;
     const keyWords = (slab.words[at + 1]! + 3) >>> 2;
     return new Uint8Array(slab.memory, (at + headerWords + keyWords) * 4, slab.words[at + 2]!);
@@ -98,21 +98,21 @@ export class ByteArena {
   valueLength(row: number): number {
     const table = this.#table.words;
     const slab = this.#slabs[table[row * ROW_WORDS + ROW_SLAB]!]!;
-    return slab.words[table[row * ROW_WORDS + ROW_AT]! + 2]!;
+    return slab.words[table[row * ROW_WORDS + ROW_OFFSET]! + 2]!;
   }
 
   key(row: number): ByteString {
     const table = this.#table.words;
     const slab = this.#slabs[table[row * ROW_WORDS + ROW_SLAB]!]!;
-    const at = table[row * ROW_WORDS + ROW_AT]!;
+    const at = table[row * ROW_WORDS + ROW_OFFSET]!;
     const first = (at + headerWords) * 4;
     return byteString(slab.bytes, first, first + slab.words[at + 1]!);
   }
 
   /** Stores a record for `row`, which must be new or released. */
-  place(row: number, key: KeyWords, value: Uint8Array): void {
-    const room = roomOf(key.length, value.length);
-    const { slab, at } = this.#room(row, room);
+  insert(row: number, key: PackedKey, value: Uint8Array): void {
+    const size = recordBytesOf(key.length, value.length);
+    const { slab, at } = this.#allocate(row, size);
     const words = slab.words;
     words[at] = row;
     words[at + 1] = key.length;
@@ -129,9 +129,10 @@ export class ByteArena {
   replace(row: number, value: Uint8Array): boolean {
     const table = this.#table.words;
     const { words, bytes } = this.#slabs[table[row * ROW_WORDS + ROW_SLAB]!]!;
-    const at = table[row * ROW_WORDS + ROW_AT]!;
+    const at = table[row * ROW_WORDS + ROW_OFFSET]!;
     const keyLength = words[at + 1]!;
-    if (words[at]! < 0 || roomOf(keyLength, value.length) !== roomOf(keyLength, words[at + 2]!)) return false;
+    if (words[at]! < 0 || recordBytesOf(keyLength, value.length) !== recordBytesOf(keyLength, words[at + 2]!))
+      return false;
     words[at + 2] = value.length;
     bytes.set(value, (at + headerWords + ((keyLength + 3) >>> 2)) * 4);
     return true;
@@ -142,32 +143,32 @@ export class ByteArena {
     const table = this.#table.words;
     const number = table[row * ROW_WORDS + ROW_SLAB]!;
     const slab = this.#slabs[number]!;
-    const at = table[row * ROW_WORDS + ROW_AT]!;
-    slab.live -= roomOf(slab.words[at + 1]!, slab.words[at + 2]!);
-    table[row * ROW_WORDS + ROW_AT] = -1;
-    if (number !== this.#current) this.#noteIfSparse(number, slab);
+    const at = table[row * ROW_WORDS + ROW_OFFSET]!;
+    slab.live -= recordBytesOf(slab.words[at + 1]!, slab.words[at + 2]!);
+    table[row * ROW_WORDS + ROW_OFFSET] = -1;
+    if (number !== this.#current) this.#queueIfSparse(number, slab);
   }
 
   /**
    * Compacts the slabs that are less than half live, copying up to half a slab for each. Call after a batch.
    */
-  tidy(): void {
+  compact(): void {
     while (this.#sparse.length > 0) {
       const number = this.#sparse.pop()!;
       const slab = this.#slabs[number]!;
       const { words, used } = slab;
       for (let at = 0; at * 4 < used; ) {
         const row = Math.abs(words[at]!);
-        const room = roomOf(words[at + 1]!, words[at + 2]!);
+        const size = recordBytesOf(words[at + 1]!, words[at + 2]!);
         const table = this.#table.words;
-        if (table[row * ROW_WORDS + ROW_AT] === at && table[row * ROW_WORDS + ROW_SLAB] === number) {
-          const to = this.#room(row, room);
-          to.slab.bytes.set(new Uint8Array(slab.memory, at * 4, room), to.at * 4);
+        if (table[row * ROW_WORDS + ROW_OFFSET] === at && table[row * ROW_WORDS + ROW_SLAB] === number) {
+          const to = this.#allocate(row, size);
+          to.slab.bytes.set(new Uint8Array(slab.memory, at * 4, size), to.at * 4);
           to.slab.words[to.at] = row;
         }
-        at += room >>> 2;
+        at += size >>> 2;
       }
-      this.#slabRemove(number, slab);
+      this.#removeSlab(number, slab);
     }
   }
 
@@ -176,46 +177,46 @@ export class ByteArena {
     this.#numbersFree.length = 0;
     this.#sparse.length = 0;
     this.#bytes = 0;
-    this.#current = this.#slabAdd(slabBytes);
+    this.#current = this.#addSlab(slabBytes);
   }
 
   /** Allocates `size` bytes for `row`, and records the location in the table. */
-  #room(row: number, room: number): { slab: Slab; at: number } {
+  #allocate(row: number, size: number): { slab: Slab; at: number } {
     let number = this.#current;
     let slab = this.#slabs[number]!;
-    if (room > recordBytesMax) {
-      number = this.#slabAdd(room);
+    if (size > recordBytesMax) {
+      number = this.#addSlab(size);
       slab = this.#slabs[number]!;
-    } else if (slab.used + room > slabBytes) {
-      this.#current = this.#slabAdd(slabBytes);
-      this.#noteIfSparse(number, slab);
+    } else if (slab.used + size > slabBytes) {
+      this.#current = this.#addSlab(slabBytes);
+      this.#queueIfSparse(number, slab);
       number = this.#current;
       slab = this.#slabs[number]!;
     }
     const at = slab.used >>> 2;
-    slab.used += room;
-    slab.live += room;
+    slab.used += size;
+    slab.live += size;
     const table = this.#table.words;
     table[row * ROW_WORDS + ROW_SLAB] = number;
-    table[row * ROW_WORDS + ROW_AT] = at;
+    table[row * ROW_WORDS + ROW_OFFSET] = at;
     return { slab, at };
   }
 
-  #slabAdd(length: number): number {
+  #addSlab(length: number): number {
     const number = this.#numbersFree.pop() ?? this.#slabs.length;
-    this.#slabs[number] = slabNew(length);
+    this.#slabs[number] = newSlab(length);
     this.#bytes += length;
     return number;
   }
 
-  #slabRemove(number: number, slab: Slab): void {
+  #removeSlab(number: number, slab: Slab): void {
     this.#slabs[number] = undefined;
     this.#numbersFree.push(number);
     this.#bytes -= slab.memory.byteLength;
   }
 
   /** Queues a full slab for compaction if it is mostly garbage. */
-  #noteIfSparse(number: number, slab: Slab): void {
+  #queueIfSparse(number: number, slab: Slab): void {
     if (slab.queued || slab.live * 2 >= slab.memory.byteLength) return;
     slab.queued = true;
     this.#sparse.push(number);

@@ -31,10 +31,10 @@ import { PRIVATE_FILE } from './private-files.ts';
 /** A write slower than this was throttled by the kernel; a normal one takes a few microseconds. */
 const slowMsDefault = 20;
 /** How long writes go to the thread pool after a slow one. */
-const calmMs = 1000;
+const poolFallbackMs = 1000;
 
 /** Error codes of systems that cannot fsync a directory: Windows and some network drives. */
-const notSynced: readonly (string | undefined)[] = ['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP'];
+const directorySyncUnsupported: readonly (string | undefined)[] = ['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP'];
 
 export class DirectoryDisk implements Disk {
   readonly #directory: string;
@@ -74,7 +74,9 @@ export class DirectoryDisk implements Disk {
   syncNames(done: DiskDone): void {
     const path = this.#directory;
     const end = (error: NodeJS.ErrnoException | null): void =>
-      done(error && !notSynced.includes(error.code) ? diskError('sync', path, error) : undefined);
+      done(
+        error && !directorySyncUnsupported.includes(error.code) ? diskError('sync', path, error) : undefined,
+      );
     open(path, 'r', (openError, descriptor) => {
       if (openError) end(openError);
       else fsync(descriptor, (error) => close(descriptor, () => end(error)));
@@ -90,11 +92,11 @@ export class DirectoryDisk implements Disk {
     );
   }
 
-  #try<T>(what: string, name: string, run: () => T): T {
+  #try<T>(action: string, name: string, run: () => T): T {
     try {
       return run();
     } catch (error) {
-      throw diskError(what, join(this.#directory, name), error);
+      throw diskError(action, join(this.#directory, name), error);
     }
   }
 }
@@ -108,7 +110,7 @@ class DirectoryFile implements DiskFile {
    * Operations pending in the thread pool. The descriptor must stay open until they end, or its number could
    * be reused.
    */
-  #underWay = 0;
+  #inFlight = 0;
   #closed = false;
   /** Writes go to the thread pool until this time. */
   #slowUntil = 0;
@@ -143,7 +145,7 @@ class DirectoryFile implements DiskFile {
     assert(!this.#closed, 'a closed file is not written');
     const began = performance.now();
     if (began < this.#slowUntil) {
-      this.#underWay++;
+      this.#inFlight++;
       this.#writeInPool(at, bytes, 0, (error) => {
         this.#finished();
         done(error);
@@ -161,7 +163,7 @@ class DirectoryFile implements DiskFile {
       failure = diskError('write', this.#path, error);
     }
     const ended = performance.now();
-    if (ended - began > this.#slowMs) this.#slowUntil = ended + calmMs;
+    if (ended - began > this.#slowMs) this.#slowUntil = ended + poolFallbackMs;
     done(failure);
   }
 
@@ -178,7 +180,7 @@ class DirectoryFile implements DiskFile {
 
   sync(done: DiskDone): void {
     assert(!this.#closed, 'a closed file is not synced');
-    this.#underWay++;
+    this.#inFlight++;
     fdatasync(this.#descriptor, (error) => {
       this.#finished();
       done(error ? diskError('sync', this.#path, error) : undefined);
@@ -188,7 +190,7 @@ class DirectoryFile implements DiskFile {
   close(): void {
     assert(!this.#closed, 'a file is closed once');
     this.#closed = true;
-    if (this.#underWay === 0) closeSync(this.#descriptor);
+    if (this.#inFlight === 0) closeSync(this.#descriptor);
   }
 
   #writeInPool(at: number, bytes: Uint8Array, from: number, done: DiskDone): void {
@@ -204,18 +206,18 @@ class DirectoryFile implements DiskFile {
   }
 
   #finished(): void {
-    this.#underWay--;
-    if (this.#closed && this.#underWay === 0) closeSync(this.#descriptor);
+    this.#inFlight--;
+    if (this.#closed && this.#inFlight === 0) closeSync(this.#descriptor);
   }
 }
 
 /** Maps a system error to an error of the disk port. */
-function diskError(what: string, path: string, error: unknown): CodedError {
+function diskError(action: string, path: string, error: unknown): CodedError {
   const { code, message } = error as NodeJS.ErrnoException;
   if (code === 'ENOSPC' || code === 'EDQUOT') {
-    return new CodedError('storage-full', 'unknown', `no space left to ${what} ${path}; free some space`);
+    return new CodedError('storage-full', 'unknown', `no space left to ${action} ${path}; free some space`);
   }
-  if (code === 'EIO' && what === 'read') {
+  if (code === 'EIO' && action === 'read') {
     return new CodedError(
       'corrupt',
       'none',
@@ -225,6 +227,6 @@ function diskError(what: string, path: string, error: unknown): CodedError {
   return new CodedError(
     'storage-failed',
     'unknown',
-    `could not ${what} ${path} (${message}); check the disk and its permissions`,
+    `could not ${action} ${path} (${message}); check the disk and its permissions`,
   );
 }

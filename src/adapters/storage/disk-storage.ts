@@ -11,9 +11,9 @@ import { EngineStorage } from '../../engine/storage.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Durability } from '../../ports/storage.ts';
-import { MachineMark } from './boot-marker.ts';
+import { BootMarker } from './boot-marker.ts';
 import { syncPath } from './durable-file.ts';
-import { engineParts } from './engine-dependencies.ts';
+import { engineDependencies } from './engine-dependencies.ts';
 import { clearLoss, type Loss, readLoss, writeLoss } from './loss-marker.ts';
 import { makePrivateDirectory } from './private-files.ts';
 import { ThreadWorker } from './thread-worker.ts';
@@ -41,10 +41,10 @@ export function storeDirectory(dataDir: string): string {
 
 export class DiskStorage extends EngineStorage {
   readonly #dataDir: string;
-  readonly #mark: MachineMark;
+  readonly #bootMarker: BootMarker;
   readonly #ticks: NodeJS.Timeout;
   /** A loss recorded in the loss marker, which the engine itself cannot detect. */
-  #noted: Loss | undefined;
+  #markedLoss: Loss | undefined;
 
   /**
    * Opens or creates the storage of a data directory.
@@ -56,34 +56,34 @@ export class DiskStorage extends EngineStorage {
     syncPath(directory);
     super({
       ...options,
-      ...engineParts(directory),
+      ...engineDependencies(directory),
       worker: new ThreadWorker({ directory, log: options.log }),
       soon: (run) => void setTimeout(run, 1),
     });
     this.#dataDir = dataDir;
-    this.#mark = new MachineMark(dataDir);
-    const { loss } = this.#mark;
+    this.#bootMarker = new BootMarker(dataDir);
+    const { loss } = this.#bootMarker;
     // Persist the loss first, because the boot marker is about to be overwritten.
     if (loss !== undefined && readLoss(dataDir) === undefined)
-      writeLoss(dataDir, { isCertain: false, words: loss });
-    this.#noted = readLoss(dataDir);
-    this.#mark.set(options.durability === 'interval');
+      writeLoss(dataDir, { isCertain: false, description: loss });
+    this.#markedLoss = readLoss(dataDir);
+    this.#bootMarker.set(options.durability === 'interval');
     this.#ticks = setInterval(() => this.tick(), options.syncIntervalMs ?? 1000);
     this.#ticks.unref();
   }
 
   override get loss(): string | undefined {
-    return super.loss ?? this.#noted?.words;
+    return super.loss ?? this.#markedLoss?.description;
   }
 
   /** True if data that was acknowledged as durable is definitely lost. */
   get isLossCertain(): boolean {
-    return super.loss !== undefined || this.#noted?.isCertain === true;
+    return super.loss !== undefined || this.#markedLoss?.isCertain === true;
   }
 
   override lossNoted(): void {
     super.lossNoted();
-    this.#noted = undefined;
+    this.#markedLoss = undefined;
     clearLoss(this.#dataDir);
   }
 
@@ -91,7 +91,7 @@ export class DiskStorage extends EngineStorage {
     clearInterval(this.#ticks);
     super.close((error) => {
       try {
-        if (error === undefined) this.#mark.set(false);
+        if (error === undefined) this.#bootMarker.set(false);
       } catch {
         // At worst, the next start compares its rows with the other replicas unnecessarily.
       }

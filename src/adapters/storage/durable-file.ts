@@ -25,18 +25,18 @@ import { PRIVATE_FILE } from './private-files.ts';
  * @throws the system's error
  */
 export function writeDurably(path: string, text: string, mode: number = PRIVATE_FILE): void {
-  const fresh = `${path}.new`;
+  const temporary = `${path}.new`;
   // A leftover temporary file would keep its old mode.
-  rmSync(fresh, { force: true });
-  const descriptor = openSync(fresh, 'wx', mode);
+  rmSync(temporary, { force: true });
+  const descriptor = openSync(temporary, 'wx', mode);
   try {
     writeFileSync(descriptor, text);
     fsyncSync(descriptor);
   } finally {
     closeSync(descriptor);
   }
-  renameSync(fresh, path);
-  syncFolder(dirname(path));
+  renameSync(temporary, path);
+  syncDirectory(dirname(path));
 }
 
 /**
@@ -44,13 +44,13 @@ export function writeDurably(path: string, text: string, mode: number = PRIVATE_
  * before they were durable.
  * @throws the system's error
  */
-export function syncPath(folder: string): void {
-  let at = realpathSync(folder);
+export function syncPath(directory: string): void {
+  let at = realpathSync(directory);
   for (;;) {
-    syncFolder(at);
-    const above = dirname(at);
-    if (above === at || statSync(above).dev !== statSync(at).dev) return;
-    at = above;
+    syncDirectory(at);
+    const parent = dirname(at);
+    if (parent === at || statSync(parent).dev !== statSync(at).dev) return;
+    at = parent;
   }
 }
 
@@ -58,15 +58,22 @@ export function syncPath(folder: string): void {
  * Error codes for directories that cannot be fsynced: on Windows, on some network drives, or without read
  * permission.
  */
-const cannot: readonly (string | undefined)[] = ['EACCES', 'EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP', 'EROFS'];
+const directorySyncUnsupported: readonly (string | undefined)[] = [
+  'EACCES',
+  'EPERM',
+  'EISDIR',
+  'EINVAL',
+  'ENOTSUP',
+  'EROFS',
+];
 
-function syncFolder(path: string): void {
+function syncDirectory(path: string): void {
   let descriptor: number | undefined;
   try {
     descriptor = openSync(path, 'r');
     fsyncSync(descriptor);
   } catch (error) {
-    if (!cannot.includes((error as NodeJS.ErrnoException).code)) throw error;
+    if (!directorySyncUnsupported.includes((error as NodeJS.ErrnoException).code)) throw error;
   } finally {
     if (descriptor !== undefined) closeSync(descriptor);
   }

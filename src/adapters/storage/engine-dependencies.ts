@@ -6,7 +6,7 @@ import { isKey } from './counted-rows.ts';
 import { DirectoryDisk } from './disk-directory.ts';
 
 /** @param directory the directory of the engine's files */
-export function engineParts(directory: string): LocalWorkerOptions {
+export function engineDependencies(directory: string): LocalWorkerOptions {
   return {
     disk: new DirectoryDisk(directory),
     compression: blockCompression,

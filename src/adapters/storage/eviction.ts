@@ -10,7 +10,7 @@
  */
 
 import type { Random } from '../../ports/random.ts';
-import { ROW_PLACE, ROW_USED, ROW_WORDS, type RowTable } from './row-table.ts';
+import { ROW_EVICTION_INDEX, ROW_LAST_ACCESS, ROW_WORDS, type RowTable } from './row-table.ts';
 
 export type EvictionPolicy = 'none' | 'lru' | 'lfu';
 
@@ -47,23 +47,23 @@ export class Evictor {
   }
 
   /** Starts tracking a new row. */
-  add(row: number, now: number, mayGo: boolean): void {
+  add(row: number, now: number, isEvictable: boolean): void {
     const words = this.#table.words;
-    words[row * ROW_WORDS + ROW_USED] = now;
-    words[row * ROW_WORDS + ROW_PLACE] = mayGo ? this.#rows.length : -1;
-    if (mayGo) this.#rows.push(row);
+    words[row * ROW_WORDS + ROW_LAST_ACCESS] = now;
+    words[row * ROW_WORDS + ROW_EVICTION_INDEX] = isEvictable ? this.#rows.length : -1;
+    if (isEvictable) this.#rows.push(row);
     if (this.#policy === 'lfu') this.#table.counters[row] = counterInitial;
   }
 
   /** Stops tracking a row. The last row of the list takes its position. */
   remove(row: number): void {
     const words = this.#table.words;
-    const place = words[row * ROW_WORDS + ROW_PLACE]!;
-    if (place === -1) return;
+    const position = words[row * ROW_WORDS + ROW_EVICTION_INDEX]!;
+    if (position === -1) return;
     const last = this.#rows.pop()!;
     if (last !== row) {
-      this.#rows[place] = last;
-      words[last * ROW_WORDS + ROW_PLACE] = place;
+      this.#rows[position] = last;
+      words[last * ROW_WORDS + ROW_EVICTION_INDEX] = position;
     }
     // Remove it from the pool too, because its number will be reused.
     const candidate = this.#pool.indexOf(row);
@@ -73,24 +73,24 @@ export class Evictor {
   }
 
   /** Records an access. Under LFU, applies the decay and then the probabilistic increment. */
-  use(row: number, now: number): void {
-    if (this.#policy === 'lfu') this.#raise(row, now);
-    this.#table.words[row * ROW_WORDS + ROW_USED] = now;
+  touch(row: number, now: number): void {
+    if (this.#policy === 'lfu') this.#incrementCounter(row, now);
+    this.#table.words[row * ROW_WORDS + ROW_LAST_ACCESS] = now;
   }
 
   /** Returns the ticks since the last access. */
   idle(row: number, now: number): number {
-    return (now - this.#table.words[row * ROW_WORDS + ROW_USED]!) >>> 0;
+    return (now - this.#table.words[row * ROW_WORDS + ROW_LAST_ACCESS]!) >>> 0;
   }
 
   /** Returns the LFU counter, decayed by one for each minute boundary since the last access. */
   counterDecayed(row: number, now: number): number {
-    const usedAt = this.#table.words[row * ROW_WORDS + ROW_USED]! >>> 0;
+    const usedAt = this.#table.words[row * ROW_WORDS + ROW_LAST_ACCESS]! >>> 0;
     const minutes = Math.floor(((usedAt % minuteTicks) + this.idle(row, now)) / minuteTicks);
     return Math.max(this.#table.counters[row]! - minutes, 0);
   }
 
-  #raise(row: number, now: number): void {
+  #incrementCounter(row: number, now: number): void {
     const counter = this.counterDecayed(row, now);
     const above = counter > counterInitial ? counter - counterInitial : 0;
     const rises = counter < counterMax && this.#random.u32() * (above * logFactor + 1) < u32;

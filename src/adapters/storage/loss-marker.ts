@@ -14,15 +14,15 @@ export interface Loss {
    * a power loss.
    */
   readonly isCertain: boolean;
-  readonly words: string;
+  readonly description: string;
 }
 
-const possibly = 'possibly: ';
+const possiblePrefix = 'possibly: ';
 /**
  * Earlier releases used this prefix after repairing tables and continuing. Such a loss does not block
  * startup.
  */
-const mended = 'mended: ';
+const repairedPrefix = 'mended: ';
 
 function lossPath(directory: string): string {
   return join(directory, 'loss');
@@ -36,13 +36,13 @@ export function readLoss(directory: string): Loss | undefined {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw error;
   }
-  const beginning = [possibly, mended].find((each) => text.startsWith(each));
-  return { isCertain: beginning === undefined, words: text.slice(beginning?.length ?? 0) };
+  const prefix = [possiblePrefix, repairedPrefix].find((each) => text.startsWith(each));
+  return { isCertain: prefix === undefined, description: text.slice(prefix?.length ?? 0) };
 }
 
 /** Durably writes the marker. */
-export function writeLoss(directory: string, { isCertain, words }: Loss): void {
-  writeDurably(lossPath(directory), `${isCertain ? '' : possibly}${words}\n`);
+export function writeLoss(directory: string, { isCertain, description }: Loss): void {
+  writeDurably(lossPath(directory), `${isCertain ? '' : possiblePrefix}${description}\n`);
 }
 
 /**

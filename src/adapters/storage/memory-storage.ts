@@ -14,7 +14,7 @@
 import { assert } from '../../base/assert.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { KeyWords } from '../../base/key-words.ts';
+import { PackedKey } from '../../base/key-words.ts';
 import { RowIndex } from '../../base/row-index.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Random } from '../../ports/random.ts';
@@ -23,7 +23,7 @@ import type {
   RangeQuery,
   Storage,
   StorageEntry,
-  StorageFigures,
+  StorageStats,
   StorageUsage,
   StorageWrite,
 } from '../../ports/storage.ts';
@@ -50,7 +50,7 @@ export const rowOverheadBytes = 140;
 const metaCode = 0xff;
 
 /** Returns true if the key exists. */
-type Known = (key: ByteString) => boolean;
+type KeyExists = (key: ByteString) => boolean;
 
 /** The keys with one two-byte prefix, which for row keys is the slot. */
 class KeyGroup {
@@ -61,20 +61,20 @@ class KeyGroup {
   /** The number of live keys. */
   size = 0;
 
-  keyAdded(key: ByteString, known: Known): void {
+  keyAdded(key: ByteString, exists: KeyExists): void {
     this.size++;
     this.#added.push(key);
     // Bound the lists when keys churn and no range read prunes them.
-    if (this.#sorted.length + this.#added.length > this.size * 2 + 64) this.keys(known);
+    if (this.#sorted.length + this.#added.length > this.size * 2 + 64) this.keys(exists);
   }
 
   /** Returns the keys in order. */
-  keys(known: Known): readonly ByteString[] {
+  keys(exists: KeyExists): readonly ByteString[] {
     if (this.#added.length > 0) {
-      this.#sorted = merged(this.#sorted, this.#added.sort(compareText));
+      this.#sorted = mergeSorted(this.#sorted, this.#added.sort(compareText));
       this.#added = [];
     }
-    if (this.#sorted.length > this.size) this.#sorted = this.#sorted.filter(known);
+    if (this.#sorted.length > this.size) this.#sorted = this.#sorted.filter(exists);
     return this.#sorted;
   }
 }
@@ -84,7 +84,7 @@ function compareText(a: string, b: string): number {
 }
 
 /** Merges two sorted lists, removing duplicates. */
-function merged(a: readonly ByteString[], b: readonly ByteString[]): ByteString[] {
+function mergeSorted(a: readonly ByteString[], b: readonly ByteString[]): ByteString[] {
   const out: ByteString[] = [];
   let i = 0;
   let j = 0;
@@ -125,12 +125,12 @@ export class MemoryStorage implements Storage, StorageUsage {
   readonly #bytesMax: number;
   readonly #policy: EvictionPolicy;
   /** The key being looked up. */
-  readonly #key: KeyWords;
+  readonly #key: PackedKey;
   readonly #index = new RowIndex();
   readonly #table: RowTable;
   readonly #arena: ByteArena;
   readonly #evictor: Evictor;
-  readonly #known: Known = (key) => this.#find(key) !== 0;
+  readonly #exists: KeyExists = (key) => this.#find(key) !== 0;
   /** The time of tick 0. */
   readonly #origin: number;
   readonly #groups: (KeyGroup | undefined)[] = new Array(65_536).fill(undefined);
@@ -148,7 +148,7 @@ export class MemoryStorage implements Storage, StorageUsage {
     this.#bytesMax = options.memoryBytesMax ?? 0;
     this.#policy = options.evictionPolicy ?? 'none';
     this.evicts = this.#policy !== 'none';
-    this.#key = new KeyWords(options.random.u32(), options.random.u32());
+    this.#key = new PackedKey(options.random.u32(), options.random.u32());
     this.#table = new RowTable(this.#policy === 'lfu');
     this.#arena = new ByteArena(this.#table);
     this.#evictor = new Evictor(this.#table, this.#policy, options.random);
@@ -158,17 +158,17 @@ export class MemoryStorage implements Storage, StorageUsage {
   get(key: ByteString, isBrief = false): Uint8Array | undefined {
     const row = this.#find(key);
     if (row === 0) return undefined;
-    this.#evictor.use(row, this.#now());
+    this.#evictor.touch(row, this.#now());
     return this.#arena.value(row, isBrief);
   }
 
   write(batch: readonly StorageWrite[], _durability: Durability, done: (error?: CodedError) => void): void {
     assert(!this.#closed, 'nothing is written to a closed engine');
     if (this.#bytesMax > 0) {
-      const refused = this.#refusal(batch);
-      this.#full = refused !== undefined;
-      if (refused !== undefined) {
-        done(refused);
+      const rejection = this.#checkCapacity(batch);
+      this.#full = rejection !== undefined;
+      if (rejection !== undefined) {
+        done(rejection);
         return;
       }
     }
@@ -177,22 +177,22 @@ export class MemoryStorage implements Storage, StorageUsage {
       if (value === undefined) this.#delete(key);
       else this.#put(key, value, now);
     }
-    this.#written(now);
+    this.#afterWrite(now);
     done();
   }
 
   put(key: ByteString, value: Uint8Array): boolean {
     assert(!this.#closed, 'nothing is written to a closed engine');
-    if (this.#bytesMax > 0 && this.#refusal([{ key, value }]) !== undefined) return false;
+    if (this.#bytesMax > 0 && this.#checkCapacity([{ key, value }]) !== undefined) return false;
     const now = this.#now();
     this.#put(key, value, now);
-    this.#written(now);
+    this.#afterWrite(now);
     return true;
   }
 
-  #written(now: number): void {
+  #afterWrite(now: number): void {
     if (this.#bytesMax > 0 && this.#bytes > this.#bytesMax) this.#evict(now);
-    this.#arena.tidy();
+    this.#arena.compact();
     this.#commits++;
   }
 
@@ -208,7 +208,7 @@ export class MemoryStorage implements Storage, StorageUsage {
     for (let at = first; at <= last && entries.length < limit; at++) {
       const group = this.#groups[at];
       if (group === undefined || group.size === 0) continue;
-      const keys = group.keys(this.#known);
+      const keys = group.keys(this.#exists);
       for (let i = at === first ? lowerBound(keys, from) : 0; i < keys.length; i++) {
         const key = keys[i]!;
         if (key >= to || entries.length === limit) break;
@@ -219,7 +219,7 @@ export class MemoryStorage implements Storage, StorageUsage {
     done(undefined, entries);
   }
 
-  figures(): StorageFigures {
+  figures(): StorageStats {
     return {
       bytesMemory: this.#bytes,
       bytesDisk: 0,
@@ -284,11 +284,11 @@ export class MemoryStorage implements Storage, StorageUsage {
       change = costOf(key, value.length);
     } else {
       change = value.length - this.#arena.valueLength(row);
-      this.#evictor.use(row, now);
+      this.#evictor.touch(row, now);
     }
     if (isNew || !this.#arena.replace(row, value)) {
       if (!isNew) this.#arena.release(row);
-      this.#arena.place(row, this.#key, value);
+      this.#arena.insert(row, this.#key, value);
     }
     this.#bytes += change;
     if (meta) this.#metaBytes += change;
@@ -296,7 +296,7 @@ export class MemoryStorage implements Storage, StorageUsage {
     // Do this last, because it may look up other keys and overwrite `#key`.
     const group = this.#groups[at] ?? new KeyGroup();
     this.#groups[at] = group;
-    group.keyAdded(key, this.#known);
+    group.keyAdded(key, this.#exists);
   }
 
   #delete(key: ByteString): void {
@@ -327,13 +327,13 @@ export class MemoryStorage implements Storage, StorageUsage {
   }
 
   /** Returns an error if the batch would exceed the limit and eviction cannot make room. */
-  #refusal(batch: readonly StorageWrite[]): CodedError | undefined {
+  #checkCapacity(batch: readonly StorageWrite[]): CodedError | undefined {
     let puts = 0;
     for (const { key, value } of batch) if (value !== undefined) puts += costOf(key, value.length);
-    const floor = this.#policy === 'none' ? this.#bytes : this.#metaBytes;
-    if (puts === 0 || floor + puts <= this.#bytesMax) return undefined;
+    const pinnedBytes = this.#policy === 'none' ? this.#bytes : this.#metaBytes;
+    if (puts === 0 || pinnedBytes + puts <= this.#bytesMax) return undefined;
     const growth = this.#growth(batch);
-    if (growth <= 0 || floor + growth <= this.#bytesMax) return undefined;
+    if (growth <= 0 || pinnedBytes + growth <= this.#bytesMax) return undefined;
     return new CodedError(
       'storage-full',
       'fail',

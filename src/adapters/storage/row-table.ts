@@ -11,11 +11,11 @@ export const ROW_WORDS = 4;
 /** The row's slab number; in a free entry, the next free entry. */
 export const ROW_SLAB = 0;
 /** The offset in the slab, in 4-byte words. */
-export const ROW_AT = 1;
+export const ROW_OFFSET = 1;
 /** The last access time, in ticks (`eviction.ts`). */
-export const ROW_USED = 2;
+export const ROW_LAST_ACCESS = 2;
 /** The index in the list of evictable rows, or -1. */
-export const ROW_PLACE = 3;
+export const ROW_EVICTION_INDEX = 3;
 
 const rowsInitial = 64;
 
@@ -27,14 +27,14 @@ export class RowTable {
   words: Int32Array = new Int32Array(rowsInitial * ROW_WORDS);
   /** The LFU counter of each row; empty unless requested. */
   counters: Uint8Array;
-  readonly #counted: boolean;
+  readonly #hasCounters: boolean;
   /** The next unused row number. 0 means no row. */
   #next = 1;
   #free = 0;
 
-  constructor(counted: boolean) {
-    this.#counted = counted;
-    this.counters = new Uint8Array(counted ? rowsInitial : 0);
+  constructor(hasCounters: boolean) {
+    this.#hasCounters = hasCounters;
+    this.counters = new Uint8Array(hasCounters ? rowsInitial : 0);
   }
 
   /** Allocates a row number (1 or more). Its fields are uninitialized. */
@@ -53,12 +53,12 @@ export class RowTable {
     this.words[row * ROW_WORDS + ROW_SLAB] = this.#free;
     this.#free = row;
     // Invalidate the offset, so that arena compaction treats the record as garbage.
-    this.words[row * ROW_WORDS + ROW_AT] = -1;
+    this.words[row * ROW_WORDS + ROW_OFFSET] = -1;
   }
 
   clear(): void {
     this.words = new Int32Array(rowsInitial * ROW_WORDS);
-    this.counters = new Uint8Array(this.#counted ? rowsInitial : 0);
+    this.counters = new Uint8Array(this.#hasCounters ? rowsInitial : 0);
     this.#next = 1;
     this.#free = 0;
   }
@@ -67,7 +67,7 @@ export class RowTable {
     const words = new Int32Array(this.words.length * 2);
     words.set(this.words);
     this.words = words;
-    if (!this.#counted) return;
+    if (!this.#hasCounters) return;
     const counters = new Uint8Array(this.counters.length * 2);
     counters.set(this.counters);
     this.counters = counters;

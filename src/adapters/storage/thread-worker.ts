@@ -9,9 +9,9 @@ import { availableParallelism } from 'node:os';
 import { extname } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { LocalWorker } from '../../engine/worker.ts';
-import type { JobWorker, Report, Task } from '../../engine/worker-port.ts';
+import type { JobWorker, Task, WorkerReport } from '../../engine/worker-port.ts';
 import type { Log } from '../../ports/log.ts';
-import { engineParts } from './engine-dependencies.ts';
+import { engineDependencies } from './engine-dependencies.ts';
 
 export interface ThreadWorkerOptions {
   /** The directory of the engine's files. */
@@ -51,21 +51,21 @@ export class ThreadWorker implements JobWorker {
   #thread: Worker | undefined;
   #hasFailed = false;
   /** Receives the reports of the thread's current task. */
-  #tell: ((report: Report) => void) | undefined;
+  #onReport: ((report: WorkerReport) => void) | undefined;
 
   constructor(options: ThreadWorkerOptions) {
     this.#options = options;
   }
 
-  run(task: Task, tell: (report: Report) => void): void {
+  run(task: Task, onReport: (report: WorkerReport) => void): void {
     const { directory, storeBytesMin = storeBytesDefault } = this.#options;
     if (this.#thread === undefined && !this.#hasFailed && task.storeBytes >= storeBytesMin) this.#start();
     if (this.#thread === undefined) {
-      this.#local ??= new LocalWorker(engineParts(directory));
-      this.#local.run(task, tell);
+      this.#local ??= new LocalWorker(engineDependencies(directory));
+      this.#local.run(task, onReport);
       return;
     }
-    this.#tell = tell;
+    this.#onReport = onReport;
     // Writes may be waiting for the task, so keep the process alive.
     this.#thread.ref();
     this.#thread.postMessage(task);
@@ -74,7 +74,7 @@ export class ThreadWorker implements JobWorker {
   close(done: () => void): void {
     const thread = this.#thread;
     this.#thread = undefined;
-    this.#tell = undefined;
+    this.#onReport = undefined;
     this.#closeLocal();
     // Node.js closes a thread's files when it terminates.
     if (thread === undefined) done();
@@ -93,7 +93,7 @@ export class ThreadWorker implements JobWorker {
     this.#closeLocal();
     this.#thread = thread;
     let reason: string | undefined;
-    thread.on('message', (report: Report) => this.#heard(report));
+    thread.on('message', (report: WorkerReport) => this.#handleReport(report));
     thread.on('error', (error) => {
       reason = String(error);
     });
@@ -102,17 +102,17 @@ export class ThreadWorker implements JobWorker {
       if (this.#thread !== thread) return;
       this.#thread = undefined;
       this.#failed(reason ?? `the thread exited with code ${code}`);
-      this.#heard({ kind: 'abandoned' });
+      this.#handleReport({ kind: 'abandoned' });
     });
   }
 
-  #heard(report: Report): void {
-    const tell = this.#tell;
+  #handleReport(report: WorkerReport): void {
+    const onReport = this.#onReport;
     if (report.kind !== 'progress' && report.kind !== 'damage') {
-      this.#tell = undefined;
+      this.#onReport = undefined;
       this.#thread?.unref();
     }
-    tell?.(report);
+    onReport?.(report);
   }
 
   #failed(error: string): void {

@@ -7,19 +7,19 @@ import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes
 import { CodedError } from '../../base/errors.ts';
 import type { PolicyChange } from '../../node/api/api.ts';
 import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
-import { wordsOfDenial } from '../../users/permissions.ts';
+import { formatDenial } from '../../users/permissions.ts';
 import { categoriesOfCommand, type Selector } from '../../users/selector.ts';
 import { clampedIntegerOf, isWord, refuse } from '../core/arguments.ts';
 import { type Call, findSubcommand, type HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { askedBy, firstDenial, mayReadAll } from './permission.ts';
+import { accessRequestsOf, firstDenial, mayReadAll } from './permission.ts';
 
 const errorPassword = errorReply(
   'ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096',
 );
 const passwordBits = 256;
 const passwordBitsMax = 4096;
-const deniedShown = 10;
+const logCountDefault = 10;
 
 /** ACL categories, in the order that Redis lists them. */
 const categoryNames = [
@@ -37,11 +37,11 @@ function categories({ args, context }: Call): RespValue {
   return refuse(errorReply(`ERR Unknown category '${utf8Text(args[2]!)}'`));
 }
 
-function passwordOf({ args, context }: Call): RespValue {
+function generatePassword({ args, context }: Call): RespValue {
   const bits = args[2] === undefined ? passwordBits : clampedIntegerOf(args[2]);
   if (bits < 1 || bits > passwordBitsMax) refuse(errorPassword);
   let digits = '';
-  while (digits.length * 4 < bits) digits += context.facts.random.u32().toString(16).padStart(8, '0');
+  while (digits.length * 4 < bits) digits += context.server.random.u32().toString(16).padStart(8, '0');
   return digits.slice(0, Math.ceil(bits / 4));
 }
 
@@ -60,7 +60,7 @@ function fieldsOf({ commands, keys, channels }: Selector): [RespValue, RespValue
 }
 
 /** ACL GETUSER. If the user was changed concurrently on two nodes, returns the most recent rules. */
-function rightsOf(call: Call): RespValue {
+function getUser(call: Call): RespValue {
   const rules = call.context.users.find(call.text(2))?.rules.at(-1);
   if (rules === undefined) return null;
   const [own, ...others] = rules.selectors;
@@ -72,31 +72,32 @@ function rightsOf(call: Call): RespValue {
   ]);
 }
 
-function mayGive({ args, context }: Call): RespValue {
-  const [, , name, ...words] = args;
+function dryRun({ args, context }: Call): RespValue {
+  const [, , name, ...tokens] = args;
   const account = context.users.find(byteString(name!));
   if (account === undefined) refuse(errorReply(`ERR User '${utf8Text(name!)}' not found`));
-  const found = context.table.find(words[0]!);
+  const found = context.table.find(tokens[0]!);
   const command =
-    found?.subcommands === undefined || words.length === 1 ? found : findSubcommand(found, words[1]!);
-  if (command === undefined) refuse(errorReply(`ERR Command '${utf8Text(words[0]!)}' not found`));
+    found?.subcommands === undefined || tokens.length === 1 ? found : findSubcommand(found, tokens[1]!);
+  if (command === undefined) refuse(errorReply(`ERR Command '${utf8Text(tokens[0]!)}' not found`));
   const { arity } = command.spec;
-  if (arity < 0 ? words.length < -arity : words.length !== arity)
+  if (arity < 0 ? tokens.length < -arity : tokens.length !== arity)
     refuse(errorReply(`ERR wrong number of arguments for '${command.fullName}' command`));
-  const { rights } = account;
-  const denial = rights === undefined ? undefined : firstDenial(rights, askedBy(context.table, words));
-  return denial === undefined ? OK : wordsOfDenial(denial, account.name, true);
+  const { permissions } = account;
+  const denial =
+    permissions === undefined ? undefined : firstDenial(permissions, accessRequestsOf(context.table, tokens));
+  return denial === undefined ? OK : formatDenial(denial, account.name, true);
 }
 
 /** ACL LOG. Entries contain key names, so a user who may not read all keys sees only their own denials. */
-function denied(call: Call): RespValue {
+function aclLog(call: Call): RespValue {
   const { args, context, node, session } = call;
   const { denials } = context.scripts;
   if (args[2] !== undefined && isWord(args[2], 'RESET')) {
     denials.clear();
     return OK;
   }
-  const count = args[2] === undefined ? deniedShown : clampedIntegerOf(args[2]);
+  const count = args[2] === undefined ? logCountDefault : clampedIntegerOf(args[2]);
   return denials.last(Math.max(0, count), node.wall(), mayReadAll(call) ? undefined : session.account.name);
 }
 
@@ -104,7 +105,7 @@ function denied(call: Call): RespValue {
  * Returns a callback that replies once a change has propagated. The reply names any nodes that were not
  * reached.
  */
-function answer(call: Call, reply: RespValue): (error?: CodedError, change?: PolicyChange) => void {
+function replyAfterChange(call: Call, reply: RespValue): (error?: CodedError, change?: PolicyChange) => void {
   return (error, change) => {
     if (error !== undefined || change === undefined) {
       call.fail(error ?? new CodedError('unavailable', 'unknown', 'the change returned no result'));
@@ -112,42 +113,42 @@ function answer(call: Call, reply: RespValue): (error?: CodedError, change?: Pol
     }
     const { missed } = change;
     if (missed.length === 0) call.reply(reply);
-    else if (reply === OK) call.reply(new SimpleString(`OK, but ${missedWords(missed)}`));
-    else call.reply(new ErrorReply('MISSED', `deleted, but ${missedWords(missed)}`));
+    else if (reply === OK) call.reply(new SimpleString(`OK, but ${describeMissed(missed)}`));
+    else call.reply(new ErrorReply('MISSED', `deleted, but ${describeMissed(missed)}`));
   };
 }
 
-function missedWords(missed: readonly string[]): string {
+function describeMissed(missed: readonly string[]): string {
   return `not yet known to ${missed.join(', ')}; the change is applied there once they are reachable`;
 }
 
 function set(call: Call): void {
-  const words = call.args.slice(3).map((word): ByteString => byteString(word));
-  call.context.users.set(call.text(2), words, answer(call, OK));
+  const tokens = call.args.slice(3).map((word): ByteString => byteString(word));
+  call.context.users.set(call.text(2), tokens, replyAfterChange(call, OK));
 }
 
-function drop(call: Call): void {
+function deleteUsers(call: Call): void {
   const names = call.args.slice(2).map((name): ByteString => byteString(name));
   const { users } = call.context;
   const known = new Set(names.filter((name) => users.find(name) !== undefined)).size;
-  users.delete(names, answer(call, known));
+  users.delete(names, replyAfterChange(call, known));
 }
 
-function answering(answerOf: (call: Call) => RespValue): (call: Call) => void {
-  return (call) => call.reply(answerOf(call));
+function replying(replyOf: (call: Call) => RespValue): (call: Call) => void {
+  return (call) => call.reply(replyOf(call));
 }
 
 export const ACL_HANDLERS: HandlerTable = {
-  'acl|cat': answering(categories),
-  'acl|whoami': answering(({ session }) => bytesOf(session.account.name)),
-  'acl|genpass': answering(passwordOf),
-  'acl|list': answering(list),
-  'acl|users': answering(({ context }) => context.users.all().map(({ name }) => bytesOf(name))),
-  'acl|getuser': answering(rightsOf),
-  'acl|dryrun': answering(mayGive),
-  'acl|log': answering(denied),
+  'acl|cat': replying(categories),
+  'acl|whoami': replying(({ session }) => bytesOf(session.account.name)),
+  'acl|genpass': replying(generatePassword),
+  'acl|list': replying(list),
+  'acl|users': replying(({ context }) => context.users.all().map(({ name }) => bytesOf(name))),
+  'acl|getuser': replying(getUser),
+  'acl|dryrun': replying(dryRun),
+  'acl|log': replying(aclLog),
   'acl|setuser': set,
-  'acl|deluser': drop,
+  'acl|deluser': deleteUsers,
   // A no-op: users are persisted when they are changed.
-  'acl|save': answering(() => OK),
+  'acl|save': replying(() => OK),
 };

@@ -10,14 +10,14 @@ import type { Denial } from '../../users/permissions.ts';
 /** Where the denial occurred: in a standalone command, a MULTI/EXEC transaction or a script. */
 export type DenialContext = 'toplevel' | 'multi' | 'lua';
 
-export interface Refusal extends Denial {
+export interface DenialEvent extends Denial {
   readonly context: DenialContext;
   readonly user: ByteString;
   /** A line of CLIENT LIST. Clients parse it, so it is never empty. */
   readonly client: ByteString;
 }
 
-interface Entry extends Refusal {
+interface Entry extends DenialEvent {
   readonly id: number;
   count: number;
   readonly createdAt: number;
@@ -28,7 +28,7 @@ interface Entry extends Refusal {
 const entriesMax = 128;
 const groupedMs = 60_000;
 /** Number of recent entries searched for an identical denial. */
-const lookedAt = 10;
+const mergeWindow = 10;
 /** Key and channel names are truncated to this length. */
 const objectBytesMax = 1024;
 
@@ -40,32 +40,32 @@ export class DenialLog {
   readonly counts: Record<Denial['reason'], number> = { command: 0, key: 0, channel: 0, auth: 0 };
 
   /** Records a denial. @param wall wall-clock time in milliseconds */
-  note({ reason, object: whole, context, user, client }: Refusal, wall: number): void {
+  record({ reason, object: fullObject, context, user, client }: DenialEvent, wall: number): void {
     this.counts[reason]++;
-    const object = whole.slice(0, objectBytesMax);
+    const object = fullObject.slice(0, objectBytesMax);
     const isSame = (entry: Entry): boolean =>
       entry.reason === reason &&
       entry.context === context &&
       entry.object === object &&
       entry.user === user &&
       wall - entry.updatedAt <= groupedMs;
-    const known = this.#entries.slice(0, lookedAt).find(isSame);
-    if (known === undefined) {
+    const existing = this.#entries.slice(0, mergeWindow).find(isSame);
+    if (existing === undefined) {
       const times = { createdAt: wall, updatedAt: wall };
       this.#entries.unshift({ reason, object, context, user, client, ...times, id: this.#next++, count: 1 });
       if (this.#entries.length > entriesMax) this.#entries.pop();
       return;
     }
-    known.count++;
-    known.updatedAt = wall;
-    known.client = client;
-    this.#entries = [known, ...this.#entries.filter((entry) => entry !== known)];
+    existing.count++;
+    existing.updatedAt = wall;
+    existing.client = client;
+    this.#entries = [existing, ...this.#entries.filter((entry) => entry !== existing)];
   }
 
   /** Returns the newest entries. @param user if given, only this user's denials are returned */
   last(count: number, wall: number, user?: ByteString): readonly RespValue[] {
-    const told = this.#entries.filter((entry) => user === undefined || entry.user === user);
-    return told.slice(0, count).map(
+    const visible = this.#entries.filter((entry) => user === undefined || entry.user === user);
+    return visible.slice(0, count).map(
       (entry) =>
         new MapReply([
           ['count', entry.count],

@@ -6,15 +6,15 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import { unpackWords } from '../../base/packed-words.ts';
+import { unpackArguments } from '../../base/packed-words.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import type { Account } from '../../users/account.ts';
 import {
-  type Asked,
+  type AccessRequest,
   type Denial,
-  type Rights,
+  formatDenial,
+  type Permissions,
   replyOfDenial,
-  wordsOfDenial,
 } from '../../users/permissions.ts';
 import { describeSession } from '../connection/client.ts';
 import {
@@ -45,44 +45,51 @@ const commandOfStep: Readonly<Record<Exclude<Step['word'], 'COMMAND'>, string>> 
 };
 
 /** Returns the access request for one step. @param key as the client names it, without the database prefix */
-export function askedByStep(
+export function accessRequestOfStep(
   table: CommandLookup,
   { word, argument }: Omit<Step, 'key'>,
   key: ByteString,
-): Asked {
+): AccessRequest {
   const [name = noBytes, ...others] =
-    word === 'COMMAND' ? unpackWords(argument) : [bytesOf(commandOfStep[word]), argument];
+    word === 'COMMAND' ? unpackArguments(argument) : [bytesOf(commandOfStep[word]), argument];
   const args = [name, bytesOf(key), ...others];
   const command = table.find(name)!;
   return { command, args, keys: keysOf(command, args) };
 }
 
 /** Returns all access requests that a command implies. The argument count must match its arity. */
-export function askedBy(table: CommandLookup, args: readonly Uint8Array[]): readonly Asked[] {
+export function accessRequestsOf(
+  table: CommandLookup,
+  args: readonly Uint8Array[],
+): readonly AccessRequest[] {
   const named = table.find(args[0]!)!;
   const command = (args.length > 1 ? findSubcommand(named, args[1]!) : undefined) ?? named;
   if (command.fullName !== 'dure.transact') return [{ command, args, keys: keysOf(command, args) }];
-  const asked: Asked[] = [{ command, args, keys: [] }];
+  const requests: AccessRequest[] = [{ command, args, keys: [] }];
   for (let at = 1; at + 2 < args.length; at += 3) {
     const word = byteString(args[at + 1]!).toUpperCase() as Step['word'];
     const isKnown = word === 'COMMAND' || commandOfStep[word] !== undefined;
-    if (isKnown) asked.push(askedByStep(table, { word, argument: args[at + 2]! }, byteString(args[at]!)));
+    if (isKnown)
+      requests.push(accessRequestOfStep(table, { word, argument: args[at + 2]! }, byteString(args[at]!)));
   }
-  return asked;
+  return requests;
 }
 
 function denialOfCall({ session, context, args, isOverridden }: Call): Denial | undefined {
-  const { rights } = session.account;
-  if (rights === undefined) return undefined;
+  const { permissions } = session.account;
+  if (permissions === undefined) return undefined;
   const { table } = context;
   const prefix = isOverridden ? table.findFull('dure.with')! : undefined;
-  const asked = prefix === undefined ? [] : [{ command: prefix, args: [], keys: [] }];
-  return firstDenial(rights, [...asked, ...askedBy(table, args)]);
+  const requests = prefix === undefined ? [] : [{ command: prefix, args: [], keys: [] }];
+  return firstDenial(permissions, [...requests, ...accessRequestsOf(table, args)]);
 }
 
-export function firstDenial(rights: Rights, asked: readonly Asked[]): Denial | undefined {
-  for (const each of asked) {
-    const denial = rights.denialOf(each);
+export function firstDenial(
+  permissions: Permissions,
+  requests: readonly AccessRequest[],
+): Denial | undefined {
+  for (const each of requests) {
+    const denial = permissions.denialOf(each);
     if (denial !== undefined) return denial;
   }
   return undefined;
@@ -94,22 +101,22 @@ export function isPermitted(call: Call): boolean {
 }
 
 /** Records a denial for ACL LOG. */
-export function noteDenial(
+export function recordDenial(
   { context, node, session }: Pick<Call, 'context' | 'node' | 'session'>,
   denial: Denial,
   where: DenialContext,
   user: ByteString = session.account.name,
 ): void {
   const client = describeSession(session, node.wall(), node.monotonic());
-  context.scripts.denials.note({ ...denial, context: where, user, client }, node.wall());
+  context.scripts.denials.record({ ...denial, context: where, user, client }, node.wall());
 }
 
 /** Returns the NOPERM error for a call and logs the denial, or returns undefined if the call is allowed. */
-export function refusalByRights(call: Call): ErrorReply | undefined {
+export function permissionError(call: Call): ErrorReply | undefined {
   const denial = denialOfCall(call);
   if (denial === undefined) return undefined;
   const { session } = call;
-  noteDenial(call, denial, session.queued === undefined ? 'toplevel' : 'multi');
+  recordDenial(call, denial, session.queued === undefined ? 'toplevel' : 'multi');
   return replyOfDenial(denial, session.account.name);
 }
 
@@ -121,11 +128,17 @@ const reasonsOfExec: Readonly<Record<Denial['reason'], string>> = {
 };
 
 /** Checks a queued command again at EXEC, because permissions may have changed since it was queued. */
-export function refusalInTransaction(exec: Call, args: readonly Uint8Array[]): ErrorReply | undefined {
-  const { rights } = exec.session.account;
-  const denial = rights === undefined ? undefined : firstDenial(rights, askedBy(exec.context.table, args));
+export function permissionErrorInTransaction(
+  exec: Call,
+  args: readonly Uint8Array[],
+): ErrorReply | undefined {
+  const { permissions } = exec.session.account;
+  const denial =
+    permissions === undefined
+      ? undefined
+      : firstDenial(permissions, accessRequestsOf(exec.context.table, args));
   if (denial === undefined) return undefined;
-  noteDenial(exec, denial, 'multi');
+  recordDenial(exec, denial, 'multi');
   return new ErrorReply(
     'NOPERM',
     `ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason: ${reasonsOfExec[denial.reason]}`,
@@ -136,39 +149,41 @@ export function refusalInTransaction(exec: Call, args: readonly Uint8Array[]): E
  * Checks a command that a script calls.
  * @param session returns a placeholder for the caller's connection, which may be on another node
  */
-export function refusalInScript(
+export function permissionErrorInScript(
   { table, scripts }: Pick<CommandContext, 'table' | 'scripts'>,
-  { name, rights }: Account,
+  { name, permissions }: Account,
   args: readonly Uint8Array[],
   wall: number,
   session: () => Session,
 ): ErrorReply | undefined {
-  const denial = rights === undefined ? undefined : firstDenial(rights, askedBy(table, args));
+  const denial =
+    permissions === undefined ? undefined : firstDenial(permissions, accessRequestsOf(table, args));
   if (denial === undefined) return undefined;
-  scripts.denials.note(
+  scripts.denials.record(
     { ...denial, context: 'lua', user: name, client: describeSession(session(), wall, 0) },
     wall,
   );
-  return new ErrorReply('ERR', `ACL failure in script: ${wordsOfDenial(denial, name)}`);
+  return new ErrorReply('ERR', `ACL failure in script: ${formatDenial(denial, name)}`);
 }
 
 /** For `redis.acl_check_cmd`, which logs nothing and accepts a call with too few arguments: only the keys that it has are checked. */
 export function isPermittedInScript(
   table: CommandLookup,
-  { rights }: Account,
+  { permissions }: Account,
   command: Command,
   args: readonly Uint8Array[],
 ): boolean {
-  if (rights === undefined) return true;
+  if (permissions === undefined) return true;
   const { arity, keys } = command.spec;
-  if (args.length >= Math.abs(arity)) return firstDenial(rights, askedBy(table, args)) === undefined;
+  if (args.length >= Math.abs(arity))
+    return firstDenial(permissions, accessRequestsOf(table, args)) === undefined;
   const padded = [...args, ...Array.from({ length: Math.abs(arity) - args.length }, () => noBytes)];
   const givenKeys = keys === undefined ? [] : keysOf(command, padded).filter((key) => key !== '');
-  return rights.denialOf({ command, args, keys: givenKeys }) === undefined;
+  return permissions.denialOf({ command, args, keys: givenKeys }) === undefined;
 }
 
 /** Returns true if the call may read keys that it does not name. */
 export function mayReadAll({ session, command, args }: Call): boolean {
-  const { rights } = session.account;
-  return rights === undefined || rights.readsAllKeys({ command, args });
+  const { permissions } = session.account;
+  return permissions === undefined || permissions.canReadAllKeys({ command, args });
 }

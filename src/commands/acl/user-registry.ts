@@ -1,7 +1,7 @@
 /**
  * This node's view of the cluster's users.
  *
- * Each user is one cluster metadata entry, replicated to all nodes (`NodeApi.changeVersions`). Changes to
+ * Each user is one cluster metadata entry, replicated to all nodes (`NodeApi.updateMetadataVersions`). Changes to
  * different users therefore never conflict, and an entry keeps concurrent versions, so a concurrent grant
  * cannot undo a revocation. Connections hold a reference to their `Account`, which is updated in place when
  * its entry changes. The change takes effect with the next command.
@@ -11,7 +11,7 @@
 
 import { type ByteString, bytesOf, equalBytes, utf8Text } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { packWords, unpackWords } from '../../base/packed-words.ts';
+import { packArguments, unpackArguments } from '../../base/packed-words.ts';
 import { versionsOf } from '../../coordinator/joined-note.ts';
 import type { NodeApi, PolicyDone, VersionsChange } from '../../node/api/api.ts';
 import { TOPIC_PATTERN } from '../../node/api/pubsub.ts';
@@ -22,11 +22,11 @@ import { hasSpaces } from '../../users/selector.ts';
 import { mergedRules, UserRules } from '../../users/user-rules.ts';
 import { refuse } from '../core/arguments.ts';
 import { errorReply } from '../core/error-replies.ts';
-import type { ServerFacts } from '../core/server-context.ts';
+import type { ServerContext } from '../core/server-context.ts';
 import type { Session } from '../core/session.ts';
 
 /** Name prefix of the metadata entries that hold users. */
-const notePrefix: ByteString = '+user ';
+const entryPrefix: ByteString = '+user ';
 /** The longest username that fits in the name of a metadata entry. */
 const nameBytesMax = 240;
 
@@ -35,35 +35,35 @@ const errorLong = errorReply(`ERR a username may have at most ${nameBytesMax} by
 const errorDefault = errorReply("ERR The 'default' user cannot be removed");
 const noBytes = new Uint8Array(0);
 
-export interface UserBookParts {
-  readonly node: Pick<NodeApi, 'changeVersions' | 'onNotes' | 'monotonic'>;
+export interface UserRegistryOptions {
+  readonly node: Pick<NodeApi, 'updateMetadataVersions' | 'onMetadata' | 'monotonic'>;
   readonly table: KnownCommands;
-  readonly facts: Pick<ServerFacts, 'sha256' | 'passwordDigest' | 'sessions' | 'poll'>;
+  readonly facts: Pick<ServerContext, 'sha256' | 'passwordDigest' | 'sessions' | 'poll'>;
 }
 
-export class UserBook {
-  readonly #parts: UserBookParts;
+export class UserRegistry {
+  readonly #options: UserRegistryOptions;
   readonly #accounts: Map<ByteString, Account> = new Map();
   /** The user entries as last applied. */
-  readonly #notes: Map<ByteString, Uint8Array> = new Map();
+  readonly #entries: Map<ByteString, Uint8Array> = new Map();
   /** The user of connections that give no username. */
   readonly default: Account;
   /** Rate-limits every check of a password sent by a client. */
   readonly throttle: LoginThrottle;
 
-  constructor(parts: UserBookParts) {
-    this.#parts = parts;
+  constructor(options: UserRegistryOptions) {
+    this.#options = options;
     this.throttle = new LoginThrottle({
-      now: () => parts.node.monotonic(),
-      poll: (check) => parts.facts.poll(check),
+      now: () => options.node.monotonic(),
+      poll: (check) => options.facts.poll(check),
     });
     this.default = new Account(DEFAULT_USER, [this.#defaultRules()]);
     this.#accounts.set(DEFAULT_USER, this.default);
-    parts.node.onNotes((notes) => this.#use(notes));
+    options.node.onMetadata((entries) => this.#applyMetadata(entries));
   }
 
   #defaultRules(): UserRules {
-    return UserRules.ofDefault(this.#parts.table, this.#parts.facts);
+    return UserRules.ofDefault(this.#options.table, this.#options.facts);
   }
 
   /** Returns all accounts, sorted by name. */
@@ -83,28 +83,28 @@ export class UserBook {
 
   /** Returns the digest of usernames and passwords for a `LoginAttempt`. */
   digestOf(credentials: readonly Uint8Array[]): string {
-    return this.#parts.facts.sha256(packWords(credentials));
+    return this.#options.facts.sha256(packArguments(credentials));
   }
 
   // Applies the current cluster metadata, after a local or remote change.
 
-  #use(notes: ReadonlyMap<ByteString, Uint8Array>): void {
-    for (const [key, note] of notes) {
-      if (!key.startsWith(notePrefix) || this.#notes.get(key) === note) continue;
-      this.#notes.set(key, note);
-      this.#read(key.slice(notePrefix.length), note);
+  #applyMetadata(entries: ReadonlyMap<ByteString, Uint8Array>): void {
+    for (const [key, entry] of entries) {
+      if (!key.startsWith(entryPrefix) || this.#entries.get(key) === entry) continue;
+      this.#entries.set(key, entry);
+      this.#applyEntry(key.slice(entryPrefix.length), entry);
     }
-    for (const key of [...this.#notes.keys()]) {
-      if (notes.has(key)) continue;
-      this.#notes.delete(key);
-      this.#drop(key.slice(notePrefix.length));
+    for (const key of [...this.#entries.keys()]) {
+      if (entries.has(key)) continue;
+      this.#entries.delete(key);
+      this.#remove(key.slice(entryPrefix.length));
     }
   }
 
-  #read(name: ByteString, note: Uint8Array): void {
-    const rules = this.#rulesOf(versionsOf(note));
+  #applyEntry(name: ByteString, entry: Uint8Array): void {
+    const rules = this.#rulesOf(versionsOf(entry));
     if (rules.length === 0) {
-      this.#drop(name);
+      this.#remove(name);
       return;
     }
     let account = this.#accounts.get(name);
@@ -112,8 +112,8 @@ export class UserBook {
       account = new Account(name);
       this.#accounts.set(name, account);
     }
-    account.use(rules);
-    for (const session of this.#sessionsOf(account)) cutIfDeaf(session);
+    account.setRules(rules);
+    for (const session of this.#sessionsOf(account)) closeIfChannelRevoked(session);
   }
 
   /** Returns the rules of all concurrent versions, or none if any version is a deletion. */
@@ -124,9 +124,9 @@ export class UserBook {
 
   /** Decodes one version. A version that cannot be decoded grants no permissions. */
   #rulesIn(version: Uint8Array): readonly UserRules[] {
-    const { table, facts } = this.#parts;
+    const { table, facts } = this.#options;
     try {
-      return unpackWords(version).map((encoded) => UserRules.decode(encoded, table, facts));
+      return unpackArguments(version).map((encoded) => UserRules.decode(encoded, table, facts));
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return [new UserRules(table, facts)];
@@ -134,23 +134,23 @@ export class UserBook {
   }
 
   /** Removes a deleted user and closes their connections. The default user is reset instead. */
-  #drop(name: ByteString): void {
+  #remove(name: ByteString): void {
     const account = this.#accounts.get(name);
     if (account === undefined) return;
     if (account === this.default) {
-      account.use([this.#defaultRules()]);
+      account.setRules([this.#defaultRules()]);
       return;
     }
     this.#accounts.delete(name);
-    account.end();
+    account.markDeleted();
     for (const session of this.#sessionsOf(account)) {
-      const mayWait = session.blocked || session.listener !== undefined;
+      const mayWait = session.blocked || session.subscriptions !== undefined;
       session.link.close(mayWait ? 'at-once' : 'after-replies');
     }
   }
 
   #sessionsOf(account: Account): readonly Session[] {
-    return [...this.#parts.facts.sessions()].filter((session) => session.account === account);
+    return [...this.#options.facts.sessions()].filter((session) => session.account === account);
   }
 
   // Changes.
@@ -160,30 +160,30 @@ export class UserBook {
    * @param tokens the rules to apply
    * @throws CommandError if the name or a rule is invalid
    */
-  set(name: ByteString, words: readonly ByteString[], done: PolicyDone): void {
+  set(name: ByteString, tokens: readonly ByteString[], done: PolicyDone): void {
     if (hasSpaces(name)) refuse(errorSpaces);
     if (name.length > nameBytesMax) refuse(errorLong);
-    const merged = mergedRules(words);
+    const merged = mergedRules(tokens);
     if (typeof merged === 'string') {
-      refuse(errorReply(`ERR Unmatched parenthesis in acl selector starting at '${shown(merged)}'.`));
+      refuse(errorReply(`ERR Unmatched parenthesis in acl selector starting at '${displayText(merged)}'.`));
     }
     const change: VersionsChange = (versions) => {
-      const { table, facts } = this.#parts;
+      const { table, facts } = this.#options;
       const known = this.#rulesOf(versions);
       const fresh = name === DEFAULT_USER ? this.#defaultRules() : new UserRules(table, facts);
       const changed = (known.length === 0 ? [fresh] : known).map((rules) => {
         for (const word of merged) {
           const problem = rules.apply(word);
           if (problem === undefined) continue;
-          refuse(errorReply(`ERR Error in ACL SETUSER modifier '${shown(word)}': ${problem}`));
+          refuse(errorReply(`ERR Error in ACL SETUSER modifier '${displayText(word)}': ${problem}`));
         }
         return rules.encode();
       });
-      return packWords(
+      return packArguments(
         changed.filter((one, at) => changed.findIndex((each) => equalBytes(each, one)) === at),
       );
     };
-    this.#parts.node.changeVersions(new Map([[notePrefix + name, change]]), done);
+    this.#options.node.updateMetadataVersions(new Map([[entryPrefix + name, change]]), done);
   }
 
   /** ACL DELUSER. @returns how many of the named users existed */
@@ -191,26 +191,26 @@ export class UserBook {
     if (names.includes(DEFAULT_USER)) refuse(errorDefault);
     const known = new Set(names.filter((name) => this.#accounts.has(name)));
     const changes = [...known].map((name): [ByteString, VersionsChange] => [
-      notePrefix + name,
+      entryPrefix + name,
       () => noBytes,
     ]);
     if (changes.length === 0) done(undefined, { acknowledged: [], missed: [] });
-    else this.#parts.node.changeVersions(new Map(changes), done);
+    else this.#options.node.updateMetadataVersions(new Map(changes), done);
     return known.size;
   }
 }
 
-function shown(text: ByteString): string {
+function displayText(text: ByteString): string {
   return utf8Text(bytesOf(text));
 }
 
 /** Disconnects a client that is subscribed to a channel it may no longer access, as Redis does. */
-function cutIfDeaf(session: Session): void {
-  const { listener, account } = session;
-  const { rights } = account;
-  if (rights === undefined || listener === undefined) return;
-  const isHeard = listener.names.every((names, kind) =>
-    [...names].every((name) => rights.showsChannel(name, kind === TOPIC_PATTERN)),
+function closeIfChannelRevoked(session: Session): void {
+  const { subscriptions, account } = session;
+  const { permissions } = account;
+  if (permissions === undefined || subscriptions === undefined) return;
+  const isAllowed = subscriptions.names.every((names, kind) =>
+    [...names].every((name) => permissions.canSeeChannel(name, kind === TOPIC_PATTERN)),
   );
-  if (!isHeard) session.link.close('at-once');
+  if (!isAllowed) session.link.close('at-once');
 }

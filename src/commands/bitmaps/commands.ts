@@ -34,9 +34,9 @@ const noBytes = new Uint8Array(0);
  */
 function offsetOf(bytes: Uint8Array, bits = 0): number {
   const text = byteString(bytes);
-  const isCounted = bits > 0 && text.startsWith('#');
-  const given = parseSafeInteger(isCounted ? bytes.subarray(1) : bytes) ?? -1;
-  const at = isCounted ? given * bits : given;
+  const isInFields = bits > 0 && text.startsWith('#');
+  const given = parseSafeInteger(isInFields ? bytes.subarray(1) : bytes) ?? -1;
+  const at = isInFields ? given * bits : given;
   return at < 0 || at >= bitsMax ? refuse(errorOffset) : at;
 }
 
@@ -63,14 +63,14 @@ function rangeOf(
   isBits: boolean,
 ): readonly [from: number, to: number] {
   const size = isBits ? length * 8 : length;
-  const place = (at: number): number => Math.max(0, at < 0 ? size + at : at);
-  const [first, last] = [place(start), Math.min(place(end), size - 1)];
+  const resolveIndex = (at: number): number => Math.max(0, at < 0 ? size + at : at);
+  const [first, last] = [resolveIndex(start), Math.min(resolveIndex(end), size - 1)];
   if (first > last) return [0, 0];
   return isBits ? [first, last + 1] : [first * 8, last * 8 + 8];
 }
 
 /** Parses the optional `BYTE|BIT` argument, and returns true for `BIT`. */
-function unitOf(args: readonly Uint8Array[], at: number): boolean {
+function isBitUnit(args: readonly Uint8Array[], at: number): boolean {
   const unit = args[at];
   if (unit === undefined || isWord(unit, 'BYTE')) return false;
   return isWord(unit, 'BIT') || syntaxError();
@@ -81,7 +81,7 @@ const ones: readonly number[] = Array.from({ length: 256 }, (_, byte) => {
 });
 
 /** The range arguments of BITCOUNT and BITPOS. They are parsed only if the key exists. */
-interface Part {
+interface RangeArguments {
   readonly start: number;
   readonly end: number;
   readonly isBits: boolean;
@@ -90,11 +90,11 @@ interface Part {
 /**
  * Replies with the result of `count` over a range of the string, or with `none` if the key does not exist.
  */
-function ofPart(
+function replyForRange(
   call: Call,
-  partOf: (args: readonly Uint8Array[]) => Part,
+  parseRange: (args: readonly Uint8Array[]) => RangeArguments,
   none: number,
-  count: (value: Uint8Array, part: Part) => number,
+  count: (value: Uint8Array, part: RangeArguments) => number,
 ): void {
   readString(call, (value) => {
     if (value === undefined) {
@@ -103,7 +103,7 @@ function ofPart(
     }
     let reply: RespValue;
     try {
-      reply = count(value, partOf(call.args));
+      reply = count(value, parseRange(call.args));
     } catch (error) {
       if (!(error instanceof CommandError)) throw error;
       reply = error.reply;
@@ -112,14 +112,14 @@ function ofPart(
   });
 }
 
-function countedPart(args: readonly Uint8Array[]): Part {
+function parseBitcountRange(args: readonly Uint8Array[]): RangeArguments {
   if (args.length === 3 || args.length > 5) syntaxError();
   const [start, end] = args.length === 2 ? [0, -1] : [clampedIntegerOf(args[2]!), clampedIntegerOf(args[3]!)];
-  return { start, end, isBits: unitOf(args, 4) };
+  return { start, end, isBits: isBitUnit(args, 4) };
 }
 
 function bitcount(call: Call): void {
-  ofPart(call, countedPart, 0, (value, { start, end, isBits }) => {
+  replyForRange(call, parseBitcountRange, 0, (value, { start, end, isBits }) => {
     const isBackwards = start < 0 && end < 0 && start > end;
     const [from, to] = isBackwards ? [0, 0] : rangeOf(value.length, start, end, isBits);
     let count = 0;
@@ -134,10 +134,10 @@ function bitcount(call: Call): void {
   });
 }
 
-function searchedPart(args: readonly Uint8Array[]): Part {
+function parseBitposRange(args: readonly Uint8Array[]): RangeArguments {
   if (args.length > 6) syntaxError();
   const start = args[3] === undefined ? 0 : clampedIntegerOf(args[3]);
-  const isBits = unitOf(args, 5);
+  const isBits = isBitUnit(args, 5);
   return { start, end: args[4] === undefined ? -1 : clampedIntegerOf(args[4]), isBits };
 }
 
@@ -147,7 +147,7 @@ function bitpos(call: Call): void {
   if (parseSafeInteger(args[2]!) === undefined) clampedIntegerOf(args[2]!);
   if (wanted !== '0' && wanted !== '1') refuse(errorBitArgument);
   const bit = Number(wanted);
-  ofPart(call, searchedPart, bit === 0 ? 0 : -1, (value, { start, end, isBits }) => {
+  replyForRange(call, parseBitposRange, bit === 0 ? 0 : -1, (value, { start, end, isBits }) => {
     const [from, to] = rangeOf(value.length, start, end, isBits);
     const skipped = bit === 0 ? 0xff : 0;
     let at = from;
@@ -170,7 +170,7 @@ const operators: ReadonlyMap<string, (a: number, b: number) => number> = new Map
  * Removes duplicate keys, because each read may copy the value. A duplicate affects only XOR, where two
  * occurrences cancel out.
  */
-function withoutRepeats(keys: readonly string[], isXor: boolean): string[] {
+function withoutDuplicates(keys: readonly string[], isXor: boolean): string[] {
   const isEven = new Map<string, boolean>();
   for (const key of keys) isEven.set(key, isXor && isEven.get(key) === false);
   return [...isEven].flatMap(([key, isTwice]) => (isTwice ? [key, key] : [key]));
@@ -182,12 +182,12 @@ function bitop(call: Call): void {
   const operator = operators.get(name);
   if (operator === undefined && name !== 'NOT') syntaxError();
   if (name === 'NOT' && keys.length !== 2) refuse(errorNot);
-  const ask = (
+  const readKey = (
     key: string,
     _: number,
     done: (error: CodedError | undefined, row: Row | undefined) => void,
   ): void => data.read(key, call.requestOptions, done);
-  gather<Row | undefined>(call, withoutRepeats(keys.slice(1), name === 'XOR'), ask, (rows) => {
+  gather<Row | undefined>(call, withoutDuplicates(keys.slice(1), name === 'XOR'), readKey, (rows) => {
     if (rows.some((row) => row !== undefined && rowKind(row) !== KIND_STRING)) {
       call.reply(ERROR_WRONG_TYPE);
       return;
@@ -209,7 +209,7 @@ function bitop(call: Call): void {
     }
     const body = { kind: KIND_STRING, value, expireAt: 0 };
     data.write(keys[0]!, body, call.requestOptions, (error, progress) => {
-      if (progress !== undefined) session.noteWrite(progress);
+      if (progress !== undefined) session.recordWrite(progress);
       if (error !== undefined) call.fail(error);
       else call.reply(value.length);
     });
@@ -229,9 +229,9 @@ function stepsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly str
   for (let at = 2; at < args.length; ) {
     const word = byteString(args[at]!).toUpperCase();
     if (word === 'OVERFLOW' && args[at + 1] !== undefined) {
-      const way = byteString(args[at + 1]!).toUpperCase();
-      if (!['WRAP', 'SAT', 'FAIL'].includes(way)) refuse(errorOverflow);
-      steps.push(`O ${way}`);
+      const overflowMode = byteString(args[at + 1]!).toUpperCase();
+      if (!['WRAP', 'SAT', 'FAIL'].includes(overflowMode)) refuse(errorOverflow);
+      steps.push(`O ${overflowMode}`);
       at += 2;
       continue;
     }
@@ -267,7 +267,7 @@ function bitfield(call: Call): void {
   else readFields(call, steps);
 }
 
-export const BITS_HANDLERS: HandlerTable = {
+export const BITMAP_HANDLERS: HandlerTable = {
   setbit,
   getbit,
   bitcount,

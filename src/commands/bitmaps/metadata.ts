@@ -2,7 +2,7 @@
 
 import type { CommandSpec } from '../core/command.ts';
 
-export const BITS_COMMANDS: readonly CommandSpec[] = [
+export const BITMAP_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'bitfield_ro',
     arity: -2,

@@ -24,15 +24,15 @@ export function fieldAt(bytes: Uint8Array, type: string, at: number): bigint {
 /**
  * Fits a value into a field according to the overflow mode. Returns undefined if it overflows in mode `FAIL`.
  */
-function fitted(value: bigint, type: string, way: string): bigint | undefined {
+function applyOverflow(value: bigint, type: string, overflowMode: string): bigint | undefined {
   const bits = Number(type.slice(1));
   const isSigned = type.startsWith('i');
-  const [least, most] = isSigned
+  const [min, max] = isSigned
     ? [-(2n ** BigInt(bits - 1)), 2n ** BigInt(bits - 1) - 1n]
     : [0n, 2n ** BigInt(bits) - 1n];
-  if (value >= least && value <= most) return value;
-  if (way === 'FAIL') return undefined;
-  if (way === 'SAT') return value < least ? least : most;
+  if (value >= min && value <= max) return value;
+  if (overflowMode === 'FAIL') return undefined;
+  if (overflowMode === 'SAT') return value < min ? min : max;
   return isSigned ? BigInt.asIntN(bits, value) : BigInt.asUintN(bits, value);
 }
 
@@ -56,12 +56,12 @@ export const bits: UpdateFunction = (current, args) => {
   // cost nothing until they are copied.
   const value = length === 0 ? old : new Uint8Array(Math.max(old.length, length));
   if (length > 0) value.set(old);
-  let way = 'WRAP';
+  let overflowMode = 'WRAP';
   const replies: UpdateReply[] = [];
   for (const step of steps) {
     const [word, type, offset, number] = step.split(' ') as [string, string, string, string];
     if (word === 'O') {
-      way = type;
+      overflowMode = type;
       continue;
     }
     if (!/^[GSI] [iu]\d+ \d+ -?\d+$/.test(step))
@@ -73,7 +73,7 @@ export const bits: UpdateFunction = (current, args) => {
       continue;
     }
     const size = Number(type.slice(1));
-    const next = fitted(word === 'I' ? before + BigInt(number) : BigInt(number), type, way);
+    const next = applyOverflow(word === 'I' ? before + BigInt(number) : BigInt(number), type, overflowMode);
     replies.push(next === undefined ? null : word === 'I' ? next : before);
     for (let i = 0; next !== undefined && i < size; i++) {
       const mask = 0x80 >> ((at + i) % 8);

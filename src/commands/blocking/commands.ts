@@ -12,9 +12,9 @@ import { formatDouble, parseDouble } from '../../resp/number.ts';
 import { type DoubleReply, ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
-import { refusalByRights } from '../acl/permission.ts';
+import { permissionError } from '../acl/permission.ts';
 import { refuse } from '../core/arguments.ts';
-import { expectFewKeys } from '../core/collections.ts';
+import { checkKeyCount } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { storedKeysOf } from '../core/key-specs.ts';
@@ -29,7 +29,7 @@ const errorTimeoutNegative = errorReply('ERR timeout is negative');
 const errorUnblocked = new ErrorReply('UNBLOCKED', 'client unblocked via CLIENT UNBLOCK');
 
 /** The data type that the commands of each group wait for. */
-const kindsAwaited: ReadonlyMap<string, number> = new Map([
+const awaitedKinds: ReadonlyMap<string, number> = new Map([
   ['list', KIND_LIST],
   ['sorted-set', KIND_SORTED_SET],
   ['stream', KIND_STREAM],
@@ -38,11 +38,11 @@ const kindsAwaited: ReadonlyMap<string, number> = new Map([
 const consumerAt = 3;
 
 /** The name and arguments of a non-blocking command that returns data from its keys, or null. */
-type Trial = readonly Uint8Array[];
+type Attempt = readonly Uint8Array[];
 
-export interface Blocking {
+export interface BlockingRequest {
   /** The commands to try, in order. */
-  readonly trials: readonly Trial[];
+  readonly attempts: readonly Attempt[];
   /** The keys to block on. */
   readonly keys: readonly ByteString[];
   /** The unparsed argument in seconds, or a number of milliseconds. 0 blocks forever. */
@@ -50,7 +50,7 @@ export interface Blocking {
   /** Converts the reply of a successful attempt to the client's reply. */
   readonly render?: (reply: RespValue) => RespValue;
   /** Returns the command that restores the popped elements if the client has disconnected. */
-  readonly putBack?: (reply: RespValue) => Trial;
+  readonly putBack?: (reply: RespValue) => Attempt;
 }
 
 /** Parses a timeout in fractional seconds, and returns milliseconds. */
@@ -62,18 +62,18 @@ function timeoutOf(bytes: Uint8Array, wall: number): number {
 }
 
 /** Executes a non-blocking command on behalf of a call, and passes its reply to `done`. */
-export function perform(call: Call, args: Trial, done: (reply: RespValue) => void): void {
+export function perform(call: Call, args: Attempt, done: (reply: RespValue) => void): void {
   const command = call.context.table.find(args[0]!)!;
   const keys = storedKeysOf(command, args, call.session.database);
   performWith(call, command.handler!, done, { command, args, keys });
 }
 
-function isNothing(reply: RespValue): boolean {
+function isNullReply(reply: RespValue): boolean {
   return reply === null || reply === NULL_ARRAY;
 }
 
 /** Transient errors of an unavailable node or disk: nothing was applied, and a retry may succeed. */
-const passingErrors: ReadonlySet<string> = new Set(['TRYAGAIN', 'LOADING', 'MISCONF', 'OOM']);
+const transientErrors: ReadonlySet<string> = new Set(['TRYAGAIN', 'LOADING', 'MISCONF', 'OOM']);
 
 /**
  * Retries a command for a blocked client, and yields null if the client should stay blocked. As in Redis, a
@@ -81,31 +81,31 @@ const passingErrors: ReadonlySet<string> = new Set(['TRYAGAIN', 'LOADING', 'MISC
  * reported (the destination of BLMOVE is not a list); otherwise the client would hold up the queue behind it
  * forever.
  */
-function performAgain(
+function retry(
   call: Call,
-  trial: Trial,
+  attempt: Attempt,
   awaited: readonly ByteString[],
   done: (reply: RespValue) => void,
 ): void {
   const { command, context, data, requestOptions, session } = call;
-  const tell = (reply: RespValue): void =>
-    done(reply instanceof ErrorReply && passingErrors.has(reply.code) ? null : reply);
-  perform(call, trial, (reply) => {
+  const report = (reply: RespValue): void =>
+    done(reply instanceof ErrorReply && transientErrors.has(reply.code) ? null : reply);
+  perform(call, attempt, (reply) => {
     // XREADGROUP fails at once, because its consumer group was deleted with the stream.
     if (!(reply instanceof ErrorReply) || reply.code !== 'WRONGTYPE' || command.fullName === 'xreadgroup') {
-      tell(reply);
+      report(reply);
       return;
     }
-    const named = new Set(storedKeysOf(context.table.find(trial[0]!)!, trial, session.database));
+    const named = new Set(storedKeysOf(context.table.find(attempt[0]!)!, attempt, session.database));
     const keys = awaited.filter((key) => named.has(key));
-    const kind = kindsAwaited.get(command.spec.group);
-    let left = keys.length;
-    let isThere = false;
+    const kind = awaitedKinds.get(command.spec.group);
+    let remaining = keys.length;
+    let exists = false;
     const found: CollectionDone = (_, collection) => {
-      isThere ||= collection?.kind === kind;
-      if (--left > 0) return;
+      exists ||= collection?.kind === kind;
+      if (--remaining > 0) return;
       // Try once more, because the data may have arrived after the error.
-      if (isThere) perform(call, trial, tell);
+      if (exists) perform(call, attempt, report);
       else done(null);
     };
     for (const key of keys) data.readCollection(key, requestOptions, found, true);
@@ -118,52 +118,52 @@ function performAgain(
  */
 function tryEach(
   call: Call,
-  trials: readonly Trial[],
+  attempts: readonly Attempt[],
   done: (reply: RespValue) => void,
   awaited?: readonly ByteString[],
   at = 0,
 ): void {
   const tried = (reply: RespValue): void => {
-    if (isNothing(reply) && at + 1 < trials.length) tryEach(call, trials, done, awaited, at + 1);
+    if (isNullReply(reply) && at + 1 < attempts.length) tryEach(call, attempts, done, awaited, at + 1);
     else done(reply);
   };
-  if (awaited === undefined) perform(call, trials[at]!, tried);
-  else performAgain(call, trials[at]!, awaited, tried);
+  if (awaited === undefined) perform(call, attempts[at]!, tried);
+  else retry(call, attempts[at]!, awaited, tried);
 }
 
 /**
  * Returns `Waiter.queueKey`. The result of a stream read depends on its IDs and its group, but not on the
  * consumer.
  */
-function wishOf({ command }: Call, [trial]: readonly Trial[]): string {
+function queueKeyOf({ command }: Call, [attempt]: readonly Attempt[]): string {
   if (command.spec.group !== 'stream') return command.spec.group;
-  const words = command.fullName === 'xreadgroup' ? trial!.toSpliced(consumerAt, 1) : trial!;
-  return JSON.stringify(words.map((word) => byteString(word)));
+  const tokens = command.fullName === 'xreadgroup' ? attempt!.toSpliced(consumerAt, 1) : attempt!;
+  return JSON.stringify(tokens.map((word) => byteString(word)));
 }
 
 /** Executes a blocking command. */
-export function block(call: Call, { trials, keys, timeout, render, putBack }: Blocking): void {
-  const { waiting, session } = call;
+export function block(call: Call, { attempts, keys, timeout, render, putBack }: BlockingRequest): void {
+  const { blockedClients, session } = call;
   const timeoutMs = typeof timeout === 'number' ? timeout : timeoutOf(timeout, call.data.wall());
   const answer = (reply: RespValue): void => {
-    const isPlain = render === undefined || isNothing(reply) || reply instanceof ErrorReply;
+    const isPlain = render === undefined || isNullReply(reply) || reply instanceof ErrorReply;
     call.reply(isPlain ? reply : render(reply));
   };
-  if (waiting === undefined) {
-    tryEach(call, trials, answer);
+  if (blockedClients === undefined) {
+    tryEach(call, attempts, answer);
     return;
   }
   let isFirst = true;
-  waiting.enter({
+  blockedClients.enter({
     session,
     keys,
-    wish: wishOf(call, trials),
+    queueKey: queueKeyOf(call, attempts),
     deadline: timeoutMs === 0 ? Infinity : call.node.monotonic() + timeoutMs,
     attempt(done) {
       // The user's permissions may have changed while the client was blocked.
-      const refusal = isFirst ? undefined : refusalByRights(call);
-      if (refusal !== undefined) {
-        done(() => call.reply(refusal));
+      const rejection = isFirst ? undefined : permissionError(call);
+      if (rejection !== undefined) {
+        done(() => call.reply(rejection));
         return;
       }
       const awaited = isFirst ? undefined : keys;
@@ -174,9 +174,9 @@ export function block(call: Call, { trials, keys, timeout, render, putBack }: Bl
           if (isLost && putBack !== undefined) perform(call, putBack(reply), () => {});
           answer(reply);
         };
-        done(isNothing(reply) ? undefined : taken);
+        done(isNullReply(reply) ? undefined : taken);
       };
-      tryEach(call, trials, tried, awaited);
+      tryEach(call, attempts, tried, awaited);
     },
     giveUp: (isError) => call.reply(isError ? errorUnblocked : NULL_ARRAY),
   });
@@ -187,22 +187,22 @@ export function block(call: Call, { trials, keys, timeout, render, putBack }: Bl
  * @param firstAt the index of the first key in the call's arguments
  * @param rest the arguments after the keys
  */
-function popTrials(call: Call, name: string, firstAt: number, rest: Trial): readonly Trial[] {
-  expectFewKeys(call);
+function popAttempts(call: Call, name: string, firstAt: number, rest: Attempt): readonly Attempt[] {
+  checkKeyCount(call);
   const { args, keys } = call;
-  const trials: Trial[] = [];
+  const attempts: Attempt[] = [];
   for (let from = 0, to = 1; from < keys.length; to++) {
     if (to < keys.length && slotOf(keys[to]!) === slotOf(keys[from]!)) continue;
     const named = args.slice(firstAt + from, firstAt + to);
-    trials.push([bytesOf(name), bytesOf(String(to - from)), ...named, ...rest]);
+    attempts.push([bytesOf(name), bytesOf(String(to - from)), ...named, ...rest]);
     from = to;
   }
-  return trials;
+  return attempts;
 }
 
 /** The reply of LMPOP and ZMPOP: a key and the elements popped from it. */
 type Popped<T> = readonly [key: Uint8Array, taken: readonly T[]];
-type PutBack = (reply: RespValue) => Trial;
+type PutBack = (reply: RespValue) => Attempt;
 
 function pushBack(side: Side): PutBack {
   return (reply) => {
@@ -211,7 +211,7 @@ function pushBack(side: Side): PutBack {
   };
 }
 
-function addBack(reply: RespValue): Trial {
+function addBack(reply: RespValue): Attempt {
   const [key, members] = reply as Popped<readonly [member: Uint8Array, score: DoubleReply]>;
   const pairs = members.flatMap(([member, { value }]) => [bytesOf(formatDouble(value)), member]);
   return [bytesOf('zadd'), key, ...pairs];
@@ -221,10 +221,10 @@ function addBack(reply: RespValue): Trial {
  * Returns the handler of BLPOP, BRPOP, BZPOPMIN or BZPOPMAX, which pop one element.
  * @param where `left` or `right`; `min` or `max` for sorted sets
  */
-function popping(name: string, where: string, putBack: PutBack): Handler {
+function popHandler(name: string, where: string, putBack: PutBack): Handler {
   return (call) =>
     block(call, {
-      trials: popTrials(call, name, 1, [bytesOf(where)]),
+      attempts: popAttempts(call, name, 1, [bytesOf(where)]),
       keys: call.keys,
       timeout: call.args.at(-1)!,
       render: (reply) => (reply as Popped<RespValue>).flat(2) as RespValue[],
@@ -236,12 +236,12 @@ function popping(name: string, where: string, putBack: PutBack): Handler {
  * Returns the handler of BLMPOP or BZMPOP.
  * @param check validates the arguments, and returns the function that restores popped elements
  */
-function poppingMany(name: string, check: (args: readonly Uint8Array[]) => PutBack): Handler {
+function multiPopHandler(name: string, check: (args: readonly Uint8Array[]) => PutBack): Handler {
   return (call) => {
     const { args, keys } = call;
     const putBack = check(args);
-    const trials = popTrials(call, name, 3, args.slice(3 + keys.length));
-    block(call, { trials, keys, timeout: args[1]!, putBack });
+    const attempts = popAttempts(call, name, 3, args.slice(3 + keys.length));
+    block(call, { attempts, keys, timeout: args[1]!, putBack });
   };
 }
 
@@ -249,29 +249,29 @@ function lmpop(call: Call): void {
   const { args, keys } = call;
   // Validate first: with an invalid `numkeys` the call has no keys.
   mpopOf(args, 1);
-  const trials = popTrials(call, 'lmpop', 2, args.slice(2 + keys.length));
-  if (trials.length === 1) popFirst(call);
-  else tryEach(call, trials, (reply) => call.reply(reply));
+  const attempts = popAttempts(call, 'lmpop', 2, args.slice(2 + keys.length));
+  if (attempts.length === 1) popFirst(call);
+  else tryEach(call, attempts, (reply) => call.reply(reply));
 }
 
 /**
  * Executes BLMOVE or BRPOPLPUSH. Nothing needs restoring after a disconnect, because the element is in the
  * destination list.
  */
-function moving(call: Call, from: Uint8Array, to: Uint8Array): void {
+function blockingMove(call: Call, from: Uint8Array, to: Uint8Array): void {
   const [, source, destination] = call.args;
-  const trial = [bytesOf('lmove'), source!, destination!, from, to];
-  block(call, { trials: [trial], keys: [call.key], timeout: call.args.at(-1)! });
+  const attempt = [bytesOf('lmove'), source!, destination!, from, to];
+  block(call, { attempts: [attempt], keys: [call.key], timeout: call.args.at(-1)! });
 }
 
 export const BLOCKING_HANDLERS: HandlerTable = {
   lmpop,
-  blpop: popping('lmpop', 'left', pushBack('left')),
-  brpop: popping('lmpop', 'right', pushBack('right')),
-  blmpop: poppingMany('lmpop', (args) => pushBack(mpopOf(args, 2).side)),
-  bzpopmin: popping('zmpop', 'min', addBack),
-  bzpopmax: popping('zmpop', 'max', addBack),
-  bzmpop: poppingMany('zmpop', (args) => {
+  blpop: popHandler('lmpop', 'left', pushBack('left')),
+  brpop: popHandler('lmpop', 'right', pushBack('right')),
+  blmpop: multiPopHandler('lmpop', (args) => pushBack(mpopOf(args, 2).side)),
+  bzpopmin: popHandler('zmpop', 'min', addBack),
+  bzpopmax: popHandler('zmpop', 'max', addBack),
+  bzmpop: multiPopHandler('zmpop', (args) => {
     popQueryOf(args, 2);
     return addBack;
   }),
@@ -279,7 +279,7 @@ export const BLOCKING_HANDLERS: HandlerTable = {
     const [, , , from, to] = call.args;
     sideOf(from!);
     sideOf(to!);
-    moving(call, from!, to!);
+    blockingMove(call, from!, to!);
   },
-  brpoplpush: (call) => moving(call, bytesOf('right'), bytesOf('left')),
+  brpoplpush: (call) => blockingMove(call, bytesOf('right'), bytesOf('left')),
 };

@@ -2,10 +2,10 @@
 
 import type { CommandSpec } from '../core/command.ts';
 
-const waits =
+const wakeUp =
   'A blocked client is served shortly after the write that adds an element, not atomically with it, so the next command of the writer may still see that element. The timeout must be decimal, not hexadecimal.';
-const inOneSlot = `The keys must be in one slot: give them a common \`{tag}\`. ${waits}`;
-const bySlot = `Keys in several slots are tried slot by slot, in argument order. ${waits}`;
+const inOneSlot = `The keys must be in one slot: give them a common \`{tag}\`. ${wakeUp}`;
+const bySlot = `Keys in several slots are tried slot by slot, in argument order. ${wakeUp}`;
 
 export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
   {

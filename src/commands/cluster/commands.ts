@@ -13,14 +13,14 @@ import type { MemberView, NodeApi } from '../../node/api/api.ts';
 import { nodeIdHex } from '../../node/shared/id-hex.ts';
 import { partitionsWithoutQuorum } from '../../node/status/reach.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { keepEncoded } from '../../resp/encoder.ts';
+import { cacheEncoding } from '../../resp/encoder.ts';
 import { MapReply, type RespValue, VerbatimReply } from '../../resp/value.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import type { Table } from '../../ring/table.ts';
 import { refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { asksAnotherForKeys, isGlide, noteSlotMap } from './glide.ts';
+import { asksAnotherForKeys, isGlide, recordSlotMap } from './glide.ts';
 
 /** A node's additional names and addresses (a map in RESP3, an array in RESP2). Always empty. */
 const noMetadata = new MapReply([]);
@@ -35,7 +35,7 @@ interface SlotRange {
 /**
  * Returns the nodes to advertise for a partition: its live replicas that have a Redis port, if there are any.
  */
-function servingOf(
+function servingNodesOf(
   listed: readonly MemberView[],
   members: ReadonlyMap<string, MemberView>,
 ): readonly MemberView[] {
@@ -52,17 +52,17 @@ function servingOf(
  * Returns the members as advertised to clients. A draining node reports itself as down, so that clients move
  * away.
  */
-function membersShown({ node, context }: Call): readonly MemberView[] {
+function advertisedMembers({ node, context }: Call): readonly MemberView[] {
   const members = node.members();
-  if (!context.facts.isDraining) return members;
+  if (!context.server.isDraining) return members;
   return members.map((member) => (member.id === node.id ? { ...member, live: false } : member));
 }
 
 /** Returns the node that is advertised as the master of a slot. */
 export function primaryOf(call: Call, slot: number): NodeId | undefined {
-  const members = new Map(membersShown(call).map((member) => [member.id, member]));
+  const members = new Map(advertisedMembers(call).map((member) => [member.id, member]));
   const listed = call.node.table.preferenceList(slot).flatMap((id) => members.get(id) ?? []);
-  return servingOf(listed, members)[0]?.id;
+  return servingNodesOf(listed, members)[0]?.id;
 }
 
 /** Returns true if DBSIZE, KEYS and SCAN must reply as if this node had no keys (`glide.ts`). */
@@ -74,7 +74,7 @@ export function isKeylessFor(call: Call): boolean {
  * The cached slot map and the ring it was built from. Cluster clients poll it every few seconds, and all at
  * once after a failure.
  */
-interface Told {
+interface SlotMap {
   readonly table: Table;
   readonly members: string;
   readonly ranges: readonly SlotRange[];
@@ -83,49 +83,51 @@ interface Told {
   /** The same reply without replicas, built on first use. */
   primaries?: readonly RespValue[];
 }
-const toldBy: WeakMap<NodeApi, Told> = new WeakMap();
+const slotMaps: WeakMap<NodeApi, SlotMap> = new WeakMap();
 
-function toldOf(call: Call): Told {
+function slotMapOf(call: Call): SlotMap {
   const { table } = call.node;
-  const shown = membersShown(call);
-  const members = shown.map(({ id, live, host, respPort }) => `${id} ${live} ${host} ${respPort}`).join();
-  const last = toldBy.get(call.node);
+  const advertised = advertisedMembers(call);
+  const members = advertised
+    .map(({ id, live, host, respPort }) => `${id} ${live} ${host} ${respPort}`)
+    .join();
+  const last = slotMaps.get(call.node);
   if (last?.table === table && last.members === members) return last;
-  const ranges = rangesOf(table, shown);
-  const told = { table, members, ranges, slots: keepEncoded(ranges.map(slotsReply)) };
-  toldBy.set(call.node, told);
-  return told;
+  const ranges = rangesOf(table, advertised);
+  const slotMap = { table, members, ranges, slots: cacheEncoding(ranges.map(slotsReply)) };
+  slotMaps.set(call.node, slotMap);
+  return slotMap;
 }
 
 function slots(call: Call): void {
-  const told = toldOf(call);
+  const slotMap = slotMapOf(call);
   if (!isGlide(call.session)) {
-    call.reply(told.slots);
+    call.reply(slotMap.slots);
     return;
   }
-  noteSlotMap(call.session, told.ranges[0]!.nodes[0]!.id === call.node.id);
-  told.primaries ??= keepEncoded(
-    told.ranges.map((range) => slotsReply({ ...range, nodes: range.nodes.slice(0, 1) })),
+  recordSlotMap(call.session, slotMap.ranges[0]!.nodes[0]!.id === call.node.id);
+  slotMap.primaries ??= cacheEncoding(
+    slotMap.ranges.map((range) => slotsReply({ ...range, nodes: range.nodes.slice(0, 1) })),
   );
-  call.reply(told.primaries);
+  call.reply(slotMap.primaries);
 }
 
 function slotsReply({ from, to, nodes }: SlotRange): RespValue {
-  const shown = nodes.map(
+  const advertised = nodes.map(
     (member): RespValue => [member.host, member.respPort, nodeIdHex(member.id), noMetadata],
   );
-  return [from, to, ...shown];
+  return [from, to, ...advertised];
 }
 
 /** Returns the slot ranges of the ring, merging adjacent partitions that are served by the same nodes. */
-function rangesOf(table: Table, shown: readonly MemberView[]): readonly SlotRange[] {
-  const members = new Map(shown.map((member) => [member.id, member]));
+function rangesOf(table: Table, advertised: readonly MemberView[]): readonly SlotRange[] {
+  const members = new Map(advertised.map((member) => [member.id, member]));
   const ranges: SlotRange[] = [];
   let previous = '';
   for (let partition = 0; partition < table.partitionCount; partition++) {
     const from = table.firstSlotOf(partition);
     const listed = table.preferenceListOfPartition(partition).flatMap((id) => members.get(id) ?? []);
-    const nodes = servingOf(listed, members);
+    const nodes = servingNodesOf(listed, members);
     const ids = nodes.map((member) => member.id).join(' ');
     const to = from + table.slotsPerPartition - 1;
     const last = ranges.at(-1);
@@ -139,7 +141,7 @@ function rangesOf(table: Table, shown: readonly MemberView[]): readonly SlotRang
 /** CLUSTER SHARDS. Slots with the same node list form a shard, whose first node is the master. */
 function shards(call: Call): void {
   const shardsByIds = new Map<string, { readonly slots: number[]; readonly nodes: readonly MemberView[] }>();
-  for (const { from, to, nodes } of toldOf(call).ranges) {
+  for (const { from, to, nodes } of slotMapOf(call).ranges) {
     const ids = nodes.map((member) => member.id).join(' ');
     const shard = shardsByIds.get(ids) ?? { slots: [], nodes };
     shardsByIds.set(ids, shard);
@@ -175,7 +177,7 @@ function shardNode(member: MemberView, index: number): MapReply {
 function nodes(call: Call): void {
   const { node } = call;
   const slotsOf = new Map<string, string[]>();
-  for (const range of toldOf(call).ranges) {
+  for (const range of slotMapOf(call).ranges) {
     const id = range.nodes[0]!.id;
     const list = slotsOf.get(id) ?? [];
     slotsOf.set(id, list);
@@ -186,13 +188,21 @@ function nodes(call: Call): void {
     const isSelf = member.id === node.id;
     const portless = member.respPort === 0 ? ',noaddr' : '';
     const flags = `${isSelf ? 'myself,' : ''}master${member.live ? '' : ',fail'}${portless}`;
-    const heardAt = isSelf ? 0 : Math.max(0, Math.round(wall - member.silenceMs));
+    const pongReceivedAt = isSelf ? 0 : Math.max(0, Math.round(wall - member.silenceMs));
     const address = `${member.host}:${member.respPort}@${member.peerPort}`;
     const link = member.live ? 'connected' : 'disconnected';
-    const held = slotsOf.get(member.id) ?? [];
-    return [nodeIdHex(member.id), address, flags, '-', 0, heardAt, node.topology.epoch, link, ...held].join(
-      ' ',
-    );
+    const slotRanges = slotsOf.get(member.id) ?? [];
+    return [
+      nodeIdHex(member.id),
+      address,
+      flags,
+      '-',
+      0,
+      pongReceivedAt,
+      node.topology.epoch,
+      link,
+      ...slotRanges,
+    ].join(' ');
   });
   call.reply(new VerbatimReply(bytesOf(lines.map((line) => `${line}\n`).join(''))));
 }
@@ -206,7 +216,7 @@ function info(call: Call): void {
   const members = node.members();
   const partitions = node.table.partitionCount;
   const served = (partitions - partitionsWithoutQuorum(node)) * (SLOT_COUNT / partitions);
-  const primaries = new Set(toldOf(call).ranges.map((range) => range.nodes[0]!.id));
+  const primaries = new Set(slotMapOf(call).ranges.map((range) => range.nodes[0]!.id));
   const fields: readonly (readonly [string, string | number])[] = [
     ['cluster_state', served > 0 ? 'ok' : 'fail'],
     ['cluster_slots_assigned', SLOT_COUNT],

@@ -11,7 +11,7 @@
  * cluster: keys are then reported more than once, but none is missed.
  */
 
-import { programOf } from '../connection/client-application.ts';
+import { applicationOf } from '../connection/client-application.ts';
 import type { Call } from '../core/command.ts';
 import type { Session } from '../core/session.ts';
 
@@ -20,20 +20,20 @@ const managementName = 'glide_management_connection';
 /** Connections that asked for the role of the node, as the standalone client does when it first connects. */
 const standalone: WeakSet<Session> = new WeakSet();
 /** For each connection, whether the last slot map it received had this node as the primary of slot 0. */
-const toldFirst: WeakMap<Session, boolean> = new WeakMap();
+const wasFirstPrimary: WeakMap<Session, boolean> = new WeakMap();
 
 /** Returns true for the library names `GlideJS`, `GlidePy`, `GlideJava(tag)` and so on. */
 export function isGlide({ libraryName }: Session): boolean {
   return libraryName.startsWith('Glide');
 }
 
-export function noteInfo(call: Call): void {
+export function recordInfoCall(call: Call): void {
   if (isGlide(call.session) && call.args.length === 2 && call.text(1) === 'REPLICATION')
     standalone.add(call.session);
 }
 
-export function noteSlotMap(session: Session, isFirstPrimary: boolean): void {
-  toldFirst.set(session, isFirstPrimary);
+export function recordSlotMap(session: Session, isFirstPrimary: boolean): void {
+  wasFirstPrimary.set(session, isFirstPrimary);
 }
 
 /**
@@ -42,13 +42,13 @@ export function noteSlotMap(session: Session, isFirstPrimary: boolean): void {
  */
 export function asksAnotherForKeys({ session, context }: Call, isFirstPrimary: boolean): boolean {
   if (standalone.has(session)) return false;
-  const program = programOf(session);
-  const related = [...context.facts.sessions()].filter(
-    (other) => isGlide(other) && programOf(other) === program && !standalone.has(other),
+  const application = applicationOf(session);
+  const related = [...context.server.sessions()].filter(
+    (other) => isGlide(other) && applicationOf(other) === application && !standalone.has(other),
   );
   const management = related.filter(({ name }) => name === managementName);
   // A connection without a partner may be a standalone client that has reconnected, and may be this one.
   if (related.length !== 2 * management.length) return false;
   // The client routes by the map that it fetched last, which can be a minute old.
-  return !isFirstPrimary && !management.some((other) => toldFirst.get(other) === true);
+  return !isFirstPrimary && !management.some((other) => wasFirstPrimary.get(other) === true);
 }

@@ -6,7 +6,7 @@
  */
 
 import type { CommandSpec } from '../core/command.ts';
-import { REFUSED_OF_CLUSTER } from '../server/unsupported-metadata.ts';
+import { UNSUPPORTED_CLUSTER_SUBCOMMANDS } from '../server/unsupported-metadata.ts';
 
 export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
   {
@@ -200,7 +200,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         order: 'free',
         differs: 'Returns one link per reachable node, with only its direction and node id.',
       },
-      ...REFUSED_OF_CLUSTER,
+      ...UNSUPPORTED_CLUSTER_SUBCOMMANDS,
       {
         name: 'help',
         arity: 2,

@@ -21,7 +21,7 @@ import {
   TOPIC_PATTERN,
 } from '../../node/api/pubsub.ts';
 import { partitionsWithoutQuorum } from '../../node/status/reach.ts';
-import { programOf } from '../connection/client-application.ts';
+import { applicationOf } from '../connection/client-application.ts';
 import type { CommandContext } from '../core/command.ts';
 
 /** How often `SentinelEvents.tick` should be called, in milliseconds. */
@@ -39,13 +39,13 @@ const settleMs = 500;
 const drainingTopic = 'draining';
 const drainingMark: Subscriber = { take: () => {} };
 
-type Sources = Pick<CommandContext, 'node' | 'facts'>;
+type Sources = Pick<CommandContext, 'node' | 'server'>;
 
 /** Returns the members that have a Redis port, are live and are not draining. */
-function available({ node, facts }: Sources): MemberView[] {
+function available({ node, server }: Sources): MemberView[] {
   const draining = node.pubsub.subscribedNodes(drainingTopic);
   return node.members().filter(({ id, respPort, live }) => {
-    return respPort > 0 && live && !(id === node.id ? facts.isDraining : draining.includes(id));
+    return respPort > 0 && live && !(id === node.id ? server.isDraining : draining.includes(id));
   });
 }
 
@@ -77,15 +77,15 @@ export class SentinelEvents {
   }
 
   tick(): void {
-    const { node, facts } = this.#sources;
-    if (facts.isDraining && !this.#isMarked) {
+    const { node, server } = this.#sources;
+    if (server.isDraining && !this.#isMarked) {
       this.#isMarked = true;
       node.pubsub.subscribe(TOPIC_NODES, [drainingTopic], drainingMark, () => {});
     }
     if (this.#shouldDisconnect) this.#disconnect();
     const now = node.monotonic();
     for (const member of available(this.#sources)) this.#inUse.set(member.id, { member, at: now });
-    const draining = [...node.pubsub.subscribedNodes(drainingTopic), ...(facts.isDraining ? [node.id] : [])];
+    const draining = [...node.pubsub.subscribedNodes(drainingTopic), ...(server.isDraining ? [node.id] : [])];
     for (const [id, { member, at }] of this.#inUse) {
       if (now - at < settleMs && !draining.includes(id)) continue;
       const successor = successorOf(this.#sources);
@@ -105,24 +105,27 @@ export class SentinelEvents {
    */
   #disconnect(): void {
     this.#shouldDisconnect = false;
-    const sessions = [...this.#sources.facts.sessions()];
-    const told = new Set(
-      sessions.filter(({ listener }) => listener?.names[TOPIC_CHANNEL]?.has(channel)).map(programOf),
+    const sessions = [...this.#sources.server.sessions()];
+    const notified = new Set(
+      sessions
+        .filter(({ subscriptions }) => subscriptions?.names[TOPIC_CHANNEL]?.has(channel))
+        .map(applicationOf),
     );
     for (const session of sessions)
-      if (told.has(programOf(session)) && !session.listener?.size) session.link.close('after-replies');
+      if (notified.has(applicationOf(session)) && !session.subscriptions?.size)
+        session.link.close('after-replies');
   }
 
   /** Delivers to local subscribers only: this node's view must not reach the clients of other nodes. */
   #deliver(text: string): void {
     const payload = bytesOf(text);
-    for (const { listener } of this.#sources.facts.sessions()) {
-      if (listener === undefined) continue;
-      if (listener.names[TOPIC_CHANNEL]!.has(channel))
-        listener.take(new Message(TOPIC_CHANNEL, channel, channel, payload));
-      for (const pattern of listener.names[TOPIC_PATTERN]!)
+    for (const { subscriptions } of this.#sources.server.sessions()) {
+      if (subscriptions === undefined) continue;
+      if (subscriptions.names[TOPIC_CHANNEL]!.has(channel))
+        subscriptions.take(new Message(TOPIC_CHANNEL, channel, channel, payload));
+      for (const pattern of subscriptions.names[TOPIC_PATTERN]!)
         if (matchesGlob(pattern, channel))
-          listener.take(new Message(TOPIC_PATTERN, pattern, channel, payload));
+          subscriptions.take(new Message(TOPIC_PATTERN, pattern, channel, payload));
     }
   }
 }

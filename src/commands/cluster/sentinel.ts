@@ -27,7 +27,7 @@ function reachable({ node }: Call): readonly MemberView[] {
 /** Returns this node, or its successor while this node is draining. */
 function master(call: Call): MemberView | undefined {
   const own = reachable(call).find(({ id }) => id === call.node.id);
-  if (own !== undefined && !call.context.facts.isDraining) return own;
+  if (own !== undefined && !call.context.server.isDraining) return own;
   return successorOf(call.context);
 }
 
@@ -68,7 +68,7 @@ function masterInstance(call: Call): MapReply | undefined {
 }
 
 /** Wraps a handler with a check that the master name argument is the cluster name. */
-function named(answer: (call: Call) => RespValue): (call: Call) => void {
+function withMasterName(answer: (call: Call) => RespValue): (call: Call) => void {
   return (call) => {
     if (call.text(2) !== call.node.clusterName) refuse(errorName);
     call.reply(answer(call));
@@ -96,11 +96,11 @@ function quorum(call: Call): RespValue {
 export const SENTINEL_HANDLERS: HandlerTable = {
   'sentinel|get-master-addr-by-name': address,
   'sentinel|masters': (call) => call.reply([masterInstance(call) ?? []].flat()),
-  'sentinel|master': named((call) => masterInstance(call) ?? refuse(errorName)),
-  'sentinel|sentinels': named(others),
+  'sentinel|master': withMasterName((call) => masterInstance(call) ?? refuse(errorName)),
+  'sentinel|sentinels': withMasterName(others),
   // Clients that find no replica read from the master.
-  'sentinel|replicas': named(() => []),
-  'sentinel|slaves': named(() => []),
-  'sentinel|ckquorum': named(quorum),
+  'sentinel|replicas': withMasterName(() => []),
+  'sentinel|slaves': withMasterName(() => []),
+  'sentinel|ckquorum': withMasterName(quorum),
   'sentinel|myid': (call) => call.reply(call.node.idHex),
 };

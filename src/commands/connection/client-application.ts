@@ -3,6 +3,6 @@
 import type { Session } from '../core/session.ts';
 
 /** Returns an id that is equal for connections from the same host with the same client library name. */
-export function programOf({ address, libraryName }: Session): string {
+export function applicationOf({ address, libraryName }: Session): string {
   return `${address.slice(0, address.lastIndexOf(':'))} ${libraryName}`;
 }

@@ -29,19 +29,19 @@ const errorCachingNo = errorReply(
   'ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.',
 );
 
-type Asked = TrackingOptions & { readonly prefixes: readonly ByteString[] };
+type TrackingRequest = TrackingOptions & { readonly prefixes: readonly ByteString[] };
 
 function sessionOf(call: Call, id: number): Session {
-  for (const session of call.context.facts.sessions()) if (session.id === id) return session;
+  for (const session of call.context.server.sessions()) if (session.id === id) return session;
   return refuse(errorNoRedirect);
 }
 
 /** Parses the options that follow ON or OFF. */
-function optionsOf(call: Call): Asked {
+function optionsOf(call: Call): TrackingRequest {
   const { args } = call;
   let redirect: Session | undefined;
   const prefixes: ByteString[] = [];
-  const words = new Set<string>();
+  const switches = new Set<string>();
   for (let at = 3; at < args.length; at++) {
     const word = byteString(args[at]!).toUpperCase();
     const value = args[at + 1];
@@ -53,22 +53,22 @@ function optionsOf(call: Call): Asked {
     } else if (word === 'PREFIX' && value !== undefined) {
       prefixes.push(byteString(value));
       at++;
-    } else if (['BCAST', 'OPTIN', 'OPTOUT', 'NOLOOP'].includes(word)) words.add(word);
+    } else if (['BCAST', 'OPTIN', 'OPTOUT', 'NOLOOP'].includes(word)) switches.add(word);
     else syntaxError();
   }
   return {
     redirect,
     prefixes,
-    isBroadcast: words.has('BCAST'),
-    isOptIn: words.has('OPTIN'),
-    isOptOut: words.has('OPTOUT'),
-    isNoLoop: words.has('NOLOOP'),
+    isBroadcast: switches.has('BCAST'),
+    isOptIn: switches.has('OPTIN'),
+    isOptOut: switches.has('OPTOUT'),
+    isNoLoop: switches.has('NOLOOP'),
   };
 }
 
 /** Returns an error if the options conflict with each other or with the connection's current options. */
-function problemOf(asked: Asked, before: TrackingOptions | undefined): ErrorReply | undefined {
-  const { isBroadcast, isOptIn, isOptOut, prefixes } = asked;
+function optionsError(request: TrackingRequest, before: TrackingOptions | undefined): ErrorReply | undefined {
+  const { isBroadcast, isOptIn, isOptOut, prefixes } = request;
   if (!isBroadcast && prefixes.length > 0) return errorPrefix;
   if (before !== undefined && before.isBroadcast !== isBroadcast) return errorSwitchBroadcast;
   if (isBroadcast && (isOptIn || isOptOut)) return errorBroadcastChoice;
@@ -92,10 +92,13 @@ function overlapping(prefixes: readonly ByteString[]): ReadonlySet<ByteString> {
 }
 
 /** Returns an error if two prefixes of a connection overlap, which would invalidate a key twice. */
-function overlapOf(prefixes: readonly ByteString[], before: ReadonlySet<ByteString>): ErrorReply | undefined {
+function overlapError(
+  prefixes: readonly ByteString[],
+  before: ReadonlySet<ByteString>,
+): ErrorReply | undefined {
   const overlap = (one: ByteString, other: ByteString): boolean =>
     one.startsWith(other) || other.startsWith(one);
-  const shown = (prefix: ByteString): string => utf8Text(bytesOf(prefix));
+  const displayText = (prefix: ByteString): string => utf8Text(bytesOf(prefix));
   const rule = 'Prefixes for a single client must not overlap.';
   const suspects = overlapping([...before, ...prefixes]);
   for (const [at, one] of prefixes.entries()) {
@@ -103,13 +106,13 @@ function overlapOf(prefixes: readonly ByteString[], before: ReadonlySet<ByteStri
     for (const other of before) {
       if (!overlap(one, other)) continue;
       return errorReply(
-        `ERR Prefix '${shown(one)}' overlaps with an existing prefix '${shown(other)}'. ${rule}`,
+        `ERR Prefix '${displayText(one)}' overlaps with an existing prefix '${displayText(other)}'. ${rule}`,
       );
     }
     for (const other of prefixes.slice(at + 1)) {
       if (!overlap(one, other)) continue;
       return errorReply(
-        `ERR Prefix '${shown(one)}' overlaps with another provided prefix '${shown(other)}'. ${rule}`,
+        `ERR Prefix '${displayText(one)}' overlaps with another provided prefix '${displayText(other)}'. ${rule}`,
       );
     }
   }
@@ -118,7 +121,7 @@ function overlapOf(prefixes: readonly ByteString[], before: ReadonlySet<ByteStri
 
 function tracking(call: Call): void {
   const { args, session, node } = call;
-  const asked = optionsOf(call);
+  const request = optionsOf(call);
   if (isWord(args[2]!, 'OFF')) {
     session.stopTracking();
     call.reply(OK);
@@ -126,10 +129,10 @@ function tracking(call: Call): void {
   }
   if (!isWord(args[2]!, 'ON')) syntaxError();
   const known = session.tracking;
-  const { prefixes, ...options } = asked;
+  const { prefixes, ...options } = request;
   const problem =
-    problemOf(asked, known?.options) ??
-    (options.isBroadcast ? overlapOf(prefixes, known?.prefixes ?? new Set()) : undefined);
+    optionsError(request, known?.options) ??
+    (options.isBroadcast ? overlapError(prefixes, known?.prefixes ?? new Set()) : undefined);
   if (problem !== undefined) refuse(problem);
   const state = known ?? new Tracking(node, session, options);
   const added = options.isBroadcast && prefixes.length === 0 ? [''] : prefixes;

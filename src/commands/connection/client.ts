@@ -60,11 +60,11 @@ function setinfo(call: Call): void {
 export function describeSession(session: Session, wall: number, monotonic: number): ByteString {
   const age = Math.max(0, Math.floor((wall - session.createdAt) / 1000));
   const idle = session.lastCommandAt === 0 ? age : Math.floor((monotonic - session.lastCommandAt) / 1000);
-  const { link, listener } = session;
+  const { link, subscriptions: listener } = session;
   const subscriptions = (kind: TopicKind): number => listener?.names[kind]?.size ?? 0;
   const { tracking } = session;
   const letters: readonly (readonly [string, boolean | undefined])[] = [
-    ['P', isListener(session)],
+    ['P', isSubscriber(session)],
     ['b', session.blocked],
     ['t', tracking !== undefined],
     ['R', tracking?.isRedirectBroken],
@@ -106,8 +106,8 @@ function line(call: Call, session: Session): string {
   return `${describeSession(session, call.node.wall(), call.node.monotonic())}\n`;
 }
 
-function isListener({ listener }: Session): boolean {
-  return listener !== undefined && listener.size > 0;
+function isSubscriber({ subscriptions }: Session): boolean {
+  return subscriptions !== undefined && subscriptions.size > 0;
 }
 
 /**
@@ -115,25 +115,25 @@ function isListener({ listener }: Session): boolean {
  * `normal`.
  */
 function filterOfType(type: Uint8Array): Filter {
-  if (isWord(type, 'NORMAL')) return (session) => !isListener(session);
-  if (isWord(type, 'PUBSUB')) return isListener;
+  if (isWord(type, 'NORMAL')) return (session) => !isSubscriber(session);
+  if (isWord(type, 'PUBSUB')) return isSubscriber;
   for (const other of ['MASTER', 'SLAVE', 'REPLICA']) if (isWord(type, other)) return () => false;
   return refuse(errorReply(`ERR Unknown client type '${utf8Text(type)}'`));
 }
 
 function list(call: Call): void {
   const { args } = call;
-  const sessions = [...call.context.facts.sessions()];
-  let shown: readonly Session[] = sessions;
+  const sessions = [...call.context.server.sessions()];
+  let selected: readonly Session[] = sessions;
   if (args.length === 4 && isWord(args[2]!, 'TYPE')) {
-    shown = sessions.filter(filterOfType(args[3]!));
+    selected = sessions.filter(filterOfType(args[3]!));
   } else if (args.length > 3 && isWord(args[2]!, 'ID')) {
     const byId = new Map(sessions.map((session) => [session.id, session]));
-    shown = args.slice(3).flatMap((arg) => byId.get(parseSafeInteger(arg) ?? refuse(errorClientId)) ?? []);
+    selected = args.slice(3).flatMap((arg) => byId.get(parseSafeInteger(arg) ?? refuse(errorClientId)) ?? []);
   } else if (args.length !== 2) {
     syntaxError();
   }
-  const lines = shown.map(memoized((session: Session) => line(call, session)));
+  const lines = selected.map(memoized((session: Session) => line(call, session)));
   if (lines.reduce((sum, { length }) => sum + length, 0) > listBytesMax) refuse(errorListLong);
   call.reply(new VerbatimReply(bytesOf(lines.join(''))));
 }
@@ -161,7 +161,7 @@ function unblock(call: Call): void {
   const isError = reason !== undefined && isWord(reason, 'ERROR');
   if (reason !== undefined && !isError && !isWord(reason, 'TIMEOUT')) refuse(errorUnblock);
   const id = clampedIntegerOf(client!);
-  const end = [...context.facts.sessions()].find((session) => session.id === id)?.unblock;
+  const end = [...context.server.sessions()].find((session) => session.id === id)?.unblock;
   end?.(isError);
   call.reply(end === undefined ? 0 : 1);
 }
@@ -170,7 +170,7 @@ type Filter = (session: Session) => boolean;
 
 function kill(call: Call): void {
   const { args, session } = call;
-  const sessions = [...call.context.facts.sessions()];
+  const sessions = [...call.context.server.sessions()];
   if (args.length === 3) {
     const address = byteString(args[2]!);
     const found = sessions.find((candidate) => candidate.address === address);

@@ -6,7 +6,7 @@ import { type ByteString, byteString, utf8Text } from '../../base/bytes.ts';
 import { type ErrorReply, MapReply, OK, PONG, RESET, type RespValue } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { DEFAULT_USER } from '../../users/account.ts';
-import { noteDenial } from '../acl/permission.ts';
+import { recordDenial } from '../acl/permission.ts';
 import { clampedIntegerOf, integer32Of, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import {
@@ -18,7 +18,7 @@ import {
 } from '../core/error-replies.ts';
 import type { Session } from '../core/session.ts';
 import { REDIS_VERSION } from '../core/versions.ts';
-import { onlyListens } from '../pubsub/commands.ts';
+import { isInSubscribedMode } from '../pubsub/commands.ts';
 import { checkName, setName } from './client.ts';
 
 const errorVersionText = errorReply('ERR Protocol version is not an integer or out of range');
@@ -68,8 +68,8 @@ function authenticate(call: Call, user: ByteString, password: Uint8Array): Error
   const account = context.users.authenticate(user, password);
   if (account === undefined) {
     const where = session.queued === undefined ? 'toplevel' : 'multi';
-    noteDenial(call, { reason: 'auth', object: call.text(0) }, where, user);
-    context.audit?.tell({ user, from: session.address }, 'auth', '', 'WRONGPASS');
+    recordDenial(call, { reason: 'auth', object: call.text(0) }, where, user);
+    context.audit?.logAction({ user, from: session.address }, 'auth', '', 'WRONGPASS');
     return ERROR_WRONG_PASSWORD;
   }
   session.authenticated = true;
@@ -116,14 +116,14 @@ function handshake(call: Call): MapReply {
   if (!session.authenticated) refuse(errorHelloAuth);
   if (name !== undefined) setName(session, name);
   session.protocol = version;
-  return welcome(session);
+  return helloReply(session);
 }
 
 /**
  * Builds the HELLO reply. `mode` is `cluster` even for a single node, so that cluster clients work at any
  * cluster size.
  */
-function welcome(session: Session): MapReply {
+function helloReply(session: Session): MapReply {
   return new MapReply([
     ['server', 'redis'],
     ['version', REDIS_VERSION],
@@ -137,7 +137,7 @@ function welcome(session: Session): MapReply {
 
 function ping(call: Call): void {
   if (call.args.length > 2) refuse(errorReply("ERR wrong number of arguments for 'ping' command"));
-  if (onlyListens(call.session)) call.reply(['pong', call.args[1] ?? '']);
+  if (isInSubscribedMode(call.session)) call.reply(['pong', call.args[1] ?? '']);
   else call.reply(call.args[1] ?? PONG);
 }
 

@@ -6,7 +6,7 @@
  */
 
 import type { CommandSpec } from '../core/command.ts';
-import { REFUSED_OF_CLIENT } from '../server/unsupported-metadata.ts';
+import { UNSUPPORTED_CLIENT_SUBCOMMANDS } from '../server/unsupported-metadata.ts';
 
 export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
   {
@@ -294,7 +294,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         order: 'barrier',
         differs: '`MAXAGE` is not supported.',
       },
-      ...REFUSED_OF_CLIENT,
+      ...UNSUPPORTED_CLIENT_SUBCOMMANDS,
       {
         name: 'help',
         arity: 2,

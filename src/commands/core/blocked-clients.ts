@@ -14,7 +14,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { type Message, type Subscriber, TOPIC_NODES, topicOfKey } from '../../node/api/pubsub.ts';
-import type { ServerFacts } from './server-context.ts';
+import type { ServerContext } from './server-context.ts';
 import type { Session } from './session.ts';
 
 /** The interval at which a key is retried without a notification, in milliseconds. */
@@ -30,7 +30,7 @@ export interface Waiter {
    * Identifies the request: if one waiter finds nothing at a key, so would every waiter with the same
    * `queueKey`.
    */
-  readonly wish: string;
+  readonly queueKey: string;
   /** Monotonic milliseconds; Infinity for never. */
   readonly deadline: number;
   /**
@@ -45,82 +45,89 @@ export interface Waiter {
   giveUp(isError: boolean): void;
 }
 
-interface Place {
+interface WaitEntry {
   readonly waiter: Waiter;
   /** The topics on which changes of its keys are announced. */
-  readonly names: readonly ByteString[];
+  readonly topics: readonly ByteString[];
   isTrying: boolean;
   /** A notification arrived during the attempt, which may have missed that change. */
-  isCalled: boolean;
+  isNotified: boolean;
   /** The attempt was triggered by the departure of the waiter ahead. */
-  isNext: boolean;
+  isSuccessor: boolean;
   /** Set once the wait has ended, by timeout or with an error. */
   end: 'nothing' | 'error' | undefined;
 }
 
 /** The waiters of one key. */
-interface Line {
+interface KeyWaiters {
   /** By `Waiter.queueKey`. No queue is empty. */
-  readonly queues: Map<string, Set<Place>>;
+  readonly queues: Map<string, Set<WaitEntry>>;
   /** Whether this node is subscribed to changes of the key. */
-  heard: 'no' | 'soon' | 'yes';
+  subscribed: 'no' | 'soon' | 'yes';
 }
 
-export class WaitingClients implements Subscriber {
+export class BlockedClients implements Subscriber {
   readonly #node: Pick<NodeApi, 'pubsub' | 'monotonic'>;
-  readonly #facts: Pick<ServerFacts, 'poll'>;
-  readonly #lines: Map<ByteString, Line> = new Map();
-  readonly #places: Set<Place> = new Set();
+  readonly #server: Pick<ServerContext, 'poll'>;
+  readonly #byTopic: Map<ByteString, KeyWaiters> = new Map();
+  readonly #entries: Set<WaitEntry> = new Set();
   #isPolling = false;
   /** The monotonic time of the next deadline or periodic retry. */
-  #lookAt = 0;
+  #pollAt = 0;
   #retryAt = 0;
 
-  constructor(node: Pick<NodeApi, 'pubsub' | 'monotonic'>, facts: Pick<ServerFacts, 'poll'>) {
+  constructor(node: Pick<NodeApi, 'pubsub' | 'monotonic'>, server: Pick<ServerContext, 'poll'>) {
     this.#node = node;
-    this.#facts = facts;
+    this.#server = server;
   }
 
   enter(waiter: Waiter): void {
-    const names = [...new Set(waiter.keys.map(topicOfKey))];
-    const place: Place = { waiter, names, isTrying: false, isCalled: false, isNext: false, end: undefined };
-    const { session, deadline, wish } = waiter;
+    const topics = [...new Set(waiter.keys.map(topicOfKey))];
+    const entry: WaitEntry = {
+      waiter,
+      topics,
+      isTrying: false,
+      isNotified: false,
+      isSuccessor: false,
+      end: undefined,
+    };
+    const { session, deadline, queueKey } = waiter;
     session.blocked = true;
-    session.unblock = (isError) => this.#end(place, isError ? 'error' : 'nothing');
-    this.#places.add(place);
+    session.unblock = (isError) => this.#end(entry, isError ? 'error' : 'nothing');
+    this.#entries.add(entry);
     let isFirst = false;
-    for (const name of names) {
-      const line: Line = this.#lines.get(name) ?? { queues: new Map(), heard: 'no' };
-      this.#lines.set(name, line);
-      const queue = line.queues.get(wish) ?? new Set();
-      line.queues.set(wish, queue.add(place));
+    for (const name of topics) {
+      const waiters: KeyWaiters = this.#byTopic.get(name) ?? { queues: new Map(), subscribed: 'no' };
+      this.#byTopic.set(name, waiters);
+      const queue = waiters.queues.get(queueKey) ?? new Set();
+      waiters.queues.set(queueKey, queue.add(entry));
       if (queue.size === 1) isFirst = true;
     }
-    this.#lookAt = Math.min(this.#lookAt, deadline);
+    this.#pollAt = Math.min(this.#pollAt, deadline);
     if (!this.#isPolling) {
       this.#isPolling = true;
       this.#retryAt = this.#node.monotonic() + retryMs;
-      this.#lookAt = Math.min(this.#retryAt, deadline);
-      this.#facts.poll(() => this.#look());
+      this.#pollAt = Math.min(this.#retryAt, deadline);
+      this.#server.poll(() => this.#poll());
     }
-    if (isFirst) this.#try(place);
+    if (isFirst) this.#try(entry);
   }
 
   /** Handles the notification that a key has changed. */
   take({ name }: Message): void {
-    this.#callFirst([name]);
+    this.#wakeHeads([name]);
   }
 
   /** Wakes the head of each queue of these keys. */
-  #callFirst(names: readonly ByteString[]): void {
-    const queues = names.flatMap((name) => [...(this.#lines.get(name)?.queues.values() ?? [])]);
-    this.#call(queues, 1, true);
+  #wakeHeads(topics: readonly ByteString[]): void {
+    const queues = topics.flatMap((name) => [...(this.#byTopic.get(name)?.queues.values() ?? [])]);
+    this.#wake(queues, 1, true);
   }
 
   /** Wakes `count` waiters in each queue that a waiter has left. */
-  #callNext({ names, waiter }: Place, count: number): void {
-    const queues = names.map((name) => this.#lines.get(name)?.queues.get(waiter.wish) ?? []);
-    this.#call(queues, count, false);
+  #wakeNext({ topics, waiter }: WaitEntry, count: number): void {
+    const queues = topics.map((name) => this.#byTopic.get(name)?.queues.get(waiter.queueKey) ?? []);
+    this.#wake(queues, count, false);
   }
 
   /**
@@ -128,46 +135,46 @@ export class WaitingClients implements Subscriber {
    * @param isKeyChange if true, a waiter with an attempt in flight tries again, because it may have read
    *   stale data; if false, it is skipped
    */
-  #call(queues: readonly Iterable<Place>[], count: number, isNews: boolean): void {
-    const called = new Set<Place>();
+  #wake(queues: readonly Iterable<WaitEntry>[], count: number, isKeyChange: boolean): void {
+    const woken = new Set<WaitEntry>();
     for (const queue of queues) {
-      let left = count;
-      for (const place of queue) {
-        if (left === 0) break;
-        if (place.isTrying && !isNews) continue;
-        called.add(place);
-        left--;
+      let remaining = count;
+      for (const entry of queue) {
+        if (remaining === 0) break;
+        if (entry.isTrying && !isKeyChange) continue;
+        woken.add(entry);
+        remaining--;
       }
     }
-    for (const place of called) {
-      if (place.isTrying) place.isCalled = true;
+    for (const entry of woken) {
+      if (entry.isTrying) entry.isNotified = true;
       else {
-        place.isNext = !isNews;
-        this.#try(place);
+        entry.isSuccessor = !isKeyChange;
+        this.#try(entry);
       }
     }
   }
 
-  #try(place: Place): void {
-    const { waiter } = place;
+  #try(entry: WaitEntry): void {
+    const { waiter } = entry;
     // Waking another waiter may have removed this one.
-    if (!this.#places.has(place)) return;
+    if (!this.#entries.has(entry)) return;
     if (waiter.session.closed) {
-      this.#end(place, 'nothing');
-      this.#callNext(place, 1);
+      this.#end(entry, 'nothing');
+      this.#wakeNext(entry, 1);
       return;
     }
-    place.isTrying = true;
-    place.isCalled = false;
+    entry.isTrying = true;
+    entry.isNotified = false;
     waiter.attempt((answer) => {
-      place.isTrying = false;
+      entry.isTrying = false;
       if (answer !== undefined) {
-        this.#leave(place);
+        this.#remove(entry);
         answer();
-        this.#callNext(place, place.isNext ? 2 : 1);
-      } else if (place.end !== undefined) this.#end(place, place.end);
-      else if (place.isCalled) this.#try(place);
-      else this.#listen(place);
+        this.#wakeNext(entry, entry.isSuccessor ? 2 : 1);
+      } else if (entry.end !== undefined) this.#end(entry, entry.end);
+      else if (entry.isNotified) this.#try(entry);
+      else this.#subscribe(entry);
     });
   }
 
@@ -175,14 +182,14 @@ export class WaitingClients implements Subscriber {
    * Subscribes to the waiter's keys, and then retries, because changes before the subscription were not
    * announced.
    */
-  #listen({ names }: Place): void {
-    const unheard = names.filter((name) => this.#lines.get(name)?.heard === 'no');
-    if (unheard.length === 0) return;
-    const lines = unheard.map((name) => this.#lines.get(name)!);
-    for (const line of lines) line.heard = 'soon';
-    this.#node.pubsub.subscribe(TOPIC_NODES, unheard, this, (error) => {
-      for (const line of lines) line.heard = error === undefined ? 'yes' : 'no';
-      if (error === undefined) this.#callFirst(unheard);
+  #subscribe({ topics }: WaitEntry): void {
+    const unsubscribed = topics.filter((name) => this.#byTopic.get(name)?.subscribed === 'no');
+    if (unsubscribed.length === 0) return;
+    const keyWaiters = unsubscribed.map((name) => this.#byTopic.get(name)!);
+    for (const waiters of keyWaiters) waiters.subscribed = 'soon';
+    this.#node.pubsub.subscribe(TOPIC_NODES, unsubscribed, this, (error) => {
+      for (const waiters of keyWaiters) waiters.subscribed = error === undefined ? 'yes' : 'no';
+      if (error === undefined) this.#wakeHeads(unsubscribed);
     });
   }
 
@@ -190,62 +197,62 @@ export class WaitingClients implements Subscriber {
    * Ends a wait. If an attempt is in flight the reply is deferred, because the attempt may have popped an
    * element.
    */
-  #end(place: Place, end: 'nothing' | 'error'): void {
-    place.end = end;
-    if (place.isTrying) return;
-    this.#leave(place);
-    place.waiter.giveUp(end === 'error');
+  #end(entry: WaitEntry, end: 'nothing' | 'error'): void {
+    entry.end = end;
+    if (entry.isTrying) return;
+    this.#remove(entry);
+    entry.waiter.giveUp(end === 'error');
   }
 
-  #leave(place: Place): void {
-    const { session, wish } = place.waiter;
-    this.#places.delete(place);
+  #remove(entry: WaitEntry): void {
+    const { session, queueKey } = entry.waiter;
+    this.#entries.delete(entry);
     session.blocked = false;
     session.unblock = undefined;
-    for (const name of place.names) {
-      const queues = this.#lines.get(name)?.queues;
-      const queue = queues?.get(wish);
-      if (queue?.delete(place) && queue.size === 0) queues!.delete(wish);
+    for (const name of entry.topics) {
+      const queues = this.#byTopic.get(name)?.queues;
+      const queue = queues?.get(queueKey);
+      if (queue?.delete(entry) && queue.size === 0) queues!.delete(queueKey);
     }
   }
 
   /** Ends expired waits and runs the periodic retry. Returns true when polling can stop. */
-  #look(): boolean {
+  #poll(): boolean {
     const now = this.#node.monotonic();
-    if (now < this.#lookAt) return false;
-    for (const place of this.#places) {
-      const { session, deadline } = place.waiter;
-      if (session.closed || now >= deadline) this.#end(place, 'nothing');
+    if (now < this.#pollAt) return false;
+    for (const entry of this.#entries) {
+      const { session, deadline } = entry.waiter;
+      if (session.closed || now >= deadline) this.#end(entry, 'nothing');
     }
     if (now >= this.#retryAt) this.#retry(now);
-    this.#lookAt = this.#retryAt;
-    for (const { waiter, end } of this.#places) {
-      if (end === undefined) this.#lookAt = Math.min(this.#lookAt, waiter.deadline);
+    this.#pollAt = this.#retryAt;
+    for (const { waiter, end } of this.#entries) {
+      if (end === undefined) this.#pollAt = Math.min(this.#pollAt, waiter.deadline);
     }
-    this.#isPolling = this.#lines.size > 0;
+    this.#isPolling = this.#byTopic.size > 0;
     return !this.#isPolling;
   }
 
   /** Retries the least recently tried keys, and drops the keys that have no waiters. */
   #retry(now: number): void {
     this.#retryAt = now + retryMs;
-    const names: ByteString[] = [];
+    const topics: ByteString[] = [];
     let tries = 0;
-    for (const [name, line] of this.#lines) {
-      if (line.queues.size > 0) {
-        if (tries < retriesMax) names.push(name);
-        tries += line.queues.size;
-      } else if (line.heard !== 'soon') {
-        this.#lines.delete(name);
-        if (line.heard === 'yes') this.#node.pubsub.unsubscribe(TOPIC_NODES, [name], this);
+    for (const [name, waiters] of this.#byTopic) {
+      if (waiters.queues.size > 0) {
+        if (tries < retriesMax) topics.push(name);
+        tries += waiters.queues.size;
+      } else if (waiters.subscribed !== 'soon') {
+        this.#byTopic.delete(name);
+        if (waiters.subscribed === 'yes') this.#node.pubsub.unsubscribe(TOPIC_NODES, [name], this);
       }
     }
-    for (const name of names) {
+    for (const name of topics) {
       // Move the key to the back, for round-robin order.
-      const line = this.#lines.get(name)!;
-      this.#lines.delete(name);
-      this.#lines.set(name, line);
+      const waiters = this.#byTopic.get(name)!;
+      this.#byTopic.delete(name);
+      this.#byTopic.set(name, waiters);
     }
-    this.#callFirst(names);
+    this.#wakeHeads(topics);
   }
 }

@@ -30,10 +30,10 @@ export function emitCollectionEvents(
     if (!collection.differsSince(was.changes)) continue;
     const { kind } = collection;
     const key = call.keys[at]!;
-    if (was.kind === 0 && kind !== 0) call.data.tell(key, 'new');
+    if (was.kind === 0 && kind !== 0) call.data.notifyKeyspaceEvent(key, 'new');
     // Storing an empty result only deletes the destination.
     const event = eventOf(call, at);
-    if (kind !== 0 || !event.endsWith('store')) call.data.tell(key, event);
-    if (kind === 0 && was.kind !== 0) call.data.tell(key, 'del');
+    if (kind !== 0 || !event.endsWith('store')) call.data.notifyKeyspaceEvent(key, event);
+    if (kind === 0 && was.kind !== 0) call.data.notifyKeyspaceEvent(key, 'del');
   }
 }

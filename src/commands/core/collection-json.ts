@@ -6,10 +6,10 @@
  * Redis clients write it, becomes a string, and binary data becomes `{"base64": "…"}`.
  */
 
-import { base64UrlOf } from '../../base/base64.ts';
+import { encodeBase64Url } from '../../base/base64.ts';
 import { type ByteString, byteString, bytesOf, utf8Bytes } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { jsonOf, textOf } from '../../base/json.ts';
+import { jsonTextOf, strictUtf8Text } from '../../base/json.ts';
 import type { KeysApi, RequestOptions, Versions } from '../../node/api/api.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { isCollectionKind, KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../../rows/names.ts';
@@ -17,14 +17,14 @@ import { scoreOf } from '../sorted-sets/score-order.ts';
 import { ID_MAX, ID_MIN, idText, Stream } from '../streams/data-model.ts';
 
 function base64Of(bytes: Uint8Array): string {
-  const text = base64UrlOf(bytes).replaceAll('-', '+').replaceAll('_', '/');
+  const text = encodeBase64Url(bytes).replaceAll('-', '+').replaceAll('_', '/');
   return text.padEnd(Math.ceil(text.length / 4) * 4, '=');
 }
 
-function shown(bytes: Uint8Array): string {
-  const json = jsonOf(bytes);
+function elementJson(bytes: Uint8Array): string {
+  const json = jsonTextOf(bytes);
   if (json !== undefined) return json;
-  const text = textOf(bytes);
+  const text = strictUtf8Text(bytes);
   return text === undefined ? `{"base64":"${base64Of(bytes)}"}` : JSON.stringify(text);
 }
 
@@ -33,7 +33,7 @@ const array = (items: readonly string[]): string => `[${items.join(',')}]`;
 /** Renders a JSON object. A field name that is not valid text is rendered with one character per byte. */
 function object(pairs: readonly (readonly [Uint8Array, Uint8Array])[]): string {
   const members = pairs.map(([name, value]) => {
-    return `${JSON.stringify(textOf(name) ?? byteString(name))}:${shown(value)}`;
+    return `${JSON.stringify(strictUtf8Text(name) ?? byteString(name))}:${elementJson(value)}`;
   });
   return `{${members.join(',')}}`;
 }
@@ -43,23 +43,23 @@ function scoreJson(score: number): string {
   return Number.isFinite(score) ? JSON.stringify(score) : score > 0 ? '"inf"' : '"-inf"';
 }
 
-function textOfCollection(collection: Collection): string {
+function collectionJson(collection: Collection): string {
   const names = collection.names();
-  const heldBy = (name: ByteString): Uint8Array => collection.get(name)!.value;
+  const valueAt = (name: ByteString): Uint8Array => collection.get(name)!.value;
   switch (collection.kind) {
     case KIND_HASH:
-      return object(names.map((name) => [bytesOf(name), heldBy(name)]));
+      return object(names.map((name) => [bytesOf(name), valueAt(name)]));
     case KIND_SET:
-      return array(names.map((name) => shown(bytesOf(name))));
+      return array(names.map((name) => elementJson(bytesOf(name))));
     case KIND_SORTED_SET:
       return array(
         names
           .map((name) => ({ name, score: scoreOf(collection, name)! }))
           .sort((a, b) => a.score - b.score)
-          .map(({ name, score }) => `{"member":${shown(bytesOf(name))},"score":${scoreJson(score)}}`),
+          .map(({ name, score }) => `{"member":${elementJson(bytesOf(name))},"score":${scoreJson(score)}}`),
       );
     case KIND_LIST:
-      return array(names.map((name) => shown(heldBy(name))));
+      return array(names.map((name) => elementJson(valueAt(name))));
     default: {
       const stream = new Stream(collection);
       const entries = stream.range(ID_MIN, ID_MAX).map((entry) => {
@@ -73,7 +73,7 @@ function textOfCollection(collection: Collection): string {
 }
 
 /** Reads a key like the node's `readVersions`, but returns a collection as a JSON value. */
-export function readShown(
+export function readVersionsAsJson(
   data: Pick<KeysApi, 'readVersions' | 'readCollection'>,
   key: ByteString,
   options: RequestOptions,
@@ -88,9 +88,9 @@ export function readShown(
     data.readCollection(key, options, (failure, collection) => {
       if (failure !== undefined) done(failure, undefined);
       // The key was replaced between the two reads.
-      else if (!isCollectionKind(collection!.kind)) readShown(data, key, options, done);
+      else if (!isCollectionKind(collection!.kind)) readVersionsAsJson(data, key, options, done);
       else {
-        const value = utf8Bytes(textOfCollection(collection!));
+        const value = utf8Bytes(collectionJson(collection!));
         done(undefined, { ...read!, versions: [{ ...newest, value }] });
       }
     });

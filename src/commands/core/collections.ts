@@ -10,12 +10,12 @@ import type { CollectionDone } from '../../node/api/api.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import type { Values } from '../../rows/values.ts';
-import { performTogether } from '../transactions/commands.ts';
+import { executeBatch } from '../transactions/commands.ts';
 import { refuse } from './arguments.ts';
 import { emitCollectionEvents } from './collection-events.ts';
 import type { Call, Handler } from './command.ts';
 import { CommandError, errorReply } from './error-replies.ts';
-import { areOfOneSlot } from './key-groups.ts';
+import { areInOneSlot } from './key-groups.ts';
 import { ERROR_WRONG_TYPE, gather } from './node-requests.ts';
 
 /**
@@ -33,21 +33,23 @@ const keysMax = 20_000;
 const errorManyKeys = errorReply(`ERR a command on collections may name ${keysMax} keys; nothing was done`);
 
 /** Rejects a command with too many keys. */
-export function expectFewKeys({ keys }: Call): void {
+export function checkKeyCount({ keys }: Call): void {
   if (keys.length > keysMax) refuse(errorManyKeys);
 }
 
-const repeatsMax = 16;
-const errorRepeats = errorReply(`ERR this command may name a key ${repeatsMax} times; nothing was done`);
+const duplicatesMax = 16;
+const errorDuplicates = errorReply(
+  `ERR this command may name a key ${duplicatesMax} times; nothing was done`,
+);
 
 /**
  * Rejects a command that names one key too often. Used where every occurrence is traversed, so that a short
  * command cannot block the node for minutes.
  */
-export function expectFewRepeats({ keys }: Call): void {
-  if (keys.length <= repeatsMax) return;
+export function checkDuplicateKeys({ keys }: Call): void {
+  if (keys.length <= duplicatesMax) return;
   for (const same of Map.groupBy(keys, (key) => key).values())
-    if (same.length > repeatsMax) refuse(errorRepeats);
+    if (same.length > duplicatesMax) refuse(errorDuplicates);
 }
 
 /** Throws WRONGTYPE unless the key is missing or has the expected type. */
@@ -80,20 +82,20 @@ export function readingValues(kind: number, run: (call: Call, values: Values) =>
     }
     data.readValues(key, requestOptions, (error, values) => {
       if (values === undefined) call.fail(error!);
-      else if (values.isClosed) performTogether([call]);
+      else if (values.isClosed) executeBatch([call]);
       else {
-        countHit(call, key, values.kind);
+        countLookup(call, key, values.kind);
         call.reply(values.kind === 0 || values.kind === kind ? run(call, values) : ERROR_WRONG_TYPE);
       }
     });
   };
 }
 
-function countHit({ context: { statistics }, data }: Call, key: ByteString, kind: number): void {
+function countLookup({ context: { statistics }, data }: Call, key: ByteString, kind: number): void {
   if (kind !== 0) statistics.keyspaceHits++;
   else {
     statistics.keyspaceMisses++;
-    data.tell(key, 'keymiss');
+    data.notifyKeyspaceEvent(key, 'keymiss');
   }
 }
 
@@ -103,13 +105,13 @@ function countHit({ context: { statistics }, data }: Call, key: ByteString, kind
  */
 export function readingAny(run: CollectionRun): Handler {
   return (call) =>
-    withCollections(call, areOfOneSlot(call.keys), (collections) => {
+    withCollections(call, areInOneSlot(call.keys), (collections) => {
       if (collections.some(({ isClosed }) => isClosed)) {
-        performTogether([call]);
+        executeBatch([call]);
         return;
       }
-      for (const [at, { kind }] of collections.entries()) countHit(call, call.keys[at]!, kind);
-      answer(call, collections, run);
+      for (const [at, { kind }] of collections.entries()) countLookup(call, call.keys[at]!, kind);
+      runAndReply(call, collections, run);
     });
 }
 
@@ -128,17 +130,17 @@ export function writing(kind: number, run: CollectionRun): Handler {
 export function writingAny(run: CollectionRun): Handler {
   return (call) => {
     // A call without keys is invalid; it runs locally to produce its error.
-    if (call.isInProgram || call.keys.length === 0) {
-      withCollections(call, false, (collections) => answer(call, collections, run));
+    if (call.isInTransaction || call.keys.length === 0) {
+      withCollections(call, false, (collections) => runAndReply(call, collections, run));
       return;
     }
-    expectFewKeys(call);
-    if (!areOfOneSlot(call.keys)) refuse(errorCrossSlot);
-    performTogether([call]);
+    checkKeyCount(call);
+    if (!areInOneSlot(call.keys)) refuse(errorCrossSlot);
+    executeBatch([call]);
   };
 }
 
-function answer(call: Call, collections: readonly Collection[], run: CollectionRun): void {
+function runAndReply(call: Call, collections: readonly Collection[], run: CollectionRun): void {
   const before = collections.map(({ kind, changes }) => ({ kind, changes }));
   let reply: RespValue;
   try {
@@ -158,7 +160,7 @@ function withCollections(
   then: (collections: readonly Collection[]) => void,
 ): void {
   const { data, requestOptions, keys } = call;
-  expectFewKeys(call);
+  checkKeyCount(call);
   if (keys.length === 1) {
     const found: CollectionDone = (error, one) => {
       if (call.replied) return;
@@ -168,14 +170,14 @@ function withCollections(
     data.readCollection(call.key, requestOptions, found, mayBeClosed);
     return;
   }
-  const ask = (
+  const readKey = (
     key: string,
     _: number,
     done: (error: CodedError | undefined, found: Collection) => void,
   ): void => data.readCollection(key, requestOptions, (error, found) => done(error, found!), mayBeClosed);
   // Read each key once, because a read may copy the whole collection.
   const distinct = [...new Set(keys)];
-  gather<Collection>(call, distinct, ask, (found) => {
+  gather<Collection>(call, distinct, readKey, (found) => {
     const byKey = new Map(distinct.map((key, at) => [key, found[at]!]));
     then(keys.map((key) => byKey.get(key)!));
   });

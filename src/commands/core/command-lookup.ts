@@ -7,17 +7,17 @@
 
 import { assert } from '../../base/assert.ts';
 import { refuse } from './arguments.ts';
-import type { Command, CommandLookup, CommandSpec, Handler, InstantHandler } from './command.ts';
+import type { Command, CommandLookup, CommandSpec, FastPathHandler, Handler } from './command.ts';
 import { errorReply } from './error-replies.ts';
 
 const tableSize = 1024;
 /** The bit that distinguishes lower from upper case in ASCII. */
 const caseBit = 0x20;
 
-interface Slot {
+interface BucketEntry {
   readonly name: Uint8Array;
   readonly command: Command;
-  readonly next: Slot | undefined;
+  readonly next: BucketEntry | undefined;
 }
 
 export class CommandTable implements CommandLookup {
@@ -25,31 +25,31 @@ export class CommandTable implements CommandLookup {
   readonly commands: readonly Command[];
   /** All commands and subcommands, by `index`. */
   readonly all: readonly Command[];
-  readonly #slots: (Slot | undefined)[] = new Array(tableSize).fill(undefined);
+  readonly #buckets: (BucketEntry | undefined)[] = new Array(tableSize).fill(undefined);
 
   /**
    * @param handlers by full name, such as `get` or `client|list`
-   * @param instants the fast paths, by full name
+   * @param fastPaths the fast paths, by full name
    */
   constructor(
     specs: readonly CommandSpec[],
     handlers: ReadonlyMap<string, Handler>,
-    instants: ReadonlyMap<string, InstantHandler>,
+    fastPaths: ReadonlyMap<string, FastPathHandler>,
   ) {
     const all: Command[] = [];
-    this.commands = specs.map((spec) => prepare(spec, spec.name, handlers, instants, all));
+    this.commands = specs.map((spec) => prepare(spec, spec.name, handlers, fastPaths, all));
     this.all = all;
     for (const command of this.commands) {
       const name = Uint8Array.from(command.fullName, (letter) => letter.charCodeAt(0));
       const at = hashOf(name);
-      this.#slots[at] = { name, command, next: this.#slots[at] };
+      this.#buckets[at] = { name, command, next: this.#buckets[at] };
     }
   }
 
   /** Looks up a command by name, ignoring case. */
   find(name: Uint8Array): Command | undefined {
-    for (let slot = this.#slots[hashOf(name)]; slot !== undefined; slot = slot.next) {
-      if (equalLetters(slot.name, name)) return slot.command;
+    for (let entry = this.#buckets[hashOf(name)]; entry !== undefined; entry = entry.next) {
+      if (equalIgnoringCase(entry.name, name)) return entry.command;
     }
     return undefined;
   }
@@ -65,7 +65,7 @@ export class CommandTable implements CommandLookup {
 }
 
 /** Returns the handler of an unsupported command, which replies with its `refusal`. */
-function refusing({ refusal }: CommandSpec): Handler | undefined {
+function rejectionHandler({ refusal }: CommandSpec): Handler | undefined {
   if (refusal === undefined) return undefined;
   const reply = errorReply(`ERR ${refusal}`);
   return () => refuse(reply);
@@ -75,7 +75,7 @@ function prepare(
   spec: CommandSpec,
   fullName: string,
   handlers: ReadonlyMap<string, Handler>,
-  instants: ReadonlyMap<string, InstantHandler>,
+  fastPaths: ReadonlyMap<string, FastPathHandler>,
   all: Command[],
 ): Command {
   const flags = new Set(spec.flags.split(' ').filter((flag) => flag !== ''));
@@ -86,13 +86,13 @@ function prepare(
     spec,
     fullName,
     index: all.length,
-    handler: handlers.get(fullName) ?? refusing(spec),
-    instant: instants.get(fullName),
+    handler: handlers.get(fullName) ?? rejectionHandler(spec),
+    fastPath: fastPaths.get(fullName),
     subcommands: spec.subcommands === undefined ? undefined : subcommands,
     flags,
     mode: isKeyMode ? order : order === 'plain-write' ? 'write' : 'read',
     plainArguments: order === 'plain-write' ? Math.abs(spec.arity) : Infinity,
-    barrier: order === 'barrier' || flags.has('blocking') || spec.keys?.isVague === true,
+    barrier: order === 'barrier' || flags.has('blocking') || spec.keys?.isIncomplete === true,
     afterWrites: order === 'after-writes',
     beforeAuth: flags.has('no_auth'),
     selects: fullName === 'select' || fullName === 'reset',
@@ -105,7 +105,7 @@ function prepare(
   for (const subcommand of spec.subcommands ?? []) {
     subcommands.set(
       subcommand.name,
-      prepare(subcommand, `${fullName}|${subcommand.name}`, handlers, instants, all),
+      prepare(subcommand, `${fullName}|${subcommand.name}`, handlers, fastPaths, all),
     );
   }
   assert(command.handler !== undefined || subcommands.size > 0, 'every command has a handler');
@@ -120,12 +120,12 @@ function hashOf(name: Uint8Array): number {
 }
 
 /** Compares names, ignoring case. `known` must be lower case. */
-function equalLetters(known: Uint8Array, name: Uint8Array): boolean {
+function equalIgnoringCase(known: Uint8Array, name: Uint8Array): boolean {
   if (known.length !== name.length) return false;
   for (let i = 0; i < known.length; i++) {
     const byte = name[i]!;
-    const small = byte >= 0x41 && byte <= 0x5a ? byte | caseBit : byte;
-    if (small !== known[i]) return false;
+    const lower = byte >= 0x41 && byte <= 0x5a ? byte | caseBit : byte;
+    if (lower !== known[i]) return false;
   }
   return true;
 }

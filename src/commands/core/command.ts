@@ -14,14 +14,14 @@ import type { CodedError } from '../../base/errors.ts';
 import type { KeysApi, NodeApi, RequestOptions } from '../../node/api/api.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
-import type { UserBook } from '../acl/user-registry.ts';
+import type { UserRegistry } from '../acl/user-registry.ts';
 import type { Statistics } from '../monitoring/statistics.ts';
-import type { WaitingClients } from './blocked-clients.ts';
+import type { BlockedClients } from './blocked-clients.ts';
 import { replyOfError } from './error-replies.ts';
-import type { Published } from './outbox.ts';
+import type { OutboxMessage } from './outbox.ts';
 import type { Footprint, KeyMode } from './pipeline-order.ts';
 import type { ScriptsContext } from './scripts-context.ts';
-import type { ServerFacts } from './server-context.ts';
+import type { ServerContext } from './server-context.ts';
 import type { Session } from './session.ts';
 
 /**
@@ -43,7 +43,7 @@ export interface KeySpec {
   /**
    * Only the first key has a fixed position; the others depend on its contents or may appear anywhere (SORT).
    */
-  readonly isVague?: true;
+  readonly isIncomplete?: true;
   /** A keyword after which the first half of the arguments are keys, such as STREAMS in XREAD. */
   readonly halfAfter?: { readonly word: string; readonly from: number };
   /**
@@ -110,7 +110,7 @@ export interface CommandLookup {
 }
 
 /** The user and client address of a request. */
-export interface Asker {
+export interface Requester {
   readonly user: ByteString;
   readonly from: string;
 }
@@ -118,31 +118,36 @@ export interface Asker {
 /** Records which user did what. Implemented in `src/commands/acl/audit.ts`. */
 export interface AuditLog {
   /** True if commands on keys are logged too. */
-  readonly isOfKeys: boolean;
+  readonly includesKeyCommands: boolean;
   /**
    * Records a completed command.
    * @param args the command name and its arguments
    */
-  note(asker: Asker, command: Command, args: readonly Uint8Array[], reply: RespValue | undefined): void;
+  logCommand(
+    requester: Requester,
+    command: Command,
+    args: readonly Uint8Array[],
+    reply: RespValue | undefined,
+  ): void;
   /**
    * Records an action.
    * @param outcome `done`, or an error code
    */
-  tell(asker: Asker, action: string, detail: string, outcome: string): void;
+  logAction(requester: Requester, action: string, detail: string, outcome: string): void;
 }
 
 /** The services available to every call. */
 export interface CommandContext {
   readonly node: NodeApi;
-  readonly facts: ServerFacts;
+  readonly server: ServerContext;
   readonly table: CommandLookup;
   readonly statistics: Statistics;
   readonly scripts: ScriptsContext;
-  readonly users: UserBook;
+  readonly users: UserRegistry;
   /** Omitted inside a transaction or script, whose originating command is logged instead. */
   readonly audit?: AuditLog;
   /** Set inside a transaction or script: buffers published messages until the writes are acknowledged. */
-  readonly outbox?: Published[];
+  readonly outbox?: OutboxMessage[];
 }
 
 /**
@@ -156,7 +161,7 @@ export type Handler = (call: Call) => void;
  * other node is needed. Returns undefined to fall back to the handler. The next write may overwrite the bytes
  * of the reply.
  */
-export type InstantHandler = (
+export type FastPathHandler = (
   context: CommandContext,
   session: Session,
   options: RequestOptions,
@@ -174,7 +179,7 @@ export interface Command {
   /** Undefined for a container that only has subcommands. */
   readonly handler: Handler | undefined;
   /** Tried first if the connection has no command in flight. */
-  readonly instant: InstantHandler | undefined;
+  readonly fastPath: FastPathHandler | undefined;
   readonly subcommands: ReadonlyMap<string, Command> | undefined;
   readonly flags: ReadonlySet<string>;
   readonly mode: KeyMode;
@@ -203,9 +208,9 @@ export interface CallRunner {
   readonly data: KeysApi;
   run(call: Call): void;
   /** Omitted where commands must not block, as in a transaction. */
-  readonly waiting?: WaitingClients;
+  readonly blockedClients?: BlockedClients;
   /** See `Call.takeSameCommand`. */
-  takeAlike?(call: Call): readonly Call[];
+  takeSameCommand?(call: Call): readonly Call[];
   finish(call: Call, reply: RespValue | undefined): void;
 }
 
@@ -309,7 +314,7 @@ export class Call implements Footprint {
    * True inside a transaction or script, where the call operates on a view of one slot and has no access to
    * the node.
    */
-  get isInProgram(): boolean {
+  get isInTransaction(): boolean {
     return this.context.outbox !== undefined;
   }
 
@@ -318,9 +323,9 @@ export class Call implements Footprint {
     return this.#runner.data;
   }
 
-  /** See `CallRunner.waiting`. */
-  get waiting(): WaitingClients | undefined {
-    return this.#runner.waiting;
+  /** See `CallRunner.blockedClients`. */
+  get blockedClients(): BlockedClients | undefined {
+    return this.#runner.blockedClients;
   }
 
   /** The first key. The command must have one. */
@@ -341,8 +346,8 @@ export class Call implements Footprint {
    * Dequeues the calls of the same command that follow in the pipeline. The caller must reply to them too,
    * and can serve all with one request to other nodes.
    */
-  takeAlike(): readonly Call[] {
-    return this.#runner.takeAlike?.(this) ?? [];
+  takeSameCommand(): readonly Call[] {
+    return this.#runner.takeSameCommand?.(this) ?? [];
   }
 
   /** Sends the reply. Must be called exactly once. */

@@ -3,36 +3,37 @@
  * completes, so their keys cannot be resolved before then.
  */
 
-export class Gate {
-  #isShut = false;
+export class ConnectionGate {
+  #isClosed = false;
   #waiting: (() => void)[] = [];
-  #begun = 0;
-  #isPassing = false;
+  #startedCount = 0;
+  #isDraining = false;
 
   /** True if a new command must wait. */
-  get isShut(): boolean {
-    return this.#isShut || this.#waiting.length > 0;
+  get isClosed(): boolean {
+    return this.#isClosed || this.#waiting.length > 0;
   }
 
   wait(begin: () => void): void {
     this.#waiting.push(begin);
   }
 
-  shut(): void {
-    this.#isShut = true;
+  close(): void {
+    this.#isClosed = true;
   }
 
   /** Starts the waiting commands, until one of them closes the gate again. */
   open(): void {
-    this.#isShut = false;
+    this.#isClosed = false;
     // A command may complete synchronously and re-enter here. The outer loop continues, so the stack does not
     // grow.
-    if (this.#isPassing) return;
-    this.#isPassing = true;
-    while (!this.#isShut && this.#begun < this.#waiting.length) this.#waiting[this.#begun++]!();
-    this.#isPassing = false;
-    if (this.#begun * 2 < this.#waiting.length) return;
-    this.#waiting = this.#waiting.slice(this.#begun);
-    this.#begun = 0;
+    if (this.#isDraining) return;
+    this.#isDraining = true;
+    while (!this.#isClosed && this.#startedCount < this.#waiting.length)
+      this.#waiting[this.#startedCount++]!();
+    this.#isDraining = false;
+    if (this.#startedCount * 2 < this.#waiting.length) return;
+    this.#waiting = this.#waiting.slice(this.#startedCount);
+    this.#startedCount = 0;
   }
 }

@@ -20,7 +20,7 @@ function isInteger(bytes: Uint8Array): boolean {
   return bytes.length <= integerCharsMax && parseInteger(bytes) !== undefined;
 }
 
-function isPacked(collection: Collection, sizeMax: number): boolean {
+function fitsListpack(collection: Collection, sizeMax: number): boolean {
   const isShort = (name: ByteString): boolean =>
     name.length <= valueBytesMax && collection.get(name)!.value.length <= valueBytesMax;
   return collection.size <= sizeMax && collection.names().every(isShort);
@@ -38,13 +38,13 @@ export function encodingOf(content: Uint8Array | Collection): string {
       return bytes <= listBytesMax ? 'listpack' : 'quicklist';
     }
     case KIND_HASH:
-      return isPacked(content, hashSizeMax) ? 'listpack' : 'hashtable';
+      return fitsListpack(content, hashSizeMax) ? 'listpack' : 'hashtable';
     case KIND_SET:
       if (content.size <= integersMax && content.names().every((name) => isInteger(bytesOf(name))))
         return 'intset';
-      return isPacked(content, setSizeMax) ? 'listpack' : 'hashtable';
+      return fitsListpack(content, setSizeMax) ? 'listpack' : 'hashtable';
     case KIND_SORTED_SET:
-      return isPacked(content, setSizeMax) ? 'listpack' : 'skiplist';
+      return fitsListpack(content, setSizeMax) ? 'listpack' : 'skiplist';
     default:
       return content.kind === KIND_STREAM ? 'stream' : 'unknown';
   }

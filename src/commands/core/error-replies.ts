@@ -38,14 +38,14 @@ export const ERROR_WRONG_PASSWORD: ErrorReply = errorReply(
 export const ERROR_PROTOCOL_VERSION: ErrorReply = errorReply('NOPROTO unsupported protocol version');
 
 /** How a node error is presented to clients. `code` is the error prefix. */
-export interface ErrorWords {
+export interface ErrorDescription {
   readonly code: string;
   readonly meaning: string;
   readonly advice: string;
 }
 
 /** Applies to the outcomes `fail` and `none`, in which nothing was written. */
-export const ERROR_WORDS: Readonly<Record<ErrorCode, ErrorWords>> = {
+export const ERROR_DESCRIPTIONS: Readonly<Record<ErrorCode, ErrorDescription>> = {
   'quorum-unreachable': {
     code: 'TRYAGAIN',
     meaning: 'too few replicas are reachable and authoritative for a quorum',
@@ -114,10 +114,10 @@ export function replyOfError(error: CodedError): ErrorReply {
       `${error.message}; the write may or may not be applied; read the key to know`,
     );
   }
-  const words = ERROR_WORDS[error.code];
-  const isSaid = error.outcome !== 'fail' || saysNothingWasDone.test(error.message);
-  const nothing = isSaid ? '' : '; nothing was written';
-  const isAdvised = words.advice === '' || error.message.endsWith(words.advice);
-  const advice = isAdvised ? '' : `; ${words.advice}`;
-  return new ErrorReply(words.code, `${error.message}${nothing}${advice}`);
+  const description = ERROR_DESCRIPTIONS[error.code];
+  const statesOutcome = error.outcome !== 'fail' || saysNothingWasDone.test(error.message);
+  const nothing = statesOutcome ? '' : '; nothing was written';
+  const statesAdvice = description.advice === '' || error.message.endsWith(description.advice);
+  const advice = statesAdvice ? '' : `; ${description.advice}`;
+  return new ErrorReply(description.code, `${error.message}${nothing}${advice}`);
 }

@@ -5,7 +5,7 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { isSerial, type Policy } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import type { Call } from './command.ts';
 
@@ -15,7 +15,7 @@ import type { Call } from './command.ts';
  */
 export const GROUP_KEYS_MAX = 5000;
 
-export function areOfOneSlot(keys: readonly ByteString[]): boolean {
+export function areInOneSlot(keys: readonly ByteString[]): boolean {
   if (keys.length < 2) return true;
   const slot = slotOf(keys[0]!);
   return keys.every((key) => slotOf(key) === slot);
@@ -28,17 +28,17 @@ export function policyOf({ node, requestOptions: { policy } }: Call, key: ByteSt
 }
 
 /** Returns true if the leader of the slot orders all changes of the key. A single node needs no leader. */
-export function isLed(call: Call, key: ByteString): boolean {
+export function isLinearizable(call: Call, key: ByteString): boolean {
   const { members, replicaCount } = call.node.table;
-  return members.length > 1 && isSerial(policyOf(call, key), replicaCount);
+  return members.length > 1 && isLinearizablePolicy(policyOf(call, key), replicaCount);
 }
 
 /** Returns true if one transaction can access all keys of a call. */
 export function isOneGroup(call: Call): boolean {
   const { keys } = call;
   if (keys.length < 2) return true;
-  const isFirstLed = isLed(call, call.key);
-  return areOfOneSlot(keys) && keys.every((key) => isLed(call, key) === isFirstLed);
+  const isFirstLinearizable = isLinearizable(call, call.key);
+  return areInOneSlot(keys) && keys.every((key) => isLinearizable(call, key) === isFirstLinearizable);
 }
 
 /** Positions in `Call.keys`, ascending. */
@@ -55,7 +55,7 @@ export interface KeyGroups {
  */
 export function groupsOf(call: Call, staysSingle?: (key: ByteString) => boolean): KeyGroups {
   const { keys } = call;
-  const isOneSlot = areOfOneSlot(keys);
+  const isOneSlot = areInOneSlot(keys);
   const byId: Map<number, number[]> = new Map();
   const singles: number[] = [];
   for (const [at, key] of keys.entries()) {
@@ -63,7 +63,7 @@ export function groupsOf(call: Call, staysSingle?: (key: ByteString) => boolean)
       singles.push(at);
       continue;
     }
-    const id = (isOneSlot ? 0 : slotOf(key)) + (isLed(call, key) ? SLOT_COUNT : 0);
+    const id = (isOneSlot ? 0 : slotOf(key)) + (isLinearizable(call, key) ? SLOT_COUNT : 0);
     const group = byId.get(id);
     if (group === undefined) byId.set(id, [at]);
     else group.push(at);

@@ -15,7 +15,7 @@ const errorReserved = errorReply(
 );
 
 /** Returns an error if the key is too long or reserved. */
-export function refusalOfKey(key: ByteString): ErrorReply | undefined {
+export function validateKey(key: ByteString): ErrorReply | undefined {
   const { length } = key;
   if (length > KEY_BYTES_MAX)
     return errorReply(`ERR key is too long: ${length} bytes, the limit is ${KEY_BYTES_MAX}`);
@@ -51,7 +51,7 @@ export function keysOf(command: Command, args: readonly Uint8Array[]): readonly 
   if (spec === undefined) return noKeys;
   const { countAt, after, halfAfter } = spec;
   if (halfAfter !== undefined) {
-    const at = args.findIndex((arg, place) => place >= halfAfter.from && isWord(arg, halfAfter.word));
+    const at = args.findIndex((arg, index) => index >= halfAfter.from && isWord(arg, halfAfter.word));
     const rest = at < 0 ? [] : args.slice(at + 1);
     return rest.slice(0, rest.length / 2).map((key) => byteString(key));
   }
@@ -86,23 +86,23 @@ export function storedKeysOf(
 ): readonly ByteString[] {
   const target = command.namesDatabase ? targetOf(command, args) : undefined;
   // Shard channels hash to slots like keys, but are shared by all databases.
-  const isOfAll = command.spec.keys?.flags === 'not_key';
-  if ((database === 0 && target === undefined) || isOfAll) return keys;
+  const isChannel = command.spec.keys?.flags === 'not_key';
+  if ((database === 0 && target === undefined) || isChannel) return keys;
   const own = keys.map((key) => databasePrefix(database) + key);
   return target === undefined ? own : [own[0]!, databasePrefix(target) + (keys[1] ?? keys[0]!)];
 }
 
 /** Returns the target database of COPY or MOVE, if it names a valid one. */
 function targetOf({ fullName }: Command, args: readonly Uint8Array[]): number | undefined {
-  if (fullName === 'move') return databaseNamed(args[2]!);
+  if (fullName === 'move') return parseDatabase(args[2]!);
   let named: number | undefined;
   for (let at = 3; at + 1 < args.length; at++)
-    if (isWord(args[at]!, 'DB')) named = databaseNamed(args[++at]!);
+    if (isWord(args[at]!, 'DB')) named = parseDatabase(args[++at]!);
   return named;
 }
 
 /** Parses a database number. Returns undefined if it is invalid. */
-export function databaseNamed(bytes: Uint8Array): number | undefined {
+export function parseDatabase(bytes: Uint8Array): number | undefined {
   const database = parseSafeInteger(bytes);
   return database !== undefined && database >= 0 && database < DATABASE_COUNT ? database : undefined;
 }

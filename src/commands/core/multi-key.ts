@@ -13,9 +13,16 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import { replyBytes } from '../monitoring/call-size.ts';
-import { performTogether, sendProgram } from '../transactions/commands.ts';
+import { executeBatch, sendTransaction } from '../transactions/commands.ts';
 import type { Call, CommandSpec, Handler } from './command.ts';
-import { areOfOneSlot, GROUP_KEYS_MAX, groupsOf, isLed, isOneGroup, policyOf } from './key-groups.ts';
+import {
+  areInOneSlot,
+  GROUP_KEYS_MAX,
+  groupsOf,
+  isLinearizable,
+  isOneGroup,
+  policyOf,
+} from './key-groups.ts';
 import { ERROR_TOO_MANY_VALUES, gather, performWith, VALUES_BYTES_MAX } from './node-requests.ts';
 import { readSnapshot } from './snapshot.ts';
 
@@ -63,14 +70,14 @@ const partsInFlightMax = 16;
  * because they run other commands that are. Nor is SORT, which finds its keys as it runs.
  */
 export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Handler): Handler {
-  if (keys === undefined || !VALUE_GROUPS.has(group) || flags.includes('blocking') || keys.isVague)
+  if (keys === undefined || !VALUE_GROUPS.has(group) || flags.includes('blocking') || keys.isIncomplete)
     return byKey;
   if (keys.first === keys.last && keys.countAt === undefined && keys.after === undefined) return byKey;
   const combine = divisible.get(name);
   return (call) => {
-    if (call.keys.length < 2 || call.isInProgram) byKey(call);
+    if (call.keys.length < 2 || call.isInTransaction) byKey(call);
     else if (combine !== undefined) performDivided(call, byKey, combine);
-    else if (areOfOneSlot(call.keys)) performInSlot(call, byKey);
+    else if (areInOneSlot(call.keys)) performInSlot(call, byKey);
     else byKey(call);
   };
 }
@@ -79,7 +86,7 @@ export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Han
  * Returns true if a call may share a transaction with its neighbours in a pipeline, because it would run as
  * one transaction anyway.
  */
-export function mayShareProgram(call: Call): boolean {
+export function mayShareTransaction(call: Call): boolean {
   if (call.keys.length > 1) return !isBlind(call) && isOneGroup(call);
   // SET with an expiry is ordered as an update, but adds a sibling; a transaction would replace all siblings.
   return call.command.spec.order !== 'plain-write' || policyOf(call, call.key).conflicts !== 'siblings';
@@ -93,7 +100,7 @@ function isBlind({ command }: Call): boolean {
 function performInSlot(call: Call, byKey: Handler): void {
   if (call.mode === 'read') readSnapshot(call, byKey);
   else if (isBlind(call)) writeTogether(call, byKey);
-  else performTogether([call]);
+  else executeBatch([call]);
 }
 
 /**
@@ -103,9 +110,12 @@ function performInSlot(call: Call, byKey: Handler): void {
  * and overwrite the client's next write.
  */
 function writeTogether(call: Call, byKey: Handler): void {
-  sendProgram([call], (error, replies) => {
+  sendTransaction([call], (error, replies) => {
     if (error === undefined) call.reply(replies[0]!);
-    else if (error.outcome === 'unknown' || (isLed(call, call.key) && error.code !== 'pair-too-large'))
+    else if (
+      error.outcome === 'unknown' ||
+      (isLinearizable(call, call.key) && error.code !== 'pair-too-large')
+    )
       call.fail(error);
     else performWith(call, byKey, (reply) => call.reply(reply));
   });
@@ -121,7 +131,7 @@ function performDivided(call: Call, byKey: Handler, combine: Combine): void {
     const isDelete = call.mode === 'update' && !isBlind(call);
     const isAtomic = isDelete
       ? keys.length <= deletedKeysMax && isOneGroup(call)
-      : call.mode === 'read' && areOfOneSlot(keys);
+      : call.mode === 'read' && areInOneSlot(keys);
     if (isAtomic) performInSlot(call, byKey);
     else byKey(call);
     return;
@@ -156,7 +166,7 @@ function performParts(
   const { args, keys, command } = call;
   const { step } = command.spec.keys!;
   let bytes = 0;
-  const ask = (
+  const runPart = (
     _: ByteString,
     index: number,
     done: (error: CodedError | undefined, reply: RespValue) => void,
@@ -175,7 +185,7 @@ function performParts(
   const firstKeys = parts.map(([first]) => keys[first!]!);
   const answer = (replies: readonly RespValue[]): void =>
     call.reply(failureOf(call, replies, parts) ?? combine(replies, parts));
-  gather<RespValue>(call, firstKeys, ask, answer, partsInFlightMax);
+  gather<RespValue>(call, firstKeys, runPart, answer, partsInFlightMax);
 }
 
 /** Returns the error reply if a part failed. A partially applied write replies `UNKNOWN`. */

@@ -40,12 +40,12 @@ export function readString(
   then: (value: Uint8Array | undefined) => void,
   options?: RequestOptions,
 ): void {
-  const look = (row: Row | undefined): void => {
+  const onRow = (row: Row | undefined): void => {
     if (row === undefined) then(undefined);
     else if (rowKind(row) !== KIND_STRING) call.reply(ERROR_WRONG_TYPE);
     else then(rowValue(row));
   };
-  readRow(call, look, options);
+  readRow(call, onRow, options);
 }
 
 /**
@@ -56,7 +56,7 @@ export function readContent(
   call: Call,
   then: (content: Uint8Array | Collection | undefined) => void,
   key: ByteString = call.key,
-  ofLarge?: () => void,
+  onLarge?: () => void,
 ): void {
   const { data, requestOptions, context } = call;
   data.read(key, requestOptions, (error, row) => {
@@ -70,15 +70,15 @@ export function readContent(
     } else {
       const found: CollectionDone = (failure, collection) => {
         if (failure !== undefined) call.fail(failure);
-        else if (collection!.isClosed) ofLarge!();
+        else if (collection!.isClosed) onLarge!();
         // The key changed type between the two reads.
-        else if (!collection!.isCollection) readContent(call, then, key, ofLarge);
+        else if (!collection!.isCollection) readContent(call, then, key, onLarge);
         else {
           context.statistics.keyspaceHits++;
           then(collection);
         }
       };
-      data.readCollection(key, requestOptions, found, ofLarge !== undefined);
+      data.readCollection(key, requestOptions, found, onLarge !== undefined);
     }
   });
 }
@@ -90,7 +90,7 @@ export function writeBody(call: Call, body: RowBody): void {
       call.fail(error);
       return;
     }
-    if (progress !== undefined) call.session.noteWrite(progress);
+    if (progress !== undefined) call.session.recordWrite(progress);
     call.reply(OK);
   });
 }
@@ -126,7 +126,7 @@ export function updateKey(
   options: RequestOptions = call.requestOptions,
 ): void {
   call.data.update(key, operation, args, options, (error, reply, progress) => {
-    if (progress !== undefined) call.session.noteWrite(progress);
+    if (progress !== undefined) call.session.recordWrite(progress);
     done(error, reply);
   });
 }
@@ -192,7 +192,7 @@ const partsMax = 256;
 export function gather<T>(
   call: Call,
   keys: readonly ByteString[],
-  ask: (key: ByteString, index: number, done: (error: CodedError | undefined, result: T) => void) => void,
+  request: (key: ByteString, index: number, done: (error: CodedError | undefined, result: T) => void) => void,
   then: (results: readonly T[]) => void,
   inFlightMax: number = partsMax,
 ): void {
@@ -208,7 +208,7 @@ export function gather<T>(
     beginning = true;
     while (begun < keys.length && begun - ended < inFlightMax && errors.length === 0) {
       const index = begun++;
-      ask(keys[index]!, index, (error, result) => {
+      request(keys[index]!, index, (error, result) => {
         if (error !== undefined) errors.push(error);
         results[index] = result;
         ended++;
@@ -240,12 +240,12 @@ export const ERROR_TOO_MANY_VALUES: CodedError = new CodedError(
 export function gatherValues<T extends Uint8Array | undefined>(
   call: Call,
   keys: readonly ByteString[],
-  ask: Parameters<typeof gather<T>>[2],
+  request: Parameters<typeof gather<T>>[2],
   then: (results: readonly T[]) => void,
 ): void {
   let bytes = 0;
-  const counting: typeof ask = (key, index, done) =>
-    ask(key, index, (error, value) => {
+  const counting: typeof request = (key, index, done) =>
+    request(key, index, (error, value) => {
       bytes += value?.length ?? 0;
       done(bytes > VALUES_BYTES_MAX ? ERROR_TOO_MANY_VALUES : error, value);
     });

@@ -13,18 +13,18 @@ import type { RespValue } from '../../resp/value.ts';
 /** The kind of a keyspace event. `channel` holds the event name, and `message` the key. */
 export const KEY_EVENT = 99;
 
-export interface Published {
+export interface OutboxMessage {
   readonly kind: TopicKind | typeof KEY_EVENT;
   readonly channel: ByteString;
   readonly message: Uint8Array;
 }
 
-export function valueOfPublished({ kind, channel, message }: Published): RespValue {
+export function encodeOutboxMessage({ kind, channel, message }: OutboxMessage): RespValue {
   return [kind, bytesOf(channel), message];
 }
 
-export function publishedOf(value: RespValue): Published {
-  const [kind, channel, message] = value as readonly [Published['kind'], Uint8Array, Uint8Array];
+export function decodeOutboxMessage(value: RespValue): OutboxMessage {
+  const [kind, channel, message] = value as readonly [OutboxMessage['kind'], Uint8Array, Uint8Array];
   return { kind, channel: byteString(channel), message };
 }
 
@@ -32,7 +32,7 @@ export function publishedOf(value: RespValue): Published {
  * Publishes the messages in order. Calls `done` when each was handed over or has failed; a failure does not
  * affect the script's outcome.
  */
-export function publishAll(node: NodeApi, messages: readonly Published[], done: () => void): void {
+export function publishAll(node: NodeApi, messages: readonly OutboxMessage[], done: () => void): void {
   let waiting = messages.length + 1;
   const published = (): void => {
     if (--waiting === 0) done();
@@ -40,7 +40,7 @@ export function publishAll(node: NodeApi, messages: readonly Published[], done: 
   for (const { kind, channel, message } of messages) {
     if (kind !== KEY_EVENT) node.pubsub.publish(kind, channel, message, published);
     else {
-      node.tell(byteString(message), channel);
+      node.notifyKeyspaceEvent(byteString(message), channel);
       published();
     }
   }

@@ -50,10 +50,10 @@ export class OwnWrites {
   }
 
   /** Records the values that a completed command wrote. */
-  note({ command, args, keys }: TrackedCall, reply: RespValue | undefined): void {
+  record({ command, args, keys }: TrackedCall, reply: RespValue | undefined): void {
     for (const [at, key] of keys.entries()) {
       this.#values.delete(key);
-      const value = written(command.fullName, args, at, reply);
+      const value = writtenValue(command.fullName, args, at, reply);
       if (value === undefined || (value !== null && value.length > valueBytesMax)) continue;
       if (this.#values.size >= keysMax) this.#values.delete(this.#values.keys().next().value!);
       this.#values.set(key, value);
@@ -64,7 +64,7 @@ export class OwnWrites {
 /**
  * Returns a key's value after a command: null if it was deleted, or undefined if the client cannot know it.
  */
-function written(
+function writtenValue(
   name: string,
   args: readonly Uint8Array[],
   at: number,

@@ -8,7 +8,7 @@ import type { Call } from './command.ts';
 import { errorReply } from './error-replies.ts';
 
 const errorRange = errorReply('ERR value is out of range');
-const errorNoOpposite = errorReply(
+const errorNotNegatable = errorReply(
   'ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807',
 );
 /**
@@ -24,7 +24,7 @@ const repeatsBytesMax = 16 * 1024 * 1024;
  */
 export function signedCountOf(bytes: Uint8Array): number {
   const count = integerOf(bytes);
-  return count === -(2n ** 63n) ? refuse(errorNoOpposite) : Number(count);
+  return count === -(2n ** 63n) ? refuse(errorNotNegatable) : Number(count);
 }
 
 /**
@@ -46,14 +46,14 @@ export function randomOf(call: Call): Prng {
 }
 
 /** The names of a collection, accessible by index so that sampling need not list them all. */
-export interface Choice {
+export interface Population {
   readonly size: number;
   names(): ByteString[];
-  nameAt(place: number): ByteString | undefined;
+  nameAt(index: number): ByteString | undefined;
 }
 
 /** Picks `count` distinct items, or all items if there are fewer. */
-export function pickSome(random: Prng, items: Choice, count: number): ByteString[] {
+export function pickDistinct(random: Prng, items: Population, count: number): ByteString[] {
   if (count >= items.size) return items.names();
   // A partial Fisher-Yates shuffle that records only the swapped positions.
   const moved: Map<number, number> = new Map();
@@ -77,9 +77,9 @@ export function pickCounted(
   count: number,
   withValues = false,
 ): ByteString[] {
-  if (count >= 0 || items.size === 0) return pickSome(random, items, Math.abs(count));
+  if (count >= 0 || items.size === 0) return pickDistinct(random, items, Math.abs(count));
   if (-count > repeatsMax) refuse(errorRange);
-  const picked = pickWithRepeats(random, items, -count);
+  const picked = pickWithReplacement(random, items, -count);
   let bytes = 0;
   for (const name of picked) {
     bytes += name.length + (withValues ? items.get(name)!.value.length : 0);
@@ -89,7 +89,7 @@ export function pickCounted(
 }
 
 /** Picks `count` items with replacement. */
-export function pickWithRepeats(random: Prng, items: Choice, count: number): ByteString[] {
+export function pickWithReplacement(random: Prng, items: Population, count: number): ByteString[] {
   if (items.size === 0) return [];
   return Array.from({ length: count }, () => items.nameAt(random.below(items.size))!);
 }

@@ -37,7 +37,7 @@ const runningMax = 128;
 const updateWeight = 1_000_000;
 const weights: Readonly<Record<KeyMode, number>> = { read: 1, write: -1, update: -updateWeight };
 
-export class Lane {
+export class PipelineOrder {
   /** For each key in use: the number of reads, the negated number of writes, or `-updateWeight`. */
   readonly #keys = new Map<ByteString, number>();
   readonly #queue: Footprint[] = [];
@@ -65,7 +65,7 @@ export class Lane {
 
   /** Starts a command, or queues it until it can start. */
   enter(command: Footprint): void {
-    if (this.#queueAt < this.#queue.length || !this.#isFree(command)) {
+    if (this.#queueAt < this.#queue.length || !this.#canStart(command)) {
       this.#queue.push(command);
       return;
     }
@@ -107,20 +107,20 @@ export class Lane {
     if (command.mode !== 'read') this.#writing++;
     if (this.#running === 1) this.#alone = command;
     else {
-      this.#noteAlone();
-      this.#note(command);
+      this.#lockAlone();
+      this.#lock(command);
     }
   }
 
-  #noteAlone(): void {
+  #lockAlone(): void {
     if (this.#alone === undefined) return;
-    this.#note(this.#alone);
+    this.#lock(this.#alone);
     this.#alone = undefined;
   }
 
-  #note(command: Footprint): void {
+  #lock(command: Footprint): void {
     if (command.barrier) this.#barrier = true;
-    else for (const key of command.keys) this.#hold(key, command.mode);
+    else for (const key of command.keys) this.#acquire(key, command.mode);
   }
 
   /** Starts queued commands. It does not recurse, however many complete synchronously. */
@@ -129,7 +129,7 @@ export class Lane {
     this.#draining = true;
     while (this.#queueAt < this.#queue.length) {
       const next = this.#queue[this.#queueAt]!;
-      if (!this.#isFree(next)) break;
+      if (!this.#canStart(next)) break;
       this.#queueAt++;
       if (this.#queueAt > 64 && this.#queueAt * 2 > this.#queue.length) {
         this.#queue.splice(0, this.#queueAt);
@@ -144,9 +144,9 @@ export class Lane {
     this.#draining = false;
   }
 
-  #isFree(command: Footprint): boolean {
+  #canStart(command: Footprint): boolean {
     if (this.#running === 0) return true;
-    this.#noteAlone();
+    this.#lockAlone();
     if (this.#barrier || command.barrier || this.#running >= runningMax) return false;
     if (command.afterWrites && this.#writing > 0) return false;
     for (const key of command.keys) {
@@ -161,7 +161,7 @@ export class Lane {
     return true;
   }
 
-  #hold(key: ByteString, mode: KeyMode): void {
+  #acquire(key: ByteString, mode: KeyMode): void {
     this.#keys.set(key, (this.#keys.get(key) ?? 0) + weights[mode]);
   }
 

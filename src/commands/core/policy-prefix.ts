@@ -19,16 +19,16 @@ import { errorReply, replyOfError } from './error-replies.ts';
 export const prefixArgumentsMin = 4;
 
 /** A policy has at most seven tokens, so a later key or value is never mistaken for DO. */
-const wordsMax = 8;
+const tokensMax = 8;
 /** The most cached prefixes. The cache is cleared when it is full. */
-const textsMax = 64;
+const cacheSizeMax = 64;
 
 const errorNoDo = errorReply(
   'ERR DURE.WITH: expected DO and a command after the policy, as in DURE.WITH PC/EC DO GET key',
 );
 
 /** A parsed prefix. */
-export interface ReadPrefix {
+export interface ParsedPrefix {
   /** The index of the command name. */
   readonly commandAt: number;
   readonly options: RequestOptions;
@@ -38,7 +38,7 @@ export interface ReadPrefix {
  * Returns the index of the command name in `DURE.WITH … DO …`, or undefined if DO or the command is missing.
  */
 export function commandAtOf(args: readonly Uint8Array[]): number | undefined {
-  const end = Math.min(args.length - 1, wordsMax + 2);
+  const end = Math.min(args.length - 1, tokensMax + 2);
   for (let at = 1; at < end; at++) if (isWord(args[at]!, 'DO')) return at + 1;
   return undefined;
 }
@@ -49,25 +49,25 @@ export class PolicyPrefix {
   #n = 0;
 
   /** Parses a prefix. Returns an error if the policy is invalid, or impossible with `n` replicas. */
-  read(args: readonly Uint8Array[], n: number): ReadPrefix | ErrorReply {
+  parse(args: readonly Uint8Array[], n: number): ParsedPrefix | ErrorReply {
     const commandAt = commandAtOf(args);
     if (commandAt === undefined) return errorNoDo;
     let text = '';
     for (let at = 1; at < commandAt - 1; at++) {
-      const word = args[at]!;
+      const token = args[at]!;
       // Truncate a token that is longer than any policy; it may be megabytes long.
-      text += byteString(word.length > POLICY_TEXT_MAX ? word.subarray(0, POLICY_TEXT_MAX + 1) : word);
+      text += byteString(token.length > POLICY_TEXT_MAX ? token.subarray(0, POLICY_TEXT_MAX + 1) : token);
       text += ' ';
     }
     if (n !== this.#n) {
       this.#options.clear();
       this.#n = n;
     }
-    const known = this.#options.get(text);
-    if (known !== undefined) return { commandAt, options: known };
+    const cached = this.#options.get(text);
+    if (cached !== undefined) return { commandAt, options: cached };
     const options = optionsOf(text, n);
     if (options instanceof ErrorReply) return options;
-    if (this.#options.size >= textsMax) this.#options.clear();
+    if (this.#options.size >= cacheSizeMax) this.#options.clear();
     this.#options.set(text, options);
     return { commandAt, options };
   }

@@ -18,7 +18,7 @@ export const TRANSACTION_BYTES_MAX: number = 7 * 1024 * 1024;
 export class QueuedCommands {
   readonly list: QueuedCommand[] = [];
   /** A command was rejected, so EXEC will abort. */
-  isSpoilt = false;
+  isAborted = false;
   #bytes = 0;
 
   /** Queues a command. Returns false if the transaction would be too large. */

@@ -20,17 +20,17 @@ export function redirectionOf(call: Call): ErrorReply | undefined {
   const { keys, node, context } = call;
   const [first] = keys;
   if (first === undefined) return undefined;
-  const isOwner = node.table.members.some(({ id }) => id === node.id);
-  if (isOwner && !context.facts.isDraining) return undefined;
+  const isMember = node.table.members.some(({ id }) => id === node.id);
+  if (isMember && !context.server.isDraining) return undefined;
   const slot = slotOf(first);
   if (keys.some((key) => slotOf(key) !== slot)) return undefined;
-  const other = otherOwner(call, slot);
+  const other = otherReplica(call, slot);
   if (other === undefined) return undefined;
-  return new ErrorReply(isOwner ? 'ASK' : 'MOVED', `${slot} ${other.host}:${other.respPort}`);
+  return new ErrorReply(isMember ? 'ASK' : 'MOVED', `${slot} ${other.host}:${other.respPort}`);
 }
 
 /** Returns the first other replica of a slot that accepts Redis clients, preferring a live one. */
-function otherOwner({ node }: Call, slot: number): MemberView | undefined {
+function otherReplica({ node }: Call, slot: number): MemberView | undefined {
   const members = new Map(node.members().map((member) => [member.id, member]));
   const others = node.table.preferenceList(slot).flatMap((id) => {
     const member = id === node.id ? undefined : members.get(id);

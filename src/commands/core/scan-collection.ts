@@ -17,7 +17,7 @@ import { errorReply } from './error-replies.ts';
 const errorCursor = errorReply('ERR invalid cursor');
 const countDefault = 10;
 /** Redis returns a collection with one of these encodings in a single page, regardless of the cursor. */
-const packed: ReadonlySet<string> = new Set(['listpack', 'intset']);
+const compactEncodings: ReadonlySet<string> = new Set(['listpack', 'intset']);
 
 /**
  * Parses a cursor: any unsigned 64-bit integer, or an empty string for 0, as in Redis. An arbitrary cursor
@@ -52,17 +52,23 @@ function optionsOf(args: readonly Uint8Array[], word: string | undefined) {
 /**
  * Returns the reply items for one element. `isBrief` is true if the client gave the command-specific keyword.
  */
-type Show = (name: ByteString, value: NamedValue, isBrief: boolean) => readonly RespValue[];
+type RenderElement = (name: ByteString, value: NamedValue, isBrief: boolean) => readonly RespValue[];
 
 /**
  * Returns the scan handler for one collection type.
  * @param word the command-specific keyword, such as NOVALUES
  */
-export function scanning(kind: number, show: Show, word?: string): Handler {
-  return readingAny((call, collection) => page(call, collection!, kind, show, word));
+export function scanHandler(kind: number, render: RenderElement, word?: string): Handler {
+  return readingAny((call, collection) => page(call, collection!, kind, render, word));
 }
 
-function page({ args }: Call, collection: Collection, kind: number, show: Show, word?: string): RespValue {
+function page(
+  { args }: Call,
+  collection: Collection,
+  kind: number,
+  render: RenderElement,
+  word?: string,
+): RespValue {
   const cursor = cursorOf(args[2]!);
   expectKind(collection, kind);
   // As in Redis, the options are not validated for a missing key.
@@ -70,20 +76,20 @@ function page({ args }: Call, collection: Collection, kind: number, show: Show, 
   const { pattern, count, hasWord } = optionsOf(args, word);
   let names: readonly ByteString[] = [];
   let next = 0;
-  if (!packed.has(encodingOf(collection))) {
+  if (!compactEncodings.has(encodingOf(collection))) {
     const { byHash, size } = collection;
-    const from = byHash.placeOf(byHash.find(({ name }) => murmur3(name) < cursor));
-    const placeAt = (at: number): number => murmur3(byHash.at(at)!.name);
+    const from = byHash.rankOf(byHash.find(({ name }) => murmur3(name) < cursor));
+    const hashAt = (at: number): number => murmur3(byHash.at(at)!.name);
     let end = Math.min(from + count, size);
     // A page must not end between two names with the same hash.
-    while (end > from && end < size && placeAt(end) === placeAt(end - 1)) end++;
-    next = end < size ? placeAt(end) : 0;
+    while (end > from && end < size && hashAt(end) === hashAt(end - 1)) end++;
+    next = end < size ? hashAt(end) : 0;
     names = byHash.slice(from, end).map(({ name }) => name);
   } else names = collection.names();
   const isAll = matchesAll(pattern);
-  const shown: RespValue[] = [];
+  const items: RespValue[] = [];
   for (const name of names) {
-    if (isAll || matchesGlob(pattern, name)) shown.push(...show(name, collection.get(name)!, hasWord));
+    if (isAll || matchesGlob(pattern, name)) items.push(...render(name, collection.get(name)!, hasWord));
   }
-  return [bytesOf(String(next)), shown];
+  return [bytesOf(String(next)), items];
 }

@@ -7,23 +7,23 @@ import type { KeysApi, NodeApi } from '../../node/api/api.ts';
 import type { ScriptEngine } from '../../ports/scripts.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { DenialLog } from '../acl/denial-log.ts';
-import type { UserBook } from '../acl/user-registry.ts';
+import type { UserRegistry } from '../acl/user-registry.ts';
 import type { Statistics } from '../monitoring/statistics.ts';
 import type { ScriptResult, ScriptRun } from '../scripting/codec.ts';
-import type { LibraryBook } from '../scripting/libraries.ts';
-import type { ServerFacts } from './server-context.ts';
+import type { LibraryRegistry } from '../scripting/libraries.ts';
+import type { ServerContext } from './server-context.ts';
 
 /** The state that INFO and similar commands report. */
 export interface ServerState {
   readonly node: NodeApi;
-  readonly facts: ServerFacts;
+  readonly server: ServerContext;
   readonly statistics: Statistics;
-  readonly users: UserBook;
+  readonly users: UserRegistry;
 }
 
 export interface ScriptsContext {
   readonly engine: ScriptEngine<RespValue>;
-  readonly libraries: LibraryBook;
+  readonly libraries: LibraryRegistry;
   /** The ACL denials on this node, from scripts and from other commands. */
   readonly denials: DenialLog;
   /**

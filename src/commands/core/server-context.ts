@@ -24,7 +24,7 @@ export interface Setting {
 }
 
 /** Statistics of the process and its sockets. Counters cover the time since startup or the last RESETSTAT. */
-export interface ServerFigures {
+export interface ServerStats {
   readonly processId: number;
   readonly tcpPort: number;
   /** For example `linux x64`, and `Node.js 24.21.0`. */
@@ -60,7 +60,7 @@ export interface ServerFigures {
   readonly storageEviction: string;
 }
 
-export interface ServerFacts {
+export interface ServerContext {
   /** Dure's own version, `0.1.0`. */
   readonly version: string;
   /** 40 hex digits that differ at each start of the process. */
@@ -75,9 +75,9 @@ export interface ServerFacts {
   /** The open connections, oldest first. */
   sessions(): Iterable<Session>;
   readonly settings: readonly Setting[];
-  figures(): ServerFigures;
+  stats(): ServerStats;
   /** Resets the counters of `stats`. */
-  resetFigures(): void;
+  resetStats(): void;
   /**
    * Calls `check` on each server tick (5 to 10 ms) until it returns true. The first call is in a later
    * event-loop iteration, never before `poll` returns.

@@ -10,10 +10,10 @@ import type { RequestOptions, WriteProgress } from '../../node/api/api.ts';
 import { REQUEST_DEFAULTS } from '../../node/api/api.ts';
 import { type Account, OWNER } from '../../users/account.ts';
 import type { WatchedKey } from '../transactions/codec.ts';
-import { Gate } from './connection-gate.ts';
-import { type Footprint, Lane } from './pipeline-order.ts';
+import { ConnectionGate } from './connection-gate.ts';
+import { type Footprint, PipelineOrder } from './pipeline-order.ts';
 import { QueuedCommands } from './queued-commands.ts';
-import type { Listener } from './subscriber.ts';
+import type { Subscriptions } from './subscriber.ts';
 import type { Tracking } from './tracking.ts';
 
 /** The socket operations that the server provides to a session. */
@@ -29,7 +29,7 @@ export interface SessionLink {
    */
   push(message: Uint8Array): void;
   /** Runs a callback once the currently pending replies are written, or immediately if there are none. */
-  afterReplies(act: () => void): void;
+  afterReplies(callback: () => void): void;
   /** Bytes received but not yet executed, and reply bytes that the client has not yet read. */
   readonly inputBytesQueued: number;
   readonly outputBytesQueued: number;
@@ -39,7 +39,7 @@ export interface SessionLink {
   /** True while the node's client buffers are at their limit. Data commands must then be rejected. */
   readonly overfull: boolean;
   /** Counts a command that was rejected because of `overfull`. */
-  noteRefused(): void;
+  countRejected(): void;
 }
 
 /** `skip-next` is set by CLIENT REPLY SKIP: it silences the command after it. */
@@ -71,7 +71,7 @@ export class Session {
   authenticated: boolean;
   /** The current user and its permissions. */
   account: Account;
-  readonly #newcomer: Account;
+  readonly #initialAccount: Account;
   protocol: 2 | 3 = 2;
   name: ByteString = '';
   libraryName: ByteString = '';
@@ -84,7 +84,7 @@ export class Session {
   /** Chosen with SELECT. */
   database = 0;
   /** Closed while the database is changing. */
-  readonly gate: Gate = new Gate();
+  readonly gate: ConnectionGate = new ConnectionGate();
   /** Monotonic time in milliseconds of the last command, set by the dispatcher; 0 before the first. */
   lastCommandAt = 0;
   /** For example `get` or `client|list`. Empty before the first command. */
@@ -99,7 +99,7 @@ export class Session {
   /** The key versions that WATCH recorded for the next EXEC. */
   readonly watched: Map<ByteString, WatchedKey> = new Map();
   /** The subscriptions, or undefined before the first one. */
-  listener: Listener | undefined = undefined;
+  subscriptions: Subscriptions | undefined = undefined;
   /** The client-side caching state, or undefined if tracking is off. */
   tracking: Tracking | undefined = undefined;
   /** True while a command is blocked, which also holds up later commands. */
@@ -107,7 +107,7 @@ export class Session {
   /** Ends the blocked command as if it had timed out, or with an error. Undefined for WAIT. */
   unblock: ((isError: boolean) => void) | undefined = undefined;
   /** Decides which commands may run concurrently. */
-  readonly lane: Lane = new Lane();
+  readonly pipeline: PipelineOrder = new PipelineOrder();
   /**
    * True if more input follows the current command. It may hold commands on the same slot that can be batched
    * with it.
@@ -126,20 +126,20 @@ export class Session {
     this.localAddress = options.localAddress;
     this.createdAt = options.createdAt;
     this.authenticated = options.authenticated;
-    this.#newcomer = options.account ?? OWNER;
-    this.account = this.#newcomer;
+    this.#initialAccount = options.account ?? OWNER;
+    this.account = this.#initialAccount;
     this.link = link;
   }
 
   /** The user and address, for the audit log. */
-  get asker(): { readonly user: ByteString; readonly from: string } {
+  get requester(): { readonly user: ByteString; readonly from: string } {
     return { user: this.account.name, from: this.address };
   }
 
   /** Releases the session's subscriptions after the connection has closed. */
   end(): void {
     this.closed = true;
-    this.#stopListening();
+    this.#unsubscribeAll();
     this.stopTracking();
   }
 
@@ -148,9 +148,9 @@ export class Session {
     this.tracking = undefined;
   }
 
-  #stopListening(): void {
-    this.listener?.end();
-    this.listener = undefined;
+  #unsubscribeAll(): void {
+    this.subscriptions?.end();
+    this.subscriptions = undefined;
   }
 
   /** Starts the held commands once all buffered input has been dispatched. */
@@ -160,7 +160,7 @@ export class Session {
   }
 
   /** Records a write for WAIT. */
-  noteWrite(progress: WriteProgress): void {
+  recordWrite(progress: WriteProgress): void {
     if (this.#writesAnswered) {
       this.#writesAnswered = false;
       this.#writesSettledMin = Infinity;
@@ -215,7 +215,7 @@ export class Session {
   /** Restores the state of a new connection, for RESET. */
   reset(authenticated: boolean): void {
     this.authenticated = authenticated;
-    this.account = this.#newcomer;
+    this.account = this.#initialAccount;
     this.protocol = 2;
     this.name = '';
     this.noEvict = false;
@@ -225,7 +225,7 @@ export class Session {
     this.database = 0;
     this.requestOptions = REQUEST_DEFAULTS;
     this.endTransaction();
-    this.#stopListening();
+    this.#unsubscribeAll();
     this.stopTracking();
   }
 

@@ -13,9 +13,9 @@
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
-import { sendProgram } from '../transactions/commands.ts';
+import { sendTransaction } from '../transactions/commands.ts';
 import type { Call, Handler } from './command.ts';
-import { GROUP_KEYS_MAX, isLed, isOneGroup, policyOf } from './key-groups.ts';
+import { GROUP_KEYS_MAX, isLinearizable, isOneGroup, policyOf } from './key-groups.ts';
 import { gather, performWith, silent } from './node-requests.ts';
 
 /** The most double collects before the command fails. */
@@ -32,13 +32,13 @@ const errorChanging = new CodedError(
  */
 export function readSnapshot(call: Call, byKey: Handler): void {
   const { keys, node } = call;
-  if (isReadHere(call, keys)) byKey(call);
+  if (isLocalRead(call, keys)) byKey(call);
   else if (keys.length > GROUP_KEYS_MAX || !isOneGroup(call)) readValidated(call, byKey);
   else {
     // A transaction does not report expiry times, and a client that caches the values must be notified when
     // they expire.
     if (call.session.tracking !== undefined) for (const key of keys) node.read(key, silent(call), () => {});
-    sendProgram([call], (error, replies) => {
+    sendTransaction([call], (error, replies) => {
       // A coordinator of an earlier release answers UNKNOWN to a read of which only some keys failed.
       const [reply] = replies;
       if (error !== undefined || (reply instanceof ErrorReply && reply.code === 'UNKNOWN'))
@@ -52,12 +52,12 @@ export function readSnapshot(call: Call, byKey: Handler): void {
 }
 
 /** Returns true if this node reads all keys synchronously from its own rows, so that no write can come between them. */
-export function isReadHere(call: Call, keys: readonly ByteString[]): boolean {
+export function isLocalRead(call: Call, keys: readonly ByteString[]): boolean {
   const { node } = call;
   const isAlone = node.table.members.length === 1;
   const options = silent(call);
   return keys.every((key) => {
-    if (!isAlone && (policyOf(call, key).r > 1 || isLed(call, key))) return false;
+    if (!isAlone && (policyOf(call, key).r > 1 || isLinearizable(call, key))) return false;
     let isAnswered = false;
     node.read(key, options, (error) => {
       isAnswered = error === undefined;
@@ -79,22 +79,22 @@ function countLookups({ command, context: { statistics }, keys }: Call, reply: R
 
 /** Reads key by key, and retries until no linearizable key changed during the read. */
 function readValidated(call: Call, byKey: Handler): void {
-  const led = [...new Set(call.keys)].filter((key) => isLed(call, key));
-  if (led.length < 2) {
+  const linearizable = [...new Set(call.keys)].filter((key) => isLinearizable(call, key));
+  if (linearizable.length < 2) {
     performWith(call, byKey, (reply) => call.reply(reply));
     return;
   }
   const collect = (then: (contexts: readonly Uint8Array[]) => void): void =>
     gather<Uint8Array>(
       call,
-      led,
+      linearizable,
       (key, _, done) =>
         call.data.readVersions(key, call.requestOptions, (error, read) =>
           done(error, read?.context as Uint8Array),
         ),
       then,
     );
-  const attempt = (before: readonly Uint8Array[], left: number): void =>
+  const attempt = (before: readonly Uint8Array[], attemptsLeft: number): void =>
     performWith(call, byKey, (reply) => {
       if (reply instanceof ErrorReply) {
         call.reply(reply);
@@ -102,7 +102,7 @@ function readValidated(call: Call, byKey: Handler): void {
       }
       collect((after) => {
         if (after.every((context, at) => equalBytes(context, before[at]!))) call.reply(reply);
-        else if (left > 1) attempt(after, left - 1);
+        else if (attemptsLeft > 1) attempt(after, attemptsLeft - 1);
         else call.fail(errorChanging);
       });
     });

@@ -16,23 +16,23 @@ import type { Account } from '../../users/account.ts';
 import { MessageOrder } from './message-order.ts';
 
 /** The message type, by subscription kind. */
-const messageWords: readonly string[] = ['message', 'pmessage', 'smessage'];
+const messageTypes: readonly string[] = ['message', 'pmessage', 'smessage'];
 
 /** The part of `Session` that delivery needs. */
-export interface ListenerOutput {
+export interface SubscriberSession {
   readonly protocol: 2 | 3;
   readonly account: Account;
   readonly link: { push(message: Uint8Array): void };
 }
 
-export class Listener implements Subscriber {
+export class Subscriptions implements Subscriber {
   readonly #pubsub: PubSubApi;
-  readonly #session: ListenerOutput;
+  readonly #session: SubscriberSession;
   /** The subscribed channels and patterns, by kind. */
   readonly names: readonly Set<ByteString>[] = [new Set(), new Set(), new Set()];
   readonly order: MessageOrder;
 
-  constructor(pubsub: PubSubApi, session: ListenerOutput) {
+  constructor(pubsub: PubSubApi, session: SubscriberSession) {
     this.#pubsub = pubsub;
     this.#session = session;
     this.order = new MessageOrder((bytes) => session.link.push(bytes));
@@ -51,7 +51,7 @@ export class Listener implements Subscriber {
 
   take(message: Message): void {
     const { protocol, link, account } = this.#session;
-    if (!mayHear(account, message)) return;
+    if (!mayReceive(account, message)) return;
     let bytes = message.encoded[protocol];
     if (bytes === undefined) {
       bytes = encode(message, protocol);
@@ -70,22 +70,22 @@ export class Listener implements Subscriber {
   }
 }
 
-const eventOfKey = /^__key(space|event)@\d+__:/;
+const keyspaceChannel = /^__key(space|event)@\d+__:/;
 
 /**
  * Returns true if the user may receive a message. A keyspace event requires access to its key, which is in
  * the channel name or the payload.
  */
-export function mayHear({ rights }: Account, { channel, payload }: Message): boolean {
-  if (rights === undefined) return true;
-  const [head, kind] = eventOfKey.exec(channel) ?? [];
-  if (head === undefined) return true;
-  return rights.showsKey(kind === 'space' ? channel.slice(head.length) : byteString(payload));
+export function mayReceive({ permissions }: Account, { channel, payload }: Message): boolean {
+  if (permissions === undefined) return true;
+  const [prefix, kind] = keyspaceChannel.exec(channel) ?? [];
+  if (prefix === undefined) return true;
+  return permissions.canSeeKey(kind === 'space' ? channel.slice(prefix.length) : byteString(payload));
 }
 
 function pushOf({ kind, name, channel, payload }: Message): PushReply {
   const names = kind === TOPIC_PATTERN ? [bytesOf(name), bytesOf(channel)] : [bytesOf(channel)];
-  return new PushReply([messageWords[kind]!, ...names, payload]);
+  return new PushReply([messageTypes[kind]!, ...names, payload]);
 }
 
 /**

@@ -26,7 +26,7 @@ export interface Argument {
   readonly arguments: readonly Argument[];
 }
 
-const usualTypes: ReadonlyMap<string, string> = new Map([
+const defaultTypes: ReadonlyMap<string, string> = new Map([
   ['key', 'key'],
   ['newkey', 'key'],
   ['source', 'key'],
@@ -57,27 +57,27 @@ const tokenPattern = /\.\.\.|[[\]()|=]|[^\s[\]()|=.]+(?:\.(?!\.\.)[^\s[\]()|=.]+
 
 /** Parses a syntax line. A syntax error is a bug in the command metadata. */
 export function parseSyntax(syntax: string): readonly Argument[] {
-  const words = syntax.match(tokenPattern) ?? [];
-  const reader = new SyntaxReader(words);
+  const tokens = syntax.match(tokenPattern) ?? [];
+  const reader = new SyntaxReader(tokens);
   const parsed = reader.sequence();
   assert(reader.atEnd, 'the whole line of syntax is read');
   return parsed;
 }
 
 class SyntaxReader {
-  readonly #words: readonly string[];
+  readonly #tokens: readonly string[];
   #at = 0;
 
-  constructor(words: readonly string[]) {
-    this.#words = words;
+  constructor(tokens: readonly string[]) {
+    this.#tokens = tokens;
   }
 
   get atEnd(): boolean {
-    return this.#at === this.#words.length;
+    return this.#at === this.#tokens.length;
   }
 
   get #next(): string | undefined {
-    return this.#words[this.#at];
+    return this.#tokens[this.#at];
   }
 
   sequence(): Argument[] {
@@ -90,18 +90,18 @@ class SyntaxReader {
   #part(): Argument {
     let part = this.#one();
     if (this.#next === '...') {
-      const isGroup = /^[\])]$/.test(this.#words[this.#at++ - 1]!);
+      const isGroup = /^[\])]$/.test(this.#tokens[this.#at++ - 1]!);
       part = { ...part, multiple: true, multipleToken: isGroup && part.token !== undefined };
     }
     return part;
   }
 
   #one(): Argument {
-    const word = this.#words[this.#at++]!;
+    const word = this.#tokens[this.#at++]!;
     if (word === '[' || word === '(') return this.#group(word === '[');
     if (!isToken(word)) return plain(word, undefined);
     const next = this.#next;
-    if (next !== undefined && /^[a-z]/.test(next) && this.#words[this.#at + 1] !== '=') {
+    if (next !== undefined && /^[a-z]/.test(next) && this.#tokens[this.#at + 1] !== '=') {
       this.#at++;
       return plain(next, word);
     }
@@ -115,13 +115,13 @@ class SyntaxReader {
   #group(optional: boolean): Argument {
     let name: string | undefined;
     let token: string | undefined;
-    if (this.#words[this.#at + 1] === '=') {
-      name = this.#words[this.#at]!;
+    if (this.#tokens[this.#at + 1] === '=') {
+      name = this.#tokens[this.#at]!;
       this.#at += 2;
     }
-    const after = this.#words[this.#at + 1]!;
-    const isOfGroup = isToken(after) || (name !== undefined && after === '[');
-    if (isToken(this.#next!) && isOfGroup) token = this.#words[this.#at++]!;
+    const after = this.#tokens[this.#at + 1]!;
+    const isGroupToken = isToken(after) || (name !== undefined && after === '[');
+    if (isToken(this.#next!) && isGroupToken) token = this.#tokens[this.#at++]!;
     const startsWithGroup = this.#next === '(';
     const alternatives = [this.sequence()];
     while (this.#next === '|') {
@@ -151,7 +151,7 @@ function plain(word: string, token: string | undefined): Argument {
   const [name, type] = word.split(':') as [string, string | undefined];
   return {
     name,
-    type: type ?? usualTypes.get(name) ?? 'string',
+    type: type ?? defaultTypes.get(name) ?? 'string',
     token,
     optional: false,
     multiple: false,
@@ -166,7 +166,7 @@ function block(name: string, parts: readonly Argument[]): Argument {
 /**
  * Formats a syntax line for documentation, without group names, types and parentheses that only carry a name.
  */
-export function syntaxForPeople(syntax: string): string {
+export function formatSyntax(syntax: string): string {
   return syntax
     .replace(/([[(])[a-z_-]+=/g, '$1')
     .replace(/:[a-z-]+/g, '')

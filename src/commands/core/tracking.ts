@@ -27,8 +27,8 @@ export interface TrackedSession {
   readonly closed: boolean;
   readonly account: Account;
   readonly protocol: 2 | 3;
-  readonly link: { push(message: Uint8Array): void; afterReplies(act: () => void): void };
-  readonly listener: { readonly size: number } | undefined;
+  readonly link: { push(message: Uint8Array): void; afterReplies(callback: () => void): void };
+  readonly subscriptions: { readonly size: number } | undefined;
   readonly queued: QueuedCommands | undefined;
   readonly requestOptions: RequestOptions;
 }
@@ -69,7 +69,7 @@ export class Tracking implements CachingClient {
   // Tracking reads.
 
   /** Tracks the keys of a starting command, before they are read. */
-  begins(call: TrackedCall): void {
+  onCommandStart(call: TrackedCall): void {
     const { fullName, spec } = call.command;
     // These commands must not consume the CLIENT CACHING flag.
     if (fullName.startsWith('client|') || fullName === 'multi') return;
@@ -77,23 +77,24 @@ export class Tracking implements CachingClient {
     const isTracked = this.isExcepted === isOptIn;
     this.isExcepted = false;
     if (!isTracked) return;
-    if (fullName === 'exec') this.#beginsAll(call);
-    else if (spec.group === 'scripting') this.#ofProgram(call.keys, call.requestOptions);
+    if (fullName === 'exec') this.#trackQueued(call);
+    else if (spec.group === 'scripting') this.#trackTransactionKeys(call.keys, call.requestOptions);
     else if (call.command.flags.has('readonly')) {
       for (const key of call.keys) this.#track(key);
     }
   }
 
-  #beginsAll({ context, requestOptions }: TrackedCall): void {
+  #trackQueued({ context, requestOptions }: TrackedCall): void {
     const { table } = context;
     for (const { index, keys } of this.#session.queued?.list ?? []) {
       const { flags, spec } = table.all[index]!;
-      if (flags.has('readonly') || spec.group === 'scripting') this.#ofProgram(keys, requestOptions);
+      if (flags.has('readonly') || spec.group === 'scripting')
+        this.#trackTransactionKeys(keys, requestOptions);
     }
   }
 
   #track(key: ByteString): void {
-    this.#recent.note(key, this.#node.monotonic());
+    this.#recent.record(key, this.#node.monotonic());
     this.#node.tracking.track(this, key);
   }
 
@@ -101,7 +102,7 @@ export class Tracking implements CachingClient {
    * Tracks the keys that a transaction or script reads at the coordinator. It does not report their expiry
    * times, so each key is read once more to learn them.
    */
-  #ofProgram(keys: readonly ByteString[], options: RequestOptions): void {
+  #trackTransactionKeys(keys: readonly ByteString[], options: RequestOptions): void {
     const node = this.#node;
     for (const key of keys) {
       this.#track(key);
@@ -112,8 +113,8 @@ export class Tracking implements CachingClient {
   }
 
   /** Records a completed command for NOLOOP. */
-  ended(call: TrackedCall, reply: RespValue | undefined): void {
-    if (this.options.isNoLoop && call.mode !== 'read') this.#own.note(call, reply);
+  onCommandEnd(call: TrackedCall, reply: RespValue | undefined): void {
+    if (this.options.isNoLoop && call.mode !== 'read') this.#own.record(call, reply);
   }
 
   // Sending invalidations.
@@ -121,21 +122,21 @@ export class Tracking implements CachingClient {
   invalidate(key: ByteString | undefined): void {
     this.#session.link.afterReplies(() => {
       const own = key === undefined ? undefined : this.#own.get(key);
-      if (key === undefined) this.#dropAll();
-      else if (own === undefined) this.#tell([key]);
-      else this.#unlessOwn(key, own);
+      if (key === undefined) this.#invalidateAll();
+      else if (own === undefined) this.#sendInvalidation([key]);
+      else this.#invalidateUnlessOwn(key, own);
     });
   }
 
-  #dropAll(): void {
+  #invalidateAll(): void {
     this.#own.clear();
     const recent = this.#recent.take(this.#node.monotonic());
-    if (recent.length > 0) this.#tell(recent);
-    this.#tell(undefined);
+    if (recent.length > 0) this.#sendInvalidation(recent);
+    this.#sendInvalidation(undefined);
   }
 
   /** Invalidates a key unless it still holds the value that this connection wrote. */
-  #unlessOwn(key: ByteString, own: Uint8Array | null): void {
+  #invalidateUnlessOwn(key: ByteString, own: Uint8Array | null): void {
     const node = this.#node;
     node.tracking.track(this, key);
     node.read(key, this.#session.requestOptions, (error, row) => {
@@ -145,7 +146,7 @@ export class Tracking implements CachingClient {
           : own !== null && rowKind(row) === KIND_STRING && equalBytes(rowValue(row), own);
       if (error === undefined && isOwn) return;
       this.#own.forget(key);
-      this.#tell([key]);
+      this.#sendInvalidation([key]);
     });
   }
 
@@ -153,7 +154,7 @@ export class Tracking implements CachingClient {
    * Sends an invalidation.
    * @param changed undefined for all keys
    */
-  #tell(changed: readonly ByteString[] | undefined): void {
+  #sendInvalidation(changed: readonly ByteString[] | undefined): void {
     const { redirect } = this.options;
     const target = redirect ?? this.#session;
     if (target.closed) {
@@ -161,12 +162,12 @@ export class Tracking implements CachingClient {
       if (this.#session.protocol === 3) send(this.#session, ['tracking-redir-broken', target.id]);
       return;
     }
-    const shown = changed?.map(keyInDatabase).filter((key) => target.account.showsKey(key));
-    if (shown?.length === 0) return;
-    const keys = shown?.map(bytesOf) ?? null;
+    const visible = changed?.map(keyInDatabase).filter((key) => target.account.canSeeKey(key));
+    if (visible?.length === 0) return;
+    const keys = visible?.map(bytesOf) ?? null;
     if (target.protocol === 3) send(target, ['invalidate', keys]);
     // A RESP2 client can interpret a push only while it is subscribed.
-    else if (redirect !== undefined && (target.listener?.size ?? 0) > 0)
+    else if (redirect !== undefined && (target.subscriptions?.size ?? 0) > 0)
       send(target, ['message', channel, keys]);
   }
 }

@@ -26,7 +26,7 @@ const errorPayload = errorReply('ERR DUMP payload version or checksum are wrong'
 const errorFormat = errorReply('ERR Bad data format');
 const errorVersion = errorReply('ERR invalid server version; give it as INFO reports it, such as 9.1.0');
 /** Limits the decompressed size of a payload. */
-const unpackedBytesMax = 64 * 1024 * 1024;
+const decompressedBytesMax = 64 * 1024 * 1024;
 
 export function dumpOf(content: Uint8Array | Collection, target: DumpTarget = ANY_SERVER): Uint8Array {
   return content instanceof Uint8Array ? dumpOfString(content) : dumpOfCollection(content, target);
@@ -87,7 +87,7 @@ function restore(call: Call, target: Collection): RespValue {
   const isReplaced = target.kind !== 0;
   let text: Uint8Array | undefined;
   try {
-    text = readValue(version, new RdbReader(content, unpackedBytesMax), (kind) => {
+    text = readValue(version, new RdbReader(content, decompressedBytesMax), (kind) => {
       replaceAll(target, kind);
       return target;
     });
@@ -100,7 +100,7 @@ function restore(call: Call, target: Collection): RespValue {
   } else if (text === undefined) {
     if (expireAt !== 0) target.expireAt = expireAt;
     // RESTORE deletes the old value first, so a replaced key also emits `new`.
-    if (isReplaced) data.tell(call.key, 'new');
+    if (isReplaced) data.notifyKeyspaceEvent(call.key, 'new');
   } else writeString(call, text, expireAt);
   return OK;
 }
@@ -113,11 +113,11 @@ function writeString(call: Call, value: Uint8Array, expireAt: number): void {
     failure = error;
   });
   if (failure !== undefined) throw failure;
-  data.tell(key, 'new');
-  data.tell(key, 'restore');
+  data.notifyKeyspaceEvent(key, 'new');
+  data.notifyKeyspaceEvent(key, 'restore');
 }
 
-export const DUMPS_HANDLERS: HandlerTable = {
+export const DUMP_HANDLERS: HandlerTable = {
   dump: (call) => dump(call, ANY_SERVER),
   'dure.dump': (call) => dump(call, targetOf(call)),
   restore: writingAny((call, target) => restore(call, target!)),

@@ -18,7 +18,7 @@ export function dumpOf(sources: readonly Uint8Array[]): Uint8Array {
     writer.u8(opcode);
     writer.string(source);
   }
-  return writer.sealed(version);
+  return writer.finish(version);
 }
 
 /** Why a payload cannot be read. */

@@ -43,33 +43,33 @@ function backBytesOf(length: number): number {
  */
 const boundaryLengths: readonly number[] = [2 ** 14 - 1, 2 ** 21 - 1, 2 ** 28 - 1];
 /** The encoding byte and the 32-bit length of a string of 4096 bytes or more. */
-const longTextHeadBytes = 5;
+const longTextHeaderBytes = 5;
 
 /** Returns true if servers disagree on how this string is stored in a listpack. */
 export function hasTwoBackLengths(text: Uint8Array): boolean {
-  return boundaryLengths.includes(longTextHeadBytes + text.length);
+  return boundaryLengths.includes(longTextHeaderBytes + text.length);
 }
 
 /** Yields the values of a listpack, with integers as decimal text. */
 export function* listpackValues(bytes: Uint8Array): Generator<Uint8Array> {
   const reader = readerOf(bytes, listpackHeaderBytes);
   for (let kind = reader.u8(); kind !== end; kind = reader.u8()) {
-    let headBytes = 1;
+    let entryHeaderBytes = 1;
     let value: Uint8Array | bigint;
     if (kind < 0x80) value = BigInt(kind);
     else if (kind < 0xc0) value = reader.raw(kind & 0x3f);
     else if (kind < 0xe0) value = BigInt.asIntN(13, BigInt((kind & 0x1f) * 256 + reader.u8()));
     else if (kind < 0xf0) {
-      headBytes = 2;
+      entryHeaderBytes = 2;
       value = reader.raw((kind & 0x0f) * 256 + reader.u8());
     } else if (kind === 0xf0) {
-      headBytes = longTextHeadBytes;
+      entryHeaderBytes = longTextHeaderBytes;
       value = reader.raw(Number(BigInt.asUintN(32, reader.integer(4))));
     } else if (kind === 0xf2) value = integer24(reader);
     else if (kind <= 0xf4) value = reader.integer(kind === 0xf1 ? 2 : kind === 0xf3 ? 4 : 8);
     else throw new RdbError('invalid listpack entry');
     const isText = value instanceof Uint8Array;
-    const length = isText ? headBytes + (value as Uint8Array).length : integerBytesOf(kind);
+    const length = isText ? entryHeaderBytes + (value as Uint8Array).length : integerBytesOf(kind);
     const [firstBackByte] = reader.raw(backBytesOf(length));
     if (firstBackByte === 0 && boundaryLengths.includes(length)) reader.u8();
     yield isText ? (value as Uint8Array) : bytesOf(value.toString());
@@ -121,7 +121,7 @@ export function* intsetValues(bytes: Uint8Array): Generator<Uint8Array> {
 /**
  * Encoding byte and payload size of each integer encoding. Values from 0 to 127 take a single byte instead.
  */
-const integerKinds: readonly (readonly [kind: number, bytes: number])[] = [
+const integerEncodings: readonly (readonly [kind: number, bytes: number])[] = [
   [0xf1, 2],
   [0xf2, 3],
   [0xf3, 4],
@@ -138,7 +138,7 @@ export class ListpackWriter {
     this.#writer.raw(new Uint8Array(listpackHeaderBytes));
   }
 
-  #ended(from: number): void {
+  #endEntry(from: number): void {
     const length = this.#writer.length - from;
     const padding = this.#backLength === 'long' && boundaryLengths.includes(length) ? 1 : 0;
     // Seven bits per byte, most significant first. Every byte except the first has its high bit set.
@@ -152,11 +152,13 @@ export class ListpackWriter {
     const from = this.#writer.length;
     if (value >= 0n && value < 0x80n) this.#writer.u8(Number(value));
     else {
-      const [kind, byteCount] = integerKinds.find(([, bytes]) => BigInt.asIntN(bytes * 8, value) === value)!;
+      const [kind, byteCount] = integerEncodings.find(
+        ([, bytes]) => BigInt.asIntN(bytes * 8, value) === value,
+      )!;
       this.#writer.u8(kind);
       for (let at = 0; at < byteCount; at++) this.#writer.u8(Number((value >> BigInt(8 * at)) & 0xffn));
     }
-    this.#ended(from);
+    this.#endEntry(from);
   }
 
   text(bytes: Uint8Array): void {
@@ -169,7 +171,7 @@ export class ListpackWriter {
       for (let at = 0; at < 4; at++) this.#writer.u8(length >>> (8 * at));
     }
     this.#writer.raw(bytes);
-    this.#ended(from);
+    this.#endEntry(from);
   }
 
   take(): Uint8Array {

@@ -14,7 +14,7 @@ const restore = {
   order: 'update',
 } as const;
 
-export const DUMPS_COMMANDS: readonly CommandSpec[] = [
+export const DUMP_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'dump',
     arity: 2,

@@ -50,13 +50,13 @@ const versionMax = 14;
 /** The RDB version of Valkey 9, which diverged from Redis's numbering. */
 export const VERSION_VALKEY = 80;
 
-export interface Opened {
+export interface DumpPayload {
   readonly version: number;
   readonly content: Uint8Array;
 }
 
 /** Verifies the footer and returns the content, or undefined if the dump is truncated, corrupt or too new. */
-export function openDump(dump: Uint8Array): Opened | undefined {
+export function openDump(dump: Uint8Array): DumpPayload | undefined {
   const end = dump.length - footerBytes;
   if (end < 0) return undefined;
   const version = dump[end]! + dump[end + 1]! * 256;
@@ -76,20 +76,20 @@ export class RdbReader {
   readonly #view: DataView;
   #at = 0;
   /** Remaining budget for decompressed strings, in bytes. */
-  #unpackedLeft: number;
+  #decompressedBytesLeft: number;
 
   /** @param decompressedBytesMax limits the total decompressed size of all strings */
-  constructor(bytes: Uint8Array, unpackedBytesMax: number) {
+  constructor(bytes: Uint8Array, decompressedBytesMax: number) {
     this.#bytes = bytes;
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-    this.#unpackedLeft = unpackedBytesMax;
+    this.#decompressedBytesLeft = decompressedBytesMax;
   }
 
   get isAtEnd(): boolean {
     return this.#at === this.#bytes.length;
   }
 
-  #need(count: number): number {
+  #advance(count: number): number {
     const at = this.#at;
     if (at + count > this.#bytes.length) throw new RdbError('truncated');
     this.#at = at + count;
@@ -97,24 +97,24 @@ export class RdbReader {
   }
 
   u8(): number {
-    return this.#bytes[this.#need(1)]!;
+    return this.#bytes[this.#advance(1)]!;
   }
 
   /** Reads a signed little-endian integer of 1, 2, 4 or 8 bytes. */
   integer(byteCount: number): bigint {
-    const at = this.#need(byteCount);
+    const at = this.#advance(byteCount);
     if (byteCount === 8) return this.#view.getBigInt64(at, true);
     if (byteCount === 4) return BigInt(this.#view.getInt32(at, true));
     return BigInt(byteCount === 2 ? this.#view.getInt16(at, true) : this.#view.getInt8(at));
   }
 
   f64(): number {
-    return this.#view.getFloat64(this.#need(8), true);
+    return this.#view.getFloat64(this.#advance(8), true);
   }
 
   /** Reads `count` bytes without copying them. */
   raw(count: number): Uint8Array {
-    const at = this.#need(count);
+    const at = this.#advance(count);
     return this.#bytes.subarray(at, at + count);
   }
 
@@ -123,8 +123,8 @@ export class RdbReader {
     const first = this.u8();
     if (first < 0x40) return BigInt(first);
     if (first < 0x80) return BigInt((first & 0x3f) * 256 + this.u8());
-    if (first === 0x80) return BigInt(this.#view.getUint32(this.#need(4)));
-    if (first === 0x81) return this.#view.getBigUint64(this.#need(8));
+    if (first === 0x80) return BigInt(this.#view.getUint32(this.#advance(4)));
+    if (first === 0x81) return this.#view.getBigUint64(this.#advance(8));
     throw new RdbError('invalid length');
   }
 
@@ -141,23 +141,23 @@ export class RdbReader {
     this.#at++;
     if (first < 0xc3) return bytesOf(this.integer(2 ** (first - 0xc0)).toString());
     if (first > 0xc3) throw new RdbError('invalid string');
-    const packedLength = this.count();
+    const compressedLength = this.count();
     const length = Number(this.u64());
-    this.#unpackedLeft -= length;
-    if (this.#unpackedLeft < 0) throw new RdbError('too large');
-    return unpacked(this.raw(packedLength), length);
+    this.#decompressedBytesLeft -= length;
+    if (this.#decompressedBytesLeft < 0) throw new RdbError('too large');
+    return decompressLzf(this.raw(compressedLength), length);
   }
 }
 
 /** Decompresses LZF, a sequence of literal runs and back-references. */
-function unpacked(packed: Uint8Array, length: number): Uint8Array {
+function decompressLzf(compressed: Uint8Array, length: number): Uint8Array {
   const plain = new Uint8Array(length);
   let at = 0;
   let to = 0;
-  while (at < packed.length) {
-    const control = packed[at++]!;
+  while (at < compressed.length) {
+    const control = compressed[at++]!;
     if (control < 32) {
-      const run = packed.subarray(at, at + control + 1);
+      const run = compressed.subarray(at, at + control + 1);
       if (run.length <= control || to + run.length > length) throw new RdbError('invalid LZF data');
       plain.set(run, to);
       at += run.length;
@@ -165,8 +165,8 @@ function unpacked(packed: Uint8Array, length: number): Uint8Array {
       continue;
     }
     let count = (control >> 5) + 2;
-    if (count === 9) count += packed[at++] ?? 0;
-    let from = to - ((control & 31) << 8) - 1 - (packed[at++] ?? length);
+    if (count === 9) count += compressed[at++] ?? 0;
+    let from = to - ((control & 31) << 8) - 1 - (compressed[at++] ?? length);
     if (from < 0 || to + count > length) throw new RdbError('invalid LZF data');
     // Copy byte by byte, because the source may overlap the bytes being written.
     for (; count > 0; count--) plain[to++] = plain[from++]!;
@@ -231,7 +231,7 @@ export class RdbWriter {
   }
 
   /** Appends the footer and returns the payload. */
-  sealed(version: number): Uint8Array {
+  finish(version: number): Uint8Array {
     this.#writer.u8(version);
     this.#writer.u8(version >> 8);
     this.#writer.raw(crc64(this.#writer.view()));

@@ -29,11 +29,11 @@ import { RdbError, type RdbReader, type RdbWriter } from './rdb.ts';
 import type { DumpTarget } from './target.ts';
 
 /** RDB types of streams in Redis 7.0, 7.2, 8.6 and 8.8. Redis 5 uses type 15. */
-const [form70, form72, form86, form88] = [19, 21, 26, 27] as const;
+const [type70, type72, type86, type88] = [19, 21, 26, 27] as const;
 /** The RDB version of Redis 7.0. */
 const version70 = 10;
-const entriesPerPack = 100;
-const [markDeleted, markSameFields] = [1n, 2n];
+const entriesPerListpack = 100;
+const [flagDeleted, flagSameFields] = [1n, 2n];
 const idBytes = 16;
 const u64Max = 2n ** 64n - 1n;
 
@@ -41,7 +41,7 @@ function writeId(writer: RdbWriter, id: StreamId): void {
   for (const part of idParts(id)) writer.length(part);
 }
 
-function packOf(
+function listpackOf(
   stream: Stream,
   entries: readonly Entry[],
   target: DumpTarget,
@@ -62,7 +62,7 @@ function packOf(
       pairs.length === 2 * shared.length &&
       sharedText.every((field, at) => field === byteString(pairs[2 * at]!));
     const [time, sequence] = idParts(entry.id);
-    pack.integer(isSame ? markSameFields : 0n);
+    pack.integer(isSame ? flagSameFields : 0n);
     pack.integer(BigInt.asIntN(64, time - firstTime));
     pack.integer(BigInt.asIntN(64, sequence - firstSequence));
     if (!isSame) pack.integer(BigInt(pairs.length / 2));
@@ -84,16 +84,16 @@ export function writeStream(writer: RdbWriter, collection: Collection, target: D
   const stream = new Stream(collection);
   const entries = stream.range(ID_MIN, ID_MAX);
   let version = version70;
-  writer.u8(form70);
-  writer.length(Math.ceil(entries.length / entriesPerPack));
-  for (let at = 0; at < entries.length; at += entriesPerPack) {
-    const some = entries.slice(at, at + entriesPerPack);
-    writer.text(some[0]!.id);
-    const isMarked = !target.isKnown && some.some((entry) => stream.fieldsOf(entry).some(hasTwoBackLengths));
+  writer.u8(type70);
+  writer.length(Math.ceil(entries.length / entriesPerListpack));
+  for (let at = 0; at < entries.length; at += entriesPerListpack) {
+    const chunk = entries.slice(at, at + entriesPerListpack);
+    writer.text(chunk[0]!.id);
+    const isMarked = !target.isKnown && chunk.some((entry) => stream.fieldsOf(entry).some(hasTwoBackLengths));
     if (isMarked) version = 0;
-    writer.string(packOf(stream, some, target, isMarked));
+    writer.string(listpackOf(stream, chunk, target, isMarked));
   }
-  const { lastId, maxDeletedId, entriesAdded } = stream.facts;
+  const { lastId, maxDeletedId, entriesAdded } = stream.metadata;
   writer.length(entries.length);
   for (const id of [lastId, stream.firstId, maxDeletedId]) writeId(writer, id);
   writer.length(entriesAdded);
@@ -138,7 +138,7 @@ function number48(value: bigint): number {
   return Number(value < BigInt(EXPIRE_AT_MAX) ? value : EXPIRE_AT_MAX);
 }
 
-function readPack(stream: Stream, first: Uint8Array, pack: Uint8Array): void {
+function readListpack(stream: Stream, first: Uint8Array, pack: Uint8Array): void {
   if (first.length !== idBytes) throw new RdbError('invalid id');
   const [firstTime, firstSequence] = idParts(byteString(first));
   const values = listpackValues(pack);
@@ -163,14 +163,14 @@ function readPack(stream: Stream, first: Uint8Array, pack: Uint8Array): void {
   const shared = Array.from({ length: count() }, text);
   integer();
   for (; left > 0; left--) {
-    const marks = integer();
+    const flags = integer();
     const id = idOf(BigInt.asUintN(64, firstTime + integer()), BigInt.asUintN(64, firstSequence + integer()));
     const pairs =
-      (marks & markSameFields) !== 0n
+      (flags & flagSameFields) !== 0n
         ? shared.flatMap((field) => [field, text()])
         : Array.from({ length: 2 * count() }, text);
     integer();
-    if ((marks & markDeleted) !== 0n) continue;
+    if ((flags & flagDeleted) !== 0n) continue;
     // Two nodes may have generated the same id.
     stream.add(id, pairs, stream.range(id, id, 1).length > 0);
   }
@@ -178,23 +178,23 @@ function readPack(stream: Stream, first: Uint8Array, pack: Uint8Array): void {
 }
 
 /** Reads a stream into an empty collection. @param rdbType identifies the Redis version's encoding */
-export function readStream(collection: Collection, reader: RdbReader, form: number): void {
+export function readStream(collection: Collection, reader: RdbReader, rdbType: number): void {
   const stream = new Stream(collection);
-  for (let left = reader.count(); left > 0; left--) readPack(stream, reader.string(), reader.string());
+  for (let left = reader.count(); left > 0; left--) readListpack(stream, reader.string(), reader.string());
   const { length } = stream;
   if (reader.u64() !== BigInt(length)) throw new RdbError('length mismatch');
   const lastId = readId(reader);
   let maxDeletedId = ID_MIN;
   let entriesAdded = length;
-  if (form >= form70) {
+  if (rdbType >= type70) {
     // Skip the first id, which follows from the entries.
     readId(reader);
     maxDeletedId = readId(reader);
     entriesAdded = number48(reader.u64());
   }
-  stream.facts = { lastId, maxDeletedId, entriesAdded };
-  for (let left = reader.count(); left > 0; left--) readGroup(stream, reader, form);
-  if (form >= form86) skipProducers(reader);
+  stream.metadata = { lastId, maxDeletedId, entriesAdded };
+  for (let left = reader.count(); left > 0; left--) readGroup(stream, reader, rdbType);
+  if (rdbType >= type86) skipProducers(reader);
 }
 
 /**
@@ -216,20 +216,20 @@ function skipProducers(reader: RdbReader): void {
   skip(2);
 }
 
-function readGroup(stream: Stream, reader: RdbReader, form: number): void {
+function readGroup(stream: Stream, reader: RdbReader, rdbType: number): void {
   const name = byteString(reader.string());
   if (stream.group(name) !== undefined) throw new RdbError('duplicate group');
   const lastId = readId(reader);
   const counted = (read: bigint): number => (read === u64Max ? READ_UNKNOWN : number48(read));
   // Redis did not track entries read before 7.0.
-  const entriesRead = form >= form70 ? counted(reader.u64()) : entriesUpTo(stream, lastId);
+  const entriesRead = rdbType >= type70 ? counted(reader.u64()) : entriesUpTo(stream, lastId);
   stream.setGroup(name, { lastId, entriesRead });
   const pending: Map<StreamId, { readonly deliveredAt: number; readonly deliveries: number }> = new Map();
   for (let left = reader.count(); left > 0; left--) {
     const id = byteString(reader.raw(idBytes));
     pending.set(id, { deliveredAt: number48(reader.integer(8)), deliveries: number48(reader.u64()) });
   }
-  const give = (consumer: ByteString): void => {
+  const assignPending = (consumer: ByteString): void => {
     const id = byteString(reader.raw(idBytes));
     const delivered = pending.get(id);
     if (delivered === undefined) throw new RdbError('consumer entry is not pending in the group');
@@ -239,11 +239,11 @@ function readGroup(stream: Stream, reader: RdbReader, form: number): void {
   for (let left = reader.count(); left > 0; left--) {
     const consumer = byteString(reader.string());
     const seenAt = number48(reader.integer(8));
-    const activeAt = form >= form72 ? number48(reader.integer(8)) : seenAt;
+    const activeAt = rdbType >= type72 ? number48(reader.integer(8)) : seenAt;
     stream.setConsumer(name, consumer, { seenAt, activeAt });
-    for (let own = reader.count(); own > 0; own--) give(consumer);
+    for (let own = reader.count(); own > 0; own--) assignPending(consumer);
   }
   // Entries that consumers released are pending without a consumer.
-  if (form >= form88) for (let left = reader.count(); left > 0; left--) give('');
+  if (rdbType >= type88) for (let left = reader.count(); left > 0; left--) assignPending('');
   if (pending.size > 0) throw new RdbError('pending entry without a consumer');
 }

@@ -22,12 +22,12 @@ import type { DumpTarget } from './target.ts';
 /** The RDB versions written: those of Redis 5 to 6.2, and of Redis 7.4. */
 const [versionPlain, versionFieldExpiry] = [9, 12];
 /** The RDB types written. */
-const [formString, formList, formSet, formHash, formSortedSet, formStream, formExpiringHash] = [
+const [typeString, typeList, typeSet, typeHash, typeSortedSet, typeStream, typeExpiringHash] = [
   ...[0, 1, 2, 4, 5],
   ...[19, 24],
 ] as [number, number, number, number, number, number, number];
 /** A hash with field expiry in Valkey 9. Redis uses the same number for another type. */
-const formExpiringHashOfValkey = 22;
+const typeExpiringHashOfValkey = 22;
 
 const errorNoFieldExpiry = errorReply(
   'ERR the hash has fields that expire, which needs Redis 7.4 or Valkey 9.0; remove their expiry with HPERSIST first',
@@ -36,9 +36,9 @@ const noBytes = new Uint8Array(0);
 
 export function dumpOfString(value: Uint8Array): Uint8Array {
   const writer = new RdbWriter(value.length + 10);
-  writer.u8(formString);
+  writer.u8(typeString);
   writer.string(value);
-  return writer.sealed(versionPlain);
+  return writer.finish(versionPlain);
 }
 
 /** Serializes a collection, which must exist. */
@@ -46,17 +46,17 @@ export function dumpOfCollection(collection: Collection, target: DumpTarget): Ui
   const writer = new RdbWriter(collection.bytes);
   switch (collection.kind) {
     case KIND_LIST:
-      writer.u8(formList);
+      writer.u8(typeList);
       writer.length(collection.size);
       for (const name of collection.names()) writer.string(collection.get(name)!.value);
       break;
     case KIND_SET:
-      writer.u8(formSet);
+      writer.u8(typeSet);
       writer.length(collection.size);
       for (const member of collection.names()) writer.text(member);
       break;
     case KIND_SORTED_SET:
-      writer.u8(formSortedSet);
+      writer.u8(typeSortedSet);
       writer.length(collection.size);
       for (const member of collection.names()) {
         writer.text(member);
@@ -64,18 +64,18 @@ export function dumpOfCollection(collection: Collection, target: DumpTarget): Ui
       }
       break;
     case KIND_STREAM:
-      return writer.sealed(writeStream(writer, collection, target));
+      return writer.finish(writeStream(writer, collection, target));
     default:
       return dumpOfHash(writer, collection, target);
   }
-  return writer.sealed(versionPlain);
+  return writer.finish(versionPlain);
 }
 
 function dumpOfHash(writer: RdbWriter, hash: Collection, { fieldExpiry }: DumpTarget): Uint8Array {
   const fields = hash.names().map((field) => ({ field, ...hash.get(field)! }));
   const first = fields.reduce((least, { expireAt }) => Math.min(least, expireAt || Infinity), Infinity);
   const expiry = first === Infinity ? 'none' : (fieldExpiry ?? refuse(errorNoFieldExpiry));
-  writer.u8({ none: formHash, redis: formExpiringHash, valkey: formExpiringHashOfValkey }[expiry]);
+  writer.u8({ none: typeHash, redis: typeExpiringHash, valkey: typeExpiringHashOfValkey }[expiry]);
   if (expiry === 'redis') writer.time(first);
   writer.length(fields.length);
   for (const { field, value, expireAt } of fields) {
@@ -85,11 +85,11 @@ function dumpOfHash(writer: RdbWriter, hash: Collection, { fieldExpiry }: DumpTa
     writer.string(value);
     if (expiry === 'valkey') writer.time(expireAt === 0 ? -1 : expireAt);
   }
-  return writer.sealed({ none: versionPlain, redis: versionFieldExpiry, valkey: VERSION_VALKEY }[expiry]);
+  return writer.finish({ none: versionPlain, redis: versionFieldExpiry, valkey: VERSION_VALKEY }[expiry]);
 }
 
 /** Yields a count-prefixed sequence of strings. */
-function* counted(reader: RdbReader, perValue = 1): Generator<Uint8Array> {
+function* countedStrings(reader: RdbReader, perValue = 1): Generator<Uint8Array> {
   for (let left = reader.count() * perValue; left > 0; left--) yield reader.string();
 }
 
@@ -97,12 +97,12 @@ function* counted(reader: RdbReader, perValue = 1): Generator<Uint8Array> {
  * Yields the values of a quicklist.
  * @param isVersion2 each node is a listpack or a single plain value, instead of a ziplist
  */
-function* ofNodes(reader: RdbReader, isPlain: boolean): Generator<Uint8Array> {
+function* quicklistValues(reader: RdbReader, isVersion2: boolean): Generator<Uint8Array> {
   for (let left = reader.count(); left > 0; left--) {
-    const isOneValue = isPlain && reader.u64() === 1n;
+    const isOneValue = isVersion2 && reader.u64() === 1n;
     const node = reader.string();
     if (isOneValue) yield node;
-    else yield* isPlain ? listpackValues(node) : ziplistValues(node);
+    else yield* isVersion2 ? listpackValues(node) : ziplistValues(node);
   }
 }
 
@@ -164,7 +164,7 @@ function addExpiring(hash: Collection, reader: RdbReader, first: bigint): void {
 }
 
 /** Adds a listpack of (field, value, expiry time) triples. */
-function addExpiringPacked(hash: Collection, reader: RdbReader): void {
+function addExpiringListpack(hash: Collection, reader: RdbReader): void {
   const values = listpackValues(reader.string());
   for (let field = values.next(); field.done !== true; field = values.next()) {
     const value = next(values);
@@ -197,53 +197,53 @@ function addEachScore(set: Collection, reader: RdbReader, score: () => number): 
 /** Reads a value into an empty collection. */
 type Read = (into: Collection, reader: RdbReader) => void;
 
-interface Form {
+interface Decoder {
   readonly kind: number;
   readonly read: Read;
 }
 
-const hashOfValkey: Form = { kind: KIND_HASH, read: addExpiringOfValkey };
+const hashOfValkey: Decoder = { kind: KIND_HASH, read: addExpiringOfValkey };
 
 /** The decoder for each RDB type that Redis writes. */
-const forms: ReadonlyMap<number, Form> = new Map(
+const decoders: ReadonlyMap<number, Decoder> = new Map(
   (
     [
-      [KIND_LIST, formList, (list, reader) => pushAll(list, counted(reader))],
+      [KIND_LIST, typeList, (list, reader) => pushAll(list, countedStrings(reader))],
       [KIND_LIST, 10, (list, reader) => pushAll(list, ziplistValues(reader.string()))],
-      [KIND_LIST, 14, (list, reader) => pushAll(list, ofNodes(reader, false))],
-      [KIND_LIST, 18, (list, reader) => pushAll(list, ofNodes(reader, true))],
-      [KIND_SET, formSet, (set, reader) => addMembers(set, counted(reader))],
+      [KIND_LIST, 14, (list, reader) => pushAll(list, quicklistValues(reader, false))],
+      [KIND_LIST, 18, (list, reader) => pushAll(list, quicklistValues(reader, true))],
+      [KIND_SET, typeSet, (set, reader) => addMembers(set, countedStrings(reader))],
       [KIND_SET, 11, (set, reader) => addMembers(set, intsetValues(reader.string()))],
       [KIND_SET, 20, (set, reader) => addMembers(set, listpackValues(reader.string()))],
       [KIND_SORTED_SET, 3, (set, reader) => addEachScore(set, reader, () => textScore(reader))],
-      [KIND_SORTED_SET, formSortedSet, (set, reader) => addEachScore(set, reader, () => reader.f64())],
+      [KIND_SORTED_SET, typeSortedSet, (set, reader) => addEachScore(set, reader, () => reader.f64())],
       [KIND_SORTED_SET, 12, (set, reader) => addScored(set, ziplistValues(reader.string()))],
       [KIND_SORTED_SET, 17, (set, reader) => addScored(set, listpackValues(reader.string()))],
-      [KIND_HASH, formHash, (hash, reader) => addFields(hash, counted(reader, 2))],
+      [KIND_HASH, typeHash, (hash, reader) => addFields(hash, countedStrings(reader, 2))],
       [KIND_HASH, 13, (hash, reader) => addFields(hash, ziplistValues(reader.string()))],
       [KIND_HASH, 16, (hash, reader) => addFields(hash, listpackValues(reader.string()))],
       [KIND_HASH, 22, (hash, reader) => addExpiring(hash, reader, 1n)],
-      [KIND_HASH, 23, (hash, reader) => addExpiringPacked(hash, reader)],
-      [KIND_HASH, formExpiringHash, (hash, reader) => addExpiring(hash, reader, reader.integer(8))],
+      [KIND_HASH, 23, (hash, reader) => addExpiringListpack(hash, reader)],
+      [KIND_HASH, typeExpiringHash, (hash, reader) => addExpiring(hash, reader, reader.integer(8))],
       [
         KIND_HASH,
         25,
         (hash, reader) => {
           // Skip the earliest expiry: each field carries its own.
           reader.integer(8);
-          addExpiringPacked(hash, reader);
+          addExpiringListpack(hash, reader);
         },
       ],
-      ...[15, formStream, 21, 26, 27].map(
-        (form) =>
+      ...[15, typeStream, 21, 26, 27].map(
+        (rdbType) =>
           [
             KIND_STREAM,
-            form,
-            (into: Collection, reader: RdbReader) => readStream(into, reader, form),
+            rdbType,
+            (into: Collection, reader: RdbReader) => readStream(into, reader, rdbType),
           ] as const,
       ),
     ] as readonly (readonly [kind: number, form: number, read: Read])[]
-  ).map(([kind, form, read]) => [form, { kind, read }]),
+  ).map(([kind, rdbType, read]) => [rdbType, { kind, read }]),
 );
 
 /**
@@ -258,13 +258,13 @@ export function readValue(
   reader: RdbReader,
   begin: (kind: number) => Collection,
 ): Uint8Array | undefined {
-  const form = reader.u8();
-  if (form === formString) return reader.string();
-  const known =
-    version === VERSION_VALKEY && form === formExpiringHashOfValkey ? hashOfValkey : forms.get(form);
-  if (known === undefined) throw new RdbError('unknown RDB type');
-  const collection = begin(known.kind);
-  known.read(collection, reader);
+  const rdbType = reader.u8();
+  if (rdbType === typeString) return reader.string();
+  const decoder =
+    version === VERSION_VALKEY && rdbType === typeExpiringHashOfValkey ? hashOfValkey : decoders.get(rdbType);
+  if (decoder === undefined) throw new RdbError('unknown RDB type');
+  const collection = begin(decoder.kind);
+  decoder.read(collection, reader);
   if (collection.size === 0) throw new RdbError('empty');
   return undefined;
 }

@@ -4,10 +4,10 @@
  */
 
 import { assert } from '../../base/assert.ts';
-import { base64UrlOf, bytesOfBase64Url } from '../../base/base64.ts';
+import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
 import { type ByteString, byteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { unpackWords } from '../../base/packed-words.ts';
+import { unpackArguments } from '../../base/packed-words.ts';
 import { policyFromText, policyText } from '../../coordinator/policy-text.ts';
 import { MapReply, OK, SimpleString } from '../../resp/value.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/context.ts';
@@ -22,10 +22,10 @@ import {
   refuse,
   syntaxError,
 } from '../core/arguments.ts';
-import { readShown } from '../core/collection-json.ts';
+import { readVersionsAsJson } from '../core/collection-json.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { COLLECTION_COMMANDS, STEP_WORDS, type Step, transact } from '../transactions/conditional-batch.ts';
+import { COLLECTION_COMMANDS, STEP_NAMES, type Step, transact } from '../transactions/conditional-batch.ts';
 
 /** The longest causal context in base64url characters. */
 const contextTextMax = Math.ceil((CONTEXT_BYTES_MAX * 4) / 3);
@@ -34,7 +34,7 @@ const connectionDefault = new SimpleString('DEFAULT');
 
 function getVersions(call: Call): void {
   const { statistics } = call.context;
-  readShown(call.data, call.key, call.requestOptions, (error, read) => {
+  readVersionsAsJson(call.data, call.key, call.requestOptions, (error, read) => {
     if (error !== undefined || read === undefined) {
       call.fail(error ?? new CodedError('unavailable', 'none', 'the read returned no result'));
       return;
@@ -45,7 +45,7 @@ function getVersions(call: Call): void {
     call.reply(
       new MapReply([
         // Sent as base64url, because clients that decode replies as UTF-8 would corrupt raw bytes.
-        ['context', base64UrlOf(read.context)],
+        ['context', encodeBase64Url(read.context)],
         ['values', values],
       ]),
     );
@@ -55,7 +55,7 @@ function getVersions(call: Call): void {
 /** Decodes a context returned by DURE.GET. @throws CodedError `invalid` */
 function contextOf(text: Uint8Array): Uint8Array {
   const isPossible = text.length > 0 && text.length <= contextTextMax;
-  const bytes = !isPossible ? undefined : bytesOfBase64Url(byteString(text));
+  const bytes = !isPossible ? undefined : decodeBase64Url(byteString(text));
   if (bytes !== undefined) return bytes;
   const message = 'the causal context was not returned by DURE.GET; nothing was written; read the key again';
   throw new CodedError('invalid', 'fail', message);
@@ -89,7 +89,7 @@ function writeWith(call: Call, body: RowBody, context: Uint8Array | undefined): 
       call.fail(error);
       return;
     }
-    if (progress !== undefined) call.session.noteWrite(progress);
+    if (progress !== undefined) call.session.recordWrite(progress);
     call.reply(OK);
   });
 }
@@ -109,13 +109,13 @@ function deleteVersions(call: Call): void {
 }
 
 const errorStep = errorReply(
-  `ERR expected triples of key, step and argument, where step is one of ${STEP_WORDS.join(', ')}; nothing was done`,
+  `ERR expected triples of key, step and argument, where step is one of ${STEP_NAMES.join(', ')}; nothing was done`,
 );
 const empty = new Uint8Array(0);
 
 /** Parses one step of DURE.TRANSACT. @throws CommandError if it is invalid */
 function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
-  const step = STEP_WORDS.find((each) => isWord(word, each));
+  const step = STEP_NAMES.find((each) => isWord(word, each));
   switch (step) {
     case undefined:
       return refuse(errorStep);
@@ -128,7 +128,7 @@ function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
       if (integerOf(argument) <= 0) refuse(expireTimeError('dure.transact'));
       return { key, word: step, argument };
     case 'COMMAND': {
-      const [name = empty] = unpackWords(argument);
+      const [name = empty] = unpackArguments(argument);
       if (!COLLECTION_COMMANDS.has(byteString(name))) refuse(errorStep);
       return { key, word: step, argument };
     }
@@ -145,7 +145,7 @@ function transactSteps(call: Call): void {
   if (args.length % 3 !== 1) refuse(errorStep);
   const steps = keys.map((key, at) => stepOf(key, args[3 * at + 2]!, args[3 * at + 3]!));
   transact(node, steps, requestOptions, (error, transacted, progress) => {
-    if (progress !== undefined) session.noteWrite(progress);
+    if (progress !== undefined) session.recordWrite(progress);
     if (error !== undefined) call.fail(error);
     else {
       const { failed, results } = transacted!;

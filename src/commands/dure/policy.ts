@@ -12,7 +12,7 @@ import { MapReply, type RespValue } from '../../resp/value.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 
-function shown(call: Call, { prefix, policy, origin, time }: PolicyEntry): RespValue {
+function entryReply(call: Call, { prefix, policy, origin, time }: PolicyEntry): RespValue {
   return new MapReply([
     ['prefix', bytesOf(keyInDatabase(prefix))],
     ['policy', policyText(policy, call.node.topology.read.replicaCount)],
@@ -27,9 +27,11 @@ function shown(call: Call, { prefix, policy, origin, time }: PolicyEntry): RespV
 function list(call: Call): void {
   const { database } = call.session;
   const own = call.node.policies().filter(({ prefix }) => databaseOf(prefix) === database);
-  const isWhole = own.some(({ prefix }) => keyInDatabase(prefix) === '');
-  const entries = isWhole ? own : [...call.node.policies().filter(({ prefix }) => prefix === ''), ...own];
-  call.reply(entries.map((entry) => shown(call, entry)));
+  const hasOwnDefault = own.some(({ prefix }) => keyInDatabase(prefix) === '');
+  const entries = hasOwnDefault
+    ? own
+    : [...call.node.policies().filter(({ prefix }) => prefix === ''), ...own];
+  call.reply(entries.map((entry) => entryReply(call, entry)));
 }
 
 /** Returns the prefix argument, qualified with the connection's database. */
@@ -45,7 +47,7 @@ function get(call: Call): void {
     if (!text.startsWith(entry.prefix)) continue;
     if (found === undefined || entry.prefix.length >= found.prefix.length) found = entry;
   }
-  call.reply(shown(call, found!));
+  call.reply(entryReply(call, found!));
 }
 
 function change(call: Call, policy: Policy | undefined): void {
@@ -65,8 +67,8 @@ function change(call: Call, policy: Policy | undefined): void {
 }
 
 function set(call: Call): void {
-  const words = call.args.slice(3).map((word) => byteString(word));
-  change(call, policyFromText(words.join(' '), call.node.topology.read.replicaCount));
+  const tokens = call.args.slice(3).map((word) => byteString(word));
+  change(call, policyFromText(tokens.join(' '), call.node.topology.read.replicaCount));
 }
 
 export const POLICY_HANDLERS: HandlerTable = {

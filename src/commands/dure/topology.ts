@@ -34,17 +34,17 @@ function membersReply(call: Call): RespValue {
   });
 }
 
-function whole(call: Call): void {
+function clusterTopology(call: Call): void {
   const { topology } = call.node;
   const { epoch, phase, change, partitionCount, read } = topology;
-  const isUnderWay = phase !== 'steady' && change !== undefined;
+  const isChanging = phase !== 'steady' && change !== undefined;
   call.reply(
     new MapReply([
       ['epoch', epoch],
       ['phase', phase],
-      ['change', isUnderWay ? change.kind : ''],
-      ['nodes', isUnderWay ? [...change.nodes] : []],
-      ['gone', isUnderWay ? [...change.gone] : []],
+      ['change', isChanging ? change.kind : ''],
+      ['nodes', isChanging ? [...change.nodes] : []],
+      ['gone', isChanging ? [...change.gone] : []],
       ['partitions', partitionCount],
       ['replicas', read.replicaCount],
       ['members', membersReply(call)],
@@ -52,7 +52,7 @@ function whole(call: Call): void {
   );
 }
 
-function placeOfKey(call: Call): void {
+function keyPlacement(call: Call): void {
   const { topology } = call.node;
   const slot = slotOf(databasePrefix(call.session.database) + call.text(2));
   const partition = topology.read.partitionOfSlot(slot);
@@ -69,8 +69,8 @@ function placeOfKey(call: Call): void {
 
 function topology(call: Call): void {
   const { args } = call;
-  if (args.length === 1) whole(call);
-  else if (args.length === 3 && isWord(args[1]!, 'KEY')) placeOfKey(call);
+  if (args.length === 1) clusterTopology(call);
+  else if (args.length === 3 && isWord(args[1]!, 'KEY')) keyPlacement(call);
   else syntaxError();
 }
 

@@ -7,7 +7,7 @@ import { KIND_SORTED_SET } from '../../rows/names.ts';
 import { isWord, syntaxError } from '../core/arguments.ts';
 import { expectKind, reading, readingAny, writingAny } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { type Addition, addMembers, storeScored } from '../sorted-sets/commands.ts';
+import { type AddRequest, addMembers, storeScored } from '../sorted-sets/commands.ts';
 import { scoreOf } from '../sorted-sets/score-order.ts';
 import {
   distanceBetween,
@@ -16,18 +16,18 @@ import {
   positionOfScore,
   scoreOfPosition,
 } from './geohash.ts';
-import { type Found, positionOf, type Search, type SearchForm, searchOf, unitOf } from './search.ts';
+import { type GeoMatch, positionOf, type Search, type SearchForm, searchOf, unitOf } from './search.ts';
 
-function additionOf(args: readonly Uint8Array[]): Addition {
-  const words = new Set<string>();
+function additionOf(args: readonly Uint8Array[]): AddRequest {
+  const flags = new Set<string>();
   let from = 2;
   for (; from < args.length; from++) {
     const word = ['NX', 'XX', 'CH'].find((each) => isWord(args[from]!, each));
     if (word === undefined) break;
-    words.add(word);
+    flags.add(word);
   }
   const count = (args.length - from) / 3;
-  if (count === 0 || !Number.isInteger(count) || (words.has('NX') && words.has('XX'))) syntaxError();
+  if (count === 0 || !Number.isInteger(count) || (flags.has('NX') && flags.has('XX'))) syntaxError();
   const members = Array.from({ length: count }, (_, index) => {
     const at = from + 3 * index;
     return {
@@ -35,7 +35,7 @@ function additionOf(args: readonly Uint8Array[]): Addition {
       member: byteString(args[at + 2]!),
     };
   });
-  return { words, members };
+  return { flags, members };
 }
 
 function distanceReply(distance: number): RespValue {
@@ -63,7 +63,7 @@ function hashReply(score: number): RespValue {
   return Math.abs(score) < 2 ** 63 ? BigInt(Math.trunc(score)) : -(2n ** 63n);
 }
 
-function foundReply(call: Call, search: Search, found: Found): RespValue {
+function matchReply(call: Call, search: Search, found: GeoMatch): RespValue {
   const { member, score, distance, position } = found;
   const parts: RespValue[] = [bytesOf(member)];
   if (search.withDistance) parts.push(distanceReply(distance));
@@ -76,11 +76,11 @@ function found(form: SearchForm): Handler {
   return readingAny((call, set) => {
     expectKind(set!, KIND_SORTED_SET);
     const search = searchOf(call, set!, form);
-    return search.run().map((one) => foundReply(call, search, one));
+    return search.run().map((one) => matchReply(call, search, one));
   });
 }
 
-function stored(form: SearchForm): Handler {
+function searchStoreHandler(form: SearchForm): Handler {
   return writingAny((call, first, second) => {
     const [set, target] = form.stores === 'always' ? [second!, first!] : [first!, second!];
     expectKind(set, KIND_SORTED_SET);
@@ -94,12 +94,12 @@ function stored(form: SearchForm): Handler {
 }
 
 /** Returns the handler of GEORADIUS or GEORADIUSBYMEMBER, which write only if given a destination key. */
-function foundOrStored(from: 'place' | 'member'): Handler {
-  const [find, store] = [found({ from, stores: 'word' }), stored({ from, stores: 'word' })];
+function radiusHandler(from: 'place' | 'member'): Handler {
+  const [find, store] = [found({ from, stores: 'word' }), searchStoreHandler({ from, stores: 'word' })];
   return (call) => (call.keys.length > 1 ? store(call) : find(call));
 }
 
-function ofEach(reply: (call: Call, score: number) => RespValue, missing: RespValue): Handler {
+function perMemberHandler(reply: (call: Call, score: number) => RespValue, missing: RespValue): Handler {
   return reading(KIND_SORTED_SET, (call, set) =>
     call.args.slice(2).map((member) => {
       const score = scoreOf(set!, byteString(member));
@@ -116,12 +116,12 @@ export const GEO_HANDLERS: HandlerTable = {
     return addMembers(set!, addition);
   }),
   geodist: readingAny((call, set) => geodist(call, set!)),
-  geohash: ofEach((_, score) => bytesOf(geohashOfScore(score)), null),
-  geopos: ofEach((call, score) => positionReply(call, positionOfScore(score)), NULL_ARRAY),
+  geohash: perMemberHandler((_, score) => bytesOf(geohashOfScore(score)), null),
+  geopos: perMemberHandler((call, score) => positionReply(call, positionOfScore(score)), NULL_ARRAY),
   geosearch: found({ from: 'words', stores: 'never' }),
-  geosearchstore: stored({ from: 'words', stores: 'always' }),
-  georadius: foundOrStored('place'),
+  geosearchstore: searchStoreHandler({ from: 'words', stores: 'always' }),
+  georadius: radiusHandler('place'),
   georadius_ro: found({ from: 'place', stores: 'never' }),
-  georadiusbymember: foundOrStored('member'),
+  georadiusbymember: radiusHandler('member'),
   georadiusbymember_ro: found({ from: 'member', stores: 'never' }),
 };

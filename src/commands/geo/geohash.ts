@@ -42,7 +42,7 @@ export function scoreOfPosition(position: Position): number {
   return hashOf(position, LATITUDE_MAX);
 }
 
-function middle(step: number, max: number): number {
+function cellCenter(step: number, max: number): number {
   const low = -max + (step / steps) * (2 * max);
   const high = -max + ((step + 1) / steps) * (2 * max);
   return Math.min(Math.max((low + high) / 2, -max), max);
@@ -59,7 +59,7 @@ export function positionOfScore(score: number): Position {
     if (pair % 2 === 1) up += bit;
     left = (left - pair) / 4;
   }
-  return { longitude: middle(across, LONGITUDE_MAX), latitude: middle(up, LATITUDE_MAX) };
+  return { longitude: cellCenter(across, LONGITUDE_MAX), latitude: cellCenter(up, LATITUDE_MAX) };
 }
 
 /**
@@ -92,17 +92,17 @@ export function distanceBetween(a: Position, b: Position): number {
 }
 
 /** A half-open range of scores, unbounded if `to` is omitted. */
-export type ScoreSpan = readonly [from: number, to?: number];
+export type ScoreRange = readonly [from: number, to?: number];
 
 /** The most cells along each axis that cover a search area. */
-const squaresMax = 4;
+const cellsMax = 4;
 
 /**
  * Returns sorted score ranges that cover all positions within `across` metres east or west and `up` metres
  * north or south of a position. Positions with a common geohash prefix form one cell, and have contiguous
  * scores.
  */
-export function scoresAround({ longitude, latitude }: Position, across: number, up: number): ScoreSpan[] {
+export function scoresAround({ longitude, latitude }: Position, across: number, up: number): ScoreRange[] {
   const height = up / earthRadius / radians(1);
   const [south, north] = [
     Math.max(latitude - height, -LATITUDE_MAX),
@@ -122,13 +122,13 @@ export function scoresAround({ longitude, latitude }: Position, across: number, 
     Math.min(stepOf(north, LATITUDE_MAX) + 1, steps - 1),
   ];
   let side = 1;
-  for (; right - left >= squaresMax || high - low >= squaresMax; side *= 2)
+  for (; right - left >= cellsMax || high - low >= cellsMax; side *= 2)
     [left, right, low, high] = [left >> 1, right >> 1, low >> 1, high >> 1];
   const firsts: Set<number> = new Set();
   // Longitudes wrap around at 180°.
   for (let x = left; x <= right; x++)
     for (let y = low; y <= high; y++) firsts.add(interleaved((x * side) & (steps - 1), y * side));
-  const squares = [...firsts].sort((a, b) => a - b).map((first): ScoreSpan => [first, first + side * side]);
+  const cells = [...firsts].sort((a, b) => a - b).map((first): ScoreRange => [first, first + side * side]);
   // Positions on the edge and out-of-range scores belong to no cell.
-  return [[-Infinity, 0], ...squares, [steps * steps]];
+  return [[-Infinity, 0], ...cells, [steps * steps]];
 }

@@ -9,7 +9,7 @@ import type { Collection } from '../../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { countWhile, type Scored, scoredBetween, scoreOf } from '../sorted-sets/score-order.ts';
+import { countWhile, type ScoredMember, scoredBetween, scoreOf } from '../sorted-sets/score-order.ts';
 import {
   distanceBetween,
   distanceNorth,
@@ -46,7 +46,7 @@ export interface SearchForm {
   readonly stores: 'never' | 'word' | 'always';
 }
 
-export interface Found extends Scored {
+export interface GeoMatch extends ScoredMember {
   readonly position: Position;
   /** In the requested unit. */
   readonly distance: number;
@@ -58,11 +58,11 @@ export interface Search {
   readonly withPosition: boolean;
   /** True if the distances are stored as scores. */
   readonly storesDistance: boolean;
-  readonly run: () => readonly Found[];
+  readonly run: () => readonly GeoMatch[];
 }
 
 /** Returns the distance to a position in metres, or undefined if it is outside the search area. */
-type Reach = (center: Position, place: Position) => number | undefined;
+type DistanceWithin = (center: Position, position: Position) => number | undefined;
 
 /** Parses a unit, and returns its length in metres. */
 export function unitOf(bytes: Uint8Array): number {
@@ -82,7 +82,7 @@ export function positionOf(longitudeBytes: Uint8Array, latitudeBytes: Uint8Array
 }
 
 /** Parses the arguments of a search. */
-class SearchReader {
+class SearchParser {
   readonly #call: Call;
   readonly #set: Collection;
   readonly #form: SearchForm;
@@ -90,14 +90,14 @@ class SearchReader {
   #center: Position | undefined;
   #from: 'member' | 'place' | undefined;
   #by: 'radius' | 'box' | undefined;
-  #reach: Reach = () => undefined;
+  #distanceWithin: DistanceWithin = () => undefined;
   /** The half-width and half-height of the bounding box, in metres. */
   #extent: readonly [across: number, up: number] = [0, 0];
   #unit = 1;
   #order = 0;
   #count = 0;
   /** The given options that take no value. */
-  readonly #words: Set<string> = new Set();
+  readonly #flags: Set<string> = new Set();
   #stores = false;
 
   constructor(call: Call, set: Collection, form: SearchForm) {
@@ -129,10 +129,10 @@ class SearchReader {
     while (this.#at < this.#call.args.length) if (!this.#option() && !this.#area()) syntaxError();
     this.#check();
     return {
-      withDistance: this.#words.has('WITHDIST'),
-      withHash: this.#words.has('WITHHASH'),
-      withPosition: this.#words.has('WITHCOORD'),
-      storesDistance: this.#words.has('STOREDIST'),
+      withDistance: this.#flags.has('WITHDIST'),
+      withHash: this.#flags.has('WITHHASH'),
+      withPosition: this.#flags.has('WITHCOORD'),
+      storesDistance: this.#flags.has('STOREDIST'),
       run: () => this.#run(),
     };
   }
@@ -143,7 +143,7 @@ class SearchReader {
   }
 
   /** Consumes a keyword if it is next and at least `values` arguments follow it. */
-  #word(word: string, values = 0): boolean {
+  #accept(word: string, values = 0): boolean {
     const { args } = this.#call;
     if (this.#at + values >= args.length || !isWord(args[this.#at]!, word)) return false;
     this.#at++;
@@ -152,13 +152,13 @@ class SearchReader {
 
   #option(): boolean {
     for (const word of ['WITHDIST', 'WITHHASH', 'WITHCOORD', 'ANY']) {
-      if (!this.#word(word)) continue;
-      this.#words.add(word);
+      if (!this.#accept(word)) continue;
+      this.#flags.add(word);
       return true;
     }
-    if (this.#word('ASC')) this.#order = 1;
-    else if (this.#word('DESC')) this.#order = -1;
-    else if (this.#word('COUNT', 1)) {
+    if (this.#accept('ASC')) this.#order = 1;
+    else if (this.#accept('DESC')) this.#order = -1;
+    else if (this.#accept('COUNT', 1)) {
       this.#count = clampedIntegerOf(this.#take(1)[0]!);
       if (this.#count <= 0) refuse(errorCount);
     } else return this.#store();
@@ -169,8 +169,8 @@ class SearchReader {
     const { stores } = this.#form;
     const values = stores === 'word' ? 1 : 0;
     if (stores === 'never') return false;
-    if (stores === 'word' && this.#word('STORE', 1)) this.#words.delete('STOREDIST');
-    else if (this.#word('STOREDIST', values)) this.#words.add('STOREDIST');
+    if (stores === 'word' && this.#accept('STORE', 1)) this.#flags.delete('STOREDIST');
+    else if (this.#accept('STOREDIST', values)) this.#flags.add('STOREDIST');
     else return false;
     this.#take(values);
     this.#stores = true;
@@ -180,18 +180,18 @@ class SearchReader {
   /** Parses one FROM… or BY… clause of GEOSEARCH. */
   #area(): boolean {
     if (this.#form.from !== 'words') return false;
-    if (this.#from !== 'place' && this.#word('FROMMEMBER', 1)) {
+    if (this.#from !== 'place' && this.#accept('FROMMEMBER', 1)) {
       const [member] = this.#take(1);
       if (this.#set.kind !== 0) this.#center = this.#memberPosition(member!);
       this.#from = 'member';
-    } else if (this.#from !== 'member' && this.#word('FROMLONLAT', 2)) {
+    } else if (this.#from !== 'member' && this.#accept('FROMLONLAT', 2)) {
       const [longitude, latitude] = this.#take(2);
       this.#center = positionOf(longitude!, latitude!);
       this.#from = 'place';
-    } else if (this.#by !== 'box' && this.#word('BYRADIUS', 2)) {
+    } else if (this.#by !== 'box' && this.#accept('BYRADIUS', 2)) {
       const [radius, unit] = this.#take(2);
       this.#radius(radius!, unit!);
-    } else if (this.#by !== 'radius' && this.#word('BYBOX', 3)) {
+    } else if (this.#by !== 'radius' && this.#accept('BYBOX', 3)) {
       const [width, height, unit] = this.#take(3);
       this.#box(width!, height!, unit!);
     } else return false;
@@ -206,12 +206,12 @@ class SearchReader {
     const radius = parseDouble(byteString(bytes)) ?? refuse(errorRadius);
     if (radius < 0) refuse(errorNegativeRadius);
     this.#unit = unitOf(unit);
-    const most = radius * this.#unit;
+    const limit = radius * this.#unit;
     this.#by = 'radius';
-    this.#extent = [most, most];
-    this.#reach = (center, place) => {
-      const distance = distanceBetween(center, place);
-      return distance > most ? undefined : distance;
+    this.#extent = [limit, limit];
+    this.#distanceWithin = (center, position) => {
+      const distance = distanceBetween(center, position);
+      return distance > limit ? undefined : distance;
     };
   }
 
@@ -223,19 +223,19 @@ class SearchReader {
     const [across, up] = [(width * this.#unit) / 2, (height * this.#unit) / 2];
     this.#by = 'box';
     this.#extent = [across, up];
-    this.#reach = (center, place) => {
-      if (distanceNorth(place.latitude, center.latitude) > up) return undefined;
-      const beside = { longitude: center.longitude, latitude: place.latitude };
-      return distanceBetween(place, beside) > across ? undefined : distanceBetween(center, place);
+    this.#distanceWithin = (center, position) => {
+      if (distanceNorth(position.latitude, center.latitude) > up) return undefined;
+      const beside = { longitude: center.longitude, latitude: position.latitude };
+      return distanceBetween(position, beside) > across ? undefined : distanceBetween(center, position);
     };
   }
 
   #check(): void {
     const { from, stores } = this.#form;
-    const isShown = ['WITHDIST', 'WITHHASH', 'WITHCOORD'].some((word) => this.#words.has(word));
+    const isShown = ['WITHDIST', 'WITHHASH', 'WITHCOORD'].some((word) => this.#flags.has(word));
     if (isShown && (this.#stores || stores === 'always')) {
-      const who = stores === 'always' ? 'GEOSEARCHSTORE' : 'STORE option in GEORADIUS';
-      refuse(errorReply(`ERR ${who} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`));
+      const subject = stores === 'always' ? 'GEOSEARCHSTORE' : 'STORE option in GEORADIUS';
+      refuse(errorReply(`ERR ${subject} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`));
     }
     const name = this.#call.text(0);
     if (from === 'words' && this.#from === undefined) {
@@ -244,36 +244,36 @@ class SearchReader {
     if (from === 'words' && this.#by === undefined) {
       refuse(errorReply(`ERR exactly one of BYRADIUS and BYBOX can be specified for ${name}`));
     }
-    if (this.#words.has('ANY') && this.#count === 0) refuse(errorAny);
+    if (this.#flags.has('ANY') && this.#count === 0) refuse(errorAny);
   }
 
-  #run(): readonly Found[] {
+  #run(): readonly GeoMatch[] {
     const center = this.#center;
     if (center === undefined) return [];
-    const most = this.#count === 0 ? Infinity : this.#count;
-    const isAny = this.#words.has('ANY');
-    const found: Found[] = [];
-    for (const scored of this.#near(center)) {
-      if (isAny && found.length >= most) break;
-      const one = this.#look(center, scored);
+    const limit = this.#count === 0 ? Infinity : this.#count;
+    const isAny = this.#flags.has('ANY');
+    const found: GeoMatch[] = [];
+    for (const scored of this.#candidates(center)) {
+      if (isAny && found.length >= limit) break;
+      const one = this.#match(center, scored);
       if (one !== undefined) found.push(one);
     }
     // COUNT without ANY or an order returns the nearest matches.
-    const order = this.#order === 0 && most < Infinity && !isAny ? 1 : this.#order;
+    const order = this.#order === 0 && limit < Infinity && !isAny ? 1 : this.#order;
     if (order !== 0) found.sort((a, b) => order * (a.distance - b.distance));
-    return found.slice(0, most);
+    return found.slice(0, limit);
   }
 
-  *#near(center: Position): Generator<Scored> {
+  *#candidates(center: Position): Generator<ScoredMember> {
     const set = this.#set;
     const below = (end: number): number => countWhile(set, ({ score }) => score < end);
     for (const [from, to] of scoresAround(center, ...this.#extent))
       yield* scoredBetween(set, below(from), to === undefined ? set.size : below(to));
   }
 
-  #look(center: Position, { member, score }: Scored): Found | undefined {
+  #match(center: Position, { member, score }: ScoredMember): GeoMatch | undefined {
     const position = positionOfScore(score);
-    const distance = this.#reach(center, position);
+    const distance = this.#distanceWithin(center, position);
     return distance === undefined ? undefined : { member, score, position, distance: distance / this.#unit };
   }
 }
@@ -283,5 +283,5 @@ class SearchReader {
  * @throws CommandError
  */
 export function searchOf(call: Call, set: Collection, form: SearchForm): Search {
-  return new SearchReader(call, set, form).read();
+  return new SearchParser(call, set, form).read();
 }

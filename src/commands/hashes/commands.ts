@@ -23,8 +23,8 @@ import {
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from '../core/long-double.ts';
-import { pairCountOf, pickCounted, pickWithRepeats, randomOf } from '../core/pick-random.ts';
-import { scanning } from '../core/scan-collection.ts';
+import { pairCountOf, pickCounted, pickWithReplacement, randomOf } from '../core/pick-random.ts';
+import { scanHandler } from '../core/scan-collection.ts';
 
 const errorNotInteger = errorReply('ERR hash value is not an integer');
 const errorNotFloat = errorReply('ERR hash value is not a float');
@@ -108,7 +108,7 @@ function hrandfield(call: Call, hash: Collection): RespValue {
   const count = pairCountOf(args, 'WITHVALUES');
   expectKind(hash, KIND_HASH);
   if (count === undefined) {
-    const [field] = pickWithRepeats(randomOf(call), hash, 1);
+    const [field] = pickWithReplacement(randomOf(call), hash, 1);
     return field === undefined ? null : bytesOf(field);
   }
   const picked = pickCounted(randomOf(call), hash, count, args.length === 4);
@@ -133,7 +133,7 @@ export const HASHES_HANDLERS: HandlerTable = {
   hmget: readingValues(KIND_HASH, hmget),
   hgetall: readingValues(KIND_HASH, (_, hash) => {
     const { inRow } = hash;
-    return inRow === undefined ? new MapReply(hash.pairs()) : new PackedMapReply(inRow.row, inRow.places);
+    return inRow === undefined ? new MapReply(hash.pairs()) : new PackedMapReply(inRow.row, inRow.offsets);
   }),
   hkeys: reading(KIND_HASH, (_, hash) => hash!.names().map(bytesOf)),
   hvals: readingValues(KIND_HASH, (_, hash) => hash.pairs().map(([, value]) => value)),
@@ -141,7 +141,7 @@ export const HASHES_HANDLERS: HandlerTable = {
   hexists: readingValues(KIND_HASH, (call, hash) => (hash.get(call.text(2)) === undefined ? 0 : 1)),
   hstrlen: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value.length ?? 0),
   hrandfield: readingAny((call, hash) => hrandfield(call, hash!)),
-  hscan: scanning(
+  hscan: scanHandler(
     KIND_HASH,
     (field, { value }, isBrief) => (isBrief ? [bytesOf(field)] : [bytesOf(field), value]),
     'NOVALUES',

@@ -22,8 +22,8 @@ import { errorReply } from '../core/error-replies.ts';
 
 const errorNoFields = errorReply('ERR Mandatory argument FIELDS is missing or not at the right position');
 const errorCount = errorReply('ERR Parameter `numFields` should be greater than 0');
-const errorCountAsked = errorReply('ERR Number of fields must be a positive integer');
-const errorOtherCount = errorReply('ERR The `numfields` parameter must match the number of arguments');
+const errorFieldCount = errorReply('ERR Number of fields must be a positive integer');
+const errorCountMismatch = errorReply('ERR The `numfields` parameter must match the number of arguments');
 const errorNegative = errorReply('ERR invalid expire time, must be >= 0');
 
 /** The latest field expiry that Redis accepts, in Unix milliseconds (the year 4199). */
@@ -37,12 +37,12 @@ const noExpiry = -1;
  * @param error the error for an invalid or non-positive count; commands that set an expiry word it
  *   differently
  */
-function fieldsOf(args: readonly Uint8Array[], at: number, error = errorCountAsked): ByteString[] {
+function fieldsOf(args: readonly Uint8Array[], at: number, error = errorFieldCount): ByteString[] {
   if (args[at] === undefined || !isWord(args[at], 'FIELDS')) refuse(errorNoFields);
   const count = args[at + 1] === undefined ? 0 : integerOf(args[at + 1]!, error);
   if (count <= 0) refuse(error);
   const fields = args.slice(at + 2);
-  if (count !== fields.length) refuse(errorOtherCount);
+  if (count !== fields.length) refuse(errorCountMismatch);
   return fields.map((field) => byteString(field));
 }
 
@@ -91,7 +91,7 @@ function hpersist({ args }: Call, hash: Collection): RespValue {
  * Returns the handler of a command that reads expiry times.
  * @param render converts an expiry time to its reply
  */
-function expiries(render: (at: number, wall: number) => number) {
+function getExpiryHandler(render: (at: number, wall: number) => number) {
   return reading(KIND_HASH, ({ args, data }, hash) =>
     fieldsOf(args, 2).map((field) => {
       const current = hash!.get(field);
@@ -101,17 +101,17 @@ function expiries(render: (at: number, wall: number) => number) {
   );
 }
 
-const upToSeconds = (milliseconds: number): number => Math.ceil(milliseconds / 1000);
-const setting = (unit: ExpireUnit) => writing(KIND_HASH, (call, hash) => hexpire(call, hash!, unit));
+const ceilSeconds = (milliseconds: number): number => Math.ceil(milliseconds / 1000);
+const setExpiryHandler = (unit: ExpireUnit) => writing(KIND_HASH, (call, hash) => hexpire(call, hash!, unit));
 
 export const HASH_EXPIRY_HANDLERS: HandlerTable = {
-  hexpire: setting({ seconds: true, absolute: false }),
-  hpexpire: setting({ seconds: false, absolute: false }),
-  hexpireat: setting({ seconds: true, absolute: true }),
-  hpexpireat: setting({ seconds: false, absolute: true }),
+  hexpire: setExpiryHandler({ seconds: true, absolute: false }),
+  hpexpire: setExpiryHandler({ seconds: false, absolute: false }),
+  hexpireat: setExpiryHandler({ seconds: true, absolute: true }),
+  hpexpireat: setExpiryHandler({ seconds: false, absolute: true }),
   hpersist: writing(KIND_HASH, (call, hash) => hpersist(call, hash!)),
-  httl: expiries((at, wall) => upToSeconds(at - wall)),
-  hpttl: expiries((at, wall) => at - wall),
-  hexpiretime: expiries(upToSeconds),
-  hpexpiretime: expiries((at) => at),
+  httl: getExpiryHandler((at, wall) => ceilSeconds(at - wall)),
+  hpttl: getExpiryHandler((at, wall) => at - wall),
+  hexpiretime: getExpiryHandler(ceilSeconds),
+  hpexpiretime: getExpiryHandler((at) => at),
 };

@@ -5,7 +5,7 @@
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import type { Program, Versions } from '../../node/api/api.ts';
+import type { TransactionFunction, Versions } from '../../node/api/api.ts';
 import { UpdateError } from '../../node/api/api.ts';
 import { OK } from '../../resp/value.ts';
 import { KIND_STRING } from '../../rows/row.ts';
@@ -15,28 +15,28 @@ import { gather, updateKey } from '../core/node-requests.ts';
 import { WRONG_TYPE } from '../core/update-results.ts';
 import {
   addElement,
+  cachedEstimate,
   encodedRegisters,
   estimateOf,
   isDense,
   isHyperLogLog,
-  knownEstimate,
   mergeInto,
   REGISTER_COUNT,
   type Registers,
 } from './sketch.ts';
 
-const notOne = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
-const damaged = 'INVALIDOBJ Corrupted HLL object detected';
+const notHyperLogLog = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
+const corrupted = 'INVALIDOBJ Corrupted HLL object detected';
 
 /** The name of the transaction function of PFADD and PFMERGE. */
-export const HYPERLOGLOG_PROGRAM = 'hyperloglog';
+export const HYPERLOGLOG_TRANSACTION = 'hyperloglog';
 
 /** Merges all versions of a key into `registers`. Returns an error message if one is not a valid sketch. */
 function mergeAll(registers: Registers, { versions }: Versions): string | undefined {
   for (const { kind, value } of versions) {
     if (kind !== KIND_STRING) return WRONG_TYPE;
-    if (!isHyperLogLog(value)) return notOne;
-    if (mergeInto(registers, value) === undefined) return damaged;
+    if (!isHyperLogLog(value)) return notHyperLogLog;
+    if (mergeInto(registers, value) === undefined) return corrupted;
   }
   return undefined;
 }
@@ -45,7 +45,7 @@ function mergeAll(registers: Registers, { versions }: Versions): string | undefi
  * `hyperloglog key value …`: merges sketches into the key. Replies 0 if nothing changed, 1 if a register
  * changed, or 2 if the key is new.
  */
-export const HYPERLOGLOG: Program = {
+export const HYPERLOGLOG: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...values]) {
     const name = byteString(key!);
@@ -67,11 +67,11 @@ export const HYPERLOGLOG: Program = {
 /** Merges sketches into the first key, and tells `then` whether it changed. */
 function merge(call: Call, values: readonly Uint8Array[], then: (isChanged: boolean) => void): void {
   const { key, data } = call;
-  updateKey(call, key, HYPERLOGLOG_PROGRAM, [bytesOf(key), ...values], (error, reply) => {
+  updateKey(call, key, HYPERLOGLOG_TRANSACTION, [bytesOf(key), ...values], (error, reply) => {
     if (error !== undefined) call.fail(error);
     else if (reply instanceof UpdateError) call.reply(errorReply(reply.message));
     else {
-      if (reply === 2) data.tell(key, 'new');
+      if (reply === 2) data.notifyKeyspaceEvent(key, 'new');
       then(reply !== 0);
     }
   });
@@ -81,25 +81,25 @@ function pfadd(call: Call): void {
   const registers: Registers = new Uint8Array(REGISTER_COUNT);
   for (const element of call.args.slice(2)) addElement(registers, element);
   merge(call, [encodedRegisters(registers, true)], (isChanged) => {
-    if (isChanged) call.data.tell(call.key, 'pfadd');
+    if (isChanged) call.data.notifyKeyspaceEvent(call.key, 'pfadd');
     call.reply(isChanged ? 1 : 0);
   });
 }
 
 function readAll(call: Call, then: (read: readonly Versions[]) => void): void {
   const { data, keys, requestOptions } = call;
-  const ask = (
+  const readKey = (
     key: ByteString,
     _: number,
     done: (error: CodedError | undefined, seen: Versions) => void,
   ): void => data.readVersions(key, requestOptions, (error, seen) => done(error, seen!));
-  gather<Versions>(call, keys, ask, (read) => {
+  gather<Versions>(call, keys, readKey, (read) => {
     const { statistics } = call.context;
     for (const [at, { versions }] of read.entries()) {
       if (versions.length > 0) statistics.keyspaceHits++;
       else {
         statistics.keyspaceMisses++;
-        data.tell(keys[at]!, 'keymiss');
+        data.notifyKeyspaceEvent(keys[at]!, 'keymiss');
       }
     }
     then(read);
@@ -116,7 +116,7 @@ function pfcount(call: Call): void {
       return;
     }
     const [only, ...others] = read.length === 1 ? read[0]!.versions : [];
-    const known = only === undefined || others.length > 0 ? undefined : knownEstimate(only.value);
+    const known = only === undefined || others.length > 0 ? undefined : cachedEstimate(only.value);
     call.reply(known ?? estimateOf(registers));
   });
 }
@@ -132,7 +132,7 @@ function pfmerge(call: Call): void {
     }
     const values = read.slice(1).flatMap(({ versions }) => versions.map(({ value }) => value));
     merge(call, values, () => {
-      call.data.tell(call.key, 'pfadd');
+      call.data.notifyKeyspaceEvent(call.key, 'pfadd');
       call.reply(OK);
     });
   });

@@ -3,7 +3,7 @@
 import type { CommandSpec } from '../core/command.ts';
 
 /** Listed so that ACL rules written for Redis can name them. */
-const ofRedisTests = {
+const redisInternal = {
   group: 'hyperloglog',
   since: '2.8.9',
   summary: 'Not supported: an internal command of the Redis test suite',
@@ -56,7 +56,7 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
       'The keys may be in different slots. Elements added to the destination concurrently are preserved.',
   },
   {
-    ...ofRedisTests,
+    ...redisInternal,
     name: 'pfdebug',
     arity: 3,
     flags: 'write denyoom admin',
@@ -66,7 +66,7 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
     order: 'update',
   },
   {
-    ...ofRedisTests,
+    ...redisInternal,
     name: 'pfselftest',
     arity: 1,
     flags: 'admin',

@@ -145,7 +145,7 @@ function sparseOf(registers: Registers): Uint8Array | undefined {
 }
 
 /** Returns the estimate that Redis cached in the value, if it is valid. */
-export function knownEstimate(value: Uint8Array): number | bigint | undefined {
+export function cachedEstimate(value: Uint8Array): number | bigint | undefined {
   if (value[headerBytes - 1]! >= 0x80) return undefined;
   const estimate = new DataView(value.buffer, value.byteOffset).getBigUint64(8, true);
   return estimate <= BigInt(Number.MAX_SAFE_INTEGER) ? Number(estimate) : estimate;
@@ -226,7 +226,7 @@ function hash(element: Uint8Array): void {
 }
 
 /** Returns the 1-based position of the lowest set bit. */
-function lowestOne(bits: number): number {
+function lowestSetBit(bits: number): number {
   return 32 - Math.clz32(bits & -bits);
 }
 
@@ -234,6 +234,6 @@ export function addElement(registers: Registers, element: Uint8Array): void {
   hash(element);
   const at = low & (REGISTER_COUNT - 1);
   const near = (low >>> 14) | (high << 18);
-  const register = near === 0 ? 32 + lowestOne((high >>> 14) | (1 << 18)) : lowestOne(near);
+  const register = near === 0 ? 32 + lowestSetBit((high >>> 14) | (1 << 18)) : lowestSetBit(near);
   raise(registers, at, register);
 }

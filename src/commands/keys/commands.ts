@@ -34,10 +34,10 @@ function exists(call: Call): void {
     // Do not retain the rows: together they could exceed the available memory.
     (key: ByteString, _, done) =>
       call.data.read(key, call.requestOptions, (error, row) => done(error, row !== undefined)),
-    (areThere) => {
-      const found = areThere.filter((isThere) => isThere).length;
+    (results) => {
+      const found = results.filter((isPresent) => isPresent).length;
       call.context.statistics.keyspaceHits += found;
-      call.context.statistics.keyspaceMisses += areThere.length - found;
+      call.context.statistics.keyspaceMisses += results.length - found;
       call.reply(found);
     },
   );

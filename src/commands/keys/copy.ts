@@ -21,7 +21,7 @@ import { integer32Of, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { ERROR_DB_INDEX, ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
 import { readRow, silent, updateKey } from '../core/node-requests.ts';
-import { FILL_PROGRAM, fillArguments } from './fill.ts';
+import { FILL_TRANSACTION, fillArguments } from './fill.ts';
 
 const errorSameKey = errorReply('ERR source and destination objects are the same');
 
@@ -49,7 +49,7 @@ function copyTo(call: Call, body: RowBody, onlyIfNone: boolean, then: (copied: b
   }
   const { kind, value, expireAt } = body;
   call.data.write(destination, { kind, value, expireAt }, silent(call), (error, progress) => {
-    if (progress !== undefined) call.session.noteWrite(progress);
+    if (progress !== undefined) call.session.recordWrite(progress);
     if (error !== undefined) call.fail(error);
     else then(true);
   });
@@ -71,22 +71,22 @@ function copyCollection(call: Call, onlyIfNone: boolean, then: (copied: boolean)
       if (failure !== undefined) call.fail(failure);
       else then(reply !== null);
     };
-    updateKey(call, destination, FILL_PROGRAM, args, filled, silent(call));
+    updateKey(call, destination, FILL_TRANSACTION, args, filled, silent(call));
   });
 }
 
 function deleteCopied(call: Call, context: Uint8Array, reply: RespValue): void {
   const deleted = (error: CodedError | undefined): void => {
     const word = call.command.fullName === 'move' ? 'move' : 'rename';
-    call.data.tell(call.keys[1]!, 'new');
-    if (error === undefined) call.data.tell(call.key, `${word}_from`);
-    call.data.tell(call.keys[1]!, `${word}_to`);
-    call.reply(error === undefined ? reply : halfRenamed(error));
+    call.data.notifyKeyspaceEvent(call.keys[1]!, 'new');
+    if (error === undefined) call.data.notifyKeyspaceEvent(call.key, `${word}_from`);
+    call.data.notifyKeyspaceEvent(call.keys[1]!, `${word}_to`);
+    call.reply(error === undefined ? reply : partialRenameError(error));
   };
   updateKey(call, call.key, 'delmatch', [context], deleted, silent(call));
 }
 
-function halfRenamed(error: CodedError): ErrorReply {
+function partialRenameError(error: CodedError): ErrorReply {
   return new ErrorReply(
     'UNKNOWN',
     `the new key is written, but the old one may still be there: ${error.message}; read the keys to know`,
@@ -107,7 +107,7 @@ function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY)
     else statistics.keyspaceHits++;
     if (body === undefined) call.reply(none);
     else if (call.keys[0] === call.keys[1]) call.reply(onlyIfNone ? 0 : OK);
-    else if (versions.length > 1) call.fail(severalError(versions.length));
+    else if (versions.length > 1) call.fail(siblingsError(versions.length));
     else {
       copyTo(call, body, onlyIfNone, (copied) => {
         if (copied) deleteCopied(call, context, onlyIfNone ? 1 : OK);
@@ -118,7 +118,7 @@ function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY)
 }
 
 /** The error for renaming siblings, which would copy one of them and delete all. */
-function severalError(count: number): CodedError {
+function siblingsError(count: number): CodedError {
   const message = `the key has ${count} siblings, and only one of them would be renamed; nothing was written; read them all with DURE.GET, and write one value with the context it gives with DURE.SET first`;
   return new CodedError('siblings', 'fail', message);
 }
@@ -152,7 +152,8 @@ function copy(call: Call): void {
     if (row === undefined) call.reply(0);
     else {
       copyTo(call, bodyOf(row), !replace, (copied) => {
-        if (copied) for (const event of ['new', 'copy_to']) call.data.tell(call.keys[1]!, event);
+        if (copied)
+          for (const event of ['new', 'copy_to']) call.data.notifyKeyspaceEvent(call.keys[1]!, event);
         call.reply(copied ? 1 : 0);
       });
     }

@@ -6,27 +6,27 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import type { Program } from '../../node/api/api.ts';
+import type { TransactionFunction } from '../../node/api/api.ts';
 import type { Collection } from '../../rows/collection.ts';
-import { bytesOfCollection, fillFrom } from '../../rows/collection-bytes.ts';
+import { deserializeInto, serializeCollection } from '../../rows/collection-bytes.ts';
 import { BODY_TOMBSTONE } from '../../rows/row.ts';
 
 /** The transaction's name in the peer protocol. */
-export const FILL_PROGRAM = 'fill';
+export const FILL_TRANSACTION = 'fill';
 
 export function fillArguments(key: ByteString, collection: Collection, onlyIfNone: boolean): Uint8Array[] {
-  return [bytesOf(key), bytesOf(onlyIfNone ? 'N' : ''), bytesOfCollection(collection)];
+  return [bytesOf(key), bytesOf(onlyIfNone ? 'N' : ''), serializeCollection(collection)];
 }
 
 /** Replies 1, or null if the key exists and was left unchanged. */
-export const FILL: Program = {
+export const FILL: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, options, content]) {
     const name = byteString(key!);
     const before = view.get(name);
     if (before !== undefined && options!.length > 0) return null;
     if (before !== undefined) view.put(name, BODY_TOMBSTONE, true);
-    fillFrom(view.collection(name), content!);
+    deserializeInto(view.collection(name), content!);
     return 1;
   },
 };

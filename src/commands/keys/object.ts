@@ -9,7 +9,7 @@ import type { Call, HandlerTable } from '../core/command.ts';
 import { encodingOf } from '../core/encodings.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { readContent, readRow } from '../core/node-requests.ts';
-import { performTogether } from '../transactions/commands.ts';
+import { executeBatch } from '../transactions/commands.ts';
 
 const errorNoFrequency = errorReply(
   'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.',
@@ -23,13 +23,13 @@ const rowOverheadBytes = 96;
 const rowKeyOverheadBytes = 4;
 
 /** Replies with an access statistic from this node's engine, or null if the key does not exist. */
-function figure(
+function replyWithAccessStat(
   call: Call,
-  ask: (key: ByteString) => number | undefined,
+  statOf: (key: ByteString) => number | undefined,
   otherwise: ReturnType<typeof errorReply>,
 ): void {
   // Fetch the statistic first, because reading the key counts as an access.
-  const value = ask(call.key);
+  const value = statOf(call.key);
   readRow(call, (row) => call.reply(row === undefined ? null : (value ?? otherwise)));
 }
 
@@ -37,10 +37,10 @@ function figure(
  * Replies with a property of a key's value. Tools request this for every key, so a large collection is
  * inspected at its coordinator instead of being transferred.
  */
-function describe(call: Call, tell: (content: Uint8Array | Collection) => RespValue): void {
+function describe(call: Call, render: (content: Uint8Array | Collection) => RespValue): void {
   const answer = (content: Uint8Array | Collection | undefined): void =>
-    call.reply(content === undefined ? null : tell(content));
-  readContent(call, answer, call.key, () => performTogether([call]));
+    call.reply(content === undefined ? null : render(content));
+  readContent(call, answer, call.key, () => executeBatch([call]));
 }
 
 function memoryUsage(call: Call): void {
@@ -58,7 +58,8 @@ function memoryUsage(call: Call): void {
 export const OBJECT_HANDLERS: HandlerTable = {
   'object|encoding': (call) => describe(call, encodingOf),
   'object|refcount': (call) => readRow(call, (row) => call.reply(row === undefined ? null : 1)),
-  'object|freq': (call) => figure(call, (key) => call.data.frequency(key), errorNoFrequency),
-  'object|idletime': (call) => figure(call, (key) => call.data.idleSeconds(key), errorNoIdleTime),
+  'object|freq': (call) => replyWithAccessStat(call, (key) => call.data.frequency(key), errorNoFrequency),
+  'object|idletime': (call) =>
+    replyWithAccessStat(call, (key) => call.data.idleSeconds(key), errorNoIdleTime),
   'memory|usage': memoryUsage,
 };

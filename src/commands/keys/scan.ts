@@ -31,7 +31,7 @@ const errorKeys = errorReply(`ERR more than ${keysMax} keys; use SCAN`);
 const countDefault = 10;
 /** A page is buffered before it is sent, so COUNT is capped at this value. */
 const countMax = 10_000;
-const placesPerSlot = 2 ** 32;
+const positionsPerSlot = 2 ** 32;
 
 function patternOf(bytes: Uint8Array): ByteString {
   return bytes.length > PATTERN_CHARS_MAX ? refuse(errorPattern) : byteString(bytes);
@@ -67,7 +67,7 @@ function scan(call: Call): void {
   // A client that reads from replicas may scan only this node, if an older release advertised it as a
   // replica.
   const isSkipped = cursor === 0 && !call.session.readOnly && isKeylessFor(call);
-  if (isSkipped || cursor >= SLOT_COUNT * placesPerSlot) {
+  if (isSkipped || cursor >= SLOT_COUNT * positionsPerSlot) {
     call.reply(['0', []]);
     return;
   }
@@ -81,7 +81,7 @@ function scan(call: Call): void {
     const keys: Uint8Array[] = [];
     for (const { key: stored, kind } of page!.entries) {
       const key = keyInDatabase(stored);
-      if ((!all && !matchesGlob(pattern, key)) || !call.session.account.showsKey(key)) continue;
+      if ((!all && !matchesGlob(pattern, key)) || !call.session.account.canSeeKey(key)) continue;
       if (type === undefined || kindName(kind) === type) keys.push(bytesOf(key));
     }
     call.reply([String(page!.cursor), keys]);
@@ -93,7 +93,7 @@ function scan(call: Call): void {
  * Scans the connection's database from `cursor` to the end, page by page, without growing the stack when
  * pages arrive synchronously. `each` receives every page and returns true to stop.
  */
-function walk(
+function scanPages(
   call: Call,
   cursor: number,
   each: (page: ScanPage) => boolean,
@@ -102,7 +102,7 @@ function walk(
   let next = cursor;
   let waiting = false;
   let looping = false;
-  const went: ScanDone = (error, page) => {
+  const onPage: ScanDone = (error, page) => {
     waiting = false;
     if (error !== undefined || each(page!) || page!.cursor === 0 || call.session.closed) {
       waiting = true;
@@ -110,17 +110,17 @@ function walk(
       return;
     }
     next = page!.cursor;
-    if (!looping) go();
+    if (!looping) scanNext();
   };
-  const go = (): void => {
+  const scanNext = (): void => {
     looping = true;
     while (!waiting) {
       waiting = true;
-      call.node.scan(next, 1000, call.requestOptions, went, call.session.database);
+      call.node.scan(next, 1000, call.requestOptions, onPage, call.session.database);
     }
     looping = false;
   };
-  go();
+  scanNext();
 }
 
 function keys(call: Call): void {
@@ -131,13 +131,13 @@ function keys(call: Call): void {
   }
   const all = matchesAll(pattern);
   const found: Uint8Array[] = [];
-  walk(
+  scanPages(
     call,
     0,
     (page) => {
       for (const entry of page.entries) {
         const key = keyInDatabase(entry.key);
-        if ((all || matchesGlob(pattern, key)) && call.session.account.showsKey(key))
+        if ((all || matchesGlob(pattern, key)) && call.session.account.canSeeKey(key))
           found.push(bytesOf(key));
       }
       return found.length > keysMax;
@@ -151,13 +151,13 @@ function keys(call: Call): void {
 
 /** Returns a key near a random ring position. Keys that follow a long gap are more likely to be chosen. */
 function randomkey(call: Call): void {
-  const { random } = call.context.facts;
+  const { random } = call.context.server;
   const { database } = call.session;
   const slot = database === 0 ? Math.floor((random.u32() / 2 ** 32) * SLOT_COUNT) : databaseSlot(database);
-  const from = slot * placesPerSlot + random.u32();
+  const from = slot * positionsPerSlot + random.u32();
   let found: readonly ScanEntry[] = [];
   const each = (page: ScanPage): boolean => {
-    found = page.entries.filter(({ key }) => call.session.account.showsKey(keyInDatabase(key)));
+    found = page.entries.filter(({ key }) => call.session.account.canSeeKey(keyInDatabase(key)));
     return found.length > 0;
   };
   const answer = (error: CodedError | undefined): void => {
@@ -168,8 +168,8 @@ function randomkey(call: Call): void {
       call.reply(bytesOf(keyInDatabase(key)));
     }
   };
-  walk(call, from, each, (error) => {
-    if (error === undefined && found.length === 0) walk(call, 0, each, answer);
+  scanPages(call, from, each, (error) => {
+    if (error === undefined && found.length === 0) scanPages(call, 0, each, answer);
     else answer(error);
   });
 }
@@ -203,22 +203,22 @@ function countkeysinslot(call: Call): void {
 
 function getkeysinslot(call: Call): void {
   const slot = slotArgument(call);
-  const most = clampedIntegerOf(call.args[3]!);
-  if (slot < 0 || slot >= SLOT_COUNT || most < 0) refuse(errorSlotOrCount);
+  const requested = clampedIntegerOf(call.args[3]!);
+  if (slot < 0 || slot >= SLOT_COUNT || requested < 0) refuse(errorSlotOrCount);
   const found: Uint8Array[] = [];
-  const limit = Math.min(most, keysMax);
-  walk(
+  const limit = Math.min(requested, keysMax);
+  scanPages(
     call,
-    slot * placesPerSlot,
+    slot * positionsPerSlot,
     (page) => {
       let past = false;
       for (const { key } of page.entries) {
         const name = keyInDatabase(key);
-        const isShown = slotOf(key) === slot && call.session.account.showsKey(name);
-        if (isShown && found.length < limit) found.push(bytesOf(name));
+        const isVisible = slotOf(key) === slot && call.session.account.canSeeKey(name);
+        if (isVisible && found.length < limit) found.push(bytesOf(name));
         if (slotOf(key) > slot) past = true;
       }
-      return past || found.length >= limit || page.cursor >= (slot + 1) * placesPerSlot;
+      return past || found.length >= limit || page.cursor >= (slot + 1) * positionsPerSlot;
     },
     (error) => {
       if (error !== undefined) call.fail(error);

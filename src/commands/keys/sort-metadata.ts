@@ -15,7 +15,7 @@ export const SORT_COMMANDS: readonly CommandSpec[] = [
     keys: {
       ...{ first: 1, last: 1, step: 1 },
       after: { words: ['STORE'], from: 2 },
-      isVague: true,
+      isIncomplete: true,
       flags: 'RO access; RO access; OW update',
     },
     categories: 'write set sortedset list slow dangerous',
@@ -32,7 +32,7 @@ export const SORT_COMMANDS: readonly CommandSpec[] = [
     name: 'sort_ro',
     arity: -2,
     flags: 'readonly movablekeys',
-    keys: { first: 1, last: 1, step: 1, isVague: true, flags: 'RO access; RO access' },
+    keys: { first: 1, last: 1, step: 1, isIncomplete: true, flags: 'RO access; RO access' },
     categories: 'read set sortedset list slow dangerous',
     group: 'generic',
     since: '7.0.0',

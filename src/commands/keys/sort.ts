@@ -6,7 +6,7 @@
 
 import { type ByteString, byteString, bytesOf, compareBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { type CollectionDone, KeyUnknown, type Program } from '../../node/api/api.ts';
+import { type CollectionDone, KeyNotLoaded, type TransactionFunction } from '../../node/api/api.ts';
 import { parseDouble } from '../../resp/number.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { slotOf } from '../../ring/slots.ts';
@@ -17,13 +17,13 @@ import { mayReadAll } from '../acl/permission.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { areOfOneSlot, GROUP_KEYS_MAX, isLed } from '../core/key-groups.ts';
-import { refusalOfKey } from '../core/key-specs.ts';
+import { areInOneSlot, GROUP_KEYS_MAX, isLinearizable } from '../core/key-groups.ts';
+import { validateKey } from '../core/key-specs.ts';
 import { ERROR_WRONG_TYPE, gatherValues, updateKey } from '../core/node-requests.ts';
 import { push } from '../lists/commands.ts';
 import { replaceAll } from '../sets/commands.ts';
 import { scoredBetween } from '../sorted-sets/score-order.ts';
-import { sendProgram } from '../transactions/commands.ts';
+import { sendTransaction } from '../transactions/commands.ts';
 
 const errorNumber = errorReply("ERR One or more scores can't be converted into double");
 const errorBy = errorReply('ERR BY option of SORT denied due to insufficient ACL permissions.');
@@ -87,7 +87,7 @@ function optionsOf(call: Call): Options {
 /** Validates and returns the STORE destination. */
 function targetOf(bytes: Uint8Array): ByteString {
   const key = byteString(bytes);
-  const refusal = refusalOfKey(key);
+  const refusal = validateKey(key);
   return refusal === undefined ? key : refuse(refusal);
 }
 
@@ -118,7 +118,7 @@ function referenceOf(
   const isField = arrow >= 0 && arrow + 2 < pattern.length;
   const after = pattern.slice(star + 1, isField ? arrow : undefined);
   const key = pattern.slice(0, star) + element + after;
-  if (refusalOfKey(key) !== undefined) return undefined;
+  if (validateKey(key) !== undefined) return undefined;
   return { key, field: isField ? pattern.slice(arrow + 2) : undefined };
 }
 
@@ -132,7 +132,7 @@ function lookUp(
   const { data, requestOptions, session } = call;
   const prefix = databasePrefix(session.database);
   const wanted = elements.flatMap((element) => patterns.map((pattern) => ({ element, pattern })));
-  const ask = (
+  const readValue = (
     pattern: ByteString,
     at: number,
     done: (error: CodedError | undefined, value: Value) => void,
@@ -151,18 +151,18 @@ function lookUp(
       );
     } else {
       data.readCollection(key, requestOptions, (error, hash) => {
-        if (hash?.kind === 0) data.tell(key, 'keymiss');
+        if (hash?.kind === 0) data.notifyKeyspaceEvent(key, 'keymiss');
         done(error, hash?.kind === KIND_HASH ? hash.get(field)?.value : undefined);
       });
     }
   };
   // In a transaction, request all missing keys before the retry. Otherwise it would be retried once per key.
-  let unknown: KeyUnknown | undefined;
-  const askOrNote: typeof ask = (pattern, at, done) => {
+  let unknown: KeyNotLoaded | undefined;
+  const readOrDefer: typeof readValue = (pattern, at, done) => {
     try {
-      ask(pattern, at, done);
+      readValue(pattern, at, done);
     } catch (error) {
-      if (!(error instanceof KeyUnknown)) throw error;
+      if (!(error instanceof KeyNotLoaded)) throw error;
       unknown = error;
       done(undefined, undefined);
     }
@@ -170,7 +170,7 @@ function lookUp(
   gatherValues<Value>(
     call,
     wanted.map(({ pattern }) => pattern),
-    askOrNote,
+    readOrDefer,
     (values) => {
       if (unknown !== undefined) throw unknown;
       then(values);
@@ -234,22 +234,22 @@ function sort(call: Call): void {
   const { keys, key, data, requestOptions } = call;
   const options = optionsOf(call);
   const patterns = patternsOf(options);
-  const isOfSlot = areOfOneSlot(keys) && patterns.every((pattern) => staysInSlot(call, pattern));
-  const isOfOneKey = keys.length + patterns.length === 1;
-  if (call.isInProgram || isOfOneKey || !isOfSlot) {
+  const isSingleSlot = areInOneSlot(keys) && patterns.every((pattern) => staysInSlot(call, pattern));
+  const isSingleKey = keys.length + patterns.length === 1;
+  if (call.isInTransaction || isSingleKey || !isSingleSlot) {
     sortByKey(call, options);
     return;
   }
-  const asProgram = (): void =>
-    sendProgram([call], (error, replies) => {
+  const runAsTransaction = (): void =>
+    sendTransaction([call], (error, replies) => {
       if (error === undefined) call.reply(replies[0]!);
       else if (mayFallBack(call, options, error)) sortByKey(call, options);
-      else call.fail(error.outcome === 'unknown' && options.store === undefined ? asRead(error) : error);
+      else call.fail(error.outcome === 'unknown' && options.store === undefined ? asReadError(error) : error);
     });
   const counted: CollectionDone = (error, collection) => {
     if (error !== undefined) call.fail(error);
     else if (collection!.size * Math.max(1, patterns.length) > GROUP_KEYS_MAX) sortByKey(call, options);
-    else asProgram();
+    else runAsTransaction();
   };
   data.readCollection(key, requestOptions, counted);
 }
@@ -260,10 +260,10 @@ function sort(call: Call): void {
  */
 function mayFallBack(call: Call, { store }: Options, { code, outcome }: CodedError): boolean {
   if (outcome === 'unknown' && store !== undefined) return false;
-  return code === 'invalid' || !isLed(call, call.key);
+  return code === 'invalid' || !isLinearizable(call, call.key);
 }
 
-function asRead({ code }: CodedError): CodedError {
+function asReadError({ code }: CodedError): CodedError {
   return new CodedError(code, 'none', 'the coordinator of the slot did not answer');
 }
 
@@ -274,13 +274,13 @@ function sortByKey(call: Call, options: Options): void {
       call.reply(errorNumber);
       return;
     }
-    const shown = elements.slice(offset, count < 0 ? undefined : offset + count);
-    if (gets.length === 0) answer(call, options, shown);
-    else if (gets.length > 1 && gets.length * shown.length > valuesMax) call.reply(errorManyValues);
-    else lookUp(call, gets, shown, (values) => answer(call, options, values));
+    const limited = elements.slice(offset, count < 0 ? undefined : offset + count);
+    if (gets.length === 0) replyOrStore(call, options, limited);
+    else if (gets.length > 1 && gets.length * limited.length > valuesMax) call.reply(errorManyValues);
+    else lookUp(call, gets, limited, (values) => replyOrStore(call, options, values));
   };
   call.data.readCollection(call.key, call.requestOptions, (error, collection) => {
-    if (collection?.kind === 0) call.data.tell(call.key, 'keymiss');
+    if (collection?.kind === 0) call.data.notifyKeyspaceEvent(call.key, 'keymiss');
     const elements = error === undefined ? elementsOf(collection!) : undefined;
     if (error !== undefined) call.fail(error);
     else if (elements === undefined) call.reply(ERROR_WRONG_TYPE);
@@ -290,7 +290,7 @@ function sortByKey(call: Call, options: Options): void {
   });
 }
 
-function answer(call: Call, { store }: Options, values: readonly Value[]): void {
+function replyOrStore(call: Call, { store }: Options, values: readonly Value[]): void {
   if (store === undefined) {
     call.reply(values.map((value) => value ?? null));
     return;
@@ -298,36 +298,36 @@ function answer(call: Call, { store }: Options, values: readonly Value[]): void 
   const { data, session } = call;
   const target = databasePrefix(session.database) + store;
   const args = [bytesOf(target), ...values.map((value) => value ?? noBytes)];
-  updateKey(call, target, STORE_LIST_PROGRAM, args, (error, wasThere) => {
+  updateKey(call, target, STORE_LIST_TRANSACTION, args, (error, existed) => {
     if (error !== undefined) {
       call.fail(error);
       return;
     }
     if (values.length === 0) {
-      if (wasThere === 1) data.tell(target, 'del');
+      if (existed === 1) data.notifyKeyspaceEvent(target, 'del');
     } else {
-      if (wasThere === 0) data.tell(target, 'new');
-      data.tell(target, 'sortstore');
+      if (existed === 0) data.notifyKeyspaceEvent(target, 'new');
+      data.notifyKeyspaceEvent(target, 'sortstore');
     }
     call.reply(values.length);
   });
 }
 
 /** The peer protocol name of the transaction that implements STORE. */
-export const STORE_LIST_PROGRAM = 'store-list';
+export const STORE_LIST_TRANSACTION = 'store-list';
 
 /**
  * `store-list key element …`: replaces the key with this list, or deletes it if the list is empty. Replies 1
  * if the key existed, otherwise 0.
  */
-export const STORE_LIST: Program = {
+export const STORE_LIST: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...elements]) {
     const target = view.collection(byteString(key!));
-    const wasThere = target.kind !== 0;
+    const existed = target.kind !== 0;
     replaceAll(target, KIND_LIST);
     push(target, 'right', elements);
-    return wasThere ? 1 : 0;
+    return existed ? 1 : 0;
   },
 };
 

@@ -24,7 +24,7 @@ const errorRank = errorReply(
 const errorCount = errorReply("ERR COUNT can't be negative");
 const errorLength = errorReply("ERR MAXLEN can't be negative");
 const errorKeyCount = errorReply('ERR numkeys should be greater than 0');
-const errorTaken = errorReply('ERR count should be greater than 0');
+const errorPopCount = errorReply('ERR count should be greater than 0');
 
 export function sideOf(word: Uint8Array): Side {
   if (isWord(word, 'LEFT')) return 'left';
@@ -42,11 +42,11 @@ export function push(list: Collection, side: Side, elements: readonly Uint8Array
 /** Pops up to `count` elements from one end. */
 function pop(list: Collection, side: Side, count: number): Uint8Array[] {
   const { size } = list;
-  const taken =
+  const popped =
     side === 'left'
       ? list.namesBetween(0, count)
       : list.namesBetween(Math.max(size - count, 0), size).reverse();
-  return taken.map((name) => {
+  return popped.map((name) => {
     const { value } = list.get(name)!;
     list.delete(name);
     return value;
@@ -57,13 +57,13 @@ function pop(list: Collection, side: Side, count: number): Uint8Array[] {
  * Returns the handler of a push command.
  * @param onlyIfExists do not create a missing list
  */
-function pushing(side: Side, isOnly = false): Handler {
+function pushHandler(side: Side, onlyIfExists = false): Handler {
   return writing(KIND_LIST, ({ args }, list) =>
-    isOnly && list!.kind === 0 ? 0 : push(list!, side, args.slice(2)),
+    onlyIfExists && list!.kind === 0 ? 0 : push(list!, side, args.slice(2)),
   );
 }
 
-function popping(side: Side): Handler {
+function popHandler(side: Side): Handler {
   return writingAny((call, list) => {
     const { args, command } = call;
     if (args.length > 3) {
@@ -102,9 +102,9 @@ function rangeOf({ args }: Call, list: Collection): { from: number; to: number }
 
 function ltrim(call: Call, list: Collection): RespValue {
   const { from, to } = rangeOf(call, list);
-  const gone = [...list.namesBetween(0, from), ...list.namesBetween(to, list.size)];
-  if (gone.length === list.size && gone.length > 0) list.clear();
-  else for (const name of gone) list.delete(name);
+  const removed = [...list.namesBetween(0, from), ...list.namesBetween(to, list.size)];
+  if (removed.length === list.size && removed.length > 0) list.clear();
+  else for (const name of removed) list.delete(name);
   return OK;
 }
 
@@ -160,14 +160,14 @@ function linsert({ args }: Call, list: Collection): RespValue {
 function lrem({ args }: Call, list: Collection): RespValue {
   const count = clampedIntegerOf(args[2]!);
   expectKind(list, KIND_LIST);
-  const gone: ByteString[] = [];
+  const removed: ByteString[] = [];
   for (const at of indicesOf(list, args[3]!, count < 0 ? 'right' : 'left'))
-    if (gone.push(list.nameAt(at)!) === Math.abs(count)) break;
-  for (const name of gone) list.delete(name);
-  return gone.length;
+    if (removed.push(list.nameAt(at)!) === Math.abs(count)) break;
+  for (const name of removed) list.delete(name);
+  return removed.length;
 }
 
-function naturalOf(bytes: Uint8Array, error: typeof errorCount): number {
+function nonNegativeOf(bytes: Uint8Array, error: typeof errorCount): number {
   const value = clampedIntegerOf(bytes, error);
   return value < 0 ? refuse(error) : value;
 }
@@ -182,8 +182,8 @@ function lpos({ args }: Call, list: Collection): RespValue {
     if (isWord(args[at]!, 'RANK')) {
       rank = signedCountOf(value);
       if (rank === 0) refuse(errorRank);
-    } else if (isWord(args[at]!, 'COUNT')) count = naturalOf(value, errorCount);
-    else if (isWord(args[at]!, 'MAXLEN')) lengthMax = naturalOf(value, errorLength);
+    } else if (isWord(args[at]!, 'COUNT')) count = nonNegativeOf(value, errorCount);
+    else if (isWord(args[at]!, 'MAXLEN')) lengthMax = nonNegativeOf(value, errorLength);
     else syntaxError();
   }
   expectKind(list, KIND_LIST);
@@ -219,9 +219,9 @@ export function mpopOf(args: readonly Uint8Array[], countAt: number): { side: Si
   const side = where === undefined ? syntaxError() : sideOf(where);
   if (word === undefined) return { side, count: 1 };
   if (count === undefined || !isWord(word, 'COUNT')) syntaxError();
-  const most = clampedIntegerOf(count, errorTaken);
-  if (most < 1) refuse(errorTaken);
-  return more.length > 0 ? syntaxError() : { side, count: most };
+  const limit = clampedIntegerOf(count, errorPopCount);
+  if (limit < 1) refuse(errorPopCount);
+  return more.length > 0 ? syntaxError() : { side, count: limit };
 }
 
 /** LMPOP within one slot: pops from the first non-empty list. */
@@ -234,12 +234,12 @@ export const popFirst: Handler = writingAny(({ args }, ...lists) => {
 });
 
 export const LISTS_HANDLERS: HandlerTable = {
-  lpush: pushing('left'),
-  rpush: pushing('right'),
-  lpushx: pushing('left', true),
-  rpushx: pushing('right', true),
-  lpop: popping('left'),
-  rpop: popping('right'),
+  lpush: pushHandler('left'),
+  rpush: pushHandler('right'),
+  lpushx: pushHandler('left', true),
+  rpushx: pushHandler('right', true),
+  lpop: popHandler('left'),
+  rpop: popHandler('right'),
   llen: readingValues(KIND_LIST, (_, list) => list.size),
   lindex: reading(KIND_LIST, ({ args }, list) => {
     if (list!.kind === 0) return null;

@@ -17,10 +17,10 @@ import type { WriterMark } from '../../rows/collection.ts';
 export type Side = 'left' | 'right';
 
 /** The terminator sorts after all left steps and before all right steps. */
-const end = '\x80';
+const terminator = '\x80';
 const sideRight = 0xc0;
 const actorAt = 7;
-const madeAt = 13;
+const createdAt = 13;
 const stepLength = 21;
 
 function mirrored(step: ByteString): ByteString {
@@ -38,7 +38,7 @@ function sideOf(step: ByteString): Side | undefined {
  * Returns the right step that follows `last` ('' for none). It continues the run of `last` if this writer
  * created it.
  */
-function stepOn(last: ByteString, { time, logical, actor }: WriterMark): ByteString {
+function nextRightStep(last: ByteString, { time, logical, actor }: WriterMark): ByteString {
   const writer = new ByteWriter(stepLength);
   writer.u8(sideRight);
   writer.u48(last === '' ? time : Math.max(time, readU48(bytesOf(last), 1) + 1));
@@ -46,16 +46,16 @@ function stepOn(last: ByteString, { time, logical, actor }: WriterMark): ByteStr
   writer.u48(time);
   writer.u16(logical);
   const step = byteString(writer.bytes);
-  const isOwnRun = last.slice(actorAt, madeAt) === step.slice(actorAt, madeAt);
-  return isOwnRun && last.slice(madeAt) < step.slice(madeAt)
-    ? last.slice(0, madeAt) + step.slice(madeAt)
+  const isOwnRun = last.slice(actorAt, createdAt) === step.slice(actorAt, createdAt);
+  return isOwnRun && last.slice(createdAt) < step.slice(createdAt)
+    ? last.slice(0, createdAt) + step.slice(createdAt)
     : step;
 }
 
 /** Returns a new step on a side, beyond `last` if that is on the same side. */
 function stepBeyond(last: ByteString, side: Side, mark: WriterMark): ByteString {
   const from = sideOf(last) === side ? last : '';
-  return side === 'right' ? stepOn(from, mark) : mirrored(stepOn(mirrored(from), mark));
+  return side === 'right' ? nextRightStep(from, mark) : mirrored(nextRightStep(mirrored(from), mark));
 }
 
 /**
@@ -63,7 +63,7 @@ function stepBeyond(last: ByteString, side: Side, mark: WriterMark): ByteString 
  * @param outermost the current position at that end, or undefined for an empty list
  */
 export function positionAtEnd(outermost: ByteString = '', side: Side, mark: WriterMark): ByteString {
-  return stepBeyond(outermost.slice(0, stepLength), side, mark) + end;
+  return stepBeyond(outermost.slice(0, stepLength), side, mark) + terminator;
 }
 
 /** Returns a new position between two neighbours, derived from the deeper one. */
@@ -73,8 +73,8 @@ export function positionBetween(before: ByteString, after: ByteString, mark: Wri
   const side = isBelow ? 'left' : 'right';
   const last = path.slice(-stepLength);
   if (sideOf(last) === side) {
-    const beside = path.slice(0, -stepLength) + stepBeyond(last, side, mark) + end;
+    const beside = path.slice(0, -stepLength) + stepBeyond(last, side, mark) + terminator;
     if (before < beside && beside < after) return beside;
   }
-  return path + stepBeyond('', side, mark) + end;
+  return path + stepBeyond('', side, mark) + terminator;
 }

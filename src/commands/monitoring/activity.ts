@@ -12,9 +12,9 @@ import { Histogram } from '../../base/histogram.ts';
 import { Prng } from '../../base/prng.ts';
 
 /** Approximate number of keys sampled per second. */
-const notedPerSecond = 2000;
+const samplesPerSecond = 2000;
 const keysMax = 128;
-const keysShown = 10;
+const hotKeysMax = 10;
 /** Latency is reported for the last complete window of this length. */
 const latencyWindowMs = 1500;
 /** Two windows of key counts are kept, so rates cover one to two times this duration. */
@@ -38,7 +38,7 @@ export interface HotKey {
 class KeyCounts {
   readonly counts: Map<ByteString, number> = new Map<ByteString, number>();
 
-  note(key: ByteString): void {
+  record(key: ByteString): void {
     const { counts } = this;
     const count = counts.get(key);
     if (count !== undefined || counts.size < keysMax) {
@@ -56,13 +56,13 @@ class KeyCounts {
 class KeysWindow {
   readonly reads: KeyCounts = new KeyCounts();
   readonly writes: KeyCounts = new KeyCounts();
-  readonly beganAt: number;
+  readonly startedAt: number;
   /** The number of key accesses, and how many of them were sampled. */
   seen = 0;
-  noted = 0;
+  sampled = 0;
 
-  constructor(beganAt: number) {
-    this.beganAt = beganAt;
+  constructor(startedAt: number) {
+    this.startedAt = startedAt;
   }
 }
 
@@ -70,27 +70,27 @@ export class Activity {
   /** Indexed by command; undefined for commands that were not called. */
   #latency: (Histogram | undefined)[] = [];
   #latencySince: number;
-  #shown: ReadonlyMap<number, CommandLatency> = new Map();
-  #now: KeysWindow;
-  #before: KeysWindow;
+  #lastLatencies: ReadonlyMap<number, CommandLatency> = new Map();
+  #current: KeysWindow;
+  #previous: KeysWindow;
   readonly #random = new Prng(1);
   /** The mean sampling interval: one access in this many is counted. */
-  #gap = 1;
+  #sampleInterval = 1;
   #skip = 1;
 
   /** @param now monotonic time in milliseconds */
   constructor(now: number) {
     this.#latencySince = now;
-    this.#now = new KeysWindow(now);
-    this.#before = this.#now;
+    this.#current = new KeysWindow(now);
+    this.#previous = this.#current;
   }
 
   /** True if the load is low enough to time every call. */
   get timesAll(): boolean {
-    return this.#gap === 1;
+    return this.#sampleInterval === 1;
   }
 
-  noteTime(index: number, milliseconds: number): void {
+  recordLatency(index: number, milliseconds: number): void {
     let histogram = this.#latency[index];
     if (histogram === undefined) {
       histogram = new Histogram();
@@ -100,13 +100,13 @@ export class Activity {
   }
 
   /** Records an access to a key. */
-  noteKey(key: ByteString, isWrite: boolean): void {
-    const window = this.#now;
+  recordKey(key: ByteString, isWrite: boolean): void {
+    const window = this.#current;
     window.seen++;
     if (--this.#skip > 0) return;
-    this.#skip = this.#gap === 1 ? 1 : 1 + this.#random.below(2 * this.#gap - 1);
-    window.noted++;
-    (isWrite ? window.writes : window.reads).note(key);
+    this.#skip = this.#sampleInterval === 1 ? 1 : 1 + this.#random.below(2 * this.#sampleInterval - 1);
+    window.sampled++;
+    (isWrite ? window.writes : window.reads).record(key);
   }
 
   /**
@@ -114,38 +114,38 @@ export class Activity {
    * @param now monotonic time in milliseconds
    * @param commandsPerSecond the recent command rate
    */
-  look(now: number, commandsPerSecond: number): void {
-    this.#gap = Math.max(1, Math.ceil(commandsPerSecond / notedPerSecond));
+  refresh(now: number, commandsPerSecond: number): void {
+    this.#sampleInterval = Math.max(1, Math.ceil(commandsPerSecond / samplesPerSecond));
     if (now - this.#latencySince >= latencyWindowMs) {
       const latencies = this.#latency.flatMap((each, index) =>
         each === undefined ? [] : [[index, latencyOf(each)] as const],
       );
-      this.#shown = new Map(latencies);
+      this.#lastLatencies = new Map(latencies);
       this.#latency = [];
       this.#latencySince = now;
     }
-    if (now - this.#now.beganAt >= keysWindowMs) {
-      this.#before = this.#now;
-      this.#now = new KeysWindow(now);
+    if (now - this.#current.startedAt >= keysWindowMs) {
+      this.#previous = this.#current;
+      this.#current = new KeysWindow(now);
     }
   }
 
   /** Returns a command's latency in the last complete window, or undefined if it was not called then. */
   latencyOf(index: number): CommandLatency | undefined {
-    return this.#shown.get(index);
+    return this.#lastLatencies.get(index);
   }
 
   /** Returns the hottest keys, hottest first. @param now monotonic time in milliseconds */
   hotKeys(now: number): readonly HotKey[] {
-    const windows = [...new Set([this.#before, this.#now])];
+    const windows = [...new Set([this.#previous, this.#current])];
     const sum = (of: (window: KeysWindow) => number): number =>
       windows.reduce((all, window) => all + of(window), 0);
-    const seconds = Math.max(1, (now - this.#before.beganAt) / 1000);
+    const seconds = Math.max(1, (now - this.#previous.startedAt) / 1000);
     const perCount =
       sum(({ seen }) => seen) /
       Math.max(
         1,
-        sum(({ noted }) => noted),
+        sum(({ sampled }) => sampled),
       ) /
       seconds;
     const keys = new Set(
@@ -158,7 +158,7 @@ export class Activity {
         writes: sum(({ writes }) => writes.counts.get(key) ?? 0) * perCount,
       }))
       .sort((a, b) => b.reads + b.writes - a.reads - a.writes)
-      .slice(0, keysShown);
+      .slice(0, hotKeysMax);
   }
 }
 

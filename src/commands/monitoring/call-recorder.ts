@@ -20,14 +20,14 @@ function isUnlogged({ beforeAuth, flags, fullName }: Command): boolean {
 }
 
 /** A completed command. */
-export interface NotedCall {
+export interface CompletedCall {
   readonly session: Session;
   readonly command: Command;
   readonly args: readonly Uint8Array[];
   readonly keys: readonly ByteString[];
 }
 
-export class CallNotes {
+export class CallRecorder {
   readonly #statistics: Statistics;
   readonly #wall: () => number;
 
@@ -38,23 +38,23 @@ export class CallNotes {
   }
 
   /** Records a call. No reference to its arguments is retained. */
-  note(call: NotedCall, reply: RespValue | undefined, milliseconds: number): void {
+  record(call: CompletedCall, reply: RespValue | undefined, milliseconds: number): void {
     const { slowLog, latencyEvents, largeRequests, largeReplies, keyUsage } = this.#statistics;
-    const sent = requestBytes(call.args);
-    const answered = replyBytes(reply);
-    if (keyUsage?.isActive) keyUsage.note(call.keys, milliseconds * 1000, sent + answered);
-    const isSlow = milliseconds * 1000 >= slowLog.least;
-    const isEvent = milliseconds >= latencyEvents.leastMs;
-    const isLarge = sent >= largeRequests.least || answered >= largeReplies.least;
+    const requestSize = requestBytes(call.args);
+    const replySize = replyBytes(reply);
+    if (keyUsage?.isActive) keyUsage.record(call.keys, milliseconds * 1000, requestSize + replySize);
+    const isSlow = milliseconds * 1000 >= slowLog.threshold;
+    const isEvent = milliseconds >= latencyEvents.thresholdMs;
+    const isLarge = requestSize >= largeRequests.threshold || replySize >= largeReplies.threshold;
     if ((!isSlow && !isEvent && !isLarge) || isUnlogged(call.command)) return;
     if (isSlow) this.#log(slowLog, call, milliseconds * 1000);
-    if (isEvent) latencyEvents.note('command', milliseconds, this.#wall());
-    if (sent >= largeRequests.least) this.#log(largeRequests, call, sent);
-    if (answered >= largeReplies.least) this.#log(largeReplies, call, answered);
+    if (isEvent) latencyEvents.record('command', milliseconds, this.#wall());
+    if (requestSize >= largeRequests.threshold) this.#log(largeRequests, call, requestSize);
+    if (replySize >= largeReplies.threshold) this.#log(largeReplies, call, replySize);
   }
 
-  #log(log: CallLog, { session, args }: NotedCall, amount: number): void {
+  #log(log: CallLog, { session, args }: CompletedCall, amount: number): void {
     const { address, name, account } = session;
-    log.note({ args, address, name, user: account.name, endedAt: this.#wall(), amount });
+    log.record({ args, address, name, user: account.name, endedAt: this.#wall(), amount });
   }
 }

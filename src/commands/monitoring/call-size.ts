@@ -3,7 +3,7 @@
 import type { RespValue } from '../../resp/value.ts';
 
 /** The size of a longer list is extrapolated from this many evenly spaced values. */
-const valuesSeen = 16;
+const sampleSize = 16;
 /** Approximate RESP framing overhead per value. */
 const frameBytes = 6;
 
@@ -25,7 +25,7 @@ export function replyBytes(reply: RespValue | undefined): number {
 }
 
 function listBytes(values: readonly RespValue[]): number {
-  const step = Math.max(1, values.length / valuesSeen);
+  const step = Math.max(1, values.length / sampleSize);
   let bytes = 0;
   let seen = 0;
   for (let at = 0; at < values.length; at += step) {

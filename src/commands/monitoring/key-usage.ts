@@ -12,9 +12,9 @@ import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 
 const keysMax = 4096;
 
-export interface KeyUsageWish {
-  readonly isOfTime: boolean;
-  readonly isOfBytes: boolean;
+export interface KeyUsageOptions {
+  readonly tracksTime: boolean;
+  readonly tracksBytes: boolean;
   /** The number of keys to report. */
   readonly count: number;
   /** When tracking stops automatically, in monotonic milliseconds. */
@@ -26,7 +26,7 @@ export interface KeyUsageWish {
 }
 
 /** The start time of a tracking session, and the process's CPU time at that point. */
-export interface Beginning {
+export interface TrackingStart {
   /** Monotonic milliseconds. */
   readonly now: number;
   /** Wall-clock milliseconds. */
@@ -41,7 +41,7 @@ export interface Usage {
   bytes: number;
 }
 
-export interface WeighedKey {
+export interface WeightedKey {
   readonly key: ByteString;
   readonly weight: number;
 }
@@ -58,14 +58,14 @@ class Weights {
     return [...this.#sums].sort(([, a], [, b]) => b - a);
   }
 
-  get heaviest(): readonly WeighedKey[] {
+  get heaviest(): readonly WeightedKey[] {
     return this.#sorted().map(([key, weight]) => ({ key, weight }));
   }
 }
 
 export class KeyUsage {
-  readonly wish: KeyUsageWish;
-  readonly began: Beginning;
+  readonly options: KeyUsageOptions;
+  readonly start: TrackingStart;
   /** When tracking stopped, in monotonic milliseconds; undefined while it is active. */
   endedAt: number | undefined = undefined;
   readonly all: Usage = { microseconds: 0, bytes: 0 };
@@ -77,10 +77,10 @@ export class KeyUsage {
   readonly #byBytes = new Weights();
   readonly #random = new Prng(1);
 
-  constructor(wish: KeyUsageWish, began: Beginning) {
-    this.wish = wish;
-    this.began = began;
-    this.#slots = wish.slots === undefined ? undefined : new Set(wish.slots);
+  constructor(options: KeyUsageOptions, start: TrackingStart) {
+    this.options = options;
+    this.start = start;
+    this.#slots = options.slots === undefined ? undefined : new Set(options.slots);
   }
 
   get isActive(): boolean {
@@ -88,11 +88,11 @@ export class KeyUsage {
   }
 
   stop(now: number): void {
-    this.endedAt ??= Math.min(now, this.wish.endsAt);
+    this.endedAt ??= Math.min(now, this.options.endsAt);
   }
 
   /** Records a completed command. @param keys including their database prefix */
-  note(keys: readonly ByteString[], microseconds: number, bytes: number): void {
+  record(keys: readonly ByteString[], microseconds: number, bytes: number): void {
     if (this.endedAt !== undefined) return;
     add(this.all, microseconds, bytes);
     if (keys.length === 0) return;
@@ -101,22 +101,22 @@ export class KeyUsage {
     for (const key of keys) {
       if (this.#slots?.has(slotOf(key)) === false) continue;
       add(this.selected, each.microseconds, each.bytes);
-      if (this.wish.sample > 1 && this.#random.below(this.wish.sample) !== 0) continue;
+      if (this.options.sample > 1 && this.#random.below(this.options.sample) !== 0) continue;
       add(this.sampled, each.microseconds, each.bytes);
-      if (this.wish.isOfTime) this.#byTime.add(key, each.microseconds);
-      if (this.wish.isOfBytes) this.#byBytes.add(key, each.bytes);
+      if (this.options.tracksTime) this.#byTime.add(key, each.microseconds);
+      if (this.options.tracksBytes) this.#byBytes.add(key, each.bytes);
     }
   }
 
   /** Returns the keys, heaviest first, with weights scaled up by the sampling interval. */
-  heaviest(by: 'time' | 'bytes'): readonly WeighedKey[] {
+  heaviest(by: 'time' | 'bytes'): readonly WeightedKey[] {
     const weights = by === 'time' ? this.#byTime : this.#byBytes;
-    return weights.heaviest.map(({ key, weight }) => ({ key, weight: weight * this.wish.sample }));
+    return weights.heaviest.map(({ key, weight }) => ({ key, weight: weight * this.options.sample }));
   }
 
   /** The selected slots as inclusive ranges. */
   get slotRanges(): readonly (readonly number[])[] {
-    const { slots } = this.wish;
+    const { slots } = this.options;
     if (slots === undefined) return [[0, SLOT_COUNT - 1]];
     const ranges: [number, number][] = [];
     for (const slot of slots) {

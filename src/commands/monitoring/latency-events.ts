@@ -9,7 +9,7 @@
  */
 
 /** The default of `latency-monitor-threshold`. */
-const leastDefaultMs = 10;
+const thresholdDefaultMs = 10;
 const samplesMax = 160;
 
 export type LatencyEvent = 'command' | 'event-loop';
@@ -23,22 +23,22 @@ export interface LatencySample {
 interface Series {
   /** Oldest first. */
   readonly samples: LatencySample[];
-  most: number;
+  max: number;
 }
 
 export class LatencyEvents {
   readonly #series: Map<string, Series> = new Map();
   /** `latency-monitor-threshold`. Infinity disables recording. */
-  leastMs: number = leastDefaultMs;
+  thresholdMs: number = thresholdDefaultMs;
 
   /** Records a sample if it reaches the threshold. @param wall wall-clock time in milliseconds */
-  note(event: LatencyEvent, milliseconds: number, wall: number): void {
-    if (milliseconds < this.leastMs) return;
-    const series = this.#series.get(event) ?? { samples: [], most: 0 };
+  record(event: LatencyEvent, milliseconds: number, wall: number): void {
+    if (milliseconds < this.thresholdMs) return;
+    const series = this.#series.get(event) ?? { samples: [], max: 0 };
     this.#series.set(event, series);
     const { samples } = series;
     const sample = { at: Math.floor(wall / 1000), milliseconds: Math.round(milliseconds) };
-    series.most = Math.max(series.most, sample.milliseconds);
+    series.max = Math.max(series.max, sample.milliseconds);
     const last = samples.at(-1);
     if (last?.at === sample.at) {
       if (last.milliseconds < sample.milliseconds) samples[samples.length - 1] = sample;
@@ -58,8 +58,8 @@ export class LatencyEvents {
   }
 
   /** Returns an event's maximum latency since the last reset, in milliseconds. */
-  mostOf(event: string): number {
-    return this.#series.get(event)?.most ?? 0;
+  maxOf(event: string): number {
+    return this.#series.get(event)?.max ?? 0;
   }
 
   /** Resets the given events, or all if none is given. Returns the number of events reset. */

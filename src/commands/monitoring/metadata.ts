@@ -5,9 +5,9 @@
 
 import type { CommandSpec } from '../core/command.ts';
 
-const asked = { group: 'server', complexity: 'O(1)', order: 'free' } as const;
-const ofAdmin = { ...asked, flags: 'admin noscript loading stale', categories: 'admin slow dangerous' };
-const ofLog = { ...ofAdmin, flags: 'admin loading stale' };
+const common = { group: 'server', complexity: 'O(1)', order: 'free' } as const;
+const adminCommand = { ...common, flags: 'admin noscript loading stale', categories: 'admin slow dangerous' };
+const logCommand = { ...adminCommand, flags: 'admin loading stale' };
 const onAll = 'request_policy:all_nodes';
 const special = `nondeterministic_output ${onAll} response_policy:special`;
 const resets = `${onAll} response_policy:all_succeeded`;
@@ -21,7 +21,7 @@ function container(
   helpSince = since,
 ): CommandSpec {
   const help: CommandSpec = {
-    ...asked,
+    ...common,
     ...{ name: 'help', arity: 2, flags: 'loading stale', categories: 'slow' },
     ...{ summary: 'Show helpful text about the different subcommands', syntax: '', since: helpSince },
   };
@@ -31,29 +31,36 @@ function container(
 
 const latency = container('latency', '2.8.13', 'A container for latency diagnostics commands', [
   {
-    ...{ ...ofAdmin, name: 'latest', arity: 2, since: '2.8.13', syntax: '', tips: special },
+    ...{ ...adminCommand, name: 'latest', arity: 2, since: '2.8.13', syntax: '', tips: special },
     summary: 'Return the latest latency samples for all events',
     differs:
       'Per node. The events are `command` (a command took at least `latency-monitor-threshold`, by default 10 ms) and `event-loop` (the process was blocked or not scheduled for that long).',
   },
   {
-    ...{ ...ofAdmin, name: 'history', arity: 3, since: '2.8.13', syntax: 'event', tips: special },
+    ...{ ...adminCommand, name: 'history', arity: 3, since: '2.8.13', syntax: 'event', tips: special },
     summary: 'Return timestamp-latency samples for the event',
   },
   {
-    ...{ ...ofAdmin, name: 'graph', arity: 3, since: '2.8.13', syntax: 'event', tips: special },
+    ...{ ...adminCommand, name: 'graph', arity: 3, since: '2.8.13', syntax: 'event', tips: special },
     summary: 'Return a latency graph for the event',
     differs: 'Prints one line per sample, oldest first.',
   },
   {
-    ...{ ...ofAdmin, name: 'histogram', arity: -2, since: '7.0.0', syntax: '[command]...', tips: special },
+    ...{
+      ...adminCommand,
+      name: 'histogram',
+      arity: -2,
+      since: '7.0.0',
+      syntax: '[command]...',
+      tips: special,
+    },
     summary: 'Return the cumulative distribution of latencies of a subset of commands or all',
     differs:
       'One call in eight is timed, from start to reply, and the counts are scaled up from that sample.',
   },
   {
     ...{
-      ...ofAdmin,
+      ...adminCommand,
       name: 'reset',
       arity: -2,
       since: '2.8.13',
@@ -63,12 +70,12 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
     summary: 'Reset latency data for one or more events',
   },
   {
-    ...{ ...ofAdmin, name: 'doctor', arity: 2, since: '2.8.13', syntax: '', tips: special },
+    ...{ ...adminCommand, name: 'doctor', arity: 2, since: '2.8.13', syntax: '', tips: special },
     summary: 'Return a human-readable latency report',
   },
 ]);
 
-const untilAnswered =
+const slowLogDiffers =
   'Per node. By default it keeps the last 128 commands that took at least 10 ms from start to reply. That includes waiting for other nodes; blocking commands (`BLPOP`) are not logged. Commands that wait for no other node are sampled, one in eight.';
 
 const slowlog = container(
@@ -77,18 +84,18 @@ const slowlog = container(
   'A container for slow log commands',
   [
     {
-      ...{ ...ofLog, name: 'get', arity: -2, since: '2.2.12', syntax: '[count]' },
+      ...{ ...logCommand, name: 'get', arity: -2, since: '2.2.12', syntax: '[count]' },
       tips: `${onAll} nondeterministic_output`,
       summary: 'Return the slow log entries, newest first',
-      differs: untilAnswered,
+      differs: slowLogDiffers,
     },
     {
-      ...{ ...ofLog, name: 'len', arity: 2, since: '2.2.12', syntax: '' },
+      ...{ ...logCommand, name: 'len', arity: 2, since: '2.2.12', syntax: '' },
       tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
       summary: 'Return the number of entries in the slow log',
     },
     {
-      ...{ ...ofLog, name: 'reset', arity: 2, since: '2.2.12', syntax: '', tips: resets },
+      ...{ ...logCommand, name: 'reset', arity: 2, since: '2.2.12', syntax: '', tips: resets },
       summary: 'Clear the slow log',
     },
   ],
@@ -99,26 +106,26 @@ const logType = '(type=SLOW|LARGE-REQUEST|LARGE-REPLY)';
 
 const commandlog = container('commandlog', '8.1.0', 'A container for command log commands', [
   {
-    ...{ ...ofLog, name: 'get', arity: 4, since: '8.1.0', syntax: `count ${logType}` },
+    ...{ ...logCommand, name: 'get', arity: 4, since: '8.1.0', syntax: `count ${logType}` },
     tips: `${onAll} nondeterministic_output`,
     summary: 'Return the entries of a command log, newest first',
     differs:
       'Per node. `slow` is the same log as `SLOWLOG`. By default, requests and replies of 128 KiB or more are large (`commandlog-request-larger-than`, `commandlog-reply-larger-than`). The size of a long array is estimated. Commands that wait for no other node are sampled, one in eight.',
   },
   {
-    ...{ ...ofLog, name: 'len', arity: 3, since: '8.1.0', syntax: logType },
+    ...{ ...logCommand, name: 'len', arity: 3, since: '8.1.0', syntax: logType },
     tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
     summary: 'Return the number of entries in a command log',
   },
   {
-    ...{ ...ofLog, name: 'reset', arity: 3, since: '8.1.0', syntax: logType, tips: resets },
+    ...{ ...logCommand, name: 'reset', arity: 3, since: '8.1.0', syntax: logType, tips: resets },
     summary: 'Clear a command log',
   },
 ]);
 
 const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking commands', [
   {
-    ...{ ...ofAdmin, name: 'start', arity: -5, since: '8.6.0', tips: special },
+    ...{ ...adminCommand, name: 'start', arity: -5, since: '8.6.0', tips: special },
     syntax:
       'METRICS count [CPU] [NET] [COUNT k:integer] [DURATION seconds] [SAMPLE ratio:integer] [SLOTS count slot:integer...]',
     summary: 'Start tracking hot keys',
@@ -126,17 +133,17 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
       'Per node. `CPU` measures the time from start to reply, including waiting for other nodes. `SLOTS` may name slots of other nodes.',
   },
   {
-    ...{ ...ofAdmin, name: 'stop', arity: 2, since: '8.6.0', syntax: '', tips: special },
+    ...{ ...adminCommand, name: 'stop', arity: 2, since: '8.6.0', syntax: '', tips: special },
     summary: 'Stop tracking hot keys, and keep the results',
   },
   {
-    ...{ ...ofAdmin, name: 'get', arity: 2, since: '8.6.0', syntax: '', tips: special },
+    ...{ ...adminCommand, name: 'get', arity: 2, since: '8.6.0', syntax: '', tips: special },
     summary: 'Return the hottest keys and the tracking totals',
     differs:
       'Uses the reply format of Redis, and returns null before `HOTKEYS START`. Lists only keys that the user may access.',
   },
   {
-    ...{ ...ofAdmin, name: 'reset', arity: 2, since: '8.6.0', syntax: '', tips: special },
+    ...{ ...adminCommand, name: 'reset', arity: 2, since: '8.6.0', syntax: '', tips: special },
     summary: 'Discard the hot key results',
   },
 ]);

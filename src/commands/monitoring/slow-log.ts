@@ -26,7 +26,7 @@ export interface LoggedCall {
 interface Entry extends Omit<LoggedCall, 'args'> {
   readonly id: number;
   /** See `encodeTruncatedArgs`. */
-  readonly beginnings: Uint8Array;
+  readonly truncatedArgs: Uint8Array;
 }
 
 export class CallLog {
@@ -35,11 +35,11 @@ export class CallLog {
   readonly #slab: Slab = new Slab();
   #next = 0;
   /** Calls that reach this amount are logged. Infinity disables the log. */
-  least: number;
+  threshold: number;
   #lengthMax = lengthDefault;
 
-  constructor(least: number) {
-    this.least = least;
+  constructor(threshold: number) {
+    this.threshold = threshold;
   }
 
   get lengthMax(): number {
@@ -51,9 +51,9 @@ export class CallLog {
     this.#entries.length = Math.min(this.#entries.length, entries);
   }
 
-  note({ args, address, name, user, endedAt, amount }: LoggedCall): void {
-    const beginnings = beginningsOf(args, this.#slab);
-    this.#entries.unshift({ id: this.#next++, beginnings, address, name, user, endedAt, amount });
+  record({ args, address, name, user, endedAt, amount }: LoggedCall): void {
+    const truncatedArgs = encodeTruncatedArgs(args, this.#slab);
+    this.#entries.unshift({ id: this.#next++, truncatedArgs, address, name, user, endedAt, amount });
     if (this.#entries.length > this.#lengthMax) this.#entries.pop();
   }
 
@@ -63,8 +63,8 @@ export class CallLog {
 
   /** Returns the newest entries. @param user if given, only this user's commands are returned */
   last(count: number, user?: ByteString): readonly RespValue[] {
-    const told = this.#entries.filter((entry) => user === undefined || entry.user === user);
-    return told.slice(0, count).map(shown);
+    const visible = this.#entries.filter((entry) => user === undefined || entry.user === user);
+    return visible.slice(0, count).map(entryReply);
   }
 
   clear(): void {
@@ -76,28 +76,28 @@ export class CallLog {
  * Encodes the argument count, then the length and first bytes of each retained argument. On an overloaded
  * node every command is slow, so formatting is deferred until the log is read.
  */
-function beginningsOf(args: readonly Uint8Array[], slab: Slab): Uint8Array {
-  const kept = args.length > argumentsMax ? args.slice(0, argumentsMax - 1) : args;
+function encodeTruncatedArgs(args: readonly Uint8Array[], slab: Slab): Uint8Array {
+  const retained = args.length > argumentsMax ? args.slice(0, argumentsMax - 1) : args;
   let bytes = 4;
-  for (const { length } of kept) bytes += 4 + Math.min(length, argumentBytesMax);
+  for (const { length } of retained) bytes += 4 + Math.min(length, argumentBytesMax);
   const writer = new ByteWriter(bytes, slab);
   writer.u32(args.length);
-  for (const arg of kept) {
+  for (const arg of retained) {
     writer.u32(arg.length);
     writer.raw(arg.length > argumentBytesMax ? arg.subarray(0, argumentBytesMax) : arg);
   }
   return writer.bytes;
 }
 
-function shown({ id, beginnings, address, name, endedAt, amount }: Entry): RespValue {
-  const reader = new ByteReader(beginnings);
+function entryReply({ id, truncatedArgs, address, name, endedAt, amount }: Entry): RespValue {
+  const reader = new ByteReader(truncatedArgs);
   const count = reader.u32();
-  const words: ByteString[] = [];
+  const tokens: ByteString[] = [];
   while (reader.remaining > 0) {
     const length = reader.u32();
     const word = byteString(reader.raw(Math.min(length, argumentBytesMax)));
-    words.push(word.length < length ? `${word}... (${length - word.length} more bytes)` : word);
+    tokens.push(word.length < length ? `${word}... (${length - word.length} more bytes)` : word);
   }
-  if (words.length < count) words.push(`... (${count - words.length} more arguments)`);
-  return [id, Math.floor(endedAt / 1000), Math.round(amount), words.map(bytesOf), address, bytesOf(name)];
+  if (tokens.length < count) tokens.push(`... (${count - tokens.length} more arguments)`);
+  return [id, Math.floor(endedAt / 1000), Math.round(amount), tokens.map(bytesOf), address, bytesOf(name)];
 }

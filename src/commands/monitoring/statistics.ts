@@ -5,7 +5,7 @@
  */
 
 import { Histogram } from '../../base/histogram.ts';
-import { LastLook, OtherDatabases } from '../server/info-keyspace.ts';
+import { KeyspaceCache, OtherDatabases } from '../server/info-keyspace.ts';
 import { KeyCount } from '../server/key-count.ts';
 import { Activity } from './activity.ts';
 import type { KeyUsage } from './key-usage.ts';
@@ -20,7 +20,7 @@ const largeBytes = 128 * 1024;
 const timedFirst = 64;
 const timedEach = 8;
 /** Activity tracking stops if `watch` has not been called for this long. */
-const watchedMs = 10_000;
+const watchTimeoutMs = 10_000;
 
 /** Counters since startup or the last reset. */
 export class Statistics {
@@ -45,7 +45,7 @@ export class Statistics {
   outputPerSecond = 0;
   readonly keyCount: KeyCount = new KeyCount();
   readonly otherDatabases: OtherDatabases = new OtherDatabases();
-  readonly lastLook: LastLook = new LastLook();
+  readonly keyspaceCache: KeyspaceCache = new KeyspaceCache();
   readonly slowLog: CallLog = new CallLog(slowMicroseconds);
   readonly largeRequests: CallLog = new CallLog(largeBytes);
   readonly largeReplies: CallLog = new CallLog(largeBytes);
@@ -90,7 +90,7 @@ export class Statistics {
   }
 
   /** Records a call's latency from start to reply, including the wait for a quorum. */
-  noteTime(index: number, milliseconds: number): void {
+  recordLatency(index: number, milliseconds: number): void {
     let latencies = this.#latencies[index];
     if (latencies === undefined) {
       latencies = new Histogram();
@@ -98,14 +98,14 @@ export class Statistics {
     }
     latencies.record(milliseconds * 1000);
     this.#milliseconds[index]! += milliseconds;
-    this.activity?.noteTime(index, milliseconds);
+    this.activity?.recordLatency(index, milliseconds);
   }
 
   /** Starts or extends activity tracking. It stops ten seconds after the last call. */
   watch(now: number): Activity {
     this.#watchedAt = now;
     this.activity ??= new Activity(now);
-    this.activity.look(now, this.operationsPerSecond);
+    this.activity.refresh(now, this.operationsPerSecond);
     return this.activity;
   }
 
@@ -121,13 +121,13 @@ export class Statistics {
   }
 
   /** Clears the latency histograms of the given commands, or of all commands. */
-  forgetLatencies(indices?: readonly number[]): void {
+  resetLatencies(indices?: readonly number[]): void {
     if (indices === undefined) this.#latencies = [];
     else for (const index of indices) this.#latencies[index] = undefined;
   }
 
   /** Counts an error reply by its prefix. */
-  noteError(code: string): void {
+  recordError(code: string): void {
     this.errorReplies++;
     this.errorsByCode.set(code, (this.errorsByCode.get(code) ?? 0) + 1);
   }
@@ -137,8 +137,8 @@ export class Statistics {
    * @param inputBytes, outputBytes totals since startup or the last reset
    */
   sampleRate(now: number, inputBytes = 0, outputBytes = 0): void {
-    if (now - this.#watchedAt > watchedMs) this.activity = undefined;
-    if (this.keyUsage !== undefined && now >= this.keyUsage.wish.endsAt) this.keyUsage.stop(now);
+    if (now - this.#watchedAt > watchTimeoutMs) this.activity = undefined;
+    if (this.keyUsage !== undefined && now >= this.keyUsage.options.endsAt) this.keyUsage.stop(now);
     const elapsed = now - this.#sampledAt;
     if (elapsed <= 0) return;
     this.operationsPerSecond = Math.round(((this.commandsProcessed - this.#sampledCount) * 1000) / elapsed);

@@ -17,12 +17,12 @@ import { errorReply, replyOfError } from '../core/error-replies.ts';
 import { gather } from '../core/node-requests.ts';
 import type { QueuedCommand } from '../core/queued-commands.ts';
 import type { Session } from '../core/session.ts';
-import { Listener } from '../core/subscriber.ts';
+import { Subscriptions } from '../core/subscriber.ts';
 
 /** The longest channel name that fits in a peer message. */
 const nameBytesMax = 65_000;
 
-const allowed: ReadonlySet<string> = new Set([
+const allowedInSubscribedMode: ReadonlySet<string> = new Set([
   'subscribe',
   'psubscribe',
   'ssubscribe',
@@ -37,13 +37,13 @@ const allowed: ReadonlySet<string> = new Set([
 /**
  * Returns true if the connection is in RESP2 subscribed mode, where the client treats all output as messages.
  */
-export function onlyListens({ protocol, listener }: Session): boolean {
-  return protocol === 2 && listener !== undefined && listener.size > 0;
+export function isInSubscribedMode({ protocol, subscriptions }: Session): boolean {
+  return protocol === 2 && subscriptions !== undefined && subscriptions.size > 0;
 }
 
 /** Returns an error if the connection is in subscribed mode and the command is not allowed there. */
-export function refusalOfListener(session: Session, { fullName }: Command): ErrorReply | undefined {
-  if (!onlyListens(session) || allowed.has(fullName)) return undefined;
+export function subscribedModeError(session: Session, { fullName }: Command): ErrorReply | undefined {
+  if (!isInSubscribedMode(session) || allowedInSubscribedMode.has(fullName)) return undefined;
   return errorReply(
     `ERR Can't execute '${fullName}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
   );
@@ -60,28 +60,28 @@ export function holdMessagesBehind(call: Call): void {
   const subscribes = ({ index }: QueuedCommand): boolean =>
     context.table.all[index]!.fullName.endsWith('subscribe');
   if (isExec && session.queued?.list.some(subscribes))
-    session.listener ??= new Listener(call.node.pubsub, session);
-  const { listener } = session;
-  if (listener === undefined || (listener.size === 0 && !isExec)) return;
+    session.subscriptions ??= new Subscriptions(call.node.pubsub, session);
+  const { subscriptions } = session;
+  if (subscriptions === undefined || (subscriptions.size === 0 && !isExec)) return;
   if (command.flags.has('blocking') || (command.barrier && !command.takesPolicy && !isExec)) return;
-  call.complete = listener.order.start(call.complete);
+  call.complete = subscriptions.order.start(call.complete);
 }
 
 /** Returns an error if the channel or pattern is too long. */
-function problemOf(kind: TopicKind, name: ByteString): ErrorReply | undefined {
-  const most = kind === TOPIC_PATTERN ? PATTERN_CHARS_MAX : nameBytesMax;
-  if (name.length <= most) return undefined;
+function nameError(kind: TopicKind, name: ByteString): ErrorReply | undefined {
+  const limit = kind === TOPIC_PATTERN ? PATTERN_CHARS_MAX : nameBytesMax;
+  if (name.length <= limit) return undefined;
   const what = kind === TOPIC_PATTERN ? 'pattern' : 'channel';
-  return errorReply(`ERR ${what} is too long: ${name.length} bytes, the limit is ${most}`);
+  return errorReply(`ERR ${what} is too long: ${name.length} bytes, the limit is ${limit}`);
 }
 
 function checkName(kind: TopicKind, name: ByteString): void {
-  const problem = problemOf(kind, name);
+  const problem = nameError(kind, name);
   if (problem !== undefined) refuse(problem);
 }
 
 /** Replies to SUBSCRIBE and UNSUBSCRIBE are push messages, so they are sent regardless of CLIENT REPLY. */
-function answer(call: Call, replies: readonly RespValue[]): void {
+function sendConfirmations(call: Call, replies: readonly RespValue[]): void {
   call.muted = false;
   call.reply(replies.length === 1 ? replies[0]! : new Replies(replies));
 }
@@ -89,27 +89,27 @@ function answer(call: Call, replies: readonly RespValue[]): void {
 function subscribing(kind: TopicKind, word: string): (call: Call) => void {
   return (first) => {
     const { session, node } = first;
-    const asked = [first, ...first.takeAlike()].map((call) => {
+    const requests = [first, ...first.takeSameCommand()].map((call) => {
       const names = call.args.slice(1).map((arg) => byteString(arg));
-      const problem = names.map((name) => problemOf(kind, name)).find((found) => found !== undefined);
+      const problem = names.map((name) => nameError(kind, name)).find((found) => found !== undefined);
       return { call, names: problem === undefined ? names : [], problem };
     });
-    session.listener ??= new Listener(node.pubsub, session);
-    const { listener } = session;
-    const all = asked.flatMap(({ names }) => names);
-    node.pubsub.subscribe(kind, all, listener, (error) => {
-      const answers = asked.map(({ names, problem }): readonly RespValue[] => {
+    session.subscriptions ??= new Subscriptions(node.pubsub, session);
+    const { subscriptions } = session;
+    const all = requests.flatMap(({ names }) => names);
+    node.pubsub.subscribe(kind, all, subscriptions, (error) => {
+      const answers = requests.map(({ names, problem }): readonly RespValue[] => {
         const failure = problem ?? (error === undefined ? undefined : replyOfError(error));
         if (failure !== undefined) return [failure];
         return names.map((name) => {
-          listener.names[kind]!.add(name);
-          return new PushReply([word, bytesOf(name), listener.countOf(kind)]);
+          subscriptions.names[kind]!.add(name);
+          return new PushReply([word, bytesOf(name), subscriptions.countOf(kind)]);
         });
       });
       // Register all subscriptions before the first reply, because a reply lets later commands start.
-      for (const [at, { call }] of asked.entries()) answer(call, answers[at]!);
+      for (const [at, { call }] of requests.entries()) sendConfirmations(call, answers[at]!);
       // The connection closed while the other nodes were being notified.
-      if (session.closed) listener.end();
+      if (session.closed) subscriptions.end();
     });
   };
 }
@@ -117,16 +117,16 @@ function subscribing(kind: TopicKind, word: string): (call: Call) => void {
 function unsubscribing(kind: TopicKind, word: string): (call: Call) => void {
   return (call) => {
     const { session, args, node } = call;
-    const { listener } = session;
-    const known = listener?.names[kind] ?? new Set<ByteString>();
+    const { subscriptions } = session;
+    const known = subscriptions?.names[kind] ?? new Set<ByteString>();
     const names = args.length > 1 ? args.slice(1).map((arg) => byteString(arg)) : [...known];
-    if (listener !== undefined) node.pubsub.unsubscribe(kind, names, listener);
+    if (subscriptions !== undefined) node.pubsub.unsubscribe(kind, names, subscriptions);
     const replies = names.map((name) => {
       known.delete(name);
-      return new PushReply([word, bytesOf(name), listener?.countOf(kind) ?? 0]);
+      return new PushReply([word, bytesOf(name), subscriptions?.countOf(kind) ?? 0]);
     });
-    if (replies.length === 0) replies.push(new PushReply([word, null, listener?.countOf(kind) ?? 0]));
-    answer(call, replies);
+    if (replies.length === 0) replies.push(new PushReply([word, null, subscriptions?.countOf(kind) ?? 0]));
+    sendConfirmations(call, replies);
   };
 }
 
@@ -153,10 +153,10 @@ function listing(kind: TopicKind): (call: Call) => void {
     }
     const pattern = args.length > 2 ? call.text(2) : '*';
     checkName(TOPIC_PATTERN, pattern);
-    const { rights } = call.session.account;
-    const isShown = (name: ByteString): boolean =>
-      matchesGlob(pattern, name) && (rights === undefined || rights.showsChannel(name));
-    call.reply([...node.pubsub.names(kind)].filter(isShown).map(bytesOf));
+    const { permissions } = call.session.account;
+    const isVisible = (name: ByteString): boolean =>
+      matchesGlob(pattern, name) && (permissions === undefined || permissions.canSeeChannel(name));
+    call.reply([...node.pubsub.names(kind)].filter(isVisible).map(bytesOf));
   };
 }
 

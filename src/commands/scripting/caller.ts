@@ -14,8 +14,8 @@ export interface ClientIdentity {
   readonly createdAt: number;
 }
 
-export interface CallerRights {
-  /** See `Rights.encode`. */
+export interface CallerPermissions {
+  /** See `Permissions.encode`. */
   readonly rules: Uint8Array;
   readonly client: ClientIdentity;
 }
@@ -25,7 +25,7 @@ export const NO_CLIENT: ClientIdentity = { id: 0, address: '', localAddress: '',
 /** A client name can be as long as a value, and would be sent with every request. */
 const nameBytesMax = 128;
 
-export function writeCallerRights(writer: ByteWriter, { rules, client }: CallerRights): void {
+export function writeCallerPermissions(writer: ByteWriter, { rules, client }: CallerPermissions): void {
   writer.blob(rules);
   writer.u48(client.id);
   writer.u48(client.createdAt);
@@ -35,7 +35,7 @@ export function writeCallerRights(writer: ByteWriter, { rules, client }: CallerR
 }
 
 /** Reads the caller, if present. Older nodes neither send nor read anything after the rules. */
-export function readCallerRights(reader: ByteReader): CallerRights | undefined {
+export function readCallerPermissions(reader: ByteReader): CallerPermissions | undefined {
   if (reader.remaining === 0) return undefined;
   const rules = reader.blob();
   if (reader.remaining === 0) return { rules, client: NO_CLIENT };

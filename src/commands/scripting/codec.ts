@@ -10,20 +10,20 @@ import {
   BYTES_EMPTY,
   ByteReader,
   type ByteString,
-  briefWriter,
   byteString,
   bytesOf,
+  transientWriter,
 } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Script } from '../../ports/scripts.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
-import { type Published, publishedOf, valueOfPublished } from '../core/outbox.ts';
+import { decodeOutboxMessage, encodeOutboxMessage, type OutboxMessage } from '../core/outbox.ts';
 import { decodeReplies, encodeReplies } from '../transactions/codec.ts';
-import { type CallerRights, readCallerRights, writeCallerRights } from './caller.ts';
+import { type CallerPermissions, readCallerPermissions, writeCallerPermissions } from './caller.ts';
 
 /** The transaction's name in the peer protocol. */
-export const SCRIPT_PROGRAM = 'script';
+export const SCRIPT_TRANSACTION = 'script';
 
 const isReadOnlyFlag = 1;
 
@@ -43,53 +43,54 @@ export interface ScriptRun {
   /**
    * For a script that declares no keys, the first key it accessed, with its database prefix. Otherwise empty.
    */
-  readonly keyFound: ByteString;
+  readonly discoveredKey: ByteString;
   /** The caller's permissions; omitted for an unrestricted user. */
-  readonly rights?: CallerRights | undefined;
+  readonly permissions?: CallerPermissions | undefined;
 }
 
 export function encodeScript(run: ScriptRun): Uint8Array[] {
-  const { script, keys, args, database, isReadOnly, seed, keyFound, name, eventClasses, rights } = run;
-  const head = briefWriter(64);
-  head.u8(isReadOnly ? isReadOnlyFlag : 0);
-  head.u8(database);
-  head.u32(seed);
-  head.u32(keys.length);
-  head.text(script.sha);
-  head.text(keyFound);
-  head.text(name);
-  head.u16(eventClasses);
-  if (rights !== undefined) writeCallerRights(head, rights);
-  return [head.view(), script.source, ...keys.map(bytesOf), ...args];
+  const { script, keys, args, database, isReadOnly, seed, discoveredKey, name, eventClasses, permissions } =
+    run;
+  const header = transientWriter(64);
+  header.u8(isReadOnly ? isReadOnlyFlag : 0);
+  header.u8(database);
+  header.u32(seed);
+  header.u32(keys.length);
+  header.text(script.sha);
+  header.text(discoveredKey);
+  header.text(name);
+  header.u16(eventClasses);
+  if (permissions !== undefined) writeCallerPermissions(header, permissions);
+  return [header.view(), script.source, ...keys.map(bytesOf), ...args];
 }
 
 /** @throws CodedError `protocol` if the arguments are malformed */
-export function decodeScript(given: readonly Uint8Array[]): ScriptRun {
-  const head = new ByteReader(given[0] ?? BYTES_EMPTY);
-  const flags = head.u8();
-  const database = head.u8();
-  const seed = head.u32();
-  const keyCount = head.u32();
-  const sha = head.text();
-  const keyFound = head.text();
-  const name = head.text();
-  const eventClasses = head.u16();
-  const rights = readCallerRights(head);
-  const source = given[1];
-  if (source === undefined || given.length < keyCount + 2 || database >= DATABASE_COUNT) {
+export function decodeScript(encoded: readonly Uint8Array[]): ScriptRun {
+  const header = new ByteReader(encoded[0] ?? BYTES_EMPTY);
+  const flags = header.u8();
+  const database = header.u8();
+  const seed = header.u32();
+  const keyCount = header.u32();
+  const sha = header.text();
+  const discoveredKey = header.text();
+  const name = header.text();
+  const eventClasses = header.u16();
+  const permissions = readCallerPermissions(header);
+  const source = encoded[1];
+  if (source === undefined || encoded.length < keyCount + 2 || database >= DATABASE_COUNT) {
     throw new CodedError('protocol', 'fail', 'malformed script request; nothing was written');
   }
   return {
     script: { sha, source },
-    keys: given.slice(2, keyCount + 2).map((key) => byteString(key)),
-    args: given.slice(keyCount + 2),
+    keys: encoded.slice(2, keyCount + 2).map((key) => byteString(key)),
+    args: encoded.slice(keyCount + 2),
     database,
     isReadOnly: (flags & isReadOnlyFlag) !== 0,
     seed,
-    keyFound,
+    discoveredKey,
     name,
     eventClasses,
-    rights,
+    permissions,
   };
 }
 
@@ -97,7 +98,7 @@ export function decodeScript(given: readonly Uint8Array[]): ScriptRun {
 export interface ScriptResult {
   readonly reply: RespValue;
   /** Messages to publish once the script's writes are acknowledged. */
-  readonly published: readonly Published[];
+  readonly published: readonly OutboxMessage[];
 }
 
 /** A script's result must fit in one frame. */
@@ -105,10 +106,10 @@ const resultBytesMax = 16 * 1024 * 1024;
 
 /** @throws CodedError `invalid` if the result is too large */
 export function encodeScriptResult({ reply, published }: ScriptResult): Uint8Array {
-  return encodeReplies([reply, ...published.map(valueOfPublished)], resultBytesMax);
+  return encodeReplies([reply, ...published.map(encodeOutboxMessage)], resultBytesMax);
 }
 
 export function decodeScriptResult(bytes: Uint8Array): ScriptResult {
   const [reply = null, ...published] = decodeReplies(bytes);
-  return { reply, published: published.map(publishedOf) };
+  return { reply, published: published.map(decodeOutboxMessage) };
 }

@@ -8,7 +8,7 @@
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { type KeysApi, KeyUnknown } from '../../node/api/api.ts';
+import { KeyNotLoaded, type KeysApi } from '../../node/api/api.ts';
 import type { Script } from '../../ports/scripts.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
@@ -20,11 +20,11 @@ import { gather } from '../core/node-requests.ts';
 import { publishAll } from '../core/outbox.ts';
 import { type QueuedCommand, TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
 import type { Session } from '../core/session.ts';
-import type { CallerRights } from './caller.ts';
+import type { CallerPermissions } from './caller.ts';
 import {
   decodeScriptResult,
   encodeScript,
-  SCRIPT_PROGRAM,
+  SCRIPT_TRANSACTION,
   type ScriptResult,
   type ScriptRun,
 } from './codec.ts';
@@ -49,17 +49,17 @@ const noBytes = new Uint8Array(0);
 
 /**
  * Returns a `KeysApi` for a script whose slot is not yet known. It reports each key access to `use` and
- * throws `KeyUnknown`.
+ * throws `KeyNotLoaded`.
  */
-function seeker(call: Call, use: (key: ByteString) => void): KeysApi {
+function keyProbe(call: Call, use: (key: ByteString) => void): KeysApi {
   const found = (key: ByteString): never => {
     use(key);
-    throw new KeyUnknown();
+    throw new KeyNotLoaded();
   };
   return {
     pairBytesMax: call.data.pairBytesMax,
     eventClasses: 0,
-    tell: () => {},
+    notifyKeyspaceEvent: () => {},
     wall: () => call.data.wall(),
     read: found,
     readVersions: found,
@@ -77,9 +77,9 @@ function run(call: Call, { sha, source }: Script, mayWrite: boolean): void {
 }
 
 /** Returns the caller's permissions, which are sent with a script so that any node can enforce them. */
-export function rightsOf(session: Session): CallerRights | undefined {
-  const { rights } = session.account;
-  return rights === undefined ? undefined : { rules: rights.encode(), client: session };
+export function callerPermissionsOf(session: Session): CallerPermissions | undefined {
+  const { permissions } = session.account;
+  return permissions === undefined ? undefined : { rules: permissions.encode(), client: session };
 }
 
 /**
@@ -97,24 +97,24 @@ export function runScriptOf(call: Call, what: Pick<ScriptRun, 'script' | 'name' 
     args: args.slice(3 + keys.length),
     database: session.database,
     seed: context.scripts.seed(),
-    keyFound: '',
+    discoveredKey: '',
     eventClasses: call.data.eventClasses,
-    rights: rightsOf(session),
+    permissions: callerPermissionsOf(session),
   };
   const [key] = keys;
   if (key !== undefined) {
     send(call, key, script);
     return;
   }
-  let keyFound: ByteString | undefined;
-  const data = seeker(call, (used) => {
-    keyFound ??= used;
+  let discoveredKey: ByteString | undefined;
+  const data = keyProbe(call, (used) => {
+    discoveredKey ??= used;
   });
   try {
-    answer(call, context.scripts.run(data, script));
+    publishAndReply(call, context.scripts.run(data, script));
   } catch (error) {
-    if (keyFound === undefined) throw error;
-    send(call, keyFound, { ...script, keyFound });
+    if (discoveredKey === undefined) throw error;
+    send(call, discoveredKey, { ...script, discoveredKey });
   }
 }
 
@@ -122,7 +122,7 @@ export function runScriptOf(call: Call, what: Pick<ScriptRun, 'script' | 'name' 
  * Publishes the script's messages and replies. The writes are already acknowledged, so subscribers can read
  * them.
  */
-function answer(call: Call, { reply, published }: ScriptResult): void {
+function publishAndReply(call: Call, { reply, published }: ScriptResult): void {
   const { outbox } = call.context;
   if (outbox === undefined) publishAll(call.node, published, () => call.reply(reply));
   else {
@@ -133,12 +133,12 @@ function answer(call: Call, { reply, published }: ScriptResult): void {
 
 function send(call: Call, key: ByteString, script: ScriptRun): void {
   const { data, requestOptions, session } = call;
-  const given = encodeScript(script);
-  if (given.reduce((sum, { length }) => sum + length + 4, 0) > TRANSACTION_BYTES_MAX) refuse(errorTooLarge);
-  data.update(key, SCRIPT_PROGRAM, given, requestOptions, (error, reply, progress) => {
-    if (progress !== undefined) session.noteWrite(progress);
+  const encoded = encodeScript(script);
+  if (encoded.reduce((sum, { length }) => sum + length + 4, 0) > TRANSACTION_BYTES_MAX) refuse(errorTooLarge);
+  data.update(key, SCRIPT_TRANSACTION, encoded, requestOptions, (error, reply, progress) => {
+    if (progress !== undefined) session.recordWrite(progress);
     if (error !== undefined) call.fail(error);
-    else if (reply instanceof Uint8Array) answer(call, decodeScriptResult(reply));
+    else if (reply instanceof Uint8Array) publishAndReply(call, decodeScriptResult(reply));
     else call.fail(new CodedError('protocol', 'unknown', 'the coordinator returned no script result'));
   });
 }
@@ -166,9 +166,9 @@ function checkSource({ length }: Uint8Array): void {
   if (length > TRANSACTION_BYTES_MAX) refuse(errorTooLarge);
 }
 
-function evaluateKnown(mayWrite: boolean): (call: Call) => void {
+function evaluateSha(mayWrite: boolean): (call: Call) => void {
   return (call) => {
-    const sha = hashNamed(call.args[1]!);
+    const sha = parseSha(call.args[1]!);
     // In a transaction, the node that received EXEC has already inlined every source it could find.
     if (sha === undefined || call.context.outbox !== undefined) refuse(errorNoScript);
     checkKeys(call);
@@ -185,7 +185,7 @@ function evaluateKnown(mayWrite: boolean): (call: Call) => void {
   };
 }
 
-function hashNamed(name: Uint8Array): string | undefined {
+function parseSha(name: Uint8Array): string | undefined {
   return name.length === 40 ? byteString(name).toLowerCase() : undefined;
 }
 
@@ -193,7 +193,7 @@ function hashNamed(name: Uint8Array): string | undefined {
  * Inlines the sources of scripts and functions that queued commands refer to by hash or name, because the
  * coordinator may not have them.
  */
-export function bringSources(
+export function inlineSources(
   { context, node }: Call,
   queued: readonly QueuedCommand[],
   then: (commands: readonly (readonly Uint8Array[])[]) => void,
@@ -207,13 +207,15 @@ export function bringSources(
     const { fullName } = context.table.all[index]!;
     if (fullName.startsWith('fcall')) {
       const [name = noBytes, called = noBytes, ...others] = args;
-      const found = context.scripts.libraries.of(node.notes).functions.get(byteString(called).toLowerCase());
+      const found = context.scripts.libraries
+        .of(node.metadata)
+        .functions.get(byteString(called).toLowerCase());
       commands[at] = [name, found === undefined ? noBytes : packFunction(found), ...others];
       continue;
     }
     if (!fullName.startsWith('eval')) continue;
     const [, script = noBytes, ...rest] = args;
-    const sha = fullName.startsWith('evalsha') ? hashNamed(script) : undefined;
+    const sha = fullName.startsWith('evalsha') ? parseSha(script) : undefined;
     if (sha === undefined) {
       node.scripts.note({ sha: context.scripts.engine.sha1(script), source: script });
       continue;
@@ -244,7 +246,7 @@ function exists(call: Call): void {
     call,
     names,
     (sha, _, done) => call.node.scripts.find(sha, (script) => done(undefined, script !== undefined)),
-    (found) => call.reply(found.map((isThere) => (isThere ? 1 : 0))),
+    (found) => call.reply(found.map((isCached) => (isCached ? 1 : 0))),
   );
 }
 
@@ -262,11 +264,11 @@ function debug(call: Call): void {
   else refuse(isWord(mode, 'YES') || isWord(mode, 'SYNC') ? errorNoDebugger : errorDebug);
 }
 
-export const SCRIPTS_HANDLERS: HandlerTable = {
+export const SCRIPTING_HANDLERS: HandlerTable = {
   eval: evaluate(true),
   eval_ro: evaluate(false),
-  evalsha: evaluateKnown(true),
-  evalsha_ro: evaluateKnown(false),
+  evalsha: evaluateSha(true),
+  evalsha_ro: evaluateSha(false),
   'script|load': load,
   'script|exists': exists,
   'script|flush': flush,

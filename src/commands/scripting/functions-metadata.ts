@@ -7,7 +7,7 @@ const complexity = 'Depends on the function that is executed.';
 const syntax = 'function numkeys:integer [key...] [arg...]';
 const flags = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
 const common = { categories: 'slow scripting', group: 'scripting', since: '7.0.0' };
-const changing = { ...common, categories: 'write slow scripting', order: 'barrier' } as const;
+const mutating = { ...common, categories: 'write slow scripting', order: 'barrier' } as const;
 
 export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
   {
@@ -46,7 +46,7 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
     syntax: '',
     subcommands: [
       {
-        ...changing,
+        ...mutating,
         name: 'delete',
         arity: 3,
         flags: 'write noscript',
@@ -64,7 +64,7 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
       },
       {
-        ...changing,
+        ...mutating,
         name: 'flush',
         arity: -2,
         flags: 'write noscript',
@@ -102,7 +102,7 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
         syntax: '[LIBRARYNAME library-name-pattern] [WITHCODE]',
       },
       {
-        ...changing,
+        ...mutating,
         name: 'load',
         arity: -3,
         flags: 'write denyoom noscript',
@@ -113,7 +113,7 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
           'Reachable nodes have the library when the command returns, and the others receive it when they are reachable again. See [scripts](../coding/scripts.md).',
       },
       {
-        ...changing,
+        ...mutating,
         name: 'restore',
         arity: -3,
         flags: 'write denyoom noscript',

@@ -14,11 +14,11 @@ import { errorReply } from '../core/error-replies.ts';
 import { dumpOf, sourcesOf } from '../dump/functions.ts';
 import { checkKeys, ERROR_NOT_BUSY, runScriptOf } from './commands.ts';
 import {
+  encodeLibrary,
   LIBRARY_PREFIX,
   type Libraries,
   type Library,
   libraryNameOf,
-  noteOfLibrary,
   unpackFunction,
 } from './libraries.ts';
 
@@ -38,7 +38,7 @@ const dumpProblems = {
 };
 
 function librariesOf({ context, node }: Call): Libraries {
-  return context.scripts.libraries.of(node.notes);
+  return context.scripts.libraries.of(node.metadata);
 }
 
 function callFunction(mayWrite: boolean): (call: Call) => void {
@@ -50,9 +50,9 @@ function callFunction(mayWrite: boolean): (call: Call) => void {
         : unpackFunction(args[1]!, context.scripts.libraries);
     if (found === undefined) refuse(errorNotFound);
     checkKeys(call, errorKeys);
-    const { name, isWithoutWrites, script } = found;
-    if (!mayWrite && !isWithoutWrites) refuse(errorWrites);
-    runScriptOf(call, { script, name, isReadOnly: isWithoutWrites });
+    const { name, isReadOnly, script } = found;
+    if (!mayWrite && !isReadOnly) refuse(errorWrites);
+    runScriptOf(call, { script, name, isReadOnly });
   };
 }
 
@@ -77,9 +77,9 @@ function readLibrary(
 }
 
 /** Checks that function names are unique across the added and retained libraries. @throws CommandError */
-function checkFunctions(added: readonly Library[], stay: Iterable<Library>): void {
+function checkFunctions(added: readonly Library[], retained: Iterable<Library>): void {
   const names = new Set(
-    [...stay].flatMap(({ functions }) => functions.map(({ name }) => name.toLowerCase())),
+    [...retained].flatMap(({ functions }) => functions.map(({ name }) => name.toLowerCase())),
   );
   for (const { functions } of added) {
     for (const { name } of functions) {
@@ -96,14 +96,14 @@ function change(
   dropped: Iterable<ByteString>,
   reply: RespValue,
 ): void {
-  const notes = new Map<ByteString, Uint8Array | undefined>();
-  for (const name of dropped) notes.set(LIBRARY_PREFIX + name, undefined);
-  for (const library of added) notes.set(LIBRARY_PREFIX + library.name, noteOfLibrary(library));
-  if (notes.size === 0) {
+  const entries = new Map<ByteString, Uint8Array | undefined>();
+  for (const name of dropped) entries.set(LIBRARY_PREFIX + name, undefined);
+  for (const library of added) entries.set(LIBRARY_PREFIX + library.name, encodeLibrary(library));
+  if (entries.size === 0) {
     call.reply(reply);
     return;
   }
-  call.node.setNotes(notes, (error) => {
+  call.node.setMetadata(entries, (error) => {
     if (error === undefined) call.reply(reply);
     else call.fail(error);
   });
@@ -122,7 +122,7 @@ function load(call: Call): void {
   change(call, [library], [], bytesOf(library.name));
 }
 
-function drop(call: Call): void {
+function deleteLibrary(call: Call): void {
   const name = call.text(2);
   if (!librariesOf(call).all.has(name)) refuse(errorNoLibrary);
   change(call, [], [name], OK);
@@ -154,10 +154,10 @@ function list(call: Call): void {
   const found = [...librariesOf(call).all.values()].filter(
     ({ name }) => wanted === undefined || matchesGlob(wanted, name.toLowerCase()),
   );
-  call.reply(found.map((library) => shown(library, isWithCode)));
+  call.reply(found.map((library) => libraryReply(library, isWithCode)));
 }
 
-function shown({ name, source, functions }: Library, isWithCode: boolean): RespValue {
+function libraryReply({ name, source, functions }: Library, isWithCode: boolean): RespValue {
   const all = functions.map(
     (each) =>
       new MapReply([
@@ -203,7 +203,7 @@ function restore(call: Call): void {
 function stats(call: Call): void {
   const { all } = librariesOf(call);
   const functions = [...all.values()].reduce((sum, library) => sum + library.functions.length, 0);
-  const figures = new MapReply([
+  const counts = new MapReply([
     ['libraries_count', all.size],
     ['functions_count', functions],
   ]);
@@ -211,7 +211,7 @@ function stats(call: Call): void {
     new MapReply([
       // Functions run synchronously, so none is running when a node handles this command.
       ['running_script', null],
-      ['engines', new MapReply([['LUA', figures]])],
+      ['engines', new MapReply([['LUA', counts]])],
     ]),
   );
 }
@@ -220,7 +220,7 @@ export const FUNCTIONS_HANDLERS: HandlerTable = {
   fcall: callFunction(true),
   fcall_ro: callFunction(false),
   'function|load': load,
-  'function|delete': drop,
+  'function|delete': deleteLibrary,
   'function|flush': flush,
   'function|list': list,
   'function|dump': (call) =>

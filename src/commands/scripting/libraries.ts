@@ -1,5 +1,5 @@
 /**
- * Function libraries: their encoding as cluster metadata entries (`NodeApi.notes`), and the index from
+ * Function libraries: their encoding as cluster metadata entries (`NodeApi.metadata`), and the index from
  * function name to library.
  *
  * The node that receives a library runs it to discover the functions it registers. Other nodes get that list
@@ -23,7 +23,7 @@ export interface Library {
   readonly functions: readonly LibraryFunction[];
 }
 
-export function noteOfLibrary({ source, functions }: Library): Uint8Array {
+export function encodeLibrary({ source, functions }: Library): Uint8Array {
   const writer = new ByteWriter(source.length + 64 * functions.length);
   writer.u16(functions.length);
   for (const { name, description, flags } of functions) {
@@ -36,8 +36,8 @@ export function noteOfLibrary({ source, functions }: Library): Uint8Array {
   return writer.take();
 }
 
-function libraryOfNote(name: ByteString, note: Uint8Array): Library {
-  const reader = new ByteReader(note);
+function decodeLibrary(name: ByteString, entry: Uint8Array): Library {
+  const reader = new ByteReader(entry);
   const functions: LibraryFunction[] = [];
   for (let left = reader.u16(); left > 0; left--) {
     const own = byteString(reader.blob());
@@ -53,7 +53,7 @@ function libraryOfNote(name: ByteString, note: Uint8Array): Library {
 /** A function that can be called. */
 export interface Callable {
   readonly name: string;
-  readonly isWithoutWrites: boolean;
+  readonly isReadOnly: boolean;
   /** The library's source from the end of the shebang line on, which preserves line numbers. */
   readonly script: Script;
 }
@@ -66,33 +66,33 @@ export interface Libraries {
 }
 
 /** Decodes the libraries in the cluster metadata, and caches them until it changes. */
-export class LibraryBook {
+export class LibraryRegistry {
   readonly #engine: Pick<ScriptEngine<unknown>, 'sha1'>;
-  readonly #read: WeakMap<ReadonlyMap<ByteString, Uint8Array>, Libraries> = new WeakMap();
+  readonly #cache: WeakMap<ReadonlyMap<ByteString, Uint8Array>, Libraries> = new WeakMap();
 
   constructor(engine: Pick<ScriptEngine<unknown>, 'sha1'>) {
     this.#engine = engine;
   }
 
-  of(notes: ReadonlyMap<ByteString, Uint8Array>): Libraries {
-    let libraries = this.#read.get(notes);
+  of(entries: ReadonlyMap<ByteString, Uint8Array>): Libraries {
+    let libraries = this.#cache.get(entries);
     if (libraries === undefined) {
-      libraries = this.#readAll(notes);
-      this.#read.set(notes, libraries);
+      libraries = this.#decodeAll(entries);
+      this.#cache.set(entries, libraries);
     }
     return libraries;
   }
 
-  #readAll(notes: ReadonlyMap<ByteString, Uint8Array>): Libraries {
+  #decodeAll(entries: ReadonlyMap<ByteString, Uint8Array>): Libraries {
     const all = new Map<ByteString, Library>();
     const functions = new Map<string, Callable>();
-    for (const [key, note] of notes) {
+    for (const [key, entry] of entries) {
       if (!key.startsWith(LIBRARY_PREFIX)) continue;
-      const library = libraryOfNote(key.slice(LIBRARY_PREFIX.length), note);
+      const library = decodeLibrary(key.slice(LIBRARY_PREFIX.length), entry);
       all.set(library.name, library);
       const script = this.scriptOf(library.source);
       for (const { name, flags } of library.functions) {
-        functions.set(name.toLowerCase(), { name, isWithoutWrites: flags.includes('no-writes'), script });
+        functions.set(name.toLowerCase(), { name, isReadOnly: flags.includes('no-writes'), script });
       }
     }
     return { all, functions };
@@ -109,11 +109,11 @@ export class LibraryBook {
  * Packs a function and its library into one argument, for a transaction's coordinator, which may not have the
  * library yet.
  */
-export function packFunction({ name, isWithoutWrites, script }: Callable): Uint8Array {
-  const head = bytesOf(`${name}${isWithoutWrites ? ' no-writes' : ''}`);
-  const packed = new Uint8Array(head.length + script.source.length);
-  packed.set(head);
-  packed.set(script.source, head.length);
+export function packFunction({ name, isReadOnly, script }: Callable): Uint8Array {
+  const header = bytesOf(`${name}${isReadOnly ? ' no-writes' : ''}`);
+  const packed = new Uint8Array(header.length + script.source.length);
+  packed.set(header);
+  packed.set(script.source, header.length);
   return packed;
 }
 
@@ -121,11 +121,11 @@ export function packFunction({ name, isWithoutWrites, script }: Callable): Uint8
  * Reverses `packFunction`. Returns undefined if no library is attached, which means the function was not
  * found.
  */
-export function unpackFunction(packed: Uint8Array, book: LibraryBook): Callable | undefined {
+export function unpackFunction(packed: Uint8Array, registry: LibraryRegistry): Callable | undefined {
   const end = packed.indexOf(0x0a);
   if (end < 0) return undefined;
   const [name = '', flag] = byteString(packed, 0, end).split(' ');
-  return { name, isWithoutWrites: flag !== undefined, script: book.scriptOf(packed) };
+  return { name, isReadOnly: flag !== undefined, script: registry.scriptOf(packed) };
 }
 
 const wrongName =
@@ -136,9 +136,9 @@ export function libraryNameOf(source: Uint8Array): ByteString {
   if (source[0] !== 0x23 || source[1] !== 0x21) refuse(errorReply('ERR Missing library metadata'));
   const end = source.indexOf(0x0a);
   if (end < 0) refuse(errorReply('ERR Invalid library metadata'));
-  const words = splitInline(source, 0, end);
-  if (words === undefined) refuse(errorReply('ERR Invalid library metadata'));
-  const [first = '', ...options] = words.map((word) => byteString(word));
+  const tokens = splitInline(source, 0, end);
+  if (tokens === undefined) refuse(errorReply('ERR Invalid library metadata'));
+  const [first = '', ...options] = tokens.map((word) => byteString(word));
   const engine = first.slice(2);
   let name: string | undefined;
   for (const option of options) {

@@ -14,7 +14,7 @@ const differs =
 
 const common = { categories: 'slow scripting', group: 'scripting' };
 
-export const SCRIPTS_COMMANDS: readonly CommandSpec[] = [
+export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
   {
     ...common,
     name: 'eval',

@@ -4,7 +4,7 @@
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
-import { KeyUnknown } from '../../node/api/api.ts';
+import { KeyNotLoaded } from '../../node/api/api.ts';
 import { TOPIC_CHANNEL, TOPIC_SHARD } from '../../node/api/pubsub.ts';
 import type { ScriptEngine, ScriptHost } from '../../ports/scripts.ts';
 import { type ErrorReply, OK, type RespValue } from '../../resp/value.ts';
@@ -12,8 +12,8 @@ import { databasePrefix } from '../../ring/databases.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { type Command, type CommandLookup, findSubcommand, type Handler } from '../core/command.ts';
 import { ERROR_DB_INDEX, errorReply } from '../core/error-replies.ts';
-import { databaseNamed, storedKeysOf } from '../core/key-specs.ts';
-import type { Published } from '../core/outbox.ts';
+import { parseDatabase, storedKeysOf } from '../core/key-specs.ts';
+import type { OutboxMessage } from '../core/outbox.ts';
 import type { ScriptResult, ScriptRun } from './codec.ts';
 import { keylessHandlerOf } from './server-commands.ts';
 
@@ -24,7 +24,7 @@ export interface ScriptCommands {
   /** Executes a keyless command with the handler that it uses in scripts. */
   performKeyless(command: Command, args: readonly Uint8Array[], handler: Handler): RespValue;
   /** Returns an error if the user may not run a command, and records the denial in ACL LOG. */
-  refusalOf(args: readonly Uint8Array[]): ErrorReply | undefined;
+  permissionErrorOf(args: readonly Uint8Array[]): ErrorReply | undefined;
   /** Returns true if the user may run a command. Nothing is logged. */
   permits(command: Command, args: readonly Uint8Array[]): boolean;
 }
@@ -42,7 +42,7 @@ export const ERROR_SCRIPT_SLOT: ErrorReply = errorReply(
  * After a script has hit a key that is not loaded, it may run this many more commands to discover other keys
  * it needs.
  */
-const callsWithoutKeysMax = 1000;
+const discoveryCallsMax = 1000;
 
 class CommandHost implements ScriptHost<RespValue> {
   readonly #table: CommandLookup;
@@ -53,10 +53,10 @@ class CommandHost implements ScriptHost<RespValue> {
    * Set once the script accesses a key that is not loaded. The rest of the run only discovers which other
    * keys it needs.
    */
-  unknown: KeyUnknown | undefined = undefined;
-  #callsLeft = callsWithoutKeysMax;
+  unknown: KeyNotLoaded | undefined = undefined;
+  #callsLeft = discoveryCallsMax;
   #slot: number | undefined;
-  readonly published: Published[] = [];
+  readonly published: OutboxMessage[] = [];
 
   constructor(table: CommandLookup, run: ScriptRun, commands: ScriptCommands) {
     this.#table = table;
@@ -85,7 +85,7 @@ class CommandHost implements ScriptHost<RespValue> {
     const { arity, keys } = spec;
     if (arity < 0 ? args.length < -arity : args.length !== arity) return errorArity;
     if (flags.has('noscript')) return errorNotAllowed;
-    const refusal = this.#commands.refusalOf(args);
+    const refusal = this.#commands.permissionErrorOf(args);
     if (refusal !== undefined) return refusal;
     if (this.#isReadOnly && flags.has('write')) return errorReadOnly;
     if (fullName === 'select') return this.#select(args[1]!);
@@ -97,7 +97,7 @@ class CommandHost implements ScriptHost<RespValue> {
       this.#slot ??= slot;
       if (slot !== this.#slot) return ERROR_SCRIPT_SLOT;
     }
-    return this.#carryOut(command, args, stored);
+    return this.#execute(command, args, stored);
   }
 
   #callKeyless(command: Command, args: readonly Uint8Array[]): RespValue {
@@ -111,12 +111,12 @@ class CommandHost implements ScriptHost<RespValue> {
     if (this.unknown !== undefined && --this.#callsLeft < 0) throw this.unknown;
   }
 
-  #carryOut(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): RespValue {
+  #execute(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): RespValue {
     this.#countCall();
     try {
       return this.#commands.perform(command, args, keys);
     } catch (error) {
-      if (!(error instanceof KeyUnknown)) throw error;
+      if (!(error instanceof KeyNotLoaded)) throw error;
       this.unknown = error;
       return null;
     }
@@ -132,7 +132,7 @@ class CommandHost implements ScriptHost<RespValue> {
 
   /** Allows selecting only the current database, because other databases are in other slots. */
   #select(index: Uint8Array): RespValue {
-    const database = databaseNamed(index);
+    const database = parseDatabase(index);
     if (database === undefined) return ERROR_DB_INDEX;
     return database === this.#database ? OK : errorSelect;
   }

@@ -27,15 +27,15 @@ export function shebangOf(source: Uint8Array): Shebang | undefined {
   if (source[0] !== 0x23 || source[1] !== 0x21) return undefined;
   const end = source.indexOf(0x0a);
   if (end < 0) refuse(errorReply('ERR Invalid script shebang'));
-  const words = splitInline(source, 0, end);
-  if (words === undefined) refuse(errorReply('ERR Invalid engine in script shebang'));
-  const [name, ...options] = words.map((word) => byteString(word));
+  const tokens = splitInline(source, 0, end);
+  if (tokens === undefined) refuse(errorReply('ERR Invalid engine in script shebang'));
+  const [name, ...options] = tokens.map((word) => byteString(word));
   if (name !== engine) refuse(ErrorReply.ofLine(`ERR Unexpected engine in script shebang: ${name}`));
   return { body: source.subarray(end), options };
 }
 
 /** Returns true if the flags include `no-writes`. @throws CommandError for an unknown flag */
-export function isWithoutWrites(flags: readonly string[]): boolean {
+export function hasNoWritesFlag(flags: readonly string[]): boolean {
   for (const flag of flags) {
     if (!SCRIPT_FLAGS.includes(flag))
       refuse(ErrorReply.ofLine(`ERR Unexpected flag in script shebang: ${flag}`));
@@ -52,7 +52,7 @@ export function readScript(source: Uint8Array): { readonly body: Uint8Array; rea
   for (const option of options) {
     if (!option.startsWith('flags=')) refuse(ErrorReply.ofLine(`ERR Unknown lua shebang option: ${option}`));
     const flags = option.slice(6).split(',');
-    if (isWithoutWrites(flags.filter((flag) => flag !== ''))) isReadOnly = true;
+    if (hasNoWritesFlag(flags.filter((flag) => flag !== ''))) isReadOnly = true;
   }
   return { body, isReadOnly };
 }

@@ -6,7 +6,7 @@
 import { byteString, bytesOf } from '../../base/bytes.ts';
 import { matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import { memoized } from '../../base/memoized.ts';
-import { keepEncoded } from '../../resp/encoder.ts';
+import { cacheEncoding } from '../../resp/encoder.ts';
 import { MapReply, NULL_ARRAY, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
 import { isWord, refuse, syntaxError } from '../core/arguments.ts';
 import {
@@ -27,7 +27,7 @@ const errorNoCommand = errorReply('ERR Invalid command specified');
 const errorNoKeys = errorReply('ERR The command has no key arguments');
 const errorArguments = errorReply('ERR Invalid number of arguments specified for command');
 
-function words(text: string): string[] {
+function tokens(text: string): string[] {
   return text.split(' ').filter((word) => word !== '');
 }
 
@@ -42,12 +42,12 @@ function infoOf(command: Command): RespValue {
   return [
     command.fullName,
     spec.arity,
-    new SetReply(statuses(words(spec.flags))),
+    new SetReply(statuses(tokens(spec.flags))),
     keys?.first ?? 0,
     keys?.last ?? 0,
     keys?.step ?? 0,
-    new SetReply(statuses(words(spec.categories).map((category) => `@${category}`))),
-    new SetReply(words(spec.tips ?? '').map(bytesOf)),
+    new SetReply(statuses(tokens(spec.categories).map((category) => `@${category}`))),
+    new SetReply(tokens(spec.tips ?? '').map(bytesOf)),
     new SetReply(keySpecOf(spec, command.flags)),
     new SetReply([...(command.subcommands?.values() ?? [])].map(infoOf)),
   ];
@@ -62,18 +62,20 @@ const unknown = new MapReply([
 function unknownKeySpec(flags: string, notes: string): RespValue {
   return new MapReply([
     ['notes', notes],
-    ['flags', new SetReply(statuses(words(flags)))],
+    ['flags', new SetReply(statuses(tokens(flags)))],
     ['begin_search', unknown],
     ['find_keys', unknown],
   ]);
 }
 
 /** Key flags of DURE.WITH, whose keys are those of the wrapped command. */
-const ofOther = 'RW access update variable_flags incomplete';
+const wrappedKeyFlags = 'RW access update variable_flags incomplete';
 
 function keySpecOf({ keys }: CommandSpec, flags: ReadonlySet<string>): RespValue[] {
   if (keys !== undefined) return keySpecsOf(keys);
-  return flags.has('movablekeys') ? [unknownKeySpec(ofOther, 'the keys of the command after DO')] : [];
+  return flags.has('movablekeys')
+    ? [unknownKeySpec(wrappedKeyFlags, 'the keys of the command after DO')]
+    : [];
 }
 
 /** Keys that follow a numkeys argument (EVAL). */
@@ -125,7 +127,7 @@ function halfSpecOf(flags: string, { word, from }: NonNullable<KeySpec['halfAfte
     ],
   ]);
   return new MapReply([
-    ['flags', new SetReply(statuses(words(flags)))],
+    ['flags', new SetReply(statuses(tokens(flags)))],
     ['begin_search', search],
     ['find_keys', range],
   ]);
@@ -140,7 +142,7 @@ function keySpecsOf(keys: KeySpec): RespValue[] {
   if (halfAfter !== undefined) return [halfSpecOf(keys.flags, halfAfter)];
   const uses = keys.flags.split('; ');
   return uses.map((flags, index) => {
-    if (keys.isVague === true && index > 0)
+    if (keys.isIncomplete === true && index > 0)
       return unknownKeySpec(flags, 'named by patterns, or behind STORE');
     const isLast = index === uses.length - 1;
     const isCounted = countAt !== undefined && isLast;
@@ -154,7 +156,7 @@ function keySpecsOf(keys: KeySpec): RespValue[] {
           ]);
     const lastKey = last < 0 && isLast ? last : uses.length > 1 ? 0 : last - first;
     return new MapReply([
-      ['flags', new SetReply(statuses(words(flags)))],
+      ['flags', new SetReply(statuses(tokens(flags)))],
       [
         'begin_search',
         new MapReply([
@@ -205,20 +207,20 @@ function argumentDocs(argument: Argument): MapReply {
  * Returns the commands named in the arguments, or all commands if none is named. An unknown name yields
  * undefined.
  */
-function named(call: Call): readonly (Command | undefined)[] {
+function namedCommands(call: Call): readonly (Command | undefined)[] {
   const names = call.args.slice(2);
   const { table } = call.context;
   return names.length === 0 ? table.commands : names.map((name) => table.findFull(byteString(name)));
 }
 
 /** Memoized, because a request may name the same command a million times. */
-const keptDocsOf = memoized(docsOf);
-const keptInfoOf = memoized(infoOf);
+const cachedDocsOf = memoized(docsOf);
+const cachedInfoOf = memoized(infoOf);
 
 function docs(call: Call): void {
-  const known = named(call).filter((command) => command !== undefined);
+  const known = namedCommands(call).filter((command) => command !== undefined);
   call.reply(
-    new MapReply(known.map((command): [RespValue, RespValue] => [command.fullName, keptDocsOf(command)])),
+    new MapReply(known.map((command): [RespValue, RespValue] => [command.fullName, cachedDocsOf(command)])),
   );
 }
 
@@ -229,7 +231,7 @@ function list(call: Call): void {
     const text = byteString(args[4]!).toLowerCase();
     if (isWord(args[3]!, 'MODULE')) commands = [];
     else if (isWord(args[3]!, 'ACLCAT')) {
-      commands = commands.filter(({ spec }) => words(spec.categories).includes(text));
+      commands = commands.filter(({ spec }) => tokens(spec.categories).includes(text));
     } else if (isWord(args[3]!, 'PATTERN')) {
       const pattern = text.slice(0, PATTERN_CHARS_MAX);
       commands = commands.filter(({ fullName }) => matchesGlob(pattern, fullName));
@@ -241,7 +243,7 @@ function list(call: Call): void {
 }
 
 /** Returns the command passed to COMMAND GETKEYS, with its arguments. */
-function givenIn(call: Call): { readonly command: Command; readonly args: readonly Uint8Array[] } {
+function targetCommandOf(call: Call): { readonly command: Command; readonly args: readonly Uint8Array[] } {
   let args = call.args.slice(2);
   let command = call.context.table.find(args[0]!);
   if (command?.flags.has('movablekeys') === true && command.spec.keys === undefined) {
@@ -261,7 +263,7 @@ function givenIn(call: Call): { readonly command: Command; readonly args: readon
 }
 
 function getkeys(call: Call): void {
-  const { command, args } = givenIn(call);
+  const { command, args } = targetCommandOf(call);
   call.reply(keysOf(command, args).map(bytesOf));
 }
 
@@ -269,23 +271,23 @@ function getkeys(call: Call): void {
  * If a command has several sets of key flags, the first applies to the first key and the last to all others.
  */
 function getkeysandflags(call: Call): void {
-  const { command, args } = givenIn(call);
+  const { command, args } = targetCommandOf(call);
   const uses = command.spec.keys!.flags.split('; ');
   call.reply(
     keysOf(command, args).map((key, at) => [
       bytesOf(key),
-      new SetReply(statuses(words(at === 0 ? uses[0]! : uses.at(-1)!))),
+      new SetReply(statuses(tokens(at === 0 ? uses[0]! : uses.at(-1)!))),
     ]),
   );
 }
 
 /** The cached reply to COMMAND, which some cluster clients send on every connection. */
-const allOf: WeakMap<CommandLookup, readonly RespValue[]> = new WeakMap();
+const commandReplies: WeakMap<CommandLookup, readonly RespValue[]> = new WeakMap();
 
 function all(call: Call): void {
   const { table } = call.context;
-  const known = allOf.get(table) ?? keepEncoded(table.commands.map(infoOf));
-  allOf.set(table, known);
+  const known = commandReplies.get(table) ?? cacheEncoding(table.commands.map(infoOf));
+  commandReplies.set(table, known);
   call.reply(known);
 }
 
@@ -293,7 +295,9 @@ export const COMMAND_HANDLERS: HandlerTable = {
   command: all,
   'command|count': (call) => call.reply(call.context.table.commands.length),
   'command|info': (call) =>
-    call.reply(named(call).map((command) => (command === undefined ? NULL_ARRAY : keptInfoOf(command)))),
+    call.reply(
+      namedCommands(call).map((command) => (command === undefined ? NULL_ARRAY : cachedInfoOf(command))),
+    ),
   'command|docs': docs,
   'command|list': list,
   'command|getkeys': getkeys,

@@ -39,7 +39,7 @@ function flush(call: Call, database: number | undefined): void {
     call.requestOptions,
     (error) => {
       call.context.statistics.keyCount.flushed();
-      call.context.statistics.lastLook.flushed(database);
+      call.context.statistics.keyspaceCache.flushed(database);
       if (error !== undefined) call.fail(error);
       else call.reply(OK);
     },
@@ -90,7 +90,7 @@ function waitFor(
   };
   if (answer()) return;
   session.blocked = true;
-  call.context.facts.poll(answer);
+  call.context.server.poll(answer);
 }
 
 /** `WAIT numreplicas timeout`. */
@@ -105,7 +105,7 @@ function waitaof(call: Call): void {
   if (localCount < 0 || localCount > 1) refuse(errorLocal);
   const wanted = clampedIntegerOf(replicas!, errorNotPositive);
   if (wanted < 0) refuse(errorNotPositive);
-  const { storageDurable, storageDurability } = call.context.facts.figures();
+  const { storageDurable, storageDurability } = call.context.server.stats();
   if (!storageDurable || storageDurability !== 'always') refuse(errorDurability);
   waitFor(call, wanted, timeout!, (reached) => [1, reached]);
 }

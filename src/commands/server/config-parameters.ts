@@ -17,15 +17,15 @@ export function integerSetting(
   get: () => number,
   set: (value: number) => void,
 ): Setting {
-  const [least, most] = bounds;
+  const [min, max] = bounds;
   return {
     name,
     get: () => String(get()),
     problem: (value) => {
       if (!/^-?\d+$/.test(value)) return "argument couldn't be parsed into an integer";
       const number = Number(value);
-      return number < least || number > most
-        ? `argument must be between ${least} and ${most} inclusive`
+      return number < min || number > max
+        ? `argument must be between ${min} and ${max} inclusive`
         : undefined;
     },
     set: (value, done) => {

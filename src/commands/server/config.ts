@@ -13,15 +13,15 @@ import { errorReply } from '../core/error-replies.ts';
 import type { Setting } from '../core/server-context.ts';
 
 function get(call: Call): void {
-  const { settings } = call.context.facts;
+  const { settings } = call.context.server;
   const patterns = call.args.slice(2).map((arg) => byteString(arg).toLowerCase());
   const pairs: [RespValue, RespValue][] = [];
   for (const setting of settings) {
-    const isAsked = patterns.some(
+    const isMatch = patterns.some(
       (pattern) =>
         matchesAll(pattern) || (pattern.length <= PATTERN_CHARS_MAX && matchesGlob(pattern, setting.name)),
     );
-    if (isAsked) pairs.push([setting.name, setting.get()]);
+    if (isMatch) pairs.push([setting.name, setting.get()]);
   }
   call.reply(new MapReply(pairs));
 }
@@ -33,7 +33,7 @@ function failure(name: string, problem: string): ErrorReply {
 /** Validates all parameters before changing any. */
 function set(call: Call): void {
   const { args } = call;
-  const { settings } = call.context.facts;
+  const { settings } = call.context.server;
   if (args.length % 2 === 1) syntaxError();
   const changes = new Map<Setting, string>();
   for (let at = 2; at < args.length; at += 2) {
@@ -67,7 +67,7 @@ function set(call: Call): void {
 
 function resetstat(call: Call): void {
   call.context.statistics.reset();
-  call.context.facts.resetFigures();
+  call.context.server.resetStats();
   call.reply(OK);
 }
 

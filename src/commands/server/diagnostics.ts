@@ -10,37 +10,37 @@ import { isWord, refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { encodingOf } from '../core/encodings.ts';
 import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
-import { refusalOfKey } from '../core/key-specs.ts';
+import { validateKey } from '../core/key-specs.ts';
 import { readContent } from '../core/node-requests.ts';
 import { REDIS_VERSION } from '../core/versions.ts';
 import { dumpOf } from '../dump/commands.ts';
 
 const errorDebug = errorReply('ERR DEBUG command not allowed. Only DEBUG OBJECT is supported');
-const errorForeignKey = errorReply('NOPERM No permissions to access a key');
+const errorKeyDenied = errorReply('NOPERM No permissions to access a key');
 const mebibyte = 1024 * 1024;
 
 function memoryStatistics({ context }: Call): RespValue {
-  const figures = context.facts.figures();
-  const { memoryResidentBytes: resident, memoryResidentPeakBytes: peak } = figures;
+  const stats = context.server.stats();
+  const { memoryResidentBytes: resident, memoryResidentPeakBytes: peak } = stats;
   return new MapReply([
     ['peak.allocated', peak],
     ['total.allocated', resident],
     ['peak.percentage', String((100 * resident) / peak)],
-    ['allocator.allocated', figures.memoryHeapUsedBytes],
-    ['allocator.active', figures.memoryHeapTotalBytes],
+    ['allocator.allocated', stats.memoryHeapUsedBytes],
+    ['allocator.active', stats.memoryHeapTotalBytes],
     ['allocator.resident', resident],
   ]);
 }
 
-function memoryInWords({ context }: Call): RespValue {
-  const figures = context.facts.figures();
+function memoryDoctor({ context }: Call): RespValue {
+  const stats = context.server.stats();
   const inMebibytes = (bytes: number): string => `${Math.round(bytes / mebibyte)} MiB`;
-  const { storageEngine: engine, storageMemoryBytesMax: most } = figures;
+  const { storageEngine: engine, storageMemoryBytesMax: storageBytesMax } = stats;
   return new VerbatimReply(
     [
-      `The process uses ${inMebibytes(figures.memoryResidentBytes)} of ${inMebibytes(figures.memorySystemBytes)} of system memory, with a peak of ${inMebibytes(figures.memoryResidentPeakBytes)}.`,
-      `The JavaScript heap uses ${inMebibytes(figures.memoryHeapUsedBytes)}.`,
-      `The storage engine is '${engine}'${most > 0 ? `, which may hold ${inMebibytes(most)}` : ''}.\n`,
+      `The process uses ${inMebibytes(stats.memoryResidentBytes)} of ${inMebibytes(stats.memorySystemBytes)} of system memory, with a peak of ${inMebibytes(stats.memoryResidentPeakBytes)}.`,
+      `The JavaScript heap uses ${inMebibytes(stats.memoryHeapUsedBytes)}.`,
+      `The storage engine is '${engine}'${storageBytesMax > 0 ? `, which may hold ${inMebibytes(storageBytesMax)}` : ''}.\n`,
     ].join(' '),
   );
 }
@@ -50,9 +50,9 @@ function debug(call: Call): void {
   const { args, session } = call;
   if (args.length !== 3 || !isWord(args[1]!, 'OBJECT')) refuse(errorDebug);
   const name = byteString(args[2]!);
-  const refusal = refusalOfKey(name);
+  const refusal = validateKey(name);
   if (refusal !== undefined) refuse(refusal);
-  if (!session.account.showsKey(name)) refuse(errorForeignKey);
+  if (!session.account.canSeeKey(name)) refuse(errorKeyDenied);
   const key = databasePrefix(session.database) + name;
   readContent(
     call,
@@ -62,28 +62,26 @@ function debug(call: Call): void {
         return;
       }
       const length = dumpOf(content).length - 11;
-      const kept = `refcount:1 encoding:${encodingOf(content)} serializedlength:${length}`;
-      call.reply(new SimpleString(`Value at:0x0 ${kept} lru:0 lru_seconds_idle:0`));
+      const fields = `refcount:1 encoding:${encodingOf(content)} serializedlength:${length}`;
+      call.reply(new SimpleString(`Value at:0x0 ${fields} lru:0 lru_seconds_idle:0`));
     },
     key,
   );
 }
 
-function answering(answer: (call: Call) => RespValue): (call: Call) => void {
+function replying(answer: (call: Call) => RespValue): (call: Call) => void {
   return (call) => call.reply(answer(call));
 }
 
 export const DIAGNOSTICS_HANDLERS: HandlerTable = {
-  'module|list': answering(() => []),
-  'memory|doctor': answering(memoryInWords),
-  'memory|malloc-stats': answering(
-    () => new VerbatimReply('Stats not supported for the current allocator\n'),
-  ),
-  'memory|purge': answering(() => OK),
-  'memory|stats': answering(memoryStatistics),
+  'module|list': replying(() => []),
+  'memory|doctor': replying(memoryDoctor),
+  'memory|malloc-stats': replying(() => new VerbatimReply('Stats not supported for the current allocator\n')),
+  'memory|purge': replying(() => OK),
+  'memory|stats': replying(memoryStatistics),
   debug,
-  lolwut: answering(
+  lolwut: replying(
     ({ context }) =>
-      new VerbatimReply(`Redis ver. ${REDIS_VERSION}, as implemented by Dure ${context.facts.version}\n`),
+      new VerbatimReply(`Redis ver. ${REDIS_VERSION}, as implemented by Dure ${context.server.version}\n`),
   ),
 };

@@ -4,7 +4,7 @@
 
 import { type RespValue, SimpleString } from '../../resp/value.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
-import { syntaxForPeople } from '../core/syntax.ts';
+import { formatSyntax } from '../core/syntax.ts';
 
 function help(call: Call): void {
   const container = call.context.table.findFull(call.command.fullName.split('|')[0]!)!;
@@ -12,10 +12,7 @@ function help(call: Call): void {
   const lines = [`${name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:`];
   for (const { spec } of container.subcommands!.values()) {
     if (spec.name === 'help') continue;
-    lines.push(
-      `${spec.name.toUpperCase()} ${syntaxForPeople(spec.syntax)}`.trimEnd(),
-      `    ${spec.summary}.`,
-    );
+    lines.push(`${spec.name.toUpperCase()} ${formatSyntax(spec.syntax)}`.trimEnd(), `    ${spec.summary}.`);
   }
   lines.push('HELP', '    Print this help.');
   call.reply(lines.map((line): RespValue => new SimpleString(line)));

@@ -1,34 +1,34 @@
 /** The `keyspace` section of INFO: one line for each non-empty database. */
 
 import { DATABASE_COUNT } from '../../ring/databases.ts';
-import { type KeyFigures, type KeySources, sampleKeys } from './key-sample.ts';
+import { type KeySources, type KeyStats, sampleKeys } from './key-sample.ts';
 
 /** How long INFO waits for a count from an unresponsive node. */
-const patienceMs = 250;
+const countTimeoutMs = 250;
 
 /** A count of all databases that takes longer than this is cached. */
-const slowLookMs = 10;
+const slowCountMs = 10;
 /** After a count, pause for this multiple of its duration, which limits counting to 5% of the time. */
 const pauseFactor = 19;
 
 /** Key statistics by database. */
-export type Keyspace = ReadonlyMap<number, KeyFigures>;
+export type Keyspace = ReadonlyMap<number, KeyStats>;
 
-type Told = (keyspace: Keyspace) => void;
+type KeyspaceCallback = (keyspace: Keyspace) => void;
 
 /**
  * Caches the last count of all databases, if it was slow. Counting also scans tombstones, which a queue
  * leaves by the thousand, and clients send INFO on every connect (BullMQ twice).
  */
-export class LastLook {
-  slow: Keyspace | undefined = undefined;
+export class KeyspaceCache {
+  cached: Keyspace | undefined = undefined;
   /** Monotonic milliseconds. */
   #dueAt = 0;
-  #underWay = 0;
+  #inFlight = 0;
   #flushes = 0;
 
   isDue(now: number): boolean {
-    return this.#underWay === 0 && now >= this.#dueAt;
+    return this.#inFlight === 0 && now >= this.#dueAt;
   }
 
   /**
@@ -37,61 +37,63 @@ export class LastLook {
    */
   begin({ node }: KeySources): (keyspace?: Keyspace) => void {
     const [from, flushes] = [node.monotonic(), this.#flushes];
-    this.#underWay++;
+    this.#inFlight++;
     return (keyspace) => {
       const now = node.monotonic();
-      this.#underWay--;
+      this.#inFlight--;
       this.#dueAt = now + (now - from) * pauseFactor;
-      if (now - from <= slowLookMs) this.slow = undefined;
-      else if (keyspace !== undefined && flushes === this.#flushes) this.slow = keyspace;
+      if (now - from <= slowCountMs) this.cached = undefined;
+      else if (keyspace !== undefined && flushes === this.#flushes) this.cached = keyspace;
     };
   }
 
   /** Drops the cached counts of a flushed database, or of all databases if it is undefined. */
   flushed(database: number | undefined): void {
     this.#flushes++;
-    this.slow &&= new Map([...this.slow].filter(([other]) => database !== undefined && other !== database));
+    this.cached &&= new Map(
+      [...this.cached].filter(([other]) => database !== undefined && other !== database),
+    );
   }
 }
 
 /** Counts databases 1 to 15. Requests that arrive during a count share the next one. */
 export class OtherDatabases {
-  #isLooking = false;
-  #late: Told[] = [];
+  #isCounting = false;
+  #queued: KeyspaceCallback[] = [];
 
-  ask(sources: KeySources, told: Told): void {
-    if (this.#isLooking) {
-      this.#late.push(told);
+  count(sources: KeySources, callback: KeyspaceCallback): void {
+    if (this.#isCounting) {
+      this.#queued.push(callback);
       return;
     }
-    this.#isLooking = true;
-    look(sources, (keyspace) => {
-      this.#isLooking = false;
-      const late = this.#late;
-      this.#late = [];
-      told(keyspace);
-      if (late.length === 0) return;
-      this.ask(sources, (next) => {
-        for (const each of late) each(next);
+    this.#isCounting = true;
+    countDatabases(sources, (keyspace) => {
+      this.#isCounting = false;
+      const queued = this.#queued;
+      this.#queued = [];
+      callback(keyspace);
+      if (queued.length === 0) return;
+      this.count(sources, (next) => {
+        for (const each of queued) each(next);
       });
     });
   }
 }
 
 /** Counts and samples databases 1 to 15, omitting any that cannot be counted in time. */
-function look(sources: KeySources, done: Told): void {
+function countDatabases(sources: KeySources, done: KeyspaceCallback): void {
   const { node } = sources;
-  const found = new Map<number, KeyFigures>();
+  const found = new Map<number, KeyStats>();
   let left = DATABASE_COUNT - 1;
   const end = (): void => {
     if (--left === 0) done(found);
   };
   for (let database = 1; database < DATABASE_COUNT; database++) {
-    node.countDatabase(database, { timeoutMs: patienceMs }, (error, keys) => {
+    node.countDatabase(database, { timeoutMs: countTimeoutMs }, (error, keys) => {
       if (error !== undefined || keys === 0) end();
       else {
-        const sampled = (figures: KeyFigures): void => {
-          found.set(database, figures);
+        const sampled = (stats: KeyStats): void => {
+          found.set(database, stats);
           end();
         };
         sampleKeys(sources, keys, sampled, database);

@@ -9,12 +9,12 @@ import type { CommandContext } from '../core/command.ts';
 export type Field = readonly [name: string, value: string | number];
 
 /** Every node reports itself as a master. Other members are listed with their known replication lag. */
-export function replicationFields({ node, facts }: CommandContext, status: NodeStatus): readonly Field[] {
+export function replicationFields({ node, server }: CommandContext, status: NodeStatus): readonly Field[] {
   const others = status.members.filter(({ id }) => id !== node.id);
   return [
     ['role', 'master'],
     ['connected_slaves', 0],
-    ['master_replid', facts.runId],
+    ['master_replid', server.runId],
     ['master_repl_offset', 0],
     ['dure_replicas', node.replicas],
     ['dure_verdict', status.verdict],
@@ -25,14 +25,14 @@ export function replicationFields({ node, facts }: CommandContext, status: NodeS
     ['dure_partitions_strays', status.partitions.strays],
     ...changeFields(status),
     ...unsafeFields(status),
-    ['dure_lag_ms_max', whole(Math.max(0, ...others.map(({ lagMs }) => lagMs)))],
+    ['dure_lag_ms_max', rounded(Math.max(0, ...others.map(({ lagMs }) => lagMs)))],
     ...others.map(
       ({ id, status: state, reachable, lagMs }, index): Field => [
         `dure_lag${index}`,
-        `id=${id},state=${state},reachable=${reachable ? 1 : 0},lag_ms=${whole(lagMs)}`,
+        `id=${id},state=${state},reachable=${reachable ? 1 : 0},lag_ms=${rounded(lagMs)}`,
       ],
     ),
-    ...pastFields(status),
+    ...rebuildFields(status),
   ];
 }
 
@@ -60,7 +60,7 @@ function unsafeFields({ unsafeUpdates = [] }: NodeStatus): readonly Field[] {
   ]);
 }
 
-function pastFields({ past }: NodeStatus): readonly Field[] {
+function rebuildFields({ past }: NodeStatus): readonly Field[] {
   if (past === undefined) return [];
   return [
     ['dure_whole', past.whole ? 1 : 0],
@@ -92,27 +92,27 @@ export function membershipFields({ members }: NodeStatus): readonly Field[] {
           `reachable=${member.reachable ? 1 : 0}`,
           `phi=${member.phi.toFixed(2)}`,
           `incarnation=${member.incarnation}`,
-          `silence_ms=${whole(member.silenceMs)}`,
-          `clock_offset_ms=${member.clockOffsetMs === null ? '' : whole(member.clockOffsetMs)}`,
+          `silence_ms=${rounded(member.silenceMs)}`,
+          `clock_offset_ms=${member.clockOffsetMs === null ? '' : rounded(member.clockOffsetMs)}`,
           `reply_p95_ms=${member.replyP95Ms.toFixed(3)}`,
           `seen_through=${member.seenThrough}`,
-          `lag_ms=${whole(member.lagMs)}`,
+          `lag_ms=${rounded(member.lagMs)}`,
         ].join(','),
       ],
     ),
   ];
 }
 
-export function hintsFields({ hints: kept }: NodeStatus): readonly Field[] {
-  if (kept === undefined) return [];
+export function hintsFields({ hints: hintStatus }: NodeStatus): readonly Field[] {
+  if (hintStatus === undefined) return [];
   return [
-    ['hints', kept.count],
-    ['hints_bytes', kept.bytes],
-    ['hints_unreadable', kept.unreadable],
-    ['hints_bytes_max', kept.bytesMax],
-    ['hints_oldest_ms', whole(kept.oldestAgeMs)],
-    ['hints_delivered', kept.delivered],
-    ...kept.targets.map(
+    ['hints', hintStatus.count],
+    ['hints_bytes', hintStatus.bytes],
+    ['hints_unreadable', hintStatus.unreadable],
+    ['hints_bytes_max', hintStatus.bytesMax],
+    ['hints_oldest_ms', rounded(hintStatus.oldestAgeMs)],
+    ['hints_delivered', hintStatus.delivered],
+    ...hintStatus.targets.map(
       (target, index): Field => [
         `hints_target${index}`,
         [
@@ -120,9 +120,9 @@ export function hintsFields({ hints: kept }: NodeStatus): readonly Field[] {
           `state=${target.state}`,
           `count=${target.count}`,
           `bytes=${target.bytes}`,
-          `oldest_ms=${whole(target.oldestAgeMs)}`,
+          `oldest_ms=${rounded(target.oldestAgeMs)}`,
           `delivered=${target.delivered}`,
-          `rows_per_sec=${whole(target.rowsPerSecond)}`,
+          `rows_per_sec=${rounded(target.rowsPerSecond)}`,
         ].join(','),
       ],
     ),
@@ -138,7 +138,7 @@ export function repairFields({ repair: state }: NodeStatus): readonly Field[] {
     ['repair_equal', state.equal],
     ['repair_differing', state.differing],
     ['repair_unknown', state.unknown],
-    ['repair_round_age_ms', state.roundAgeMs === null ? '' : whole(state.roundAgeMs)],
+    ['repair_round_age_ms', state.roundAgeMs === null ? '' : rounded(state.roundAgeMs)],
     ['repair_rows_sent', state.rowsSent],
     ['repair_rows_taken', state.rowsTaken],
     ['repair_time_share', state.timeShare.toFixed(4)],
@@ -148,7 +148,7 @@ export function repairFields({ repair: state }: NodeStatus): readonly Field[] {
 export function horizonFields({ horizon: state }: NodeStatus): readonly Field[] {
   if (state === undefined) return [];
   return [
-    ['horizon_age_ms', whole(state.ageMs)],
+    ['horizon_age_ms', rounded(state.ageMs)],
     ['horizon_alarm_ms', state.alarmMs],
     ['horizon_held', state.held],
     ['horizon_held_by', state.heldBy],
@@ -174,6 +174,6 @@ export function siblingsFields({ siblings: state }: NodeStatus): readonly Field[
   ];
 }
 
-function whole(value: number): number {
+function rounded(value: number): number {
   return Math.round(value);
 }

@@ -10,9 +10,9 @@ import { CodedError } from '../../base/errors.ts';
 import type { NodeFigures } from '../../node/api/api.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
 import { VerbatimReply } from '../../resp/value.ts';
-import { noteInfo } from '../cluster/glide.ts';
+import { recordInfoCall } from '../cluster/glide.ts';
 import type { Call, CommandContext, HandlerTable } from '../core/command.ts';
-import type { ServerFigures } from '../core/server-context.ts';
+import type { ServerStats } from '../core/server-context.ts';
 import { REDIS_VERSION } from '../core/versions.ts';
 import { type Keyspace, keyspaceFields } from './info-keyspace.ts';
 import {
@@ -24,15 +24,15 @@ import {
   replicationFields,
   siblingsFields,
 } from './info-status.ts';
-import type { KeyFigures } from './key-sample.ts';
+import type { KeyStats } from './key-sample.ts';
 
 /**
  * Statistics shared by several sections, computed lazily and once per call, because reconnecting clients all
  * send INFO.
  */
-class Figures {
+class InfoSnapshot {
   readonly #context: CommandContext;
-  #server: ServerFigures | undefined = undefined;
+  #server: ServerStats | undefined = undefined;
   #node: NodeFigures | undefined = undefined;
   #status: NodeStatus | undefined = undefined;
 
@@ -40,8 +40,8 @@ class Figures {
     this.#context = context;
   }
 
-  get server(): ServerFigures {
-    this.#server ??= this.#context.facts.figures();
+  get server(): ServerStats {
+    this.#server ??= this.#context.server.stats();
     return this.#server;
   }
 
@@ -56,34 +56,34 @@ class Figures {
   }
 }
 
-type SectionMaker = (context: CommandContext, figures: Figures) => readonly Field[];
+type SectionBuilder = (context: CommandContext, values: InfoSnapshot) => readonly Field[];
 
-function server({ node, facts }: CommandContext, { server: figures }: Figures): readonly Field[] {
-  const uptime = Math.max(0, Math.floor((node.wall() - figures.startedAt) / 1000));
+function server({ node, server: facts }: CommandContext, { server: values }: InfoSnapshot): readonly Field[] {
+  const uptime = Math.max(0, Math.floor((node.wall() - values.startedAt) / 1000));
   return [
     ['redis_version', REDIS_VERSION],
     ['redis_mode', 'cluster'],
     ['dure_version', facts.version],
-    ['dure_runtime', figures.runtime],
-    ['os', figures.platform],
+    ['dure_runtime', values.runtime],
+    ['os', values.platform],
     ['arch_bits', 64],
-    ['process_id', figures.processId],
+    ['process_id', values.processId],
     ['run_id', facts.runId],
-    ['tcp_port', figures.tcpPort],
+    ['tcp_port', values.tcpPort],
     ['server_time_usec', `${node.wall()}000`],
     ['uptime_in_seconds', uptime],
     ['uptime_in_days', Math.floor(uptime / 86_400)],
-    ['executable', figures.executable],
-    ['config_file', figures.configFile],
+    ['executable', values.executable],
+    ['config_file', values.configFile],
   ];
 }
 
-function clients({ node, facts }: CommandContext, { server: figures }: Figures): readonly Field[] {
+function clients({ node, server }: CommandContext, { server: values }: InfoSnapshot): readonly Field[] {
   let connected = 0;
   let blocked = 0;
   let inputMax = 0;
   let outputMax = 0;
-  for (const session of facts.sessions()) {
+  for (const session of server.sessions()) {
     connected++;
     if (session.blocked) blocked++;
     inputMax = Math.max(inputMax, session.link.inputBytesQueued);
@@ -91,7 +91,7 @@ function clients({ node, facts }: CommandContext, { server: figures }: Figures):
   }
   return [
     ['connected_clients', connected],
-    ['maxclients', figures.clientsMax],
+    ['maxclients', values.clientsMax],
     ['blocked_clients', blocked],
     ['tracking_clients', node.tracking.figures.clients],
     ['client_recent_max_input_buffer', inputMax],
@@ -99,49 +99,52 @@ function clients({ node, facts }: CommandContext, { server: figures }: Figures):
   ];
 }
 
-function memory(_: CommandContext, { server: figures, node: { storage } }: Figures): readonly Field[] {
+function memory(_: CommandContext, { server: values, node: { storage } }: InfoSnapshot): readonly Field[] {
   return [
-    ['used_memory', figures.memoryHeapUsedBytes],
-    ['used_memory_human', human(figures.memoryHeapUsedBytes)],
-    ['used_memory_rss', figures.memoryResidentBytes],
-    ['used_memory_rss_human', human(figures.memoryResidentBytes)],
+    ['used_memory', values.memoryHeapUsedBytes],
+    ['used_memory_human', formatBytes(values.memoryHeapUsedBytes)],
+    ['used_memory_rss', values.memoryResidentBytes],
+    ['used_memory_rss_human', formatBytes(values.memoryResidentBytes)],
     ['used_memory_dataset', storage.bytesMemory],
-    ['total_system_memory', figures.memorySystemBytes],
-    ['total_system_memory_human', human(figures.memorySystemBytes)],
-    ['maxmemory', figures.storageMemoryBytesMax],
-    ['maxmemory_human', human(figures.storageMemoryBytesMax)],
-    ['maxmemory_policy', figures.storageEviction],
-    ['dure_memory_heap_total', figures.memoryHeapTotalBytes],
-    ['dure_memory_rss_peak', figures.memoryResidentPeakBytes],
+    ['total_system_memory', values.memorySystemBytes],
+    ['total_system_memory_human', formatBytes(values.memorySystemBytes)],
+    ['maxmemory', values.storageMemoryBytesMax],
+    ['maxmemory_human', formatBytes(values.storageMemoryBytesMax)],
+    ['maxmemory_policy', values.storageEviction],
+    ['dure_memory_heap_total', values.memoryHeapTotalBytes],
+    ['dure_memory_rss_peak', values.memoryResidentPeakBytes],
   ];
 }
 
-function persistence(_: CommandContext, { server: figures, node: { storage } }: Figures): readonly Field[] {
+function persistence(
+  _: CommandContext,
+  { server: values, node: { storage } }: InfoSnapshot,
+): readonly Field[] {
   return [
     ['loading', 0],
     ['async_loading', 0],
-    ['aof_enabled', figures.storageDurable ? 1 : 0],
-    ['dure_storage_engine', figures.storageEngine],
-    ['dure_storage_durability', figures.storageDurability],
+    ['aof_enabled', values.storageDurable ? 1 : 0],
+    ['dure_storage_engine', values.storageEngine],
+    ['dure_storage_durability', values.storageDurability],
     ['dure_storage_disk_bytes', storage.bytesDisk],
     ['dure_storage_commits', storage.commits],
     ['dure_storage_syncs', storage.syncs],
   ];
 }
 
-function stats({ node, statistics, scripts }: CommandContext, own: Figures): readonly Field[] {
+function stats({ node, statistics, scripts }: CommandContext, own: InfoSnapshot): readonly Field[] {
   const { counts: denied } = scripts.denials;
-  const figures = own.server;
+  const values = own.server;
   const tracking = node.tracking.figures;
   return [
-    ['total_connections_received', figures.connectionsReceived],
+    ['total_connections_received', values.connectionsReceived],
     ['total_commands_processed', statistics.commandsProcessed],
     ['instantaneous_ops_per_sec', statistics.operationsPerSecond],
     ['instantaneous_input_kbps', (statistics.inputPerSecond / 1024).toFixed(2)],
     ['instantaneous_output_kbps', (statistics.outputPerSecond / 1024).toFixed(2)],
-    ['total_net_input_bytes', figures.inputBytes],
-    ['total_net_output_bytes', figures.outputBytes],
-    ['rejected_connections', figures.connectionsRejected],
+    ['total_net_input_bytes', values.inputBytes],
+    ['total_net_output_bytes', values.outputBytes],
+    ['rejected_connections', values.connectionsRejected],
     ['evicted_keys', own.node.storage.evictions],
     ['keyspace_hits', statistics.keyspaceHits],
     ['keyspace_misses', statistics.keyspaceMisses],
@@ -159,10 +162,10 @@ function stats({ node, statistics, scripts }: CommandContext, own: Figures): rea
   ];
 }
 
-function cpu(_: CommandContext, { server: figures }: Figures): readonly Field[] {
+function cpu(_: CommandContext, { server: values }: InfoSnapshot): readonly Field[] {
   return [
-    ['used_cpu_sys', figures.cpuSystemSeconds.toFixed(6)],
-    ['used_cpu_user', figures.cpuUserSeconds.toFixed(6)],
+    ['used_cpu_sys', values.cpuSystemSeconds.toFixed(6)],
+    ['used_cpu_user', values.cpuUserSeconds.toFixed(6)],
   ];
 }
 
@@ -170,9 +173,9 @@ function cluster(): readonly Field[] {
   return [['cluster_enabled', 1]];
 }
 
-function dure({ node }: CommandContext, { node: figures }: Figures): readonly Field[] {
+function dure({ node }: CommandContext, { node: values }: InfoSnapshot): readonly Field[] {
   const members = node.members();
-  const counters = Object.entries(figures).filter(
+  const counters = Object.entries(values).filter(
     (entry): entry is [string, number] => typeof entry[1] === 'number',
   );
   return [
@@ -226,8 +229,10 @@ function latencystats({ table, statistics }: CommandContext): readonly Field[] {
   return table.all.flatMap(({ fullName, index }): readonly Field[] => {
     const latencies = statistics.latenciesOf(index);
     if (latencies === undefined) return [];
-    const shown = [50, 99, 99.9].map((each) => `p${each}=${latencies.percentile(each / 100).toFixed(3)}`);
-    return [[`latency_percentiles_usec_${fullName}`, shown.join(',')]];
+    const percentiles = [50, 99, 99.9].map(
+      (each) => `p${each}=${latencies.percentile(each / 100).toFixed(3)}`,
+    );
+    return [[`latency_percentiles_usec_${fullName}`, percentiles.join(',')]];
   });
 }
 
@@ -237,45 +242,49 @@ function errorstats({ statistics }: CommandContext): readonly Field[] {
 
 interface Section {
   readonly title: string;
-  readonly make: SectionMaker;
+  readonly make: SectionBuilder;
   /** Included when INFO has no arguments. */
-  readonly usual: boolean;
+  readonly isDefault: boolean;
 }
 
 const sections: ReadonlyMap<string, Section> = new Map<string, Section>([
-  ['server', { title: 'Server', make: server, usual: true }],
-  ['clients', { title: 'Clients', make: clients, usual: true }],
-  ['memory', { title: 'Memory', make: memory, usual: true }],
-  ['persistence', { title: 'Persistence', make: persistence, usual: true }],
-  ['stats', { title: 'Stats', make: stats, usual: true }],
+  ['server', { title: 'Server', make: server, isDefault: true }],
+  ['clients', { title: 'Clients', make: clients, isDefault: true }],
+  ['memory', { title: 'Memory', make: memory, isDefault: true }],
+  ['persistence', { title: 'Persistence', make: persistence, isDefault: true }],
+  ['stats', { title: 'Stats', make: stats, isDefault: true }],
   [
     'replication',
-    { title: 'Replication', make: (context, { status }) => replicationFields(context, status), usual: true },
+    {
+      title: 'Replication',
+      make: (context, { status }) => replicationFields(context, status),
+      isDefault: true,
+    },
   ],
-  ['cpu', { title: 'CPU', make: cpu, usual: true }],
-  ['commandstats', { title: 'Commandstats', make: commandstats, usual: false }],
-  ['latencystats', { title: 'Latencystats', make: latencystats, usual: false }],
-  ['errorstats', { title: 'Errorstats', make: errorstats, usual: true }],
-  ['cluster', { title: 'Cluster', make: cluster, usual: true }],
-  ['membership', { title: 'Membership', make: (_, { status }) => membershipFields(status), usual: true }],
-  ['hints', { title: 'Hints', make: (_, { status }) => hintsFields(status), usual: true }],
-  ['repair', { title: 'Repair', make: (_, { status }) => repairFields(status), usual: true }],
-  ['horizon', { title: 'Horizon', make: (_, { status }) => horizonFields(status), usual: true }],
-  ['siblings', { title: 'Siblings', make: (_, { status }) => siblingsFields(status), usual: true }],
-  ['dure', { title: 'Dure', make: dure, usual: true }],
-  ['dure_members', { title: 'Dure members', make: dureMembers, usual: true }],
+  ['cpu', { title: 'CPU', make: cpu, isDefault: true }],
+  ['commandstats', { title: 'Commandstats', make: commandstats, isDefault: false }],
+  ['latencystats', { title: 'Latencystats', make: latencystats, isDefault: false }],
+  ['errorstats', { title: 'Errorstats', make: errorstats, isDefault: true }],
+  ['cluster', { title: 'Cluster', make: cluster, isDefault: true }],
+  ['membership', { title: 'Membership', make: (_, { status }) => membershipFields(status), isDefault: true }],
+  ['hints', { title: 'Hints', make: (_, { status }) => hintsFields(status), isDefault: true }],
+  ['repair', { title: 'Repair', make: (_, { status }) => repairFields(status), isDefault: true }],
+  ['horizon', { title: 'Horizon', make: (_, { status }) => horizonFields(status), isDefault: true }],
+  ['siblings', { title: 'Siblings', make: (_, { status }) => siblingsFields(status), isDefault: true }],
+  ['dure', { title: 'Dure', make: dure, isDefault: true }],
+  ['dure_members', { title: 'Dure members', make: dureMembers, isDefault: true }],
 ]);
 
 function info(call: Call): void {
-  noteInfo(call);
-  const asked = new Set(call.args.slice(1).map((arg) => byteString(arg).toLowerCase()));
-  const isUsual = asked.size === 0 || asked.has('default');
-  const isAll = asked.has('all') || asked.has('everything');
+  recordInfoCall(call);
+  const requested = new Set(call.args.slice(1).map((arg) => byteString(arg).toLowerCase()));
+  const wantsDefault = requested.size === 0 || requested.has('default');
+  const isAll = requested.has('all') || requested.has('everything');
   const parts: string[] = [];
-  const figures = new Figures(call.context);
-  for (const [name, { title, make, usual }] of sections) {
-    if (isAll || (usual && isUsual) || asked.has(name))
-      parts.push(sectionText(title, make(call.context, figures)));
+  const values = new InfoSnapshot(call.context);
+  for (const [name, { title, make, isDefault }] of sections) {
+    if (isAll || (isDefault && wantsDefault) || requested.has(name))
+      parts.push(sectionText(title, make(call.context, values)));
   }
   const reply = (keyspace?: Keyspace): void => {
     if (keyspace !== undefined) parts.push(sectionText('Keyspace', keyspaceFields(keyspace)));
@@ -283,7 +292,8 @@ function info(call: Call): void {
   };
   // Counting keys takes a round trip, for which a script cannot wait.
   if (call.context.outbox !== undefined) reply();
-  else if (asked.has('keyspace') || isAll || isUsual) findKeyspace(call, asked.has('keyspace'), reply);
+  else if (requested.has('keyspace') || isAll || wantsDefault)
+    findKeyspace(call, requested.has('keyspace'), reply);
   else reply();
 }
 
@@ -293,26 +303,26 @@ function info(call: Call): void {
  */
 function findKeyspace(call: Call, isNamed: boolean, reply: (keyspace?: Keyspace) => void): void {
   const { context } = call;
-  const { keyCount, otherDatabases, lastLook } = context.statistics;
+  const { keyCount, otherDatabases, keyspaceCache } = context.statistics;
   // Applications that use database 0 may rely on an exact count when there are few keys.
-  const kept = isNamed || call.session.database === 0 ? undefined : lastLook.slow;
-  if (kept !== undefined) {
-    reply(kept);
-    if (!lastLook.isDue(context.node.monotonic())) return;
+  const cached = isNamed || call.session.database === 0 ? undefined : keyspaceCache.cached;
+  if (cached !== undefined) {
+    reply(cached);
+    if (!keyspaceCache.isDue(context.node.monotonic())) return;
   }
-  const looked = lastLook.begin(context);
+  const countEnded = keyspaceCache.begin(context);
   const end = (keyspace?: Keyspace): void => {
-    looked(keyspace);
-    if (kept === undefined) reply(keyspace);
+    countEnded(keyspace);
+    if (cached === undefined) reply(keyspace);
   };
-  const counted = (keys: KeyFigures | CodedError | undefined): void => {
+  const counted = (keys: KeyStats | CodedError | undefined): void => {
     if (keys instanceof CodedError) {
-      looked();
+      countEnded();
       call.fail(keys);
     } else if (keys === undefined) end();
-    else otherDatabases.ask(context, (others) => end(new Map([[0, keys], ...others])));
+    else otherDatabases.count(context, (others) => end(new Map([[0, keys], ...others])));
   };
-  if (isNamed) keyCount.figures(context, call.requestOptions, counted);
+  if (isNamed) keyCount.stats(context, call.requestOptions, counted);
   else keyCount.estimate(context, counted);
 }
 
@@ -335,7 +345,7 @@ function fieldNameOf(counter: string): string {
 const units = ['B', 'K', 'M', 'G', 'T', 'P'];
 
 /** Formats a size as Redis does: `1.50M`. */
-function human(bytes: number): string {
+function formatBytes(bytes: number): string {
   if (bytes < 1024) return `${bytes}B`;
   let size = bytes;
   let unit = 0;

@@ -12,94 +12,91 @@
 import type { CodedError } from '../../base/errors.ts';
 import { type CountDone, REQUEST_DEFAULTS, type RequestOptions } from '../../node/api/api.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
-import { type KeyFigures, type KeySources, sampleKeys } from './key-sample.ts';
+import { type KeySources, type KeyStats, sampleKeys } from './key-sample.ts';
 
 /** INFO counts up to this many keys without pausing. */
-const keysAtOnce = 10_000;
-const slotsFirst = 64;
+const quickKeysMax = 10_000;
+const firstChunkSlots = 64;
 /** Approximate number of keys per chunk. */
-const keysEach = 2000;
+const keysPerChunk = 2000;
 /** After a chunk, pause for this multiple of its duration, which limits counting to 5% of the time. */
 const pauseFactor = 19;
 /** How long INFO waits for a count from an unresponsive node. */
-const patienceMs = 250;
+const countTimeoutMs = 250;
 /** Above this many keys, DBSIZE caches its result for `cacheFactor` times the duration of the count. */
-const keysKept = 100_000;
-const keptFactor = 10;
+const cacheKeysMin = 100_000;
+const cacheFactor = 10;
 /**
  * With that many keys, sampling takes longer than counting. A sample is valid for a minute, and is refreshed
  * in the background once it is `sampleRefreshMs` old.
  */
-const sampleGoodMs = 60_000;
-const sampleRenewedMs = 5000;
+const sampleValidMs = 60_000;
+const sampleRefreshMs = 5000;
 
 /** Receives undefined if no count is available yet. */
-type Told = (figures: KeyFigures | undefined) => void;
+type StatsCallback = (stats: KeyStats | undefined) => void;
 
 export class KeyCount {
   /** The last result counted for INFO. */
-  #figures: KeyFigures | undefined;
+  #stats: KeyStats | undefined;
   /** The state of the count for INFO. Requests do not wait for a `long` count. */
   #state: 'idle' | 'quick' | 'long' = 'idle';
   /**
    * Requests waiting for the quick count in progress, and later requests, whose preceding writes that count
    * may have missed.
    */
-  #waiting: Told[] = [];
-  #late: Told[] = [];
+  #waiting: StatsCallback[] = [];
+  #queued: StatsCallback[] = [];
   #counts = 0;
   /** The cached DBSIZE result and its expiry, in monotonic milliseconds. */
-  #kept: { readonly keys: number; readonly until: number } | undefined;
-  #isRenewed = false;
+  #cached: { readonly keys: number; readonly until: number } | undefined;
+  #isRefreshing = false;
   /** The last sample of a large key space, and when it or its refresh started. */
-  #sample: { readonly figures: KeyFigures; at: number } | undefined;
+  #sample: { readonly stats: KeyStats; at: number } | undefined;
   #flushes = 0;
 
   /** Counts the keys. For a large key space the result may be a recently cached one. */
   count({ node }: KeySources, options: RequestOptions, done: CountDone): void {
     const from = node.monotonic();
-    if (this.#kept !== undefined && (this.#isRenewed || from < this.#kept.until)) {
-      done(undefined, this.#kept.keys);
+    if (this.#cached !== undefined && (this.#isRefreshing || from < this.#cached.until)) {
+      done(undefined, this.#cached.keys);
       return;
     }
-    this.#isRenewed = this.#kept !== undefined;
+    this.#isRefreshing = this.#cached !== undefined;
     const flushes = this.#flushes;
     node.count(0, SLOT_COUNT, options, (error, keys) => {
       const now = node.monotonic();
-      const isKept = error === undefined && keys > keysKept && flushes === this.#flushes;
-      this.#kept = isKept ? { keys, until: now + (now - from) * keptFactor } : undefined;
-      this.#isRenewed = false;
+      const isCached = error === undefined && keys > cacheKeysMin && flushes === this.#flushes;
+      this.#cached = isCached ? { keys, until: now + (now - from) * cacheFactor } : undefined;
+      this.#isRefreshing = false;
       done(error, keys);
     });
   }
 
   /** Counts the keys as `count` does, and samples their expiry times. */
-  figures(
-    sources: KeySources,
-    options: RequestOptions,
-    done: (figures: KeyFigures | CodedError) => void,
-  ): void {
+  stats(sources: KeySources, options: RequestOptions, done: (stats: KeyStats | CodedError) => void): void {
     this.count(sources, options, (error, keys) => {
       const sample = this.#sample;
       const now = sources.node.monotonic();
       if (error !== undefined) done(error);
-      else if (keys <= keysKept) sampleKeys(sources, keys, done);
-      else if (sample === undefined || now - sample.at >= sampleGoodMs) this.#takeSample(sources, keys, done);
+      else if (keys <= cacheKeysMin) sampleKeys(sources, keys, done);
+      else if (sample === undefined || now - sample.at >= sampleValidMs)
+        this.#takeSample(sources, keys, done);
       else {
-        const { figures } = sample;
-        done({ ...figures, keys, expires: Math.round((figures.expires * keys) / figures.keys) });
-        if (now - sample.at < sampleRenewedMs) return;
+        const { stats } = sample;
+        done({ ...stats, keys, expires: Math.round((stats.expires * keys) / stats.keys) });
+        if (now - sample.at < sampleRefreshMs) return;
         sample.at = now;
         this.#takeSample(sources, keys, () => {});
       }
     });
   }
 
-  #takeSample(sources: KeySources, keys: number, done: (figures: KeyFigures) => void): void {
+  #takeSample(sources: KeySources, keys: number, done: (stats: KeyStats) => void): void {
     const [at, flushes] = [sources.node.monotonic(), this.#flushes];
-    sampleKeys(sources, keys, (figures) => {
-      if (flushes === this.#flushes) this.#sample = { figures, at };
-      done(figures);
+    sampleKeys(sources, keys, (stats) => {
+      if (flushes === this.#flushes) this.#sample = { stats, at };
+      done(stats);
     });
   }
 
@@ -107,58 +104,58 @@ export class KeyCount {
    * Reports the best result that is available immediately or after a short wait, without delaying other
    * requests.
    */
-  estimate(sources: KeySources, told: Told): void {
-    const isLong = this.#state === 'long' || (this.#figures?.keys ?? 0) > keysAtOnce;
-    if (isLong) told(this.#figures);
-    else if (this.#state === 'idle') this.#waiting.push(told);
-    else this.#late.push(told);
+  estimate(sources: KeySources, callback: StatsCallback): void {
+    const isLong = this.#state === 'long' || (this.#stats?.keys ?? 0) > quickKeysMax;
+    if (isLong) callback(this.#stats);
+    else if (this.#state === 'idle') this.#waiting.push(callback);
+    else this.#queued.push(callback);
     if (this.#state === 'idle') this.#begin(sources);
   }
 
   /** Resets the cached results after all keys were flushed. */
   flushed(): void {
     this.#flushes++;
-    this.#figures = { keys: 0, expires: 0, averageTtlMs: 0 };
-    this.#kept = undefined;
+    this.#stats = { keys: 0, expires: 0, averageTtlMs: 0 };
+    this.#cached = undefined;
     this.#sample = undefined;
   }
 
   #begin(sources: KeySources): void {
-    const { node, facts } = sources;
+    const { node, server } = sources;
     const count = ++this.#counts;
-    const deadline = node.monotonic() + patienceMs;
+    const deadline = node.monotonic() + countTimeoutMs;
     this.#state = 'quick';
     this.#countFrom(sources, 0, 0, this.#flushes);
     const isOver = (): boolean => this.#state !== 'quick' || this.#counts !== count;
     if (isOver()) return;
-    facts.poll(() => {
+    server.poll(() => {
       if (isOver()) return true;
       if (node.monotonic() < deadline) return false;
       this.#state = 'long';
-      this.#tellAll();
+      this.#notifyAll();
       return true;
     });
   }
 
   /** Continues the chunked count at `slot`, with `before` keys counted so far. */
   #countFrom(sources: KeySources, slot: number, before: number, flushes: number): void {
-    const { node, facts } = sources;
+    const { node, server } = sources;
     const from = node.monotonic();
-    const slots = Math.max(1, Math.floor((keysEach * slot) / Math.max(1, before)));
-    const end = Math.min(SLOT_COUNT, slot === 0 ? slotsFirst : slot + Math.min(slots, slot * 8));
+    const slots = Math.max(1, Math.floor((keysPerChunk * slot) / Math.max(1, before)));
+    const end = Math.min(SLOT_COUNT, slot === 0 ? firstChunkSlots : slot + Math.min(slots, slot * 8));
     node.count(slot, end, REQUEST_DEFAULTS, (error, found) => {
       const keys = before + found;
-      if (error !== undefined) this.#end(sources, this.#figures);
+      if (error !== undefined) this.#end(sources, this.#stats);
       else if (end === SLOT_COUNT) {
-        sampleKeys(sources, keys, (figures) =>
-          this.#end(sources, flushes === this.#flushes ? figures : undefined),
+        sampleKeys(sources, keys, (stats) =>
+          this.#end(sources, flushes === this.#flushes ? stats : undefined),
         );
-      } else if (keys <= keysAtOnce) this.#countFrom(sources, end, keys, flushes);
+      } else if (keys <= quickKeysMax) this.#countFrom(sources, end, keys, flushes);
       else {
-        this.#goOnForLong(sources, Math.round((keys * SLOT_COUNT) / end));
+        this.#continueInBackground(sources, Math.round((keys * SLOT_COUNT) / end));
         const now = node.monotonic();
         const until = now + (now - from) * pauseFactor;
-        facts.poll(() => {
+        server.poll(() => {
           if (node.monotonic() < until) return false;
           this.#countFrom(sources, end, keys, flushes);
           return true;
@@ -171,35 +168,35 @@ export class KeyCount {
    * Moves the count to the background. If no usable result exists yet, INFO extrapolates from the slots
    * counted so far.
    */
-  #goOnForLong(sources: KeySources, promised: number): void {
+  #continueInBackground(sources: KeySources, extrapolated: number): void {
     if (this.#state === 'long') return;
     this.#state = 'long';
-    const known = this.#figures;
-    sampleKeys(sources, promised, (figures) => {
+    const known = this.#stats;
+    sampleKeys(sources, extrapolated, (stats) => {
       // Skip the update if a flush happened in between.
-      if (this.#figures === known && (known?.keys ?? 0) <= keysAtOnce) this.#figures = figures;
-      this.#tellAll();
+      if (this.#stats === known && (known?.keys ?? 0) <= quickKeysMax) this.#stats = stats;
+      this.#notifyAll();
     });
   }
 
-  #end(sources: KeySources, figures: KeyFigures | undefined): void {
-    this.#figures = figures;
+  #end(sources: KeySources, stats: KeyStats | undefined): void {
+    this.#stats = stats;
     this.#state = 'idle';
-    const late = this.#late;
-    this.#late = [];
-    this.#tellAll();
-    if (late.length === 0) return;
+    const queued = this.#queued;
+    this.#queued = [];
+    this.#notifyAll();
+    if (queued.length === 0) return;
     // Run one count for all of them, because after a failure every client reconnects and sends INFO.
     this.estimate(sources, (found) => {
-      for (const told of late) told(found);
+      for (const callback of queued) callback(found);
     });
   }
 
   /** Completes all waiting requests with the last result. */
-  #tellAll(): void {
-    const all = [...this.#waiting, ...this.#late];
+  #notifyAll(): void {
+    const all = [...this.#waiting, ...this.#queued];
     this.#waiting = [];
-    this.#late = [];
-    for (const told of all) told(this.#figures);
+    this.#queued = [];
+    for (const callback of all) callback(this.#stats);
   }
 }

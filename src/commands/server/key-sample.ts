@@ -9,16 +9,16 @@ import { type NodeApi, REQUEST_DEFAULTS, type ScanDone } from '../../node/api/ap
 import { databaseSlot } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowExpireAt } from '../../rows/row.ts';
-import type { ServerFacts } from '../core/server-context.ts';
+import type { ServerContext } from '../core/server-context.ts';
 
 /** The parts of the command context that counting needs. */
 export interface KeySources {
   readonly node: NodeApi;
-  readonly facts: ServerFacts;
+  readonly server: ServerContext;
 }
 
 /** The values of one line of INFO keyspace. */
-export interface KeyFigures {
+export interface KeyStats {
   readonly keys: number;
   readonly expires: number;
   /** The mean TTL of the keys that have one, or 0 if there are none. */
@@ -28,44 +28,44 @@ export interface KeyFigures {
 /** Up to this many keys are read in full. */
 const keysMax = 200;
 /** Otherwise the sample is `keysPerPosition` keys from each of this many random ring positions. */
-const places = 8;
-const keysAtPlace = 25;
-const placesPerSlot = 2 ** 32;
+const samplePositions = 8;
+const keysPerPosition = 25;
+const positionsPerSlot = 2 ** 32;
 
 /** Samples a database, skipping keys that cannot be read. @param keys the number of keys in the database */
 export function sampleKeys(
   sources: KeySources,
   keys: number,
-  done: (figures: KeyFigures) => void,
+  done: (stats: KeyStats) => void,
   database = 0,
 ): void {
-  const { node, facts } = sources;
-  const isWhole = keys <= keysMax;
+  const { node, server } = sources;
+  const isExact = keys <= keysMax;
   const found = new Set<ByteString>();
-  let left = places;
-  const look = (cursor: number): void => {
-    const met: ScanDone = (error, page) => {
+  let left = samplePositions;
+  const scanFrom = (cursor: number): void => {
+    const onPage: ScanDone = (error, page) => {
       for (const { key } of page?.entries ?? []) found.add(key);
-      const isEnough = isWhole ? page?.cursor === 0 || found.size > keysMax : --left === 0;
+      const isEnough = isExact ? page?.cursor === 0 || found.size > keysMax : --left === 0;
       if (error !== undefined || isEnough) readAll(sources, keys, [...found], done);
-      else look(isWhole ? page!.cursor : somewhere());
+      else scanFrom(isExact ? page!.cursor : randomCursor());
     };
-    node.scan(cursor, isWhole ? keysMax : keysAtPlace, REQUEST_DEFAULTS, met, database);
+    node.scan(cursor, isExact ? keysMax : keysPerPosition, REQUEST_DEFAULTS, onPage, database);
   };
-  const somewhere = (): number => {
-    const part = facts.random.u32();
-    if (database > 0) return databaseSlot(database) * placesPerSlot + part;
-    return Math.floor((part / 2 ** 32) * SLOT_COUNT) * placesPerSlot;
+  const randomCursor = (): number => {
+    const part = server.random.u32();
+    if (database > 0) return databaseSlot(database) * positionsPerSlot + part;
+    return Math.floor((part / 2 ** 32) * SLOT_COUNT) * positionsPerSlot;
   };
   if (keys === 0) readAll(sources, keys, [], done);
-  else look(isWhole ? 0 : somewhere());
+  else scanFrom(isExact ? 0 : randomCursor());
 }
 
 function readAll(
   { node }: KeySources,
   keys: number,
   sample: readonly ByteString[],
-  done: (figures: KeyFigures) => void,
+  done: (stats: KeyStats) => void,
 ): void {
   let [left, seen, expiring, ttlMs] = [sample.length, 0, 0, 0];
   const end = (): void =>

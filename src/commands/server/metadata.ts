@@ -7,7 +7,7 @@
 
 import type { CommandSpec } from '../core/command.ts';
 import { MEMORY_DIAGNOSTICS } from './diagnostics-metadata.ts';
-import { REFUSED_OF_CONFIG } from './unsupported-metadata.ts';
+import { UNSUPPORTED_CONFIG_SUBCOMMANDS } from './unsupported-metadata.ts';
 
 export const SERVER_COMMANDS: readonly CommandSpec[] = [
   {
@@ -165,7 +165,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
         order: 'barrier',
       },
-      ...REFUSED_OF_CONFIG,
+      ...UNSUPPORTED_CONFIG_SUBCOMMANDS,
       {
         name: 'help',
         arity: 2,

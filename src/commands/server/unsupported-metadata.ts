@@ -14,7 +14,7 @@ type Row = readonly [
   tips?: string,
 ];
 
-function refused(group: string, refusal: string, rows: readonly Row[], categories = ''): CommandSpec[] {
+function unsupported(group: string, refusal: string, rows: readonly Row[], categories = ''): CommandSpec[] {
   return rows.map(([name, arity, flags, since, syntax, tips = '']) => ({
     ...{ name, arity, flags, tips, group, since, syntax, refusal },
     categories: `admin ${flags.endsWith('fast') ? 'fast' : 'slow'} dangerous${categories}`,
@@ -24,28 +24,28 @@ function refused(group: string, refusal: string, rows: readonly Row[], categorie
   }));
 }
 
-const apart = 'admin noscript no_async_loading';
-const follower = 'admin noscript stale no_async_loading';
-const master = '(args=(host-port=host port:integer)|(no-one=(NO) ONE))';
+const adminFlags = 'admin noscript no_async_loading';
+const replicationFlags = 'admin noscript stale no_async_loading';
+const replicaofSyntax = '(args=(host-port=host port:integer)|(no-one=(NO) ONE))';
 
 /** Unsupported top-level commands. */
-export const REFUSED_COMMANDS: readonly CommandSpec[] = [
-  ...refused(
+export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = [
+  ...unsupported(
     'server',
     'snapshots are not supported: a node persists each write according to storage.durability, and the memory engine persists nothing',
     [
-      ['save', 1, `${apart} no_multi`, '1.0.0', ''],
-      ['bgsave', -1, apart, '1.0.0', '[SCHEDULE]'],
-      ['bgrewriteaof', 1, apart, '1.0.0', ''],
+      ['save', 1, `${adminFlags} no_multi`, '1.0.0', ''],
+      ['bgsave', -1, adminFlags, '1.0.0', '[SCHEDULE]'],
+      ['bgrewriteaof', 1, adminFlags, '1.0.0', ''],
       ['lastsave', 1, 'loading stale fast', '1.0.0', '', 'nondeterministic_output'],
     ],
   ),
-  ...refused(
+  ...unsupported(
     'server',
     'there is no master-replica replication: every node accepts writes and replicates them itself; use DUMP and RESTORE to move keys to or from Redis',
     [
-      ['replicaof', 3, follower, '5.0.0', master],
-      ['slaveof', 3, follower, '1.0.0', master],
+      ['replicaof', 3, replicationFlags, '5.0.0', replicaofSyntax],
+      ['slaveof', 3, replicationFlags, '1.0.0', replicaofSyntax],
       [
         'failover',
         -1,
@@ -53,25 +53,25 @@ export const REFUSED_COMMANDS: readonly CommandSpec[] = [
         '6.2.0',
         '[target=TO host port:integer [FORCE]] [ABORT] [TIMEOUT milliseconds]',
       ],
-      ['sync', 1, `${apart} no_multi`, '1.0.0', ''],
-      ['psync', -3, `${apart} no_multi`, '2.8.0', 'replicationid:string offset:integer'],
+      ['sync', 1, `${adminFlags} no_multi`, '1.0.0', ''],
+      ['psync', -3, `${adminFlags} no_multi`, '2.8.0', 'replicationid:string offset:integer'],
       ['replconf', -1, 'admin noscript loading stale allow_busy', '3.0.0', ''],
     ],
   ),
-  ...refused('server', 'to stop a node, send SIGTERM to its process', [
+  ...unsupported('server', 'to stop a node, send SIGTERM to its process', [
     [
       ...(['shutdown', -1, 'admin noscript loading stale no_multi allow_busy', '7.0.0'] as const),
       '[save-selector=NOSAVE|SAVE] [NOW] [FORCE] [ABORT]',
     ],
   ]),
-  ...refused(
+  ...unsupported(
     'server',
     'there is no live command stream: use INFO commandstats, SLOWLOG GET, the metrics or keyspace notifications',
     [['monitor', 1, 'admin noscript loading stale', '1.0.0', '']],
   ),
 ];
 
-export const REFUSED_OF_CLIENT: readonly CommandSpec[] = refused(
+export const UNSUPPORTED_CLIENT_SUBCOMMANDS: readonly CommandSpec[] = unsupported(
   'connection',
   'clients cannot be paused: there is no master failover to pause them for',
   [
@@ -81,7 +81,7 @@ export const REFUSED_OF_CLIENT: readonly CommandSpec[] = refused(
   ' connection',
 );
 
-export const REFUSED_OF_CONFIG: readonly CommandSpec[] = refused(
+export const UNSUPPORTED_CONFIG_SUBCOMMANDS: readonly CommandSpec[] = unsupported(
   'server',
   'the configuration file is never rewritten: edit it to keep a CONFIG SET change across restarts',
   [
@@ -96,41 +96,45 @@ export const REFUSED_OF_CONFIG: readonly CommandSpec[] = refused(
   ],
 );
 
-export const REFUSED_OF_ACL: readonly CommandSpec[] = refused(
+export const UNSUPPORTED_ACL_SUBCOMMANDS: readonly CommandSpec[] = unsupported(
   'server',
   'there is no ACL file: ACL SETUSER replicates users to all nodes, which persist them',
   [['load', 2, 'admin noscript loading stale', '6.0.0', '']],
 );
 
-export const REFUSED_OF_MODULE: readonly CommandSpec[] = refused('server', 'modules are not supported', [
-  ['load', -3, apart, '4.0.0', 'path [arg]...'],
-  ['loadex', -3, apart, '7.0.0', 'path [configs=CONFIG name value]... [args=ARGS arg...]'],
-  ['unload', 3, apart, '4.0.0', 'name'],
-]);
+export const UNSUPPORTED_MODULE_SUBCOMMANDS: readonly CommandSpec[] = unsupported(
+  'server',
+  'modules are not supported',
+  [
+    ['load', -3, adminFlags, '4.0.0', 'path [arg]...'],
+    ['loadex', -3, adminFlags, '7.0.0', 'path [configs=CONFIG name value]... [args=ARGS arg...]'],
+    ['unload', 3, adminFlags, '4.0.0', 'name'],
+  ],
+);
 
-const node = 'admin stale no_async_loading';
+const clusterFlags = 'admin stale no_async_loading';
 
-export const REFUSED_OF_CLUSTER: readonly CommandSpec[] = refused(
+export const UNSUPPORTED_CLUSTER_SUBCOMMANDS: readonly CommandSpec[] = unsupported(
   'cluster',
   'slots are assigned automatically; use `dure node` to change the membership',
   [
-    ['addslots', -3, node, '3.0.0', 'slot...'],
-    ['addslotsrange', -4, node, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],
-    ['bumpepoch', 2, node, '3.0.0', '', 'nondeterministic_output'],
-    ['delslots', -3, node, '3.0.0', 'slot...'],
-    ['delslotsrange', -4, node, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],
-    ['failover', -2, node, '3.0.0', '[options=FORCE|TAKEOVER]'],
-    ['flushslots', 2, node, '3.0.0', ''],
-    ['forget', 3, node, '3.0.0', 'node-id'],
-    ['meet', -4, node, '3.0.0', 'ip port:integer [cluster-bus-port:integer]'],
-    ['replicate', 3, node, '3.0.0', 'node-id'],
+    ['addslots', -3, clusterFlags, '3.0.0', 'slot...'],
+    ['addslotsrange', -4, clusterFlags, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],
+    ['bumpepoch', 2, clusterFlags, '3.0.0', '', 'nondeterministic_output'],
+    ['delslots', -3, clusterFlags, '3.0.0', 'slot...'],
+    ['delslotsrange', -4, clusterFlags, '7.0.0', '(range=start-slot:integer end-slot:integer)...'],
+    ['failover', -2, clusterFlags, '3.0.0', '[options=FORCE|TAKEOVER]'],
+    ['flushslots', 2, clusterFlags, '3.0.0', ''],
+    ['forget', 3, clusterFlags, '3.0.0', 'node-id'],
+    ['meet', -4, clusterFlags, '3.0.0', 'ip port:integer [cluster-bus-port:integer]'],
+    ['replicate', 3, clusterFlags, '3.0.0', 'node-id'],
     ['reset', -2, 'admin noscript stale', '3.0.0', '[reset-type=HARD|SOFT]'],
-    ['saveconfig', 2, node, '3.0.0', ''],
-    ['set-config-epoch', 3, node, '3.0.0', 'config-epoch:integer'],
+    ['saveconfig', 2, clusterFlags, '3.0.0', ''],
+    ['set-config-epoch', 3, clusterFlags, '3.0.0', 'config-epoch:integer'],
     [
       'setslot',
       -4,
-      node,
+      clusterFlags,
       '3.0.0',
       'slot (subcommand=(importing=IMPORTING node-id)|(migrating=MIGRATING node-id)|(node=NODE node-id)|STABLE)',
     ],

@@ -9,8 +9,14 @@ import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments
 import { expectKind, reading, readingAny, readingValues, writing, writingAny } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { pickCounted, pickSome, pickWithRepeats, randomOf, signedCountOf } from '../core/pick-random.ts';
-import { scanning } from '../core/scan-collection.ts';
+import {
+  pickCounted,
+  pickDistinct,
+  pickWithReplacement,
+  randomOf,
+  signedCountOf,
+} from '../core/pick-random.ts';
+import { scanHandler } from '../core/scan-collection.ts';
 
 const errorNotPositive = errorReply('ERR value is out of range, must be positive');
 const errorKeyCount = errorReply('ERR numkeys should be greater than 0');
@@ -50,14 +56,14 @@ function add(set: Collection, name: ByteString): boolean {
   return isNew;
 }
 
-function combined(combine: Combine): Handler {
+function combineHandler(combine: Combine): Handler {
   return reading(KIND_SET, (_, ...sets) => new SetReply(combine(sets).map(bytesOf)));
 }
 
 /**
  * Returns the handler of a …STORE command. The destination may have any type, and may be one of the sources.
  */
-function stored(combine: Combine): Handler {
+function storeHandler(combine: Combine): Handler {
   return writingAny((_, target, ...sets) => {
     for (const set of sets) expectKind(set, KIND_SET);
     const members = combine(sets);
@@ -117,7 +123,7 @@ function spop(call: Call, set: Collection): RespValue {
   if (args.length > 3) syntaxError();
   const count = args.length === 3 ? positiveOf(args[2]!) : undefined;
   expectKind(set, KIND_SET);
-  const picked = pickSome(randomOf(call), set, count ?? 1);
+  const picked = pickDistinct(randomOf(call), set, count ?? 1);
   if (picked.length === set.size) {
     if (picked.length > 0) set.clear();
   } else for (const member of picked) set.delete(member);
@@ -131,7 +137,7 @@ function srandmember(call: Call, set: Collection): RespValue {
   const count = args.length === 3 ? signedCountOf(args[2]!) : undefined;
   expectKind(set, KIND_SET);
   if (count !== undefined) return pickCounted(randomOf(call), set, count).map(bytesOf);
-  const [member] = pickWithRepeats(randomOf(call), set, 1);
+  const [member] = pickWithReplacement(randomOf(call), set, 1);
   return member === undefined ? null : bytesOf(member);
 }
 
@@ -152,15 +158,15 @@ export const SETS_HANDLERS: HandlerTable = {
   smismember: readingValues(KIND_SET, ({ args }, set) =>
     args.slice(2).map((member) => isMember(set, member)),
   ),
-  smembers: combined(union),
+  smembers: combineHandler(union),
   scard: readingValues(KIND_SET, (_, set) => set.size),
   srandmember: readingAny((call, set) => srandmember(call, set!)),
-  sinter: combined(intersection),
+  sinter: combineHandler(intersection),
   sintercard: readingAny((call, ...sets) => sintercard(call, sets)),
-  sinterstore: stored(intersection),
-  sunion: combined(union),
-  sunionstore: stored(union),
-  sdiff: combined(difference),
-  sdiffstore: stored(difference),
-  sscan: scanning(KIND_SET, (member) => [bytesOf(member)]),
+  sinterstore: storeHandler(intersection),
+  sunion: combineHandler(union),
+  sunionstore: storeHandler(union),
+  sdiff: combineHandler(difference),
+  sdiffstore: storeHandler(difference),
+  sscan: scanHandler(KIND_SET, (member) => [bytesOf(member)]),
 };

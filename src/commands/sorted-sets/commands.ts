@@ -14,11 +14,11 @@ import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments
 import { expectKind, readingAny, readingValues, writing, writingAny } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { pairCountOf, pickCounted, pickWithRepeats, randomOf } from '../core/pick-random.ts';
-import { scanning } from '../core/scan-collection.ts';
+import { pairCountOf, pickCounted, pickWithReplacement, randomOf } from '../core/pick-random.ts';
+import { scanHandler } from '../core/scan-collection.ts';
 import { positiveOf, replaceAll } from '../sets/commands.ts';
 import { type RangeBy, rangeOf, rangeQueryOf } from './ranges.ts';
-import { rankOf, type Scored, scoredBetween, scoreOf, setScore } from './score-order.ts';
+import { rankOf, type ScoredMember, scoredBetween, scoreOf, setScore } from './score-order.ts';
 
 const errorFloat = errorReply('ERR value is not a valid float');
 const errorNotNumber = errorReply('ERR resulting score is not a number (NaN)');
@@ -28,23 +28,23 @@ const errorIncrement = errorReply('ERR INCR option supports a single increment-e
 const errorKeyCount = errorReply('ERR numkeys should be greater than 0');
 const errorCount = errorReply('ERR count should be greater than 0');
 
-const addWords = ['NX', 'XX', 'GT', 'LT', 'CH', 'INCR'] as const;
-type AddWord = (typeof addWords)[number];
+const addFlags = ['NX', 'XX', 'GT', 'LT', 'CH', 'INCR'] as const;
+type AddFlag = (typeof addFlags)[number];
 
 /** The parsed arguments of ZADD, ZINCRBY and GEOADD. */
-export interface Addition {
-  readonly words: ReadonlySet<string>;
-  readonly members: readonly Scored[];
+export interface AddRequest {
+  readonly flags: ReadonlySet<string>;
+  readonly members: readonly ScoredMember[];
 }
 
 /** Returns members as a reply. With scores they are pairs, which RESP2 flattens. */
-export function replyOfScored(call: Call, list: readonly Scored[], withScores: boolean): RespValue {
+export function replyOfScored(call: Call, list: readonly ScoredMember[], withScores: boolean): RespValue {
   if (!withScores) return list.map(({ member }) => bytesOf(member));
   const pairs = list.map(pairOf);
   return call.session.protocol === 3 ? pairs : pairs.flat();
 }
 
-function pairOf({ member, score }: Scored): RespValue[] {
+function pairOf({ member, score }: ScoredMember): RespValue[] {
   return [bytesOf(member), new DoubleReply(score)];
 }
 
@@ -53,43 +53,43 @@ function doubleOrNull(score: number | undefined): RespValue {
 }
 
 /** @throws CommandError if the options are incompatible */
-export function checkAddition(words: ReadonlySet<string>, memberCount: number): void {
-  if (words.has('NX') && words.has('XX')) refuse(errorNxXx);
-  if ([...words].filter((word) => word === 'NX' || word === 'GT' || word === 'LT').length > 1)
+export function checkAddition(flags: ReadonlySet<string>, memberCount: number): void {
+  if (flags.has('NX') && flags.has('XX')) refuse(errorNxXx);
+  if ([...flags].filter((word) => word === 'NX' || word === 'GT' || word === 'LT').length > 1)
     refuse(errorGtLt);
-  if (words.has('INCR') && memberCount > 1) refuse(errorIncrement);
+  if (flags.has('INCR') && memberCount > 1) refuse(errorIncrement);
 }
 
-function additionOf(args: readonly Uint8Array[], isIncrement: boolean): Addition {
-  const words = new Set<AddWord>(isIncrement ? ['INCR'] : []);
+function additionOf(args: readonly Uint8Array[], isIncrement: boolean): AddRequest {
+  const flags = new Set<AddFlag>(isIncrement ? ['INCR'] : []);
   let from = 2;
   for (; from < args.length; from++) {
-    const word = addWords.find((each) => isWord(args[from]!, each));
+    const word = addFlags.find((each) => isWord(args[from]!, each));
     if (word === undefined) break;
-    words.add(word);
+    flags.add(word);
   }
   const count = (args.length - from) / 2;
   if (count === 0 || !Number.isInteger(count)) syntaxError();
-  checkAddition(words, count);
+  checkAddition(flags, count);
   const members = Array.from({ length: count }, (_, at) => ({
     score: parseDouble(byteString(args[from + 2 * at]!)) ?? refuse(errorFloat),
     member: byteString(args[from + 2 * at + 1]!),
   }));
-  return { words, members };
+  return { flags, members };
 }
 
 /** Adds members or updates their scores, as the options allow. */
-export function addMembers(set: Collection, { words, members }: Addition): RespValue {
+export function addMembers(set: Collection, { flags, members }: AddRequest): RespValue {
   let added = 0;
   let updated = 0;
   let last: number | undefined;
   for (const { member, score } of members) {
     const current = scoreOf(set, member);
-    if (words.has(current === undefined ? 'XX' : 'NX')) continue;
-    const next = words.has('INCR') ? (current ?? 0) + score : score;
+    if (flags.has(current === undefined ? 'XX' : 'NX')) continue;
+    const next = flags.has('INCR') ? (current ?? 0) + score : score;
     if (Number.isNaN(next)) refuse(errorNotNumber);
     if (current !== undefined) {
-      if ((words.has('LT') && next >= current) || (words.has('GT') && next <= current)) continue;
+      if ((flags.has('LT') && next >= current) || (flags.has('GT') && next <= current)) continue;
     }
     last = next;
     if (next === current) {
@@ -100,11 +100,11 @@ export function addMembers(set: Collection, { words, members }: Addition): RespV
     else updated++;
     setScore(set, member, next);
   }
-  if (words.has('INCR')) return doubleOrNull(last);
-  return words.has('CH') ? added + updated : added;
+  if (flags.has('INCR')) return doubleOrNull(last);
+  return flags.has('CH') ? added + updated : added;
 }
 
-function adding(isIncrement: boolean): Handler {
+function addHandler(isIncrement: boolean): Handler {
   return writingAny((call, set) => {
     const addition = additionOf(call.args, isIncrement);
     expectKind(set!, KIND_SORTED_SET);
@@ -114,7 +114,7 @@ function adding(isIncrement: boolean): Handler {
 }
 
 /** Returns the handler of ZRANGE, or of a legacy form whose name implies the range type and direction. */
-function ranging(by?: RangeBy, isReverse = false): Handler {
+function rangeHandler(by?: RangeBy, isReverse = false): Handler {
   return readingAny((call, set) => {
     const { run, withScores } = rangeQueryOf(call.args, 2, false, by, isReverse);
     expectKind(set!, KIND_SORTED_SET);
@@ -123,7 +123,7 @@ function ranging(by?: RangeBy, isReverse = false): Handler {
 }
 
 /** Replaces a key of any type with the given members, and returns their number. */
-export function storeScored(target: Collection, list: readonly Scored[]): number {
+export function storeScored(target: Collection, list: readonly ScoredMember[]): number {
   replaceAll(target, KIND_SORTED_SET);
   for (const { member, score } of list) setScore(target, member, score);
   return list.length;
@@ -135,7 +135,7 @@ function zrangestore({ args }: Call, target: Collection, source: Collection): Re
   return storeScored(target, run(source));
 }
 
-function counting(by: RangeBy): Handler {
+function countHandler(by: RangeBy): Handler {
   return readingAny(({ args }, set) => {
     const range = rangeOf(by, args[2]!, args[3]!);
     expectKind(set!, KIND_SORTED_SET);
@@ -143,7 +143,7 @@ function counting(by: RangeBy): Handler {
   });
 }
 
-function removing(by: RangeBy): Handler {
+function removeRangeHandler(by: RangeBy): Handler {
   return writingAny(({ args }, set) => {
     const range = rangeOf(by, args[2]!, args[3]!);
     expectKind(set!, KIND_SORTED_SET);
@@ -151,14 +151,14 @@ function removing(by: RangeBy): Handler {
   });
 }
 
-function removeAll(set: Collection, list: readonly Scored[]): number {
+function removeAll(set: Collection, list: readonly ScoredMember[]): number {
   if (list.length === set.size) {
     if (set.size > 0) set.clear();
   } else for (const { member } of list) set.delete(member);
   return list.length;
 }
 
-function ranking(isReverse: boolean): Handler {
+function rankHandler(isReverse: boolean): Handler {
   return readingAny(({ args, command }, set) => {
     if (args.length > 4)
       refuse(errorReply(`ERR wrong number of arguments for '${command.fullName}' command`));
@@ -168,14 +168,14 @@ function ranking(isReverse: boolean): Handler {
     const member = byteString(args[2]!);
     const score = scoreOf(set!, member);
     if (score === undefined) return withScore ? NULL_ARRAY : null;
-    const place = rankOf(set!, member, score);
-    const rank = isReverse ? set!.size - 1 - place : place;
+    const index = rankOf(set!, member, score);
+    const rank = isReverse ? set!.size - 1 - index : index;
     return withScore ? [rank, new DoubleReply(score)] : rank;
   });
 }
 
 /** Pops members from one end. */
-export function popMembers(set: Collection, isMax: boolean, count: number): readonly Scored[] {
+export function popMembers(set: Collection, isMax: boolean, count: number): readonly ScoredMember[] {
   const popped = isMax
     ? scoredBetween(set, set.size - count, set.size).reverse()
     : scoredBetween(set, 0, count);
@@ -183,7 +183,7 @@ export function popMembers(set: Collection, isMax: boolean, count: number): read
   return popped;
 }
 
-function popping(isMax: boolean): Handler {
+function popHandler(isMax: boolean): Handler {
   return writingAny((call, set) => {
     const { args } = call;
     if (args.length > 3) syntaxError();
@@ -240,7 +240,7 @@ function zrandmember(call: Call, set: Collection): RespValue {
   expectKind(set, KIND_SORTED_SET);
   const random = randomOf(call);
   if (count === undefined) {
-    const [member] = pickWithRepeats(random, set, 1);
+    const [member] = pickWithReplacement(random, set, 1);
     return member === undefined ? null : bytesOf(member);
   }
   const picked = pickCounted(random, set, count, args.length === 4);
@@ -253,8 +253,8 @@ function scoreReply(set: Values, member: ByteString): RespValue {
 }
 
 export const SORTED_SETS_HANDLERS: HandlerTable = {
-  zadd: adding(false),
-  zincrby: adding(true),
+  zadd: addHandler(false),
+  zincrby: addHandler(true),
   zrem: writing(KIND_SORTED_SET, ({ args }, set) =>
     args.slice(2).reduce((count, member) => count + (set!.delete(byteString(member)) ? 1 : 0), 0),
   ),
@@ -263,29 +263,29 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
     args.slice(2).map((member) => scoreReply(set, byteString(member))),
   ),
   zcard: readingValues(KIND_SORTED_SET, (_, set) => set.size),
-  zcount: counting('score'),
-  zlexcount: counting('member'),
-  zrange: ranging(),
-  zrevrange: ranging('rank', true),
-  zrangebyscore: ranging('score'),
-  zrevrangebyscore: ranging('score', true),
-  zrangebylex: ranging('member'),
-  zrevrangebylex: ranging('member', true),
+  zcount: countHandler('score'),
+  zlexcount: countHandler('member'),
+  zrange: rangeHandler(),
+  zrevrange: rangeHandler('rank', true),
+  zrangebyscore: rangeHandler('score'),
+  zrevrangebyscore: rangeHandler('score', true),
+  zrangebylex: rangeHandler('member'),
+  zrevrangebylex: rangeHandler('member', true),
   zrangestore: writingAny((call, target, source) => zrangestore(call, target!, source!)),
-  zrank: ranking(false),
-  zrevrank: ranking(true),
-  zremrangebyrank: removing('rank'),
-  zremrangebyscore: removing('score'),
-  zremrangebylex: removing('member'),
-  zpopmin: popping(false),
-  zpopmax: popping(true),
+  zrank: rankHandler(false),
+  zrevrank: rankHandler(true),
+  zremrangebyrank: removeRangeHandler('rank'),
+  zremrangebyscore: removeRangeHandler('score'),
+  zremrangebylex: removeRangeHandler('member'),
+  zpopmin: popHandler(false),
+  zpopmax: popHandler(true),
   zmpop: (call) => {
     // Validate first: with an invalid `numkeys` the call has no keys to route by.
     popQueryOf(call.args, 1);
     zmpop(call);
   },
   zrandmember: readingAny((call, set) => zrandmember(call, set!)),
-  zscan: scanning(KIND_SORTED_SET, (member, value) => [
+  zscan: scanHandler(KIND_SORTED_SET, (member, value) => [
     bytesOf(member),
     bytesOf(formatDouble(scoreOfValue(value))),
   ]),

@@ -8,7 +8,7 @@ import { parseDouble } from '../../resp/number.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { countWhile, type Scored, scoredBetween, scoreOf } from './score-order.ts';
+import { countWhile, type ScoredMember, scoredBetween, scoreOf } from './score-order.ts';
 
 const errorScore = errorReply('ERR min or max is not a float');
 const errorMember = errorReply('ERR min or max not valid string range item');
@@ -18,13 +18,13 @@ const errorRankLimit = errorReply(
 const errorMemberScores = errorReply('ERR syntax error, WITHSCORES not supported in combination with BYLEX');
 
 /** The consecutive members in a range, in ascending order. */
-export interface Stretch {
+export interface MemberSpan {
   readonly count: number;
   /** Returns the members at the offsets `[from, to)`. */
-  slice(from?: number, to?: number): Scored[];
+  slice(from?: number, to?: number): ScoredMember[];
 }
 
-export type Range = (set: Collection) => Stretch;
+export type Range = (set: Collection) => MemberSpan;
 
 export type RangeBy = 'rank' | 'score' | 'member';
 
@@ -35,7 +35,7 @@ export type RangeBy = 'rank' | 'score' | 'member';
 const looseDecimal = /^[ \t-\r]*[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
 
 /** Parses a score bound such as `1.5` or `(1.5`. An empty string is 0, as with `strtod`. */
-function scoreEnd(bytes: Uint8Array): { readonly score: number; readonly isOpen: boolean } {
+function scoreBound(bytes: Uint8Array): { readonly score: number; readonly isOpen: boolean } {
   const text = byteString(bytes);
   const isOpen = text.startsWith('(');
   const digits = isOpen ? text.slice(1) : text;
@@ -44,17 +44,21 @@ function scoreEnd(bytes: Uint8Array): { readonly score: number; readonly isOpen:
 }
 
 function scoreRange(low: Uint8Array, high: Uint8Array): Range {
-  const min = scoreEnd(low);
-  const max = scoreEnd(high);
+  const min = scoreBound(low);
+  const max = scoreBound(high);
   return (set) => {
     const from = countWhile(set, ({ score }) => (min.isOpen ? score <= min.score : score < min.score));
     const to = countWhile(set, ({ score }) => (max.isOpen ? score < max.score : score <= max.score));
-    return stretch(from, to, (first, end) => scoredBetween(set, first, end));
+    return memberSpan(from, to, (first, end) => scoredBetween(set, first, end));
   };
 }
 
 /** @param slice returns members by their rank in the whole set */
-function stretch(from: number, to: number, slice: (from: number, to: number) => Scored[]): Stretch {
+function memberSpan(
+  from: number,
+  to: number,
+  slice: (from: number, to: number) => ScoredMember[],
+): MemberSpan {
   const count = Math.max(0, to - from);
   return {
     count,
@@ -64,14 +68,14 @@ function stretch(from: number, to: number, slice: (from: number, to: number) => 
 }
 
 /** Parses a lexicographical bound (`-`, `+`, `[a`, `(a`) into a function that counts the members below it. */
-function memberEnd(bytes: Uint8Array, isLow: boolean): (set: Collection) => number {
+function memberBound(bytes: Uint8Array, isLow: boolean): (set: Collection) => number {
   const text = byteString(bytes);
   if (text === '-') return () => 0;
   if (text === '+') return (set) => set.size;
   const member: ByteString = text.slice(1);
   const isOpen = text.startsWith('(');
   if (!isOpen && !text.startsWith('[')) refuse(errorMember);
-  return (set) => set.placeOf(member) + (isOpen === isLow && set.get(member) !== undefined ? 1 : 0);
+  return (set) => set.rankOf(member) + (isOpen === isLow && set.get(member) !== undefined ? 1 : 0);
 }
 
 /**
@@ -79,10 +83,10 @@ function memberEnd(bytes: Uint8Array, isLow: boolean): (set: Collection) => numb
  * scores differ.
  */
 function memberRange(low: Uint8Array, high: Uint8Array): Range {
-  const from = memberEnd(low, true);
-  const to = memberEnd(high, false);
+  const from = memberBound(low, true);
+  const to = memberBound(high, false);
   return (set) =>
-    stretch(from(set), to(set), (first, end) =>
+    memberSpan(from(set), to(set), (first, end) =>
       set.namesBetween(first, end).map((member) => ({ member, score: scoreOf(set, member)! })),
     );
 }
@@ -95,7 +99,7 @@ function rankRange(first: Uint8Array, last: Uint8Array, isReverse: boolean): Ran
     const from = Math.max(start < 0 ? set.size + start : start, 0);
     const to = Math.min((stop < 0 ? set.size + stop : stop) + 1, set.size);
     const [first, end] = isReverse ? [set.size - to, set.size - from] : [from, to];
-    return stretch(first, end, (one, other) => scoredBetween(set, one, other));
+    return memberSpan(first, end, (one, other) => scoredBetween(set, one, other));
   };
 }
 
@@ -111,7 +115,7 @@ export function rangeOf(by: RangeBy, low: Uint8Array, high: Uint8Array): Range {
 /** The parsed arguments of a command in the ZRANGE family. */
 export interface RangeQuery {
   readonly withScores: boolean;
-  readonly run: (set: Collection) => readonly Scored[];
+  readonly run: (set: Collection) => readonly ScoredMember[];
 }
 
 /**
@@ -150,7 +154,7 @@ export function rangeQueryOf(
     return { withScores, run: (set) => (isReverse ? range(set).slice().reverse() : range(set).slice()) };
   }
   const range = isReverse ? rangeOf(kind!, second, first) : rangeOf(kind!, first, second);
-  const run = (set: Collection): readonly Scored[] => {
+  const run = (set: Collection): readonly ScoredMember[] => {
     if (offset < 0) return [];
     const found = range(set);
     const end = count < 0 ? found.count : Math.min(offset + count, found.count);

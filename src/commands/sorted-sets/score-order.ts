@@ -8,7 +8,7 @@ import type { Collection } from '../../rows/collection.ts';
 import { scoreOfEntry, scoreOfValue, valueOfScore } from '../../rows/entries.ts';
 import type { Entry } from '../../rows/part.ts';
 
-export interface Scored {
+export interface ScoredMember {
   readonly member: ByteString;
   readonly score: number;
 }
@@ -19,24 +19,24 @@ export function scoreOf(set: Pick<Collection, 'get'>, member: ByteString): numbe
 }
 
 /** Compares by score, and then by the bytes of the member. */
-export function compareScored(a: Scored, b: Scored): number {
+export function compareScored(a: ScoredMember, b: ScoredMember): number {
   if (a.score !== b.score) return a.score < b.score ? -1 : 1;
   return a.member < b.member ? -1 : a.member === b.member ? 0 : 1;
 }
 
-function scoredOf(entry: Entry): Scored {
+function scoredOf(entry: Entry): ScoredMember {
   return { member: entry.name, score: scoreOfEntry(entry) };
 }
 
 /** Returns the members with ranks in `[from, to)`. */
-export function scoredBetween(set: Collection, from: number, to: number): Scored[] {
+export function scoredBetween(set: Collection, from: number, to: number): ScoredMember[] {
   return set.byScore.slice(Math.max(from, 0), Math.min(to, set.size)).map(scoredOf);
 }
 
 /** Returns the number of leading members that satisfy `isBefore`. */
-export function countWhile(set: Collection, isBefore: (scored: Scored) => boolean): number {
+export function countWhile(set: Collection, isBefore: (scored: ScoredMember) => boolean): number {
   const { byScore } = set;
-  return byScore.placeOf(byScore.find((entry) => isBefore(scoredOf(entry))));
+  return byScore.rankOf(byScore.find((entry) => isBefore(scoredOf(entry))));
 }
 
 /** Returns the rank of a member of the set. */

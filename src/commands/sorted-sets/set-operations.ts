@@ -9,13 +9,13 @@ import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_SET, KIND_SORTED_SET } from '../../rows/names.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import { expectFewRepeats, readingAny, writingAny } from '../core/collections.ts';
+import { checkDuplicateKeys, readingAny, writingAny } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { ERROR_WRONG_TYPE } from '../core/node-requests.ts';
 import { cardinalityLimitOf } from '../sets/commands.ts';
 import { replyOfScored, storeScored } from './commands.ts';
-import { compareScored, type Scored, scoreOf } from './score-order.ts';
+import { compareScored, type ScoredMember, scoreOf } from './score-order.ts';
 
 const errorWeight = errorReply('ERR weight value is not a float');
 
@@ -39,7 +39,7 @@ const aggregates: ReadonlyMap<string, Aggregate> = new Map([
 ]);
 
 /** A set operation. Its result is unsorted. */
-type Combine = (sources: readonly Source[], aggregate: Aggregate) => Scored[];
+type Combine = (sources: readonly Source[], aggregate: Aggregate) => ScoredMember[];
 
 function plainScore(set: Collection, member: ByteString): number | undefined {
   if (set.kind !== KIND_SET) return scoreOf(set, member);
@@ -51,7 +51,7 @@ function bySize(sources: readonly Source[]): readonly Source[] {
   return [...sources].sort((a, b) => a.set.size - b.set.size);
 }
 
-function union(sources: readonly Source[], aggregate: Aggregate): Scored[] {
+function union(sources: readonly Source[], aggregate: Aggregate): ScoredMember[] {
   const scores: Map<ByteString, number> = new Map();
   for (const { set, weight } of bySize(sources)) {
     for (const member of set.names()) {
@@ -63,9 +63,9 @@ function union(sources: readonly Source[], aggregate: Aggregate): Scored[] {
   return [...scores].map(([member, score]) => ({ member, score }));
 }
 
-function intersection(sources: readonly Source[], aggregate: Aggregate, countMax = Infinity): Scored[] {
+function intersection(sources: readonly Source[], aggregate: Aggregate, countMax = Infinity): ScoredMember[] {
   const [smallest, ...others] = bySize(sources);
-  const common: Scored[] = [];
+  const common: ScoredMember[] = [];
   for (const member of smallest!.set.names()) {
     if (common.length >= countMax) break;
     let score: number | undefined = orZero(smallest!.weight * plainScore(smallest!.set, member)!);
@@ -79,7 +79,7 @@ function intersection(sources: readonly Source[], aggregate: Aggregate, countMax
   return common;
 }
 
-function difference([first, ...others]: readonly Source[]): Scored[] {
+function difference([first, ...others]: readonly Source[]): ScoredMember[] {
   const { set } = first!;
   return set
     .names()
@@ -103,15 +103,15 @@ function checkKinds(sets: readonly Collection[]): void {
 }
 
 /** Parses the arguments from `numkeys` on, and combines the sets. */
-function combined(
+function combineSets(
   call: Call,
   at: number,
   sets: readonly Collection[],
   combine: Combine,
-): { readonly list: readonly Scored[]; readonly withScores: boolean } {
+): { readonly list: readonly ScoredMember[]; readonly withScores: boolean } {
   const { args } = call;
   const keyCount = keyCountOf(call, at);
-  expectFewRepeats(call);
+  checkDuplicateKeys(call);
   checkKinds(sets);
   let weights: readonly number[] = [];
   let aggregate = aggregates.get('SUM')!;
@@ -132,9 +132,9 @@ function combined(
   return { list: combine(sources, aggregate).sort(compareScored), withScores };
 }
 
-function replied(combine: Combine): Handler {
+function combineHandler(combine: Combine): Handler {
   return readingAny((call, ...sets) => {
-    const { list, withScores } = combined(call, 1, sets, combine);
+    const { list, withScores } = combineSets(call, 1, sets, combine);
     return replyOfScored(call, list, withScores);
   });
 }
@@ -142,13 +142,15 @@ function replied(combine: Combine): Handler {
 /**
  * Returns the handler of a …STORE command. The destination may have any type, and may be one of the sources.
  */
-function stored(combine: Combine): Handler {
-  return writingAny((call, target, ...sets) => storeScored(target!, combined(call, 2, sets, combine).list));
+function storeHandler(combine: Combine): Handler {
+  return writingAny((call, target, ...sets) =>
+    storeScored(target!, combineSets(call, 2, sets, combine).list),
+  );
 }
 
 function zintercard(call: Call, sets: readonly Collection[]): RespValue {
   const keyCount = keyCountOf(call, 1);
-  expectFewRepeats(call);
+  checkDuplicateKeys(call);
   checkKinds(sets);
   const limit = cardinalityLimitOf(call.args, 2 + keyCount);
   const sources = sets.map((set) => ({ set, weight: 1 }));
@@ -156,11 +158,11 @@ function zintercard(call: Call, sets: readonly Collection[]): RespValue {
 }
 
 export const SORTED_SET_ALGEBRA_HANDLERS: HandlerTable = {
-  zunion: replied(union),
-  zunionstore: stored(union),
-  zinter: replied(intersection),
-  zinterstore: stored(intersection),
+  zunion: combineHandler(union),
+  zunionstore: storeHandler(union),
+  zinter: combineHandler(intersection),
+  zinterstore: storeHandler(intersection),
   zintercard: readingAny((call, ...sets) => zintercard(call, sets)),
-  zdiff: replied(difference),
-  zdiffstore: stored(difference),
+  zdiff: combineHandler(difference),
+  zdiffstore: storeHandler(difference),
 };

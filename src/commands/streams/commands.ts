@@ -89,7 +89,7 @@ interface Trim {
 
 interface AddOptions {
   readonly trim: Trim | undefined;
-  readonly isOnly: boolean;
+  readonly onlyIfExists: boolean;
   /** The index of XADD's ID argument. */
   readonly idAt: number;
 }
@@ -97,9 +97,9 @@ interface AddOptions {
 /** Parses the options of XTRIM, or those of XADD before the ID. */
 function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
   let trim: Trim | undefined;
-  let isOnly = false;
+  let onlyIfExists = false;
   let limit: number | undefined;
-  let isAbout = false;
+  let isApproximate = false;
   let at = 2;
   for (; at < args.length; at++) {
     const arg = args[at]!;
@@ -110,7 +110,7 @@ function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
       if (trim !== undefined) refuse(errorBothLimits);
       const next = byteString(args[at + 1]!);
       const hasSign = at + 2 < args.length && (next === '~' || next === '=');
-      isAbout = hasSign && next === '~';
+      isApproximate = hasSign && next === '~';
       if (hasSign) at++;
       const value = args[++at]!;
       trim = { limit: Number.POSITIVE_INFINITY };
@@ -121,7 +121,7 @@ function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
     } else if (isWord(arg, 'LIMIT') && !isLast) {
       limit = clampedIntegerOf(args[++at]!);
       if (limit < 0) refuse(errorLimit);
-    } else if (isAdd && isWord(arg, 'NOMKSTREAM')) isOnly = true;
+    } else if (isAdd && isWord(arg, 'NOMKSTREAM')) onlyIfExists = true;
     else if (isAdd) {
       if (parseId(byteString(arg).replace(/-\*$/, '-0')) === undefined) refuse(ERROR_STREAM_ID);
       break;
@@ -129,28 +129,28 @@ function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
   }
   if (limit !== undefined && limit > 0 && trim === undefined) refuse(errorLimitAlone);
   if (!isAdd && trim === undefined) refuse(errorTrim);
-  if (limit !== undefined && !isAbout) refuse(errorLimitExact);
+  if (limit !== undefined && !isApproximate) refuse(errorLimitExact);
   if (trim !== undefined && limit !== undefined && limit > 0) trim.limit = limit;
-  return { trim, isOnly, idAt: at };
+  return { trim, onlyIfExists, idAt: at };
 }
 
 /**
  * Trims the oldest entries, and returns their number. `~` trims exactly too, because entries are not stored
  * in blocks.
  */
-function trimmed(stream: Stream, { maxLength, minId, limit }: Trim): number {
+function trimStream(stream: Stream, { maxLength, minId, limit }: Trim): number {
   const before = minId === undefined ? undefined : idBefore(minId);
   const tooMany = maxLength === undefined ? Number.POSITIVE_INFINITY : stream.length - maxLength;
   const countMax = Math.min(limit, tooMany);
   if (countMax <= 0 || (minId !== undefined && before === undefined)) return 0;
-  const gone = stream.range(ID_MIN, before ?? ID_MAX, countMax);
-  for (const entry of gone) stream.remove(entry);
-  return gone.length;
+  const removed = stream.range(ID_MIN, before ?? ID_MAX, countMax);
+  for (const entry of removed) stream.remove(entry);
+  return removed.length;
 }
 
 /** Returns the ID for a new entry. */
 function nextId(stream: Stream, given: string, wall: number): StreamId {
-  const { lastId } = stream.facts;
+  const { lastId } = stream.metadata;
   if (lastId === ID_MAX) refuse(errorExhausted);
   const after = idAfter(lastId)!;
   if (given === '*') {
@@ -165,16 +165,16 @@ function nextId(stream: Stream, given: string, wall: number): StreamId {
 }
 
 function xadd({ args, data }: Call, values: Collection): RespValue {
-  const { trim, isOnly, idAt } = addOptionsOf(args, true);
+  const { trim, onlyIfExists, idAt } = addOptionsOf(args, true);
   const fields = args.slice(idAt + 1);
   if (fields.length < 2 || fields.length % 2 === 1) refuse(errorArity);
   const given = byteString(args[idAt]!);
   if (parseId(given) === ID_MIN) refuse(errorZeroId);
   const stream = streamToWrite(values);
-  if (isOnly && !stream.exists) return null;
+  if (onlyIfExists && !stream.exists) return null;
   const id = nextId(stream, given, data.wall());
   stream.add(id, fields, true);
-  if (trim !== undefined) trimmed(stream, trim);
+  if (trim !== undefined) trimStream(stream, trim);
   return idReply(id);
 }
 
@@ -210,7 +210,7 @@ function xdel({ args }: Call, stream: Stream): RespValue {
     if (entry === undefined) continue;
     stream.remove(entry);
     count++;
-    stream.noteDeleted(id);
+    stream.recordDeleted(id);
   }
   return count;
 }
@@ -232,16 +232,16 @@ function xsetid({ args }: Call, values: Collection): RespValue {
   }
   const stream = streamToWrite(values);
   if (!stream.exists) refuse(ERROR_NO_KEY);
-  const { facts } = stream;
-  if (lastId < facts.maxDeletedId) refuse(errorSetBelowDeleted);
+  const { metadata } = stream;
+  if (lastId < metadata.maxDeletedId) refuse(errorSetBelowDeleted);
   const [top] = stream.range(ID_MIN, ID_MAX, 1, true);
   if (top !== undefined && lastId < top.id) refuse(errorSetId);
   if (entriesAdded !== undefined && entriesAdded < stream.length) refuse(errorSetAdded);
-  const isDeletedSaid = maxDeletedId !== undefined && maxDeletedId !== ID_MIN;
-  stream.facts = {
+  const hasMaxDeletedId = maxDeletedId !== undefined && maxDeletedId !== ID_MIN;
+  stream.metadata = {
     lastId,
-    entriesAdded: entriesAdded ?? facts.entriesAdded,
-    maxDeletedId: isDeletedSaid ? maxDeletedId! : facts.maxDeletedId,
+    entriesAdded: entriesAdded ?? metadata.entriesAdded,
+    maxDeletedId: hasMaxDeletedId ? maxDeletedId! : metadata.maxDeletedId,
   };
   return OK;
 }
@@ -325,7 +325,7 @@ function xread(call: Call, all: readonly Collection[]): RespValue {
     const stream = streamToRead(all[at]!);
     const text = byteString(id);
     if (text === '>') refuse(errorGroupOnly);
-    return text === '$' ? stream.facts.lastId : strictIdOf(id);
+    return text === '$' ? stream.metadata.lastId : strictIdOf(id);
   });
   const found = all.flatMap((values, at): (readonly [RespValue, RespValue])[] => {
     const stream = new Stream(values);
@@ -349,6 +349,6 @@ export const STREAMS_HANDLERS: HandlerTable = {
   xsetid: writingAny((call, values) => xsetid(call, values!)),
   xtrim: writingAny(({ args }, values) => {
     const { trim } = addOptionsOf(args, false);
-    return trimmed(streamToWrite(values!), trim!);
+    return trimStream(streamToWrite(values!), trim!);
   }),
 };

@@ -19,7 +19,7 @@ import {
   ID_MAX,
   ID_MIN,
   idReply,
-  type Pending,
+  type PendingEntry,
   parseId,
   READ_UNKNOWN,
   rangeIdOf,
@@ -49,7 +49,7 @@ const fullDefault = 10;
  * The minimum interval between updates of a consumer's seen time after empty reads, in milliseconds. Each
  * write wakes the clients blocked on the stream, including this consumer.
  */
-const seenEveryMs = 1000;
+const seenIntervalMs = 1000;
 
 function noGroup(group: Uint8Array, key: Uint8Array, where = ''): never {
   const [groupText, keyText] = [byteString(group), byteString(key)];
@@ -72,33 +72,36 @@ function subcommandError(call: Call): never {
 // XGROUP.
 
 /** Parses the options of CREATE and SETID after the ID. */
-function groupOptionsOf(call: Call, mayMake: boolean): { isMade: boolean; entriesRead: number } {
+function groupOptionsOf(
+  call: Call,
+  allowsMkstream: boolean,
+): { createsStream: boolean; entriesRead: number } {
   const { args } = call;
-  let isMade = false;
+  let createsStream = false;
   let entriesRead = READ_UNKNOWN;
   for (let at = 5; at < args.length; at++) {
-    if (mayMake && isWord(args[at]!, 'MKSTREAM')) isMade = true;
+    if (allowsMkstream && isWord(args[at]!, 'MKSTREAM')) createsStream = true;
     else if (isWord(args[at]!, 'ENTRIESREAD') && at + 1 < args.length) {
       entriesRead = clampedIntegerOf(args[++at]!);
       if (entriesRead < READ_UNKNOWN) refuse(errorRead);
     } else subcommandError(call);
   }
-  return { isMade, entriesRead };
+  return { createsStream, entriesRead };
 }
 
 function positionOf(stream: Stream, bytes: Uint8Array, idOf: (bytes: Uint8Array) => StreamId): StreamId {
-  return byteString(bytes) === '$' ? stream.facts.lastId : idOf(bytes);
+  return byteString(bytes) === '$' ? stream.metadata.lastId : idOf(bytes);
 }
 
 function create(call: Call, values: Collection): RespValue {
   const { args } = call;
-  const { isMade, entriesRead } = groupOptionsOf(call, true);
+  const { createsStream, entriesRead } = groupOptionsOf(call, true);
   const stream = streamToWrite(values);
-  if (!stream.exists && !isMade) refuse(errorNoStream);
+  if (!stream.exists && !createsStream) refuse(errorNoStream);
   if (args.length > 8) subcommandError(call);
   const group = byteString(args[3]!);
   const lastId = positionOf(stream, args[4]!, strictIdOf);
-  if (!stream.exists) stream.facts = { lastId: ID_MIN, maxDeletedId: ID_MIN, entriesAdded: 0 };
+  if (!stream.exists) stream.metadata = { lastId: ID_MIN, maxDeletedId: ID_MIN, entriesAdded: 0 };
   if (stream.group(group) !== undefined) refuse(errorBusy);
   stream.setGroup(group, { lastId, entriesRead });
   return OK;
@@ -113,7 +116,7 @@ function groupOf(call: Call, stream: Stream): ByteString {
 }
 
 /** Returns the handler of an XGROUP subcommand on an existing group. */
-function ofGroup(run: (call: Call, stream: Stream, group: ByteString) => RespValue) {
+function groupHandler(run: (call: Call, stream: Stream, group: ByteString) => RespValue) {
   return writing(KIND_STREAM, (call, values) => {
     const stream = new Stream(values!);
     return run(call, stream, groupOf(call, stream));
@@ -148,9 +151,15 @@ function removeConsumer({ args }: Call, stream: Stream, group: ByteString): Resp
 // Reading and claiming.
 
 /** Creates the consumer if necessary, and updates its seen and active times. */
-function meet(stream: Stream, group: ByteString, name: ByteString, wall: number, isActive: boolean): void {
+function touchConsumer(
+  stream: Stream,
+  group: ByteString,
+  name: ByteString,
+  wall: number,
+  isActive: boolean,
+): void {
   const known = stream.consumer(group, name);
-  if (known !== undefined && !isActive && wall - known.seenAt < seenEveryMs) return;
+  if (known !== undefined && !isActive && wall - known.seenAt < seenIntervalMs) return;
   stream.setConsumer(group, name, { seenAt: wall, activeAt: isActive ? wall : (known?.activeAt ?? 0) });
 }
 
@@ -170,18 +179,18 @@ function deliver(
     if (!noAck) stream.setPending(group, { id, consumer, deliveredAt: wall, deliveries: 1 });
   }
   if (progress !== known.progress) stream.setGroup(group, { lastId, entriesRead, progress });
-  meet(stream, group, consumer, wall, entries.length > 0);
+  touchConsumer(stream, group, consumer, wall, entries.length > 0);
   return entries.map((entry) => entryReply(stream, entry));
 }
 
 /** Returns the first `count` matching pending entries, up to the ID `to`. */
 function firstOf(
-  all: Iterable<Pending>,
+  all: Iterable<PendingEntry>,
   to: StreamId,
   count: number,
-  isWanted: (one: Pending) => boolean,
-): Pending[] {
-  const found: Pending[] = [];
+  isWanted: (one: PendingEntry) => boolean,
+): PendingEntry[] {
+  const found: PendingEntry[] = [];
   for (const one of all) {
     if (found.length >= count || one.id > to) break;
     if (isWanted(one)) found.push(one);
@@ -197,7 +206,7 @@ function history(
   after: StreamId,
   { count, wall }: { readonly count: number; readonly wall: number },
 ): RespValue[] {
-  const isOwn = ({ id, consumer }: Pending): boolean => consumer === name && id > after;
+  const isOwn = ({ id, consumer }: PendingEntry): boolean => consumer === name && id > after;
   return firstOf(stream.pendingFrom(group, after), ID_MAX, count, isOwn).flatMap((pending): RespValue[] => {
     const { id, deliveries } = pending;
     const entries = stream.range(id, id);
@@ -224,7 +233,7 @@ function xreadgroup(call: Call, all: readonly Collection[]): RespValue {
   const wall = data.wall();
   const found = streams.flatMap((stream, at): (readonly [RespValue, RespValue])[] => {
     const isNew = byteString(ids[at]!) === '>';
-    if (!isNew) meet(stream, group, consumer, wall, false);
+    if (!isNew) touchConsumer(stream, group, consumer, wall, false);
     const entries = isNew
       ? deliver(stream, group, consumer, { ...options, wall })
       : history(stream, group, consumer, strictIdOf(ids[at]!), { count, wall });
@@ -241,23 +250,23 @@ function xack({ args }: Call, stream: Stream): RespValue {
 }
 
 /** Returns the time since delivery. It is clamped to 0, because the delivering node's clock may be ahead. */
-function idleOf({ deliveredAt }: Pick<Pending, 'deliveredAt'>, wall: number): number {
+function idleOf({ deliveredAt }: Pick<PendingEntry, 'deliveredAt'>, wall: number): number {
   return Math.max(0, wall - deliveredAt);
 }
 
 function xpending({ args, data }: Call, values: Collection): RespValue {
-  const isWhole = args.length === 3;
-  if (!isWhole && (args.length < 6 || args.length > 9)) syntaxError();
-  const isIdle = !isWhole && isWord(args[3]!, 'IDLE');
+  const isSummary = args.length === 3;
+  if (!isSummary && (args.length < 6 || args.length > 9)) syntaxError();
+  const isIdle = !isSummary && isWord(args[3]!, 'IDLE');
   const rest = isIdle ? args.slice(5) : args.slice(3);
   const minIdle = isIdle ? clampedIntegerOf(args[4]!) : 0;
   if (isIdle && rest.length < 3) syntaxError();
-  const count = isWhole ? 0 : Math.max(0, clampedIntegerOf(rest[2]!));
-  const [from, to] = isWhole ? [ID_MIN, ID_MAX] : [boundOf(rest[0]!, true), boundOf(rest[1]!, false)];
+  const count = isSummary ? 0 : Math.max(0, clampedIntegerOf(rest[2]!));
+  const [from, to] = isSummary ? [ID_MIN, ID_MAX] : [boundOf(rest[0]!, true), boundOf(rest[1]!, false)];
   const stream = streamToRead(values);
   const group = byteString(args[2]!);
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
-  if (isWhole) {
+  if (isSummary) {
     const pending = stream.pending(group);
     if (pending.length === 0) return [0, null, null, NULL_ARRAY];
     const byConsumer = Map.groupBy(pending, ({ consumer }) => consumer);
@@ -268,7 +277,7 @@ function xpending({ args, data }: Call, values: Collection): RespValue {
   }
   const wall = data.wall();
   const consumer = rest[3] === undefined ? undefined : byteString(rest[3]);
-  const isWanted = (one: Pending): boolean =>
+  const isWanted = (one: PendingEntry): boolean =>
     idleOf(one, wall) >= minIdle && (consumer === undefined || one.consumer === consumer);
   return firstOf(stream.pendingFrom(group, from), to, count, isWanted).map(
     ({ id, consumer: own, deliveredAt, deliveries }) => [
@@ -284,7 +293,7 @@ interface ClaimOptions {
   deliveredAt: number;
   deliveries: number | undefined;
   isForced: boolean;
-  isBrief: boolean;
+  isJustId: boolean;
   lastId: StreamId | undefined;
 }
 
@@ -292,12 +301,12 @@ interface ClaimOptions {
 function claimOptionsOf(args: readonly Uint8Array[], from: number, wall: number): ClaimOptions {
   const options: ClaimOptions = {
     ...{ deliveredAt: wall, deliveries: undefined, lastId: undefined },
-    ...{ isForced: false, isBrief: false },
+    ...{ isForced: false, isJustId: false },
   };
   for (let at = from; at < args.length; at++) {
     const [arg, value] = [args[at]!, args[at + 1]];
     if (isWord(arg, 'FORCE')) options.isForced = true;
-    else if (isWord(arg, 'JUSTID')) options.isBrief = true;
+    else if (isWord(arg, 'JUSTID')) options.isJustId = true;
     else if (isWord(arg, 'IDLE') && value !== undefined) {
       options.deliveredAt =
         wall - clampedIntegerOf(value, errorReply('ERR Invalid IDLE option argument for XCLAIM'));
@@ -331,8 +340,8 @@ function claimOptionsOf(args: readonly Uint8Array[], from: number, wall: number)
 function claim(
   stream: Stream,
   group: ByteString,
-  { id, ...pending }: Pending,
-  isBrief: boolean,
+  { id, ...pending }: PendingEntry,
+  isJustId: boolean,
 ): RespValue[] {
   const entries = stream.range(id, id);
   if (entries.length === 0) {
@@ -340,7 +349,7 @@ function claim(
     return [];
   }
   stream.setPending(group, { id, ...pending });
-  return isBrief ? [idReply(id)] : entries.map((entry) => entryReply(stream, entry));
+  return isJustId ? [idReply(id)] : entries.map((entry) => entryReply(stream, entry));
 }
 
 function xclaim({ args, data }: Call, stream: Stream): RespValue {
@@ -358,14 +367,14 @@ function xclaim({ args, data }: Call, stream: Stream): RespValue {
   const claimed: RespValue[] = [];
   for (const id of ids) {
     const before = stream.pendingOf(group, id);
-    const isThere = stream.range(id, id, 1).length > 0;
-    if (before === undefined && !(options.isForced && isThere)) continue;
-    if (before !== undefined && isThere && idleOf(before, wall) < minIdle) continue;
-    const deliveries = options.deliveries ?? (before?.deliveries ?? 1) + (options.isBrief ? 0 : 1);
+    const exists = stream.range(id, id, 1).length > 0;
+    if (before === undefined && !(options.isForced && exists)) continue;
+    if (before !== undefined && exists && idleOf(before, wall) < minIdle) continue;
+    const deliveries = options.deliveries ?? (before?.deliveries ?? 1) + (options.isJustId ? 0 : 1);
     const next = { id, consumer, deliveredAt: options.deliveredAt, deliveries };
-    claimed.push(...claim(stream, group, next, options.isBrief));
+    claimed.push(...claim(stream, group, next, options.isJustId));
   }
-  meet(stream, group, consumer, wall, claimed.length > 0);
+  touchConsumer(stream, group, consumer, wall, claimed.length > 0);
   return claimed;
 }
 
@@ -373,12 +382,12 @@ function xautoclaim({ args, data }: Call, values: Collection): RespValue {
   const minIdle = Math.max(0, clampedIntegerOf(args[4]!, errorAutoIdle));
   const from = boundOf(args[5]!, true);
   let count = claimedDefault;
-  let isBrief = false;
+  let isJustId = false;
   for (let at = 6; at < args.length; at++) {
     if (isWord(args[at]!, 'COUNT') && args[at + 1] !== undefined) {
       const given = integerOf(args[++at]!, errorCount);
       count = given > 0 && given <= claimedMax ? Number(given) : refuse(errorCount);
-    } else if (isWord(args[at]!, 'JUSTID')) isBrief = true;
+    } else if (isWord(args[at]!, 'JUSTID')) isJustId = true;
     else syntaxError();
   }
   const stream = streamToWrite(values);
@@ -386,7 +395,7 @@ function xautoclaim({ args, data }: Call, values: Collection): RespValue {
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
   const wall = data.wall();
   const claimed: RespValue[] = [];
-  const gone: RespValue[] = [];
+  const deleted: RespValue[] = [];
   let attempts = count * attemptsPerClaim;
   let cursor = ID_MIN;
   for (const before of stream.pendingFrom(group, from)) {
@@ -394,17 +403,17 @@ function xautoclaim({ args, data }: Call, values: Collection): RespValue {
       cursor = before.id;
       break;
     }
-    const deliveries = before.deliveries + (isBrief ? 0 : 1);
-    const isThere = stream.range(before.id, before.id, 1).length > 0;
-    if (isThere && idleOf(before, wall) < minIdle) continue;
+    const deliveries = before.deliveries + (isJustId ? 0 : 1);
+    const exists = stream.range(before.id, before.id, 1).length > 0;
+    if (exists && idleOf(before, wall) < minIdle) continue;
     const next = { id: before.id, consumer, deliveredAt: wall, deliveries };
-    const replies = claim(stream, group, next, isBrief);
-    if (replies.length === 0) gone.push(idReply(before.id));
+    const replies = claim(stream, group, next, isJustId);
+    if (replies.length === 0) deleted.push(idReply(before.id));
     claimed.push(...replies);
     count--;
   }
-  meet(stream, group, consumer, wall, claimed.length > 0);
-  return [idReply(cursor), claimed, gone];
+  touchConsumer(stream, group, consumer, wall, claimed.length > 0);
+  return [idReply(cursor), claimed, deleted];
 }
 
 // XINFO.
@@ -417,7 +426,7 @@ function infoStream(call: Call, stream: Stream): RespValue {
   if (args.length === 6 && !isWord(args[4]!, 'COUNT')) subcommandError(call);
   const given = args.length === 6 ? clampedIntegerOf(args[5]!) : fullDefault;
   const count = given > 0 ? given : given === 0 ? Number.POSITIVE_INFINITY : fullDefault;
-  const { lastId, maxDeletedId, entriesAdded } = stream.facts;
+  const { lastId, maxDeletedId, entriesAdded } = stream.metadata;
   const { length, firstId } = stream;
   const common: [RespValue, RespValue][] = [
     ['length', length],
@@ -513,9 +522,9 @@ function infoConsumers({ args, data }: Call, stream: Stream): RespValue {
   });
 }
 
-const onStream = (run: (call: Call, stream: Stream) => RespValue) =>
+const writeHandler = (run: (call: Call, stream: Stream) => RespValue) =>
   writing(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
-const atStream = (run: (call: Call, stream: Stream) => RespValue) =>
+const readHandler = (run: (call: Call, stream: Stream) => RespValue) =>
   reading(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
 
 /** Non-blocking XREADGROUP. */
@@ -524,8 +533,8 @@ export const READ_GROUP: Handler = writingAny((call, ...all) => xreadgroup(call,
 export const STREAM_GROUPS_HANDLERS: HandlerTable = {
   'xgroup|create': writingAny((call, values) => create(call, values!)),
   'xgroup|setid': writingAny((call, values) => setid(call, values!)),
-  'xgroup|createconsumer': ofGroup(createConsumer),
-  'xgroup|delconsumer': ofGroup(removeConsumer),
+  'xgroup|createconsumer': groupHandler(createConsumer),
+  'xgroup|delconsumer': groupHandler(removeConsumer),
   'xgroup|destroy': writing(KIND_STREAM, (call, values) => {
     const stream = new Stream(values!);
     if (!stream.exists) refuse(errorNoStream);
@@ -533,11 +542,11 @@ export const STREAM_GROUPS_HANDLERS: HandlerTable = {
     stream.removeGroup(call.text(3));
     return 1;
   }),
-  xack: onStream(xack),
-  xclaim: onStream(xclaim),
+  xack: writeHandler(xack),
+  xclaim: writeHandler(xclaim),
   xautoclaim: writingAny((call, values) => xautoclaim(call, values!)),
   xpending: readingAny((call, values) => xpending(call, values!)),
-  'xinfo|stream': atStream(infoStream),
-  'xinfo|groups': atStream(infoGroups),
-  'xinfo|consumers': atStream(infoConsumers),
+  'xinfo|stream': readHandler(infoStream),
+  'xinfo|groups': readHandler(infoGroups),
+  'xinfo|consumers': readHandler(infoConsumers),
 };

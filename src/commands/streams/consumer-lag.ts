@@ -7,7 +7,7 @@ import { type Group, ID_MIN, READ_UNKNOWN, type Stream, type StreamId } from './
 
 /** Returns true if entries after an ID may have been deleted, so that they cannot be counted. */
 export function hasGaps(stream: Stream, from: StreamId): boolean {
-  const { maxDeletedId } = stream.facts;
+  const { maxDeletedId } = stream.metadata;
   return (
     from <= maxDeletedId && maxDeletedId !== ID_MIN && stream.length > 0 && stream.firstId <= maxDeletedId
   );
@@ -15,7 +15,7 @@ export function hasGaps(stream: Stream, from: StreamId): boolean {
 
 /** Returns the number of entries ever added up to an ID, or `READ_UNKNOWN` if it cannot be determined. */
 export function entriesUpTo(stream: Stream, id: StreamId): number {
-  const { entriesAdded, lastId, maxDeletedId } = stream.facts;
+  const { entriesAdded, lastId, maxDeletedId } = stream.metadata;
   const { length, firstId } = stream;
   if (entriesAdded === 0) return 0;
   if (id === lastId || (length === 0 && id < lastId)) return entriesAdded;
@@ -26,7 +26,7 @@ export function entriesUpTo(stream: Stream, id: StreamId): number {
 
 /** Returns the number of entries that a group has not read, or null if that is unknown. */
 export function lagOf(stream: Stream, { lastId, entriesRead }: Group): number | null {
-  const { entriesAdded, maxDeletedId } = stream.facts;
+  const { entriesAdded, maxDeletedId } = stream.metadata;
   const { length, firstId } = stream;
   if (entriesAdded === 0 || length === 0) return 0;
   // Trimming removed entries that the group never read.

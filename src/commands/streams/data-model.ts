@@ -113,13 +113,13 @@ export function rangeIdOf(bytes: Uint8Array, missing = 0n): StreamId {
   return text === '+' ? ID_MAX : strictIdOf(bytes, missing);
 }
 
-export interface StreamFacts {
+export interface StreamMetadata {
   readonly lastId: StreamId;
   readonly maxDeletedId: StreamId;
   readonly entriesAdded: number;
 }
 
-const factsNone: StreamFacts = { lastId: ID_MIN, maxDeletedId: ID_MIN, entriesAdded: 0 };
+const emptyMetadata: StreamMetadata = { lastId: ID_MIN, maxDeletedId: ID_MIN, entriesAdded: 0 };
 
 export interface Entry {
   readonly name: ByteString;
@@ -156,14 +156,14 @@ interface Gap {
 /** A group keeps only its latest gaps, because those of deleted entries never close. */
 const gapsMax = 16;
 /** The most entries scanned from each end of a gap, which may contain entries of other writers. */
-const gapLookMax = 256;
+const gapScanMax = 256;
 
 export interface Consumer {
   readonly seenAt: number;
   readonly activeAt: number;
 }
 
-export interface Pending {
+export interface PendingEntry {
   readonly id: StreamId;
   readonly consumer: ByteString;
   readonly deliveredAt: number;
@@ -189,8 +189,8 @@ function encoded(write: (writer: ByteWriter) => void): Uint8Array {
  * Returns the name prefix of a group's records. It includes the length of the group name, so that each
  * group's records are contiguous.
  */
-function ofGroup(letter: string, group: ByteString): ByteString {
-  return `${letter}${String.fromCharCode(group.length >> 8, group.length & 0xff)}${group}`;
+function groupPrefix(tag: string, group: ByteString): ByteString {
+  return `${tag}${String.fromCharCode(group.length >> 8, group.length & 0xff)}${group}`;
 }
 
 export class Stream {
@@ -204,9 +204,9 @@ export class Stream {
     return this.#values.kind !== 0;
   }
 
-  #factsAt(name: ByteString): StreamFacts {
+  #metadataAt(name: ByteString): StreamMetadata {
     const value = this.#values.get(name)?.value;
-    if (value === undefined) return factsNone;
+    if (value === undefined) return emptyMetadata;
     const text = byteString(value.subarray(0, 2 * idBytes));
     const reader = new ByteReader(value, 2 * idBytes);
     return {
@@ -216,7 +216,7 @@ export class Stream {
     };
   }
 
-  #setFacts(name: ByteString, { lastId, maxDeletedId, entriesAdded }: StreamFacts): void {
+  #setMetadata(name: ByteString, { lastId, maxDeletedId, entriesAdded }: StreamMetadata): void {
     const value = encoded((writer) => {
       writer.rawText(lastId + maxDeletedId);
       writer.u48(Math.min(entriesAdded, storedMax));
@@ -224,10 +224,10 @@ export class Stream {
     this.#values.set(name, value);
   }
 
-  get facts(): StreamFacts {
-    let { lastId, maxDeletedId, entriesAdded } = factsNone;
+  get metadata(): StreamMetadata {
+    let { lastId, maxDeletedId, entriesAdded } = emptyMetadata;
     for (const name of this.#names('m')) {
-      const own = this.#factsAt(name);
+      const own = this.#metadataAt(name);
       lastId = greater(lastId, own.lastId);
       maxDeletedId = greater(maxDeletedId, own.maxDeletedId);
       entriesAdded += own.entriesAdded;
@@ -236,24 +236,24 @@ export class Stream {
   }
 
   /** Replaces the metadata of all writers. */
-  set facts(facts: StreamFacts) {
+  set metadata(metadata: StreamMetadata) {
     for (const name of this.#names('m')) if (name !== 'm') this.#values.delete(name);
-    this.#setFacts('m', facts);
+    this.#setMetadata('m', metadata);
   }
 
-  noteDeleted(id: StreamId): void {
-    const facts = this.#factsAt('m');
-    if (id > facts.maxDeletedId) this.#setFacts('m', { ...facts, maxDeletedId: id });
+  recordDeleted(id: StreamId): void {
+    const metadata = this.#metadataAt('m');
+    if (id > metadata.maxDeletedId) this.#setMetadata('m', { ...metadata, maxDeletedId: id });
   }
 
   // Entries.
 
   get #first(): number {
-    return this.#values.placeOf('e');
+    return this.#values.rankOf('e');
   }
 
   get length(): number {
-    return this.#values.placeOf('f') - this.#first;
+    return this.#values.rankOf('f') - this.#first;
   }
 
   /** Returns the entries with IDs in `[from, to]`. */
@@ -263,8 +263,8 @@ export class Stream {
     countMax: number = Number.POSITIVE_INFINITY,
     isReverse = false,
   ): Entry[] {
-    const begin = this.#values.placeOf(`e${from}`);
-    const end = this.#values.placeOf(`e${to}\xff\xff\xff\xff\xff\xff\xff`);
+    const begin = this.#values.rankOf(`e${from}`);
+    const end = this.#values.rankOf(`e${to}\xff\xff\xff\xff\xff\xff\xff`);
     if (begin >= end) return [];
     const found = isReverse
       ? this.#values.namesBetween(Math.max(begin, end - countMax), end).reverse()
@@ -302,13 +302,13 @@ export class Stream {
    */
   add(id: StreamId, fields: readonly Uint8Array[], isOwn: boolean): void {
     const writer = isOwn ? this.#ownWriter() : '';
-    const facts = this.#factsAt(`m${writer}`);
+    const metadata = this.#metadataAt(`m${writer}`);
     const value = encoded((own) => {
       for (const field of fields) own.blob(field);
-      own.blob(bytesOf(facts.lastId));
+      own.blob(bytesOf(metadata.lastId));
     });
     this.#values.set(`e${id}${writer}`, value);
-    this.#setFacts(`m${writer}`, { ...facts, lastId: id, entriesAdded: facts.entriesAdded + 1 });
+    this.#setMetadata(`m${writer}`, { ...metadata, lastId: id, entriesAdded: metadata.entriesAdded + 1 });
   }
 
   /**
@@ -331,7 +331,7 @@ export class Stream {
   #names(prefix: ByteString): readonly ByteString[] {
     // The exclusive upper bound is the prefix with its last byte incremented.
     const end = prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
-    return this.#values.namesBetween(this.#values.placeOf(prefix), this.#values.placeOf(end));
+    return this.#values.namesBetween(this.#values.rankOf(prefix), this.#values.rankOf(end));
   }
 
   groups(): ByteString[] {
@@ -395,34 +395,34 @@ export class Stream {
         if (after < upTo) passed.push({ writer, after, upTo });
       }
     }
-    const gaps = passed.flatMap((gap) => this.#leftOf(gap, entries)).slice(-gapsMax);
+    const gaps = passed.flatMap((gap) => this.#remainingGaps(gap, entries)).slice(-gapsMax);
     return { entries, progress: { start, byWriter, gaps } };
   }
 
   #entriesIn({ writer, after, upTo }: Gap): Entry[] {
     const isOwn = ({ name }: Entry): boolean => writerOf(name) === writer;
     const from = idAfter(after)!;
-    const first = this.range(from, upTo, gapLookMax);
-    if (first.length < gapLookMax || first.some(isOwn)) return first.filter(isOwn);
-    return this.range(from, upTo, gapLookMax, true).reverse().filter(isOwn);
+    const first = this.range(from, upTo, gapScanMax);
+    if (first.length < gapScanMax || first.some(isOwn)) return first.filter(isOwn);
+    return this.range(from, upTo, gapScanMax, true).reverse().filter(isOwn);
   }
 
   /**
    * Returns the gaps that remain after some entries were delivered.
-   * @param given the delivered entries, in ID order
+   * @param delivered the delivered entries, in ID order
    */
-  #leftOf(gap: Gap, given: readonly Entry[]): Gap[] {
+  #remainingGaps(gap: Gap, delivered: readonly Entry[]): Gap[] {
     const { writer, upTo } = gap;
     let { after } = gap;
-    const left: Gap[] = [];
-    for (const entry of given) {
+    const remaining: Gap[] = [];
+    for (const entry of delivered) {
       if (writerOf(entry.name) !== writer || entry.id <= after || entry.id > upTo) continue;
       const before = this.#idBefore(entry);
-      if (after < before && before < entry.id) left.push({ writer, after, upTo: before });
+      if (after < before && before < entry.id) remaining.push({ writer, after, upTo: before });
       after = entry.id;
     }
-    if (after < upTo) left.push({ writer, after, upTo });
-    return left;
+    if (after < upTo) remaining.push({ writer, after, upTo });
+    return remaining;
   }
 
   /**
@@ -433,24 +433,24 @@ export class Stream {
     { start, byWriter }: GroupProgress,
     countMax: number,
   ): { entries: Entry[]; byWriter: GroupProgress['byWriter'] } | undefined {
-    const givenOf = (writer: ByteString): StreamId => greater(start, byWriter.get(writer) ?? start);
+    const deliveredUpTo = (writer: ByteString): StreamId => greater(start, byWriter.get(writer) ?? start);
     const next = new Map(byWriter);
     let from = ID_MAX;
     for (const name of this.#names('m')) {
       const writer = name.slice(1);
-      const { lastId } = this.#factsAt(name);
-      const given = givenOf(writer);
-      if (lastId <= given) continue;
-      if (given < from) from = given;
+      const { lastId } = this.#metadataAt(name);
+      const delivered = deliveredUpTo(writer);
+      if (lastId <= delivered) continue;
+      if (delivered < from) from = delivered;
       next.set(writer, lastId);
     }
     const after = idAfter(from);
     if (after === undefined) return undefined;
     // The range may contain delivered entries, so widen the scan until it yields enough.
-    for (let most = countMax; ; most *= 4) {
-      const found = this.range(after, ID_MAX, most);
-      const entries = found.filter(({ name, id }) => id > givenOf(writerOf(name))).slice(0, countMax);
-      if (entries.length < countMax && found.length === most) continue;
+    for (let limit = countMax; ; limit *= 4) {
+      const found = this.range(after, ID_MAX, limit);
+      const entries = found.filter(({ name, id }) => id > deliveredUpTo(writerOf(name))).slice(0, countMax);
+      if (entries.length < countMax && found.length === limit) continue;
       // At the end of the stream, advance past missing entries too.
       const reached = entries.length < countMax ? next : new Map(byWriter);
       // Writers from before an XSETID have no metadata, only entries.
@@ -463,19 +463,19 @@ export class Stream {
   }
 
   removeGroup(name: ByteString): void {
-    for (const letter of ['c', 'p']) {
-      for (const each of this.#names(ofGroup(letter, name))) this.#values.delete(each);
+    for (const tag of ['c', 'p']) {
+      for (const each of this.#names(groupPrefix(tag, name))) this.#values.delete(each);
     }
     this.#values.delete(`g${name}`);
   }
 
   consumers(group: ByteString): ByteString[] {
-    const prefix = ofGroup('c', group);
+    const prefix = groupPrefix('c', group);
     return this.#names(prefix).map((name) => name.slice(prefix.length));
   }
 
   consumer(group: ByteString, name: ByteString): Consumer | undefined {
-    const value = this.#values.get(ofGroup('c', group) + name)?.value;
+    const value = this.#values.get(groupPrefix('c', group) + name)?.value;
     if (value === undefined) return undefined;
     const reader = new ByteReader(value);
     return { seenAt: reader.u48(), activeAt: reader.u48() };
@@ -486,56 +486,56 @@ export class Stream {
       writer.u48(seenAt);
       writer.u48(activeAt);
     });
-    this.#values.set(ofGroup('c', group) + name, value);
+    this.#values.set(groupPrefix('c', group) + name, value);
   }
 
   removeConsumer(group: ByteString, name: ByteString): void {
-    this.#values.delete(ofGroup('c', group) + name);
+    this.#values.delete(groupPrefix('c', group) + name);
   }
 
   /** Returns a group's pending entries in ID order. */
-  pending(group: ByteString): Pending[] {
-    return this.#names(ofGroup('p', group)).map((name) => this.#pendingAt(name));
+  pending(group: ByteString): PendingEntry[] {
+    return this.#names(groupPrefix('p', group)).map((name) => this.#pendingAt(name));
   }
 
   /**
    * Lazily yields a group's pending entries from an ID on. The caller may modify them during the iteration.
    */
-  *pendingFrom(group: ByteString, id: StreamId): Generator<Pending> {
-    const prefix = ofGroup('p', group);
-    const firstFrom = (name: ByteString): ByteString => this.#values.nameAt(this.#values.placeOf(name)) ?? '';
+  *pendingFrom(group: ByteString, id: StreamId): Generator<PendingEntry> {
+    const prefix = groupPrefix('p', group);
+    const firstFrom = (name: ByteString): ByteString => this.#values.nameAt(this.#values.rankOf(name)) ?? '';
     for (let name = firstFrom(prefix + id); name.startsWith(prefix); name = firstFrom(`${name}\0`))
       yield this.#pendingAt(name);
   }
 
   pendingCount(group: ByteString): number {
-    const prefix = ofGroup('p', group);
-    return this.#values.placeOf(`${prefix}${ID_MAX}\0`) - this.#values.placeOf(prefix);
+    const prefix = groupPrefix('p', group);
+    return this.#values.rankOf(`${prefix}${ID_MAX}\0`) - this.#values.rankOf(prefix);
   }
 
-  pendingOf(group: ByteString, id: StreamId): Pending | undefined {
-    const name = ofGroup('p', group) + id;
+  pendingOf(group: ByteString, id: StreamId): PendingEntry | undefined {
+    const name = groupPrefix('p', group) + id;
     return this.#values.get(name) === undefined ? undefined : this.#pendingAt(name);
   }
 
-  #pendingAt(name: ByteString): Pending {
+  #pendingAt(name: ByteString): PendingEntry {
     const reader = new ByteReader(this.#values.get(name)!.value);
     const deliveredAt = reader.u48();
     const deliveries = reader.u48();
     return { id: name.slice(-idBytes), consumer: reader.text(), deliveredAt, deliveries };
   }
 
-  setPending(group: ByteString, { id, consumer, deliveredAt, deliveries }: Pending): void {
+  setPending(group: ByteString, { id, consumer, deliveredAt, deliveries }: PendingEntry): void {
     const value = encoded((writer) => {
       writer.u48(deliveredAt);
       writer.u48(Math.min(deliveries, storedMax));
       writer.text(consumer);
     });
-    this.#values.set(ofGroup('p', group) + id, value);
+    this.#values.set(groupPrefix('p', group) + id, value);
   }
 
   /** Removes a pending entry. Returns true if it existed. */
   acknowledge(group: ByteString, id: StreamId): boolean {
-    return this.#values.delete(ofGroup('p', group) + id);
+    return this.#values.delete(groupPrefix('p', group) + id);
   }
 }

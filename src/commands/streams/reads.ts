@@ -7,22 +7,22 @@
 import { byteString, bytesOf } from '../../base/bytes.ts';
 import { ErrorReply, MapReply, type RespValue } from '../../resp/value.ts';
 import { block, perform } from '../blocking/commands.ts';
-import { expectFewKeys, expectFewRepeats } from '../core/collections.ts';
+import { checkDuplicateKeys, checkKeyCount } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { areOfOneSlot } from '../core/key-groups.ts';
+import { areInOneSlot } from '../core/key-groups.ts';
 import { ERROR_WRONG_TYPE, gather } from '../core/node-requests.ts';
 import { readSnapshot } from '../core/snapshot.ts';
 import { READ, type ReadOptions, readOptionsOf, streamsReply } from './commands.ts';
 import { READ_GROUP } from './consumer-groups.ts';
 
-const newestWords = ['+', '-', 'COUNT', '1'].map(bytesOf);
+const newestEntryArgs = ['+', '-', 'COUNT', '1'].map(bytesOf);
 
 /**
  * Executes a separate command for each stream of a call, so that a large stream is read at its coordinator
  * and not transferred.
  * @param commandOf returns undefined to skip a stream
  */
-function askEach(
+function performForEach(
   call: Call,
   commandOf: (at: number) => readonly Uint8Array[] | undefined,
   then: (replies: readonly RespValue[]) => void,
@@ -40,16 +40,16 @@ function askEach(
 }
 
 /** Replaces each `$` with the ID of the stream's newest entry, and passes the IDs to `then`. */
-function resolve(
+function resolveIds(
   call: Call,
   { streamsAt, ids }: ReadOptions,
   then: (ids: readonly Uint8Array[]) => void,
 ): void {
   const newestOf = (at: number): Uint8Array[] | undefined =>
     byteString(ids[at]!) === '$'
-      ? [bytesOf('xrevrange'), call.args[streamsAt + at]!, ...newestWords]
+      ? [bytesOf('xrevrange'), call.args[streamsAt + at]!, ...newestEntryArgs]
       : undefined;
-  askEach(call, newestOf, (replies) => {
+  performForEach(call, newestOf, (replies) => {
     // The read itself reports WRONGTYPE.
     const failure = replies.find(
       (reply) => reply instanceof ErrorReply && reply.code !== ERROR_WRONG_TYPE.code,
@@ -63,8 +63,8 @@ function resolve(
 
 /** Executes a non-blocking XREAD. Streams in different slots are read separately. */
 function read(call: Call): void {
-  if (call.isInProgram || call.keys.length === 1) READ(call);
-  else if (areOfOneSlot(call.keys)) readSnapshot(call, READ);
+  if (call.isInTransaction || call.keys.length === 1) READ(call);
+  else if (areInOneSlot(call.keys)) readSnapshot(call, READ);
   else readEach(call);
 }
 
@@ -72,7 +72,7 @@ function readEach(call: Call): void {
   const { args } = call;
   const { streamsAt, ids } = readOptionsOf(call);
   const readOf = (at: number): Uint8Array[] => [...args.slice(0, streamsAt), args[streamsAt + at]!, ids[at]!];
-  askEach(call, readOf, (replies) => {
+  performForEach(call, readOf, (replies) => {
     const found = replies.flatMap((reply) =>
       reply instanceof MapReply ? reply.pairs : Array.isArray(reply) ? (reply as MapReply['pairs']) : [],
     );
@@ -81,7 +81,10 @@ function readEach(call: Call): void {
 }
 
 /** Returns the command without BLOCK and the IDs, with its options in canonical order. */
-function plainOf({ args }: Call, { count, noAck, groupAt, streamsAt, ids }: ReadOptions): Uint8Array[] {
+function nonBlockingArgs(
+  { args }: Call,
+  { count, noAck, groupAt, streamsAt, ids }: ReadOptions,
+): Uint8Array[] {
   return [
     args[0]!,
     ...(groupAt === 0 ? [] : args.slice(groupAt - 1, groupAt + 2)),
@@ -91,24 +94,28 @@ function plainOf({ args }: Call, { count, noAck, groupAt, streamsAt, ids }: Read
   ];
 }
 
-function waiting(plain: Handler): Handler {
+function blockingHandler(plain: Handler): Handler {
   return (call) => {
     const options = readOptionsOf(call);
-    expectFewKeys(call);
-    expectFewRepeats(call);
+    checkKeyCount(call);
+    checkDuplicateKeys(call);
     const { timeoutMs, groupAt, ids } = options;
     if (timeoutMs === undefined) {
       plain(call);
       return;
     }
     const wait = (known: readonly Uint8Array[]): void =>
-      block(call, { trials: [[...plainOf(call, options), ...known]], keys: call.keys, timeout: timeoutMs });
-    if (groupAt === 0) resolve(call, options, wait);
+      block(call, {
+        attempts: [[...nonBlockingArgs(call, options), ...known]],
+        keys: call.keys,
+        timeout: timeoutMs,
+      });
+    if (groupAt === 0) resolveIds(call, options, wait);
     else wait(ids);
   };
 }
 
 export const STREAM_READS_HANDLERS: HandlerTable = {
-  xread: waiting(read),
-  xreadgroup: waiting(READ_GROUP),
+  xread: blockingHandler(read),
+  xreadgroup: blockingHandler(READ_GROUP),
 };

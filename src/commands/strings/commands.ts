@@ -52,7 +52,7 @@ function get(call: Call): void {
  * The fast path of GET, for a row that this node can read synchronously. It serves most GETs of a cache
  * workload.
  */
-export function getNow(
+export function getFastPath(
   context: CommandContext,
   _session: Session,
   options: RequestOptions,
@@ -66,7 +66,7 @@ export function getNow(
 }
 
 /** The fast path of a plain SET that needs no other node. On a single node it serves nearly all SETs. */
-export function setNow(
+export function setFastPath(
   { node }: CommandContext,
   session: Session,
   options: RequestOptions,
@@ -76,7 +76,7 @@ export function setNow(
   if (args.length > 3) return undefined;
   const progress = node.writeNow(key, { kind: KIND_STRING, value: args[2]!, expireAt: 0 }, options);
   if (progress === undefined) return undefined;
-  session.noteWrite(progress);
+  session.recordWrite(progress);
   return OK;
 }
 
@@ -96,20 +96,20 @@ interface SetOptions {
  * Parses the options of SET (`allowedFlags` is `NXGK`) or GETEX (`P`), and rejects the combinations that
  * Redis rejects.
  */
-function setOptionsOf(args: readonly Uint8Array[], from: number, words: string): SetOptions {
+function setOptionsOf(args: readonly Uint8Array[], from: number, allowedFlags: string): SetOptions {
   const options: SetOptions = { flags: '', unit: undefined, time: undefined };
   let unitName = '';
   for (let at = from; at < args.length; at++) {
     const word = byteString(args[at]!).toUpperCase();
     const flag = flagOf(word);
-    if (flag !== '' && words.includes(flag)) {
+    if (flag !== '' && allowedFlags.includes(flag)) {
       if (!isFlagAllowed(flag, options.flags, unitName)) syntaxError();
       options.flags += flag;
       continue;
     }
     const unit = EXPIRE_UNITS.get(word);
-    const isTaken = (unitName !== '' && unitName !== word) || /[KP]/.test(options.flags);
-    if (unit === undefined || isTaken || at + 1 === args.length) syntaxError();
+    const isConflicting = (unitName !== '' && unitName !== word) || /[KP]/.test(options.flags);
+    if (unit === undefined || isConflicting || at + 1 === args.length) syntaxError();
     unitName = word;
     options.unit = unit;
     options.time = args[++at]!;
@@ -241,7 +241,7 @@ function mset(call: Call): void {
     (key, _, done) => {
       const body: RowBody = { kind: KIND_STRING, value: pairs.get(key)!, expireAt: 0 };
       call.data.write(key, body, call.requestOptions, (error, progress) => {
-        if (progress !== undefined) call.session.noteWrite(progress);
+        if (progress !== undefined) call.session.recordWrite(progress);
         done(error, undefined);
       });
     },
@@ -281,10 +281,10 @@ function setAllIfNone(
       updateKey(call, key, 'set', [pairs.get(key)!, bytesOf('N'), zero], (error, reply) =>
         done(error, reply !== null),
       ),
-    (taken) => {
-      const mine = keys.filter((_, index) => taken[index]);
-      if (mine.length === keys.length) call.reply(1);
-      else undo(call, mine, pairs);
+    (wasSet) => {
+      const written = keys.filter((_, index) => wasSet[index]);
+      if (written.length === keys.length) call.reply(1);
+      else undo(call, written, pairs);
     },
   );
 }

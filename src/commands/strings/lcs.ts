@@ -104,12 +104,12 @@ function replyOf(a: Uint8Array, b: Uint8Array, options: Options): RespValue {
 
 function lcs(call: Call): void {
   const { args, data, keys, requestOptions } = call;
-  const ask = (
+  const readKey = (
     key: string,
     _: number,
     done: (error: CodedError | undefined, row: Row | undefined) => void,
   ): void => data.read(key, requestOptions, done);
-  gather<Row | undefined>(call, keys, ask, (rows) => {
+  gather<Row | undefined>(call, keys, readKey, (rows) => {
     if (rows.some((row) => row !== undefined && rowKind(row) !== KIND_STRING)) {
       call.reply(errorKind);
       return;

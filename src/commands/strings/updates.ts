@@ -34,7 +34,7 @@ function put(reply: UpdateReply, value: Uint8Array, expireAt: number, context: U
   return { reply, body: { kind: KIND_STRING, value, expireAt } };
 }
 
-function isOther(current: RowBody | undefined): boolean {
+function isWrongType(current: RowBody | undefined): boolean {
   return current !== undefined && current.kind !== KIND_STRING;
 }
 
@@ -45,7 +45,7 @@ function isOther(current: RowBody | undefined): boolean {
 function set(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   const options = byteString(args[1]!);
   const get = options.includes('G');
-  if (get && isOther(current)) return fail(WRONG_TYPE);
+  if (get && isWrongType(current)) return fail(WRONG_TYPE);
   const old = current === undefined ? null : current.value;
   if (options.includes(current === undefined ? 'X' : 'N')) return keep(get ? old : null);
   const reply = get ? old : 1;
@@ -60,7 +60,7 @@ function set(current: RowBody | undefined, args: Args, context: UpdateContext): 
 function getex(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
   if (current === undefined)
     return args[1] === undefined && isPast(numberOf(args[0]), context) ? removeUnseen(null) : keep(null);
-  if (isOther(current)) return fail(WRONG_TYPE);
+  if (isWrongType(current)) return fail(WRONG_TYPE);
   if (args[1] !== undefined) return fail(byteString(args[1]));
   const expireAt = numberOf(args[0]);
   if (expireAt === current.expireAt) return keep(current.value);
@@ -70,12 +70,12 @@ function getex(current: RowBody | undefined, args: Args, context: UpdateContext)
 /** `getdel`. */
 function getdel(current: RowBody | undefined): UpdateResult {
   if (current === undefined) return removeUnseen(null);
-  return isOther(current) ? fail(WRONG_TYPE) : remove(current.value);
+  return isWrongType(current) ? fail(WRONG_TYPE) : remove(current.value);
 }
 
 /** `append value`. Replies with the new length. */
 function append(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
-  if (isOther(current)) return fail(WRONG_TYPE);
+  if (isWrongType(current)) return fail(WRONG_TYPE);
   const old = current?.value;
   const added = args[0]!;
   if (old === undefined) return put(added.length, added, 0, context);
@@ -88,7 +88,7 @@ function append(current: RowBody | undefined, args: Args, context: UpdateContext
 
 /** `setrange offset value`. Replies with the new length. The requesting node has validated the offset. */
 function setrange(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
-  if (isOther(current)) return fail(WRONG_TYPE);
+  if (isWrongType(current)) return fail(WRONG_TYPE);
   const old = current?.value;
   const patch = args[1]!;
   if (patch.length === 0) return keep(old?.length ?? 0);
@@ -102,7 +102,7 @@ function setrange(current: RowBody | undefined, args: Args, context: UpdateConte
 
 /** `incr delta`, with a signed 64-bit delta. Replies with the new value. */
 function incr(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
-  if (isOther(current)) return fail(WRONG_TYPE);
+  if (isWrongType(current)) return fail(WRONG_TYPE);
   const old = current === undefined ? 0n : parseInteger64(current.value);
   const delta = parseInteger64(args[0]!);
   if (old === undefined || delta === undefined) return fail(notInteger);
@@ -113,7 +113,7 @@ function incr(current: RowBody | undefined, args: Args, context: UpdateContext):
 
 /** `incrbyfloat increment`. Replies with the new value as text. */
 function incrbyfloat(current: RowBody | undefined, args: Args, context: UpdateContext): UpdateResult {
-  if (isOther(current)) return fail(WRONG_TYPE);
+  if (isWrongType(current)) return fail(WRONG_TYPE);
   const old = current === undefined ? LONG_DOUBLE_ZERO : parseLongDouble(byteString(current.value));
   const increment = parseLongDouble(byteString(args[0]!));
   if (old === undefined || increment === undefined) return fail(notFloat);

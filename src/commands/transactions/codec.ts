@@ -7,17 +7,27 @@
  * has changed. Short replies are returned without RESP encoding.
  */
 
-import { ByteReader, type ByteString, type ByteWriter, briefWriter, WriterFull } from '../../base/bytes.ts';
+import {
+  ByteReader,
+  type ByteString,
+  type ByteWriter,
+  transientWriter,
+  WriterFull,
+} from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { UpdateReply } from '../../node/api/api.ts';
 import { encodeReply, writeArrayHeader } from '../../resp/encoder.ts';
 import { REPLY_LIMITS_DEFAULT, ReplyParser } from '../../resp/reply-parser.ts';
 import { NULL_ARRAY, type RespValue, SimpleString } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
-import { type CallerRights, readCallerRights, writeCallerRights } from '../scripting/caller.ts';
+import {
+  type CallerPermissions,
+  readCallerPermissions,
+  writeCallerPermissions,
+} from '../scripting/caller.ts';
 
 /** The transaction's name in the peer protocol. */
-export const EXEC_PROGRAM = 'exec';
+export const EXEC_TRANSACTION = 'exec';
 
 /** The state of a key when WATCH read it. */
 export interface WatchedKey {
@@ -25,7 +35,7 @@ export interface WatchedKey {
   /** `Versions.context`. */
   readonly context: Uint8Array;
   /** Needed because the context does not change when a value expires. */
-  readonly isThere: boolean;
+  readonly exists: boolean;
 }
 
 export interface SlotTransaction {
@@ -40,14 +50,14 @@ export interface SlotTransaction {
   /** See `KeysApi`. */
   readonly eventClasses: number;
   /** The caller's permissions, for scripts in the transaction. See `ScriptRun`. */
-  readonly rights?: CallerRights | undefined;
+  readonly permissions?: CallerPermissions | undefined;
   /** Each command's name and arguments. */
   readonly commands: readonly (readonly Uint8Array[])[];
 }
 
 export function encodeTransaction(transaction: SlotTransaction): readonly Uint8Array[] {
   const { commands } = transaction;
-  const all = [headOf(transaction), countsOf(commands)];
+  const all = [headerOf(transaction), countsOf(commands)];
   for (const args of commands) for (const arg of args) all.push(arg);
   return all;
 }
@@ -56,29 +66,35 @@ export function encodeTransaction(transaction: SlotTransaction): readonly Uint8A
  * Every collection write is a single-command transaction, so the common headers (by database) and argument
  * counts are preallocated.
  */
-const plainHeads: readonly Uint8Array[] = Array.from({ length: DATABASE_COUNT }, (_, database) =>
+const plainHeaders: readonly Uint8Array[] = Array.from({ length: DATABASE_COUNT }, (_, database) =>
   Uint8Array.of(database, 0, 0, 0, 0),
 );
 const singleCounts: readonly Uint8Array[] = Array.from({ length: 16 }, (_, count) =>
   Uint8Array.of(0, 0, 0, count),
 );
 
-function headOf({ database, watched, protocol = 2, eventClasses, rights }: SlotTransaction): Uint8Array {
-  const hasMore = protocol === 3 || eventClasses !== 0 || rights !== undefined;
-  if (!hasMore && watched.length === 0) return plainHeads[database]!;
-  const writer = briefWriter(64);
+function headerOf({
+  database,
+  watched,
+  protocol = 2,
+  eventClasses,
+  permissions,
+}: SlotTransaction): Uint8Array {
+  const hasMore = protocol === 3 || eventClasses !== 0 || permissions !== undefined;
+  if (!hasMore && watched.length === 0) return plainHeaders[database]!;
+  const writer = transientWriter(64);
   writer.u8(database);
   writer.u32(watched.length);
-  for (const { key, context, isThere } of watched) {
+  for (const { key, context, exists } of watched) {
     writer.text(key);
-    writer.u8(isThere ? 1 : 0);
+    writer.u8(exists ? 1 : 0);
     writer.blob(context);
   }
   // Optional trailing fields, which older nodes do not read.
   if (hasMore) {
     writer.u8(protocol);
     writer.u16(eventClasses);
-    if (rights !== undefined) writeCallerRights(writer, rights);
+    if (permissions !== undefined) writeCallerPermissions(writer, permissions);
   }
   return writer.view();
 }
@@ -86,49 +102,49 @@ function headOf({ database, watched, protocol = 2, eventClasses, rights }: SlotT
 function countsOf(commands: SlotTransaction['commands']): Uint8Array {
   const single = commands.length === 1 ? singleCounts[commands[0]!.length] : undefined;
   if (single !== undefined) return single;
-  const counts = briefWriter(4 * commands.length);
+  const counts = transientWriter(4 * commands.length);
   for (const args of commands) counts.u32(args.length);
   return counts.view();
 }
 
 /** Returns true if an encoded transaction has watched keys. */
-export function isWatched([head]: readonly Uint8Array[]): boolean {
-  if (head === undefined) return false;
-  const reader = new ByteReader(head);
+export function isWatched([header]: readonly Uint8Array[]): boolean {
+  if (header === undefined) return false;
+  const reader = new ByteReader(header);
   reader.u8(); // the database
   return reader.u32() > 0;
 }
 
 /** @throws CodedError `protocol` if the arguments are malformed */
 export function decodeTransaction(args: readonly Uint8Array[]): SlotTransaction {
-  const [head, counts] = args;
-  if (head === undefined || counts === undefined) throw broken();
-  const reader = new ByteReader(head);
+  const [header, counts] = args;
+  if (header === undefined || counts === undefined) throw malformedError();
+  const reader = new ByteReader(header);
   const database = reader.u8();
-  if (database >= DATABASE_COUNT) throw broken();
+  if (database >= DATABASE_COUNT) throw malformedError();
   const watched: WatchedKey[] = [];
   for (let left = reader.u32(); left > 0; left--) {
     const key = reader.text();
-    const isThere = reader.u8() === 1;
-    watched.push({ key, isThere, context: reader.blob() });
+    const exists = reader.u8() === 1;
+    watched.push({ key, exists, context: reader.blob() });
   }
   const protocol = reader.remaining > 0 && reader.u8() === 3 ? 3 : 2;
   const eventClasses = reader.remaining > 0 ? reader.u16() : 0;
-  const rights = readCallerRights(reader);
+  const permissions = readCallerPermissions(reader);
   const lengths = new ByteReader(counts);
   const commands: (readonly Uint8Array[])[] = [];
   let at = 2;
   while (lengths.remaining > 0) {
     const end = at + lengths.u32();
-    if (end === at || end > args.length) throw broken();
+    if (end === at || end > args.length) throw malformedError();
     commands.push(args.slice(at, end));
     at = end;
   }
-  if (at !== args.length) throw broken();
-  return { database, watched, protocol, eventClasses, rights, commands };
+  if (at !== args.length) throw malformedError();
+  return { database, watched, protocol, eventClasses, permissions, commands };
 }
 
-function broken(): CodedError {
+function malformedError(): CodedError {
   return new CodedError('protocol', 'fail', 'malformed transaction request; nothing was written');
 }
 
@@ -141,7 +157,7 @@ const replyLimits = {
 
 /** @throws CodedError `invalid` if the result exceeds `bytesMax` */
 export function encodeReplies(replies: readonly RespValue[], bytesMax: number): Uint8Array {
-  const writer = briefWriter(64);
+  const writer = transientWriter(64);
   // Leave headroom, because the encoder reserves space for the longest possible header.
   writer.bytesMax = 2 * bytesMax;
   try {
@@ -165,7 +181,7 @@ function tooLong(bytesMax: number): CodedError {
  */
 export class ReplyList {
   readonly #bytesMax: number;
-  #held: RespValue[] = [];
+  #pending: RespValue[] = [];
   /** The encoded replies that precede `#pending`. */
   #writer: ByteWriter | undefined;
   #count = 0;
@@ -176,34 +192,35 @@ export class ReplyList {
 
   /** @throws CodedError `invalid` if the replies exceed `bytesMax` */
   add(reply: RespValue): void {
-    if (this.#count > 0 && mayBeLarge(this.#held.at(-1)!)) this.#encodeHeld();
-    this.#held.push(reply);
+    if (this.#count > 0 && mayBeLarge(this.#pending.at(-1)!)) this.#encodePending();
+    this.#pending.push(reply);
     this.#count++;
   }
 
   /** Returns the input for `decodeReplies`. @throws CodedError `invalid` if the replies exceed `bytesMax` */
   end(): UpdateReply {
-    const held = this.#held;
-    if (this.#writer === undefined) return areShort(held) ? held : encodeReplies(held, this.#bytesMax);
-    const encoded = this.#encodeHeld();
-    const writer = briefWriter(encoded.length + 64);
+    const pending = this.#pending;
+    if (this.#writer === undefined)
+      return areShort(pending) ? pending : encodeReplies(pending, this.#bytesMax);
+    const encoded = this.#encodePending();
+    const writer = transientWriter(encoded.length + 64);
     writeArrayHeader(writer, this.#count);
     writer.raw(encoded);
     if (writer.length > this.#bytesMax) throw tooLong(this.#bytesMax);
     return writer.view();
   }
 
-  #encodeHeld(): Uint8Array {
-    this.#writer ??= briefWriter(64);
+  #encodePending(): Uint8Array {
+    this.#writer ??= transientWriter(64);
     const writer = this.#writer;
     writer.bytesMax = 2 * this.#bytesMax;
     try {
-      writeItems(writer, this.#held);
+      writeItems(writer, this.#pending);
     } catch (error) {
       throw error instanceof WriterFull ? tooLong(this.#bytesMax) : error;
     }
     if (writer.length > this.#bytesMax) throw tooLong(this.#bytesMax);
-    this.#held = [];
+    this.#pending = [];
     return writer.view();
   }
 }
@@ -242,10 +259,10 @@ function areShort(replies: readonly RespValue[]): replies is readonly (number | 
   return bytes <= shortBytesMax;
 }
 
-export function decodeReplies(answered: UpdateReply): readonly RespValue[] {
-  if (!(answered instanceof Uint8Array)) return answered as readonly (number | Uint8Array | null)[];
+export function decodeReplies(reply: UpdateReply): readonly RespValue[] {
+  if (!(reply instanceof Uint8Array)) return reply as readonly (number | Uint8Array | null)[];
   const parser = new ReplyParser(replyLimits);
-  parser.push(answered);
+  parser.push(reply);
   const replies = parser.next();
   if (!isList(replies))
     throw new CodedError('protocol', 'unknown', 'the reply to a transaction was not an array');

@@ -18,22 +18,22 @@ import { isSamePolicy } from '../../coordinator/policy.ts';
 import type { Versions } from '../../node/api/api.ts';
 import { NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
-import { refusalInTransaction } from '../acl/permission.ts';
+import { permissionErrorInTransaction } from '../acl/permission.ts';
 import { refuse } from '../core/arguments.ts';
 import { Call, type CallRunner, type CommandLookup, type HandlerTable } from '../core/command.ts';
 import { CommandError, errorReply, replyOfError } from '../core/error-replies.ts';
 import { policyOf } from '../core/key-groups.ts';
 import { gather } from '../core/node-requests.ts';
-import { publishAll, publishedOf } from '../core/outbox.ts';
+import { decodeOutboxMessage, publishAll } from '../core/outbox.ts';
 import type { QueuedCommand } from '../core/queued-commands.ts';
-import { bringSources, rightsOf } from '../scripting/commands.ts';
-import { decodeReplies, EXEC_PROGRAM, encodeTransaction, type WatchedKey } from './codec.ts';
+import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
+import { decodeReplies, EXEC_TRANSACTION, encodeTransaction, type WatchedKey } from './codec.ts';
 
 const errorNested = errorReply('ERR MULTI calls can not be nested');
 const errorWatchInside = errorReply('ERR WATCH inside MULTI is not allowed');
 const errorNoExec = errorReply('ERR EXEC without MULTI');
 const errorNoDiscard = errorReply('ERR DISCARD without MULTI');
-const errorSpoilt = errorReply('EXECABORT Transaction discarded because of previous errors.');
+const errorExecAbort = errorReply('EXECABORT Transaction discarded because of previous errors.');
 const errorCrossSlot = errorReply(
   'CROSSSLOT the keys of a transaction with WATCH must lie in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total',
 );
@@ -65,7 +65,7 @@ function watch(call: Call): void {
         // A key that is already watched keeps the state recorded by the first WATCH.
         if (session.watched.has(key)) continue;
         const { context, versions } = seen[index]!;
-        session.watched.set(key, { key, context, isThere: versions.length > 0 });
+        session.watched.set(key, { key, context, exists: versions.length > 0 });
       }
       call.reply(OK);
     },
@@ -83,14 +83,14 @@ function exec(call: Call): void {
   if (queued === undefined) refuse(errorNoExec);
   const watched = [...session.watched.values()];
   session.endTransaction();
-  if (queued.isSpoilt) refuse(errorSpoilt);
+  if (queued.isAborted) refuse(errorExecAbort);
   new Execution(call, queued.list, watched).start();
 }
 
 /** Where a queued command runs: at its slot's coordinator, across slots, or on this node. */
-type Place = 'slot' | 'everywhere' | 'here';
+type Scope = 'slot' | 'everywhere' | 'here';
 
-function placeOf(table: CommandLookup, { index, keys }: QueuedCommand): Place {
+function scopeOf(table: CommandLookup, { index, keys }: QueuedCommand): Scope {
   if (!table.all[index]!.takesPolicy) return 'here';
   const slot = keys.length === 0 ? -1 : slotOf(keys[0]!);
   return slot >= 0 && keys.every((key) => slotOf(key) === slot) ? 'slot' : 'everywhere';
@@ -107,15 +107,15 @@ class Execution {
   /** For each slot, the queue indices of the commands to send next. */
   #bySlot: Map<number, number[]> = new Map();
   /** The queue indices of the commands that access no data. */
-  readonly #here: number[] = [];
+  readonly #local: number[] = [];
   /** Some commands have run, so a later failure is reported per command rather than for the whole EXEC. */
-  #isBegun = false;
+  #hasStarted = false;
   /**
    * Trampoline state: a step may complete synchronously, and the loop in `#resume` then continues without
    * recursion.
    */
   #isAdvancing = false;
-  #isHeld = false;
+  #isWaiting = false;
 
   constructor(call: Call, queued: readonly QueuedCommand[], watched: readonly WatchedKey[]) {
     this.#call = call;
@@ -129,24 +129,24 @@ class Execution {
     if (first !== undefined) {
       const slot = slotOf(first.key);
       const isOther = (queued: QueuedCommand): boolean => {
-        const place = placeOf(this.#call.context.table, queued);
-        return place === 'everywhere' || (place === 'slot' && slotOf(queued.keys[0]!) !== slot);
+        const scope = scopeOf(this.#call.context.table, queued);
+        return scope === 'everywhere' || (scope === 'slot' && slotOf(queued.keys[0]!) !== slot);
       };
       if (this.#queued.some(isOther)) refuse(errorCrossSlot);
       this.#bySlot.set(slot, []);
     }
-    bringSources(this.#call, this.#queued, (commands) => {
+    inlineSources(this.#call, this.#queued, (commands) => {
       this.#commands = commands;
-      this.#goOn();
+      this.#resume();
     });
   }
 
-  #goOn(): void {
-    this.#isHeld = false;
+  #resume(): void {
+    this.#isWaiting = false;
     if (this.#isAdvancing) return;
     this.#isAdvancing = true;
-    while (!this.#isHeld) {
-      this.#isHeld = true;
+    while (!this.#isWaiting) {
+      this.#isWaiting = true;
       this.#advance();
     }
     this.#isAdvancing = false;
@@ -156,34 +156,34 @@ class Execution {
   #advance(): void {
     for (; this.#at < this.#queued.length; this.#at++) {
       const queued = this.#queued[this.#at]!;
-      const refusal = refusalInTransaction(this.#call, queued.args);
+      const refusal = permissionErrorInTransaction(this.#call, queued.args);
       if (refusal !== undefined) {
         this.#replies[this.#at] = refusal;
         continue;
       }
-      const place = placeOf(this.#call.context.table, queued);
-      if (place === 'here') this.#here.push(this.#at);
-      else if (place === 'slot') {
+      const scope = scopeOf(this.#call.context.table, queued);
+      if (scope === 'here') this.#local.push(this.#at);
+      else if (scope === 'slot') {
         const slot = slotOf(queued.keys[0]!);
         const known = this.#bySlot.get(slot);
         if (known === undefined) this.#bySlot.set(slot, [this.#at]);
         else known.push(this.#at);
       } else {
-        if (this.#bySlot.size === 0) this.#alone(this.#at++);
+        if (this.#bySlot.size === 0) this.#runStandalone(this.#at++);
         else this.#sendSlots();
         return;
       }
     }
-    const at = this.#bySlot.size > 0 ? undefined : this.#here.shift();
+    const at = this.#bySlot.size > 0 ? undefined : this.#local.shift();
     if (this.#bySlot.size > 0) this.#sendSlots();
-    else if (at !== undefined) this.#alone(at);
+    else if (at !== undefined) this.#runStandalone(at);
     else this.#end();
   }
 
   #end(): void {
     const { context, session } = this.#call;
     for (const [at, { index, args }] of this.#queued.entries()) {
-      context.audit?.note(session.asker, context.table.all[index]!, args, this.#replies[at]);
+      context.audit?.logCommand(session.requester, context.table.all[index]!, args, this.#replies[at]);
     }
     this.#call.reply(this.#replies);
   }
@@ -191,7 +191,7 @@ class Execution {
   #sendSlots(): void {
     const parts = [...this.#bySlot.values()];
     this.#bySlot = new Map();
-    const isWhole = parts.length === 1 && !this.#isBegun && this.#at === this.#queued.length;
+    const isOnlyPart = parts.length === 1 && !this.#hasStarted && this.#at === this.#queued.length;
     let waiting = parts.length;
     let failure: CodedError | undefined;
     let isChanged = false;
@@ -201,10 +201,10 @@ class Execution {
         if (!isUnchanged) isChanged = true;
         if (--waiting > 0) return;
         if (isChanged) this.#call.reply(NULL_ARRAY);
-        else if (failure !== undefined && isWhole) this.#call.fail(failure);
+        else if (failure !== undefined && isOnlyPart) this.#call.fail(failure);
         else {
-          this.#isBegun = true;
-          this.#goOn();
+          this.#hasStarted = true;
+          this.#resume();
         }
       });
     }
@@ -219,10 +219,10 @@ class Execution {
     for (const at of part) context.statistics.countCall(this.#queued[at]!.index);
     const { database, protocol } = session;
     const { eventClasses } = data;
-    const rest = { protocol, eventClasses, rights: rightsOf(session), commands };
+    const rest = { protocol, eventClasses, permissions: callerPermissionsOf(session), commands };
     const args = encodeTransaction({ database, watched: this.#watched, ...rest });
-    data.update(key, EXEC_PROGRAM, args, requestOptions, (error, reply, progress) => {
-      if (progress !== undefined) session.noteWrite(progress);
+    data.update(key, EXEC_TRANSACTION, args, requestOptions, (error, reply, progress) => {
+      if (progress !== undefined) session.recordWrite(progress);
       if (error !== undefined) {
         for (const at of part) this.#replies[at] = replyOfError(error);
         done(error, true);
@@ -230,22 +230,22 @@ class Execution {
       }
       const replies = reply === null ? [] : decodeReplies(reply);
       for (const [index, at] of part.entries()) this.#replies[at] = replies[index] ?? null;
-      const published = replies.slice(part.length).map(publishedOf);
+      const published = replies.slice(part.length).map(decodeOutboxMessage);
       publishAll(this.#call.node, published, () => done(undefined, reply !== null));
     });
   }
 
   /** Executes one command on its own, outside any slot's transaction. */
-  #alone(at: number): void {
+  #runStandalone(at: number): void {
     const { context, data, session, requestOptions } = this.#call;
     const { index, args, keys } = this.#queued[at]!;
     const command = context.table.all[index]!;
-    this.#isBegun = true;
+    this.#hasStarted = true;
     context.statistics.countCall(index);
     const finish = (call: Call, reply: RespValue | undefined): void => {
       call.replied = true;
       this.#replies[at] = reply ?? null;
-      this.#goOn();
+      this.#resume();
     };
     const runner: CallRunner = { context, data, finish, run: () => {} };
     const call = new Call(runner, session, command, args, keys, requestOptions, () => {});
@@ -262,7 +262,7 @@ class Execution {
  * Sends calls on the keys of one slot to its coordinator as one transaction. `done` receives one reply per
  * call, or the error.
  */
-export function sendProgram(
+export function sendTransaction(
   calls: readonly Call[],
   done: (error: CodedError | undefined, replies: readonly RespValue[]) => void,
 ): void {
@@ -271,19 +271,25 @@ export function sendProgram(
   const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;
     const { eventClasses } = data;
-    const rights = rightsOf(session);
-    const args = encodeTransaction({ database, watched: [], protocol, eventClasses, rights, commands });
-    data.update(routingKeyOf(first, calls), EXEC_PROGRAM, args, requestOptions, (error, reply, progress) => {
-      if (progress !== undefined) session.noteWrite(progress);
-      const replies = error === undefined ? decodeReplies(reply) : [];
-      if (replies.length > calls.length)
-        publishAll(node, replies.slice(calls.length).map(publishedOf), () => {});
-      done(error, replies);
-    });
+    const permissions = callerPermissionsOf(session);
+    const args = encodeTransaction({ database, watched: [], protocol, eventClasses, permissions, commands });
+    data.update(
+      routingKeyOf(first, calls),
+      EXEC_TRANSACTION,
+      args,
+      requestOptions,
+      (error, reply, progress) => {
+        if (progress !== undefined) session.recordWrite(progress);
+        const replies = error === undefined ? decodeReplies(reply) : [];
+        if (replies.length > calls.length)
+          publishAll(node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
+        done(error, replies);
+      },
+    );
   };
   if (calls.some(({ command }) => command.spec.group === 'scripting')) {
     const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
-    bringSources(first, queued, send);
+    inlineSources(first, queued, send);
   } else send(calls.map(({ args }) => args));
 }
 
@@ -306,10 +312,10 @@ function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): Byte
  * Executes calls on the keys of one slot as one transaction, and replies to each. @param then called
  * afterwards
  */
-export function performTogether(calls: readonly Call[], then: () => void = () => {}): void {
-  sendProgram(calls, (error, replies) => {
+export function executeBatch(calls: readonly Call[], then: () => void = () => {}): void {
+  sendTransaction(calls, (error, replies) => {
     if (error?.code === 'invalid' && calls.length > 1) {
-      performInTurn(calls, then);
+      executeSequentially(calls, then);
       return;
     }
     for (let at = 0; at < calls.length; at++) {
@@ -324,9 +330,9 @@ export function performTogether(calls: readonly Call[], then: () => void = () =>
  * Executes the calls one at a time after their batch was rejected. Nothing was written, and one invalid call
  * or combination should not fail the others.
  */
-function performInTurn([call, ...others]: readonly Call[], then: () => void): void {
+function executeSequentially([call, ...others]: readonly Call[], then: () => void): void {
   if (call === undefined) then();
-  else performTogether([call], () => performInTurn(others, then));
+  else executeBatch([call], () => executeSequentially(others, then));
 }
 
 export const TRANSACTIONS_HANDLERS: HandlerTable = { multi, exec, discard, watch, unwatch };

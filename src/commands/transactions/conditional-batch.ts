@@ -23,14 +23,14 @@
 
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes, utf8Text } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { unpackWords } from '../../base/packed-words.ts';
-import { isSerial, type Policy } from '../../coordinator/policy.ts';
+import { unpackArguments } from '../../base/packed-words.ts';
+import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type {
   KeysView,
   NodeApi,
-  Program,
   RequestOptions,
+  TransactionFunction,
   UpdateReply,
   WriteProgress,
 } from '../../node/api/api.ts';
@@ -44,9 +44,9 @@ import { TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
 import { UPDATES } from '../strings/updates.ts';
 
 /** The transaction's name in the peer protocol. */
-export const TRANSACT_PROGRAM = 'transact';
+export const CONDITIONAL_BATCH_TRANSACTION = 'transact';
 
-export const STEP_WORDS = [
+export const STEP_NAMES = [
   'EXISTS',
   'ABSENT',
   'VERSION',
@@ -58,11 +58,11 @@ export const STEP_WORDS = [
   'INCRBY',
   'COMMAND',
 ] as const;
-export type StepWord = (typeof STEP_WORDS)[number];
+export type StepName = (typeof STEP_NAMES)[number];
 
 export interface Step {
   readonly key: ByteString;
-  readonly word: StepWord;
+  readonly word: StepName;
   /** Empty if the step takes no argument. */
   readonly argument: Uint8Array;
 }
@@ -104,7 +104,7 @@ function decodeSteps(args: readonly Uint8Array[]): readonly Step[] {
   const steps: Step[] = [];
   for (let at = 0; at + 2 < args.length; at += 3) {
     const word = byteString(args[at + 1]!);
-    const known = STEP_WORDS.find((each) => each === word);
+    const known = STEP_NAMES.find((each) => each === word);
     if (known === undefined) {
       const message = `this node does not know the step ${word} of a transaction; nothing was written`;
       throw new CodedError('unsupported', 'fail', message);
@@ -118,17 +118,17 @@ function decodeSteps(args: readonly Uint8Array[]): readonly Step[] {
  * Returns true if the key exists. Unlike `view.get`, this works under policies that reject reading one value
  * from several siblings.
  */
-function isThere(view: KeysView, key: ByteString): boolean {
+function exists(view: KeysView, key: ByteString): boolean {
   return view.versions(key).versions.length > 0;
 }
 
 /** Returns true if a step's precondition held before the batch, or if the step is not a precondition. */
-function isMet(view: KeysView, { key, word, argument }: Step): boolean {
+function preconditionHolds(view: KeysView, { key, word, argument }: Step): boolean {
   switch (word) {
     case 'EXISTS':
-      return isThere(view, key);
+      return exists(view, key);
     case 'ABSENT':
-      return !isThere(view, key);
+      return !exists(view, key);
     case 'VERSION':
       // A value that no reader has seen yet has an empty context, which must never match.
       return argument.length > 0 && equalBytes(view.versions(key).context, argument);
@@ -142,14 +142,14 @@ function isMet(view: KeysView, { key, word, argument }: Step): boolean {
 }
 
 /** A pending write to a key. */
-interface Drafted {
+interface PendingWrite {
   readonly body: RowBody | undefined;
   /** See `KeysView.put`. */
   readonly isNew: boolean;
 }
 
 /** The keyspace event of each step. */
-const events: Partial<Readonly<Record<StepWord, string>>> = {
+const events: Partial<Readonly<Record<StepName, string>>> = {
   SET: 'set',
   PEXPIRE: 'expire',
   DEL: 'del',
@@ -157,11 +157,11 @@ const events: Partial<Readonly<Record<StepWord, string>>> = {
 };
 
 /** Buffers the writes of a batch, which are applied only after its last step succeeds. */
-class Draft {
+class WriteBuffer {
   readonly #view: KeysView;
   /** Keyspace events, as alternating keys and event names. */
   readonly events: UpdateReply[] = [];
-  readonly #drafted: Map<ByteString, Drafted> = new Map();
+  readonly #pending: Map<ByteString, PendingWrite> = new Map();
   readonly #perform: CommandRunner;
   /** Collections modified in place, with their earlier change counts for rollback. */
   readonly #opened: { readonly collection: Collection; readonly changes: number }[] = [];
@@ -176,40 +176,44 @@ class Draft {
     for (const { collection, changes } of this.#opened.reverse()) collection.rollBack(changes);
   }
 
-  #command(key: ByteString, words: readonly Uint8Array[]): StepResult | undefined {
+  #command(key: ByteString, tokens: readonly Uint8Array[]): StepResult | undefined {
     // Fail the step: the buffered write to this key would overwrite the in-place change.
-    if (this.#drafted.has(key)) return undefined;
+    if (this.#pending.has(key)) return undefined;
     const collection = this.#view.collection(key);
     this.#opened.push({ collection, changes: collection.changes });
-    const { reply, events: told } = this.#perform(this.#view, [words[0]!, bytesOf(key), ...words.slice(1)]);
+    const { reply, events: emitted } = this.#perform(this.#view, [
+      tokens[0]!,
+      bytesOf(key),
+      ...tokens.slice(1),
+    ]);
     if (reply instanceof ErrorReply) return undefined;
-    this.events.push(...told);
+    this.events.push(...emitted);
     if (reply instanceof Uint8Array) return reply;
     return typeof reply === 'number' || typeof reply === 'bigint' ? BigInt(reply) : null;
   }
 
   #get(key: ByteString): RowBody | undefined {
-    const drafted = this.#drafted.get(key);
-    return drafted === undefined ? this.#view.get(key) : drafted.body;
+    const pending = this.#pending.get(key);
+    return pending === undefined ? this.#view.get(key) : pending.body;
   }
 
   /** Records the keyspace events that a step is about to cause. */
-  note({ key, word }: Step): void {
+  recordEvents({ key, word }: Step): void {
     const event = events[word];
     if (event === undefined) return;
-    const drafted = this.#drafted.get(key);
-    const wasThere = drafted === undefined ? isThere(this.#view, key) : drafted.body !== undefined;
-    if (wasThere) this.events.push(bytesOf(key), event);
+    const pending = this.#pending.get(key);
+    const existed = pending === undefined ? exists(this.#view, key) : pending.body !== undefined;
+    if (existed) this.events.push(bytesOf(key), event);
     else if (word === 'SET' || word === 'INCRBY') this.events.push(bytesOf(key), 'new', bytesOf(key), event);
   }
 
   /** Buffers a write that derives from the current value. */
   #change(key: ByteString, body: RowBody): void {
-    this.#drafted.set(key, { body, isNew: this.#drafted.get(key)?.isNew === true });
+    this.#pending.set(key, { body, isNew: this.#pending.get(key)?.isNew === true });
   }
 
   /** Executes a step, and returns its result, or undefined if it fails. */
-  carryOut({ key, word, argument }: Step): StepResult | undefined {
+  execute({ key, word, argument }: Step): StepResult | undefined {
     switch (word) {
       case 'GET': {
         const current = this.#get(key);
@@ -217,7 +221,7 @@ class Draft {
         return current.kind === KIND_STRING ? current.value : undefined;
       }
       case 'SET':
-        this.#drafted.set(key, { body: { kind: KIND_STRING, value: argument, expireAt: 0 }, isNew: true });
+        this.#pending.set(key, { body: { kind: KIND_STRING, value: argument, expireAt: 0 }, isNew: true });
         return null;
       case 'PEXPIRE': {
         const current = this.#get(key);
@@ -226,7 +230,7 @@ class Draft {
         return null;
       }
       case 'DEL':
-        this.#drafted.set(key, { body: undefined, isNew: true });
+        this.#pending.set(key, { body: undefined, isNew: true });
         return null;
       case 'INCRBY': {
         const context = { key, wall: this.#view.wall, contextOf: () => this.#view.versions(key).context };
@@ -236,16 +240,16 @@ class Draft {
         return reply as bigint;
       }
       case 'COMMAND':
-        return this.#command(key, unpackWords(argument));
+        return this.#command(key, unpackArguments(argument));
       default:
         return null;
     }
   }
 
   write(): void {
-    for (const [key, { body, isNew }] of this.#drafted) {
+    for (const [key, { body, isNew }] of this.#pending) {
       if (body !== undefined) this.#view.put(key, body, isNew);
-      else this.#view.put(key, isThere(this.#view, key) ? BODY_TOMBSTONE : BODY_DELETE_UNSEEN, true);
+      else this.#view.put(key, exists(this.#view, key) ? BODY_TOMBSTONE : BODY_DELETE_UNSEEN, true);
     }
   }
 }
@@ -254,21 +258,21 @@ class Draft {
  * Replies with the indices of the failed steps and the results. If an extra argument follows the steps, the
  * reply includes keyspace events.
  */
-export const transactProgram = (perform: CommandRunner): Program => ({
+export const conditionalBatchTransaction = (perform: CommandRunner): TransactionFunction => ({
   keysOf: (args) => [...new Set(decodeSteps(args).map(({ key }) => key))],
   run(view, args): UpdateReply {
     const steps = decodeSteps(args);
-    const unmet = steps.flatMap((step, at) => (isMet(view, step) ? [] : [at]));
+    const unmet = steps.flatMap((step, at) => (preconditionHolds(view, step) ? [] : [at]));
     if (unmet.length > 0) return [unmet, []];
-    const draft = new Draft(view, perform);
-    const isHeard = args.length % 3 === 1;
+    const buffer = new WriteBuffer(view, perform);
+    const wantsEvents = args.length % 3 === 1;
     const results: StepResult[] = [];
     let bytes = 0;
     for (const [at, step] of steps.entries()) {
-      if (isHeard) draft.note(step);
-      const result = draft.carryOut(step);
+      if (wantsEvents) buffer.recordEvents(step);
+      const result = buffer.execute(step);
       if (result === undefined) {
-        draft.undo();
+        buffer.undo();
         return [[at], []];
       }
       if (result instanceof Uint8Array) bytes += result.length;
@@ -278,8 +282,8 @@ export const transactProgram = (perform: CommandRunner): Program => ({
       const message = `the transaction reads ${bytes} bytes of values, and the limit is ${resultBytesMax}`;
       throw new CodedError('invalid', 'fail', `${message}; nothing was written`);
     }
-    draft.write();
-    return [[], results, draft.events];
+    buffer.write();
+    return [[], results, buffer.events];
   },
 });
 
@@ -296,23 +300,23 @@ type TransactDone = (
  * @param steps must not be empty
  */
 export function transact(
-  node: Pick<NodeApi, 'update' | 'policyOf' | 'replicas' | 'eventClasses' | 'tell'>,
+  node: Pick<NodeApi, 'update' | 'policyOf' | 'replicas' | 'eventClasses' | 'notifyKeyspaceEvent'>,
   steps: readonly Step[],
   options: RequestOptions,
   done: TransactDone,
 ): void {
   const args = [...encodeSteps(steps), ...(node.eventClasses === 0 ? [] : [BYTES_EMPTY])];
-  const refusal = refusalOf(node, steps, args, options);
+  const refusal = validateSteps(node, steps, args, options);
   if (refusal !== undefined) {
     done(refusal, undefined, undefined);
     return;
   }
-  node.update(steps[0]!.key, TRANSACT_PROGRAM, args, options, (error, reply, progress) => {
+  node.update(steps[0]!.key, CONDITIONAL_BATCH_TRANSACTION, args, options, (error, reply, progress) => {
     if (error !== undefined) done(error, undefined, undefined);
     else {
-      const [failed, results, heard = []] = reply as Reply;
-      for (let at = 0; at < heard.length; at += 2) {
-        node.tell(byteString(heard[at] as Uint8Array), heard[at + 1] as string);
+      const [failed, results, keyEvents = []] = reply as Reply;
+      for (let at = 0; at < keyEvents.length; at += 2) {
+        node.notifyKeyspaceEvent(byteString(keyEvents[at] as Uint8Array), keyEvents[at + 1] as string);
       }
       done(undefined, { failed, results }, progress);
     }
@@ -320,7 +324,7 @@ export function transact(
 }
 
 /** Returns an error if the steps cannot run as one transaction. */
-function refusalOf(
+function validateSteps(
   node: Pick<NodeApi, 'policyOf' | 'replicas'>,
   steps: readonly Step[],
   args: readonly Uint8Array[],
@@ -329,28 +333,28 @@ function refusalOf(
   const first = steps[0]!.key;
   const bytes = args.reduce((sum, { length }) => sum + length + 4, 0);
   if (bytes > TRANSACTION_BYTES_MAX) {
-    return refused(`a transaction may have ${TRANSACTION_BYTES_MAX} bytes of keys and values`);
+    return invalidError(`a transaction may have ${TRANSACTION_BYTES_MAX} bytes of keys and values`);
   }
   const slot = slotOf(first);
-  const stray = steps.find(({ key }) => slotOf(key) !== slot);
-  if (stray !== undefined) {
-    return refused(
-      `the keys of a transaction must lie in one slot, and ${quoted(first)} and ${quoted(stray.key)} do not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
+  const crossSlot = steps.find(({ key }) => slotOf(key) !== slot);
+  if (crossSlot !== undefined) {
+    return invalidError(
+      `the keys of a transaction must lie in one slot, and ${quoted(first)} and ${quoted(crossSlot.key)} do not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
     );
   }
   if (policy !== undefined) return undefined;
   const { replicas } = node;
-  const isLed = (own: Policy): boolean => isSerial(own, replicas);
+  const isLinearizable = (own: Policy): boolean => isLinearizablePolicy(own, replicas);
   const own = node.policyOf(first);
-  const other = steps.find(({ key }) => isLed(node.policyOf(key)) !== isLed(own));
+  const other = steps.find(({ key }) => isLinearizable(node.policyOf(key)) !== isLinearizable(own));
   if (other === undefined) return undefined;
   const [one, two] = [own, node.policyOf(other.key)].map((each) => policyText(each, replicas));
-  return refused(
+  return invalidError(
     `a transaction cannot mix linearizable and other keys: ${quoted(first)} is under ${one}, ${quoted(other.key)} under ${two}; give a policy for the request, or set the same policy for both`,
   );
 }
 
-function refused(why: string): CodedError {
+function invalidError(why: string): CodedError {
   return new CodedError('invalid', 'fail', `${why}; nothing was written`);
 }
 

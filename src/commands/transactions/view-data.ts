@@ -10,9 +10,9 @@ import type {
   CollectionDone,
   KeysApi,
   KeysView,
-  Program,
   ReadDone,
   RequestOptions,
+  TransactionFunction,
   UpdateDone,
   UpdateFunction,
   VersionsDone,
@@ -20,18 +20,18 @@ import type {
 } from '../../node/api/api.ts';
 import { EVENTS_MISS, EVENTS_NEW } from '../../node/api/events.ts';
 import { BODY_DELETE_UNSEEN, KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
-import { KEY_EVENT, type Published } from '../core/outbox.ts';
+import { KEY_EVENT, type OutboxMessage } from '../core/outbox.ts';
 import { eventsOf } from '../strings/events.ts';
 
 /** Errors that fail only one command, while the rest of its transaction continues. */
-const ownErrors: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'clock-offset', 'siblings']);
+const commandErrors: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'clock-offset', 'siblings']);
 
-export class ViewData implements KeysApi {
+export class TransactionKeys implements KeysApi {
   readonly #view: KeysView;
   readonly #updates: ReadonlyMap<string, UpdateFunction>;
-  readonly #programs: ReadonlyMap<string, Program>;
+  readonly #transactions: ReadonlyMap<string, TransactionFunction>;
   readonly eventClasses: number;
-  readonly #outbox: Published[];
+  readonly #outbox: OutboxMessage[];
   /** An error thrown by the view that aborts the whole transaction, even if the command caught it. */
   failure: unknown = undefined;
 
@@ -43,15 +43,15 @@ export class ViewData implements KeysApi {
   constructor(
     view: KeysView,
     updates: ReadonlyMap<string, UpdateFunction>,
-    programs: ReadonlyMap<string, Program>,
+    transactions: ReadonlyMap<string, TransactionFunction>,
     eventClasses: number,
-    outbox: Published[],
+    outbox: OutboxMessage[],
   ) {
     this.eventClasses = eventClasses;
     this.#outbox = outbox;
     this.#view = view;
     this.#updates = updates;
-    this.#programs = programs;
+    this.#transactions = transactions;
   }
 
   get pairBytesMax(): number {
@@ -62,7 +62,7 @@ export class ViewData implements KeysApi {
     return this.#view.wall;
   }
 
-  tell(key: ByteString, event: string): void {
+  notifyKeyspaceEvent(key: ByteString, event: string): void {
     if (this.eventClasses === 0) return;
     this.#outbox.push({ kind: KEY_EVENT, channel: event, message: bytesOf(key) });
   }
@@ -77,11 +77,11 @@ export class ViewData implements KeysApi {
    * Returns the result of `action`, or its error if that fails only this command. Other errors are recorded
    * and rethrown.
    */
-  #try<T>(look: () => T): T | CodedError {
+  #try<T>(action: () => T): T | CodedError {
     try {
-      return look();
+      return action();
     } catch (error) {
-      if (error instanceof CodedError && ownErrors.has(error.code)) return error;
+      if (error instanceof CodedError && commandErrors.has(error.code)) return error;
       this.failure = error;
       throw error;
     }
@@ -90,7 +90,7 @@ export class ViewData implements KeysApi {
   read(key: ByteString, { isSilent }: RequestOptions, done: ReadDone): void {
     const body = this.#try(() => this.#view.get(key));
     const isMissed = body === undefined && isSilent !== true;
-    if (isMissed && (this.eventClasses & EVENTS_MISS) !== 0) this.tell(key, 'keymiss');
+    if (isMissed && (this.eventClasses & EVENTS_MISS) !== 0) this.notifyKeyspaceEvent(key, 'keymiss');
     if (body instanceof CodedError) done(body, undefined);
     else done(undefined, body === undefined ? undefined : rowOfBody(body));
   }
@@ -117,9 +117,9 @@ export class ViewData implements KeysApi {
     const isNew = options.isSilent !== true && this.#isNew(key, body);
     const error = this.#put(key, body, true);
     if (error === undefined && options.isSilent !== true) {
-      if (isNew) this.tell(key, 'new');
-      this.tell(key, 'set');
-      if (body.expireAt > 0) this.tell(key, 'expire');
+      if (isNew) this.notifyKeyspaceEvent(key, 'new');
+      this.notifyKeyspaceEvent(key, 'set');
+      if (body.expireAt > 0) this.notifyKeyspaceEvent(key, 'expire');
     }
     done(error, undefined);
   }
@@ -132,9 +132,9 @@ export class ViewData implements KeysApi {
     done: UpdateDone,
   ): void {
     const view = this.#view;
-    const program = this.#programs.get(operation);
-    if (program !== undefined) {
-      const reply = this.#try(() => program.run(view, args));
+    const transaction = this.#transactions.get(operation);
+    if (transaction !== undefined) {
+      const reply = this.#try(() => transaction.run(view, args));
       if (reply instanceof CodedError) done(reply, null, undefined);
       else done(undefined, reply, undefined);
       return;
@@ -148,12 +148,13 @@ export class ViewData implements KeysApi {
       return;
     }
     const { reply, body, isNew } = result;
-    const isMade = options.isSilent !== true && body !== undefined && this.#isNew(key, body);
+    const isCreated = options.isSilent !== true && body !== undefined && this.#isNew(key, body);
     const error = body === undefined ? undefined : this.#put(key, body, isNew === true);
     if (this.eventClasses !== 0 && error === undefined && options.isSilent !== true) {
-      if (isMade) this.tell(key, 'new');
+      if (isCreated) this.notifyKeyspaceEvent(key, 'new');
       const hasWritten = body !== undefined && body !== BODY_DELETE_UNSEEN;
-      for (const event of eventsOf(operation, args, reply, hasWritten, view.wall)) this.tell(key, event);
+      for (const event of eventsOf(operation, args, reply, hasWritten, view.wall))
+        this.notifyKeyspaceEvent(key, event);
     }
     done(error, error === undefined ? reply : null, undefined);
   }

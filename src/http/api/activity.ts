@@ -12,7 +12,7 @@ import type { CommandLookup } from '../../commands/core/command.ts';
 import type { Statistics } from '../../commands/monitoring/statistics.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
-import type { Reception } from './authentication.ts';
+import type { Authenticator } from './authentication.ts';
 
 /** The parts of the command dispatcher that this route reads. */
 export interface ActivitySources {
@@ -52,7 +52,7 @@ export interface LargeCommand extends Omit<SlowCommand, 'milliseconds'> {
   readonly bytes: number;
 }
 
-export interface ActivityAnswer {
+export interface ActivityResponse {
   readonly node: string;
   /** Monotonic time in milliseconds, for converting the counters into rates. */
   readonly clockMs: number;
@@ -77,40 +77,40 @@ export interface ActivityAnswer {
 
 const slowShown = 10;
 
-export function addActivity(
+export function addActivityRoute(
   app: FastifyInstance,
   node: NodeApi,
-  reception: Reception,
+  authenticator: Authenticator,
   sources: ActivitySources,
 ): void {
   app.get('/activity', async (request, reply) => {
-    reception.of(request).policies();
+    authenticator.nodeFor(request).policies();
     return reply
       .header('cache-control', 'no-store')
-      .send({ ...activityAnswer(node, sources), ...askerOfChange(node, reception) });
+      .send({ ...activityResponse(node, sources), ...changeRequester(node, authenticator) });
   });
 }
 
-function askerOfChange(
+function changeRequester(
   { topology }: NodeApi,
-  { lastChange }: Reception,
-): Pick<ActivityAnswer, 'changeAskedBy'> {
+  { lastChange }: Authenticator,
+): Pick<ActivityResponse, 'changeAskedBy'> {
   if (lastChange === undefined || lastChange.id !== topology.change?.id) return {};
   const { user, from } = lastChange.asker;
   return { changeAskedBy: { user: textOf(user), from } };
 }
 
-function activityAnswer(node: NodeApi, { statistics, table }: ActivitySources): ActivityAnswer {
+function activityResponse(node: NodeApi, { statistics, table }: ActivitySources): ActivityResponse {
   const now = node.monotonic();
   const activity = statistics.watch(now);
-  const { reads, writes, updates, storage, ...figures } = node.figures();
+  const { reads, writes, updates, storage, ...stats } = node.figures();
   const { user, system } = process.cpuUsage();
   return {
     node: node.id,
     clockMs: now,
     reads,
     writes: writes + updates,
-    failures: figures.failuresQuorum + figures.failuresDeadline + figures.failuresOverload,
+    failures: stats.failuresQuorum + stats.failuresDeadline + stats.failuresOverload,
     evictions: storage.evictions,
     memoryBytes: process.memoryUsage.rss(),
     processorMs: (user + system) / 1000,
@@ -125,8 +125,8 @@ function activityAnswer(node: NodeApi, { statistics, table }: ActivitySources): 
       db: databaseOf(key),
       ...rates,
     })),
-    slow: statistics.slowLog.last(slowShown).map((shown) => {
-      const { amount, ...command } = loggedCommand(shown);
+    slow: statistics.slowLog.last(slowShown).map((entry) => {
+      const { amount, ...command } = loggedCommand(entry);
       return { ...command, milliseconds: amount / 1000 };
     }),
     large: largest(statistics, table),
@@ -138,9 +138,9 @@ function textOf(key: ByteString): string {
 }
 
 /** Parses a SLOWLOG or COMMANDLOG entry (`src/commands/monitoring/slow-log.ts`). */
-function loggedCommand(shown: unknown): Omit<SlowCommand, 'milliseconds'> & { readonly amount: number } {
-  const [, at, amount, words, client] = shown as [number, number, number, Uint8Array[], string];
-  return { at, amount, command: words.map(utf8Text).join(' '), client };
+function loggedCommand(entry: unknown): Omit<SlowCommand, 'milliseconds'> & { readonly amount: number } {
+  const [, at, amount, tokens, client] = entry as [number, number, number, Uint8Array[], string];
+  return { at, amount, command: tokens.map(utf8Text).join(' '), client };
 }
 
 /**

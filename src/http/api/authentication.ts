@@ -12,7 +12,7 @@
 import type { Socket } from 'node:net';
 import type { FastifyRequest } from 'fastify';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import type { Asker } from '../../commands/core/command.ts';
+import type { Requester } from '../../commands/core/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { Account, DEFAULT_USER, OWNER } from '../../users/account.ts';
 import { Problem } from './problem.ts';
@@ -40,20 +40,20 @@ function credentialsOf(authorization: string): Credentials | undefined {
  * The account of an unauthenticated request. It has no permissions, so it can only read public data such as
  * the topology.
  */
-const stranger = new Account('');
-stranger.end();
+const anonymous = new Account('');
+anonymous.markDeleted();
 
 /** Undefined for missing or wrong credentials; `throttled` if they were not checked. */
 type Login = Account | undefined | 'throttled';
 
-export class Reception {
+export class Authenticator {
   readonly #node: NodeApi;
   readonly #commands: Commands | undefined;
   readonly #nodes: WeakMap<FastifyRequest, UserNode> = new WeakMap();
   /** The `Authorization` header of each connection's last successful login. */
   readonly #accepted: WeakMap<Socket, string> = new WeakMap();
   /** The last membership change that was started by a request to this node. */
-  lastChange: { readonly id: number; readonly asker: Asker } | undefined = undefined;
+  lastChange: { readonly id: number; readonly asker: Requester } | undefined = undefined;
 
   /** @param commands if undefined, access control is disabled */
   constructor(node: NodeApi, commands: Commands | undefined) {
@@ -67,7 +67,7 @@ export class Reception {
   }
 
   /** True if every user needs a password. */
-  get isGuarded(): boolean {
+  get requiresPassword(): boolean {
     return this.#commands?.users.default.isOpen === false;
   }
 
@@ -75,17 +75,17 @@ export class Reception {
    * Authenticates a request. This may take seconds after failed logins from the same address.
    * @throws Problem `unauthorized`, `overloaded`
    */
-  async admit(request: FastifyRequest): Promise<UserNode> {
+  async authenticate(request: FastifyRequest): Promise<UserNode> {
     const account = await this.#accountOf(request, 'submit');
     if (account === 'throttled') {
-      const words =
+      const detail =
         'too many failed logins from this address; the password was not checked and nothing was done';
-      throw new Problem('overloaded', words, 'fail');
+      throw new Problem('overloaded', detail, 'fail');
     }
     if (account === undefined) {
-      const words =
+      const detail =
         'send the password of the cluster as Authorization: Bearer, or that of a user as Basic; nothing was done';
-      throw new Problem('unauthorized', words, 'none', { 'www-authenticate': 'Bearer realm="dure"' });
+      throw new Problem('unauthorized', detail, 'none', { 'www-authenticate': 'Bearer realm="dure"' });
     }
     const node = this.#nodeOf(request, account);
     this.#nodes.set(request, node);
@@ -102,14 +102,14 @@ export class Reception {
   }
 
   /** Returns true if the request has credentials that are wrong or could not be checked. */
-  async isRefused(request: FastifyRequest): Promise<boolean> {
+  async hasBadCredentials(request: FastifyRequest): Promise<boolean> {
     if (request.headers.authorization === undefined) return false;
     return !((await this.#accountOf(request, 'submit')) instanceof Account);
   }
 
   /** Returns the node restricted to the permissions of the request's user. */
-  of(request: FastifyRequest): UserNode {
-    return this.#nodes.get(request) ?? this.#nodeOf(request, stranger);
+  nodeFor(request: FastifyRequest): UserNode {
+    return this.#nodes.get(request) ?? this.#nodeOf(request, anonymous);
   }
 
   #nodeOf({ socket }: FastifyRequest, account: Account): UserNode {
@@ -118,33 +118,37 @@ export class Reception {
   }
 
   /** @param mode `submit` may wait for the throttle; `tryNow` does not */
-  #accountOf({ headers, socket }: FastifyRequest, how: 'submit' | 'tryNow'): Login | Promise<Login> {
+  #accountOf({ headers, socket }: FastifyRequest, mode: 'submit' | 'tryNow'): Login | Promise<Login> {
     if (this.#commands === undefined) return OWNER;
     const { users } = this.#commands;
     const { authorization = '' } = headers;
     const credentials = credentialsOf(authorization);
-    const isNamed = credentials !== undefined && users.find(credentials.name) !== undefined;
-    if (!isNamed && users.default.isOpen) return users.default;
+    const isKnownUser = credentials !== undefined && users.find(credentials.name) !== undefined;
+    if (!isKnownUser && users.default.isOpen) return users.default;
     if (credentials === undefined) return undefined;
     if (this.#accepted.get(socket) === authorization)
-      return this.#authenticate(socket, authorization, credentials);
+      return this.#checkPassword(socket, authorization, credentials);
     return new Promise((resolve) => {
-      const isTaken = users.throttle[how]({
+      const isAccepted = users.throttle[mode]({
         host: socket.remoteAddress ?? '',
         digest: () => users.digestOf([bytesOf(credentials.name), credentials.password]),
         check: (failed) => {
           const login = socket.destroyed
             ? 'throttled'
-            : this.#authenticate(socket, authorization, credentials);
+            : this.#checkPassword(socket, authorization, credentials);
           if (login === undefined) failed();
           resolve(login);
         },
       });
-      if (!isTaken) resolve('throttled');
+      if (!isAccepted) resolve('throttled');
     });
   }
 
-  #authenticate(socket: Socket, authorization: string, { name, password }: Credentials): Account | undefined {
+  #checkPassword(
+    socket: Socket,
+    authorization: string,
+    { name, password }: Credentials,
+  ): Account | undefined {
     const { users, scripts } = this.#commands!;
     const account = users.authenticate(name, password);
     if (account !== undefined) {
@@ -154,7 +158,7 @@ export class Reception {
     if (this.#accepted.get(socket) === authorization) this.#accepted.delete(socket);
     const client = `addr=${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
     const denial = { reason: 'auth', object: 'AUTH', context: 'toplevel' } as const;
-    scripts.denials.note({ ...denial, user: name, client }, this.#node.wall());
+    scripts.denials.record({ ...denial, user: name, client }, this.#node.wall());
     return undefined;
   }
 }

@@ -15,7 +15,7 @@
  * ```
  */
 
-import { parsedJson } from './media.ts';
+import { parseJsonBody } from './media.ts';
 import { Problem } from './problem.ts';
 
 /** Maximum nesting of the envelope: the top-level object, the array, and an operation. */
@@ -23,7 +23,7 @@ const depthMax = 3;
 
 export interface BatchText {
   /** The parsed envelope, with each value replaced by its index in `values`. */
-  readonly frame: unknown;
+  readonly envelope: unknown;
   /** The values as unparsed text. */
   readonly values: readonly string[];
 }
@@ -31,8 +31,8 @@ export interface BatchText {
 const quote = 0x22;
 const backslash = 0x5c;
 
-function refused(why: string): Problem {
-  return new Problem('invalid', `${why}; nothing was done`, 'fail');
+function invalidBody(reason: string): Problem {
+  return new Problem('invalid', `${reason}; nothing was done`, 'fail');
 }
 
 /** A single-pass scanner over the body. */
@@ -41,8 +41,8 @@ class Splitter {
   readonly #membersMax: number;
   readonly #values: string[] = [];
   /** The envelope so far, built from the text before `#consumed`. */
-  #frame = '';
-  #taken = 0;
+  #envelope = '';
+  #consumed = 0;
   #depth = 0;
   /** Commas seen in the open container at each depth. */
   readonly #commas: number[] = [0, 0, 0, 0];
@@ -65,50 +65,50 @@ class Splitter {
         this.#name = text.slice(at, end + 1);
         at = end;
       } else if (this.#valueAt < 0) {
-        this.#frameLetter(at);
+        this.#scanEnvelopeChar(at);
       } else {
-        this.#valueLetter(at);
+        this.#scanValueChar(at);
       }
     }
-    if (this.#valueAt >= 0) throw refused('the body is not JSON: it ends inside of a value');
-    return { frame: parsedJson(this.#frame + text.slice(this.#taken)), values: this.#values };
+    if (this.#valueAt >= 0) throw invalidBody('the body is not JSON: it ends inside of a value');
+    return { envelope: parseJsonBody(this.#envelope + text.slice(this.#consumed)), values: this.#values };
   }
 
   /** Returns the index of the closing quote of the string that starts at `at`. */
   #stringEnd(at: number): number {
     const text = this.#text;
     for (let i = at + 1; i < text.length; i++) {
-      const letter = text.charCodeAt(i);
-      if (letter === quote) return i;
-      if (letter === backslash) i++;
+      const char = text.charCodeAt(i);
+      if (char === quote) return i;
+      if (char === backslash) i++;
     }
-    throw refused('the body is not JSON: it ends inside of a string');
+    throw invalidBody('the body is not JSON: it ends inside of a string');
   }
 
-  #valueLetter(at: number): void {
-    const letter = this.#text[at];
-    if (letter === '[' || letter === '{') {
+  #scanValueChar(at: number): void {
+    const char = this.#text[at];
+    if (char === '[' || char === '{') {
       this.#valueDepth++;
-    } else if (letter === ']' || letter === '}' || letter === ',') {
+    } else if (char === ']' || char === '}' || char === ',') {
       if (this.#valueDepth === 0) this.#endValue(at);
-      else if (letter !== ',') this.#valueDepth--;
+      else if (char !== ',') this.#valueDepth--;
     }
   }
 
   #endValue(at: number): void {
-    this.#frame += String(this.#values.length);
+    this.#envelope += String(this.#values.length);
     this.#values.push(this.#text.slice(this.#valueAt, at));
-    this.#taken = at;
+    this.#consumed = at;
     this.#valueAt = -1;
-    this.#frameLetter(at);
+    this.#scanEnvelopeChar(at);
   }
 
-  #frameLetter(at: number): void {
+  #scanEnvelopeChar(at: number): void {
     switch (this.#text[at]) {
       case '[':
       case '{':
         this.#depth++;
-        if (this.#depth > depthMax) throw refused('the body is nested too deeply for a batch');
+        if (this.#depth > depthMax) throw invalidBody('the body is nested too deeply for a batch');
         this.#commas[this.#depth] = 0;
         break;
       case ']':
@@ -118,10 +118,10 @@ class Splitter {
       case ',':
         this.#commas[this.#depth]! += 1;
         if (this.#commas[this.#depth]! < this.#membersMax) break;
-        throw refused(`a list or object of the body has more than ${this.#membersMax} members`);
+        throw invalidBody(`a list or object of the body has more than ${this.#membersMax} members`);
       case ':':
         if (this.#depth === depthMax && isValueName(this.#name)) {
-          this.#frame += this.#text.slice(this.#taken, at + 1);
+          this.#envelope += this.#text.slice(this.#consumed, at + 1);
           this.#valueAt = at + 1;
           this.#valueDepth = 0;
         }
@@ -131,7 +131,7 @@ class Splitter {
 
 /** Returns true if the JSON string is `"value"`, possibly written with escapes. */
 function isValueName(name: string): boolean {
-  return name === '"value"' || (name.includes('\\') && parsedJson(name) === 'value');
+  return name === '"value"' || (name.includes('\\') && parseJsonBody(name) === 'value');
 }
 
 /**

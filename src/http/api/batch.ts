@@ -9,28 +9,28 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { ByteString } from '../../base/bytes.ts';
 import type { Log } from '../../ports/log.ts';
 import { type Fields, keyFields, objectText, siblingsText, valueFields } from './answers.ts';
-import type { Reception } from './authentication.ts';
-import { ANY, type Condition, conditionOf, etagOf } from './etag.ts';
+import type { Authenticator } from './authentication.ts';
+import { etagOf, type Precondition, preconditionOf, UNCONDITIONAL } from './etag.ts';
 import { keyOfJson, storedKey } from './key.ts';
-import { deleteKey, isRepeatable, type Options, putValue, readVersions } from './operations.ts';
-import { PROBLEM_KINDS, Problem, problemBody, problemOf, settledProblem } from './problem.ts';
+import { deleteKey, isIdempotent, type Options, putValue, readVersions } from './operations.ts';
+import { PROBLEM_KINDS, Problem, problemBody, problemOf, withRequestOutcome } from './problem.ts';
 import { expireAtOf, optionsOf } from './request-options.ts';
-import { type BatchOperation, BODIES, type ConsistencyQuery, checked, QUERIES } from './schemas.ts';
+import { type BatchOperation, BODIES, type ConsistencyQuery, QUERIES, validate } from './schemas.ts';
 import {
   bytesOfOperation,
   operationsBytesMax,
-  operationsOf,
-  type SentOperations,
+  type ParsedOperations,
+  parseOperations,
 } from './sent-operations.ts';
 import type { UserNode } from './user-node.ts';
 
 /** Limit on the concurrent operations of one batch. */
 const concurrencyMax = 16;
 /** Limit on the response size in bytes. Reads that would exceed it fail. */
-const answerBytesMax = 8 * 1024 * 1024;
-export function addBatch(app: FastifyInstance, reception: Reception, log: Log): void {
-  app.post('/batch', { bodyLimit: operationsBytesMax(reception.pairBytesMax) }, (request, reply) =>
-    run(reception.of(request), log, request, reply),
+const responseBytesMax = 8 * 1024 * 1024;
+export function addBatchRoute(app: FastifyInstance, authenticator: Authenticator, log: Log): void {
+  app.post('/batch', { bodyLimit: operationsBytesMax(authenticator.pairBytesMax) }, (request, reply) =>
+    run(authenticator.nodeFor(request), log, request, reply),
   );
 }
 
@@ -49,66 +49,66 @@ async function run(
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<FastifyReply> {
-  const query = checked(QUERIES.batch, request.query, 'query');
-  const { operations, values } = operationsOf(node, request, BODIES.batch, 'batch');
+  const query = validate(QUERIES.batch, request.query, 'query');
+  const { operations, values } = parseOperations(node, request, BODIES.batch, 'batch');
   const results: string[] = new Array(operations.length).fill('');
   let next = 0;
   let size = 0;
-  const work = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     while (next < operations.length && !reply.raw.destroyed) {
       const index = next++;
       const operation = operations[index]!;
-      let result = await answerOf(node, log, operation, values, query);
-      if (operation.op === 'get' && size + result.length > answerBytesMax) result = tooLarge;
+      let result = await resultOf(node, log, operation, values, query);
+      if (operation.op === 'get' && size + result.length > responseBytesMax) result = tooLarge;
       size += result.length;
       results[index] = result;
     }
   };
-  await Promise.all(Array.from({ length: Math.min(concurrencyMax, operations.length) }, work));
+  await Promise.all(Array.from({ length: Math.min(concurrencyMax, operations.length) }, worker));
   return reply.type('application/json').send(`{"results":[${results.join(',')}]}`);
 }
 
-type SentValues = SentOperations<BatchOperation>['values'];
+type OperationValues = ParsedOperations<BatchOperation>['values'];
 
-async function answerOf(
+async function resultOf(
   node: UserNode,
   log: Log,
   operation: BatchOperation,
-  values: SentValues,
+  values: OperationValues,
   query: ConsistencyQuery,
 ): Promise<string> {
-  let repeatable = false;
+  let idempotent = false;
   try {
     const key = storedKey(keyOfJson(operation), query.db);
     const options = optionsOf(node, key, query);
-    const condition = operation.op === 'get' ? ANY : conditionOf(operation);
-    repeatable = operation.op === 'get' || isRepeatable(condition, options);
-    return await perform(node, key, operation, values, condition, options);
+    const condition = operation.op === 'get' ? UNCONDITIONAL : preconditionOf(operation);
+    idempotent = operation.op === 'get' || isIdempotent(condition, options);
+    return await execute(node, key, operation, values, condition, options);
   } catch (error) {
-    const problem = problemOf(error) ?? bug(log, error);
-    return failure(settledProblem(problem, operation.op === 'get'), repeatable);
+    const problem = problemOf(error) ?? internalError(log, error);
+    return failure(withRequestOutcome(problem, operation.op === 'get'), idempotent);
   }
 }
 
-function bug(log: Log, error: unknown): Problem {
+function internalError(log: Log, error: unknown): Problem {
   log.write('error', 'http-batch-failed', { error: error instanceof Error ? error.stack : String(error) });
   return new Problem('internal', 'internal server error; see the log of the node', 'unknown');
 }
 
-function failure(problem: Problem, repeatable: boolean): string {
-  const body = problemBody(problem, repeatable);
+function failure(problem: Problem, idempotent: boolean): string {
+  const body = problemBody(problem, idempotent);
   return objectText([
     ['status', String(PROBLEM_KINDS[problem.code].status)],
     ['problem', JSON.stringify(body)],
   ]);
 }
 
-async function perform(
+async function execute(
   node: UserNode,
   key: ByteString,
   operation: BatchOperation,
-  values: SentValues,
-  condition: Condition,
+  values: OperationValues,
+  condition: Precondition,
   options: Options,
 ): Promise<string> {
   if (operation.op === 'get') return get(node, key, operation, options);
@@ -130,9 +130,9 @@ async function get(
   const read = await readVersions(node, key, options);
   const [newest] = read.versions;
   if (newest === undefined) throw new Problem('not-found', 'there is no such key');
-  const head: Fields = [...keyFields(key), ['etag', JSON.stringify(etagOf(read))]];
+  const keyAndEtag: Fields = [...keyFields(key), ['etag', JSON.stringify(etagOf(read))]];
   if (read.versions.length > 1 && siblings !== 'newest') {
-    return objectText([['status', '300'], ...head, ['siblings', siblingsText(read.versions, as)]]);
+    return objectText([['status', '300'], ...keyAndEtag, ['siblings', siblingsText(read.versions, as)]]);
   }
-  return objectText([['status', '200'], ...head, ...valueFields(newest, as)]);
+  return objectText([['status', '200'], ...keyAndEtag, ...valueFields(newest, as)]);
 }

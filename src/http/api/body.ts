@@ -6,23 +6,23 @@
 import type { FastifyRequest } from 'fastify';
 import { z } from 'zod';
 import { BYTES_EMPTY } from '../../base/bytes.ts';
-import { parsedJson, sentJson } from './media.ts';
+import { decodeJsonBody, parseJsonBody } from './media.ts';
 import { isJson } from './one-key.ts';
 import { Problem } from './problem.ts';
-import { checked } from './schemas.ts';
+import { validate } from './schemas.ts';
 import { MEMBER_ID } from './topology-schemas.ts';
 
 /** Returns the member id in the path. @throws Problem `invalid` */
-export function idOf({ params }: FastifyRequest): string {
-  return checked(z.object({ id: MEMBER_ID }), params, 'address').id;
+export function memberIdOf({ params }: FastifyRequest): string {
+  return validate(z.object({ id: MEMBER_ID }), params, 'address').id;
 }
 
 /** Parses and validates the JSON body. An empty body is treated as `{}`. @throws Problem */
-export function bodyOf<T>(schema: z.ZodType<T>, { headers, body }: FastifyRequest): T {
+export function parseBody<T>(schema: z.ZodType<T>, { headers, body }: FastifyRequest): T {
   const bytes = (body as Uint8Array | undefined) ?? BYTES_EMPTY;
-  if (bytes.length === 0) return checked(schema, {}, 'body');
+  if (bytes.length === 0) return validate(schema, {}, 'body');
   if (!isJson(headers['content-type'])) {
     throw new Problem('unsupported-media-type', 'send application/json; nothing was done', 'fail');
   }
-  return checked(schema, parsedJson(sentJson(bytes)), 'body');
+  return validate(schema, parseJsonBody(decodeJsonBody(bytes)), 'body');
 }

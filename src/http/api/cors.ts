@@ -11,7 +11,7 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 
 /** Response headers that scripts may read, in addition to the CORS-safelisted ones. */
-const exposed = [
+const exposedHeaders = [
   'ETag',
   'Dure-Context',
   'Dure-Siblings',
@@ -34,10 +34,10 @@ export function addVary(reply: FastifyReply, name: string): void {
 }
 
 /** Sets the headers that let a page from an allowed origin read the response. */
-export function allowReading(request: FastifyRequest, reply: FastifyReply): void {
+export function addCorsHeaders(request: FastifyRequest, reply: FastifyReply): void {
   reply
     .header('access-control-allow-origin', request.headers.origin)
-    .header('access-control-expose-headers', exposed);
+    .header('access-control-expose-headers', exposedHeaders);
 }
 
 export function isPreflight({ method, headers }: FastifyRequest): boolean {
@@ -45,13 +45,13 @@ export function isPreflight({ method, headers }: FastifyRequest): boolean {
 }
 
 /** Responds to a preflight from an allowed origin. */
-export function answerPreflight({ headers }: FastifyRequest, reply: FastifyReply): FastifyReply {
-  const wished = headers['access-control-request-headers'];
+export function sendPreflightResponse({ headers }: FastifyRequest, reply: FastifyReply): FastifyReply {
+  const requested = headers['access-control-request-headers'];
   reply
     .removeHeader('access-control-expose-headers')
     .header('access-control-allow-methods', methods)
     .header('access-control-max-age', String(preflightSeconds));
-  if (wished !== undefined) reply.header('access-control-allow-headers', wished);
+  if (requested !== undefined) reply.header('access-control-allow-headers', requested);
   // Private Network Access: a public site is requesting a node in a private network.
   if (headers['access-control-request-private-network'] === 'true') {
     reply.header('access-control-allow-private-network', 'true');

@@ -16,7 +16,7 @@ import { Problem } from './problem.ts';
 const formatVersion = 1;
 const cursorBytes = 15;
 
-export function cursorText(position: number, prefix: ByteString): string {
+export function encodeCursor(position: number, prefix: ByteString): string {
   const writer = new ByteWriter(cursorBytes);
   writer.u8(formatVersion);
   writer.u48(position);
@@ -29,7 +29,7 @@ export function cursorText(position: number, prefix: ByteString): string {
  * Returns the scan position in a cursor. @throws Problem `invalid` if it is malformed or was issued for
  * another prefix
  */
-export function positionOf(text: string, prefix: ByteString): number {
+export function decodeCursor(text: string, prefix: ByteString): number {
   const bytes = Buffer.from(text, 'base64url');
   const end = cursorBytes - 4;
   const intact =

@@ -14,29 +14,29 @@
 import type { FastifyError, FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
-import { type ActivitySources, addActivity } from './activity.ts';
-import type { Reception } from './authentication.ts';
-import { addBatch } from './batch.ts';
-import { addDrain, DRAIN_METHODS } from './drain.ts';
-import { addJoinTokens, type PeerTlsView, TOKEN_METHODS } from './join-tokens.ts';
+import { type ActivitySources, addActivityRoute } from './activity.ts';
+import type { Authenticator } from './authentication.ts';
+import { addBatchRoute } from './batch.ts';
+import { addDrainRoute, DRAIN_METHODS } from './drain.ts';
+import { addJoinTokenRoute, type PeerTlsView, TOKEN_METHODS } from './join-tokens.ts';
 import { KEY_ROUTE, POLICY_ROUTE } from './key.ts';
-import { addList } from './list.ts';
-import { addMessages, MESSAGES_ROUTE } from './messages.ts';
-import { addOneKey } from './one-key.ts';
+import { addListRoute } from './list.ts';
+import { addMessageRoutes, MESSAGES_ROUTE } from './messages.ts';
+import { addKeyRoutes } from './one-key.ts';
 import { openApiDocument } from './openapi.ts';
-import { addPolicies } from './policies.ts';
+import { addPolicyRoutes } from './policies.ts';
 import {
-  isMarkedRepeatable,
+  isMarkedIdempotent,
   PROBLEM_KINDS,
   PROBLEM_TYPE,
   Problem,
   problemBody,
   problemHeaders,
   problemOf,
-  settledProblem,
+  withRequestOutcome,
 } from './problem.ts';
-import { addTopology, isOpenRoute, TOPOLOGY_METHODS, topologyRoute } from './topology.ts';
-import { addTransactions, TRANSACTIONS_ROUTE } from './transactions.ts';
+import { addTopologyRoutes, isPublicRoute, TOPOLOGY_METHODS, topologyRoute } from './topology.ts';
+import { addTransactionRoute, TRANSACTIONS_ROUTE } from './transactions.ts';
 
 export interface DataApiLimits {
   /** Limit on in-flight requests. A request is in flight until its response has been read. */
@@ -44,18 +44,18 @@ export interface DataApiLimits {
   /** Limit on in-flight batches and large transactions, which also count as requests. */
   readonly batchesMax: number;
   /** Time allowed from a request's headers to the end of its response, in milliseconds. */
-  readonly answerMsMax: number;
+  readonly responseMsMax: number;
 }
 
 export const DATA_API_LIMITS_DEFAULT: DataApiLimits = {
   requestsMax: 512,
   batchesMax: 16,
-  answerMsMax: 60_000,
+  responseMsMax: 60_000,
 };
 
-export interface DataApiParts {
+export interface DataApiDependencies {
   readonly node: NodeApi;
-  readonly reception: Reception;
+  readonly authenticator: Authenticator;
   readonly log: Log;
   /** The Dure version. */
   readonly version: string;
@@ -70,51 +70,54 @@ export interface DataApiParts {
   readonly activity?: ActivitySources | undefined;
 }
 
-export function addDataApi(app: FastifyInstance, parts: DataApiParts): void {
+export function addDataApi(app: FastifyInstance, parts: DataApiDependencies): void {
   if (parts.data) {
     app.get('/openapi.json', (_request, reply) => {
-      const secured = parts.reception.isGuarded;
+      const secured = parts.authenticator.requiresPassword;
       return reply.type('application/json').send(JSON.stringify(openApiDocument({ ...parts, secured })));
     });
   }
   app.register(
     async (scope) => {
-      addRules(scope, parts);
-      addTopology(scope, parts.reception);
-      addDrain(scope, parts.reception, parts.drain);
-      addJoinTokens(scope, parts.reception, parts.peers);
-      if (parts.activity !== undefined) addActivity(scope, parts.node, parts.reception, parts.activity);
+      addHooks(scope, parts);
+      addTopologyRoutes(scope, parts.authenticator);
+      addDrainRoute(scope, parts.authenticator, parts.drain);
+      addJoinTokenRoute(scope, parts.authenticator, parts.peers);
+      if (parts.activity !== undefined)
+        addActivityRoute(scope, parts.node, parts.authenticator, parts.activity);
       if (!parts.data) return;
-      addOneKey(scope, parts.reception);
-      addList(scope, parts.reception);
-      addBatch(scope, parts.reception, parts.log);
-      addTransactions(scope, parts.reception);
-      addPolicies(scope, parts.reception);
-      addMessages(scope, parts.reception);
+      addKeyRoutes(scope, parts.authenticator);
+      addListRoute(scope, parts.authenticator);
+      addBatchRoute(scope, parts.authenticator, parts.log);
+      addTransactionRoute(scope, parts.authenticator);
+      addPolicyRoutes(scope, parts.authenticator);
+      addMessageRoutes(scope, parts.authenticator);
     },
     { prefix: '/v1' },
   );
 }
 
-function addRules(scope: FastifyInstance, { reception, limits, log }: DataApiParts): void {
+function addHooks(scope: FastifyInstance, { authenticator, limits, log }: DataApiDependencies): void {
   const counts = { requests: 0, batches: 0 };
   scope.addHook('onRequest', async (request, reply) => {
     reply.header('x-content-type-options', 'nosniff');
     // Authenticate first, so that requests waiting for the login throttle do not count against the limit.
-    if (!isOpenRoute(request)) await reception.admit(request);
+    if (!isPublicRoute(request)) await authenticator.authenticate(request);
     countRequest(request, reply, counts, limits);
     checkQuery(request.originalUrl);
   });
   scope.removeAllContentTypeParsers();
   scope.addContentTypeParser('*', { parseAs: 'buffer' }, (_request, body, done) => done(null, body));
   scope.setErrorHandler((error: FastifyError, request, reply) => sendProblem(error, request, reply, log));
-  scope.setNotFoundHandler((request, reply) => sendProblem(notThere(methods, request), request, reply, log));
+  scope.setNotFoundHandler((request, reply) =>
+    sendProblem(noRouteProblem(methods, request), request, reply, log),
+  );
 }
 
 /** A transaction with a body up to this size counts as an ordinary request, not as a batch. */
 const smallBodyBytes = 64 * 1024;
 
-function weighsAsBatch({ routeOptions, headers }: FastifyRequest): boolean {
+function countsAsBatch({ routeOptions, headers }: FastifyRequest): boolean {
   if (routeOptions.url === '/v1/batch') return true;
   // A body without `Content-Length` counts as large.
   const isSmall = Number(headers['content-length']) <= smallBodyBytes;
@@ -126,18 +129,18 @@ function countRequest(
   request: FastifyRequest,
   reply: FastifyReply,
   counts: { requests: number; batches: number },
-  { requestsMax, batchesMax, answerMsMax }: DataApiLimits,
+  { requestsMax, batchesMax, responseMsMax }: DataApiLimits,
 ): void {
-  const batches = weighsAsBatch(request) ? 1 : 0;
+  const batches = countsAsBatch(request) ? 1 : 0;
   if (counts.requests >= requestsMax || counts.batches + batches > batchesMax) {
-    const words = 'this node has reached its limit of in-flight HTTP requests; nothing was done';
-    throw new Problem('overloaded', words, 'fail');
+    const detail = 'this node has reached its limit of in-flight HTTP requests; nothing was done';
+    throw new Problem('overloaded', detail, 'fail');
   }
   // Message streams are long-lived and have their own limit.
   if (request.method === 'GET' && request.routeOptions.url === `/v1${MESSAGES_ROUTE}`) return;
   counts.requests++;
   counts.batches += batches;
-  const timer = setTimeout(() => request.raw.socket.destroy(), answerMsMax).unref();
+  const timer = setTimeout(() => request.raw.socket.destroy(), responseMsMax).unref();
   reply.raw.once('close', () => {
     clearTimeout(timer);
     counts.requests--;
@@ -160,9 +163,9 @@ function checkQuery(url: string): void {
 }
 
 /** Maps each path to its `Allow` header. */
-export type Methods = ReadonlyMap<string, string>;
+export type AllowedMethods = ReadonlyMap<string, string>;
 
-const methods: Methods = new Map([
+const methods: AllowedMethods = new Map([
   ['/v1/keys', 'GET, HEAD'],
   [`/v1${KEY_ROUTE}`, 'GET, HEAD, PUT, DELETE'],
   ['/v1/batch', 'POST'],
@@ -177,13 +180,13 @@ const methods: Methods = new Map([
 ]);
 
 /** Returns the problem for a request that matches no route: `no-such-page` or `method-not-allowed`. */
-export function notThere(known: Methods, { method, url }: FastifyRequest): Problem {
+export function noRouteProblem(known: AllowedMethods, { method, url }: FastifyRequest): Problem {
   const allow = known.get(topologyRoute(url.split('?', 1)[0]!));
   if (allow === undefined || allow.split(', ').includes(method)) {
     return new Problem('no-such-page', 'there is no such page; see /openapi.json; nothing was done');
   }
-  const words = `${method} is not allowed here, only ${allow}; nothing was done`;
-  return new Problem('method-not-allowed', words, 'none', { allow });
+  const detail = `${method} is not allowed here, only ${allow}; nothing was done`;
+  return new Problem('method-not-allowed', detail, 'none', { allow });
 }
 
 /**
@@ -198,15 +201,15 @@ export function sendProblem(
   let problem = problemOf(error);
   const isRead = request.method === 'GET' || request.method === 'HEAD';
   if (problem === undefined) {
-    const words = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    log.write('error', 'http-request-failed', { url: request.url, error: words });
+    const detail = error instanceof Error ? (error.stack ?? error.message) : String(error);
+    log.write('error', 'http-request-failed', { url: request.url, error: detail });
     problem = new Problem(
       'internal',
       'internal server error; see the log of the node',
       isRead ? 'none' : 'unknown',
     );
   }
-  problem = settledProblem(problem, isRead);
+  problem = withRequestOutcome(problem, isRead);
   for (const name of ['etag', 'dure-siblings', 'cache-control']) reply.removeHeader(name);
   // After a body error Fastify sets `Connection: close`. Closing while the body is still arriving resets the
   // connection, and the client would lose this response. Instead, the rest of the body is discarded until the
@@ -220,6 +223,6 @@ export function sendProblem(
       .type(PROBLEM_TYPE)
       // Send bytes, or Fastify would add a charset parameter, which `application/problem+json` does not
       // define.
-      .send(Buffer.from(JSON.stringify(problemBody(problem, isRead || isMarkedRepeatable(request)))))
+      .send(Buffer.from(JSON.stringify(problemBody(problem, isRead || isMarkedIdempotent(request)))))
   );
 }

@@ -7,17 +7,17 @@
 
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
-import type { Reception } from './authentication.ts';
-import { bodyOf, idOf } from './body.ts';
+import type { Authenticator } from './authentication.ts';
+import { memberIdOf, parseBody } from './body.ts';
 import { Problem } from './problem.ts';
-import { checked } from './schemas.ts';
+import { validate } from './schemas.ts';
 import { ID_PARAMETER, type Problems } from './topology-schemas.ts';
 import type { UserNode } from './user-node.ts';
 
 /** Limit on the grace period in milliseconds, so that the drain ends within the response time limit. */
 export const GRACE_MS_MAX = 45_000;
 
-export const DRAIN: z.ZodType<{ readonly graceMs: number }> = z.strictObject({
+export const DRAIN_REQUEST: z.ZodType<{ readonly graceMs: number }> = z.strictObject({
   graceMs: z.int().min(0).max(GRACE_MS_MAX).default(0).meta({
     description:
       'Grace period during which the node still accepts requests but reports that it is not ready.',
@@ -25,13 +25,13 @@ export const DRAIN: z.ZodType<{ readonly graceMs: number }> = z.strictObject({
 });
 
 /** The response, sent once the node is drained. */
-export interface DrainAnswer {
+export interface DrainResponse {
   readonly node: string;
   readonly drained: true;
   readonly unfinished: number;
 }
 
-export const DRAINED: z.ZodType<DrainAnswer> = z.object({
+export const DRAIN_RESPONSE: z.ZodType<DrainResponse> = z.object({
   node: z.string(),
   drained: z.literal(true),
   unfinished: z.int().min(0).meta({ description: 'Requests that did not complete within two seconds.' }),
@@ -40,23 +40,23 @@ export const DRAINED: z.ZodType<DrainAnswer> = z.object({
 export const DRAIN_METHODS: readonly [path: string, methods: string] = ['/v1/nodes/:id/drain', 'POST'];
 
 /** @param drain see `NodeProcess.drain` */
-export function addDrain(
+export function addDrainRoute(
   app: FastifyInstance,
-  reception: Reception,
+  authenticator: Authenticator,
   drain: (graceMs: number) => Promise<number>,
 ): void {
-  app.post('/nodes/:id/drain', async (request): Promise<DrainAnswer> => {
-    const id = idOf(request);
-    const node = reception.of(request);
-    node.askToDrain();
-    checked(z.strictObject({}), request.query, 'query');
-    const { graceMs } = bodyOf(DRAIN, request);
-    if (id !== node.id) throw new Problem('invalid', elsewhere(node, id), 'fail');
+  app.post('/nodes/:id/drain', async (request): Promise<DrainResponse> => {
+    const id = memberIdOf(request);
+    const node = authenticator.nodeFor(request);
+    node.authorizeDrain();
+    validate(z.strictObject({}), request.query, 'query');
+    const { graceMs } = parseBody(DRAIN_REQUEST, request);
+    if (id !== node.id) throw new Problem('invalid', wrongNodeMessage(node, id), 'fail');
     return { node: id, drained: true, unfinished: await drain(graceMs) };
   });
 }
 
-function elsewhere(node: UserNode, id: string): string {
+function wrongNodeMessage(node: UserNode, id: string): string {
   const member = node.topology.members.find((each) => each.id === id);
   if (member === undefined) return `${id} is not a member; nothing was done`;
   const { host, httpPort } = member;

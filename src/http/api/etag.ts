@@ -17,7 +17,7 @@ import { CONTEXT_BYTES_MAX } from '../../rows/context.ts';
 import { Problem } from './problem.ts';
 
 /** The precondition of a write. */
-export type Condition =
+export type Precondition =
   | { readonly kind: 'any' }
   | { readonly kind: 'absent' }
   | { readonly kind: 'present' }
@@ -27,7 +27,7 @@ export type Condition =
    */
   | { readonly kind: 'seen'; readonly contexts: readonly Uint8Array[]; readonly alive: boolean };
 
-export const ANY: Condition = { kind: 'any' };
+export const UNCONDITIONAL: Precondition = { kind: 'any' };
 
 /** Encodes a context as base64url. */
 export function contextText(context: Uint8Array): string {
@@ -35,15 +35,15 @@ export function contextText(context: Uint8Array): string {
 }
 
 /** Decodes a context, or returns undefined if the text is malformed. */
-function contextIn(text: string): Uint8Array | undefined {
+function tryParseContext(text: string): Uint8Array | undefined {
   const bytes = /^[\w-]+$/.test(text) ? Buffer.from(text, 'base64url') : undefined;
-  const good = bytes !== undefined && bytes.length <= CONTEXT_BYTES_MAX && contextText(bytes) === text;
-  return good ? new Uint8Array(bytes) : undefined;
+  const isValid = bytes !== undefined && bytes.length <= CONTEXT_BYTES_MAX && contextText(bytes) === text;
+  return isValid ? new Uint8Array(bytes) : undefined;
 }
 
 /** Decodes a context. @throws Problem `invalid` if the text is malformed */
-export function contextOfText(text: string): Uint8Array {
-  const context = contextIn(text);
+export function parseContext(text: string): Uint8Array {
+  const context = tryParseContext(text);
   if (context !== undefined) return context;
   throw new Problem('invalid', 'the causal context was not issued by this cluster; nothing was written');
 }
@@ -55,10 +55,10 @@ interface EntityTag {
 }
 
 /** Parses a list of entity tags (RFC 9110, 8.8.3 and 5.6.1). Returns undefined if it is malformed. */
-function tagsOf(list: string): readonly EntityTag[] | undefined {
+function parseEntityTags(list: string): readonly EntityTag[] | undefined {
   const tags: EntityTag[] = [];
-  for (const [, weak, tag, stray] of list.matchAll(/(W\/)?("[^"]*")|([^\s,]+)/g)) {
-    if (stray !== undefined) return undefined;
+  for (const [, weak, tag, unexpected] of list.matchAll(/(W\/)?("[^"]*")|([^\s,]+)/g)) {
+    if (unexpected !== undefined) return undefined;
     tags.push({ isWeak: weak !== undefined, tag: tag! });
   }
   return tags.length > 0 ? tags : undefined;
@@ -71,25 +71,25 @@ export function etagOf({ versions, context }: Versions): string {
 }
 
 /** Parses `If-Match` as a list of ETags, ignoring their sibling counts, or as a bare context. */
-function seenOfTags(list: string): Condition {
+function parseIfMatch(list: string): Precondition {
   if (/^[\w-]+$/.test(list.trim())) {
-    return { kind: 'seen', contexts: [contextOfText(list.trim())], alive: false };
+    return { kind: 'seen', contexts: [parseContext(list.trim())], alive: false };
   }
-  const tags = tagsOf(list);
+  const tags = parseEntityTags(list);
   if (tags === undefined) {
-    const words = 'expected If-Match: "…" with an ETag from a read, a comma-separated list of ETags, or *';
-    throw new Problem('invalid', `${words}; nothing was written`);
+    const detail = 'expected If-Match: "…" with an ETag from a read, a comma-separated list of ETags, or *';
+    throw new Problem('invalid', `${detail}; nothing was written`);
   }
   // Weak tags and tags from other servers are not errors; they just never match.
   const contexts = tags
     .filter(({ isWeak }) => !isWeak)
-    .map(({ tag }) => contextIn(tag.slice(1, -1).replace(/\.\d+$/, '')))
+    .map(({ tag }) => tryParseContext(tag.slice(1, -1).replace(/\.\d+$/, '')))
     .filter((context) => context !== undefined);
   return { kind: 'seen', contexts, alive: true };
 }
 
 /** The headers that make a request conditional. */
-export interface ConditionHeaders {
+export interface PreconditionHeaders {
   readonly ifMatch?: string | undefined;
   readonly ifNoneMatch?: string | undefined;
 }
@@ -97,7 +97,7 @@ export interface ConditionHeaders {
 /**
  * Returns the precondition of a write. @throws Problem `invalid` if the headers are malformed or unsupported
  */
-export function conditionOf({ ifMatch, ifNoneMatch }: ConditionHeaders): Condition {
+export function preconditionOf({ ifMatch, ifNoneMatch }: PreconditionHeaders): Precondition {
   if (ifMatch !== undefined && ifNoneMatch !== undefined) {
     throw new Problem('invalid', 'If-Match and If-None-Match are mutually exclusive; nothing was written');
   }
@@ -105,20 +105,20 @@ export function conditionOf({ ifMatch, ifNoneMatch }: ConditionHeaders): Conditi
     if (ifNoneMatch.trim() === '*') return { kind: 'absent' };
     throw new Problem('invalid', 'in a write, If-None-Match can only be *; nothing was written');
   }
-  if (ifMatch === undefined) return ANY;
+  if (ifMatch === undefined) return UNCONDITIONAL;
   if (ifMatch.trim() === '*') return { kind: 'present' };
-  return seenOfTags(ifMatch);
+  return parseIfMatch(ifMatch);
 }
 
 /** Returns true if a read's `If-Match` is absent or matches `etag` by strong comparison. */
-export function isWanted(etag: string, ifMatch: string | undefined): boolean {
+export function satisfiesIfMatch(etag: string, ifMatch: string | undefined): boolean {
   if (ifMatch === undefined || ifMatch.trim() === '*') return true;
-  return tagsOf(ifMatch)?.some(({ tag, isWeak }) => tag === etag && !isWeak) ?? false;
+  return parseEntityTags(ifMatch)?.some(({ tag, isWeak }) => tag === etag && !isWeak) ?? false;
 }
 
 /** Returns true if a read's `If-None-Match` matches `etag`, so that the response is 304. */
-export function isKnown(etag: string, ifNoneMatch: string | undefined): boolean {
+export function isNotModified(etag: string, ifNoneMatch: string | undefined): boolean {
   if (ifNoneMatch === undefined) return false;
   if (ifNoneMatch.trim() === '*') return true;
-  return tagsOf(ifNoneMatch)?.some(({ tag }) => tag === etag) ?? false;
+  return parseEntityTags(ifNoneMatch)?.some(({ tag }) => tag === etag) ?? false;
 }

@@ -20,7 +20,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
 import { Problem } from './problem.ts';
 
-export interface GuardOptions {
+export interface OriginCheckOptions {
   /**
    * This node's host names, in addition to loopback names and IP literals. No ports; `*.example.com` matches
    * all subdomains.
@@ -43,16 +43,16 @@ const loopbackNames = ['localhost', 'ip6-localhost', 'ip6-loopback'];
 /**
  * Returns the name in a `Host` header in lower case, without port and brackets; undefined if it is malformed.
  */
-function nameOf(host: string): string | undefined {
+function parseHostName(host: string): string | undefined {
   const match = /^(?:\[([0-9a-f:.]+)\]|([a-z0-9._-]+))(?::\d{1,5})?$/i.exec(host);
   return (match?.[1] ?? match?.[2])?.toLowerCase().replace(/\.$/, '');
 }
 
 /** Returns true if `scheme + host` is in `names`, literally or through a `*.` wildcard. */
-function isAmong(names: ReadonlySet<string>, host: string, before = ''): boolean {
-  if (names.has(before + host)) return true;
+function matchesAny(names: ReadonlySet<string>, host: string, scheme = ''): boolean {
+  if (names.has(scheme + host)) return true;
   for (let dot = host.indexOf('.'); dot >= 0; dot = host.indexOf('.', dot + 1)) {
-    if (names.has(`${before}*${host.slice(dot)}`)) return true;
+    if (names.has(`${scheme}*${host.slice(dot)}`)) return true;
   }
   return false;
 }
@@ -60,12 +60,12 @@ function isAmong(names: ReadonlySet<string>, host: string, before = ''): boolean
 /** The default cluster domain of Kubernetes. */
 const clusterDomain = /(?<=\.svc)\.cluster\.local$/;
 
-export class Guard {
+export class OriginCheck {
   readonly #hosts: ReadonlySet<string>;
   readonly #memberHosts: () => readonly string[];
   readonly #origins: ReadonlySet<string>;
 
-  constructor(options: GuardOptions) {
+  constructor(options: OriginCheckOptions) {
     this.#hosts = new Set([...loopbackNames, ...options.hosts.map((host) => host.toLowerCase())]);
     this.#memberHosts = options.memberHosts;
     this.#origins = new Set(options.origins.map((origin) => origin.toLowerCase()));
@@ -77,8 +77,8 @@ export class Guard {
    * @throws Problem `host-refused` or `origin-refused`
    */
   checkSite(headers: IncomingHttpHeaders, host: string = headers.host ?? ''): void {
-    const name = nameOf(host);
-    if (name === undefined || (isIP(name) === 0 && !this.#isOwn(name))) {
+    const name = parseHostName(host);
+    if (name === undefined || (isIP(name) === 0 && !this.#isOwnHost(name))) {
       throw new Problem(
         'host-refused',
         `"${host.slice(0, 100)}" is not a name of this node; add it to http.hosts if it is one; nothing was done`,
@@ -100,13 +100,13 @@ export class Guard {
   /** Returns true if the origin matches `http.origins`. */
   isAllowedOrigin(origin: string | undefined): boolean {
     const [, scheme, host] = /^(https?:\/\/)(.+)$/.exec(origin?.toLowerCase() ?? '') ?? [];
-    return host !== undefined && isAmong(this.#origins, host, scheme);
+    return host !== undefined && matchesAny(this.#origins, host, scheme);
   }
 
-  #isOwn(name: string): boolean {
+  #isOwnHost(name: string): boolean {
     if (name.endsWith('.localhost')) return true;
     const short = name.replace(clusterDomain, '');
-    if (isAmong(this.#hosts, name) || isAmong(this.#hosts, short)) return true;
+    if (matchesAny(this.#hosts, name) || matchesAny(this.#hosts, short)) return true;
     return this.#memberHosts().some((host) => {
       const member = host.toLowerCase();
       if (member === name) return true;

@@ -7,10 +7,10 @@
 
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
-import type { Reception } from './authentication.ts';
-import { bodyOf } from './body.ts';
+import type { Authenticator } from './authentication.ts';
+import { parseBody } from './body.ts';
 import { Problem } from './problem.ts';
-import { checked } from './schemas.ts';
+import { validate } from './schemas.ts';
 import { JOIN, MEMBER_ID, type Problems } from './topology-schemas.ts';
 
 /** This node's peer TLS configuration. */
@@ -18,25 +18,25 @@ export interface PeerTlsView {
   /** True if peers must use TLS. */
   readonly isRequired: boolean;
   /** @throws CodedError `unavailable` if this node cannot sign certificates */
-  makeToken(nodeId?: string): TokenAnswer;
+  makeToken(nodeId?: string): TokenResponse;
 }
 
 /** The header in which a joining node states its peer TLS mode: `tls` (TLS only) or `both`. */
 export const PEERS_HEADER = 'dure-peers';
 
-export interface TokenAnswer {
+export interface TokenResponse {
   readonly token: string;
   readonly expiresAt: string;
 }
 
-export const TOKEN_WISH: z.ZodType<{ readonly id?: string | undefined }> = z.strictObject({
+export const TOKEN_REQUEST: z.ZodType<{ readonly id?: string | undefined }> = z.strictObject({
   id: MEMBER_ID.optional().meta({
     description:
       'Restricts the token to one member that lost its certificate. If omitted, any joining node can use it.',
   }),
 });
 
-export const TOKEN_ANSWER: z.ZodType<TokenAnswer> = z.object({
+export const TOKEN_RESPONSE: z.ZodType<TokenResponse> = z.object({
   token: z.string().meta({ description: 'A single-use token for the `join` setting.' }),
   expiresAt: z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' }),
 });
@@ -44,15 +44,15 @@ export const TOKEN_ANSWER: z.ZodType<TokenAnswer> = z.object({
 export const TOKEN_METHODS: readonly [path: string, methods: string] = ['/v1/nodes/token', 'POST'];
 
 /** @param peers undefined if peer connections do not use TLS */
-export function addJoinTokens(
+export function addJoinTokenRoute(
   app: FastifyInstance,
-  reception: Reception,
+  authenticator: Authenticator,
   peers: PeerTlsView | undefined,
 ): void {
-  app.post('/nodes/token', (request): TokenAnswer => {
-    reception.of(request).askToLetIn();
-    checked(z.strictObject({}), request.query, 'query');
-    const { id } = bodyOf(TOKEN_WISH, request);
+  app.post('/nodes/token', (request): TokenResponse => {
+    authenticator.nodeFor(request).authorizeJoinToken();
+    validate(z.strictObject({}), request.query, 'query');
+    const { id } = parseBody(TOKEN_REQUEST, request);
     if (peers !== undefined) return peers.makeToken(id);
     throw new Problem(
       'invalid',
@@ -62,19 +62,20 @@ export function addJoinTokens(
   });
   app.addHook('preHandler', async (request) => {
     if (request.method !== 'POST' || request.routeOptions.url !== '/v1/nodes') return;
-    const theirs = request.headers[PEERS_HEADER];
+    const joiningMode = request.headers[PEERS_HEADER];
     // Only the joining node itself sends `cluster`. Skip the check when an operator registers a node in
     // advance.
-    if (bodyOf(JOIN, request).cluster === undefined) return;
-    if (peers?.isRequired === true && theirs === undefined) throw new Problem('invalid', tokenWords, 'fail');
-    if (peers === undefined && theirs === 'tls') throw new Problem('invalid', plainWords, 'fail');
+    if (parseBody(JOIN, request).cluster === undefined) return;
+    if (peers?.isRequired === true && joiningMode === undefined)
+      throw new Problem('invalid', tokenRequiredMessage, 'fail');
+    if (peers === undefined && joiningMode === 'tls') throw new Problem('invalid', plainTextMessage, 'fail');
   });
 }
 
-const tokenWords =
+const tokenRequiredMessage =
   'the nodes of this cluster connect by TLS only: start the new one with --join and a token from "dure node token", ' +
   'run on the machine of a member; nothing was done';
-const plainWords =
+const plainTextMessage =
   'the nodes of this cluster use plain text, but the new node requires TLS: set "insecure: true" on it; nothing was done';
 
 /** Returns the OpenAPI path item. */

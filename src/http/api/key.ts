@@ -9,7 +9,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { byteString, bytesOf, utf8Bytes } from '../../base/bytes.ts';
-import { textOf } from '../../base/json.ts';
+import { strictUtf8Text } from '../../base/json.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
 import { Problem } from './problem.ts';
 
@@ -120,7 +120,7 @@ export function storedKey(key: ByteString, db = 0): ByteString {
 /** @param key in stored form */
 export function keyJson(key: ByteString): KeyJson {
   const bytes = bytesOf(keyInDatabase(key));
-  const text = textOf(bytes);
+  const text = strictUtf8Text(bytes);
   return text === undefined ? { keyBase64: base64Of(bytes) } : { key: text };
 }
 

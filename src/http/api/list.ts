@@ -13,19 +13,19 @@ import { byteString, utf8Bytes } from '../../base/bytes.ts';
 import { murmur3 } from '../../base/murmur3.ts';
 import type { RequestOptions, ScanDone, ScanPage } from '../../node/api/api.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
-import type { Reception } from './authentication.ts';
-import { cursorText, positionOf } from './cursor.ts';
+import type { Authenticator } from './authentication.ts';
+import { decodeCursor, encodeCursor } from './cursor.ts';
 import { bytesOfBase64, type KeyJson, keyJson, storedKey } from './key.ts';
 import { Problem } from './problem.ts';
 import { optionsOf } from './request-options.ts';
-import { checked, LIST_LIMIT_DEFAULT, type ListQuery, QUERIES } from './schemas.ts';
+import { LIST_LIMIT_DEFAULT, type ListQuery, QUERIES, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
 /** Limit on the scans for one page. */
-const roundsMax = 16;
+const scansMax = 16;
 /** Limit on the keys of one scan. Scans grow beyond the page size when the prefix filters out most keys. */
-const keysPerRound = 1000;
-const placesPerSlot = 2 ** 32;
+const keysPerScanMax = 1000;
+const positionsPerSlot = 2 ** 32;
 /** Default time limit for a page, in milliseconds. */
 const pageMsMax = 1000;
 
@@ -34,9 +34,9 @@ interface Page {
   readonly cursor: string | null;
 }
 
-export function addList(app: FastifyInstance, reception: Reception): void {
+export function addListRoute(app: FastifyInstance, authenticator: Authenticator): void {
   app.get('/keys', async (request: FastifyRequest, reply) => {
-    const page = await list(reception.of(request), checked(QUERIES.list, request.query, 'query'));
+    const page = await list(authenticator.nodeFor(request), validate(QUERIES.list, request.query, 'query'));
     return reply.header('cache-control', 'private, no-store').send(page);
   });
 }
@@ -68,18 +68,21 @@ function prefixOf({ prefix, prefixBase64 }: ListQuery): ByteString {
 function rangeOf(prefix: ByteString): readonly [number, number] {
   const open = prefix.indexOf('{');
   const close = prefix.indexOf('}', open);
-  if (open < 0 || close <= open + 1) return [0, SLOT_COUNT * placesPerSlot];
+  if (open < 0 || close <= open + 1) return [0, SLOT_COUNT * positionsPerSlot];
   const slot = slotOf(prefix);
-  return [slot * placesPerSlot, (slot + 1) * placesPerSlot];
+  return [slot * positionsPerSlot, (slot + 1) * positionsPerSlot];
 }
 
 /** A matching key and its scan position. */
-interface Met {
+interface Match {
   readonly key: ByteString;
   readonly position: number;
 }
 
-const metAt = (key: ByteString): Met => ({ key, position: slotOf(key) * placesPerSlot + murmur3(key) });
+const matchOf = (key: ByteString): Match => ({
+  key,
+  position: slotOf(key) * positionsPerSlot + murmur3(key),
+});
 
 async function list(node: UserNode, query: ListQuery): Promise<Page> {
   const prefix = storedKey(prefixOf(query), query.db);
@@ -87,41 +90,42 @@ async function list(node: UserNode, query: ListQuery): Promise<Page> {
   const limit = query.limit ?? LIST_LIMIT_DEFAULT;
   const options = optionsOf(node, prefix, query);
   const deadline = node.monotonic() + (options.timeoutMs ?? pageMsMax);
-  let position = query.cursor === undefined ? from : positionOf(query.cursor, prefix);
+  let position = query.cursor === undefined ? from : decodeCursor(query.cursor, prefix);
   let count = limit;
-  const met: Met[] = [];
-  for (let round = 0; round < roundsMax && met.length < limit; round++) {
+  const matches: Match[] = [];
+  for (let scans = 0; scans < scansMax && matches.length < limit; scans++) {
     const timeoutMs = deadline - node.monotonic();
-    if (round > 0 && timeoutMs <= 0) break;
+    if (scans > 0 && timeoutMs <= 0) break;
     let page: ScanPage;
     try {
       page = await scan(node, position, count, { ...options, timeoutMs: Math.max(1, timeoutMs) }, query.db);
     } catch (error) {
       // Return the matches so far. If the error persists, the next page reports it.
-      if (met.length === 0) throw error;
+      if (matches.length === 0) throw error;
       break;
     }
-    for (const { key } of page.entries) if (key.startsWith(prefix)) met.push(metAt(key));
+    for (const { key } of page.entries) if (key.startsWith(prefix)) matches.push(matchOf(key));
     position = page.cursor === 0 ? end : page.cursor;
     if (position >= end) break;
     // Few keys matched the prefix, so scan more at a time.
-    count = Math.min(keysPerRound, count * 4);
+    count = Math.min(keysPerScanMax, count * 4);
   }
-  return pageOf(met, limit, position >= end ? undefined : position, prefix);
+  return pageOf(matches, limit, position >= end ? undefined : position, prefix);
 }
 
 /**
  * Builds a page from the first `limit` matches.
  * @param next the scan position after all matches; undefined if the scan is complete
  */
-function pageOf(met: Met[], limit: number, next: number | undefined, prefix: ByteString): Page {
-  met.sort((a, b) => a.position - b.position);
-  let shown = Math.min(limit, met.length);
+function pageOf(matches: Match[], limit: number, next: number | undefined, prefix: ByteString): Page {
+  matches.sort((a, b) => a.position - b.position);
+  let shown = Math.min(limit, matches.length);
   // A cursor cannot separate keys at the same position (hash collisions), so keep them on one page.
-  while (shown > 0 && shown < met.length && met[shown]!.position === met[shown - 1]!.position) shown++;
-  const position = shown < met.length ? met[shown]!.position : next;
+  while (shown > 0 && shown < matches.length && matches[shown]!.position === matches[shown - 1]!.position)
+    shown++;
+  const position = shown < matches.length ? matches[shown]!.position : next;
   return {
-    keys: met.slice(0, shown).map(({ key }) => keyJson(key)),
-    cursor: position === undefined ? null : cursorText(position, prefix),
+    keys: matches.slice(0, shown).map(({ key }) => keyJson(key)),
+    cursor: position === undefined ? null : encodeCursor(position, prefix),
   };
 }

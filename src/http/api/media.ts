@@ -5,48 +5,48 @@
  * stored bytes (docs/reference/http.md).
  */
 
-import { jsonOf, textOf } from '../../base/json.ts';
+import { jsonTextOf, strictUtf8Text } from '../../base/json.ts';
 import { Problem } from './problem.ts';
 
-export type Kind = 'json' | 'text' | 'bytes';
+export type Representation = 'json' | 'text' | 'bytes';
 
-export const MEDIA_TYPES: Readonly<Record<Kind, string>> = {
+export const MEDIA_TYPES: Readonly<Record<Representation, string>> = {
   json: 'application/json',
   text: 'text/plain; charset=utf-8',
   bytes: 'application/octet-stream',
 };
 
 /** Allowance in bytes for whitespace in a JSON body, which is removed before the value is stored. */
-export const BLANK_BYTES_MAX: number = 16 * 1024;
+export const WHITESPACE_BYTES_MAX: number = 16 * 1024;
 
 /**
  * Larger values are checked for JSON only if the reader asks for nothing else, because parsing them is slow.
  */
-const guessBytesMax = 1024 * 1024;
+const sniffBytesMax = 1024 * 1024;
 
 /**
  * Decodes a JSON request body. A leading byte-order mark is ignored, as RFC 8259 (8.1) allows, because
  * Windows editors write one.
  * @throws Problem `invalid` if the body is not UTF-8
  */
-export function sentJson(bytes: Uint8Array): string {
+export function decodeJsonBody(bytes: Uint8Array): string {
   const [first, second] = bytes;
   // JSON contains no zero bytes, so they identify UTF-16 that has no byte-order mark.
-  const isWide =
+  const isUtf16 =
     first === 0 || second === 0 || (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff);
-  const text = isWide ? undefined : textOf(bytes);
+  const text = isUtf16 ? undefined : strictUtf8Text(bytes);
   if (text !== undefined) return text.startsWith('\ufeff') ? text.slice(1) : text;
-  const words = isWide ? 'the body is UTF-16, and JSON is sent as UTF-8' : 'the body is not UTF-8';
-  throw new Problem('invalid', `${words}; nothing was done`, 'fail');
+  const description = isUtf16 ? 'the body is UTF-16, and JSON is sent as UTF-8' : 'the body is not UTF-8';
+  throw new Problem('invalid', `${description}; nothing was done`, 'fail');
 }
 
 /** Parses the JSON text of a request. @throws Problem `invalid` */
-export function parsedJson(text: string): unknown {
+export function parseJsonBody(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
-    throw new Problem('invalid', `the body is not JSON: ${why}; nothing was done`, 'fail');
+    const reason = error instanceof Error ? error.message : String(error);
+    throw new Problem('invalid', `the body is not JSON: ${reason}; nothing was done`, 'fail');
   }
 }
 
@@ -56,10 +56,10 @@ export function parsedJson(text: string): unknown {
  * @throws Problem `invalid` if the bytes are not JSON in UTF-8
  */
 export function compactJson(bytes: Uint8Array): Uint8Array {
-  const text = sentJson(bytes);
-  parsedJson(text);
-  const isMarked = bytes[0] === byteOrderMark;
-  return withoutBlanks(isMarked ? bytes.subarray(3) : bytes);
+  const text = decodeJsonBody(bytes);
+  parseJsonBody(text);
+  const hasBom = bytes[0] === byteOrderMark;
+  return withoutWhitespace(hasBom ? bytes.subarray(3) : bytes);
 }
 
 /** The first of the three bytes of a UTF-8 byte-order mark. */
@@ -71,7 +71,7 @@ const space = 0x20;
 /**
  * Removes whitespace outside strings. In valid JSON, every byte up to 0x20 outside a string is whitespace.
  */
-function withoutBlanks(json: Uint8Array): Uint8Array {
+function withoutWhitespace(json: Uint8Array): Uint8Array {
   const compact = new Uint8Array(json.length);
   let length = 0;
   let inString = false;
@@ -85,18 +85,18 @@ function withoutBlanks(json: Uint8Array): Uint8Array {
   return compact.subarray(0, length);
 }
 
-interface Range {
+interface MediaRange {
   readonly type: string;
   readonly quality: number;
 }
 
 /** Parses an `Accept` header, skipping malformed entries. */
-function rangesOf(accept: string): readonly Range[] {
-  const ranges: Range[] = [];
+function rangesOf(accept: string): readonly MediaRange[] {
+  const ranges: MediaRange[] = [];
   for (const part of accept.split(',')) {
-    const [type = '', ...parameters] = part.split(';').map((word) => word.trim().toLowerCase());
+    const [type = '', ...parameters] = part.split(';').map((token) => token.trim().toLowerCase());
     if (!/^[^\s/]+\/[^\s/]+$/.test(type)) continue;
-    const quality = parameters.find((word) => word.startsWith('q='));
+    const quality = parameters.find((token) => token.startsWith('q='));
     const value = quality === undefined ? 1 : Number(quality.slice(2));
     if (value >= 0 && value <= 1) ranges.push({ type, quality: value });
   }
@@ -104,19 +104,19 @@ function rangesOf(accept: string): readonly Range[] {
 }
 
 /** Returns the quality value of the most specific range that matches `type`. */
-function qualityOf(type: string, ranges: readonly Range[]): number {
-  for (const word of [type, `${type.slice(0, type.indexOf('/'))}/*`, '*/*']) {
-    const range = ranges.find((each) => each.type === word);
+function qualityOf(type: string, ranges: readonly MediaRange[]): number {
+  for (const token of [type, `${type.slice(0, type.indexOf('/'))}/*`, '*/*']) {
+    const range = ranges.find((each) => each.type === token);
     if (range !== undefined) return range.quality;
   }
   return 0;
 }
 
-const kinds: readonly Kind[] = ['json', 'bytes', 'text'];
+const kinds: readonly Representation[] = ['json', 'bytes', 'text'];
 
-function isOfKind(value: Uint8Array, kind: Kind): boolean {
+function fitsRepresentation(value: Uint8Array, kind: Representation): boolean {
   if (kind === 'bytes') return true;
-  return kind === 'json' ? jsonOf(value) !== undefined : textOf(value) !== undefined;
+  return kind === 'json' ? jsonTextOf(value) !== undefined : strictUtf8Text(value) !== undefined;
 }
 
 /**
@@ -125,18 +125,25 @@ function isOfKind(value: Uint8Array, kind: Kind): boolean {
  * @param accept the `Accept` header
  * @throws Problem `not-acceptable` if the value fits none of the requested representations
  */
-export function kindOf(value: Uint8Array, as: Kind | undefined, accept: string | undefined): Kind {
+export function negotiateRepresentation(
+  value: Uint8Array,
+  as: Representation | undefined,
+  accept: string | undefined,
+): Representation {
   if (as !== undefined) {
-    if (isOfKind(value, as)) return as;
-    const words = { json: 'JSON', text: 'text in UTF-8', bytes: '' };
-    throw new Problem('not-acceptable', `the value is not ${words[as]}; ask for it with ?as=bytes`);
+    if (fitsRepresentation(value, as)) return as;
+    const description = { json: 'JSON', text: 'text in UTF-8', bytes: '' };
+    throw new Problem('not-acceptable', `the value is not ${description[as]}; ask for it with ?as=bytes`);
   }
   const ranges = accept === undefined ? [] : rangesOf(accept);
-  const wish = (kind: Kind): number =>
+  const preference = (kind: Representation): number =>
     ranges.length === 0 ? (kind === 'text' ? 0 : 1) : qualityOf(MEDIA_TYPES[kind].split(';')[0]!, ranges);
-  const wished = kinds.filter((kind) => wish(kind) > 0).sort((a, b) => wish(b) - wish(a));
-  const small = value.length <= guessBytesMax;
-  const only = wished.length === 1;
-  for (const kind of wished) if ((small || kind !== 'json' || only) && isOfKind(value, kind)) return kind;
+  const acceptable = kinds
+    .filter((kind) => preference(kind) > 0)
+    .sort((a, b) => preference(b) - preference(a));
+  const small = value.length <= sniffBytesMax;
+  const only = acceptable.length === 1;
+  for (const kind of acceptable)
+    if ((small || kind !== 'json' || only) && fitsRepresentation(value, kind)) return kind;
   throw new Problem('not-acceptable', `the value matches no type in Accept; omit the header, or send */*`);
 }

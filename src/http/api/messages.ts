@@ -18,7 +18,7 @@ import { z } from 'zod';
 import { BYTES_EMPTY, type ByteString, byteString, utf8Bytes } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { PATTERN_CHARS_MAX } from '../../base/glob.ts';
-import { jsonOf, textOf } from '../../base/json.ts';
+import { jsonTextOf, strictUtf8Text } from '../../base/json.ts';
 import {
   MESSAGE_BYTES_MAX,
   type Message,
@@ -27,10 +27,10 @@ import {
   TOPIC_PATTERN,
 } from '../../node/api/pubsub.ts';
 import { keyFields, objectText } from './answers.ts';
-import type { Reception } from './authentication.ts';
+import type { Authenticator } from './authentication.ts';
 import { base64Of } from './key.ts';
 import { Problem, type ProblemCode } from './problem.ts';
-import { checked } from './schemas.ts';
+import { validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
 /** Relative to `/v1`. */
@@ -44,30 +44,32 @@ const unreadBytesMax = 4 * 1024 * 1024;
  * Interval of keep-alive comments, in milliseconds. They stop proxies from closing an idle stream, and detect
  * dead connections.
  */
-const commentMs = 15_000;
+const keepAliveMs = 15_000;
 /** Limit on the length of a channel name, as on the Redis port. */
 const channelBytesMax = 65_000;
 
-const several = z.union([z.string(), z.array(z.string())]).optional();
-const listenQuery = z.strictObject({ channel: several, pattern: several });
+const oneOrMany = z.union([z.string(), z.array(z.string())]).optional();
+const listenQuery = z.strictObject({ channel: oneOrMany, pattern: oneOrMany });
 const publishQuery = z.strictObject({ channel: z.string() });
 
-export const PUBLISHED: z.ZodType<{ readonly receivers: number }> = z.object({
+export const PUBLISH_RESPONSE: z.ZodType<{ readonly receivers: number }> = z.object({
   receivers: z
     .int()
     .min(0)
     .meta({ description: 'Number of subscriptions, on all nodes, that received the message.' }),
 });
 
-export function addMessages(app: FastifyInstance, reception: Reception): void {
+export function addMessageRoutes(app: FastifyInstance, authenticator: Authenticator): void {
   const streams = { count: 0 };
   app.get(MESSAGES_ROUTE, { exposeHeadRoute: false }, (request, reply) =>
-    listen(reception.of(request), request, reply, streams),
+    listen(authenticator.nodeFor(request), request, reply, streams),
   );
   app.post(MESSAGES_ROUTE, { bodyLimit: MESSAGE_BYTES_MAX }, async (request) => {
-    const { channel } = checked(publishQuery, request.query, 'query');
+    const { channel } = validate(publishQuery, request.query, 'query');
     const payload = (request.body as Uint8Array | undefined) ?? BYTES_EMPTY;
-    return { receivers: await publish(reception.of(request), nameOf(channel, channelBytesMax), payload) };
+    return {
+      receivers: await publish(authenticator.nodeFor(request), nameOf(channel, channelBytesMax), payload),
+    };
   });
 }
 
@@ -95,7 +97,7 @@ async function listen(
   reply: FastifyReply,
   streams: { count: number },
 ): Promise<FastifyReply> {
-  const query = checked(listenQuery, request.query, 'query');
+  const query = validate(listenQuery, request.query, 'query');
   const channels = [query.channel ?? []].flat().map((name) => nameOf(name, channelBytesMax));
   const patterns = [query.pattern ?? []].flat().map((name) => nameOf(name, PATTERN_CHARS_MAX));
   if (channels.length + patterns.length === 0) {
@@ -112,19 +114,19 @@ async function listen(
   }
   streams.count++;
   const stream = new MessageStream();
-  const subscriber: Subscriber = { take: (message) => stream.tell(message) };
+  const subscriber: Subscriber = { take: (message) => stream.send(message) };
   reply.raw.once('close', () => {
     streams.count--;
     stream.destroy();
     node.unsubscribe(TOPIC_CHANNEL, channels, subscriber);
     node.unsubscribe(TOPIC_PATTERN, patterns, subscriber);
   });
-  await subscribed(node, TOPIC_CHANNEL, channels, subscriber, stream);
-  await subscribed(node, TOPIC_PATTERN, patterns, subscriber, stream);
+  await subscribe(node, TOPIC_CHANNEL, channels, subscriber, stream);
+  await subscribe(node, TOPIC_PATTERN, patterns, subscriber, stream);
   return reply.type('text/event-stream').header('cache-control', 'no-store').send(stream);
 }
 
-function subscribed(
+function subscribe(
   node: UserNode,
   kind: typeof TOPIC_CHANNEL | typeof TOPIC_PATTERN,
   names: readonly ByteString[],
@@ -143,19 +145,20 @@ function subscribed(
 
 /** Formats messages as server-sent events. */
 class MessageStream extends PassThrough {
-  readonly #comments: NodeJS.Timeout;
+  readonly #keepAliveTimer: NodeJS.Timeout;
 
   constructor() {
     super();
     // The first write sends the headers. The reconnect delay is short because a disconnected client misses
     // messages.
     this.write('retry: 1000\n\n');
-    this.#comments = setInterval(() => this.write(':\n\n'), commentMs).unref();
+    this.#keepAliveTimer = setInterval(() => this.write(':\n\n'), keepAliveMs).unref();
   }
 
-  tell({ kind, name, channel, payload }: Message): void {
+  send({ kind, name, channel, payload }: Message): void {
     if (this.destroyed) return;
-    const pattern = kind === TOPIC_PATTERN ? [['pattern', JSON.stringify(textOf(bytes(name)))] as const] : [];
+    const pattern =
+      kind === TOPIC_PATTERN ? [['pattern', JSON.stringify(strictUtf8Text(bytes(name)))] as const] : [];
     const names = keyFields(channel).map(([field, json]) => [field.replace('key', 'channel'), json] as const);
     const data = objectText([...names, ...pattern, payloadField(payload)]);
     // JSON may span several lines, and each needs its own `data:` prefix.
@@ -164,7 +167,7 @@ class MessageStream extends PassThrough {
   }
 
   override _destroy(error: Error | null, callback: (error?: Error | null) => void): void {
-    clearInterval(this.#comments);
+    clearInterval(this.#keepAliveTimer);
     super._destroy(error, callback);
   }
 }
@@ -175,9 +178,9 @@ function bytes(name: ByteString): Uint8Array {
 
 /** Embeds JSON verbatim, other UTF-8 as `text`, and anything else as `base64`. */
 function payloadField(payload: Uint8Array): readonly [string, string] {
-  const json = jsonOf(payload);
+  const json = jsonTextOf(payload);
   if (json !== undefined) return ['value', json];
-  const text = textOf(payload);
+  const text = strictUtf8Text(payload);
   return text === undefined ? ['base64', JSON.stringify(base64Of(payload))] : ['text', JSON.stringify(text)];
 }
 

@@ -16,38 +16,38 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { BYTES_EMPTY } from '../../base/bytes.ts';
 import { kindName } from '../../commands/core/type-names.ts';
 import type { Version, Versions } from '../../node/api/api.ts';
-import { momentOf, siblingsBody } from './answers.ts';
-import type { Reception } from './authentication.ts';
+import { formatTime, siblingsBody } from './answers.ts';
+import type { Authenticator } from './authentication.ts';
 import { addVary } from './cors.ts';
 import {
-  type Condition,
-  conditionOf,
-  contextOfText,
   contextText,
   etagOf,
-  isKnown,
-  isWanted,
+  isNotModified,
+  type Precondition,
+  parseContext,
+  preconditionOf,
+  satisfiesIfMatch,
 } from './etag.ts';
 import { KEY_ROUTE, keyOfUrl, storedKey } from './key.ts';
-import { BLANK_BYTES_MAX, compactJson, kindOf, MEDIA_TYPES } from './media.ts';
-import { deleteKey, isRepeatable, type Options, putValue, readVersions } from './operations.ts';
-import { markRepeatable, Problem } from './problem.ts';
+import { compactJson, MEDIA_TYPES, negotiateRepresentation, WHITESPACE_BYTES_MAX } from './media.ts';
+import { deleteKey, isIdempotent, type Options, putValue, readVersions } from './operations.ts';
+import { markIdempotent, Problem } from './problem.ts';
 import { expireAtOf, optionsOf } from './request-options.ts';
-import { type ConsistencyQuery, checked, type GetQuery, QUERIES } from './schemas.ts';
+import { type ConsistencyQuery, type GetQuery, QUERIES, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
-export function addOneKey(app: FastifyInstance, reception: Reception): void {
-  app.get(KEY_ROUTE, (request, reply) => get(reception.of(request), request, reply));
-  app.put(KEY_ROUTE, { bodyLimit: reception.pairBytesMax + BLANK_BYTES_MAX }, (request, reply) =>
-    put(reception.of(request), request, reply),
+export function addKeyRoutes(app: FastifyInstance, authenticator: Authenticator): void {
+  app.get(KEY_ROUTE, (request, reply) => get(authenticator.nodeFor(request), request, reply));
+  app.put(KEY_ROUTE, { bodyLimit: authenticator.pairBytesMax + WHITESPACE_BYTES_MAX }, (request, reply) =>
+    put(authenticator.nodeFor(request), request, reply),
   );
-  app.delete(KEY_ROUTE, { bodyLimit: BLANK_BYTES_MAX }, (request, reply) =>
-    remove(reception.of(request), request, reply),
+  app.delete(KEY_ROUTE, { bodyLimit: WHITESPACE_BYTES_MAX }, (request, reply) =>
+    remove(authenticator.nodeFor(request), request, reply),
   );
 }
 
 async function get(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-  const query = checked(QUERIES.get, request.query, 'query');
+  const query = validate(QUERIES.get, request.query, 'query');
   const key = storedKey(keyOfUrl(request.originalUrl), query.db);
   const read = await readVersions(node, key, optionsOf(node, key, query));
   const { versions, context } = read;
@@ -75,37 +75,37 @@ function sendVersion(
   read: Versions,
   { kind, value, time, expireAt }: Version,
 ): FastifyReply {
-  reply.header('dure-type', kindName(kind)).header('dure-written-at', momentOf(time));
-  if (expireAt !== 0) reply.header('dure-expires-at', momentOf(expireAt));
+  reply.header('dure-type', kindName(kind)).header('dure-written-at', formatTime(time));
+  if (expireAt !== 0) reply.header('dure-expires-at', formatTime(expireAt));
   const etag = etagOf(read);
-  if (!isWanted(etag, request.headers['if-match'])) {
+  if (!satisfiesIfMatch(etag, request.headers['if-match'])) {
     throw new Problem('precondition-failed', 'the key does not match If-Match');
   }
-  if (isKnown(etag, request.headers['if-none-match'])) return reply.code(304).send();
-  const media = kindOf(value, query.as, request.headers.accept);
+  if (isNotModified(etag, request.headers['if-none-match'])) return reply.code(304).send();
+  const media = negotiateRepresentation(value, query.as, request.headers.accept);
   const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength);
   return reply.type(MEDIA_TYPES[media]).send(bytes);
 }
 
 async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-  const { ttl, ...query } = checked(QUERIES.put, request.query, 'query');
+  const { ttl, ...query } = validate(QUERIES.put, request.query, 'query');
   const key = storedKey(keyOfUrl(request.originalUrl), query.db);
-  const condition = conditionOfRequest(request);
-  const lives = ttl ?? headerOf(request, 'dure-ttl');
-  if (lives !== undefined) checked(QUERIES.put, { ttl: lives }, 'header Dure-TTL');
+  const condition = preconditionOfRequest(request);
+  const requestedTtl = ttl ?? headerOf(request, 'dure-ttl');
+  if (requestedTtl !== undefined) validate(QUERIES.put, { ttl: requestedTtl }, 'header Dure-TTL');
   const value = bytesOfRequest(request);
   const options = optionsFor(node, key, query, request);
-  if (isRepeatable(condition, options)) markRepeatable(request);
-  await putValue(node, key, value, expireAtOf(node, lives), condition, options);
+  if (isIdempotent(condition, options)) markIdempotent(request);
+  await putValue(node, key, value, expireAtOf(node, requestedTtl), condition, options);
   return reply.code(condition.kind === 'absent' ? 201 : 204).send();
 }
 
 async function remove(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-  const query = checked(QUERIES.delete, request.query, 'query');
+  const query = validate(QUERIES.delete, request.query, 'query');
   const key = storedKey(keyOfUrl(request.originalUrl), query.db);
-  const condition = conditionOfRequest(request);
+  const condition = preconditionOfRequest(request);
   const options = optionsFor(node, key, query, request);
-  if (isRepeatable(condition, options)) markRepeatable(request);
+  if (isIdempotent(condition, options)) markIdempotent(request);
   await deleteKey(node, key, condition, options);
   return reply.code(204).send();
 }
@@ -115,8 +115,8 @@ function headerOf(request: FastifyRequest, name: string): string | undefined {
   return Array.isArray(value) ? value[0] : value;
 }
 
-function conditionOfRequest({ headers }: FastifyRequest): Condition {
-  return conditionOf({ ifMatch: headers['if-match'], ifNoneMatch: headers['if-none-match'] });
+function preconditionOfRequest({ headers }: FastifyRequest): Precondition {
+  return preconditionOf({ ifMatch: headers['if-match'], ifNoneMatch: headers['if-none-match'] });
 }
 
 /**
@@ -126,7 +126,7 @@ function conditionOfRequest({ headers }: FastifyRequest): Condition {
 function optionsFor(node: UserNode, key: string, query: ConsistencyQuery, request: FastifyRequest): Options {
   const options = optionsOf(node, key, query);
   const context = headerOf(request, 'dure-context');
-  return context === undefined ? options : { ...options, context: contextOfText(context) };
+  return context === undefined ? options : { ...options, context: parseContext(context) };
 }
 
 /** Returns the bytes to store. @throws Problem */
@@ -163,10 +163,10 @@ export function isJson(contentType: string | undefined): boolean {
   const [type = '', ...parameters] = (contentType ?? '')
     .toLowerCase()
     .split(';')
-    .map((word) => word.trim());
+    .map((token) => token.trim());
   if (type !== 'application/json') return false;
   const charset = parameters
-    .find((word) => word.startsWith('charset='))
+    .find((token) => token.startsWith('charset='))
     ?.slice(8)
     .replaceAll('"', '');
   if (charset === undefined || charset === 'utf-8' || charset === 'utf8' || charset === 'us-ascii')

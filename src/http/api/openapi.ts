@@ -5,9 +5,9 @@
 
 import { z } from 'zod';
 import type { NodeApi } from '../../node/api/api.ts';
-import { DRAIN, DRAINED, drainPath } from './drain.ts';
-import { TOKEN_ANSWER, TOKEN_WISH, tokenPath } from './join-tokens.ts';
-import { messagesPath, PUBLISHED } from './messages.ts';
+import { DRAIN_REQUEST, DRAIN_RESPONSE, drainPath } from './drain.ts';
+import { TOKEN_REQUEST, TOKEN_RESPONSE, tokenPath } from './join-tokens.ts';
+import { messagesPath, PUBLISH_RESPONSE } from './messages.ts';
 import { POLICY_QUERY, POLICY_SCHEMAS, policyPaths } from './policy-schemas.ts';
 import { PROBLEM_KINDS, PROBLEM_TYPE, type ProblemCode } from './problem.ts';
 import { BODIES, QUERIES } from './schemas.ts';
@@ -22,11 +22,11 @@ function schemaOf(schema: z.ZodType, io: 'input' | 'output' = 'output'): Json {
   return json;
 }
 
-const { Topology: topologySchema, ...topologyWishes } = TOPOLOGY_SCHEMAS;
+const { Topology: topologySchema, ...topologyRequests } = TOPOLOGY_SCHEMAS;
 const topologySchemas: Json = {
   Topology: schemaOf(topologySchema),
   ...Object.fromEntries(
-    Object.entries(topologyWishes).map(([name, schema]) => [name, schemaOf(schema, 'input')]),
+    Object.entries(topologyRequests).map(([name, schema]) => [name, schemaOf(schema, 'input')]),
   ),
 };
 
@@ -92,7 +92,7 @@ const anyBody: Json = {
 
 function problems(...codes: readonly ProblemCode[]): Readonly<Record<string, Json>> {
   const byStatus = new Map<number, ProblemCode[]>();
-  for (const code of [...codes, ...anywhere]) {
+  for (const code of [...codes, ...commonErrors]) {
     const { status } = PROBLEM_KINDS[code];
     byStatus.set(status, [...(byStatus.get(status) ?? []), code]);
   }
@@ -108,7 +108,7 @@ function problems(...codes: readonly ProblemCode[]): Readonly<Record<string, Jso
 }
 
 /** Errors that any route can return. */
-const anywhere: readonly ProblemCode[] = [
+const commonErrors: readonly ProblemCode[] = [
   'invalid',
   'unauthorized',
   'origin-refused',
@@ -119,7 +119,7 @@ const anywhere: readonly ProblemCode[] = [
   'internal',
 ];
 /** Errors of routes that coordinate a request with other nodes. */
-const asking: readonly ProblemCode[] = [
+const coordinatorErrors: readonly ProblemCode[] = [
   'quorum-unreachable',
   'deadline-exceeded',
   'unavailable',
@@ -129,8 +129,8 @@ const asking: readonly ProblemCode[] = [
   'protocol',
   'unsupported',
 ];
-const writing: readonly ProblemCode[] = [
-  ...asking,
+const writeErrors: readonly ProblemCode[] = [
+  ...coordinatorErrors,
   'pair-too-large',
   'body-too-large',
   'precondition-failed',
@@ -141,35 +141,37 @@ const writing: readonly ProblemCode[] = [
   'straggler',
 ];
 
-const reading: { readonly parameters: readonly Json[]; readonly responses: Readonly<Record<string, Json>> } =
-  {
-    parameters: [
-      headerParameter('If-Match', 'ETags. The response is 412 unless the key matches one.'),
-      headerParameter('If-None-Match', 'ETags. The response is 304 if the key matches one.'),
-      ...parametersOf(QUERIES.get),
-    ],
-    responses: {
-      200: { description: 'The value, as stored.', headers: versionHeaders, content: anyBody },
-      300: {
-        description: 'The key has siblings (concurrent writes). A write with this ETag replaces them.',
-        headers: valueHeaders,
-        content: { 'application/json': { schema: reference('Siblings') } },
-      },
-      304: { description: 'Not modified.' },
-      ...problems(...asking, 'not-found', 'not-acceptable', 'precondition-failed'),
+const readOperation: {
+  readonly parameters: readonly Json[];
+  readonly responses: Readonly<Record<string, Json>>;
+} = {
+  parameters: [
+    headerParameter('If-Match', 'ETags. The response is 412 unless the key matches one.'),
+    headerParameter('If-None-Match', 'ETags. The response is 304 if the key matches one.'),
+    ...parametersOf(QUERIES.get),
+  ],
+  responses: {
+    200: { description: 'The value, as stored.', headers: versionHeaders, content: anyBody },
+    300: {
+      description: 'The key has siblings (concurrent writes). A write with this ETag replaces them.',
+      headers: valueHeaders,
+      content: { 'application/json': { schema: reference('Siblings') } },
     },
-  };
+    304: { description: 'Not modified.' },
+    ...problems(...coordinatorErrors, 'not-found', 'not-acceptable', 'precondition-failed'),
+  },
+};
 
 function keyPath(pairBytesMax: number): Json {
   return {
     parameters: [keyParameter],
-    get: { operationId: 'getKey', summary: 'Read a key', ...reading },
+    get: { operationId: 'getKey', summary: 'Read a key', ...readOperation },
     head: {
       operationId: 'headKey',
       summary: 'Read the metadata of a key',
-      ...reading,
+      ...readOperation,
       responses: Object.fromEntries(
-        Object.entries(reading.responses).map(([status, { content: _, ...rest }]) => [status, rest]),
+        Object.entries(readOperation.responses).map(([status, { content: _, ...rest }]) => [status, rest]),
       ),
     },
     put: {
@@ -187,7 +189,7 @@ function keyPath(pairBytesMax: number): Json {
       responses: {
         201: { description: 'Created (If-None-Match: *).' },
         204: { description: 'Written.' },
-        ...problems(...writing),
+        ...problems(...writeErrors),
       },
     },
     delete: {
@@ -195,7 +197,7 @@ function keyPath(pairBytesMax: number): Json {
       summary: 'Delete a key',
       description: 'Succeeds even if the key does not exist.',
       parameters: [ifMatch, context, ...parametersOf(QUERIES.delete)],
-      responses: { 204: { description: 'Deleted.' }, ...problems(...writing) },
+      responses: { 204: { description: 'Deleted.' }, ...problems(...writeErrors) },
     },
   };
 }
@@ -209,7 +211,7 @@ const listPath: Json = {
     parameters: parametersOf(QUERIES.list),
     responses: {
       200: { description: 'A page of keys.', content: { 'application/json': { schema: reference('Keys') } } },
-      ...problems(...asking),
+      ...problems(...coordinatorErrors),
     },
   },
 };
@@ -250,7 +252,7 @@ const transactionsPath: Json = {
         description: 'Committed. One result per operation, in request order.',
         content: { 'application/json': { schema: reference('TransactionAnswer') } },
       },
-      ...problems(...writing, 'wrong-type'),
+      ...problems(...writeErrors, 'wrong-type'),
     },
   },
 };
@@ -277,8 +279,8 @@ export function openApiDocument(parts: {
       '/v1/batch': batchPath,
       '/v1/transactions': transactionsPath,
       '/v1/messages': messagesPath(problems),
-      ...policyPaths(problems, asking, parametersOf(POLICY_QUERY)),
-      ...topologyPaths(problems, asking),
+      ...policyPaths(problems, coordinatorErrors, parametersOf(POLICY_QUERY)),
+      ...topologyPaths(problems, coordinatorErrors),
       '/v1/nodes/{id}/drain': drainPath(problems),
       '/v1/nodes/token': tokenPath(problems),
     },
@@ -291,16 +293,16 @@ export function openApiDocument(parts: {
         BatchAnswer: schemaOf(BODIES.batchAnswer),
         Transaction: schemaOf(BODIES.transaction),
         TransactionAnswer: schemaOf(BODIES.transactionAnswer),
-        Published: schemaOf(PUBLISHED),
+        Published: schemaOf(PUBLISH_RESPONSE),
         Policies: schemaOf(POLICY_SCHEMAS.Policies),
         PolicyWish: schemaOf(POLICY_SCHEMAS.PolicyWish),
         PolicyChange: schemaOf(POLICY_SCHEMAS.PolicyChange),
         PolicyPlan: schemaOf(POLICY_SCHEMAS.PolicyPlan),
         ...topologySchemas,
-        NodeDrain: schemaOf(DRAIN, 'input'),
-        NodeDrained: schemaOf(DRAINED),
-        TokenWish: schemaOf(TOKEN_WISH, 'input'),
-        Token: schemaOf(TOKEN_ANSWER),
+        NodeDrain: schemaOf(DRAIN_REQUEST, 'input'),
+        NodeDrained: schemaOf(DRAIN_RESPONSE),
+        TokenWish: schemaOf(TOKEN_REQUEST, 'input'),
+        Token: schemaOf(TOKEN_RESPONSE),
       },
       securitySchemes: {
         bearer: { type: 'http', scheme: 'bearer', description: 'The password of the default user.' },

@@ -9,14 +9,14 @@
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { readShown } from '../../commands/core/collection-json.ts';
+import { readVersionsAsJson } from '../../commands/core/collection-json.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import type { RequestOptions, UpdateReply, Versions } from '../../node/api/api.ts';
 import { UpdateError } from '../../node/api/api.ts';
 import { decodeContext } from '../../rows/context.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
-import type { Condition } from './etag.ts';
+import type { Precondition } from './etag.ts';
 import { Problem } from './problem.ts';
 import type { UserNode } from './user-node.ts';
 
@@ -26,7 +26,9 @@ export type Options = RequestOptions & { readonly policy: Policy };
 /** Reads a key's versions. A collection is returned as one JSON value. */
 export function readVersions(node: UserNode, key: ByteString, options: Options): Promise<Versions> {
   return new Promise((resolve, reject) => {
-    readShown(node, key, options, (error, read) => (error === undefined ? resolve(read!) : reject(error)));
+    readVersionsAsJson(node, key, options, (error, read) =>
+      error === undefined ? resolve(read!) : reject(error),
+    );
   });
 }
 
@@ -45,7 +47,7 @@ function update(
 ): Promise<UpdateReply> {
   return new Promise((resolve, reject) => {
     node.update(key, operation, args, options, (error, reply) => {
-      if (error !== undefined) reject(sayingHttp(error));
+      if (error !== undefined) reject(toHttpError(error));
       else if (reply instanceof UpdateError) reject(new Problem('wrong-type', reply.message, 'fail'));
       else resolve(reply);
     });
@@ -53,7 +55,7 @@ function update(
 }
 
 /** Rewords the `siblings` error for HTTP clients, because the original names Redis commands. */
-export function sayingHttp(error: CodedError): Error {
+export function toHttpError(error: CodedError): Error {
   if (error.code !== 'siblings' || error.outcome === 'unknown') return error;
   return new Problem(
     'siblings',
@@ -70,12 +72,12 @@ function isSiblings({ policy }: Options): boolean {
  * Returns true if the write can safely be applied twice. A repeated conditional write would fail on its own
  * first attempt, and under `siblings` it would add a second sibling.
  */
-export function isRepeatable(condition: Condition, options: Options): boolean {
+export function isIdempotent(condition: Precondition, options: Options): boolean {
   return condition.kind === 'any' && !isSiblings(options);
 }
 
-function changed(why: string): Problem {
-  return new Problem('precondition-failed', `${why}; nothing was written`, 'fail');
+function preconditionFailed(reason: string): Problem {
+  return new Problem('precondition-failed', `${reason}; nothing was written`, 'fail');
 }
 
 const changedSince = 'the key changed since it was read';
@@ -83,11 +85,11 @@ const changedSince = 'the key changed since it was read';
 const ifAlive = bytesOf('X');
 const missing = 'the key does not exist';
 
-export const UNMATCHABLE: string =
+export const NO_USABLE_ETAG: string =
   'If-Match has no ETag of this key: weak ETags (W/"…", which compressing proxies produce) never match; send the Dure-Context of the response instead';
 
 /** Returns true if the context is intact and belongs to this key. */
-function isOfKey(key: ByteString, context: Uint8Array): boolean {
+function belongsToKey(key: ByteString, context: Uint8Array): boolean {
   try {
     decodeContext(rowKeyOf(key), context, Number.POSITIVE_INFINITY);
     return true;
@@ -104,21 +106,21 @@ function isOfKey(key: ByteString, context: Uint8Array): boolean {
 async function contextOf(
   node: UserNode,
   key: ByteString,
-  { contexts, alive }: Extract<Condition, { kind: 'seen' }>,
+  { contexts, alive }: Extract<Precondition, { kind: 'seen' }>,
   options: Options,
 ): Promise<Uint8Array> {
   // A bare context is not filtered, so that the node reports what is wrong with a miscopied one.
-  const [first, ...others] = alive ? contexts.filter((each) => isOfKey(key, each)) : contexts;
-  if (first === undefined) throw changed(UNMATCHABLE);
+  const [first, ...others] = alive ? contexts.filter((each) => belongsToKey(key, each)) : contexts;
+  if (first === undefined) throw preconditionFailed(NO_USABLE_ETAG);
   if (others.length === 0) return first;
   if (isSiblings(options)) {
-    const words =
+    const detail =
       'under a siblings policy If-Match is the causal context of the write: expected one ETag, not several';
-    throw new Problem('invalid', `${words}; nothing was written`, 'fail');
+    throw new Problem('invalid', `${detail}; nothing was written`, 'fail');
   }
   const { context } = await readVersions(node, key, options);
   const found = [first, ...others].find((each) => Buffer.compare(each, context) === 0);
-  if (found === undefined) throw changed(changedSince);
+  if (found === undefined) throw preconditionFailed(changedSince);
   return found;
 }
 
@@ -128,7 +130,7 @@ export async function putValue(
   key: ByteString,
   value: Uint8Array,
   expireAt: number,
-  condition: Condition,
+  condition: Precondition,
   options: Options,
 ): Promise<void> {
   const body: RowBody = { kind: KIND_STRING, value, expireAt };
@@ -138,19 +140,19 @@ export async function putValue(
       return write(node, key, body, options);
     case 'absent': {
       const reply = await update(node, key, 'set', [value, bytesOf('N'), expiry], options);
-      if (reply === null) throw changed('the key already exists');
+      if (reply === null) throw preconditionFailed('the key already exists');
       return;
     }
     case 'present': {
       const reply = await update(node, key, 'set', [value, bytesOf('X'), expiry], options);
-      if (reply === null) throw changed(missing);
+      if (reply === null) throw preconditionFailed(missing);
       return;
     }
     case 'seen': {
       const context = await contextOf(node, key, condition, options);
       if (isSiblings(options)) return write(node, key, body, { ...options, context });
       const args = [context, value, expiry, ...(condition.alive ? [ifAlive] : [])];
-      if ((await update(node, key, 'putmatch', args, options)) !== 1) throw changed(changedSince);
+      if ((await update(node, key, 'putmatch', args, options)) !== 1) throw preconditionFailed(changedSince);
     }
   }
 }
@@ -164,7 +166,7 @@ export async function putValue(
 export async function deleteKey(
   node: UserNode,
   key: ByteString,
-  condition: Condition,
+  condition: Precondition,
   options: Options,
 ): Promise<void> {
   switch (condition.kind) {
@@ -179,13 +181,13 @@ export async function deleteKey(
         'fail',
       );
     case 'present':
-      if ((await update(node, key, 'del', [], options)) !== 1) throw changed(missing);
+      if ((await update(node, key, 'del', [], options)) !== 1) throw preconditionFailed(missing);
       return;
     case 'seen': {
       const context = await contextOf(node, key, condition, options);
       if (isSiblings(options)) return write(node, key, BODY_TOMBSTONE, { ...options, context });
       const args = [context, ...(condition.alive ? [ifAlive] : [])];
-      if ((await update(node, key, 'delmatch', args, options)) !== 1) throw changed(changedSince);
+      if ((await update(node, key, 'delmatch', args, options)) !== 1) throw preconditionFailed(changedSince);
     }
   }
 }

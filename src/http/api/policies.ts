@@ -10,21 +10,21 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { ByteString } from '../../base/bytes.ts';
 import { BYTES_EMPTY, bytesOf } from '../../base/bytes.ts';
-import { textOf } from '../../base/json.ts';
+import { strictUtf8Text } from '../../base/json.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import type { PolicyView } from '../../coordinator/policy-text.ts';
 import { policyFromText, policyFromValue, policyText, policyView } from '../../coordinator/policy-text.ts';
 import type { PolicyChange, PolicyEntry } from '../../node/api/api.ts';
 import type { PoliciesStatus } from '../../node/api/status.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
-import { momentOf } from './answers.ts';
-import type { Reception } from './authentication.ts';
+import { formatTime } from './answers.ts';
+import type { Authenticator } from './authentication.ts';
 import { base64Of, POLICIES_PATH, POLICY_ROUTE, pathDecoded, splitUrl, storedKey } from './key.ts';
-import { parsedJson, sentJson } from './media.ts';
+import { decodeJsonBody, parseJsonBody } from './media.ts';
 import { isJson } from './one-key.ts';
 import { POLICY_CHANGE_QUERY, POLICY_QUERY } from './policy-schemas.ts';
-import { markRepeatable, Problem } from './problem.ts';
-import { checked } from './schemas.ts';
+import { markIdempotent, Problem } from './problem.ts';
+import { validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
 const bodyBytesMax = 4096;
@@ -38,13 +38,13 @@ export interface PrefixJson {
 }
 
 /** A policy, both as text and as separate fields. */
-export interface ShownPolicy extends PolicyView {
+export interface PolicyDescription extends PolicyView {
   /** In the syntax accepted when setting a policy. */
   readonly policy: string;
 }
 
 /** A policy in effect. */
-export interface PolicyJson extends PrefixJson, ShownPolicy {
+export interface PolicyJson extends PrefixJson, PolicyDescription {
   readonly origin: PolicyEntry['origin'];
   /**
    * When the policy was set, by the clock of the node that accepted it. Present only for run-time policies.
@@ -53,7 +53,7 @@ export interface PolicyJson extends PrefixJson, ShownPolicy {
 }
 
 /** The response to `GET /v1/policies`. */
-export interface PoliciesAnswer {
+export interface PoliciesResponse {
   readonly node: string;
   /** The replication factor N. */
   readonly replicas: number;
@@ -64,7 +64,7 @@ export interface PoliciesAnswer {
 }
 
 /** The response to a policy change. */
-export interface PolicyChangeAnswer extends PrefixJson, PolicyChange {
+export interface PolicyChangeResponse extends PrefixJson, PolicyChange {
   /** The policy that was set; omitted for DELETE. */
   readonly policy?: string;
 }
@@ -72,26 +72,28 @@ export interface PolicyChangeAnswer extends PrefixJson, PolicyChange {
 /** The response to a dry run (`?plan=true`), which changes nothing. */
 export interface PolicyPlan extends PrefixJson {
   /** The current policy for the prefix. */
-  readonly now: ShownPolicy;
+  readonly now: PolicyDescription;
   /** Omitted for DELETE. */
-  readonly next?: ShownPolicy;
+  readonly next?: PolicyDescription;
 }
 
-export function addPolicies(app: FastifyInstance, reception: Reception): void {
+export function addPolicyRoutes(app: FastifyInstance, authenticator: Authenticator): void {
   app.get('/policies', (request, reply) => {
-    const { db } = checked(POLICY_QUERY, request.query, 'query');
-    return reply.header('cache-control', 'private, no-store').send(answerOf(reception.of(request), db));
+    const { db } = validate(POLICY_QUERY, request.query, 'query');
+    return reply
+      .header('cache-control', 'private, no-store')
+      .send(policiesResponse(authenticator.nodeFor(request), db));
   });
   app.put(POLICY_ROUTE, { bodyLimit: bodyBytesMax }, (request) =>
-    change(reception.of(request), request, policyOf),
+    change(authenticator.nodeFor(request), request, policyOf),
   );
   app.delete(POLICY_ROUTE, { bodyLimit: bodyBytesMax }, (request) =>
-    change(reception.of(request), request, () => undefined),
+    change(authenticator.nodeFor(request), request, () => undefined),
   );
 }
 
 /** @param db all databases if undefined */
-function answerOf(node: UserNode, db: number | undefined): PoliciesAnswer {
+function policiesResponse(node: UserNode, db: number | undefined): PoliciesResponse {
   const { policies: known } = node.status();
   const entries = node.policies().filter(({ prefix }) => db === undefined || databaseOf(prefix) === db);
   return {
@@ -105,13 +107,13 @@ function answerOf(node: UserNode, db: number | undefined): PoliciesAnswer {
 function policyJson({ prefix, policy, origin, time }: PolicyEntry, n: number): PolicyJson {
   return {
     ...prefixJson(prefix),
-    ...shownPolicy(policy, n),
+    ...describePolicy(policy, n),
     origin,
-    ...(origin === 'run-time' ? { setAt: momentOf(time) } : {}),
+    ...(origin === 'run-time' ? { setAt: formatTime(time) } : {}),
   };
 }
 
-function shownPolicy(policy: Policy, n: number): ShownPolicy {
+function describePolicy(policy: Policy, n: number): PolicyDescription {
   return { policy: policyText(policy, n), ...policyView(policy) };
 }
 
@@ -119,7 +121,7 @@ function prefixJson(prefix: ByteString): PrefixJson {
   const database = databaseOf(prefix);
   const db = database === 0 ? {} : { db: database };
   const bytes = bytesOf(keyInDatabase(prefix));
-  const text = textOf(bytes);
+  const text = strictUtf8Text(bytes);
   return text === undefined ? { prefixBase64: base64Of(bytes), ...db } : { prefix: text, ...db };
 }
 
@@ -127,19 +129,19 @@ async function change(
   node: UserNode,
   request: FastifyRequest,
   read: (request: FastifyRequest, n: number) => Policy | undefined,
-): Promise<PolicyChangeAnswer | PolicyPlan> {
-  const { db, plan } = checked(POLICY_CHANGE_QUERY, request.query, 'query');
+): Promise<PolicyChangeResponse | PolicyPlan> {
+  const { db, plan } = validate(POLICY_CHANGE_QUERY, request.query, 'query');
   const prefix = storedKey(prefixOfUrl(request.originalUrl), db);
   const { replicaCount } = node.topology.read;
   const policy = read(request, replicaCount);
   if (plan === 'true') {
-    node.askToSetPolicy(prefix, policy);
-    const now = shownPolicy(node.policyOf(prefix), replicaCount);
-    const next = policy === undefined ? {} : { next: shownPolicy(policy, replicaCount) };
+    node.authorizeSetPolicy(prefix, policy);
+    const now = describePolicy(node.policyOf(prefix), replicaCount);
+    const next = policy === undefined ? {} : { next: describePolicy(policy, replicaCount) };
     return { ...prefixJson(prefix), now, ...next };
   }
   // Safe to retry: setting is idempotent, and unsetting a second time only returns an error.
-  markRepeatable(request);
+  markIdempotent(request);
   return new Promise((resolve, reject) => {
     node.setPolicy(prefix, policy, (error, done) => {
       if (error !== undefined) reject(error);
@@ -171,9 +173,9 @@ function prefixOfUrl(url: string): ByteString {
  * CodedError
  */
 function policyOf({ headers, body }: FastifyRequest, n: number): Policy {
-  const text = sentJson((body as Uint8Array | undefined) ?? BYTES_EMPTY);
-  if (isJson(headers['content-type'])) return policyFromValue(parsedJson(text), n);
+  const text = decodeJsonBody((body as Uint8Array | undefined) ?? BYTES_EMPTY);
+  if (isJson(headers['content-type'])) return policyFromValue(parseJsonBody(text), n);
   if (/^text\/plain *(;|$)/i.test(headers['content-type'] ?? '')) return policyFromText(text, n);
-  const words = 'send a policy as application/json (a string or an object) or as text/plain';
-  throw new Problem('unsupported-media-type', `${words}; nothing was changed`, 'fail');
+  const detail = 'send a policy as application/json (a string or an object) or as text/plain';
+  throw new Problem('unsupported-media-type', `${detail}; nothing was changed`, 'fail');
 }

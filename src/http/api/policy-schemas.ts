@@ -3,12 +3,16 @@
 import { z } from 'zod';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { ProblemCode } from './problem.ts';
-import { whole } from './schemas.ts';
+import { integerParameter } from './schemas.ts';
 
 /** A JSON object in the document. */
 type Json = Readonly<Record<string, unknown>>;
 
-const database = whole(0, DATABASE_COUNT - 1, 'The database of the prefix; defaults to 0.').optional();
+const database = integerParameter(
+  0,
+  DATABASE_COUNT - 1,
+  'The database of the prefix; defaults to 0.',
+).optional();
 
 /** Accepts only the database of the prefix; other parameters are errors. */
 export const POLICY_QUERY: z.ZodType<{ readonly db?: number | undefined }> = z.strictObject({
@@ -33,7 +37,7 @@ const prefixFields = {
     .meta({ description: 'The prefix as base64, if it is not valid UTF-8.' }),
   db: z.int().optional().meta({ description: 'The database of the prefix, if it is not 0.' }),
 };
-const words = z.string().meta({
+const policyString = z.string().meta({
   description: 'A policy string: a preset or both R= and W=, followed by optional modifiers.',
   example: 'PA/EC SIBLINGS TTL=15m',
 });
@@ -41,10 +45,10 @@ const replicaCount = z.int().min(1).max(15);
 const quorum = z.enum(['strict', 'sloppy']);
 const conflicts = z.enum(['siblings', 'last-write-wins']);
 const siblingsRead = z.enum(['newest', 'error']);
-const moment = z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' });
+const dateTime = z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' });
 
-const shown = {
-  policy: words,
+const policyFields = {
+  policy: policyString,
   r: replicaCount,
   w: replicaCount,
   quorum,
@@ -55,12 +59,12 @@ const shown = {
 
 const policy = z.object({
   ...prefixFields,
-  ...shown,
+  ...policyFields,
   origin: z.enum(['default', 'config', 'run-time']).meta({
     description:
       'run-time: set on all nodes at run time. Otherwise the policy comes from the configuration of this node.',
   }),
-  setAt: moment.optional(),
+  setAt: dateTime.optional(),
 });
 
 const known = z.object({
@@ -72,10 +76,10 @@ const known = z.object({
   inForce: z.string().meta({ description: 'Equal on nodes that have the same policies in effect.' }),
 });
 
-const wish = z.union([
-  words,
+const policyRequest = z.union([
+  policyString,
   z.strictObject({
-    policy: words.optional(),
+    policy: policyString.optional(),
     r: replicaCount.optional(),
     w: replicaCount.optional(),
     quorum: quorum.optional(),
@@ -87,7 +91,7 @@ const wish = z.union([
 
 const change = z.object({
   ...prefixFields,
-  policy: words.optional(),
+  policy: policyString.optional(),
   acknowledged: z
     .array(z.string())
     .meta({ description: 'Nodes that have persisted and applied the change.' }),
@@ -98,8 +102,8 @@ const change = z.object({
 
 const plan = z.object({
   ...prefixFields,
-  now: z.object(shown).meta({ description: 'The current policy for the prefix.' }),
-  next: z.object(shown).optional().meta({ description: 'The requested policy; omitted for DELETE.' }),
+  now: z.object(policyFields).meta({ description: 'The current policy for the prefix.' }),
+  next: z.object(policyFields).optional().meta({ description: 'The requested policy; omitted for DELETE.' }),
 });
 
 export interface PolicySchemas {
@@ -117,7 +121,7 @@ export const POLICY_SCHEMAS: PolicySchemas = {
     policies: z.array(policy).meta({ description: 'Sorted by prefix, so the default is first.' }),
     known: known.optional(),
   }),
-  PolicyWish: wish,
+  PolicyWish: policyRequest,
   PolicyChange: change,
   PolicyPlan: plan,
 };
@@ -155,14 +159,19 @@ const planParameter: Json = {
  */
 export function policyPaths(
   problems: (...codes: readonly ProblemCode[]) => Json,
-  asking: readonly ProblemCode[],
+  coordinatorErrors: readonly ProblemCode[],
   query: readonly Json[],
 ): Json {
   const changed: Json = {
     description: 'The change is durable on all reachable nodes. With `plan`: the result of the dry run.',
     content: { 'application/json': { schema: { anyOf: [refTo('PolicyChange'), refTo('PolicyPlan')] } } },
   };
-  const failing = problems(...asking, 'storage-full', 'body-too-large', 'unsupported-media-type');
+  const errorResponses = problems(
+    ...coordinatorErrors,
+    'storage-full',
+    'body-too-large',
+    'unsupported-media-type',
+  );
   return {
     '/v1/policies': {
       get: {
@@ -183,13 +192,13 @@ export function policyPaths(
           required: true,
           content: { ...jsonBody('PolicyWish'), 'text/plain': { schema: { type: 'string' } } },
         },
-        responses: { 200: changed, ...failing },
+        responses: { 200: changed, ...errorResponses },
       },
       delete: {
         operationId: 'unsetPolicy',
         summary: 'Unset the run-time policy of a key prefix',
         parameters: [planParameter],
-        responses: { 200: changed, ...failing },
+        responses: { 200: changed, ...errorResponses },
       },
     },
   };

@@ -138,7 +138,7 @@ export interface ProblemBody {
 /** @param idempotent whether the request may be retried after an `unknown` outcome */
 export function problemBody(
   { code, outcome, message, failed }: Pick<Problem, 'code' | 'outcome' | 'message'> & Partial<Problem>,
-  repeatable: boolean,
+  idempotent: boolean,
 ): ProblemBody {
   const { status, title, retryable } = PROBLEM_KINDS[code];
   return {
@@ -148,7 +148,7 @@ export function problemBody(
     detail: message,
     code,
     outcome,
-    retryable: retryable && (outcome !== 'unknown' || repeatable),
+    retryable: retryable && (outcome !== 'unknown' || idempotent),
     ...(failed === undefined ? {} : { failed }),
   };
 }
@@ -157,7 +157,7 @@ export function problemBody(
  * Adjusts a problem's outcome to the request: it is always `none` for a read, and `none` becomes `fail` for a
  * write.
  */
-export function settledProblem(problem: Problem, isRead: boolean): Problem {
+export function withRequestOutcome(problem: Problem, isRead: boolean): Problem {
   const outcome = isRead ? 'none' : problem.outcome === 'none' ? 'fail' : problem.outcome;
   if (outcome === problem.outcome) return problem;
   return new Problem(problem.code, problem.message, outcome, problem.headers, problem.failed);
@@ -167,10 +167,10 @@ export function settledProblem(problem: Problem, isRead: boolean): Problem {
 export function problemHeaders(
   problem: Pick<Problem, 'code' | 'outcome'> & Partial<Problem>,
 ): Readonly<Record<string, string>> {
-  const again = PROBLEM_KINDS[problem.code].status === 503 || problem.code === 'storage-full';
+  const isTemporary = PROBLEM_KINDS[problem.code].status === 503 || problem.code === 'storage-full';
   return {
     'dure-outcome': problem.outcome,
-    ...(again ? { 'retry-after': String(retryAfterSeconds) } : {}),
+    ...(isTemporary ? { 'retry-after': String(retryAfterSeconds) } : {}),
     ...problem.headers,
   };
 }
@@ -200,13 +200,13 @@ export function problemOf(error: unknown): Problem | undefined {
   }
 }
 
-const repeatables: WeakSet<object> = new WeakSet();
+const idempotentRequests: WeakSet<object> = new WeakSet();
 
 /** Marks a request as safe to retry even if its first attempt took effect. */
-export function markRepeatable(request: object): void {
-  repeatables.add(request);
+export function markIdempotent(request: object): void {
+  idempotentRequests.add(request);
 }
 
-export function isMarkedRepeatable(request: object): boolean {
-  return repeatables.has(request);
+export function isMarkedIdempotent(request: object): boolean {
+  return idempotentRequests.has(request);
 }

@@ -2,7 +2,12 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { checkPolicy, type Policy } from '../../coordinator/policy.ts';
-import { POLICY_TTL_MS_MAX, policyOfWish, timeMs, wishFromText } from '../../coordinator/policy-text.ts';
+import {
+  POLICY_TTL_MS_MAX,
+  policySpecFromText,
+  resolvePolicy,
+  timeMs,
+} from '../../coordinator/policy-text.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { Problem } from './problem.ts';
 import { type ConsistencyQuery, TIMEOUT_MS_MAX } from './schemas.ts';
@@ -33,7 +38,8 @@ function overrideOf(node: UserNode, key: ByteString, query: ConsistencyQuery): P
   const { consistency, quorum } = query;
   if ([consistency, query.r, query.w, quorum].every((each) => each === undefined)) return undefined;
   const { r, w, strict } = node.policyOf(key);
-  const named = consistency === undefined ? {} : policyOfWish(wishFromText(consistency), node.replicas);
+  const named =
+    consistency === undefined ? {} : resolvePolicy(policySpecFromText(consistency), node.replicas);
   const policy: Policy = {
     ...{ r, w, strict },
     ...named,

@@ -8,7 +8,7 @@
 import { z } from 'zod';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { KeyJson } from './key.ts';
-import type { Kind } from './media.ts';
+import type { Representation } from './media.ts';
 import { Problem } from './problem.ts';
 
 /** Limit on the operations of a batch or transaction. */
@@ -30,7 +30,7 @@ export interface ConsistencyQuery {
 }
 
 export interface GetQuery extends ConsistencyQuery {
-  readonly as?: Kind | undefined;
+  readonly as?: Representation | undefined;
   readonly siblings?: 'all' | 'newest' | undefined;
 }
 
@@ -47,18 +47,18 @@ export interface ListQuery extends ConsistencyQuery {
 
 interface GetOperation extends KeyJson {
   readonly op: 'get';
-  readonly as?: Kind | undefined;
+  readonly as?: Representation | undefined;
   readonly siblings?: 'all' | 'newest' | undefined;
 }
 
 /** The value of an operation. Exactly one field must be set. */
-export interface SentValue {
+export interface OperationValue {
   readonly value?: unknown;
   readonly text?: string | undefined;
   readonly base64?: string | undefined;
 }
 
-interface PutOperation extends KeyJson, SentValue {
+interface PutOperation extends KeyJson, OperationValue {
   readonly op: 'put';
   readonly ttl?: string | undefined;
   readonly ifMatch?: string | undefined;
@@ -78,7 +78,7 @@ export interface Batch {
 
 interface ReadOperation extends KeyJson {
   readonly op: 'get';
-  readonly as?: Kind | undefined;
+  readonly as?: Representation | undefined;
 }
 
 interface IncrementOperation extends KeyJson {
@@ -88,27 +88,27 @@ interface IncrementOperation extends KeyJson {
   readonly ifNoneMatch?: '*' | undefined;
 }
 
-interface CheckOperation extends KeyJson, SentValue {
+interface CheckOperation extends KeyJson, OperationValue {
   readonly op: 'check';
   readonly ifMatch?: string | undefined;
   readonly ifNoneMatch?: '*' | undefined;
 }
 
 /** Sets or removes a hash field. */
-interface FieldOperation extends KeyJson, SentValue {
+interface FieldOperation extends KeyJson, OperationValue {
   readonly op: 'set' | 'unset';
   readonly field: string;
 }
 
 /** Appends a value to a list, or adds it to or removes it from a set. */
-interface ElementOperation extends KeyJson, SentValue {
+interface ElementOperation extends KeyJson, OperationValue {
   readonly op: 'push' | 'add' | 'remove';
 }
 
 /** Removes and returns the first element of a list. */
 interface ShiftOperation extends KeyJson {
   readonly op: 'shift';
-  readonly as?: Kind | undefined;
+  readonly as?: Representation | undefined;
 }
 
 export type TransactionOperation =
@@ -126,7 +126,7 @@ export interface Transaction {
 }
 
 /** Returns the schema of an integer query parameter. */
-export function whole(min: number, max: number, description: string): z.ZodType<number> {
+export function integerParameter(min: number, max: number, description: string): z.ZodType<number> {
   return z
     .string()
     .regex(/^\d{1,9}$/, 'expected a whole number')
@@ -156,14 +156,14 @@ const consistency = {
       'Overrides the key’s policy for this request: PA/EL, PA/EC, PC/EL, PC/EC, or a string such as R=2 W=2 STRICT.',
     example: 'PC/EC',
   }),
-  r: whole(1, 15, 'R: replicas a read waits for.').optional(),
-  w: whole(1, 15, 'W: replicas a write waits for.').optional(),
+  r: integerParameter(1, 15, 'R: replicas a read waits for.').optional(),
+  w: integerParameter(1, 15, 'W: replicas a write waits for.').optional(),
   quorum: z
     .enum(['strict', 'sloppy'])
     .optional()
     .meta({ description: 'strict: only the key’s replicas count. sloppy: fallback nodes count too.' }),
   timeout: duration.optional().meta({ description: 'Request timeout, at most 30s.', example: '500ms' }),
-  db: whole(0, DATABASE_COUNT - 1, 'The database; defaults to 0.').optional(),
+  db: integerParameter(0, DATABASE_COUNT - 1, 'The database; defaults to 0.').optional(),
 };
 
 export interface Queries {
@@ -186,7 +186,7 @@ export const QUERIES: Queries = {
       .string()
       .optional()
       .meta({ description: 'The prefix as base64, for bytes that are not UTF-8.' }),
-    limit: whole(
+    limit: integerParameter(
       1,
       LIST_LIMIT_MAX,
       'Approximate page size. A page may contain fewer keys, none, or a few more.',
@@ -204,7 +204,7 @@ const keyFields = {
 };
 
 const anyJson = z.unknown().meta({ description: 'Any JSON.' });
-const moment = z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' });
+const dateTime = z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' });
 
 const valueFields = {
   value: anyJson.optional(),
@@ -216,8 +216,8 @@ const context = z.string().meta({ description: 'The causal context, as in If-Mat
 
 const version = {
   ...valueFields,
-  writtenAt: moment,
-  expiresAt: moment.optional(),
+  writtenAt: dateTime,
+  expiresAt: dateTime.optional(),
 };
 
 const getOperation = z.strictObject({
@@ -301,8 +301,8 @@ const batchAnswer = z.object({
   ...keyFields,
   etag: z.string().optional(),
   ...valueFields,
-  writtenAt: moment.optional(),
-  expiresAt: moment.optional(),
+  writtenAt: dateTime.optional(),
+  expiresAt: dateTime.optional(),
   siblings: z.array(z.object(version)).optional(),
   problem: problem.optional(),
 });
@@ -369,14 +369,14 @@ function namesOf(schema: z.ZodType): string {
 }
 
 /** Validates and parses client input. @throws Problem `invalid`, listing up to eight errors */
-export function checked<T>(schema: z.ZodType<T>, sent: unknown, where: string): T {
-  const result = schema.safeParse(sent);
+export function validate<T>(schema: z.ZodType<T>, input: unknown, where: string): T {
+  const result = schema.safeParse(input);
   if (result.success) return result.data;
-  const mistakes = result.error.issues.slice(0, 8).map(({ code, path, message }) => {
-    const place = path.map(String).join('.');
+  const errors = result.error.issues.slice(0, 8).map(({ code, path, message }) => {
+    const field = path.map(String).join('.');
     // Truncate, because a field name from the client can be as long as the body.
-    const words = (place === '' ? message : `${place}: ${message}`).slice(0, 200);
-    return code === 'unrecognized_keys' && place === '' ? `${words}, expected ${namesOf(schema)}` : words;
+    const text = (field === '' ? message : `${field}: ${message}`).slice(0, 200);
+    return code === 'unrecognized_keys' && field === '' ? `${text}, expected ${namesOf(schema)}` : text;
   });
-  throw new Problem('invalid', `${where}: ${mistakes.join('; ')}; nothing was done`);
+  throw new Problem('invalid', `${where}: ${errors.join('; ')}; nothing was done`);
 }

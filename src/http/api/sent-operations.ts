@@ -8,10 +8,10 @@ import type { z } from 'zod';
 import { BYTES_EMPTY, utf8Bytes } from '../../base/bytes.ts';
 import { splitBatch } from './batch-text.ts';
 import { bytesOfBase64, bytesOfText } from './key.ts';
-import { BLANK_BYTES_MAX, compactJson, sentJson } from './media.ts';
+import { compactJson, decodeJsonBody, WHITESPACE_BYTES_MAX } from './media.ts';
 import { isJson } from './one-key.ts';
 import { Problem } from './problem.ts';
-import { BATCH_OPERATIONS_MAX, checked, type SentValue } from './schemas.ts';
+import { BATCH_OPERATIONS_MAX, type OperationValue, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
 const bodyBytesMin = 2 * 1024 * 1024;
@@ -22,7 +22,7 @@ export function operationsBytesMax(pairBytesMax: number): number {
 }
 
 /** Parsed operations. An operation's `value` field holds an index into `values`. */
-export interface SentOperations<T> {
+export interface ParsedOperations<T> {
   readonly operations: readonly T[];
   /** The values in stored form; undefined for one that is too large to parse. */
   readonly values: readonly (Uint8Array | undefined)[];
@@ -32,24 +32,24 @@ export interface SentOperations<T> {
  * @param what `batch` or `transaction`, for error messages
  * @throws Problem `invalid`, `unsupported-media-type`
  */
-export function operationsOf<T>(
+export function parseOperations<T>(
   node: UserNode,
   { headers, body }: FastifyRequest,
   schema: z.ZodType<{ readonly operations: readonly T[] }>,
   what: string,
-): SentOperations<T> {
+): ParsedOperations<T> {
   if (!isJson(headers['content-type'])) {
-    const words = `a ${what} needs Content-Type: application/json; nothing was done`;
-    throw new Problem('unsupported-media-type', words, 'fail');
+    const detail = `a ${what} needs Content-Type: application/json; nothing was done`;
+    throw new Problem('unsupported-media-type', detail, 'fail');
   }
-  const text = sentJson((body as Uint8Array | undefined) ?? BYTES_EMPTY);
-  const { frame, values } = splitBatch(text, BATCH_OPERATIONS_MAX);
-  const { operations } = checked(schema, frame, 'body');
-  const valueLettersMax = node.pairBytesMax + BLANK_BYTES_MAX;
+  const text = decodeJsonBody((body as Uint8Array | undefined) ?? BYTES_EMPTY);
+  const { envelope, values } = splitBatch(text, BATCH_OPERATIONS_MAX);
+  const { operations } = validate(schema, envelope, 'body');
+  const valueCharsMax = node.pairBytesMax + WHITESPACE_BYTES_MAX;
   return {
     operations,
     values: values.map((value) => {
-      return value.length > valueLettersMax ? undefined : compactJson(utf8Bytes(value));
+      return value.length > valueCharsMax ? undefined : compactJson(utf8Bytes(value));
     }),
   };
 }
@@ -60,8 +60,8 @@ export function operationsOf<T>(
  */
 export function bytesOfOperation(
   node: UserNode,
-  { value, text, base64 }: SentValue,
-  values: SentOperations<unknown>['values'],
+  { value, text, base64 }: OperationValue,
+  values: ParsedOperations<unknown>['values'],
 ): Uint8Array {
   if ([value, text, base64].filter((each) => each !== undefined).length !== 1) {
     throw new Problem(
@@ -74,8 +74,8 @@ export function bytesOfOperation(
   if (base64 === undefined) {
     const json = values[value as number];
     if (json !== undefined) return json;
-    const words = `the value is larger than the limit of ${node.pairBytesMax} bytes for key and value together`;
-    throw new Problem('pair-too-large', `${words}; nothing was written`, 'fail');
+    const detail = `the value is larger than the limit of ${node.pairBytesMax} bytes for key and value together`;
+    throw new Problem('pair-too-large', `${detail}; nothing was written`, 'fail');
   }
   const bytes = bytesOfBase64(base64);
   if (bytes === undefined) throw new Problem('invalid', 'base64 is not base64; nothing was written', 'fail');

@@ -8,11 +8,11 @@
  */
 
 import type { NodeApi } from '../../node/api/api.ts';
-import type { MoveFigures } from '../../node/api/move-figures.ts';
+import type { RebalanceStats } from '../../node/api/move-figures.ts';
 import type { Shares, Table } from '../../ring/table.ts';
 import { type MemberState, memberState } from '../../topology/member-state.ts';
 import type { ChangeKind, Topology, TopologyChange, TopologyPhase } from '../../topology/topology.ts';
-import { momentOf } from './answers.ts';
+import { formatTime } from './answers.ts';
 
 export interface TopologyMemberJson extends Shares {
   readonly id: string;
@@ -54,7 +54,7 @@ export interface ListsJson {
 }
 
 /** The response to `GET /v1/topology` and to every topology change. */
-export interface TopologyAnswer {
+export interface TopologyResponse {
   /** The responding node. */
   readonly node: string;
   readonly cluster: string;
@@ -69,7 +69,7 @@ export interface TopologyAnswer {
   readonly members: readonly TopologyMemberJson[];
   readonly zones: readonly ZoneJson[];
   /** Rebalancing progress of the responding node. */
-  readonly moves: MoveFigures;
+  readonly moves: RebalanceStats;
   readonly lists?: ListsJson;
   /** Warnings about a requested change, as complete sentences. Omitted if there are none. */
   readonly warnings?: readonly string[];
@@ -78,9 +78,12 @@ export interface TopologyAnswer {
 }
 
 /** The parts of a node that can be read without authentication. */
-type TopologyFacts = Pick<NodeApi, 'id' | 'clusterName' | 'topology' | 'replicas' | 'members' | 'moves'>;
+type TopologySource = Pick<
+  NodeApi,
+  'id' | 'clusterName' | 'topology' | 'replicas' | 'members' | 'rebalanceStats'
+>;
 
-export function topologyAnswer(node: TopologyFacts): TopologyAnswer {
+export function topologyResponse(node: TopologySource): TopologyResponse {
   const { topology, id, clusterName } = node;
   const { epoch, phase, read, change } = topology;
   return {
@@ -93,15 +96,15 @@ export function topologyAnswer(node: TopologyFacts): TopologyAnswer {
     ...(change === undefined ? {} : { change: changeJson(change) }),
     members: membersJson(node),
     zones: zonesJson(read),
-    moves: node.moves(),
+    moves: node.rebalanceStats(),
   };
 }
 
 function changeJson({ isCancelled, beganAt, ...change }: TopologyChange): TopologyChangeJson {
-  return { ...change, beganAt: momentOf(beganAt), ...(isCancelled ? { cancelled: true } : {}) };
+  return { ...change, beganAt: formatTime(beganAt), ...(isCancelled ? { cancelled: true } : {}) };
 }
 
-function membersJson(node: TopologyFacts): TopologyMemberJson[] {
+function membersJson(node: TopologySource): TopologyMemberJson[] {
   const { topology } = node;
   const live = new Map(node.members().map((member) => [member.id, member.live]));
   const known = topology.members.map((member): TopologyMemberJson => {

@@ -6,7 +6,7 @@
 import type { TopologyRequest } from '../../node/api/api.ts';
 import { difference } from '../../ring/difference.ts';
 import type { Shares } from '../../ring/table.ts';
-import { advanced, begun } from '../../topology/changes.ts';
+import { advanceEpoch, applyRequest } from '../../topology/changes.ts';
 import type { UserNode } from './user-node.ts';
 
 /** A current, joining or leaving member. */
@@ -37,24 +37,24 @@ export interface TopologyPlan {
 const changeId = 1;
 
 /** @throws CodedError if the real change would be rejected */
-export function planOf(node: UserNode, wish: TopologyRequest): TopologyPlan {
+export function planOf(node: UserNode, request: TopologyRequest): TopologyPlan {
   const { topology } = node;
-  const { topology: first, warnings } = begun(topology, wish, changeId, node.wall());
+  const { topology: first, warnings } = applyRequest(topology, request, changeId, node.wall());
   // The new table is computed in the epoch after `enrol`, the phase that waits for joining nodes.
-  const { next } = first.phase === 'enrol' && first !== topology ? advanced(first) : first;
+  const { next } = first.phase === 'enrol' && first !== topology ? advanceEpoch(first) : first;
   const before = topology.read;
   const { nodes, replicasMoved } = difference(before, next);
   const copies = new Map(nodes.map(({ id, gained }) => [id, gained.length]));
-  const each = node.bytesHeld / Math.max(1, before.sharesOf(node.id).replicas);
-  const most = Math.max(0, ...copies.values());
-  const perMs = node.moves().bytesPerSecondMax / 1000;
+  const bytesPerReplica = node.bytesHeld / Math.max(1, before.sharesOf(node.id).replicas);
+  const copiesMax = Math.max(0, ...copies.values());
+  const bytesPerMs = node.rebalanceStats().bytesPerSecondMax / 1000;
   const ids = new Set([...before.members, ...next.members].map(({ id }) => id));
   return {
     node: node.id,
     partitions: next.partitionCount,
     copies: replicasMoved,
-    bytes: Math.round(replicasMoved * each),
-    msLeast: perMs > 0 ? Math.round((most * each) / perMs) : 0,
+    bytes: Math.round(replicasMoved * bytesPerReplica),
+    msLeast: bytesPerMs > 0 ? Math.round((copiesMax * bytesPerReplica) / bytesPerMs) : 0,
     members: [...ids].sort().map((id) => ({
       id,
       ...before.sharesOf(id),

@@ -7,7 +7,7 @@ import type { ProblemCode } from './problem.ts';
 /** A JSON object in the document. */
 type Json = Readonly<Record<string, unknown>>;
 
-const flag = z.enum(['true', 'false']).transform((word) => word === 'true');
+const flag = z.enum(['true', 'false']).transform((text) => text === 'true');
 
 export interface TopologyQuery {
   readonly lists?: boolean | undefined;
@@ -23,8 +23,8 @@ export const CHANGE_QUERY: z.ZodType<{ readonly plan?: boolean | undefined }> = 
 });
 
 /** The same syntax as `NAME` in the configuration. */
-const nameText = /^[A-Za-z0-9._-]{1,64}$/;
-const memberId = z.string().regex(nameText, 'expected 1 to 64 chars of A-Z a-z 0-9 . _ -');
+const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
+const memberId = z.string().regex(namePattern, 'expected 1 to 64 chars of A-Z a-z 0-9 . _ -');
 const port = (least: 0 | 1): z.ZodInt => z.int().min(least).max(65_535);
 const weight = z
   .number()
@@ -71,7 +71,7 @@ export const WEIGHT: z.ZodType<{ readonly weight: number }> = z.strictObject({ w
 export const FORCE: z.ZodType<{ readonly gone: readonly string[] }> = z.strictObject({
   gone: ids.min(1).meta({ description: 'Members that are permanently lost.' }),
 });
-export const NOTHING: z.ZodType<object> = z.strictObject({});
+export const EMPTY_BODY: z.ZodType<object> = z.strictObject({});
 
 const count = z.int().min(0);
 const shares = {
@@ -79,7 +79,7 @@ const shares = {
   replicas: count.meta({ description: 'Partitions it holds a replica of.' }),
 };
 
-const shownMember = z.object({
+const memberJson = z.object({
   id: z.string(),
   state: z.enum(['owning', 'joining', 'leaving', 'gone']).meta({
     description:
@@ -171,7 +171,7 @@ export const TOPOLOGY_SCHEMAS: TopologySchemas = {
     change: change
       .optional()
       .meta({ description: 'The change in progress or, in phase steady, the last one.' }),
-    members: z.array(shownMember),
+    members: z.array(memberJson),
     zones: z.array(z.object({ zone: z.string(), members: count, ...shares })),
     moves: moves.meta({
       description: 'Rebalancing progress of the responding node. Query every node for the total.',
@@ -196,7 +196,7 @@ export const ID_PARAMETER: Json = {
   in: 'path',
   required: true,
   description: 'The id of a member.',
-  schema: { type: 'string', pattern: nameText.source },
+  schema: { type: 'string', pattern: namePattern.source },
 };
 
 function refTo(name: keyof TopologySchemas): Json {
@@ -210,10 +210,10 @@ function jsonBody(name: keyof TopologySchemas): Json {
 export type Problems = (...codes: readonly ProblemCode[]) => Json;
 
 /** Returns the OpenAPI operation for a topology change. */
-function changing(
+function changeOperation(
   operationId: string,
   summary: string,
-  failing: Json,
+  errorResponses: Json,
   body: keyof TopologySchemas | undefined,
   description: string,
   required = true,
@@ -230,7 +230,7 @@ function changing(
           'The first epoch of the change is committed, and it continues in the background. With `plan`: the result of the dry run.',
         content: { 'application/json': { schema: { anyOf: [refTo('Topology'), refTo('TopologyPlan')] } } },
       },
-      ...failing,
+      ...errorResponses,
     },
   };
 }
@@ -250,8 +250,13 @@ function queryFlag(name: string, description: string): Json {
  * @param problems builds the error responses
  * @param coordinatorErrors errors of routes that involve other nodes
  */
-export function topologyPaths(problems: Problems, asking: readonly ProblemCode[]): Json {
-  const failing = problems(...asking, 'storage-full', 'body-too-large', 'unsupported-media-type');
+export function topologyPaths(problems: Problems, coordinatorErrors: readonly ProblemCode[]): Json {
+  const errorResponses = problems(
+    ...coordinatorErrors,
+    'storage-full',
+    'body-too-large',
+    'unsupported-media-type',
+  );
   const { 401: _, ...openProblems } = problems();
   return {
     '/v1/topology': {
@@ -271,76 +276,76 @@ export function topologyPaths(problems: Problems, asking: readonly ProblemCode[]
       },
     },
     '/v1/topology/cancel': {
-      post: changing(
+      post: changeOperation(
         'cancelChange',
         'Cancel the membership change in progress',
-        failing,
+        errorResponses,
         undefined,
         'Possible until copying is complete (phases enrol and copy).',
       ),
     },
     '/v1/topology/force': {
-      post: changing(
+      post: changeOperation(
         'forceTopology',
         'Force a new topology after a majority of the members is permanently lost',
-        failing,
+        errorResponses,
         'TopologyForce',
         'Send this to one node only. Data that only the lost members held is lost.',
       ),
     },
-    ...memberPaths(failing),
+    ...memberPaths(errorResponses),
   };
 }
 
 /** Returns the paths under `/v1/nodes`. */
-function memberPaths(failing: Json): Json {
+function memberPaths(errorResponses: Json): Json {
   const ofMember = (operation: Json, method = 'post'): Json => ({
     parameters: [ID_PARAMETER],
     [method]: operation,
   });
   return {
     '/v1/nodes': {
-      post: changing(
+      post: changeOperation(
         'joinNode',
         'Add a node',
-        failing,
+        errorResponses,
         'NodeJoin',
         'A node started with `join` sends this request itself. It is idempotent.',
       ),
     },
     '/v1/nodes/{id}/leave': ofMember(
-      changing(
+      changeOperation(
         'leaveNode',
         'Decommission a member',
-        failing,
+        errorResponses,
         undefined,
         'The member hands off its data and exits.',
       ),
     ),
     '/v1/nodes/{id}/remove': ofMember(
-      changing(
+      changeOperation(
         'removeNode',
         'Remove a dead member',
-        failing,
+        errorResponses,
         'NodeRemove',
         'Its process must be stopped. Its data is re-replicated from the other replicas.',
         false,
       ),
     ),
     '/v1/nodes/{id}/replace': ofMember(
-      changing(
+      changeOperation(
         'replaceNode',
         'Replace a dead member with a new node',
-        failing,
+        errorResponses,
         'NodeReplace',
         'The process of the old member must be stopped.',
       ),
     ),
     '/v1/nodes/{id}/weight': ofMember(
-      changing(
+      changeOperation(
         'weighNode',
         'Change the weight of a member',
-        failing,
+        errorResponses,
         'NodeWeight',
         'The weight determines its share of the data, relative to the other members.',
       ),

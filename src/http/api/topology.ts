@@ -9,18 +9,18 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { TopologyRequest } from '../../node/api/api.ts';
 import { encodeTopology } from '../../topology/codec.ts';
-import type { Reception } from './authentication.ts';
-import { bodyOf, idOf } from './body.ts';
+import type { Authenticator } from './authentication.ts';
+import { memberIdOf, parseBody } from './body.ts';
 import { base64Of } from './key.ts';
-import { markRepeatable, Problem } from './problem.ts';
-import { checked } from './schemas.ts';
-import { listsJson, type TopologyAnswer, topologyAnswer } from './topology-json.ts';
+import { markIdempotent, Problem } from './problem.ts';
+import { validate } from './schemas.ts';
+import { listsJson, type TopologyResponse, topologyResponse } from './topology-json.ts';
 import { planOf, type TopologyPlan } from './topology-plan.ts';
 import {
   CHANGE_QUERY,
+  EMPTY_BODY,
   FORCE,
   JOIN,
-  NOTHING,
   REMOVE,
   REPLACE,
   TOPOLOGY_QUERY,
@@ -32,10 +32,10 @@ import type { UserNode } from './user-node.ts';
 const bodyBytesMax = 96 * 1024;
 
 /** Options of a route that needs no authentication. */
-const OPEN_ROUTE: { readonly config: { readonly open: true } } = { config: { open: true } };
+const PUBLIC_ROUTE: { readonly config: { readonly open: true } } = { config: { open: true } };
 
 /** Returns true if the request's route needs no authentication. */
-export function isOpenRoute({ routeOptions }: FastifyRequest): boolean {
+export function isPublicRoute({ routeOptions }: FastifyRequest): boolean {
   return (routeOptions.config as { readonly open?: boolean }).open === true;
 }
 
@@ -49,49 +49,49 @@ const changes: readonly (readonly [
   [
     'post',
     '/nodes/:id/leave',
-    (request) => ({ kind: 'leave', id: idOf(request), ...bodyOf(NOTHING, request) }),
+    (request) => ({ kind: 'leave', id: memberIdOf(request), ...parseBody(EMPTY_BODY, request) }),
   ],
   [
     'post',
     '/nodes/:id/remove',
     (request) => {
-      const id = idOf(request);
-      return { kind: 'remove', ids: [...new Set([id, ...(bodyOf(REMOVE, request).ids ?? [])])] };
+      const id = memberIdOf(request);
+      return { kind: 'remove', ids: [...new Set([id, ...(parseBody(REMOVE, request).ids ?? [])])] };
     },
   ],
   [
     'post',
     '/nodes/:id/replace',
-    (request) => ({ kind: 'replace', id: idOf(request), ...bodyOf(REPLACE, request) }),
+    (request) => ({ kind: 'replace', id: memberIdOf(request), ...parseBody(REPLACE, request) }),
   ],
   [
     'put',
     '/nodes/:id/weight',
-    (request) => ({ kind: 'weight', id: idOf(request), ...bodyOf(WEIGHT, request) }),
+    (request) => ({ kind: 'weight', id: memberIdOf(request), ...parseBody(WEIGHT, request) }),
   ],
-  ['post', '/topology/cancel', (request) => ({ kind: 'cancel', ...bodyOf(NOTHING, request) })],
-  ['post', '/topology/force', (request) => ({ kind: 'force', ...bodyOf(FORCE, request) })],
+  ['post', '/topology/cancel', (request) => ({ kind: 'cancel', ...parseBody(EMPTY_BODY, request) })],
+  ['post', '/topology/force', (request) => ({ kind: 'force', ...parseBody(FORCE, request) })],
 ];
 
-export function addTopology(app: FastifyInstance, reception: Reception): void {
-  app.get('/topology', OPEN_ROUTE, (request, reply) => {
-    const { lists, encoded } = checked(TOPOLOGY_QUERY, request.query, 'query');
-    const node = reception.of(request);
+export function addTopologyRoutes(app: FastifyInstance, authenticator: Authenticator): void {
+  app.get('/topology', PUBLIC_ROUTE, (request, reply) => {
+    const { lists, encoded } = validate(TOPOLOGY_QUERY, request.query, 'query');
+    const node = authenticator.nodeFor(request);
     return reply.header('cache-control', 'no-store').send({
-      ...topologyAnswer(node),
+      ...topologyResponse(node),
       ...(lists ? { lists: listsJson(node.topology) } : {}),
       ...(encoded ? { encoded: base64Of(encodeTopology(node.topology)) } : {}),
     });
   });
   for (const [method, path, read] of changes) {
     app[method](path, { bodyLimit: bodyBytesMax }, (request) => {
-      const node = reception.of(request);
-      return change(reception, request, read(request, node));
+      const node = authenticator.nodeFor(request);
+      return change(authenticator, request, read(request, node));
     });
   }
 }
 
-/** The allowed methods of these routes, for `notThere`. */
+/** The allowed methods of these routes, for `noRouteProblem`. */
 export const TOPOLOGY_METHODS: readonly (readonly [path: string, methods: string])[] = [
   ['/v1/topology', 'GET, HEAD'],
   ...changes.map(([method, path]) => [`/v1${path}`, method.toUpperCase()] as const),
@@ -103,31 +103,31 @@ export function topologyRoute(path: string): string {
 }
 
 async function change(
-  reception: Reception,
+  authenticator: Authenticator,
   request: FastifyRequest,
-  wish: TopologyRequest,
-): Promise<TopologyAnswer | TopologyPlan> {
-  const node = reception.of(request);
-  const { plan } = checked(CHANGE_QUERY, request.query, 'query');
+  topologyRequest: TopologyRequest,
+): Promise<TopologyResponse | TopologyPlan> {
+  const node = authenticator.nodeFor(request);
+  const { plan } = validate(CHANGE_QUERY, request.query, 'query');
   if (plan) {
-    node.askToPlan();
-    return planOf(node, wish);
+    node.authorizePlan();
+    return planOf(node, topologyRequest);
   }
   // Changes are idempotent, except `force`, which must be sent once and to one node only.
-  if (wish.kind !== 'force') markRepeatable(request);
+  if (topologyRequest.kind !== 'force') markIdempotent(request);
   const before = node.topology.change?.id;
   return new Promise((resolve, reject) => {
-    node.changeTopology(wish, (error, topology, warnings = []) => {
+    node.changeTopology(topologyRequest, (error, topology, warnings = []) => {
       const id = topology?.change?.id;
-      if (id !== undefined && id !== before) reception.lastChange = { id, asker: node.asker };
+      if (id !== undefined && id !== before) authenticator.lastChange = { id, asker: node.requester };
       if (error !== undefined) reject(error);
-      else resolve({ ...topologyAnswer(node), ...(warnings.length > 0 ? { warnings } : {}) });
+      else resolve({ ...topologyResponse(node), ...(warnings.length > 0 ? { warnings } : {}) });
     });
   });
 }
 
 function joinOf(request: FastifyRequest, node: UserNode): TopologyRequest {
-  const { cluster, ...member } = bodyOf(JOIN, request);
+  const { cluster, ...member } = parseBody(JOIN, request);
   if (cluster !== undefined && cluster !== node.clusterName) {
     throw new Problem(
       'invalid',
@@ -136,11 +136,11 @@ function joinOf(request: FastifyRequest, node: UserNode): TopologyRequest {
     );
   }
   // A single node may have been started without a peer port, and a joining node could not connect to it.
-  const mute = node.topology.members.find(({ peerPort }) => peerPort === 0);
-  if (mute !== undefined) {
+  const withoutPeerPort = node.topology.members.find(({ peerPort }) => peerPort === 0);
+  if (withoutPeerPort !== undefined) {
     throw new Problem(
       'invalid',
-      `${mute.id} has no peer port: start it with ports.peer; nothing was done`,
+      `${withoutPeerPort.id} has no peer port: start it with ports.peer; nothing was done`,
       'fail',
     );
   }

@@ -9,68 +9,70 @@
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
-import { packWords } from '../../base/packed-words.ts';
+import { packArguments } from '../../base/packed-words.ts';
 import {
   type Step,
+  type StepName,
   type StepResult,
-  type StepWord,
   type Transacted,
   transact,
 } from '../../commands/transactions/conditional-batch.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { keyFields, objectText, valueField } from './answers.ts';
-import type { Reception } from './authentication.ts';
-import { type Condition, conditionOf } from './etag.ts';
+import type { Authenticator } from './authentication.ts';
+import { type Precondition, preconditionOf } from './etag.ts';
 import { bytesOfText, keyOfJson, storedKey } from './key.ts';
-import type { Kind } from './media.ts';
-import { sayingHttp, UNMATCHABLE } from './operations.ts';
-import { type FailedOperation, markRepeatable, Problem } from './problem.ts';
+import type { Representation } from './media.ts';
+import { NO_USABLE_ETAG, toHttpError } from './operations.ts';
+import { type FailedOperation, markIdempotent, Problem } from './problem.ts';
 import { sharedOptionsOf, ttlMsOf } from './request-options.ts';
-import { BODIES, checked, QUERIES, type TransactionOperation } from './schemas.ts';
+import { BODIES, QUERIES, type TransactionOperation, validate } from './schemas.ts';
 import {
   bytesOfOperation,
   operationsBytesMax,
-  operationsOf,
-  type SentOperations,
+  type ParsedOperations,
+  parseOperations,
 } from './sent-operations.ts';
 import type { UserNode } from './user-node.ts';
 
 /** Relative to `/v1`. */
 export const TRANSACTIONS_ROUTE = '/transactions';
 
-export function addTransactions(app: FastifyInstance, reception: Reception): void {
-  app.post(TRANSACTIONS_ROUTE, { bodyLimit: operationsBytesMax(reception.pairBytesMax) }, (request, reply) =>
-    run(reception.of(request), request, reply),
+export function addTransactionRoute(app: FastifyInstance, authenticator: Authenticator): void {
+  app.post(
+    TRANSACTIONS_ROUTE,
+    { bodyLimit: operationsBytesMax(authenticator.pairBytesMax) },
+    (request, reply) => run(authenticator.nodeFor(request), request, reply),
   );
 }
 
 /** A step, with the index of the operation that it belongs to. */
-interface OwnStep extends Step {
+interface OperationStep extends Step {
   readonly operation: number;
 }
 
 async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
-  const query = checked(QUERIES.transaction, request.query, 'query');
-  const { operations, values } = operationsOf(node, request, BODIES.transaction, 'transaction');
+  const query = validate(QUERIES.transaction, request.query, 'query');
+  const { operations, values } = parseOperations(node, request, BODIES.transaction, 'transaction');
   const steps = operations.flatMap((operation, at) =>
     stepsOf(node, operation, values, at, query.db).map((step) => ({ ...step, operation: at })),
   );
-  if (operations.every(({ op }) => op === 'get' || op === 'check')) markRepeatable(request);
-  const { failed, results } = await carryOut(node, steps, sharedOptionsOf(node, steps[0]!.key, query));
-  if (failed.length > 0) throw problemOfSteps(failed.map((place) => steps[place]!));
-  const answers = operations.map((operation, at) => {
+  if (operations.every(({ op }) => op === 'get' || op === 'check')) markIdempotent(request);
+  const { failed, results } = await execute(node, steps, sharedOptionsOf(node, steps[0]!.key, query));
+  if (failed.length > 0) throw problemOfSteps(failed.map((stepIndex) => steps[stepIndex]!));
+  const resultTexts = operations.map((operation, at) => {
     // An operation's result is that of its last step other than PEXPIRE. The earlier steps are preconditions.
-    const place = steps.findLastIndex((step) => step.operation === at && step.word !== 'PEXPIRE');
-    return answerOf(operation, results[place]!);
+    const stepIndex = steps.findLastIndex((step) => step.operation === at && step.word !== 'PEXPIRE');
+    return formatResult(operation, results[stepIndex]!);
   });
-  return reply.type('application/json').send(`{"results":[${answers.join(',')}]}`);
+  return reply.type('application/json').send(`{"results":[${resultTexts.join(',')}]}`);
 }
 
-function carryOut(node: UserNode, steps: readonly Step[], options: RequestOptions): Promise<Transacted> {
+function execute(node: UserNode, steps: readonly Step[], options: RequestOptions): Promise<Transacted> {
   return new Promise((resolve, reject) => {
     transact(node, steps, options, (error, transacted) => {
       if (error === undefined) resolve(transacted!);
-      else reject(sayingHttp(error));
+      else reject(toHttpError(error));
     });
   });
 }
@@ -79,13 +81,15 @@ function carryOut(node: UserNode, steps: readonly Step[], options: RequestOption
 function stepsOf(
   node: UserNode,
   operation: TransactionOperation,
-  values: SentOperations<TransactionOperation>['values'],
+  values: ParsedOperations<TransactionOperation>['values'],
   at: number,
   db: number | undefined,
 ): readonly Step[] {
   const key = storedKey(keyOfJson(operation), db);
-  const step = (word: StepWord, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
-  const command = (...words: readonly Uint8Array[]): readonly Step[] => [step('COMMAND', packWords(words))];
+  const step = (word: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
+  const command = (...words: readonly Uint8Array[]): readonly Step[] => [
+    step('COMMAND', packArguments(words)),
+  ];
   switch (operation.op) {
     case 'get':
       return [step('GET')];
@@ -117,26 +121,26 @@ function plainSteps(
   node: UserNode,
   key: ByteString,
   operation: PlainOperation,
-  values: SentOperations<TransactionOperation>['values'],
+  values: ParsedOperations<TransactionOperation>['values'],
   at: number,
 ): readonly Step[] {
-  const step = (word: StepWord, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
-  const expected = expectedSteps(key, conditionOf(operation), at);
+  const step = (word: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
+  const preconditions = preconditionSteps(key, preconditionOf(operation), at);
   switch (operation.op) {
     case 'put': {
       const { ttl } = operation;
       const expiry = ttl === undefined ? [] : [step('PEXPIRE', bytesOf(String(ttlMsOf(ttl))))];
-      return [...expected, step('SET', bytesOfOperation(node, operation, values)), ...expiry];
+      return [...preconditions, step('SET', bytesOfOperation(node, operation, values)), ...expiry];
     }
     case 'delete':
-      return [...expected, step('DEL')];
+      return [...preconditions, step('DEL')];
     case 'increment':
-      return [...expected, step('INCRBY', bytesOf(String(operation.by ?? 1)))];
+      return [...preconditions, step('INCRBY', bytesOf(String(operation.by ?? 1)))];
     case 'check': {
       const { value, text, base64 } = operation;
       const hasValue = [value, text, base64].some((each) => each !== undefined);
-      if (expected.length > 0 && !hasValue) return expected;
-      return [...expected, step('VALUE', bytesOfOperation(node, operation, values))];
+      if (preconditions.length > 0 && !hasValue) return preconditions;
+      return [...preconditions, step('VALUE', bytesOfOperation(node, operation, values))];
     }
   }
 }
@@ -144,8 +148,8 @@ function plainSteps(
 /**
  * Returns the steps that check a precondition. @throws Problem if the ETags cannot be used in a transaction
  */
-function expectedSteps(key: ByteString, condition: Condition, at: number): readonly Step[] {
-  const step = (word: StepWord, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
+function preconditionSteps(key: ByteString, condition: Precondition, at: number): readonly Step[] {
+  const step = (word: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
   switch (condition.kind) {
     case 'any':
       return [];
@@ -156,7 +160,7 @@ function expectedSteps(key: ByteString, condition: Condition, at: number): reado
     case 'seen': {
       const { contexts, alive } = condition;
       const [context, ...others] = contexts;
-      if (context === undefined) throw refused([{ operation: at, detail: UNMATCHABLE }]);
+      if (context === undefined) throw transactionFailed([{ operation: at, detail: NO_USABLE_ETAG }]);
       if (others.length > 0) {
         const words = 'ifMatch in a transaction takes one ETag, not several';
         throw new Problem('invalid', `operation ${at}: ${words}; nothing was written`, 'fail');
@@ -166,7 +170,7 @@ function expectedSteps(key: ByteString, condition: Condition, at: number): reado
   }
 }
 
-const details: Readonly<Partial<Record<StepWord, string>>> = {
+const details: Readonly<Partial<Record<StepName, string>>> = {
   EXISTS: 'the key does not exist',
   ABSENT: 'the key already exists',
   VERSION: 'the key changed since it was read',
@@ -176,7 +180,7 @@ const details: Readonly<Partial<Record<StepWord, string>>> = {
   COMMAND: 'the key holds another type, or an earlier operation puts or deletes it',
 };
 
-function refused(
+function transactionFailed(
   failed: readonly FailedOperation[],
   code: 'precondition-failed' | 'wrong-type' = 'precondition-failed',
 ): Problem {
@@ -184,18 +188,18 @@ function refused(
   return new Problem(code, `${words}; nothing was written`, 'fail', {}, failed);
 }
 
-function problemOfSteps(failed: readonly OwnStep[]): Problem {
+function problemOfSteps(failed: readonly OperationStep[]): Problem {
   // If several steps of one operation failed, report only the first.
   const firsts = failed.filter(({ operation }, at) => failed[at - 1]?.operation !== operation);
-  const isOfType = failed.some(({ word }) => word === 'INCRBY' || word === 'GET' || word === 'COMMAND');
-  return refused(
+  const isTypeError = failed.some(({ word }) => word === 'INCRBY' || word === 'GET' || word === 'COMMAND');
+  return transactionFailed(
     firsts.map(({ operation, word }) => ({ operation, detail: details[word]! })),
-    isOfType ? 'wrong-type' : 'precondition-failed',
+    isTypeError ? 'wrong-type' : 'precondition-failed',
   );
 }
 
 /** Serializes an operation's result, with the status that it would have had as a separate request. */
-function answerOf(operation: TransactionOperation, result: StepResult): string {
+function formatResult(operation: TransactionOperation, result: StepResult): string {
   switch (operation.op) {
     case 'get':
     case 'shift':
@@ -203,7 +207,7 @@ function answerOf(operation: TransactionOperation, result: StepResult): string {
       return objectText([
         ['status', '200'],
         ...keyFields(keyOfJson(operation)),
-        shownAs(result, operation.as),
+        valueFieldOrDefault(result, operation.as),
       ]);
     case 'increment':
     case 'push':
@@ -224,7 +228,7 @@ function answerOf(operation: TransactionOperation, result: StepResult): string {
  * Falls back to the default representation if the requested one does not fit, because the transaction has
  * already committed.
  */
-function shownAs(value: Uint8Array, as: Kind | undefined): readonly [string, string] {
+function valueFieldOrDefault(value: Uint8Array, as: Representation | undefined): readonly [string, string] {
   try {
     return valueField(value, as);
   } catch (error) {

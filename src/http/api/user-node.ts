@@ -6,10 +6,10 @@
 
 import { assert } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import { askedBy, firstDenial } from '../../commands/acl/permission.ts';
-import type { Asker, CommandContext } from '../../commands/core/command.ts';
-import { mayHear } from '../../commands/core/subscriber.ts';
-import { TRANSACT_PROGRAM } from '../../commands/transactions/conditional-batch.ts';
+import { accessRequestsOf, firstDenial } from '../../commands/acl/permission.ts';
+import type { CommandContext, Requester } from '../../commands/core/command.ts';
+import { mayReceive } from '../../commands/core/subscriber.ts';
+import { CONDITIONAL_BATCH_TRANSACTION } from '../../commands/transactions/conditional-batch.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type {
@@ -31,14 +31,14 @@ import { ErrorReply } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
-import { wordsOfDenial } from '../../users/permissions.ts';
+import { formatDenial } from '../../users/permissions.ts';
 import { Problem } from './problem.ts';
 
 /** The users, command table, ACL log and audit log, shared with the Redis listener. */
 export type Commands = Pick<CommandContext, 'users' | 'table' | 'scripts' | 'audit'>;
 
 /** The account and remote address of a request. */
-export interface Visitor {
+export interface Caller {
   readonly account: Account;
   readonly address: string;
 }
@@ -59,19 +59,19 @@ const commandOfPolicies = ['dure.policy', 'list'];
 const commandOfDrain = ['shutdown'];
 
 /** Records an operation's outcome in the audit log: an error code, or undefined for success. */
-type Told = (code: string | undefined) => void;
+type AuditOutcome = (code: string | undefined) => void;
 
 export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsubscribe'> {
   readonly #node: NodeApi;
-  readonly #visitor: Visitor;
+  readonly #caller: Caller;
   readonly #commands: Commands | undefined;
   /** Maps each subscriber to the wrapper that filters its messages by permission. */
-  readonly #hearers: Map<Subscriber, Subscriber> = new Map();
+  readonly #filters: Map<Subscriber, Subscriber> = new Map();
 
   /** @param commands if undefined, access control is disabled */
-  constructor(node: NodeApi, visitor: Visitor, commands: Commands | undefined) {
+  constructor(node: NodeApi, caller: Caller, commands: Commands | undefined) {
     this.#node = node;
-    this.#visitor = visitor;
+    this.#caller = caller;
     this.#commands = commands;
   }
 
@@ -82,34 +82,34 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
    *   are not audited
    * @throws Problem `forbidden`
    */
-  #ask(...words: readonly ByteString[]): Told | undefined {
-    const { account, address } = this.#visitor;
-    const { rights } = account;
+  #authorize(...tokens: readonly ByteString[]): AuditOutcome | undefined {
+    const { account, address } = this.#caller;
+    const { permissions } = account;
     const audit = this.#commands?.audit;
-    if (rights === undefined && audit?.isOfKeys !== true) return undefined;
+    if (permissions === undefined && audit?.includesKeyCommands !== true) return undefined;
     const { table, scripts } = this.#commands!;
-    const asked = askedBy(table, words.map(bytesOf));
-    const told: Told = (code) => {
+    const requested = accessRequestsOf(table, tokens.map(bytesOf));
+    const auditOutcome: AuditOutcome = (code) => {
       const reply = code === undefined ? undefined : new ErrorReply(code, '');
-      for (const { command, args } of asked) {
-        audit?.note(this.asker, table.findFull(command.fullName)!, args, reply);
+      for (const { command, args } of requested) {
+        audit?.logCommand(this.requester, table.findFull(command.fullName)!, args, reply);
       }
     };
-    const denial = rights === undefined ? undefined : firstDenial(rights, asked);
-    if (denial === undefined) return told;
-    told('NOPERM');
+    const denial = permissions === undefined ? undefined : firstDenial(permissions, requested);
+    if (denial === undefined) return auditOutcome;
+    auditOutcome('NOPERM');
     const client = `addr=${address} user=${account.name}`;
-    scripts.denials.note({ ...denial, context: 'toplevel', user: account.name, client }, this.#node.wall());
-    throw new Problem('forbidden', `${wordsOfDenial(denial, account.name)}; nothing was done`, 'fail');
+    scripts.denials.record({ ...denial, context: 'toplevel', user: account.name, client }, this.#node.wall());
+    throw new Problem('forbidden', `${formatDenial(denial, account.name)}; nothing was done`, 'fail');
   }
 
-  get asker(): Asker {
-    return { user: this.#visitor.account.name, from: this.#visitor.address };
+  get requester(): Requester {
+    return { user: this.#caller.account.name, from: this.#caller.address };
   }
 
   /** Writes a cluster management action, which has no equivalent command, to the audit log. */
-  #tell(action: string, detail: string, code?: string): void {
-    this.#commands?.audit?.tell(this.asker, action, detail, code ?? 'done');
+  #audit(action: string, detail: string, code?: string): void {
+    this.#commands?.audit?.logAction(this.requester, action, detail, code ?? 'done');
   }
 
   // Needs no permission.
@@ -138,8 +138,8 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     return this.#node.eventClasses;
   }
 
-  tell(key: ByteString, event: string): void {
-    this.#node.tell(key, event);
+  notifyKeyspaceEvent(key: ByteString, event: string): void {
+    this.#node.notifyKeyspaceEvent(key, event);
   }
 
   /** Bytes of keys and values stored on this node. */
@@ -164,8 +164,8 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     return this.#node.members();
   }
 
-  moves(): ReturnType<NodeApi['moves']> {
-    return this.#node.moves();
+  rebalanceStats(): ReturnType<NodeApi['rebalanceStats']> {
+    return this.#node.rebalanceStats();
   }
 
   status(): NodeStatus {
@@ -175,23 +175,26 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   // Keys.
 
   readVersions(key: ByteString, options: RequestOptions, done: VersionsDone): void {
-    const told = this.#ask('dure.get', keyInDatabase(key));
+    const auditOutcome = this.#authorize('dure.get', keyInDatabase(key));
     this.#node.readVersions(key, options, (error, read) => {
-      told?.(error?.code);
+      auditOutcome?.(error?.code);
       done(error, read);
     });
   }
 
   readCollection(key: ByteString, options: RequestOptions, done: CollectionDone): void {
-    this.#ask('dure.get', keyInDatabase(key));
+    this.#authorize('dure.get', keyInDatabase(key));
     this.#node.readCollection(key, options, done);
   }
 
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
-    const own = keyInDatabase(key);
-    const told = body.kind === KIND_TOMBSTONE ? this.#ask('del', own) : this.#ask('set', own, '');
+    const clientKey = keyInDatabase(key);
+    const auditOutcome =
+      body.kind === KIND_TOMBSTONE
+        ? this.#authorize('del', clientKey)
+        : this.#authorize('set', clientKey, '');
     this.#node.write(key, body, options, (error, progress) => {
-      told?.(error?.code);
+      auditOutcome?.(error?.code);
       done(error, progress);
     });
   }
@@ -203,57 +206,57 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    let told: Told | undefined;
-    if (operation === TRANSACT_PROGRAM) {
-      const words = args.map((arg, at) => (at % 3 === 0 ? keyInDatabase(byteString(arg)) : byteString(arg)));
-      told = this.#ask('dure.transact', ...words);
+    let auditOutcome: AuditOutcome | undefined;
+    if (operation === CONDITIONAL_BATCH_TRANSACTION) {
+      const tokens = args.map((arg, at) => (at % 3 === 0 ? keyInDatabase(byteString(arg)) : byteString(arg)));
+      auditOutcome = this.#authorize('dure.transact', ...tokens);
     } else {
       const command = commandOfUpdate.get(operation);
       assert(command !== undefined, 'an update without an equivalent command');
-      told = this.#ask(command, keyInDatabase(key), ...(command === 'set' ? [''] : []));
+      auditOutcome = this.#authorize(command, keyInDatabase(key), ...(command === 'set' ? [''] : []));
     }
     this.#node.update(key, operation, args, options, (error, reply, progress) => {
-      told?.(error?.code);
+      auditOutcome?.(error?.code);
       done(error, reply, progress);
     });
   }
 
   /** Scans keys, omitting those that the user may not access. */
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database: number): void {
-    this.#ask('scan', '0');
-    const { account } = this.#visitor;
-    const shown: ScanDone = (error, page) => {
-      const entries = page?.entries.filter(({ key }) => account.showsKey(keyInDatabase(key)));
+    this.#authorize('scan', '0');
+    const { account } = this.#caller;
+    const filtered: ScanDone = (error, page) => {
+      const entries = page?.entries.filter(({ key }) => account.canSeeKey(keyInDatabase(key)));
       done(error, page && { ...page, entries: entries! });
     };
-    this.#node.scan(cursor, count, options, shown, database);
+    this.#node.scan(cursor, count, options, filtered, database);
   }
   // Publish/subscribe.
 
   publish(...args: Parameters<PubSubApi['publish']>): void {
-    this.#ask('publish', args[1], '');
+    this.#authorize('publish', args[1], '');
     this.#node.pubsub.publish(...args);
   }
 
   /** Checks permissions again for each message, so revoking them also affects existing subscriptions. */
   subscribe(...[kind, names, subscriber, done]: Parameters<PubSubApi['subscribe']>): void {
     const isPattern = kind === TOPIC_PATTERN;
-    if (names.length > 0) this.#ask(isPattern ? 'psubscribe' : 'subscribe', ...names);
-    const { account } = this.#visitor;
-    const hearer = this.#hearers.get(subscriber) ?? {
+    if (names.length > 0) this.#authorize(isPattern ? 'psubscribe' : 'subscribe', ...names);
+    const { account } = this.#caller;
+    const filter = this.#filters.get(subscriber) ?? {
       take(message: Message): void {
-        const { rights } = account;
-        const isHeard = rights?.showsChannel(message.name, message.kind === TOPIC_PATTERN) ?? true;
-        if (isHeard && mayHear(account, message)) subscriber.take(message);
+        const { permissions } = account;
+        const isAllowed = permissions?.canSeeChannel(message.name, message.kind === TOPIC_PATTERN) ?? true;
+        if (isAllowed && mayReceive(account, message)) subscriber.take(message);
       },
     };
-    this.#hearers.set(subscriber, hearer);
-    this.#node.pubsub.subscribe(kind, names, hearer, done);
+    this.#filters.set(subscriber, filter);
+    this.#node.pubsub.subscribe(kind, names, filter, done);
   }
 
   unsubscribe(...[kind, names, subscriber]: Parameters<PubSubApi['unsubscribe']>): void {
-    const hearer = this.#hearers.get(subscriber);
-    if (hearer !== undefined) this.#node.pubsub.unsubscribe(kind, names, hearer);
+    const filter = this.#filters.get(subscriber);
+    if (filter !== undefined) this.#node.pubsub.unsubscribe(kind, names, filter);
   }
 
   // Cluster management.
@@ -263,68 +266,72 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
    * denial.
    */
   get isAdministrator(): boolean {
-    const { rights } = this.#visitor.account;
-    if (rights === undefined) return true;
-    return firstDenial(rights, askedBy(this.#commands!.table, commandOfPolicies.map(bytesOf))) === undefined;
+    const { permissions } = this.#caller.account;
+    if (permissions === undefined) return true;
+    return (
+      firstDenial(permissions, accessRequestsOf(this.#commands!.table, commandOfPolicies.map(bytesOf))) ===
+      undefined
+    );
   }
 
   policies(): readonly PolicyEntry[] {
-    this.#ask(...commandOfPolicies);
+    this.#authorize(...commandOfPolicies);
     return this.#node.policies();
   }
 
   /** @throws Problem `forbidden` if the user may not change the policy */
-  askToSetPolicy(prefix: ByteString, policy: Policy | undefined): void {
-    const words = policy === undefined ? [] : [''];
-    this.#ask('dure.policy', policy === undefined ? 'unset' : 'set', keyInDatabase(prefix), ...words);
+  authorizeSetPolicy(prefix: ByteString, policy: Policy | undefined): void {
+    const tokens = policy === undefined ? [] : [''];
+    this.#authorize('dure.policy', policy === undefined ? 'unset' : 'set', keyInDatabase(prefix), ...tokens);
   }
 
   setPolicy(prefix: ByteString, policy: Policy | undefined, done: PolicyDone): void {
-    this.askToSetPolicy(prefix, policy);
-    const own = keyInDatabase(prefix);
+    this.authorizeSetPolicy(prefix, policy);
+    const clientKey = keyInDatabase(prefix);
     const action = policy === undefined ? 'unset' : 'set';
-    const detail = policy === undefined ? own : `${own} ${policyText(policy, this.#node.replicas)}`;
+    const detail =
+      policy === undefined ? clientKey : `${clientKey} ${policyText(policy, this.#node.replicas)}`;
     this.#node.setPolicy(prefix, policy, (error, change) => {
-      this.#tell(`dure.policy|${action}`, detail, error?.code);
+      this.#audit(`dure.policy|${action}`, detail, error?.code);
       done(error, change);
     });
   }
 
   changeTopology(request: TopologyRequest, done: TopologyDone): void {
-    this.#ask(...commandOfMembers);
+    this.#authorize(...commandOfMembers);
     this.#node.changeTopology(request, (error, topology, warnings) => {
-      this.#tell(`members|${request.kind}`, idsOf(request), error?.code);
+      this.#audit(`members|${request.kind}`, idsOf(request), error?.code);
       done(error, topology, warnings);
     });
   }
 
   /** @throws Problem `forbidden` if the user may not change membership, which a dry run also requires */
-  askToPlan(): void {
-    this.#ask(...commandOfMembers);
+  authorizePlan(): void {
+    this.#authorize(...commandOfMembers);
   }
 
   /** @throws Problem `forbidden` if the user may not inject faults */
-  askToTreat(treatment: string, id: string): void {
-    this.#ask(...commandOfMembers);
-    this.#tell(`node|${treatment}`, id);
+  authorizeFaultInjection(fault: string, id: string): void {
+    this.#authorize(...commandOfMembers);
+    this.#audit(`node|${fault}`, id);
   }
 
   /** @throws Problem `forbidden` if the user may not start a repair */
-  askToRepair(): void {
-    this.#ask(...commandOfMembers);
-    this.#tell('repair', '');
+  authorizeRepair(): void {
+    this.#authorize(...commandOfMembers);
+    this.#audit('repair', '');
   }
 
   /** @throws Problem `forbidden` if the user may not issue join tokens */
-  askToLetIn(): void {
-    this.#ask(...commandOfMembers);
-    this.#tell('token', '');
+  authorizeJoinToken(): void {
+    this.#authorize(...commandOfMembers);
+    this.#audit('token', '');
   }
 
   /** @throws Problem `forbidden` if the user may not drain this node */
-  askToDrain(): void {
-    this.#ask(...commandOfDrain);
-    this.#tell('drain', this.#node.id);
+  authorizeDrain(): void {
+    this.#authorize(...commandOfDrain);
+    this.#audit('drain', this.#node.id);
   }
 }
 

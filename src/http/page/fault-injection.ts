@@ -10,27 +10,27 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 import type { MemberView, NodeApi } from '../../node/api/api.ts';
-import type { Reception } from '../api/authentication.ts';
-import { notThere } from '../api/data-api.ts';
+import type { Authenticator } from '../api/authentication.ts';
+import { noRouteProblem } from '../api/data-api.ts';
 import { Problem } from '../api/problem.ts';
-import { checked } from '../api/schemas.ts';
+import { validate } from '../api/schemas.ts';
 
 /**
  * `revive` resumes a frozen node or restarts a killed one. `cut` isolates a node from its peers, `slow`
  * delays its peer traffic, and `mend` undoes both. `add` starts another node.
  */
-export type TreatmentWord = 'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend' | 'add';
+export type FaultAction = 'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend' | 'add';
 
-export interface Treat {
-  readonly isPossible: boolean;
+export interface FaultInjector {
+  readonly isAvailable: boolean;
   /** Asks the supervisor to apply the action. @param id a member's id; empty for `add` */
-  hand(id: string, treatment: TreatmentWord): void;
+  inject(id: string, treatment: FaultAction): void;
   /**
    * Sends a request directly to a node, as a client on its side of a network partition would.
    * @param path includes the query
    * @param body sent as JSON
    */
-  ask(
+  proxy(
     member: Pick<MemberView, 'host' | 'httpPort'>,
     path: string,
     body: unknown,
@@ -39,9 +39,9 @@ export interface Treat {
 }
 
 /** The `/v1` routes that may be proxied. */
-const askable: ReadonlySet<string> = new Set(['batch', 'transactions']);
+const proxiedRoutes: ReadonlySet<string> = new Set(['batch', 'transactions']);
 
-const BODY: z.ZodType<{ id: string; treatment: TreatmentWord }> = z.discriminatedUnion('treatment', [
+const BODY: z.ZodType<{ id: string; treatment: FaultAction }> = z.discriminatedUnion('treatment', [
   z.strictObject({ id: z.string(), treatment: z.enum(['kill', 'freeze', 'revive', 'cut', 'slow', 'mend']) }),
   z.strictObject({ id: z.literal('').default(''), treatment: z.literal('add') }),
 ]);
@@ -50,16 +50,21 @@ const BODY: z.ZodType<{ id: string; treatment: TreatmentWord }> = z.discriminate
  * Adds the routes. Injecting a fault requires permission to change membership, and is recorded in the audit
  * log.
  */
-export function addTreatment(app: FastifyInstance, node: NodeApi, reception: Reception, treat: Treat): void {
+export function addFaultInjectionRoutes(
+  app: FastifyInstance,
+  node: NodeApi,
+  authenticator: Authenticator,
+  injector: FaultInjector,
+): void {
   app.post('/app/nodes', async (request, reply) => {
-    if (!treat.isPossible) throw notThere(new Map(), request);
-    const user = await reception.admit(request);
-    const { id, treatment } = checked(BODY, request.body, 'body');
-    user.askToTreat(treatment, id);
+    if (!injector.isAvailable) throw noRouteProblem(new Map(), request);
+    const user = await authenticator.authenticate(request);
+    const { id, treatment } = validate(BODY, request.body, 'body');
+    user.authorizeFaultInjection(treatment, id);
     if (treatment !== 'add' && !node.members().some((member) => member.id === id)) {
       throw new Problem('invalid', `there is no node ${id}; nothing was done`, 'fail');
     }
-    treat.hand(id, treatment);
+    injector.inject(id, treatment);
     return reply.code(204).send();
   });
   // The browser lets the page call only the node that served it, but the tours need both sides of a network
@@ -67,11 +72,17 @@ export function addTreatment(app: FastifyInstance, node: NodeApi, reception: Rec
   app.post<{ Params: { id: string; route: string } }>('/app/nodes/:id/:route', async (request, reply) => {
     const { id, route } = request.params;
     const member = node.members().find((each) => each.id === id);
-    if (!treat.isPossible || member === undefined || !askable.has(route)) throw notThere(new Map(), request);
-    await reception.admit(request);
+    if (!injector.isAvailable || member === undefined || !proxiedRoutes.has(route))
+      throw noRouteProblem(new Map(), request);
+    await authenticator.authenticate(request);
     const { search } = new URL(request.url, 'http://node');
     const { authorization } = request.headers;
-    const { status, text } = await treat.ask(member, `/v1/${route}${search}`, request.body, authorization);
+    const { status, text } = await injector.proxy(
+      member,
+      `/v1/${route}${search}`,
+      request.body,
+      authorization,
+    );
     return reply.code(status).type('application/json').send(text);
   });
 }

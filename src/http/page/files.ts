@@ -42,33 +42,34 @@ const css = 'text/css; charset=utf-8';
 const served = /^(?:page\/[\w-]+|src\/base\/[\w-]+|src\/ring\/slots)\.(?:ts|js|css)$/;
 
 /** Cached with the source file's modification time, so that edits take effect without a restart. */
-const made = new Map<string, { readonly changedAt: number; readonly file: PageFile }>();
+const cache = new Map<string, { readonly changedAt: number; readonly file: PageFile }>();
 
 /**
  * Returns a file, or undefined if it does not exist or may not be served.
  * @param path relative to `/app/`, such as `page/main.ts` or `lib/preact`
  */
 export function pageFile(path: string): PageFile | undefined {
-  const place = placeOf(path);
-  const changedAt = place === undefined ? undefined : statSync(place, { throwIfNoEntry: false })?.mtimeMs;
-  if (place === undefined || changedAt === undefined) return undefined;
-  const known = made.get(path);
-  if (known?.changedAt === changedAt) return known.file;
-  const source = readFileSync(place, 'utf8');
-  const text = place.endsWith('.ts') ? stripped(source) : source;
-  const file = { type: place.endsWith('.css') ? css : javascript, text, zipped: gzipSync(text) };
-  made.set(path, { changedAt, file });
+  const filePath = resolvePath(path);
+  const changedAt =
+    filePath === undefined ? undefined : statSync(filePath, { throwIfNoEntry: false })?.mtimeMs;
+  if (filePath === undefined || changedAt === undefined) return undefined;
+  const cached = cache.get(path);
+  if (cached?.changedAt === changedAt) return cached.file;
+  const source = readFileSync(filePath, 'utf8');
+  const text = filePath.endsWith('.ts') ? stripTypes(source) : source;
+  const file = { type: filePath.endsWith('.css') ? css : javascript, text, zipped: gzipSync(text) };
+  cache.set(path, { changedAt, file });
   return file;
 }
 
-function placeOf(path: string): string | undefined {
+function resolvePath(path: string): string | undefined {
   if (served.test(path)) return join(root, path);
   const library = path.startsWith('lib/') ? LIBRARIES.get(path.slice('lib/'.length)) : undefined;
   return library === undefined ? undefined : fileURLToPath(import.meta.resolve(library));
 }
 
 /** Strips types, suppressing the experimental-feature warning of Node.js. */
-function stripped(text: string): string {
+function stripTypes(text: string): string {
   const emitWarning = process.emitWarning;
   process.emitWarning = () => {};
   try {

@@ -9,10 +9,10 @@
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import type { Reception } from '../api/authentication.ts';
-import { notThere } from '../api/data-api.ts';
+import type { Authenticator } from '../api/authentication.ts';
+import { noRouteProblem } from '../api/data-api.ts';
 import { Problem } from '../api/problem.ts';
-import type { Treat } from './fault-injection.ts';
+import type { FaultInjector } from './fault-injection.ts';
 import { CODE_ENDING, LIBRARIES, pageFile } from './files.ts';
 
 const modules = [...LIBRARIES.keys()].filter((name) => !name.endsWith('.css'));
@@ -37,7 +37,7 @@ const html = `<!doctype html>
 <noscript>This page needs JavaScript. "npx dure status" shows the same in a terminal.</noscript>
 `;
 
-const security: Readonly<Record<string, string>> = {
+const securityHeaders: Readonly<Record<string, string>> = {
   'content-security-policy': [
     "default-src 'none'",
     `script-src 'self' 'sha256-${importMapHash}'`,
@@ -54,17 +54,17 @@ const security: Readonly<Record<string, string>> = {
 };
 
 /** @param overview returns the page's data; see `src/main/process/cluster-overview.ts` */
-export function addPage(
+export function addPageRoutes(
   app: FastifyInstance,
-  look: (authorization: string | undefined) => Promise<object>,
-  reception: Reception,
-  treat?: Treat,
+  overview: (authorization: string | undefined) => Promise<object>,
+  authenticator: Authenticator,
+  faultInjector?: FaultInjector,
 ): void {
   app.get('/', (request, reply) => {
     reply.header('vary', 'Accept');
-    if (!wantsPage(request.headers)) throw notThere(new Map(), request);
+    if (!acceptsHtml(request.headers)) throw noRouteProblem(new Map(), request);
     return reply
-      .headers(security)
+      .headers(securityHeaders)
       .header('cache-control', 'no-cache')
       .type('text/html; charset=utf-8')
       .send(html);
@@ -72,10 +72,12 @@ export function addPage(
   app.get('/app/look', async (request, reply) => {
     // Do not forward a wrong password: the other nodes would count it against this node's address, not the
     // caller's.
-    const seen = (await reception.isRefused(request))
-      ? { ...(await look(undefined)), locked: 'unauthorized' }
-      : await look(request.headers.authorization);
-    return reply.header('cache-control', 'no-store').send({ ...seen, mayBreak: treat?.isPossible === true });
+    const data = (await authenticator.hasBadCredentials(request))
+      ? { ...(await overview(undefined)), locked: 'unauthorized' }
+      : await overview(request.headers.authorization);
+    return reply
+      .header('cache-control', 'no-store')
+      .send({ ...data, mayBreak: faultInjector?.isAvailable === true });
   });
   app.get('/app/*', sendFile);
 }
@@ -85,7 +87,7 @@ function sendFile(request: FastifyRequest, reply: FastifyReply): FastifyReply {
   if (file === undefined) throw new Problem('no-such-page', 'there is no such page; nothing was done');
   const isZipped = /\bgzip\b/.test(String(request.headers['accept-encoding']));
   reply
-    .headers(security)
+    .headers(securityHeaders)
     .header('cache-control', 'no-cache')
     .header('vary', 'Accept-Encoding')
     .type(file.type);
@@ -97,7 +99,7 @@ function sendFile(request: FastifyRequest, reply: FastifyReply): FastifyReply {
  * Returns true if the client explicitly accepts HTML, as browsers do. Other clients accept anything or send
  * no `Accept`.
  */
-function wantsPage({ accept = '' }: IncomingHttpHeaders): boolean {
+function acceptsHtml({ accept = '' }: IncomingHttpHeaders): boolean {
   return /\btext\/html\b/i.test(accept);
 }
 
@@ -106,7 +108,7 @@ function wantsPage({ accept = '' }: IncomingHttpHeaders): boolean {
  * is allowed, because only the user sees the response.
  */
 export function siteHeaders(url: string, headers: IncomingHttpHeaders): IncomingHttpHeaders {
-  const isVisit =
+  const isNavigation =
     url === '/' && headers['sec-fetch-mode'] === 'navigate' && headers['sec-fetch-dest'] === 'document';
-  return isVisit ? { ...headers, 'sec-fetch-site': 'none' } : headers;
+  return isNavigation ? { ...headers, 'sec-fetch-site': 'none' } : headers;
 }

@@ -7,11 +7,11 @@
 import { Controller } from '../../autoscale/controller.ts';
 import { findSeeds, loginOf, type Output, type SeedOptions } from '../cli/cluster-seeds.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { problemLines } from '../config/config.ts';
+import { formatProblems } from '../config/config.ts';
 import { Autoscaler } from './autoscaler.ts';
-import { decisionLine, deedLine } from './decision-lines.ts';
-import { Lookout } from './metrics-poller.ts';
-import { AutoscalePage, listenAddressOf } from './page.ts';
+import { actionLine, decisionLine } from './decision-lines.ts';
+import { MetricsPoller } from './metrics-poller.ts';
+import { AutoscaleEndpoints, listenAddressOf } from './page.ts';
 import type { Provisioner } from './provisioner.ts';
 import { type AutoscaleConfig, loadAutoscale } from './settings.ts';
 
@@ -31,58 +31,58 @@ export interface AutoscaleOptions extends SeedOptions {
   readonly listen: string;
 }
 
-const lookTimeoutMs = 2000;
+const pollTimeoutMs = 2000;
 /**
  * Lower bound of the liveness timeout: one cycle may spend this long on the API server and a scaling action.
  */
-const silenceMsLeast = 120_000;
+const silenceMsMin = 120_000;
 
 /** Runs until `signal` is aborted, and returns the exit code. */
 export async function runAutoscale(
   options: AutoscaleOptions,
   signal: AbortSignal,
   out: Output = process.stdout,
-  complain: Output = process.stderr,
+  stderr: Output = process.stderr,
 ): Promise<number> {
   const { flags, environment, statefulSet, dryRun } = options;
   const { config, problems } = loadAutoscale({ file: options.settings, flags, environment });
   if (config === undefined) {
-    complain.write(`dure: ${problemLines(problems)}\n`);
+    stderr.write(`dure: ${formatProblems(problems)}\n`);
     return EXIT.config;
   }
   if (statefulSet === '' && !dryRun) {
-    complain.write(
+    stderr.write(
       'dure: no way to create nodes: name a StatefulSet with --kubernetes NAME, or only observe with ' +
         '--dry-run.\n' +
         'On this machine, "dure dev --autoscale" starts processes.\n',
     );
     return EXIT.config;
   }
-  const seeds = findSeeds(options, complain);
+  const seeds = findSeeds(options, stderr);
   if (seeds === undefined) return EXIT.failed;
   let provisioner: Provisioner | undefined;
   try {
     provisioner = await provisionerOf(options);
   } catch (error) {
-    complain.write(`dure: the Kubernetes API is not available: ${(error as Error).message}\n`);
+    stderr.write(`dure: the Kubernetes API is not available: ${(error as Error).message}\n`);
     return EXIT.failed;
   }
-  const lookout = new Lookout({ seeds, timeoutMs: lookTimeoutMs, login: loginOf(options) });
+  const poller = new MetricsPoller({ seeds, timeoutMs: pollTimeoutMs, login: loginOf(options) });
   const { intervalMs, ...settings } = config;
   const controller = new Controller(settings);
-  const page = new AutoscalePage({
+  const endpoints = new AutoscaleEndpoints({
     log: controller.log,
-    silenceMsMax: Math.max(silenceMsLeast, 10 * intervalMs),
+    silenceMsMax: Math.max(silenceMsMin, 10 * intervalMs),
   });
   try {
-    if (options.listen !== '') await page.listen(listenAddressOf(options.listen));
+    if (options.listen !== '') await endpoints.listen(listenAddressOf(options.listen));
   } catch (error) {
-    complain.write(`dure: --listen ${options.listen}: ${(error as Error).message}\n`);
+    stderr.write(`dure: --listen ${options.listen}: ${(error as Error).message}\n`);
     return EXIT.failed;
   }
-  const parts = { config, controller, lookout, provisioner, page };
+  const parts = { config, controller, poller, provisioner, endpoints };
   await autoscalerOf(parts, options, out).run(signal);
-  await page.close();
+  await endpoints.close();
   return 0;
 }
 
@@ -96,29 +96,29 @@ async function provisionerOf({ statefulSet, namespace }: AutoscaleOptions): Prom
 export interface AutoscalerParts {
   readonly config: AutoscaleConfig;
   readonly controller: Controller;
-  readonly lookout: Lookout;
+  readonly poller: MetricsPoller;
   readonly provisioner: Provisioner | undefined;
-  readonly page: AutoscalePage | undefined;
+  readonly endpoints: AutoscaleEndpoints | undefined;
 }
 
 /** Creates an autoscaler that writes its decisions and actions to `out`. */
 export function autoscalerOf(
-  { config, controller, lookout, provisioner, page }: AutoscalerParts,
+  { config, controller, poller, provisioner, endpoints }: AutoscalerParts,
   { dryRun, json }: { readonly dryRun: boolean; readonly json: boolean },
   out: Output,
 ): Autoscaler {
   const options = (): Parameters<typeof decisionLine>[1] => ({ json, dryRun, at: Date.now() });
   return new Autoscaler({
     controller,
-    lookout,
+    poller,
     provisioner,
     dryRun,
     intervalMs: config.intervalMs,
-    onLook: (decision) => page?.looked(decision),
+    onPoll: (decision) => endpoints?.recordPoll(decision),
     onDecision: (decision) => out.write(decisionLine(decision, options())),
-    onDeed: (deed) => {
-      page?.done(deed);
-      out.write(deedLine(deed, options()));
+    onAction: (action) => {
+      endpoints?.recordAction(action);
+      out.write(actionLine(action, options()));
     },
   });
 }

@@ -32,7 +32,7 @@ export interface KubernetesOptions {
   readonly timeoutMs?: number;
 }
 
-const triesMax = 5;
+const attemptsMax = 5;
 const retryMsDefault = 250;
 const timeoutMsDefault = 10_000;
 /** Sanity limit, above the size of any Dure cluster. */
@@ -40,16 +40,16 @@ const replicasMax = 1024;
 
 /** @throws Error if no API server is configured, or the Kubernetes client is not installed. */
 export async function kubernetesProvisioner(options: KubernetesOptions): Promise<Provisioner> {
-  const { AppsV1Api, KubeConfig, Observable } = await officialClient();
+  const { AppsV1Api, KubeConfig, Observable } = await loadClient();
   const config = options.config ?? configOf(new KubeConfig());
   const namespace =
     options.namespace ?? config.getContextObject(config.getCurrentContext())?.namespace ?? 'default';
-  const call = limitedCall(Observable, options.timeoutMs ?? timeoutMsDefault);
+  const call = callWithTimeout(Observable, options.timeoutMs ?? timeoutMsDefault);
   return new StatefulSetProvisioner(config.makeApiClient(AppsV1Api), call, { ...options, namespace });
 }
 
 /** Loads the Kubernetes client. It is large and only needed here, so users install it separately. */
-async function officialClient(): Promise<typeof import('@kubernetes/client-node')> {
+async function loadClient(): Promise<typeof import('@kubernetes/client-node')> {
   try {
     return await import('@kubernetes/client-node');
   } catch (error) {
@@ -66,16 +66,16 @@ async function officialClient(): Promise<typeof import('@kubernetes/client-node'
  * localhost:8080. That fallback is rejected, since it could scale the wrong cluster.
  */
 function configOf(config: KubeConfig): KubeConfig {
-  let isGuess = false;
+  let usedFallback = false;
   config.loadFromClusterAndUser = () => {
-    isGuess = true;
+    usedFallback = true;
   };
   try {
     config.loadFromDefault();
   } catch (error) {
     throw new Error(`the kubeconfig cannot be used: ${(error as Error).message}`);
   }
-  if (isGuess) {
+  if (usedFallback) {
     throw new Error(
       'the address of the API server is unknown: there is no ~/.kube/config, KUBECONFIG names no file, ' +
         'and this is not a pod with a service account',
@@ -117,18 +117,18 @@ class StatefulSetProvisioner implements Provisioner {
   }
 
   async add(instances: readonly Instance[]): Promise<string> {
-    await this.#scale((now) => Math.max(now, instances.length + 1));
+    await this.#scale((current) => Math.max(current, instances.length + 1));
     return this.#idOf(instances.length);
   }
 
   async remove(id: string): Promise<void> {
-    await this.#scale((now) => {
-      const ordinal = Array.from({ length: now }, (_, i) => i).find((i) => this.#idOf(i) === id);
+    await this.#scale((current) => {
+      const ordinal = Array.from({ length: current }, (_, i) => i).find((i) => this.#idOf(i) === id);
       // Already deleted.
-      if (ordinal === undefined) return now;
-      if (ordinal === now - 1) return ordinal;
+      if (ordinal === undefined) return current;
+      if (ordinal === current - 1) return ordinal;
       throw new Error(
-        `${id} is not the last pod of ${this.name}: ${this.#idOf(now - 1)} would be deleted instead`,
+        `${id} is not the last pod of ${this.name}: ${this.#idOf(current - 1)} would be deleted instead`,
       );
     });
   }
@@ -138,13 +138,13 @@ class StatefulSetProvisioner implements Provisioner {
   }
 
   /** Sets the replica count to `wanted(current)`, retrying transient errors. */
-  async #scale(wanted: (now: number) => number): Promise<void> {
+  async #scale(wanted: (current: number) => number): Promise<void> {
     const parameters = { name: this.#statefulSet, namespace: this.#namespace };
     for (let attempt = 1; ; attempt++) {
       const scale = await this.#read();
-      const now = replicasOf(scale);
-      const replicas = wanted(now);
-      if (replicas === now) return;
+      const current = replicasOf(scale);
+      const replicas = wanted(current);
+      if (replicas === current) return;
       try {
         // The body carries the resource version, so a concurrent change causes a conflict and is not
         // overwritten.
@@ -153,8 +153,8 @@ class StatefulSetProvisioner implements Provisioner {
         return;
       } catch (error) {
         // The update may or may not have been applied; the next read shows which.
-        if (!isPassing(error) || attempt >= triesMax) throw problemOf(error);
-        await this.#rest(attempt);
+        if (!isTransient(error) || attempt >= attemptsMax) throw describeError(error);
+        await this.#backOff(attempt);
       }
     }
   }
@@ -165,21 +165,21 @@ class StatefulSetProvisioner implements Provisioner {
       try {
         return await this.#api.readNamespacedStatefulSetScale(parameters, this.#call);
       } catch (error) {
-        if (!isPassing(error) || attempt >= triesMax) throw problemOf(error);
-        await this.#rest(attempt);
+        if (!isTransient(error) || attempt >= attemptsMax) throw describeError(error);
+        await this.#backOff(attempt);
       }
     }
   }
 
-  async #rest(attempt: number): Promise<void> {
+  async #backOff(attempt: number): Promise<void> {
     await delay(this.#retryMs * 2 ** (attempt - 1));
   }
 }
 
-type ObservableMaker = new <T>(promise: Promise<T>) => Observable<T>;
+type ObservableConstructor = new <T>(promise: Promise<T>) => Observable<T>;
 
 /** Returns call options with a timeout. By default the client waits for minutes. */
-function limitedCall(Observable: ObservableMaker, timeoutMs: number): ConfigurationOptions {
+function callWithTimeout(Observable: ObservableConstructor, timeoutMs: number): ConfigurationOptions {
   const limit = {
     pre: (context: RequestContext): Observable<RequestContext> => {
       context.setSignal(AbortSignal.timeout(timeoutMs));
@@ -208,12 +208,12 @@ function statusOf(error: unknown): number | undefined {
 }
 
 /** Returns true if a retry may succeed: after a conflict, throttling, a server error or a network error. */
-function isPassing(error: unknown): boolean {
+function isTransient(error: unknown): boolean {
   const status = statusOf(error);
   return status === undefined || status === 409 || status === 429 || status >= 500;
 }
 
-function problemOf(error: unknown): Error {
+function describeError(error: unknown): Error {
   const status = statusOf(error);
   if (status === undefined) {
     const { message, cause } = error as Error;

@@ -7,31 +7,31 @@
 
 import { type Reading, readMetrics } from '../../autoscale/samples.ts';
 import type { ProblemBody } from '../../http/api/problem.ts';
-import type { TopologyAnswer } from '../../http/api/topology-json.ts';
-import { askInTurn } from '../cli/cluster-call.ts';
+import type { TopologyResponse } from '../../http/api/topology-json.ts';
+import { callWithFailover } from '../cli/cluster-call.ts';
 import {
-  addressWords,
+  describeCallError,
+  formatAddress,
   type HttpCall,
   hasCredentials,
   httpCall,
   type Login,
-  problemWords,
-  wholeText,
+  readBodyText,
 } from '../common/http-call.ts';
 
 /** The result of one poll. */
-export interface Sight {
+export interface ClusterSnapshot {
   /** The topology with the highest epoch; undefined if no node responded. */
-  readonly topology: TopologyAnswer | undefined;
+  readonly topology: TopologyResponse | undefined;
   /** Each responding node's topology, by node ID. */
-  readonly topologies: ReadonlyMap<string, TopologyAnswer>;
+  readonly topologies: ReadonlyMap<string, TopologyResponse>;
   /** Each responding node's metrics, by node ID. */
   readonly readings: ReadonlyMap<string, Reading>;
   /** One error message for each address that did not respond. */
   readonly problems: readonly string[];
 }
 
-export interface LookoutOptions {
+export interface MetricsPollerOptions {
   /** At least one `host:httpPort`. */
   readonly seeds: readonly string[];
   /** Timeout of each request. */
@@ -45,31 +45,31 @@ const answerLengthMax = 4 * 1024 * 1024;
 /** Addresses beyond this number are not polled. */
 const addressesMax = 1024;
 
-export class Lookout {
-  readonly #options: LookoutOptions;
+export class MetricsPoller {
+  readonly #options: MetricsPollerOptions;
   /** HTTP addresses by member ID, from the latest topology. */
   #addresses: ReadonlyMap<string, string> = new Map();
 
-  constructor(options: LookoutOptions) {
+  constructor(options: MetricsPollerOptions) {
     this.#options = options;
   }
 
   /** Polls all members. Never rejects: unresponsive members are absent from the result. */
-  async look(): Promise<Sight> {
-    const asked = new Set(this.#addresses.values());
-    let told = await this.#askAll([...asked]);
+  async poll(): Promise<ClusterSnapshot> {
+    const polled = new Set(this.#addresses.values());
+    let results = await this.#pollAll([...polled]);
     // Use the seeds only if no known member responds, since they may have left long ago.
-    if (told.every(({ topology }) => topology === undefined)) {
-      const seeds = this.#options.seeds.filter((seed) => !asked.has(seed));
-      for (const seed of seeds) asked.add(seed);
-      told = [...told, ...(await this.#askAll(seeds))];
+    if (results.every(({ topology }) => topology === undefined)) {
+      const seeds = this.#options.seeds.filter((seed) => !polled.has(seed));
+      for (const seed of seeds) polled.add(seed);
+      results = [...results, ...(await this.#pollAll(seeds))];
     }
-    const newest = newestOf(told);
-    if (newest === undefined) return sightOf(undefined, told);
+    const newest = newestOf(results);
+    if (newest === undefined) return snapshotOf(undefined, results);
     this.#addresses = addressesOf(newest);
-    const others = [...this.#addresses.values()].filter((address) => !asked.has(address));
-    if (others.length > 0) told = [...told, ...(await this.#askAll(others))];
-    return sightOf(newestOf(told), told);
+    const others = [...this.#addresses.values()].filter((address) => !polled.has(address));
+    if (others.length > 0) results = [...results, ...(await this.#pollAll(others))];
+    return snapshotOf(newestOf(results), results);
   }
 
   /**
@@ -83,52 +83,53 @@ export class Lookout {
     const path = `/v1/nodes/${encodeURIComponent(id)}/leave`;
     const call = { path, method: 'POST', timeoutMs: changeTimeoutMs } as const;
     const nodes = others.map(([member, address]) => ({ id: member, address }));
-    const taken = await askInTurn(nodes, call, this.#options.login);
+    const result = await callWithFailover(nodes, call, this.#options.login);
     // If the request was accepted despite the error, the next poll shows it.
-    if ('problems' in taken) throw new Error(taken.problems.at(-1));
+    if ('problems' in result) throw new Error(result.problems.at(-1));
   }
 
-  #askAll(addresses: readonly string[]): Promise<Told[]> {
-    return Promise.all(addresses.slice(0, addressesMax).map((address) => askOne(address, this.#options)));
+  #pollAll(addresses: readonly string[]): Promise<PollResult[]> {
+    return Promise.all(addresses.slice(0, addressesMax).map((address) => pollOne(address, this.#options)));
   }
 }
 
 /** The response from one address. */
-interface Told {
-  readonly topology: TopologyAnswer | undefined;
+interface PollResult {
+  readonly topology: TopologyResponse | undefined;
   readonly reading: Reading | undefined;
   readonly problem: string;
 }
 
-async function askOne(address: string, { timeoutMs, login }: LookoutOptions): Promise<Told> {
+async function pollOne(address: string, { timeoutMs, login }: MetricsPollerOptions): Promise<PollResult> {
   const tls = typeof login === 'object' ? login.tls : undefined;
   try {
     const [topology, metrics] = await Promise.all([
       // The topology lists the addresses that the password is sent to, so it needs the same protection.
-      text(address, '/v1/topology', { timeoutMs, login: { tls }, isSecret: hasCredentials(login) }),
-      text(address, '/metrics', { timeoutMs, login: { tls } }),
+      fetchText(address, '/v1/topology', { timeoutMs, login: { tls }, isSecret: hasCredentials(login) }),
+      fetchText(address, '/metrics', { timeoutMs, login: { tls } }),
     ]);
-    const answer = JSON.parse(topology) as Partial<TopologyAnswer>;
+    const answer = JSON.parse(topology) as Partial<TopologyResponse>;
     const { epoch, node, members, moves } = answer;
     if (typeof epoch !== 'number' || typeof node !== 'string' || !Array.isArray(members) || !moves) {
       throw new Error('it is not a Dure node, or runs an incompatible version');
     }
-    return { topology: answer as TopologyAnswer, reading: readMetrics(metrics), problem: '' };
+    return { topology: answer as TopologyResponse, reading: readMetrics(metrics), problem: '' };
   } catch (error) {
-    const words = error instanceof SyntaxError ? 'its answer is not JSON' : problemWords(error, timeoutMs);
-    return { topology: undefined, reading: undefined, problem: `${address}: ${words}` };
+    const message =
+      error instanceof SyntaxError ? 'its answer is not JSON' : describeCallError(error, timeoutMs);
+    return { topology: undefined, reading: undefined, problem: `${address}: ${message}` };
   }
 }
 
 /** Returns the body of a GET response. @throws Error unless the status is 200. */
-async function text(address: string, path: string, call: HttpCall): Promise<string> {
+async function fetchText(address: string, path: string, call: HttpCall): Promise<string> {
   const response = await httpCall(address, path, call);
-  const body = await wholeText(response, answerLengthMax);
-  if (response.status !== 200) throw new Error(`${path}: ${refusalWords(response.status, body)}`);
+  const body = await readBodyText(response, answerLengthMax);
+  if (response.status !== 200) throw new Error(`${path}: ${describeHttpError(response.status, body)}`);
   return body;
 }
 
-function refusalWords(status: number, body: string): string {
+function describeHttpError(status: number, body: string): string {
   try {
     const { detail } = JSON.parse(body) as Partial<ProblemBody>;
     if (typeof detail === 'string') return `${detail} (HTTP ${status})`;
@@ -138,32 +139,32 @@ function refusalWords(status: number, body: string): string {
   return `it answered HTTP ${status}`;
 }
 
-function newestOf(told: readonly Told[]): TopologyAnswer | undefined {
-  let newest: TopologyAnswer | undefined;
-  for (const { topology } of told) {
+function newestOf(results: readonly PollResult[]): TopologyResponse | undefined {
+  let newest: TopologyResponse | undefined;
+  for (const { topology } of results) {
     if (topology !== undefined && (newest === undefined || topology.epoch > newest.epoch)) newest = topology;
   }
   return newest;
 }
 
-function addressesOf({ members }: TopologyAnswer): ReadonlyMap<string, string> {
+function addressesOf({ members }: TopologyResponse): ReadonlyMap<string, string> {
   const addresses = new Map<string, string>();
   for (const { id, host, httpPort } of members) {
     if (host !== undefined && httpPort !== undefined && httpPort > 0) {
-      addresses.set(id, addressWords(host, httpPort));
+      addresses.set(id, formatAddress(host, httpPort));
     }
   }
   return addresses;
 }
 
-function sightOf(topology: TopologyAnswer | undefined, told: readonly Told[]): Sight {
-  const topologies = new Map<string, TopologyAnswer>();
+function snapshotOf(topology: TopologyResponse | undefined, results: readonly PollResult[]): ClusterSnapshot {
+  const topologies = new Map<string, TopologyResponse>();
   const readings = new Map<string, Reading>();
-  for (const { topology: one, reading } of told) {
+  for (const { topology: one, reading } of results) {
     if (one === undefined) continue;
     topologies.set(one.node, one);
     if (reading !== undefined) readings.set(one.node, reading);
   }
-  const problems = told.map(({ problem }) => problem).filter((problem) => problem !== '');
+  const problems = results.map(({ problem }) => problem).filter((problem) => problem !== '');
   return { topology, topologies, readings, problems };
 }

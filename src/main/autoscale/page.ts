@@ -14,10 +14,10 @@ import { createServer, type Server, type ServerResponse } from 'node:http';
 import { isIP } from 'node:net';
 import { Counter, Gauge, Registry } from 'prom-client';
 import type { Decision, DecisionLog } from '../../autoscale/decision-log.ts';
-import type { Deed } from './autoscaler.ts';
+import type { ScalingAction } from './autoscaler.ts';
 import { decisionJson } from './decision-lines.ts';
 
-export interface PageOptions {
+export interface EndpointOptions {
   readonly log: DecisionLog;
   /** The liveness check fails after this many milliseconds without a poll. */
   readonly silenceMsMax: number;
@@ -45,17 +45,17 @@ export function listenAddressOf(text: string): ListenAddress {
   return { host, port };
 }
 
-export class AutoscalePage {
-  readonly #options: PageOptions;
+export class AutoscaleEndpoints {
+  readonly #options: EndpointOptions;
   readonly #registry: Registry = new Registry();
   readonly #nodes: Gauge;
   readonly #measures: Gauge<'measure' | 'of'>;
   readonly #decisions: Counter<'action'>;
-  readonly #deeds: Counter<'action' | 'outcome'>;
-  #lookedAt: number = performance.now();
+  readonly #actions: Counter<'action' | 'outcome'>;
+  #polledAt: number = performance.now();
   #server: Server | undefined;
 
-  constructor(options: PageOptions) {
+  constructor(options: EndpointOptions) {
     this.#options = options;
     const registers = [this.#registry];
     this.#nodes = new Gauge({
@@ -75,7 +75,7 @@ export class AutoscalePage {
       labelNames: ['action'],
       registers,
     });
-    this.#deeds = new Counter({
+    this.#actions = new Counter({
       name: 'dure_autoscale_deeds_total',
       help: 'Scaling actions: nodes requested (add), decommissioned (leave) and deleted (remove)',
       labelNames: ['action', 'outcome'],
@@ -84,28 +84,28 @@ export class AutoscalePage {
   }
 
   /** Records a poll and its decision. */
-  looked({ action, nodes, measures }: Decision): void {
-    this.#lookedAt = performance.now();
+  recordPoll({ action, nodes, measures }: Decision): void {
+    this.#polledAt = performance.now();
     this.#nodes.set(nodes);
     this.#decisions.inc({ action });
     this.#measures.reset();
     for (const { name, value, target, ratio, ratioOneLess } of measures) {
-      const figures = { value, target, ratio, ratioOneLess };
-      for (const [of, figure] of Object.entries(figures)) {
+      const samples = { value, target, ratio, ratioOneLess };
+      for (const [of, sample] of Object.entries(samples)) {
         // Omit the sample of an unknown value.
-        if (!Number.isNaN(figure)) this.#measures.set({ measure: name, of }, figure);
+        if (!Number.isNaN(sample)) this.#measures.set({ measure: name, of }, sample);
       }
     }
   }
 
-  done({ action, error }: Deed): void {
-    this.#deeds.inc({ action, outcome: error === '' ? 'ok' : 'failed' });
+  recordAction({ action, error }: ScalingAction): void {
+    this.#actions.inc({ action, outcome: error === '' ? 'ok' : 'failed' });
   }
 
   /** Starts listening and returns the port. @throws Error if the address cannot be bound. */
   async listen({ host, port }: ListenAddress): Promise<number> {
     const server = createServer((request, response) => {
-      this.#answer(request.url ?? '', response).catch(() => response.destroy());
+      this.#respond(request.url ?? '', response).catch(() => response.destroy());
     });
     this.#server = server;
     await new Promise<void>((done, fail) => {
@@ -123,9 +123,9 @@ export class AutoscalePage {
     await new Promise((done) => server.close(done));
   }
 
-  async #answer(path: string, response: ServerResponse): Promise<void> {
+  async #respond(path: string, response: ServerResponse): Promise<void> {
     if (path === '/health/live') {
-      const sinceMs = Math.round(performance.now() - this.#lookedAt);
+      const sinceMs = Math.round(performance.now() - this.#polledAt);
       const live = sinceMs <= this.#options.silenceMsMax;
       send(response, live ? 200 : 503, 'application/json', JSON.stringify({ live, sinceMs }));
     } else if (path === '/metrics') {

@@ -17,7 +17,7 @@ import { LOG_SILENT } from '../../ports/log.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { Output } from '../cli/cluster-seeds.ts';
 import { departureOf } from '../process/departure.ts';
-import { notedMembers } from '../process/identity-file.ts';
+import { readMembersFile } from '../process/identity-file.ts';
 import { isOfEarlierRelease } from '../process/open-storage.ts';
 
 export interface PodStartOptions {
@@ -32,8 +32,8 @@ export async function emptyIfLeft({ id, dataDir }: PodStartOptions, out: Output)
   const left = join(dataDir, 'left');
   if (!existsSync(left)) {
     // The members file settles most cases without opening the database.
-    const noted = notedMembers({ dataDir });
-    if (noted === undefined || noted.members.some((member) => member.id === id)) return false;
+    const membersFile = readMembersFile({ dataDir });
+    if (membersFile === undefined || membersFile.members.some((member) => member.id === id)) return false;
     const topology = await topologyIn(dataDir);
     if (topology === undefined || departureOf(topology, id)?.kind !== 'left') return false;
     const database = isOfEarlierRelease({ dataDir }) ? levelDbDirectory(dataDir) : storeDirectory(dataDir);

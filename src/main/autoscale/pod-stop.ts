@@ -10,7 +10,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { findSeeds, loginOf, type Output, type SeedOptions } from '../cli/cluster-seeds.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { kubernetesProvisioner } from './kubernetes.ts';
-import { Lookout } from './metrics-poller.ts';
+import { MetricsPoller } from './metrics-poller.ts';
 import type { Provisioner } from './provisioner.ts';
 
 export interface PodStopOptions extends SeedOptions {
@@ -21,20 +21,20 @@ export interface PodStopOptions extends SeedOptions {
   readonly namespace: string;
 }
 
-const lookTimeoutMs = 2000;
+const pollTimeoutMs = 2000;
 const pollMsDefault = 1000;
 /**
  * After this many polls without a response from any member, this node's process is assumed to have exited.
  */
-const silentLooksMax = 10;
+const silentPollsMax = 10;
 
 /** Returns the exit code: 0 if the node has left the cluster. Otherwise it remains a member. */
 export async function runPodStop(
   options: PodStopOptions,
   out: Output = process.stdout,
-  complain: Output = process.stderr,
+  stderr: Output = process.stderr,
 ): Promise<number> {
-  const seeds = findSeeds(options, complain);
+  const seeds = findSeeds(options, stderr);
   if (seeds === undefined) return EXIT.failed;
   const { id, statefulSet, namespace } = options;
   try {
@@ -42,11 +42,11 @@ export async function runPodStop(
       statefulSet,
       ...(namespace === '' ? {} : { namespace }),
     });
-    const lookout = new Lookout({ seeds, timeoutMs: lookTimeoutMs, login: loginOf(options) });
-    if (await leaveIfExtra(id, provisioner, lookout, (line) => out.write(`${line}\n`))) return 0;
+    const poller = new MetricsPoller({ seeds, timeoutMs: pollTimeoutMs, login: loginOf(options) });
+    if (await leaveIfSurplus(id, provisioner, poller, (line) => out.write(`${line}\n`))) return 0;
     out.write(`${id} is within the desired size of ${provisioner.name}: it does not leave\n`);
   } catch (error) {
-    complain.write(`dure: ${(error as Error).message}\n`);
+    stderr.write(`dure: ${(error as Error).message}\n`);
   }
   return EXIT.failed;
 }
@@ -58,39 +58,40 @@ export async function runPodStop(
  * @returns false if the instance is not surplus, or is wanted again before decommissioning begins
  * @throws Error if the provisioner cannot list the instances, or no member responds
  */
-export async function leaveIfExtra(
+export async function leaveIfSurplus(
   id: string,
   provisioner: Pick<Provisioner, 'list'>,
-  lookout: Pick<Lookout, 'look' | 'leave'>,
-  tell: (line: string) => void,
+  poller: Pick<MetricsPoller, 'poll' | 'leave'>,
+  report: (line: string) => void,
   pollMs: number = pollMsDefault,
 ): Promise<boolean> {
   const isWanted = async (): Promise<boolean> =>
     (await provisioner.list()).some((instance) => instance.id === id);
   if (await isWanted()) return false;
   let isLeaving = false;
-  let said = '';
-  let silentLooks = 0;
+  let lastMessage = '';
+  let silentPolls = 0;
   for (;;) {
-    const { topology, problems } = await lookout.look();
-    silentLooks = topology === undefined ? silentLooks + 1 : 0;
-    if (silentLooks === silentLooksMax) throw new Error(`no member answers: ${problems.join('; ')}`);
+    const { topology, problems } = await poller.poll();
+    silentPolls = topology === undefined ? silentPolls + 1 : 0;
+    if (silentPolls === silentPollsMax) throw new Error(`no member answers: ${problems.join('; ')}`);
     if (topology !== undefined && !topology.members.some((member) => member.id === id)) {
-      tell(`${id} has left`);
+      report(`${id} has left`);
       return true;
     }
-    const words = topology === undefined ? 'no member answers' : await nextStep(id, topology, lookout);
-    if (words !== said) tell(words);
-    said = words;
+    const message = topology === undefined ? 'no member answers' : await nextStep(id, topology, poller);
+    if (message !== lastMessage) report(message);
+    lastMessage = message;
     isLeaving ||=
-      words === leaves(id) || (topology?.change?.kind === 'leave' && topology.change.nodes.includes(id));
+      message === leavingMessage(id) ||
+      (topology?.change?.kind === 'leave' && topology.change.nodes.includes(id));
     await delay(pollMs);
     // Several pods may be queued to leave, and the scale-in may have been reverted meanwhile.
     if (!isLeaving && (await isWanted().catch(() => false))) return false;
   }
 }
 
-const leaves = (id: string): string => `${id} leaves`;
+const leavingMessage = (id: string): string => `${id} leaves`;
 
 async function nextStep(
   id: string,
@@ -101,15 +102,15 @@ async function nextStep(
     readonly phase: string;
     readonly change?: { readonly kind: string; readonly nodes: readonly string[] };
   },
-  lookout: Pick<Lookout, 'leave'>,
+  poller: Pick<MetricsPoller, 'leave'>,
 ): Promise<string> {
   if (phase !== 'steady') {
-    const who = change === undefined ? 'a change' : `${change.kind} of ${change.nodes.join(', ')}`;
-    return `${who} is in progress`;
+    const description = change === undefined ? 'a change' : `${change.kind} of ${change.nodes.join(', ')}`;
+    return `${description} is in progress`;
   }
   try {
-    await lookout.leave(id);
-    return leaves(id);
+    await poller.leave(id);
+    return leavingMessage(id);
   } catch (error) {
     return (error as Error).message;
   }

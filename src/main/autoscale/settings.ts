@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
 import { AUTOSCALE_DEFAULTS, type AutoscaleSettings, settingsProblems } from '../../autoscale/settings.ts';
 import { type Problem, suggestion } from '../config/sources.ts';
-import { bytes, duration, integer, type Kind, number, show } from '../config/values.ts';
+import { bytes, duration, integer, number, show, type ValueType } from '../config/values.ts';
 
 export interface AutoscaleConfig extends AutoscaleSettings {
   /** Interval between polls of the cluster. */
@@ -22,23 +22,23 @@ export interface AutoscaleSettingInfo {
   readonly variable: string;
   readonly expected: string;
   /** The default, as a user would write it. */
-  readonly fallback: string;
+  readonly defaultText: string;
   readonly description: string;
 }
 
 const defaults: AutoscaleConfig = { ...AUTOSCALE_DEFAULTS, intervalMs: 5000 };
-const nodesMost = 100;
+const nodesLimit = 100;
 const waitMsMax = 7 * 24 * 3_600_000;
 
-type Row = readonly [flag: string, kind: Kind<number>, description: string];
+type Definition = readonly [flag: string, kind: ValueType<number>, description: string];
 
-const rows: Readonly<Record<keyof AutoscaleConfig, Row>> = {
+const definitions: Readonly<Record<keyof AutoscaleConfig, Definition>> = {
   nodesMin: [
     'nodes-min',
-    integer(1, nodesMost),
+    integer(1, nodesLimit),
     'minimum number of nodes; never below the replication factor (replicas)',
   ],
-  nodesMax: ['nodes-max', integer(1, nodesMost), 'maximum number of nodes'],
+  nodesMax: ['nodes-max', integer(1, nodesLimit), 'maximum number of nodes'],
   operationsTarget: [
     'target-operations',
     number(0, 10_000_000, false),
@@ -74,16 +74,16 @@ const rows: Readonly<Record<keyof AutoscaleConfig, Row>> = {
   intervalMs: ['interval', duration(100, 3_600_000), 'interval between polls of the cluster'],
 };
 
-const names = Object.keys(rows) as (keyof AutoscaleConfig)[];
+const names = Object.keys(definitions) as (keyof AutoscaleConfig)[];
 
 export const AUTOSCALE_SETTINGS: readonly AutoscaleSettingInfo[] = names.map((name) => {
-  const [flag, kind, description] = rows[name];
+  const [flag, kind, description] = definitions[name];
   return {
     name,
     flag,
     variable: `DURE_AUTOSCALE_${flag.replaceAll('-', '_').toUpperCase()}`,
     expected: kind.expected,
-    fallback: (kind.write ?? String)(defaults[name]),
+    defaultText: (kind.write ?? String)(defaults[name]),
     description,
   };
 });
@@ -104,8 +104,8 @@ export function loadAutoscale(sources: AutoscaleSources): {
 } {
   const problems: Problem[] = [];
   const config: Record<string, number> = { ...defaults };
-  const take = (name: keyof AutoscaleConfig, value: unknown, where: string): void => {
-    const [, kind] = rows[name];
+  const assign = (name: keyof AutoscaleConfig, value: unknown, where: string): void => {
+    const [, kind] = definitions[name];
     const read = kind.read(value);
     if (read === undefined)
       problems.push({ where, message: `expected ${kind.expected}; found ${show(value)}` });
@@ -115,18 +115,18 @@ export function loadAutoscale(sources: AutoscaleSources): {
     const name = names.find((each) => each === key);
     const where = `${sources.file} ${key}`;
     if (name === undefined) problems.push({ where, message: `unknown key${suggestion(key, names)}` });
-    else take(name, value, where);
+    else assign(name, value, where);
   }
   for (const { name, flag, variable } of AUTOSCALE_SETTINGS) {
     const ofFlag = sources.flags.get(flag);
     const text = ofFlag ?? sources.environment[variable];
-    if (text !== undefined) take(name, readText(text), ofFlag === undefined ? variable : `--${flag}`);
+    if (text !== undefined) assign(name, readText(text), ofFlag === undefined ? variable : `--${flag}`);
   }
-  const whole = config as unknown as AutoscaleConfig;
+  const merged = config as unknown as AutoscaleConfig;
   if (problems.length === 0) {
-    for (const message of settingsProblems(whole)) problems.push({ where: 'autoscale', message });
+    for (const message of settingsProblems(merged)) problems.push({ where: 'autoscale', message });
   }
-  return { config: problems.length === 0 ? whole : undefined, problems };
+  return { config: problems.length === 0 ? merged : undefined, problems };
 }
 
 function readFile(path: string, problems: Problem[]): Readonly<Record<string, unknown>> {
@@ -138,8 +138,8 @@ function readFile(path: string, problems: Problem[]): Readonly<Record<string, un
     problems.push({ where: path, message: 'expected settings, one "name: value" per line' });
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    const words = code === 'ENOENT' ? 'there is no such file' : message.split('\n')[0]!;
-    problems.push({ where: path, message: words });
+    const reason = code === 'ENOENT' ? 'there is no such file' : message.split('\n')[0]!;
+    problems.push({ where: path, message: reason });
   }
   return {};
 }

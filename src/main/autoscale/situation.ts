@@ -13,14 +13,14 @@
  * is deleted and requested again.
  */
 
-import { durationWords } from '../../base/words.ts';
-import type { TopologyAnswer } from '../../http/api/topology-json.ts';
-import type { Sight } from './metrics-poller.ts';
+import { formatDuration } from '../../base/words.ts';
+import type { TopologyResponse } from '../../http/api/topology-json.ts';
+import type { ClusterSnapshot } from './metrics-poller.ts';
 import type { Instance } from './provisioner.ts';
 
 export interface Situation {
   /** Descriptions of the change in progress and of its progress; empty if there is none. */
-  readonly underWay: string;
+  readonly inProgress: string;
   readonly progress: string;
   /** The ID of an instance that has left the cluster and should be deleted, or empty. */
   readonly left: string;
@@ -28,51 +28,61 @@ export interface Situation {
   readonly obstacle: string;
 }
 
-const nothing: Situation = { underWay: '', progress: '', left: '', obstacle: '' };
+const idle: Situation = { inProgress: '', progress: '', left: '', obstacle: '' };
 
 /**
  * @param requested the requested instances, with the epoch of each request
  * @param now wall-clock time in milliseconds
  */
 export function situationOf(
-  sight: Sight,
+  snapshot: ClusterSnapshot,
   instances: readonly Instance[],
-  asked: ReadonlyMap<string, number>,
+  requested: ReadonlyMap<string, number>,
   now: number,
 ): Situation {
-  const { topology } = sight;
-  if (topology === undefined) return { ...nothing, obstacle: sight.problems.join('; ') };
+  const { topology } = snapshot;
+  if (topology === undefined) return { ...idle, obstacle: snapshot.problems.join('; ') };
   if (topology.phase !== 'steady') {
-    return { ...nothing, underWay: changeWords(topology), progress: progressWords(topology, sight, now) };
+    return {
+      ...idle,
+      inProgress: describeChange(topology),
+      progress: describeProgress(topology, snapshot, now),
+    };
   }
   const members = new Set(topology.members.map(({ id }) => id));
-  const away = topology.members.filter(({ live }) => live !== true).map(({ id }) => id);
+  const unreachable = topology.members.filter(({ live }) => live !== true).map(({ id }) => id);
   const obstacle =
-    away.length === 0 ? '' : `a change would wait for ${away.join(', ')}, which cannot be reached`;
-  const strangers = instances.filter(({ id }) => !members.has(id));
-  const isGone = ({ id }: Instance): boolean => hasLeft(topology, id) && asked.get(id) !== topology.epoch;
-  const left = strangers.find((instance) => instance.removable && isGone(instance));
+    unreachable.length === 0
+      ? ''
+      : `a change would wait for ${unreachable.join(', ')}, which cannot be reached`;
+  const nonMembers = instances.filter(({ id }) => !members.has(id));
+  const isGone = ({ id }: Instance): boolean => hasLeft(topology, id) && requested.get(id) !== topology.epoch;
+  const left = nonMembers.find((instance) => instance.removable && isGone(instance));
   if (left !== undefined) {
-    return { ...nothing, underWay: `${left.id} has left and is being removed`, left: left.id, obstacle };
+    return { ...idle, inProgress: `${left.id} has left and is being removed`, left: left.id, obstacle };
   }
   // Do not wait for an instance that has left but is not yet removable.
-  const coming = strangers.filter((instance) => !isGone(instance)).map(({ id }) => id);
-  const underWay = coming.length === 0 ? '' : `waiting for ${coming.join(', ')} to join`;
-  return { ...nothing, underWay, obstacle };
+  const joining = nonMembers.filter((instance) => !isGone(instance)).map(({ id }) => id);
+  const inProgress = joining.length === 0 ? '' : `waiting for ${joining.join(', ')} to join`;
+  return { ...idle, inProgress, obstacle };
 }
 
-function hasLeft({ change }: TopologyAnswer, id: string): boolean {
+function hasLeft({ change }: TopologyResponse, id: string): boolean {
   if (change === undefined) return false;
   const { kind, nodes, gone } = change;
   return gone.includes(id) || ((kind === 'leave' || kind === 'remove') && nodes.includes(id));
 }
 
-function changeWords({ change, phase, epoch }: TopologyAnswer): string {
+function describeChange({ change, phase, epoch }: TopologyResponse): string {
   if (change === undefined) return `epoch ${epoch} is in phase ${phase}`;
   return `${change.kind} of ${change.nodes.join(', ')}: phase ${phase}`;
 }
 
-function progressWords({ change, epoch }: TopologyAnswer, { topologies }: Sight, now: number): string {
+function describeProgress(
+  { change, epoch }: TopologyResponse,
+  { topologies }: ClusterSnapshot,
+  now: number,
+): string {
   if (change === undefined) return '';
   const waitsFor = new Set<string>();
   let done = 0;
@@ -83,7 +93,7 @@ function progressWords({ change, epoch }: TopologyAnswer, { topologies }: Sight,
     done += moves.partitionsDone;
     all += moves.partitions;
   }
-  const far = all === 0 ? '' : `, ${done} of ${all} partitions moved`;
+  const moved = all === 0 ? '' : `, ${done} of ${all} partitions moved`;
   const waits = waitsFor.size === 0 ? '' : `; it waits for ${[...waitsFor].sort().join(', ')}`;
-  return `, started ${durationWords(now - Date.parse(change.beganAt))} ago${far}${waits}`;
+  return `, started ${formatDuration(now - Date.parse(change.beganAt))} ago${moved}${waits}`;
 }

@@ -5,12 +5,12 @@ import type { LocalAutoscale } from '../autoscale/local.ts';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../autoscale/settings.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import type { Problem } from '../config/sources.ts';
-import { addSeedOptions, endWithReader, type Given, seedOptionsOf } from './options.ts';
+import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
 
 /** Adds a flag for each autoscaler setting. */
 export function addAutoscaleSettings(command: Command): Command {
-  for (const { flag, description, fallback } of AUTOSCALE_SETTINGS) {
-    const option = new Option(`--${flag} <value>`, `${description} (default: ${fallback})`);
+  for (const { flag, description, defaultText } of AUTOSCALE_SETTINGS) {
+    const option = new Option(`--${flag} <value>`, `${description} (default: ${defaultText})`);
     command.addOption(option.helpGroup('Autoscaling:'));
   }
   return command.addOption(
@@ -20,12 +20,12 @@ export function addAutoscaleSettings(command: Command): Command {
 
 /** Returns the autoscaler settings given on the command line, by flag name. */
 export function autoscaleFlagsOf(command: Command): Map<string, string> {
-  const given = command.opts<Given>();
+  const given = command.opts<ParsedOptions>();
   const flags = new Map<string, string>();
   for (const option of command.options) {
     const value = given[option.attributeName()];
-    const isOurs = AUTOSCALE_SETTINGS.some(({ flag }) => flag === option.name());
-    if (isOurs && typeof value === 'string') flags.set(option.name(), value);
+    const isSetting = AUTOSCALE_SETTINGS.some(({ flag }) => flag === option.name());
+    if (isSetting && typeof value === 'string') flags.set(option.name(), value);
   }
   return flags;
 }
@@ -38,7 +38,7 @@ export function localAutoscaleOf(command: Command): {
   readonly autoscale: LocalAutoscale | undefined;
   readonly problems: readonly Problem[];
 } {
-  const { autoscale, autoscaleDryRun, autoscaleSettings } = command.opts<Given>();
+  const { autoscale, autoscaleDryRun, autoscaleSettings } = command.opts<ParsedOptions>();
   const flags = autoscaleFlagsOf(command);
   if (autoscale !== true && autoscaleDryRun !== true) {
     const given = [...flags.keys(), ...(autoscaleSettings === undefined ? [] : ['autoscale-settings'])];
@@ -65,8 +65,8 @@ export function autoscaleCommand(): Command {
     .option('--listen <address:port>', 'serve /health/live, /metrics and /decisions at this address');
   addAutoscaleSettings(command);
   command.addCommand(podStartCommand(), { hidden: true });
-  return command.action(async (options: Given) => {
-    endWithReader();
+  return command.action(async (options: ParsedOptions) => {
+    exitOnBrokenPipe();
     const stop = new AbortController();
     for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => stop.abort());
     const { runAutoscale } = await import('../autoscale/command.ts');
@@ -93,7 +93,7 @@ function podStartCommand(): Command {
     .description('pod start hook: empty the data directory if its node has been decommissioned')
     .requiredOption('--id <node>', "this node's ID, which is the pod name")
     .requiredOption('--volume <dir>', "this node's data directory")
-    .action(async ({ id, volume }: Given) => {
+    .action(async ({ id, volume }: ParsedOptions) => {
       const { emptyIfLeft } = await import('../autoscale/pod-start.ts');
       try {
         await emptyIfLeft({ id: String(id), dataDir: String(volume) }, process.stdout);
@@ -112,7 +112,7 @@ export function podStopCommand(): Command {
     .requiredOption('--id <node>', "this node's ID, which is the pod name")
     .requiredOption('--kubernetes <name>', 'name of the StatefulSet')
     .option('--namespace <name>', 'namespace of the StatefulSet (default: that of the pod)');
-  return command.action(async (options: Given) => {
+  return command.action(async (options: ParsedOptions) => {
     const { runPodStop } = await import('../autoscale/pod-stop.ts');
     const text = (value: string | true | undefined): string => String(value ?? '');
     process.exitCode = await runPodStop({

@@ -7,17 +7,17 @@
 
 import type { ProblemBody } from '../../http/api/problem.ts';
 import {
+  describeCallError,
   hasCredentials,
   httpCall,
   type Login,
-  problemWords,
+  readBodyText,
   wasNotSent,
-  wholeText,
 } from '../common/http-call.ts';
-import { findSeeds, loginOf, nobodyWords, type Output, type SeedOptions } from './cluster-seeds.ts';
-import { lookAtCluster, type NodeLook } from './status-fetch.ts';
+import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
+import { fetchClusterStatus, type NodeReport } from './status-fetch.ts';
 
-const lookTimeoutMs = 2000;
+const readTimeoutMs = 2000;
 /** A node may wait several seconds for its peers. */
 const changeTimeoutMs = 15_000;
 
@@ -30,7 +30,7 @@ export interface NodeCall {
   /** Default: 2 s for GET, 15 s otherwise. */
   readonly timeoutMs?: number;
   /** The equivalent Redis command, suggested if the data API is unavailable. */
-  readonly byHand?: string;
+  readonly redisCommand?: string;
 }
 
 /**
@@ -38,102 +38,103 @@ export interface NodeCall {
  *
  * @param command the subcommand to name in the error message
  */
-export async function nodesOf(
+export async function discoverNodes(
   options: SeedOptions,
   command: string,
-  complain: Output,
-): Promise<{ nodes: readonly NodeLook[]; login: Login | undefined } | undefined> {
-  const seeds = findSeeds(options, complain);
+  stderr: Output,
+): Promise<{ nodes: readonly NodeReport[]; login: Login | undefined } | undefined> {
+  const seeds = findSeeds(options, stderr);
   if (seeds === undefined) return undefined;
   const login = loginOf(options);
-  const look = await lookAtCluster(seeds, lookTimeoutMs, login);
-  if (look.nodes.some(({ answer }) => answer !== undefined)) {
-    return { nodes: look.nodes, login };
+  const cluster = await fetchClusterStatus(seeds, readTimeoutMs, login);
+  if (cluster.nodes.some(({ answer }) => answer !== undefined)) {
+    return { nodes: cluster.nodes, login };
   }
-  complain.write(nobodyWords(look, command));
+  stderr.write(formatNoResponse(cluster, command));
   return undefined;
 }
 
 /** A node's response: the body, or an error message and whether the call may be retried on another node. */
-export type Reply<T> = { readonly body: T } | { readonly problem: string; readonly mayAskAnother: boolean };
+export type Reply<T> = { readonly body: T } | { readonly problem: string; readonly mayTryAnother: boolean };
 
-export async function askNode<T>(
-  { id, address }: Pick<NodeLook, 'id' | 'address'>,
+export async function callNode<T>(
+  { id, address }: Pick<NodeReport, 'id' | 'address'>,
   call: NodeCall,
   login: Login | undefined,
 ): Promise<Reply<T>> {
-  const timeoutMs = call.timeoutMs ?? (call.method === 'GET' ? lookTimeoutMs : changeTimeoutMs);
+  const timeoutMs = call.timeoutMs ?? (call.method === 'GET' ? readTimeoutMs : changeTimeoutMs);
   let text: string;
   let status: number;
   try {
     const answer = await httpCall(address, call.path, { ...call, login, timeoutMs });
     status = answer.status;
-    text = await wholeText(answer);
+    text = await readBodyText(answer);
   } catch (error) {
-    const isRefused = wasNotSent(error);
-    const perhaps =
-      isRefused || call.method === 'GET' ? '' : '; the change may or may not have been accepted';
+    const isUnsent = wasNotSent(error);
+    const caveat = isUnsent || call.method === 'GET' ? '' : '; the change may or may not have been accepted';
     return {
-      problem: `${id} (${address}): ${problemWords(error, timeoutMs)}${perhaps}`,
-      mayAskAnother: isRefused,
+      problem: `${id} (${address}): ${describeCallError(error, timeoutMs)}${caveat}`,
+      mayTryAnother: isUnsent,
     };
   }
   try {
     const body: unknown = JSON.parse(text);
     if (status === 200) return { body: body as T };
-    return refusal(
+    return errorReply(
       `${id} (${address})`,
       status,
       body as Partial<ProblemBody>,
       hasCredentials(login),
-      call.byHand,
+      call.redisCommand,
     );
   } catch {
-    return { problem: `${id} (${address}) answered HTTP ${status} without JSON`, mayAskAnother: false };
+    return { problem: `${id} (${address}) answered HTTP ${status} without JSON`, mayTryAnother: false };
   }
 }
 
 /** The node that accepted a call and its response, or one error message for each node tried. */
-export type Taken<T> = { readonly id: string; readonly body: T } | { readonly problems: readonly string[] };
+export type CallResult<T> =
+  | { readonly id: string; readonly body: T }
+  | { readonly problems: readonly string[] };
 
 /** Tries the nodes in order until one accepts the call, or fails in a way that rules out a retry. */
-export async function askInTurn<T>(
-  nodes: Iterable<Pick<NodeLook, 'id' | 'address'>>,
+export async function callWithFailover<T>(
+  nodes: Iterable<Pick<NodeReport, 'id' | 'address'>>,
   call: NodeCall,
   login: Login | undefined,
-): Promise<Taken<T>> {
+): Promise<CallResult<T>> {
   const problems: string[] = [];
   for (const { id, address } of nodes) {
-    const reply = await askNode<T>({ id, address }, call, login);
+    const reply = await callNode<T>({ id, address }, call, login);
     if ('body' in reply) return { id, body: reply.body };
     problems.push(reply.problem);
-    if (!reply.mayAskAnother) break;
+    if (!reply.mayTryAnother) break;
   }
   return { problems };
 }
 
 /** Converts an error response into a message. */
-function refusal(
-  who: string,
+function errorReply(
+  nodeLabel: string,
   status: number,
   { code, detail, outcome, retryable }: Partial<ProblemBody>,
-  isShown: boolean,
-  byHand: string | undefined,
+  sentCredentials: boolean,
+  redisCommand: string | undefined,
 ): Reply<never> {
-  const mayAskAnother = outcome !== 'unknown' && retryable === true;
+  const mayTryAnother = outcome !== 'unknown' && retryable === true;
   if (code === 'unauthorized') {
-    const problem = isShown
+    const problem = sentCredentials
       ? 'the cluster rejected this password (DURE_PASSWORD, or the one in the configuration)'
       : 'the cluster requires a password: pass its configuration with --config, or set DURE_PASSWORD';
-    return { problem, mayAskAnother: false };
+    return { problem, mayTryAnother: false };
   }
   // If the data API is disabled, the route itself is missing.
   if (status === 404 && (code === undefined || code === 'no-such-page')) {
-    const words = 'does not serve the data API (http.api), or runs an older version';
-    const advice = byHand === undefined ? '' : `; ${byHand} at its Redis port does the same`;
-    return { problem: `${who} ${words}${advice}`, mayAskAnother: true };
+    const message = 'does not serve the data API (http.api), or runs an older version';
+    const advice = redisCommand === undefined ? '' : `; ${redisCommand} at its Redis port does the same`;
+    return { problem: `${nodeLabel} ${message}${advice}`, mayTryAnother: true };
   }
   // An invalid request is not the node's fault, so do not name the node.
-  if (code === 'invalid') return { problem: String(detail), mayAskAnother: false };
-  return { problem: `${who}: ${detail ?? `HTTP ${status}`}`, mayAskAnother };
+  if (code === 'invalid') return { problem: String(detail), mayTryAnother: false };
+  return { problem: `${nodeLabel}: ${detail ?? `HTTP ${status}`}`, mayTryAnother };
 }

@@ -6,11 +6,11 @@
 
 import { join, resolve } from 'node:path';
 import { type CallTls, callTlsOf } from '../common/call-tls.ts';
-import { addressWords, type Login } from '../common/http-call.ts';
-import { loadConfig, type NodeConfig, problemLines } from '../config/config.ts';
+import { formatAddress, type Login } from '../common/http-call.ts';
+import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import { withoutLineEnd } from '../config/text.ts';
 import { readClusterFile } from '../dev/files.ts';
-import type { ClusterLook } from './status-fetch.ts';
+import type { ClusterReport } from './status-fetch.ts';
 
 /** Options that select the cluster and the login. */
 export interface SeedOptions {
@@ -37,11 +37,11 @@ export interface Output {
 const defaultAddress = '127.0.0.1:8371';
 
 /** Returns the seeds as `host:port`. On failure, prints an error and returns undefined. */
-export function findSeeds(options: SeedOptions, complain: Output): readonly string[] | undefined {
+export function findSeeds(options: SeedOptions, stderr: Output): readonly string[] | undefined {
   try {
     return seedsOf(options);
   } catch (error) {
-    complain.write(`dure: ${(error as Error).message}\n`);
+    stderr.write(`dure: ${(error as Error).message}\n`);
     return undefined;
   }
 }
@@ -75,8 +75,8 @@ function passwordOf({ environment }: SeedOptions, config: NodeConfig | undefined
 }
 
 function tlsOf({ node, tls }: SeedOptions, config: NodeConfig | undefined): CallTls {
-  const isAsked = node.startsWith('https://') || tls?.authorityFile !== undefined;
-  return { ...callTlsOf(config?.tls), ...tls, ...(isAsked ? { requiredFor: 'all' } : {}) };
+  const isTlsRequested = node.startsWith('https://') || tls?.authorityFile !== undefined;
+  return { ...callTlsOf(config?.tls), ...tls, ...(isTlsRequested ? { requiredFor: 'all' } : {}) };
 }
 
 /** Loads the given configuration, or that of the first node of `dure dev`. */
@@ -91,7 +91,7 @@ function configOf({ config, dataDir, environment }: SeedOptions): NodeConfig | u
 }
 
 /** Formats the error for when no seed responds. @param command the subcommand to suggest */
-export function nobodyWords({ problems }: Pick<ClusterLook, 'problems'>, command: string): string {
+export function formatNoResponse({ problems }: Pick<ClusterReport, 'problems'>, command: string): string {
   const lines = problems.map((problem) => `  ${problem}\n`).join('');
   return (
     `dure: no node answers:\n${lines}` +
@@ -114,11 +114,11 @@ function seedsOf({ node, config, dataDir, environment }: SeedOptions): readonly 
 
 function seedsOfConfig(path: string, environment: NodeJS.ProcessEnv): readonly string[] {
   const { config, problems } = loadConfig({ file: path, flags: new Map(), environment });
-  if (config === undefined || problems.length > 0) throw new Error(problemLines(problems));
+  if (config === undefined || problems.length > 0) throw new Error(formatProblems(problems));
   const members = config.members.filter(({ httpPort }) => httpPort > 0);
-  const asked = [...members.map(({ host, httpPort }) => addressWords(host, httpPort)), ...config.join];
-  if (asked.length === 0) throw new Error(`${path} names no member with an HTTP port`);
-  return asked;
+  const seeds = [...members.map(({ host, httpPort }) => formatAddress(host, httpPort)), ...config.join];
+  if (seeds.length === 0) throw new Error(`${path} names no member with an HTTP port`);
+  return seeds;
 }
 
 /** Parses `host:port`, `[::1]:port` or `:port`, optionally as a URL. */

@@ -25,21 +25,21 @@ interface Flag {
 }
 
 /** A command with its subcommands and flags. */
-interface Place {
+interface CommandSpec {
   /** `/node/leave`; empty for `dure` itself. */
   readonly path: string;
   readonly commands: readonly { readonly name: string; readonly description: string }[];
   readonly flags: readonly Flag[];
 }
 
-function placesOf(command: Command, path: string, help: Help): readonly Place[] {
+function specsOf(command: Command, path: string, help: Help): readonly CommandSpec[] {
   const inner = help.visibleCommands(command).filter((each) => each.name() !== 'help');
-  const place: Place = {
+  const spec: CommandSpec = {
     path,
     commands: inner.map((each) => ({ name: each.name(), description: each.description() })),
     flags: help.visibleOptions(command).map(flagOf),
   };
-  return [place, ...inner.flatMap((each) => placesOf(each, `${path}/${each.name()}`, help))];
+  return [spec, ...inner.flatMap((each) => specsOf(each, `${path}/${each.name()}`, help))];
 }
 
 function flagOf(option: Option): Flag {
@@ -59,9 +59,9 @@ function valuesOf(option: Option): Values {
 
 /** @param program the root command */
 export function completionScript(program: Command, shell: Shell): string {
-  const places = placesOf(program, '', program.createHelp());
+  const specs = specsOf(program, '', program.createHelp());
   const script = { bash: bashScript, zsh: zshScript, fish: fishScript }[shell];
-  return `${script(places)}\n`;
+  return `${script(specs)}\n`;
 }
 
 /** Quotes a word for bash or zsh. */
@@ -70,16 +70,16 @@ function quoted(text: string): string {
 }
 
 /** Returns a `case` pattern that matches the path of any subcommand. */
-function pathsOf(places: readonly Place[]): string {
-  return places
+function pathsOf(specs: readonly CommandSpec[]): string {
+  return specs
     .slice(1)
     .map(({ path }) => path)
     .join('|');
 }
 
 /** Returns a `case` branch, matching `PATH:FLAG`, for each flag that takes a value. */
-function valueCases(places: readonly Place[], lineOf: (values: Values) => string): readonly string[] {
-  return places.flatMap(({ path, flags }) =>
+function valueCases(specs: readonly CommandSpec[], lineOf: (values: Values) => string): readonly string[] {
+  return specs.flatMap(({ path, flags }) =>
     flags.flatMap(({ names, values }) =>
       values === undefined
         ? []
@@ -93,13 +93,13 @@ function valueCases(places: readonly Place[], lineOf: (values: Values) => string
  * flags.
  */
 function cases(
-  places: readonly Place[],
+  specs: readonly CommandSpec[],
   complete: (values: Values) => string,
   words: readonly string[],
 ): string[] {
   return [
     '  case "$at:$before" in',
-    ...valueCases(places, complete),
+    ...valueCases(specs, complete),
     '  esac',
     '  case "$at" in',
     ...words,
@@ -107,7 +107,7 @@ function cases(
   ];
 }
 
-function bashScript(places: readonly Place[]): string {
+function bashScript(specs: readonly CommandSpec[]): string {
   const complete = (values: Values): string => {
     if (values === 'files') return 'COMPREPLY=($(compgen -f -- "$typed"))';
     if (values === 'directories') return 'COMPREPLY=($(compgen -d -- "$typed"))';
@@ -115,7 +115,7 @@ function bashScript(places: readonly Place[]): string {
       ? 'COMPREPLY=()'
       : `COMPREPLY=($(compgen -W ${quoted(values.join(' '))} -- "$typed"))`;
   };
-  const words = places.map(({ path, commands, flags }) => {
+  const words = specs.map(({ path, commands, flags }) => {
     const all = [...commands.map(({ name }) => name), ...flags.map(({ names }) => names[0]!)];
     return `    ${quoted(path)}) words=${quoted(all.join(' '))} ;;`;
   });
@@ -124,16 +124,16 @@ function bashScript(places: readonly Place[]): string {
     '_dure() {',
     `  local typed=\${COMP_WORDS[COMP_CWORD]} before=\${COMP_WORDS[COMP_CWORD-1]} at="" words="" i`,
     '  for ((i = 1; i < COMP_CWORD; i++)); do',
-    `    case "$at/\${COMP_WORDS[i]}" in ${pathsOf(places)}) at="$at/\${COMP_WORDS[i]}" ;; esac`,
+    `    case "$at/\${COMP_WORDS[i]}" in ${pathsOf(specs)}) at="$at/\${COMP_WORDS[i]}" ;; esac`,
     '  done',
-    ...cases(places, complete, words),
+    ...cases(specs, complete, words),
     '  COMPREPLY=($(compgen -W "$words" -- "$typed"))',
     '}',
     'complete -F _dure dure',
   ].join('\n');
 }
 
-function zshScript(places: readonly Place[]): string {
+function zshScript(specs: readonly CommandSpec[]): string {
   const complete = (values: Values): string => {
     if (values === 'files') return '_files';
     if (values === 'directories') return '_files -/';
@@ -141,7 +141,7 @@ function zshScript(places: readonly Place[]): string {
   };
   const described = (name: string, description: string): string =>
     quoted(`${name.replaceAll(':', '\\:')}:${description}`);
-  const words = places.map(({ path, commands, flags }) => {
+  const words = specs.map(({ path, commands, flags }) => {
     const names = commands.map(({ name, description }) => described(name, description));
     const options = flags.map(({ names: [name], description }) => described(name!, description));
     return `    ${quoted(path)}) commands=(${names.join(' ')}); flags=(${options.join(' ')}) ;;`;
@@ -153,9 +153,9 @@ function zshScript(places: readonly Place[]): string {
     `  local before=\${words[CURRENT-1]} at="" i`,
     '  local -a commands flags',
     '  for ((i = 2; i < CURRENT; i++)); do',
-    `    case "$at/\${words[i]}" in ${pathsOf(places)}) at="$at/\${words[i]}" ;; esac`,
+    `    case "$at/\${words[i]}" in ${pathsOf(specs)}) at="$at/\${words[i]}" ;; esac`,
     '  done',
-    ...cases(places, complete, words),
+    ...cases(specs, complete, words),
     `  (( \${#commands} )) && _describe 'command' commands`,
     "  _describe -o 'option' flags",
     '}',
@@ -163,15 +163,17 @@ function zshScript(places: readonly Place[]): string {
   ].join('\n');
 }
 
-function fishScript(places: readonly Place[]): string {
-  const lines = places.flatMap(({ path, commands, flags }) => {
+function fishScript(specs: readonly CommandSpec[]): string {
+  const lines = specs.flatMap(({ path, commands, flags }) => {
     const at = `complete -c dure -n ${quoted(`test (__dure_at) = "at${path}"`)}`;
     return [
-      ...commands.map(({ name, description }) => `${at} -a ${fish(name)} -d ${fish(description)}`),
+      ...commands.map(
+        ({ name, description }) => `${at} -a ${fishQuoted(name)} -d ${fishQuoted(description)}`,
+      ),
       ...flags.map(({ names, description, values }) => {
         const [long, short] = names;
         const letters = short === undefined ? '' : ` -s ${short.slice(1)}`;
-        return `${at} -l ${long!.slice(2)}${letters}${fishValues(values)} -d ${fish(description)}`;
+        return `${at} -l ${long!.slice(2)}${letters}${fishValues(values)} -d ${fishQuoted(description)}`;
       }),
     ];
   });
@@ -180,7 +182,7 @@ function fishScript(places: readonly Place[]): string {
     'function __dure_at',
     '  set -l at ""',
     '  for word in (commandline -opc)[2..-1]',
-    `    if contains -- "$at/$word" ${places
+    `    if contains -- "$at/$word" ${specs
       .slice(1)
       .map(({ path }) => path)
       .join(' ')}`,
@@ -198,10 +200,10 @@ function fishValues(values: Values | undefined): string {
   if (values === undefined) return '';
   if (values === 'files') return ' -r -F';
   if (values === 'directories') return " -x -a '(__fish_complete_directories)'";
-  return values === 'anything' ? ' -x' : ` -x -a ${fish(values.join(' '))}`;
+  return values === 'anything' ? ' -x' : ` -x -a ${fishQuoted(values.join(' '))}`;
 }
 
 /** Quotes a word for fish, where a backslash is special inside single quotes. */
-function fish(text: string): string {
+function fishQuoted(text: string): string {
   return `'${text.replaceAll('\\', '\\\\').replaceAll("'", "\\'")}'`;
 }

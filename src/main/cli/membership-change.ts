@@ -7,24 +7,29 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import type { TopologyAnswer, TopologyChangeJson } from '../../http/api/topology-json.ts';
+import type { TopologyChangeJson, TopologyResponse } from '../../http/api/topology-json.ts';
 import type { TopologyPlan } from '../../http/api/topology-plan.ts';
 import type { TopologyMember } from '../../topology/topology.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { addressWords, type Login } from '../common/http-call.ts';
-import { askInTurn, type NodeCall } from './cluster-call.ts';
-import { findSeeds, loginOf, nobodyWords, type Output, type SeedOptions } from './cluster-seeds.ts';
+import { formatAddress, type Login } from '../common/http-call.ts';
+import { callWithFailover, type NodeCall } from './cluster-call.ts';
+import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
 import {
-  type ChangeEnd,
-  changeEnd,
+  type ChangeOutcome,
   changeLine,
-  endWords,
+  changeOutcome,
+  formatOutcome,
+  formatPlan,
   membersTable,
-  planWords,
   waitAdvice,
 } from './node-view.ts';
 import { ProgressLine } from './progress-line.ts';
-import { lookAtTopology, type MoveSum, moveSumOf, type TopologyLook } from './topology-fetch.ts';
+import {
+  fetchTopology,
+  type RebalanceProgress,
+  rebalanceProgressOf,
+  type TopologySnapshot,
+} from './topology-fetch.ts';
 
 export interface NodeCommandOptions extends SeedOptions {
   readonly json: boolean;
@@ -45,40 +50,41 @@ export type NodeCommand =
 
 export interface Streams {
   readonly out: Output;
-  readonly complain: Output;
+  readonly stderr: Output;
 }
 
-const lookTimeoutMs = 2000;
-const lookEveryMs = 400;
+const pollTimeoutMs = 2000;
+const pollIntervalMs = 400;
 /** Stop watching after no node has responded for this long. */
 const silenceMaxMs = 60_000;
 /** Print advice once the change has been blocked on a member for this long. */
 const adviceAfterMs = 3000;
 
-const standard: Streams = { out: process.stdout, complain: process.stderr };
+const standardStreams: Streams = { out: process.stdout, stderr: process.stderr };
 
 /** Requests a change and, unless `noWait` is set, watches it until it ends. Returns the exit code. */
 export async function runNodeChange(
   command: NodeCommand,
   options: NodeCommandOptions,
-  streams: Streams = standard,
+  streams: Streams = standardStreams,
 ): Promise<number> {
-  const found = await firstLook(options, streams);
+  const found = await discover(options, streams);
   if (found === undefined) return EXIT.failed;
-  const { look, login, seeds } = found;
+  const { snapshot, login, seeds } = found;
   const call = callOf(command);
-  if (options.plan) return tellPlan(addressesOf(look), call, login, options.json, streams);
-  const taken = await askInTurn<TopologyAnswer>(addressesOf(look), call, login);
-  if (!('body' in taken)) return complain(taken.problems, streams);
-  const { phase, epoch, change } = taken.body;
+  if (options.plan) return printPlan(addressesOf(snapshot), call, login, options.json, streams);
+  const result = await callWithFailover<TopologyResponse>(addressesOf(snapshot), call, login);
+  if (!('body' in result)) return complain(result.problems, streams);
+  const { phase, epoch, change } = result.body;
   // A request for the current state starts no change; `change` then describes an earlier one.
-  const isOld = command.kind !== 'cancel' && phase === 'steady' && change?.id === look.answers[0]?.change?.id;
-  if (isOld && !options.json) {
+  const isNoOp =
+    command.kind !== 'cancel' && phase === 'steady' && change?.id === snapshot.answers[0]?.change?.id;
+  if (isNoOp && !options.json) {
     streams.out.write(`Already in that state; nothing was changed. Epoch ${epoch}.\n`);
     return 0;
   }
-  if (options.noWait || isOld) {
-    tellOnce(taken.body, options.json, streams.out);
+  if (options.noWait || isNoOp) {
+    printState(result.body, options.json, streams.out);
     return 0;
   }
   const end = await watch({ seeds, login, change, json: options.json }, streams);
@@ -86,31 +92,35 @@ export async function runNodeChange(
 }
 
 /** Prints the plan of a change. Returns the exit code. */
-async function tellPlan(
+async function printPlan(
   nodes: readonly { readonly id: string; readonly address: string }[],
   call: NodeCall,
   login: Login | undefined,
   json: boolean,
   streams: Streams,
 ): Promise<number> {
-  const told = await askInTurn<TopologyPlan>(nodes, { ...call, path: `${call.path}?plan=true` }, login);
-  if (!('body' in told)) return complain(told.problems, streams);
-  streams.out.write(json ? `${JSON.stringify(told.body)}\n` : planWords(told.body));
+  const result = await callWithFailover<TopologyPlan>(
+    nodes,
+    { ...call, path: `${call.path}?plan=true` },
+    login,
+  );
+  if (!('body' in result)) return complain(result.problems, streams);
+  streams.out.write(json ? `${JSON.stringify(result.body)}\n` : formatPlan(result.body));
   return 0;
 }
 
 /** Prints the problems. Returns the exit code. */
 function complain(problems: readonly string[], streams: Streams): number {
-  for (const problem of alikeOnce(problems)) streams.complain.write(`dure: ${problem}\n`);
+  for (const problem of deduplicate(problems)) streams.stderr.write(`dure: ${problem}\n`);
   return EXIT.failed;
 }
 
 /** Removes messages that differ only in the node's name or in an elapsed time. */
-function alikeOnce(problems: readonly string[]): string[] {
+function deduplicate(problems: readonly string[]): string[] {
   const seen = new Set<string>();
   return problems.filter((problem) => {
-    const words = problem.replace(/^\S+ \(\S+\): /, '').replace(/begun \S+ ago/, '');
-    return !seen.has(words) && seen.add(words);
+    const normalized = problem.replace(/^\S+ \(\S+\): /, '').replace(/begun \S+ ago/, '');
+    return !seen.has(normalized) && seen.add(normalized);
   });
 }
 
@@ -135,19 +145,22 @@ function callOf(command: NodeCommand): NodeCall {
 }
 
 /** Prints the members. Returns the exit code. */
-export async function runNodeList(options: NodeCommandOptions, streams: Streams = standard): Promise<number> {
-  const found = await firstLook(options, streams);
+export async function runNodeList(
+  options: NodeCommandOptions,
+  streams: Streams = standardStreams,
+): Promise<number> {
+  const found = await discover(options, streams);
   if (found === undefined) return EXIT.failed;
-  const { answers, problems } = found.look;
+  const { answers, problems } = found.snapshot;
   const latest = answers[0]!;
   if (options.json) {
     streams.out.write(
-      `${JSON.stringify({ topology: latest, moves: moveSumOf(answers), problems }, undefined, 2)}\n`,
+      `${JSON.stringify({ topology: latest, moves: rebalanceProgressOf(answers), problems }, undefined, 2)}\n`,
     );
     return 0;
   }
   streams.out.write(membersTable(latest));
-  const sum = moveSumOf(answers);
+  const sum = rebalanceProgressOf(answers);
   if (latest.phase !== 'steady') streams.out.write(`\n${changeLine(latest, sum)}\n`);
   const advice = waitAdvice(sum, latest);
   if (advice !== '') streams.out.write(`${advice}\n`);
@@ -157,13 +170,13 @@ export async function runNodeList(options: NodeCommandOptions, streams: Streams 
 /** Watches the change in progress until it ends. Returns the exit code. */
 export async function runNodeWatch(
   options: NodeCommandOptions,
-  streams: Streams = standard,
+  streams: Streams = standardStreams,
 ): Promise<number> {
-  const found = await firstLook(options, streams);
+  const found = await discover(options, streams);
   if (found === undefined) return EXIT.failed;
-  const latest = found.look.answers[0]!;
+  const latest = found.snapshot.answers[0]!;
   if (latest.phase === 'steady') {
-    if (options.json) tellOnce(latest, true, streams.out);
+    if (options.json) printState(latest, true, streams.out);
     else streams.out.write(`No membership change is in progress. Epoch ${latest.epoch}.\n`);
     return 0;
   }
@@ -172,38 +185,38 @@ export async function runNodeWatch(
   return end === 'done' ? 0 : EXIT.failed;
 }
 
-interface FirstLook {
+interface Discovery {
   readonly seeds: readonly string[];
   readonly login: Login | undefined;
-  readonly look: TopologyLook;
+  readonly snapshot: TopologySnapshot;
 }
 
-async function firstLook(options: SeedOptions, { complain }: Streams): Promise<FirstLook | undefined> {
-  const seeds = findSeeds(options, complain);
+async function discover(options: SeedOptions, { stderr }: Streams): Promise<Discovery | undefined> {
+  const seeds = findSeeds(options, stderr);
   if (seeds === undefined) return undefined;
   const login = loginOf(options);
-  const look = await lookAtTopology(seeds, login, lookTimeoutMs);
-  if (look.answers.length > 0) return { seeds, login, look };
-  complain.write(nobodyWords(look, 'node list'));
+  const snapshot = await fetchTopology(seeds, login, pollTimeoutMs);
+  if (snapshot.answers.length > 0) return { seeds, login, snapshot };
+  stderr.write(formatNoResponse(snapshot, 'node list'));
   return undefined;
 }
 
 /** Returns the HTTP addresses of the nodes that responded. */
-function addressesOf({ answers }: TopologyLook): { id: string; address: string }[] {
+function addressesOf({ answers }: TopologySnapshot): { id: string; address: string }[] {
   const latest = answers[0]!;
   return answers.flatMap(({ node }) => {
     const member = latest.members.find(({ id }) => id === node);
     if (member?.host === undefined || member.httpPort === undefined) return [];
-    return [{ id: node, address: addressWords(member.host, member.httpPort) }];
+    return [{ id: node, address: formatAddress(member.host, member.httpPort) }];
   });
 }
 
-function tellOnce(answer: TopologyAnswer, json: boolean, out: Output): void {
+function printState(answer: TopologyResponse, json: boolean, out: Output): void {
   if (json) out.write(`${JSON.stringify(answer)}\n`);
-  else out.write(`${changeLine(answer, moveSumOf([answer]))}\n`);
+  else out.write(`${changeLine(answer, rebalanceProgressOf([answer]))}\n`);
 }
 
-interface Watched {
+interface WatchOptions {
   readonly seeds: readonly string[];
   readonly login: Login | undefined;
   /** The change being watched. A subsequent change is not awaited. */
@@ -216,50 +229,50 @@ interface Watched {
  * `silent`.
  */
 async function watch(
-  { seeds, login, change, json }: Watched,
-  { out, complain }: Streams,
-): Promise<ChangeEnd | 'silent'> {
-  const screen = new ChangeScreen(out, json);
+  { seeds, login, change, json }: WatchOptions,
+  { out, stderr }: Streams,
+): Promise<ChangeOutcome | 'silent'> {
+  const display = new ChangeDisplay(out, json);
   const beganAt = performance.now();
-  let heardAt = beganAt;
+  let lastResponseAt = beganAt;
   let waitingSince = 0;
   let known: readonly string[] = seeds;
   for (;;) {
-    const look = await lookAtTopology(known, login, lookTimeoutMs);
+    const snapshot = await fetchTopology(known, login, pollTimeoutMs);
     const now = performance.now();
-    const latest = look.answers[0];
+    const latest = snapshot.answers[0];
     if (latest === undefined) {
-      if (now - heardAt > silenceMaxMs) {
-        screen.clear();
-        complain.write(
+      if (now - lastResponseAt > silenceMaxMs) {
+        display.clear();
+        stderr.write(
           'dure: no node answers any more; the change resumes when they are back: "dure node watch"\n',
         );
         return 'silent';
       }
     } else {
-      heardAt = now;
-      known = [...new Set([...seeds, ...addressesOf(look).map(({ address }) => address)])];
-      const all = moveSumOf(look.answers);
+      lastResponseAt = now;
+      known = [...new Set([...seeds, ...addressesOf(snapshot).map(({ address }) => address)])];
+      const all = rebalanceProgressOf(snapshot.answers);
       if (latest.phase === 'steady' || (change !== undefined && latest.change?.id !== change.id)) {
-        screen.end(change, latest, now - beganAt);
-        return changeEnd(change, latest);
+        display.end(change, latest, now - beganAt);
+        return changeOutcome(change, latest);
       }
       waitingSince = all.waitsFor.length === 0 ? 0 : waitingSince || now;
       const isWaiting = waitingSince > 0 && now - waitingSince > adviceAfterMs;
       // Acknowledgements take a moment to propagate, so do not report short waits.
       const sum = isWaiting ? all : { ...all, waitsFor: [] };
-      screen.show(latest, sum, waitAdvice(sum, latest));
+      display.show(latest, sum, waitAdvice(sum, latest));
     }
-    await delay(lookEveryMs);
+    await delay(pollIntervalMs);
   }
 }
 
 /** Shows a change's progress: a bar on a terminal, periodic lines elsewhere, or JSON lines. */
-class ChangeScreen {
+class ChangeDisplay {
   readonly #out: Output;
   readonly #json: boolean;
   readonly #line: ProgressLine;
-  #advised = '';
+  #lastAdvice = '';
   #phase = '';
   #bytes = 0;
 
@@ -269,31 +282,31 @@ class ChangeScreen {
     this.#line = new ProgressLine(out);
   }
 
-  show(answer: TopologyAnswer, sum: MoveSum, advice: string): void {
+  show(answer: TopologyResponse, sum: RebalanceProgress, advice: string): void {
     this.#bytes = Math.max(this.#bytes, sum.bytes);
     if (this.#json) {
       const { epoch, phase, change } = answer;
       this.#out.write(`${JSON.stringify({ epoch, phase, change, moves: sum, done: false })}\n`);
       return;
     }
-    if (advice !== this.#advised) {
-      this.#advised = advice;
+    if (advice !== this.#lastAdvice) {
+      this.#lastAdvice = advice;
       this.#line.clear();
       if (advice !== '') this.#out.write(`${advice}\n`);
     }
-    const isNews = answer.phase !== this.#phase;
+    const isNewPhase = answer.phase !== this.#phase;
     this.#phase = answer.phase;
-    this.#line.show(changeLine(answer, sum), isNews);
+    this.#line.show(changeLine(answer, sum), isNewPhase);
   }
 
   clear(): void {
     this.#line.clear();
   }
 
-  end(watched: TopologyChangeJson | undefined, answer: TopologyAnswer, elapsedMs: number): void {
+  end(watched: TopologyChangeJson | undefined, answer: TopologyResponse, elapsedMs: number): void {
     this.clear();
-    const end = changeEnd(watched, answer);
+    const end = changeOutcome(watched, answer);
     if (this.#json) this.#out.write(`${JSON.stringify({ ...answer, done: true, end })}\n`);
-    else this.#out.write(`${endWords(watched, answer, this.#bytes, elapsedMs)}\n`);
+    else this.#out.write(`${formatOutcome(watched, answer, this.#bytes, elapsedMs)}\n`);
   }
 }

@@ -5,14 +5,14 @@ import { Command } from 'commander';
 import type { TopologyMember } from '../../topology/topology.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import type { NodeCommand } from './membership-change.ts';
-import { addSeedOptions, endWithReader, type Given, seedOptionsOf } from './options.ts';
+import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
 
 /** Exit code after Ctrl-C. */
 const exitInterrupted = 130;
 /** Default offset from a node's Redis port to its peer port, and from there to its HTTP port. */
 const portStep = 1000;
 
-const goesOn =
+const interruptedMessage =
   '\nThe change continues without this command. "dure node watch" follows it; "dure node cancel" aborts it while data is being copied.\n';
 
 export function nodeCommand(): Command {
@@ -30,21 +30,21 @@ export function nodeCommand(): Command {
     .addCommand(cancelCommand());
 }
 
-function seeing(name: string, description: string): Command {
+function baseCommand(name: string, description: string): Command {
   return addSeedOptions(new Command(name)).description(description).option('--json', 'print JSON');
 }
 
 /** Creates a command that starts a membership change and watches it. */
-function changing(name: string, description: string): Command {
-  return seeing(name, description)
+function changeCommand(name: string, description: string): Command {
+  return baseCommand(name, description)
     .option('--plan', 'change nothing: print how much data would move, and how long it would take')
     .option('--no-wait', 'exit once the change has started; it continues in the background');
 }
 
-async function change(command: NodeCommand, options: Given & { wait?: boolean }): Promise<void> {
-  endWithReader();
+async function change(command: NodeCommand, options: ParsedOptions & { wait?: boolean }): Promise<void> {
+  exitOnBrokenPipe();
   process.once('SIGINT', () => {
-    process.stderr.write(goesOn);
+    process.stderr.write(interruptedMessage);
     process.exit(exitInterrupted);
   });
   const { runNodeChange } = await import('./membership-change.ts');
@@ -58,9 +58,9 @@ async function change(command: NodeCommand, options: Given & { wait?: boolean })
 }
 
 function listCommand(): Command {
-  return seeing('list', 'list the members, their shares of the data, and any change in progress').action(
-    async (options: Given) => {
-      endWithReader();
+  return baseCommand('list', 'list the members, their shares of the data, and any change in progress').action(
+    async (options: ParsedOptions) => {
+      exitOnBrokenPipe();
       const { runNodeList } = await import('./membership-change.ts');
       process.exitCode = await runNodeList({
         ...seedOptionsOf(options),
@@ -72,9 +72,9 @@ function listCommand(): Command {
 }
 
 function watchCommand(): Command {
-  return seeing('watch', 'follow the membership change in progress until it ends').action(
-    async (options: Given) => {
-      endWithReader();
+  return baseCommand('watch', 'follow the membership change in progress until it ends').action(
+    async (options: ParsedOptions) => {
+      exitOnBrokenPipe();
       const { runNodeWatch } = await import('./membership-change.ts');
       process.exitCode = await runNodeWatch({
         ...seedOptionsOf(options),
@@ -96,12 +96,12 @@ function addMemberOptions(command: Command): Command {
 }
 
 /** Builds a member from the options. If they are invalid, prints an error and returns undefined. */
-function memberOf(id: string, options: Given): TopologyMember | undefined {
-  const number = (name: string, value: unknown, least: number, most: number): number => {
+function memberOf(id: string, options: ParsedOptions): TopologyMember | undefined {
+  const number = (name: string, value: unknown, min: number, max: number): number => {
     const text = String(value);
     const read = Number(text);
-    if (/^\d+(\.\d+)?$/.test(text) && read >= least && read <= most) return read;
-    throw new RangeError(`--${name} ${text}: expected a number from ${least} to ${most}`);
+    if (/^\d+(\.\d+)?$/.test(text) && read >= min && read <= max) return read;
+    throw new RangeError(`--${name} ${text}: expected a number from ${min} to ${max}`);
   };
   try {
     const peerPort = number('peer-port', options.peerPort, 1, 65_535);
@@ -125,19 +125,19 @@ function memberOf(id: string, options: Given): TopologyMember | undefined {
 }
 
 function tokenCommand(): Command {
-  return seeing(
+  return baseCommand(
     'token',
     'create a join token for a cluster that uses peer TLS; start the new node with --join and this token',
   )
     .argument('[id]', 'ID of a member that has lost its certificate; omit it for a joining node')
-    .action(async (id: string | undefined, options: Given) => {
+    .action(async (id: string | undefined, options: ParsedOptions) => {
       const { runNodeToken } = await import('./node-token.ts');
       process.exitCode = await runNodeToken({ ...seedOptionsOf(options), id, json: options.json === true });
     });
 }
 
 function joinCommand(): Command {
-  return addMemberOptions(changing('join', 'add a node to the cluster'))
+  return addMemberOptions(changeCommand('join', 'add a node to the cluster'))
     .argument('<id>', 'ID of the new node')
     .addHelpText(
       'after',
@@ -146,52 +146,59 @@ function joinCommand(): Command {
         'need this\n' +
         'command. Use it to register the node first and start its process (with --join) afterwards.',
     )
-    .action(async (id: string, options: Given) => {
+    .action(async (id: string, options: ParsedOptions) => {
       const member = memberOf(id, options);
       if (member !== undefined) await change({ kind: 'join', member }, options);
     });
 }
 
 function leaveCommand(): Command {
-  return changing('leave', 'decommission a node: it transfers its data to the others, then its process exits')
+  return changeCommand(
+    'leave',
+    'decommission a node: it transfers its data to the others, then its process exits',
+  )
     .argument('<id>', 'node ID')
-    .action((id: string, options: Given) => change({ kind: 'leave', id }, options));
+    .action((id: string, options: ParsedOptions) => change({ kind: 'leave', id }, options));
 }
 
-const removeWords =
+const removeWarning =
   'Their data is rebuilt from the other replicas. Their processes must be stopped permanently: a ' +
   'node that is\n' +
   'still running behind a network partition could keep serving stale data.\n';
-const forceWords =
+const forceWarning =
   '--force proceeds without a majority: ONE node decides alone. Use it once, on one node, and only ' +
   'if those\n' +
   'members will never come back. Acknowledged writes that only they held are lost.\n';
 
 function removeCommand(): Command {
-  return changing('remove', 'remove dead nodes that will not come back')
+  return changeCommand('remove', 'remove dead nodes that will not come back')
     .argument('<ids...>', 'node IDs')
     .option('--yes', 'do not ask for confirmation')
     .option(
       '--force',
       'a majority of the members is permanently lost: one survivor decides alone (read --help first)',
     )
-    .addHelpText('after', `\n${removeWords}\n${forceWords}`)
-    .action(async (ids: string[], options: Given) => {
+    .addHelpText('after', `\n${removeWarning}\n${forceWarning}`)
+    .action(async (ids: string[], options: ParsedOptions) => {
       const force = options.force === true;
-      const words = `${removeWords}${force ? forceWords : ''}`;
-      if (!isAgreed(options) && !(await isConfirmed(words, `Are ${ids.join(', ')} permanently gone`))) return;
+      const warning = `${removeWarning}${force ? forceWarning : ''}`;
+      if (
+        !skipsConfirmation(options) &&
+        !(await isConfirmed(warning, `Are ${ids.join(', ')} permanently gone`))
+      )
+        return;
       await change({ kind: 'remove', ids, force }, options);
     });
 }
 
 /** Returns true if no confirmation is needed: `--yes` was given, or `--plan` changes nothing. */
-function isAgreed({ yes, plan }: Given): boolean {
+function skipsConfirmation({ yes, plan }: ParsedOptions): boolean {
   return yes === true || plan === true;
 }
 
 /** Prompts for confirmation. Without a terminal, suggests `--yes` and returns false. */
-async function isConfirmed(words: string, question: string): Promise<boolean> {
-  process.stderr.write(words);
+async function isConfirmed(warning: string, question: string): Promise<boolean> {
+  process.stderr.write(warning);
   if (process.stdin.isTTY !== true) {
     process.stderr.write('dure: nothing was done: confirm with --yes\n');
     process.exitCode = EXIT.failed;
@@ -207,23 +214,24 @@ async function isConfirmed(words: string, question: string): Promise<boolean> {
 }
 
 function replaceCommand(): Command {
-  return addMemberOptions(changing('replace', 'replace a dead node with a new one'))
+  return addMemberOptions(changeCommand('replace', 'replace a dead node with a new one'))
     .argument('<id>', 'ID of the dead node')
     .argument('<new-id>', 'ID of the new node, whose process is started with --join')
     .option('--yes', 'do not ask for confirmation')
-    .action(async (id: string, newId: string, options: Given) => {
+    .action(async (id: string, newId: string, options: ParsedOptions) => {
       const member = memberOf(newId, options);
       if (member === undefined) return;
-      if (!isAgreed(options) && !(await isConfirmed(removeWords, `Is ${id} permanently gone`))) return;
+      if (!skipsConfirmation(options) && !(await isConfirmed(removeWarning, `Is ${id} permanently gone`)))
+        return;
       await change({ kind: 'replace', id, member }, options);
     });
 }
 
 function weightCommand(): Command {
-  return changing('weight', 'change the share of the data that a node holds')
+  return changeCommand('weight', 'change the share of the data that a node holds')
     .argument('<id>', 'node ID')
     .argument('<weight>', 'relative to the others: a node of weight 2 holds twice as much as one of weight 1')
-    .action(async (id: string, weight: string, options: Given) => {
+    .action(async (id: string, weight: string, options: ParsedOptions) => {
       const value = Number(weight);
       if (!/^\d+(\.\d+)?$/.test(weight) || value < 0.001 || value > 1_000_000) {
         process.stderr.write(`dure: weight ${weight}: expected a number from 0.001 to 1000000\n`);
@@ -235,7 +243,7 @@ function weightCommand(): Command {
 }
 
 function drainCommand(): Command {
-  return seeing('drain', 'drain a node of requests before its process is stopped')
+  return baseCommand('drain', 'drain a node of requests before its process is stopped')
     .argument('<id>', 'node ID')
     .option('--grace <duration>', 'keep serving for this long while the readiness check fails', '0')
     .addHelpText(
@@ -245,7 +253,7 @@ function drainCommand(): Command {
         'draining\n' +
         'has finished, or to give load balancers more time.',
     )
-    .action(async (id: string, options: Given) => {
+    .action(async (id: string, options: ParsedOptions) => {
       const { runNodeDrain } = await import('./node-drain.ts');
       const [grace, json] = [String(options.grace), options.json === true];
       process.exitCode = await runNodeDrain({ ...seedOptionsOf(options), id, grace, json });
@@ -253,17 +261,17 @@ function drainCommand(): Command {
 }
 
 function cancelCommand(): Command {
-  return changing(
+  return changeCommand(
     'cancel',
     'cancel the membership change in progress, while its data is still being copied',
-  ).action((options: Given) => change({ kind: 'cancel' }, options));
+  ).action((options: ParsedOptions) => change({ kind: 'cancel' }, options));
 }
 
 export function ringCommand(): Command {
-  return seeing('ring', 'show the ring: the replicas of each partition, and the location of a key')
+  return baseCommand('ring', 'show the ring: the replicas of each partition, and the location of a key')
     .argument('[key]', 'show the slot, partition and replicas of this key')
-    .action(async (key: string | undefined, options: Given) => {
-      endWithReader();
+    .action(async (key: string | undefined, options: ParsedOptions) => {
+      exitOnBrokenPipe();
       const { runRing } = await import('./ring.ts');
       process.exitCode = await runRing({ ...seedOptionsOf(options), json: options.json === true, key });
     });

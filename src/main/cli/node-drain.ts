@@ -5,14 +5,14 @@
  * directly.
  */
 
-import { type DrainAnswer, GRACE_MS_MAX } from '../../http/api/drain.ts';
+import { type DrainResponse, GRACE_MS_MAX } from '../../http/api/drain.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { addressWords, type Login } from '../common/http-call.ts';
+import { formatAddress, type Login } from '../common/http-call.ts';
 import { duration } from '../config/values.ts';
-import { askNode } from './cluster-call.ts';
-import { findSeeds, loginOf, nobodyWords, type Output, type SeedOptions } from './cluster-seeds.ts';
+import { callNode } from './cluster-call.ts';
+import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
 import type { Streams } from './membership-change.ts';
-import { lookAtTopology } from './topology-fetch.ts';
+import { fetchTopology } from './topology-fetch.ts';
 
 export interface DrainOptions extends SeedOptions {
   readonly id: string;
@@ -21,31 +21,31 @@ export interface DrainOptions extends SeedOptions {
   readonly json: boolean;
 }
 
-const lookTimeoutMs = 2000;
+const discoveryTimeoutMs = 2000;
 /** Time allowed for draining after the grace period. */
 const drainTimeoutMs = 10_000;
 
 /** Returns the exit code: 0 if the node is drained. */
 export async function runNodeDrain(
   options: DrainOptions,
-  { out, complain }: Streams = { out: process.stdout, complain: process.stderr },
+  { out, stderr }: Streams = { out: process.stdout, stderr: process.stderr },
 ): Promise<number> {
   const { id, grace, json } = options;
   const { read, expected } = duration(0, GRACE_MS_MAX);
   const graceMs = read(grace);
   if (graceMs === undefined) {
-    complain.write(`dure: --grace ${grace}: expected ${expected}\n`);
+    stderr.write(`dure: --grace ${grace}: expected ${expected}\n`);
     return EXIT.config;
   }
-  const seeds = findSeeds(options, complain);
+  const seeds = findSeeds(options, stderr);
   if (seeds === undefined) return EXIT.failed;
   const login = loginOf(options);
-  const address = await addressOf(id, seeds, login, complain);
+  const address = await addressOf(id, seeds, login, stderr);
   if (address === undefined) return EXIT.failed;
   if (!json && graceMs > 0) {
     out.write(`${id} reports not ready, and keeps serving for ${graceMs / 1000} s …\n`);
   }
-  const reply = await askNode<DrainAnswer>(
+  const reply = await callNode<DrainResponse>(
     { id, address },
     {
       path: `/v1/nodes/${encodeURIComponent(id)}/drain`,
@@ -56,10 +56,10 @@ export async function runNodeDrain(
     login,
   );
   if (!('body' in reply)) {
-    complain.write(`dure: ${reply.problem}\n`);
+    stderr.write(`dure: ${reply.problem}\n`);
     return EXIT.failed;
   }
-  out.write(json ? `${JSON.stringify(reply.body)}\n` : drainedWords(reply.body));
+  out.write(json ? `${JSON.stringify(reply.body)}\n` : formatDrained(reply.body));
   return 0;
 }
 
@@ -68,30 +68,28 @@ async function addressOf(
   id: string,
   seeds: readonly string[],
   login: Login | undefined,
-  complain: Output,
+  stderr: Output,
 ): Promise<string | undefined> {
-  const { answers, problems } = await lookAtTopology(seeds, login, lookTimeoutMs);
+  const { answers, problems } = await fetchTopology(seeds, login, discoveryTimeoutMs);
   const [latest] = answers;
   if (latest === undefined) {
-    complain.write(nobodyWords({ problems }, `node drain ${id}`));
+    stderr.write(formatNoResponse({ problems }, `node drain ${id}`));
     return undefined;
   }
   const member = latest.members.find((each) => each.id === id);
   if (member?.host === undefined || member.httpPort === undefined) {
     const names = latest.members.map((each) => each.id).join(', ');
-    complain.write(`dure: ${id} is not a member of ${latest.cluster} (${names})\n`);
+    stderr.write(`dure: ${id} is not a member of ${latest.cluster} (${names})\n`);
     return undefined;
   }
   if (member.httpPort === 0) {
-    complain.write(
-      `dure: ${id} has no HTTP port: send SIGTERM to its process, which drains before it exits\n`,
-    );
+    stderr.write(`dure: ${id} has no HTTP port: send SIGTERM to its process, which drains before it exits\n`);
     return undefined;
   }
-  return addressWords(member.host, member.httpPort);
+  return formatAddress(member.host, member.httpPort);
 }
 
-function drainedWords({ node, unfinished }: DrainAnswer): string {
+function formatDrained({ node, unfinished }: DrainResponse): string {
   const lines = [
     `${node} is drained: it accepts no requests. Stop its process now (SIGTERM), and start it again.`,
   ];

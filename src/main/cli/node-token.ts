@@ -3,9 +3,9 @@
  * key can create one, so the members are tried in order.
  */
 
-import type { TokenAnswer } from '../../http/api/join-tokens.ts';
+import type { TokenResponse } from '../../http/api/join-tokens.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { askInTurn, nodesOf } from './cluster-call.ts';
+import { callWithFailover, discoverNodes } from './cluster-call.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import type { Streams } from './membership-change.ts';
 
@@ -18,27 +18,27 @@ export interface TokenOptions extends SeedOptions {
 /** Returns the exit code. Only the token goes to stdout, for scripts; the explanation goes to stderr. */
 export async function runNodeToken(
   options: TokenOptions,
-  { out, complain }: Streams = { out: process.stdout, complain: process.stderr },
+  { out, stderr }: Streams = { out: process.stdout, stderr: process.stderr },
 ): Promise<number> {
   const { id, json } = options;
-  const found = await nodesOf(options, 'node token', complain);
+  const found = await discoverNodes(options, 'node token', stderr);
   if (found === undefined) return EXIT.failed;
   const body = id === undefined ? {} : { id };
   const call = { path: '/v1/nodes/token', method: 'POST', body, isSecret: true } as const;
-  const taken = await askInTurn<TokenAnswer>(found.nodes, call, found.login);
-  if ('problems' in taken) {
-    for (const problem of taken.problems) complain.write(`dure: ${problem}\n`);
+  const result = await callWithFailover<TokenResponse>(found.nodes, call, found.login);
+  if ('problems' in result) {
+    for (const problem of result.problems) stderr.write(`dure: ${problem}\n`);
     return EXIT.failed;
   }
-  const { token, expiresAt } = taken.body;
+  const { token, expiresAt } = result.body;
   if (json) {
-    out.write(`${JSON.stringify(taken.body)}\n`);
+    out.write(`${JSON.stringify(result.body)}\n`);
     return 0;
   }
   const minutes = Math.round((Date.parse(expiresAt) - Date.now()) / 60_000);
-  const whom = id === undefined ? 'one new node' : id;
-  complain.write(
-    `For ${whom}, single use, valid for ${minutes} minutes: dure start --node-id ${id ?? 'NAME'} --host ADDRESS … --join TOKEN\n`,
+  const recipient = id === undefined ? 'one new node' : id;
+  stderr.write(
+    `For ${recipient}, single use, valid for ${minutes} minutes: dure start --node-id ${id ?? 'NAME'} --host ADDRESS … --join TOKEN\n`,
   );
   out.write(`${token}\n`);
   return 0;

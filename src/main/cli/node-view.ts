@@ -2,12 +2,16 @@
  * Formats the output of `dure node`: a change's progress line, its plan and outcome, and the member table.
  */
 
-import { bytesWords, countWords, durationWords, plural } from '../../base/words.ts';
-import type { TopologyAnswer, TopologyChangeJson, TopologyMemberJson } from '../../http/api/topology-json.ts';
+import { formatBytes, formatCount, formatDuration, plural } from '../../base/words.ts';
+import type {
+  TopologyChangeJson,
+  TopologyMemberJson,
+  TopologyResponse,
+} from '../../http/api/topology-json.ts';
 import type { TopologyPlan } from '../../http/api/topology-plan.ts';
-import { addressWords } from '../common/http-call.ts';
+import { formatAddress } from '../common/http-call.ts';
 import { bar } from './progress-line.ts';
-import type { MoveSum } from './topology-fetch.ts';
+import type { RebalanceProgress } from './topology-fetch.ts';
 
 /** Names a change: `join of n4`, `replacement of n2 by n5`. */
 export function changeName({
@@ -30,41 +34,41 @@ export function changeName({
 }
 
 /** Formats a change's progress: `join of n4 [████────] 42 % · 210 of 500 partitions · 12 MiB · …`. */
-export function changeLine(answer: TopologyAnswer, sum: MoveSum): string {
+export function changeLine(answer: TopologyResponse, sum: RebalanceProgress): string {
   const { phase, change } = answer;
   const name = change === undefined ? 'no change' : changeName(change);
   if (phase === 'steady') return `${name}: ${change?.cancelled ? 'cancelled' : 'done'}`;
   if (phase === 'enrol') {
     const { nodes } = change!;
-    const isAway = sum.waitsFor.some((id) => nodes.includes(id));
+    const isNotStarted = sum.waitsFor.some((id) => nodes.includes(id));
     const others = { ...sum, waitsFor: sum.waitsFor.filter((id) => !nodes.includes(id)) };
-    const far = isAway ? `waits for ${nodes.join(', ')} to start` : `registering ${nodes.join(', ')}`;
-    return `${name} ${bar(0)} · ${far}${waitWords(others)}`;
+    const state = isNotStarted ? `waits for ${nodes.join(', ')} to start` : `registering ${nodes.join(', ')}`;
+    return `${name} ${bar(0)} · ${state}${formatWait(others)}`;
   }
   if (phase === 'switch')
-    return `${name} ${bar(1)} · all data copied, switching replica sets${waitWords(sum)}`;
+    return `${name} ${bar(1)} · all data copied, switching replica sets${formatWait(sum)}`;
   const { partitions, partitionsDone, bytes, bytesLeft, bytesPerSecond } = sum;
-  if (partitions === 0) return `${name} ${bar(0)} · nothing fetched yet${waitWords(sum)}`;
+  if (partitions === 0) return `${name} ${bar(0)} · nothing fetched yet${formatWait(sum)}`;
   const share = partitionsDone / partitions;
   const parts = [
     `${Math.floor(share * 100)} %`,
-    `${countWords(partitionsDone)} of ${plural(partitions, 'partition')}`,
-    bytesWords(bytes),
+    `${formatCount(partitionsDone)} of ${plural(partitions, 'partition')}`,
+    formatBytes(bytes),
   ];
-  if (bytesPerSecond > 0) parts.push(`${bytesWords(bytesPerSecond)}/s`);
+  if (bytesPerSecond > 0) parts.push(`${formatBytes(bytesPerSecond)}/s`);
   if (bytesPerSecond > 0 && bytesLeft > 0)
-    parts.push(`${durationWords((bytesLeft / bytesPerSecond) * 1000)} left`);
+    parts.push(`${formatDuration((bytesLeft / bytesPerSecond) * 1000)} left`);
   if (sum.fetching.length > 1) {
     const each = sum.fetching.map(
       ({ node, partitions: all, done }) => `${node} ${Math.floor((done / all) * 100)} %`,
     );
     parts.push(each.join(', '));
   }
-  return `${name} ${bar(share)} ${parts.join(' · ')}${waitWords(sum)}`;
+  return `${name} ${bar(share)} ${parts.join(' · ')}${formatWait(sum)}`;
 }
 
 /** Formats the output of `--plan`. */
-export function planWords({ copies, bytes, msLeast, partitions, members, warnings }: TopologyPlan): string {
+export function formatPlan({ copies, bytes, msLeast, partitions, members, warnings }: TopologyPlan): string {
   const share = (replicas: number): string => `${Math.round((replicas / partitions) * 100)} %`;
   const lines = members
     .filter(({ replicas, next }) => replicas !== next.replicas)
@@ -74,36 +78,36 @@ export function planWords({ copies, bytes, msLeast, partitions, members, warning
   const moved =
     copies === 0
       ? 'Nothing would be copied.'
-      : `${plural(copies, 'copy', 'copies')} of partitions would move, about ${bytesWords(bytes)}: ${durationWords(msLeast)} at least.`;
+      : `${plural(copies, 'copy', 'copies')} of partitions would move, about ${formatBytes(bytes)}: ${formatDuration(msLeast)} at least.`;
   return `${[moved, ...lines, ...warnings, 'Nothing was changed.'].join('\n')}\n`;
 }
 
-function waitWords({ waitsFor }: MoveSum): string {
+function formatWait({ waitsFor }: RebalanceProgress): string {
   return waitsFor.length === 0 ? '' : ` · waits for ${waitsFor.join(', ')}`;
 }
 
 /** Returns advice about the members that block the change, or '' if there are none. */
 export function waitAdvice(
-  { waitsFor }: MoveSum,
-  { phase, change }: Pick<TopologyAnswer, 'phase' | 'change'>,
+  { waitsFor }: RebalanceProgress,
+  { phase, change }: Pick<TopologyResponse, 'phase' | 'change'>,
 ): string {
   if (waitsFor.length === 0 || phase === 'steady') return '';
   if (phase === 'enrol' && waitsFor.every((id) => change?.nodes.includes(id))) {
     const names = waitsFor.join(', ');
     return `Rebalancing begins when ${names} is running. Start it, or cancel with "dure node cancel".`;
   }
-  const [who, are, it, comes] =
+  const [subject, are, it, addsNodes] =
     waitsFor.length === 1 ? [waitsFor[0]!, 'is', 'it', 'it'] : [waitsFor.join(', '), 'are', 'them', 'they'];
   const cancel = phase === 'switch' ? '' : ', or cancel the change with "dure node cancel"';
   return (
-    `${who} ${are} blocking the change, which every member must acknowledge. Start ${it} again; or, if ` +
-    `${comes} will never come back, "dure node remove ${waitsFor.join(' ')}"${cancel}. Clients are ` +
+    `${subject} ${are} blocking the change, which every member must acknowledge. Start ${it} again; or, if ` +
+    `${addsNodes} will never come back, "dure node remove ${waitsFor.join(' ')}"${cancel}. Clients are ` +
     'served meanwhile.'
   );
 }
 
 /** The outcome of a watched change. */
-export type ChangeEnd = 'done' | 'cancelled' | 'unknown';
+export type ChangeOutcome = 'done' | 'cancelled' | 'unknown';
 
 /**
  * Determines the outcome of the watched change from a later epoch. If another change has followed, the
@@ -111,24 +115,26 @@ export type ChangeEnd = 'done' | 'cancelled' | 'unknown';
  *
  * @param watched the change, if known
  */
-export function changeEnd(
+export function changeOutcome(
   watched: TopologyChangeJson | undefined,
-  { change, members }: Pick<TopologyAnswer, 'change' | 'members'>,
-): ChangeEnd {
+  { change, members }: Pick<TopologyResponse, 'change' | 'members'>,
+): ChangeOutcome {
   if (watched === undefined || change?.id === watched.id) return change?.cancelled ? 'cancelled' : 'done';
   if (watched.kind === 'weight') return 'unknown';
   const isIn = (id: string): boolean => {
     const state = members.find((member) => member.id === id)?.state;
     return state === 'owning' || state === 'leaving';
   };
-  const comes = watched.kind === 'join' || watched.kind === 'replace';
-  return watched.nodes.every((id) => isIn(id) === comes) && !watched.gone.some(isIn) ? 'done' : 'cancelled';
+  const addsNodes = watched.kind === 'join' || watched.kind === 'replace';
+  return watched.nodes.every((id) => isIn(id) === addsNodes) && !watched.gone.some(isIn)
+    ? 'done'
+    : 'cancelled';
 }
 
 /** Formats the final line of a change. */
-export function endWords(
+export function formatOutcome(
   watched: TopologyChangeJson | undefined,
-  answer: TopologyAnswer,
+  answer: TopologyResponse,
   bytes: number,
   elapsedMs: number,
 ): string {
@@ -137,25 +143,25 @@ export function endWords(
   const name = seen === undefined ? 'The change' : changeName(seen);
   const size = `${plural(members.length, 'member')} in ${plural(zones.length, 'zone')}`;
   const where = `Epoch ${epoch}, ${size}.`;
-  switch (changeEnd(watched, answer)) {
+  switch (changeOutcome(watched, answer)) {
     case 'cancelled':
       return `${name}: cancelled; the replica sets are unchanged. ${where}`;
     case 'unknown':
       return `${name}: ended, and another change followed: "dure node list" shows the weights. ${where}`;
     default: {
-      const moved = bytes > 0 ? `, ${bytesWords(bytes)} fetched` : '';
-      return `${name}: done after ${durationWords(elapsedMs)}${moved}. ${where}`;
+      const moved = bytes > 0 ? `, ${formatBytes(bytes)} fetched` : '';
+      return `${name}: done after ${formatDuration(elapsedMs)}${moved}. ${where}`;
     }
   }
 }
 
 /** Formats the replication factor N, and the actual number of copies if there are fewer than N nodes. */
-export function copiesWords(replicas: number, nodes: number): string {
+export function formatReplicas(replicas: number, nodes: number): string {
   return `N=${replicas}${nodes < replicas ? ` (only ${nodes}: too few nodes)` : ''}`;
 }
 
 /** Counts the members that currently hold data. */
-function ownersOf({ members }: TopologyAnswer): number {
+function ownerCount({ members }: TopologyResponse): number {
   return members.filter(({ replicas }) => replicas > 0).length;
 }
 
@@ -163,7 +169,7 @@ const titles = ['NODE', 'STATE', 'ZONE', 'WEIGHT', 'PRIMARIES', 'REPLICAS', 'ADD
 const rightAligned: ReadonlySet<string> = new Set(['WEIGHT', 'PRIMARIES', 'REPLICAS']);
 
 /** Formats the members as a table. */
-export function membersTable(answer: TopologyAnswer): string {
+export function membersTable(answer: TopologyResponse): string {
   const rows = answer.members.map((member) => cellsOf(member));
   const widths = titles.map((title, i) => Math.max(title.length, ...rows.map((row) => row[i]!.length)));
   const line = (cells: readonly string[]): string =>
@@ -171,18 +177,18 @@ export function membersTable(answer: TopologyAnswer): string {
       .map((cell, i) => (rightAligned.has(titles[i]!) ? cell.padStart(widths[i]!) : cell.padEnd(widths[i]!)))
       .join('  ')
       .trimEnd();
-  const head =
+  const header =
     `Cluster ${answer.cluster}: ${plural(answer.members.length, 'member')}, ` +
-    `${plural(answer.partitions, 'partition')}, ${copiesWords(answer.replicas, ownersOf(answer))}, ` +
+    `${plural(answer.partitions, 'partition')}, ${formatReplicas(answer.replicas, ownerCount(answer))}, ` +
     `epoch ${answer.epoch}`;
-  return `${[head, '', line(titles), ...rows.map(line)].join('\n')}\n`;
+  return `${[header, '', line(titles), ...rows.map(line)].join('\n')}\n`;
 }
 
 function cellsOf(member: TopologyMemberJson): string[] {
   const { id, state, zone, weight, primaries, replicas, host, respPort, httpPort, live, next } = member;
   const change = (now: number, then: number | undefined): string =>
     then === undefined || then === now ? `${now}` : `${now} → ${then}`;
-  const address = host === undefined ? '-' : `${addressWords(host, respPort!)}, HTTP ${httpPort}`;
+  const address = host === undefined ? '-' : `${formatAddress(host, respPort!)}, HTTP ${httpPort}`;
   return [
     id,
     state,

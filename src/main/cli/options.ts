@@ -7,7 +7,7 @@ export const configOption = (): Option =>
   new Option('-c, --config <file>', 'YAML configuration file').env('DURE_CONFIG');
 
 /** Exits quietly when stdout is closed, as in `dure status --watch | head`. */
-export function endWithReader(): void {
+export function exitOnBrokenPipe(): void {
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE') throw error;
     process.exit(0);
@@ -43,9 +43,9 @@ export function addSeedOptions(command: Command): Command {
     );
 }
 
-export type Given = Record<string, string | true | undefined>;
+export type ParsedOptions = Record<string, string | true | undefined>;
 
-export function seedOptionsOf(given: Given): SeedOptions {
+export function seedOptionsOf(given: ParsedOptions): SeedOptions {
   const { node, config, dataDir, user, tlsAuthorityFile, tlsCertificateFile, tlsKeyFile } = given;
   return {
     node: String(node ?? ''),

@@ -5,15 +5,15 @@
  * the likely cause is given below the table.
  */
 
-import { durationWords } from '../../base/words.ts';
-import type { PoliciesAnswer, PolicyJson, PrefixJson } from '../../http/api/policies.ts';
+import { formatDuration } from '../../base/words.ts';
+import type { PoliciesResponse, PolicyJson, PrefixJson } from '../../http/api/policies.ts';
 import type { PoliciesStatus } from '../../node/api/status.ts';
 
 /** A node's policies, or the reason it did not respond. */
 export interface NodePolicies {
   readonly id: string;
   readonly address: string;
-  readonly answer: PoliciesAnswer | undefined;
+  readonly answer: PoliciesResponse | undefined;
   readonly problem: string;
 }
 
@@ -35,13 +35,13 @@ export interface PoliciesView {
     readonly id: string;
     readonly address: string;
     readonly problem: string;
-    readonly known: PoliciesAnswer['known'] | null;
+    readonly known: PoliciesResponse['known'] | null;
   }[];
 }
 
-export function groupPolicies(told: readonly NodePolicies[]): PoliciesView {
+export function groupPolicies(reports: readonly NodePolicies[]): PoliciesView {
   const shared = new Map<string, { policy: PolicyJson; nodes: string[] }>();
-  const answers = told.flatMap(({ answer }) => (answer === undefined ? [] : [answer]));
+  const answers = reports.flatMap(({ answer }) => (answer === undefined ? [] : [answer]));
   for (const { node, policies } of answers) {
     for (const policy of policies) {
       const key = JSON.stringify([
@@ -67,7 +67,7 @@ export function groupPolicies(told: readonly NodePolicies[]): PoliciesView {
     agreed: policies.every(({ nodes }) => nodes.length === answers.length),
     remarks,
     policies,
-    nodes: told.map(({ id, address, answer, problem }) => ({
+    nodes: reports.map(({ id, address, answer, problem }) => ({
       id,
       address,
       problem,
@@ -77,9 +77,9 @@ export function groupPolicies(told: readonly NodePolicies[]): PoliciesView {
 }
 
 /** Explains why the nodes' policies differ. */
-function remarksOf(answers: readonly PoliciesAnswer[]): readonly string[] {
-  const told = answers.flatMap(({ node, known }) => (known === undefined ? [] : [{ node, known }]));
-  return differencesOf(told).map(({ what, action }) => `${what}: ${action}`);
+function remarksOf(answers: readonly PoliciesResponse[]): readonly string[] {
+  const reports = answers.flatMap(({ node, known }) => (known === undefined ? [] : [{ node, known }]));
+  return differencesOf(reports).map(({ what, action }) => `${what}: ${action}`);
 }
 
 /** A difference between the nodes' policies, and its remedy. */
@@ -92,11 +92,11 @@ export interface PolicyDifference {
 
 /** Compares the fingerprints of the policies that the nodes store and have in effect. */
 export function differencesOf(
-  told: readonly { readonly node: string; readonly known: PoliciesStatus }[],
+  reports: readonly { readonly node: string; readonly known: PoliciesStatus }[],
 ): readonly PolicyDifference[] {
-  if (told.length === 0) return [];
-  const newest = told.reduce((one, other) => (other.known.changedAt > one.known.changedAt ? other : one));
-  const behind = told.filter(({ known }) => known.fingerprint !== newest.known.fingerprint);
+  if (reports.length === 0) return [];
+  const newest = reports.reduce((one, other) => (other.known.changedAt > one.known.changedAt ? other : one));
+  const behind = reports.filter(({ known }) => known.fingerprint !== newest.known.fingerprint);
   if (behind.length > 0) {
     return behind.map(({ node, known: { changedAt } }) => {
       const older = newest.known.changedAt - changedAt;
@@ -104,7 +104,7 @@ export function differencesOf(
         changedAt === 0
           ? 'it has none'
           : older > 0
-            ? `its newest is ${durationWords(older)} older than the newest on ${newest.node}`
+            ? `its newest is ${formatDuration(older)} older than the newest on ${newest.node}`
             : `${newest.node} is also missing some of its changes`;
       return {
         node,
@@ -113,7 +113,7 @@ export function differencesOf(
       };
     });
   }
-  if (told.every(({ known }) => known.inForce === newest.known.inForce)) return [];
+  if (reports.every(({ known }) => known.inForce === newest.known.inForce)) return [];
   return [
     {
       node: '',
@@ -131,11 +131,11 @@ function bytesText({ prefix, prefixBase64 }: PrefixJson): string {
 }
 
 /** Formats a prefix for display, escaping unprintable bytes as `\xff`. */
-export function shownPrefix(policy: PrefixJson): string {
+export function formatPrefix(policy: PrefixJson): string {
   const { prefix: text, db } = policy;
   if (db !== undefined) {
     const { db: _, ...own } = policy;
-    return text === '' ? `(database ${db})` : `${shownPrefix(own)} (database ${db})`;
+    return text === '' ? `(database ${db})` : `${formatPrefix(own)} (database ${db})`;
   }
   if (text === '') return '(default)';
   if (text !== undefined && (printable.test(text) || /^[^\p{C}\s"\\]+$/u.test(text))) return text;
@@ -161,17 +161,17 @@ type Column = readonly [title: string, cell: (policy: SharedPolicy) => string];
  */
 export function renderPolicies(view: PoliciesView, now: number): string {
   if (view.policies.length === 0) return '';
-  const setWords = ({ origin, setAt }: SharedPolicy): string =>
-    setAt === undefined ? origin : `${origin}, ${durationWords(Math.max(0, now - Date.parse(setAt)))} ago`;
+  const formatOrigin = ({ origin, setAt }: SharedPolicy): string =>
+    setAt === undefined ? origin : `${origin}, ${formatDuration(Math.max(0, now - Date.parse(setAt)))} ago`;
   const columns: Column[] = [
-    ['PREFIX', shownPrefix],
+    ['PREFIX', formatPrefix],
     ['POLICY', ({ policy }) => policy],
     ['R', ({ r }) => `${r}`],
     ['W', ({ w }) => `${w}`],
     ['QUORUM', ({ quorum }) => quorum],
     ['CONFLICTS', ({ conflicts }) => conflicts],
     ['TTL', ({ ttl }) => (ttl === '0' ? '-' : ttl)],
-    ['SET', setWords],
+    ['SET', formatOrigin],
   ];
   if (!view.agreed) columns.push(['NODES', ({ nodes }) => namesOf(nodes)]);
   const lines = [

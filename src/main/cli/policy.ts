@@ -5,11 +5,11 @@
  * differ if one was unavailable or their configurations differ.
  */
 
-import type { PoliciesAnswer, PolicyChangeAnswer } from '../../http/api/policies.ts';
+import type { PoliciesResponse, PolicyChangeResponse } from '../../http/api/policies.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { askInTurn, askNode, nodesOf } from './cluster-call.ts';
+import { callNode, callWithFailover, discoverNodes } from './cluster-call.ts';
 import type { Output, SeedOptions } from './cluster-seeds.ts';
-import { groupPolicies, type NodePolicies, namesOf, renderPolicies, shownPrefix } from './policy-view.ts';
+import { formatPrefix, groupPolicies, type NodePolicies, namesOf, renderPolicies } from './policy-view.ts';
 
 export interface PolicyOptions extends SeedOptions {
   readonly json: boolean;
@@ -20,24 +20,24 @@ export interface PolicyChangeOptions extends PolicyOptions {
   readonly prefix: string;
   readonly database: number;
   /** The policy to set, as text; undefined to unset it. */
-  readonly words: string | undefined;
+  readonly policyText: string | undefined;
 }
 
 /** Returns the exit code: 0 if at least one node reported its policies. */
 export async function runPolicyList(
   options: PolicyOptions,
   out: Output = process.stdout,
-  complain: Output = process.stderr,
+  stderr: Output = process.stderr,
 ): Promise<number> {
-  const found = await nodesOf(options, 'policy list', complain);
+  const found = await discoverNodes(options, 'policy list', stderr);
   if (found === undefined) return EXIT.failed;
-  const told = await Promise.all(
+  const reports = await Promise.all(
     found.nodes.map(async (node): Promise<NodePolicies> => {
       const { id, address } = node;
       if (node.answer === undefined) return { id, address, answer: undefined, problem: node.problem };
-      const reply = await askNode<PoliciesAnswer>(
+      const reply = await callNode<PoliciesResponse>(
         node,
-        { path: '/v1/policies', method: 'GET', byHand: 'DURE.POLICY' },
+        { path: '/v1/policies', method: 'GET', redisCommand: 'DURE.POLICY' },
         found.login,
       );
       return 'body' in reply
@@ -45,15 +45,15 @@ export async function runPolicyList(
         : { id, address, answer: undefined, problem: reply.problem };
     }),
   );
-  const view = groupPolicies(told);
+  const view = groupPolicies(reports);
   if (options.json) {
     out.write(`${JSON.stringify(view, undefined, 2)}\n`);
   } else {
     const text = renderPolicies(view, Date.now());
     if (text !== '') out.write(text);
   }
-  for (const { id, answer, problem } of told) {
-    if (answer === undefined) complain.write(`dure: ${problem.startsWith(id) ? '' : `${id}: `}${problem}\n`);
+  for (const { id, answer, problem } of reports) {
+    if (answer === undefined) stderr.write(`dure: ${problem.startsWith(id) ? '' : `${id}: `}${problem}\n`);
   }
   return view.policies.length === 0 ? EXIT.failed : 0;
 }
@@ -62,34 +62,35 @@ export async function runPolicyList(
 export async function runPolicyChange(
   options: PolicyChangeOptions,
   out: Output = process.stdout,
-  complain: Output = process.stderr,
+  stderr: Output = process.stderr,
 ): Promise<number> {
-  const found = await nodesOf(options, 'policy list', complain);
+  const found = await discoverNodes(options, 'policy list', stderr);
   if (found === undefined) return EXIT.failed;
-  const { prefix, words, database } = options;
+  const { prefix, policyText, database } = options;
   const query = database === 0 ? '' : `?db=${database}`;
   const path = `/v1/policies/${encodeURIComponent(prefix)}${query}`;
   const call =
-    words === undefined
-      ? { path, method: 'DELETE' as const, byHand: 'DURE.POLICY' }
-      : { path, method: 'PUT' as const, body: words, byHand: 'DURE.POLICY' };
-  const able = found.nodes.filter(({ answer }) => answer?.fault === '');
-  const taken = await askInTurn<PolicyChangeAnswer>(able, call, found.login);
-  if ('body' in taken) {
-    const { id, body } = taken;
-    out.write(options.json ? `${JSON.stringify({ node: id, ...body })}\n` : changeWords(body));
+    policyText === undefined
+      ? { path, method: 'DELETE' as const, redisCommand: 'DURE.POLICY' }
+      : { path, method: 'PUT' as const, body: policyText, redisCommand: 'DURE.POLICY' };
+  const available = found.nodes.filter(({ answer }) => answer?.fault === '');
+  const result = await callWithFailover<PolicyChangeResponse>(available, call, found.login);
+  if ('body' in result) {
+    const { id, body } = result;
+    out.write(options.json ? `${JSON.stringify({ node: id, ...body })}\n` : formatChange(body));
     return 0;
   }
-  const nobody = ['no node is accepting requests: dure status shows why'];
-  for (const problem of able.length === 0 ? nobody : taken.problems) complain.write(`dure: ${problem}\n`);
+  const noNodeAvailable = ['no node is accepting requests: dure status shows why'];
+  for (const problem of available.length === 0 ? noNodeAvailable : result.problems)
+    stderr.write(`dure: ${problem}\n`);
   return EXIT.failed;
 }
 
-function changeWords({ policy, acknowledged, missed, ...rule }: PolicyChangeAnswer): string {
+function formatChange({ policy, acknowledged, missed, ...rule }: PolicyChangeResponse): string {
   const { prefix, db } = rule;
-  const isWhole = prefix === '';
-  const whole = db === undefined ? 'keys without a rule of their own' : `keys of database ${db}`;
-  const keys = isWhole ? whole : `keys that begin with ${shownPrefix(rule)}`;
+  const isDefault = prefix === '';
+  const defaultScope = db === undefined ? 'keys without a rule of their own' : `keys of database ${db}`;
+  const keys = isDefault ? defaultScope : `keys that begin with ${formatPrefix(rule)}`;
   const what = policy ?? 'Reset to the configured policy';
   const lines = [`${what} for ${keys}, on ${namesOf(acknowledged)}.`];
   if (missed.length > 0) {

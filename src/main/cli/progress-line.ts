@@ -18,23 +18,23 @@ export class ProgressLine {
   readonly #out: Output;
   /** Length of the line currently on the terminal. */
   #width = 0;
-  #shownAt = Number.NEGATIVE_INFINITY;
+  #printedAt = Number.NEGATIVE_INFINITY;
 
   constructor(out: Output) {
     this.#out = out;
   }
 
   /** @param force print the line even if the minimum interval has not passed */
-  show(line: string, isNews: boolean = false): void {
+  show(line: string, force: boolean = false): void {
     if (this.#out.isTTY === true) {
-      const shown = line.slice(0, (this.#out.columns ?? columnsDefault) - 1);
-      this.#out.write(`\r${shown.padEnd(this.#width)}`);
-      this.#width = shown.length;
+      const truncated = line.slice(0, (this.#out.columns ?? columnsDefault) - 1);
+      this.#out.write(`\r${truncated.padEnd(this.#width)}`);
+      this.#width = truncated.length;
       return;
     }
     const now = performance.now();
-    if (!isNews && now - this.#shownAt < lineEveryMs) return;
-    this.#shownAt = now;
+    if (!force && now - this.#printedAt < lineEveryMs) return;
+    this.#printedAt = now;
     this.#out.write(`${line}\n`);
   }
 

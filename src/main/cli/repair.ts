@@ -5,13 +5,19 @@
  * progress is summed.
  */
 
-import { bytesWords, countWords, durationWords, plural } from '../../base/words.ts';
+import { formatBytes, formatCount, formatDuration, plural } from '../../base/words.ts';
 import type { RepairLine } from '../../http/repair.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { hasCredentials, httpCall, type Login, problemWords, wholeText } from '../common/http-call.ts';
-import { findSeeds, loginOf, nobodyWords, type Output, type SeedOptions } from './cluster-seeds.ts';
+import {
+  describeCallError,
+  hasCredentials,
+  httpCall,
+  type Login,
+  readBodyText,
+} from '../common/http-call.ts';
+import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
 import { bar, ProgressLine } from './progress-line.ts';
-import { lookAtCluster, type NodeLook } from './status-fetch.ts';
+import { fetchClusterStatus, type NodeReport } from './status-fetch.ts';
 
 export interface RepairOptions extends SeedOptions {
   readonly partition: number | undefined;
@@ -30,50 +36,50 @@ export interface RepairSum {
   readonly elapsedMs: number;
 }
 
-const lookTimeoutMs = 2000;
+const discoveryTimeoutMs = 2000;
 
 /** Returns the exit code: 0 if all selected replicas are equal at the end. */
 export async function runRepair(
   options: RepairOptions,
   out: Output = process.stdout,
-  complain: Output = process.stderr,
+  stderr: Output = process.stderr,
 ): Promise<number> {
-  const seeds = findSeeds(options, complain);
+  const seeds = findSeeds(options, stderr);
   if (seeds === undefined) return EXIT.failed;
   const login = loginOf(options);
-  const look = await lookAtCluster(seeds, lookTimeoutMs, login);
-  const there = look.nodes.filter(({ answer }) => answer !== undefined);
-  if (there.length === 0) {
-    complain.write(nobodyWords(look, 'repair'));
+  const cluster = await fetchClusterStatus(seeds, discoveryTimeoutMs, login);
+  const reachable = cluster.nodes.filter(({ answer }) => answer !== undefined);
+  if (reachable.length === 0) {
+    stderr.write(formatNoResponse(cluster, 'repair'));
     return EXIT.failed;
   }
-  const count = there[0]!.answer!.partitions.count;
+  const count = reachable[0]!.answer!.partitions.count;
   if (options.partition !== undefined && options.partition >= count) {
-    complain.write(`dure: --partition ${options.partition}: there are ${count}, from 0 to ${count - 1}\n`);
+    stderr.write(`dure: --partition ${options.partition}: there are ${count}, from 0 to ${count - 1}\n`);
     return EXIT.config;
   }
   const lines = new Map<string, RepairLine>();
-  const screen = new Screen(out, options.json);
+  const display = new RepairDisplay(out, options.json);
   const failures = await Promise.all(
-    there.map((node) =>
-      follow(node, options.partition, login, (line) => {
+    reachable.map((node) =>
+      repairOn(node, options.partition, login, (line) => {
         lines.set(node.id, line);
-        screen.show(sumOf([...lines.values()]));
+        display.show(sumOf([...lines.values()]));
       }),
     ),
   );
-  return conclude(look.nodes, [...lines.values()], failures, screen, complain);
+  return conclude(cluster.nodes, [...lines.values()], failures, display, stderr);
 }
 
 function conclude(
-  nodes: readonly NodeLook[],
+  nodes: readonly NodeReport[],
   lines: readonly RepairLine[],
   failures: readonly string[],
-  screen: Screen,
-  complain: Output,
+  display: RepairDisplay,
+  stderr: Output,
 ): number {
   const sum = sumOf(lines);
-  screen.end(sum);
+  display.end(sum);
   const problems = failures.filter((failure) => failure !== '');
   for (const { id, address, answer, problem } of nodes) {
     if (answer === undefined) problems.push(`${id} (${address}) was skipped: ${problem}`);
@@ -81,7 +87,7 @@ function conclude(
   for (const { node, failed, error, failure } of lines) {
     if (failed > 0) problems.push(`${node}: ${plural(failed, 'pair')} not repaired: ${failure || error}`);
   }
-  for (const problem of problems) complain.write(`dure: ${problem}\n`);
+  for (const problem of problems) stderr.write(`dure: ${problem}\n`);
   return problems.length === 0 && sum.failed === 0 ? 0 : EXIT.failed;
 }
 
@@ -89,11 +95,11 @@ function conclude(
  * Starts a repair on one node and passes each progress line to `onLine`. Returns an error message, or '' if
  * the repair ran to its end.
  */
-async function follow(
-  { id, address }: NodeLook,
+async function repairOn(
+  { id, address }: NodeReport,
   partition: number | undefined,
   login: Login | undefined,
-  tell: (line: RepairLine) => void,
+  onLine: (line: RepairLine) => void,
 ): Promise<string> {
   let ended = false;
   try {
@@ -102,7 +108,7 @@ async function follow(
     if (response.status === 401)
       return `${id}: ${hasCredentials(login) ? 'it rejected this password' : 'it requires a password'}: set DURE_PASSWORD, or pass the configuration with --config; nothing was compared`;
     if (response.status !== 200)
-      return `${id}: it answered HTTP ${response.status}: ${await wholeText(response)}`;
+      return `${id}: it answered HTTP ${response.status}: ${await readBodyText(response)}`;
     let rest = '';
     for await (const chunk of response.chunks) {
       const parts = (rest + chunk).split('\n');
@@ -110,11 +116,11 @@ async function follow(
       for (const part of parts) {
         const line = JSON.parse(part) as RepairLine;
         ended ||= line.done;
-        tell(line);
+        onLine(line);
       }
     }
   } catch (error) {
-    return `${id}: ${problemWords(error)}`;
+    return `${id}: ${describeCallError(error)}`;
   }
   return ended ? '' : `${id}: it stopped before it was done`;
 }
@@ -140,11 +146,11 @@ export function progressLine(sum: RepairSum): string {
   // `pairs` is 0 until the first node has counted its pairs.
   const share = sum.pairs === 0 ? 0 : ended / sum.pairs;
   const left =
-    share > 0 && share < 1 ? ` · ${durationWords((sum.elapsedMs / share) * (1 - share))} left` : '';
+    share > 0 && share < 1 ? ` · ${formatDuration((sum.elapsedMs / share) * (1 - share))} left` : '';
   return (
     `${bar(share)} ${Math.floor(share * 100)} % · ` +
-    `${countWords(sum.equal)} of ${plural(sum.pairs, 'pair')} equal · ` +
-    `${plural(sum.rowsExchanged, 'row')} exchanged · ${bytesWords(sum.bytes)}${left}`
+    `${formatCount(sum.equal)} of ${plural(sum.pairs, 'pair')} equal · ` +
+    `${plural(sum.rowsExchanged, 'row')} exchanged · ${formatBytes(sum.bytes)}${left}`
   );
 }
 
@@ -154,14 +160,14 @@ export function summaryLine(sum: RepairSum): string {
   const outcome =
     failed === 0
       ? `all ${plural(pairs, 'pair')} of replicas equal`
-      : `${countWords(equal)} of ${plural(pairs, 'pair')} of replicas equal`;
+      : `${formatCount(equal)} of ${plural(pairs, 'pair')} of replicas equal`;
   return (
-    `${outcome} after ${durationWords(elapsedMs)}: ${plural(rowsDiffering, 'row')} differed, ` +
-    `${countWords(rowsExchanged)} exchanged, ${bytesWords(bytes)} transferred`
+    `${outcome} after ${formatDuration(elapsedMs)}: ${plural(rowsDiffering, 'row')} differed, ` +
+    `${formatCount(rowsExchanged)} exchanged, ${formatBytes(bytes)} transferred`
   );
 }
 
-class Screen {
+class RepairDisplay {
   readonly #out: Output;
   readonly #json: boolean;
   readonly #line: ProgressLine;

@@ -7,11 +7,11 @@
 
 import { byteString, utf8Bytes } from '../../base/bytes.ts';
 import { plural } from '../../base/words.ts';
-import type { ListsJson, TopologyAnswer, TopologyMemberJson } from '../../http/api/topology-json.ts';
+import type { ListsJson, TopologyMemberJson, TopologyResponse } from '../../http/api/topology-json.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { askNode } from './cluster-call.ts';
-import { findSeeds, loginOf, nobodyWords, type Output, type SeedOptions } from './cluster-seeds.ts';
+import { callNode } from './cluster-call.ts';
+import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
 import { changeName } from './node-view.ts';
 
 export interface RingOptions extends SeedOptions {
@@ -26,7 +26,7 @@ export interface RingRender {
 }
 
 /** The location of a key. */
-export interface KeyPlace {
+export interface KeyLocation {
   readonly key: string;
   /** The part of the key that is hashed: its hash tag, or the whole key. */
   readonly hashed: string;
@@ -37,7 +37,7 @@ export interface KeyPlace {
   readonly ownersNext: readonly string[] | undefined;
 }
 
-const lookTimeoutMs = 3000;
+const requestTimeoutMs = 3000;
 const cellsMax = 128;
 const barCells = 24;
 const letters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789';
@@ -48,25 +48,25 @@ const colors: readonly number[] = [39, 208, 41, 205, 220, 141, 45, 203, 113, 174
 export async function runRing(
   options: RingOptions,
   out: Output = process.stdout,
-  complain: Output = process.stderr,
+  stderr: Output = process.stderr,
 ): Promise<number> {
-  const seeds = findSeeds(options, complain);
+  const seeds = findSeeds(options, stderr);
   if (seeds === undefined) return EXIT.failed;
   const login = loginOf(options);
   const problems: string[] = [];
-  let best: TopologyAnswer | undefined;
+  let best: TopologyResponse | undefined;
   for (const address of seeds) {
     const path = '/v1/topology?lists=true';
-    const call = { path, method: 'GET' as const, timeoutMs: lookTimeoutMs, byHand: 'DURE.TOPOLOGY' };
-    const reply = await askNode<TopologyAnswer>({ id: 'the node', address }, call, login);
+    const call = { path, method: 'GET' as const, timeoutMs: requestTimeoutMs, redisCommand: 'DURE.TOPOLOGY' };
+    const reply = await callNode<TopologyResponse>({ id: 'the node', address }, call, login);
     if (!('body' in reply)) problems.push(reply.problem);
     else if (best === undefined || reply.body.epoch > best.epoch) best = reply.body;
   }
   if (best?.lists === undefined) {
-    complain.write(nobodyWords({ problems }, 'ring'));
+    stderr.write(formatNoResponse({ problems }, 'ring'));
     return EXIT.failed;
   }
-  const place = options.key === undefined ? undefined : placeOf(best, best.lists, options.key);
+  const place = options.key === undefined ? undefined : locateKey(best, best.lists, options.key);
   if (options.json) {
     out.write(
       `${JSON.stringify({ topology: best, ...(place === undefined ? {} : { place }) }, undefined, 2)}\n`,
@@ -82,7 +82,11 @@ export async function runRing(
 }
 
 /** Locates a key using the replica lists of a topology response. */
-export function placeOf({ partitions, phase }: TopologyAnswer, lists: ListsJson, key: string): KeyPlace {
+export function locateKey(
+  { partitions, phase }: TopologyResponse,
+  lists: ListsJson,
+  key: string,
+): KeyLocation {
   const bytes = byteString(utf8Bytes(key));
   const slot = slotOf(bytes);
   const partition = Math.floor(slot / (SLOT_COUNT / partitions));
@@ -102,33 +106,41 @@ function hashTagOf(key: string): string {
 
 /** Renders the ring, the members and the key's location, with a trailing newline. */
 export function renderRing(
-  answer: TopologyAnswer,
+  answer: TopologyResponse,
   lists: ListsJson,
-  place: KeyPlace | undefined,
+  place: KeyLocation | undefined,
   { width, color }: RingRender,
 ): string {
   const marks = new Map(lists.ids.map((id, index) => [id, letters[index % letters.length]!]));
   const paint = (text: string, id: string): string =>
     color ? `\x1b[38;5;${colors[lists.ids.indexOf(id) % colors.length]}m${text}\x1b[0m` : text;
-  const lines = [headOf(answer), '', ...stripOf(answer, lists, place, marks, paint, width), ''];
+  const lines = [headerOf(answer), '', ...stripOf(answer, lists, place, marks, paint, width), ''];
   const zoneWidth = Math.max(4, ...answer.members.map(({ zone }) => zone.length));
   const idWidth = Math.max(4, ...answer.members.map(({ id }) => id.length));
-  const most = Math.max(
+  const replicasMax = Math.max(
     1,
     ...answer.members.map(({ replicas, next }) => Math.max(replicas, next?.replicas ?? 0)),
   );
   for (const member of answer.members) {
-    lines.push(memberLine(member, marks.get(member.id) ?? ' ', most, idWidth, zoneWidth, paint));
+    lines.push(memberLine(member, marks.get(member.id) ?? ' ', replicasMax, idWidth, zoneWidth, paint));
   }
-  if (place !== undefined) lines.push('', ...placeLines(place, answer, marks, paint));
+  if (place !== undefined) lines.push('', ...locationLines(place, answer, marks, paint));
   return `${lines.map((line) => line.trimEnd()).join('\n')}\n`;
 }
 
-function headOf({ cluster, members, partitions, replicas, epoch, phase, change }: TopologyAnswer): string {
-  const under = phase === 'steady' || change === undefined ? '' : ` · ${changeName(change)}: ${phase}`;
+function headerOf({
+  cluster,
+  members,
+  partitions,
+  replicas,
+  epoch,
+  phase,
+  change,
+}: TopologyResponse): string {
+  const changeSuffix = phase === 'steady' || change === undefined ? '' : ` · ${changeName(change)}: ${phase}`;
   return (
     `Cluster ${cluster}: ${plural(members.length, 'member')}, ${plural(partitions, 'partition')} of ` +
-    `${plural(SLOT_COUNT / partitions, 'slot')}, N=${replicas}, epoch ${epoch}${under}`
+    `${plural(SLOT_COUNT / partitions, 'slot')}, N=${replicas}, epoch ${epoch}${changeSuffix}`
   );
 }
 
@@ -136,16 +148,16 @@ type Paint = (text: string, id: string) => string;
 
 /** Renders the ring as lines of cells, with a marker below the key's partition. */
 function stripOf(
-  { partitions }: TopologyAnswer,
+  { partitions }: TopologyResponse,
   lists: ListsJson,
-  place: KeyPlace | undefined,
+  place: KeyLocation | undefined,
   marks: ReadonlyMap<string, string>,
   paint: Paint,
   width: number,
 ): string[] {
   const labelWidth = `${SLOT_COUNT - 1}`.length;
-  const room = Math.max(8, Math.min(cellsMax, width - labelWidth - 5));
-  const perLine = Math.min(partitions, 2 ** Math.floor(Math.log2(room)));
+  const cellsAvailable = Math.max(8, Math.min(cellsMax, width - labelWidth - 5));
+  const perLine = Math.min(partitions, 2 ** Math.floor(Math.log2(cellsAvailable)));
   const lines: string[] = [];
   for (let first = 0; first < partitions; first += perLine) {
     const slot = `${(first * SLOT_COUNT) / partitions}`.padStart(labelWidth);
@@ -165,38 +177,39 @@ function stripOf(
 function memberLine(
   { id, state, zone, weight, primaries, replicas, next, live }: TopologyMemberJson,
   mark: string,
-  most: number,
+  replicasMax: number,
   idWidth: number,
   zoneWidth: number,
   paint: Paint,
 ): string {
-  const cells = Math.round((replicas / most) * barCells);
+  const cells = Math.round((replicas / replicasMax) * barCells);
   const bar = '█'.repeat(cells).padEnd(barCells, '·');
   const then = next === undefined || next.replicas === replicas ? '' : ` → ${next.replicas}`;
-  const words = [
+  const describe = [
     `${replicas}${then} ${replicas === 1 ? 'replica' : 'replicas'}`,
     `${primaries} primary`,
     ...(weight === 1 ? [] : [`weight ${weight}`]),
     ...(state === 'owning' ? [] : [state]),
     ...(live === false ? ['unreachable'] : []),
   ];
-  return `${paint(mark, id)} ${id.padEnd(idWidth)} ${zone.padEnd(zoneWidth)} ${paint(bar, id)} ${words.join(', ')}`;
+  return `${paint(mark, id)} ${id.padEnd(idWidth)} ${zone.padEnd(zoneWidth)} ${paint(bar, id)} ${describe.join(', ')}`;
 }
 
-function placeLines(
-  { key, hashed, slot, partition, owners, ownersNext }: KeyPlace,
-  { members }: TopologyAnswer,
+function locationLines(
+  { key, hashed, slot, partition, owners, ownersNext }: KeyLocation,
+  { members }: TopologyResponse,
   marks: ReadonlyMap<string, string>,
   paint: Paint,
 ): string[] {
   const tag = hashed === key ? '' : `, by its hash tag ${hashed}`;
-  const words = (id: string, place: number): string => {
+  const describe = (id: string, place: number): string => {
     const member = members.find((each) => each.id === id);
     const where =
       member === undefined ? 'gone' : `zone ${member.zone}${member.live === false ? ', unreachable' : ''}`;
     return `  ${place + 1}. ${paint(marks.get(id) ?? ' ', id)} ${id} (${where})${place === 0 ? ': primary' : ''}`;
   };
-  const lines = [`${key} is in slot ${slot}${tag}, partition ${partition}, on`, ...owners.map(words)];
-  if (ownersNext !== undefined) lines.push('and after the change in progress on', ...ownersNext.map(words));
+  const lines = [`${key} is in slot ${slot}${tag}, partition ${partition}, on`, ...owners.map(describe)];
+  if (ownersNext !== undefined)
+    lines.push('and after the change in progress on', ...ownersNext.map(describe));
   return lines;
 }

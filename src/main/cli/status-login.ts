@@ -6,18 +6,18 @@
  */
 
 import { hasHiddenKeyNames } from '../../http/key-names.ts';
-import type { StatusAnswer } from '../../http/status.ts';
-import type { ClusterLook, NodeLook } from './status-fetch.ts';
+import type { StatusResponse } from '../../http/status.ts';
+import type { ClusterReport, NodeReport } from './status-fetch.ts';
 
 /** @param fetchWithLogin resolves to undefined if the node does not respond */
 export async function withKeyNames(
-  look: ClusterLook,
-  askWithLogin: (node: NodeLook) => Promise<StatusAnswer | undefined>,
-): Promise<ClusterLook> {
-  const nodes = look.nodes.map(async (node) => {
+  cluster: ClusterReport,
+  fetchWithLogin: (node: NodeReport) => Promise<StatusResponse | undefined>,
+): Promise<ClusterReport> {
+  const nodes = cluster.nodes.map(async (node) => {
     if (node.answer === undefined || !hasHiddenKeyNames(node.answer)) return node;
-    const answer = await askWithLogin(node);
+    const answer = await fetchWithLogin(node);
     return answer?.node === node.id ? { ...node, answer } : node;
   });
-  return { ...look, nodes: await Promise.all(nodes) };
+  return { ...cluster, nodes: await Promise.all(nodes) };
 }

@@ -5,12 +5,12 @@
  * severity, but the text always carries the same information.
  */
 
-import { bytesWords, countWords, durationWords, plural } from '../../base/words.ts';
-import type { StatusAnswer } from '../../http/status.ts';
-import type { FileFigures } from '../../ports/storage.ts';
+import { formatBytes, formatCount, formatDuration, plural } from '../../base/words.ts';
+import type { StatusResponse } from '../../http/status.ts';
+import type { FileStats } from '../../ports/storage.ts';
 import type { MemberState } from '../../topology/member-state.ts';
-import { copiesWords } from './node-view.ts';
-import type { ClusterView, NodeView, Opinion, SharedReason } from './status-view.ts';
+import { formatReplicas } from './node-view.ts';
+import type { ClusterView, NodeView, PeerView, SharedReason } from './status-view.ts';
 
 export interface RenderOptions {
   /** Terminal width in columns; Infinity for no limit. */
@@ -31,7 +31,7 @@ interface Column {
   readonly title: string;
   readonly right: boolean;
   /** Columns with the lowest priority are dropped first. */
-  readonly worth: number;
+  readonly priority: number;
   readonly cell: (node: NodeView, view: ClusterView) => Cell;
 }
 
@@ -57,24 +57,24 @@ const textWidthMin = 30;
 const nodeColumn: Column = {
   title: 'NODE',
   right: false,
-  worth: 100,
+  priority: 100,
   cell: ({ id }) => ({ text: id, tone: 'bold' }),
 };
 
 const clusterColumns: readonly Column[] = [
   nodeColumn,
-  { title: 'ZONE', right: false, worth: 10, cell: ({ zone }) => ({ text: zone, tone: 'plain' }) },
-  { title: 'STATE', right: false, worth: 99, cell: stateCell },
-  { title: 'PEER VIEW', right: false, worth: 90, cell: ({ others }) => opinionCell(others) },
-  { title: 'PHI', right: true, worth: 30, cell: ({ others }) => phiCell(others) },
-  { title: 'HINTS HELD', right: true, worth: 70, cell: keepsCell },
-  { title: 'HINTS PENDING', right: true, worth: 80, cell: ({ others }) => owedCell(others) },
-  { title: 'LAG', right: true, worth: 85, cell: ({ others }) => lagCell(others) },
-  { title: 'REPAIR', right: false, worth: 60, cell: repairCell },
-  { title: 'HORIZON', right: true, worth: 40, cell: horizonCell },
-  { title: 'REBUILT', right: false, worth: 75, cell: wholeCell },
-  { title: 'P95', right: true, worth: 20, cell: ({ others }) => p95Cell(others) },
-  { title: 'STORAGE', right: false, worth: 50, cell: storageCell },
+  { title: 'ZONE', right: false, priority: 10, cell: ({ zone }) => ({ text: zone, tone: 'plain' }) },
+  { title: 'STATE', right: false, priority: 99, cell: stateCell },
+  { title: 'PEER VIEW', right: false, priority: 90, cell: ({ others }) => peerViewCell(others) },
+  { title: 'PHI', right: true, priority: 30, cell: ({ others }) => phiCell(others) },
+  { title: 'HINTS HELD', right: true, priority: 70, cell: hintsHeldCell },
+  { title: 'HINTS PENDING', right: true, priority: 80, cell: ({ others }) => hintsPendingCell(others) },
+  { title: 'LAG', right: true, priority: 85, cell: ({ others }) => lagCell(others) },
+  { title: 'REPAIR', right: false, priority: 60, cell: repairCell },
+  { title: 'HORIZON', right: true, priority: 40, cell: horizonCell },
+  { title: 'REBUILT', right: false, priority: 75, cell: rebuiltCell },
+  { title: 'P95', right: true, priority: 20, cell: ({ others }) => p95Cell(others) },
+  { title: 'STORAGE', right: false, priority: 50, cell: storageCell },
 ];
 
 const clusterLegend =
@@ -84,16 +84,16 @@ const clusterLegend =
 
 const storageColumns: readonly Column[] = [
   nodeColumn,
-  { title: 'STORAGE', right: false, worth: 99, cell: storageCell },
-  filesColumn('LIVE', 90, ({ bytesLive }) => bytesWords(bytesLive)),
-  filesColumn('DEAD', 80, ({ bytesDead }) => bytesWords(bytesDead)),
+  { title: 'STORAGE', right: false, priority: 99, cell: storageCell },
+  filesColumn('LIVE', 90, ({ bytesLive }) => formatBytes(bytesLive)),
+  filesColumn('DEAD', 80, ({ bytesDead }) => formatBytes(bytesDead)),
   filesColumn('WRITE AMP', 50, ({ bytesWritten, bytesTaken }) =>
     bytesTaken === 0 ? undefined : `${(bytesWritten / bytesTaken).toFixed(1)} x`,
   ),
   filesColumn('CACHE HITS', 60, ({ gets, getsFromFiles }) =>
     gets === 0 ? undefined : `${Math.floor((100 * (gets - getsFromFiles)) / gets)} %`,
   ),
-  filesColumn('STALLS', 70, ({ stalls }) => countWords(stalls)),
+  filesColumn('STALLS', 70, ({ stalls }) => formatCount(stalls)),
 ];
 
 const storageLegend =
@@ -104,15 +104,15 @@ const storageLegend =
 /** Creates a column of disk engine statistics. @param textOf returns undefined if there is no value */
 function filesColumn(
   title: string,
-  worth: number,
-  textOf: (files: FileFigures) => string | undefined,
+  priority: number,
+  textOf: (files: FileStats) => string | undefined,
 ): Column {
   const cell = ({ answer }: NodeView): Cell => {
     const files = answer?.storage.files;
     const text = files && textOf(files);
     return text === undefined ? none : { text, tone: 'plain' };
   };
-  return { title, right: true, worth, cell };
+  return { title, right: true, priority, cell };
 }
 
 /** Renders the full output, with a trailing newline. */
@@ -120,10 +120,10 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
   const [columns, legend] = options.storage
     ? [storageColumns, storageLegend]
     : [clusterColumns, clusterLegend];
-  const shown = columnsFor(view, columns, options.width);
+  const visible = columnsFor(view, columns, options.width);
   const paint = options.color ? painted : unpainted;
   const textWidth = Math.max(textWidthMin, Math.min(textWidthMax, options.width));
-  const lines = [...wrapped(headline(view), textWidth), '', ...tableLines(view, shown, paint), ''];
+  const lines = [...wrapped(headline(view), textWidth), '', ...tableLines(view, visible, paint), ''];
   lines.push(...wrapped(verdictLine(view), textWidth).map((line) => paint(line, verdictTones[view.verdict])));
   for (const reason of view.reasons.slice(0, reasonsMax)) {
     lines.push('', ...reasonLines(reason, textWidth, paint));
@@ -133,10 +133,12 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
   }
   if (view.advice !== '') lines.push('', ...wrapped(view.advice, textWidth));
   lines.push('', ...wrapped(legend, textWidth).map((line) => paint(line, 'dim')));
-  const hidden = columns.filter((column) => !shown.includes(column)).map(({ title }) => title.toLowerCase());
+  const hidden = columns
+    .filter((column) => !visible.includes(column))
+    .map(({ title }) => title.toLowerCase());
   if (hidden.length > 0) {
-    const words = `A wider terminal shows ${hidden.join(', ')} too; ${plural(options.width, 'column')} here.`;
-    lines.push(...wrapped(words, textWidth).map((line) => paint(line, 'dim')));
+    const notice = `A wider terminal shows ${hidden.join(', ')} too; ${plural(options.width, 'column')} here.`;
+    lines.push(...wrapped(notice, textWidth).map((line) => paint(line, 'dim')));
   }
   return `${lines.map((line) => line.trimEnd()).join('\n')}\n`;
 }
@@ -157,7 +159,7 @@ function headline(view: ClusterView): string {
   const count = answering === nodes.length ? '' : `, ${answering} answer`;
   const version = versions.length === 1 ? `Dure ${versions[0]}` : `versions ${versions.join(' and ')}`;
   return (
-    `Cluster ${cluster}: ${plural(nodes.length, 'node')}${count}, ${copiesWords(replicas, nodes.length)}, ` +
+    `Cluster ${cluster}: ${plural(nodes.length, 'node')}${count}, ${formatReplicas(replicas, nodes.length)}, ` +
     `epoch ${epoch}, ${version}`
   );
 }
@@ -165,40 +167,40 @@ function headline(view: ClusterView): string {
 // The table.
 
 function columnsFor(view: ClusterView, columns: readonly Column[], width: number): readonly Column[] {
-  let shown = columns;
-  while (shown.length > 2 && widthOf(view, shown) > width) {
-    const least = shown.reduce((one, other) => (other.worth < one.worth ? other : one));
-    shown = shown.filter((column) => column !== least);
+  let visible = columns;
+  while (visible.length > 2 && widthOf(view, visible) > width) {
+    const least = visible.reduce((one, other) => (other.priority < one.priority ? other : one));
+    visible = visible.filter((column) => column !== least);
   }
-  return shown;
+  return visible;
 }
 
-function widthOf(view: ClusterView, shown: readonly Column[]): number {
-  return indent + shown.reduce((sum, column) => sum + columnWidth(view, column) + gap, -gap);
+function widthOf(view: ClusterView, visible: readonly Column[]): number {
+  return indent + visible.reduce((sum, column) => sum + columnWidth(view, column) + gap, -gap);
 }
 
 function columnWidth(view: ClusterView, { title, cell }: Column): number {
   return Math.max(title.length, ...view.nodes.map((node) => cell(node, view).text.length));
 }
 
-function tableLines(view: ClusterView, shown: readonly Column[], paint: Paint): string[] {
-  const widths = shown.map((column) => columnWidth(view, column));
+function tableLines(view: ClusterView, visible: readonly Column[], paint: Paint): string[] {
+  const widths = visible.map((column) => columnWidth(view, column));
   const lineOf = (cells: readonly Cell[]): string =>
     ' '.repeat(indent) +
     cells
       .map(({ text, tone }, i) => {
         const space = ' '.repeat(widths[i]! - text.length);
-        return shown[i]!.right ? space + paint(text, tone) : paint(text, tone) + space;
+        return visible[i]!.right ? space + paint(text, tone) : paint(text, tone) + space;
       })
       .join(' '.repeat(gap));
   return [
-    lineOf(shown.map(({ title }) => ({ text: title, tone: 'dim' }))),
-    ...view.nodes.map((node) => lineOf(shown.map(({ cell }) => cell(node, view)))),
+    lineOf(visible.map(({ title }) => ({ text: title, tone: 'dim' }))),
+    ...view.nodes.map((node) => lineOf(visible.map(({ cell }) => cell(node, view)))),
   ];
 }
 
 /** Returns a node's membership state according to the node itself. */
-function ownState({ node, members }: StatusAnswer): MemberState | undefined {
+function ownState({ node, members }: StatusResponse): MemberState | undefined {
   return members.find(({ id }) => id === node)?.state;
 }
 
@@ -208,10 +210,10 @@ function stateCell({ answer, others }: NodeView): Cell {
   if (answer.fault !== '') return { text: 'not serving', tone: 'warn' };
   const state = ownState(answer);
   if (state === 'joining' || state === 'leaving') return { text: state, tone: 'warn' };
-  return { text: `up ${durationWords(answer.uptimeMs)}`, tone: 'good' };
+  return { text: `up ${formatDuration(answer.uptimeMs)}`, tone: 'good' };
 }
 
-function opinionCell({ voices, down, left, suspect, unreached }: Opinion): Cell {
+function peerViewCell({ voices, down, left, suspect, unreached }: PeerView): Cell {
   if (voices === 0) return none;
   const parts: string[] = [];
   const of = (count: number): string => (count === voices ? '' : ` ${count}/${voices}`);
@@ -223,29 +225,29 @@ function opinionCell({ voices, down, left, suspect, unreached }: Opinion): Cell 
   return { text: parts.join(', '), tone: down + left > 0 ? 'bad' : 'warn' };
 }
 
-function phiCell({ voices, phiMax }: Opinion): Cell {
+function phiCell({ voices, phiMax }: PeerView): Cell {
   if (voices === 0) return none;
   const text = phiMax > 99.9 ? '>99' : phiMax.toFixed(1);
   return { text, tone: phiMax > phiWarn ? 'warn' : 'plain' };
 }
 
-function keepsCell({ answer }: NodeView): Cell {
+function hintsHeldCell({ answer }: NodeView): Cell {
   const count = answer?.hints?.count;
   if (count === undefined) return none;
-  return { text: countWords(count), tone: count > 0 ? 'warn' : 'plain' };
+  return { text: formatCount(count), tone: count > 0 ? 'warn' : 'plain' };
 }
 
-function owedCell({ voices, hints }: Opinion): Cell {
-  return voices === 0 ? none : { text: countWords(hints), tone: hints > 0 ? 'warn' : 'plain' };
+function hintsPendingCell({ voices, hints }: PeerView): Cell {
+  return voices === 0 ? none : { text: formatCount(hints), tone: hints > 0 ? 'warn' : 'plain' };
 }
 
-function lagCell({ voices, lagMs, rebuildingMs }: Opinion): Cell {
+function lagCell({ voices, lagMs, rebuildingMs }: PeerView): Cell {
   if (voices === 0) return none;
   // The data that a node lost predates the loss by an unknown time, so the lag is a lower bound.
-  if (rebuildingMs > 0) return { text: `>${durationWords(lagMs)}`, tone: 'warn' };
+  if (rebuildingMs > 0) return { text: `>${formatDuration(lagMs)}`, tone: 'warn' };
   return lagMs === 0
     ? { text: '0', tone: 'plain' }
-    : { text: durationWords(lagMs), tone: lagMs > lagWarnMs ? 'bad' : 'warn' };
+    : { text: formatDuration(lagMs), tone: lagMs > lagWarnMs ? 'bad' : 'warn' };
 }
 
 function repairCell({ answer }: NodeView): Cell {
@@ -255,11 +257,11 @@ function repairCell({ answer }: NodeView): Cell {
   // The node is in no read replica set, so it has nothing to compare.
   if (comparisons === 0) return ownState(answer!) === 'joining' ? { text: 'joining', tone: 'dim' } : none;
   const round = running ? `, round ${Math.floor(progress * 100)} %` : '';
-  if (differing > 0) return { text: `${countWords(differing)} differ${round}`, tone: 'warn' };
+  if (differing > 0) return { text: `${formatCount(differing)} differ${round}`, tone: 'warn' };
   if (unknown === comparisons) return { text: `not compared yet${round}`, tone: 'dim' };
-  if (unknown > 0) return { text: `${countWords(unknown)} not compared${round}`, tone: 'dim' };
+  if (unknown > 0) return { text: `${formatCount(unknown)} not compared${round}`, tone: 'dim' };
   if (running) return { text: `equal${round}`, tone: 'good' };
-  const ago = roundAgeMs === null ? '' : `, ${durationWords(roundAgeMs)} ago`;
+  const ago = roundAgeMs === null ? '' : `, ${formatDuration(roundAgeMs)} ago`;
   return { text: `equal${ago}`, tone: 'good' };
 }
 
@@ -267,13 +269,13 @@ function horizonCell({ answer }: NodeView): Cell {
   const horizon = answer?.horizon;
   if (horizon === undefined) return none;
   const { ageMs, held, heldBy } = horizon;
-  const text = durationWords(ageMs);
+  const text = formatDuration(ageMs);
   return held === 0
     ? { text, tone: 'plain' }
     : { text: `${text}, blocked by ${heldBy || '?'}`, tone: 'warn' };
 }
 
-function wholeCell({ answer, others }: NodeView): Cell {
+function rebuiltCell({ answer, others }: NodeView): Cell {
   const past = answer?.past;
   if (past === undefined) return others.rebuildingMs > 0 ? { text: 'rebuilding', tone: 'warn' } : none;
   if (past.whole) return { text: 'yes', tone: 'good' };
@@ -281,9 +283,9 @@ function wholeCell({ answer, others }: NodeView): Cell {
   return { text: `rebuilding ${Math.floor(past.progress * 100)} %`, tone: 'warn' };
 }
 
-function p95Cell({ voices, replyP95Ms }: Opinion): Cell {
+function p95Cell({ voices, replyP95Ms }: PeerView): Cell {
   if (voices === 0 || replyP95Ms === 0) return none;
-  return { text: replyP95Ms < 10 ? `${replyP95Ms.toFixed(1)}ms` : durationWords(replyP95Ms), tone: 'plain' };
+  return { text: replyP95Ms < 10 ? `${replyP95Ms.toFixed(1)}ms` : formatDuration(replyP95Ms), tone: 'plain' };
 }
 
 function storageCell({ answer }: NodeView): Cell {
@@ -291,14 +293,14 @@ function storageCell({ answer }: NodeView): Cell {
   if (storage === undefined) return none;
   const { state, bytesDisk, bytesMemory, durable, rowsDamaged } = storage;
   if (state !== 'ok') return { text: state, tone: 'bad' };
-  const size = bytesWords(durable ? bytesDisk : bytesMemory);
+  const size = formatBytes(durable ? bytesDisk : bytesMemory);
   if (rowsDamaged > 0) return { text: `${size}, ${plural(rowsDamaged, 'corrupt row')}`, tone: 'warn' };
   return { text: durable ? size : `${size} in memory`, tone: 'plain' };
 }
 
 // The verdict and reasons, below the table.
 
-const verdictWords: Readonly<Record<ClusterView['verdict'], string>> = {
+const verdictTexts: Readonly<Record<ClusterView['verdict'], string>> = {
   well: 'All is well.',
   degraded:
     'Degraded: all keys are served, but a node or a replica is unavailable, lagging, or near a limit.',
@@ -311,7 +313,7 @@ const verdictTones: Readonly<Record<ClusterView['verdict'], Tone>> = {
 };
 
 function verdictLine({ verdict, settled }: ClusterView): string {
-  return settled && verdict === 'well' ? 'All is well, and nothing is outstanding.' : verdictWords[verdict];
+  return settled && verdict === 'well' ? 'All is well, and nothing is outstanding.' : verdictTexts[verdict];
 }
 
 function reasonLines(reason: SharedReason, width: number, paint: Paint): string[] {
@@ -321,9 +323,9 @@ function reasonLines(reason: SharedReason, width: number, paint: Paint): string[
   const named = (id: string): boolean => id === subject || what.startsWith(`${id} `);
   const others = code === 'member-unreachable' ? [] : saidBy.filter((id) => !named(id));
   const say = others.length === 1 ? 'says' : 'say';
-  const who = others.length === 0 ? '' : ` (${namesOf(others)} ${say})`;
+  const attribution = others.length === 0 ? '' : ` (${namesOf(others)} ${say})`;
   return [
-    ...hanging(`${mark.padEnd(2)} `, what + who, width).map((line) => paint(line, tone)),
+    ...hanging(`${mark.padEnd(2)} `, what + attribution, width).map((line) => paint(line, tone)),
     ...hanging('   Means: ', `${meaning}.`, width),
     ...hanging('   Do:    ', `${action}.`, width),
   ];
@@ -336,9 +338,9 @@ function namesOf(ids: readonly string[]): string {
   return `${ids.slice(0, namesMax - 1).join(', ')} and ${ids.length - namesMax + 1} more`;
 }
 
-function hanging(head: string, text: string, width: number): string[] {
-  return wrapped(text, width - head.length).map((line, i) =>
-    i === 0 ? head + line : ' '.repeat(head.length) + line,
+function hanging(label: string, text: string, width: number): string[] {
+  return wrapped(text, width - label.length).map((line, i) =>
+    i === 0 ? label + line : ' '.repeat(label.length) + line,
   );
 }
 

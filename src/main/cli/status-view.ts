@@ -7,13 +7,13 @@
 
 import { plural } from '../../base/words.ts';
 import { HIDDEN_PREFIX } from '../../http/key-names.ts';
-import type { StatusAnswer } from '../../http/status.ts';
+import type { StatusResponse } from '../../http/status.ts';
 import type { MemberStatus, ReasonCode, StatusReason, UpdateFamily, Verdict } from '../../node/api/status.ts';
 import { differencesOf } from './policy-view.ts';
-import type { ClusterLook, NodeLook } from './status-fetch.ts';
+import type { ClusterReport, NodeReport } from './status-fetch.ts';
 
 /** A node as its peers see it. */
-export interface Opinion {
+export interface PeerView {
   /** The number of responding peers that know the node. */
   readonly voices: number;
   /** How many of them report it as suspect, down, stopped, or alive but unreachable. */
@@ -37,9 +37,9 @@ export interface NodeView {
   readonly id: string;
   readonly address: string;
   readonly zone: string;
-  readonly answer: StatusAnswer | undefined;
+  readonly answer: StatusResponse | undefined;
   readonly problem: string;
-  readonly others: Opinion;
+  readonly others: PeerView;
 }
 
 /** A reason for the verdict, with the nodes that report it. */
@@ -74,7 +74,7 @@ export interface ClusterView {
 }
 
 /** Reasons that also concern the reporting node, so reports from different nodes are not merged. */
-const sayersOwn: ReadonlySet<string> = new Set<ReasonCode>([
+const perReporterCodes: ReadonlySet<string> = new Set<ReasonCode>([
   'member-unreachable',
   'hints-full',
   'hints-filling',
@@ -82,13 +82,13 @@ const sayersOwn: ReadonlySet<string> = new Set<ReasonCode>([
 ]);
 
 /** Builds the view. At least one node must have responded. */
-export function clusterView({ nodes }: ClusterLook): ClusterView {
+export function clusterView({ nodes }: ClusterReport): ClusterView {
   const answers = nodes.flatMap(({ answer }) => (answer === undefined ? [] : [answer]));
   const first = answers[0];
-  const views = nodes.map((look) => nodeView(look, answers));
-  const reasons = mutual([
+  const views = nodes.map((report) => nodeView(report, answers));
+  const reasons = mergeMutual([
     ...sharedReasons(answers),
-    ...views.flatMap(ownFinding),
+    ...views.flatMap(externalFindings),
     ...policyFindings(answers),
   ]);
   const sorted = [
@@ -111,7 +111,7 @@ export function clusterView({ nodes }: ClusterLook): ClusterView {
 const commandOfFamily = { lock: 'SET NX', counter: 'INCR', watch: 'WATCH' } as const;
 
 /** Returns one sentence of advice for the whole cluster, with an example prefix for each command family. */
-function adviceOf(answers: readonly StatusAnswer[]): string {
+function adviceOf(answers: readonly StatusResponse[]): string {
   const found = new Map<UpdateFamily, string>();
   for (const { family, prefix } of answers.flatMap(({ unsafeUpdates = [] }) => unsafeUpdates)) {
     if (prefix !== '' && !found.has(family)) found.set(family, prefix);
@@ -127,13 +127,13 @@ function adviceOf(answers: readonly StatusAnswer[]): string {
   );
 }
 
-function nodeView(look: NodeLook, answers: readonly StatusAnswer[]): NodeView {
-  const { id, address, answer, problem } = look;
+function nodeView(report: NodeReport, answers: readonly StatusResponse[]): NodeView {
+  const { id, address, answer, problem } = report;
   const zone = answers[0]?.members.find((member) => member.id === id)?.zone ?? '';
-  return { id, address, zone, answer, problem, others: opinionOf(id, answers) };
+  return { id, address, zone, answer, problem, others: peerViewOf(id, answers) };
 }
 
-function opinionOf(id: string, answers: readonly StatusAnswer[]): Opinion {
+function peerViewOf(id: string, answers: readonly StatusResponse[]): PeerView {
   const voices: MemberStatus[] = [];
   let hints = 0;
   for (const answer of answers) {
@@ -142,18 +142,18 @@ function opinionOf(id: string, answers: readonly StatusAnswer[]): Opinion {
     if (member !== undefined) voices.push(member);
     hints += answer.hints?.targets.find(({ target }) => target === id)?.count ?? 0;
   }
-  const most = (of: (member: MemberStatus) => number): number => Math.max(0, ...voices.map(of));
+  const max = (of: (member: MemberStatus) => number): number => Math.max(0, ...voices.map(of));
   return {
     voices: voices.length,
     suspect: voices.filter(({ status }) => status === 'suspect').length,
     down: voices.filter(({ status }) => status === 'down').length,
     left: voices.filter(({ status }) => status === 'left').length,
     unreached: voices.filter(({ status, reachable }) => status === 'alive' && !reachable).length,
-    phiMax: most(({ phi }) => phi),
-    lagMs: most(({ lagMs }) => lagMs),
-    rebuildingMs: most(({ rebuildingMs }) => rebuildingMs),
-    replyP95Ms: most(({ replyP95Ms }) => replyP95Ms),
-    silenceMs: most(({ silenceMs }) => silenceMs),
+    phiMax: max(({ phi }) => phi),
+    lagMs: max(({ lagMs }) => lagMs),
+    rebuildingMs: max(({ rebuildingMs }) => rebuildingMs),
+    replyP95Ms: max(({ replyP95Ms }) => replyP95Ms),
+    silenceMs: max(({ silenceMs }) => silenceMs),
     hints,
   };
 }
@@ -161,13 +161,13 @@ function opinionOf(id: string, answers: readonly StatusAnswer[]): Opinion {
 /**
  * Merges reasons reported by several nodes. The worst severity wins; on a tie, the subject's own report wins.
  */
-function sharedReasons(answers: readonly StatusAnswer[]): readonly SharedReason[] {
+function sharedReasons(answers: readonly StatusResponse[]): readonly SharedReason[] {
   const shared = new Map<string, StatusReason & { saidBy: string[] }>();
   for (const { node, reasons } of answers) {
     for (const reason of reasons) {
       // A node has several certificates, and only it reports on them.
       const which = reason.code.startsWith('certificate-') ? reason.what : '';
-      const key = `${reason.code} ${reason.subject} ${sayersOwn.has(reason.code) ? node : ''} ${which}`;
+      const key = `${reason.code} ${reason.subject} ${perReporterCodes.has(reason.code) ? node : ''} ${which}`;
       const known = shared.get(key);
       if (known === undefined) shared.set(key, { ...reason, saidBy: [node] });
       else {
@@ -184,7 +184,7 @@ function sharedReasons(answers: readonly StatusAnswer[]): readonly SharedReason[
 }
 
 /** Merges the reports of two nodes that cannot reach each other into one reason. */
-function mutual(reasons: readonly SharedReason[]): readonly SharedReason[] {
+function mergeMutual(reasons: readonly SharedReason[]): readonly SharedReason[] {
   const isMutual = (one: SharedReason, other: SharedReason): boolean =>
     one.code === 'member-unreachable' &&
     other.code === 'member-unreachable' &&
@@ -208,11 +208,11 @@ function mutual(reasons: readonly SharedReason[]): readonly SharedReason[] {
 }
 
 /** Returns reasons for nodes whose policies differ from the others'. */
-function policyFindings(answers: readonly StatusAnswer[]): readonly SharedReason[] {
-  const told = answers.flatMap(({ node, policies }) =>
+function policyFindings(answers: readonly StatusResponse[]): readonly SharedReason[] {
+  const reports = answers.flatMap(({ node, policies }) =>
     policies === undefined ? [] : [{ node, known: policies }],
   );
-  return differencesOf(told).map(({ node, what, action }) => ({
+  return differencesOf(reports).map(({ node, what, action }) => ({
     code: 'policies-differ',
     severity: 'degraded',
     subject: node,
@@ -227,7 +227,7 @@ function policyFindings(answers: readonly StatusAnswer[]): readonly SharedReason
 }
 
 /** Returns the reasons that are visible only from outside: a node does not respond, or is not serving. */
-function ownFinding({ id, address, answer, problem, others }: NodeView): readonly SharedReason[] {
+function externalFindings({ id, address, answer, problem, others }: NodeView): readonly SharedReason[] {
   if (answer !== undefined) {
     if (answer.fault === '') return [];
     return [

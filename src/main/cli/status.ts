@@ -12,12 +12,12 @@ import { restartCommand } from '../dev/command-hints.ts';
 import {
   devDirectory,
   findSeeds,
+  formatNoResponse,
   loginOf,
-  nobodyWords,
   type Output,
   type SeedOptions,
 } from './cluster-seeds.ts';
-import { type ClusterLook, lookAtCluster } from './status-fetch.ts';
+import { type ClusterReport, fetchClusterStatus } from './status-fetch.ts';
 import { withKeyNames } from './status-login.ts';
 import { renderCluster } from './status-render.ts';
 import { type ClusterView, clusterView } from './status-view.ts';
@@ -39,33 +39,33 @@ const clearScreen = '\x1b[H\x1b[2J\x1b[3J';
 export async function runStatus(
   options: StatusOptions,
   out: Output = process.stdout,
-  complain: Output = process.stderr,
+  stderr: Output = process.stderr,
 ): Promise<number> {
-  const seeds = findSeeds(options, complain);
+  const seeds = findSeeds(options, stderr);
   if (seeds === undefined) return EXIT.failed;
   const { watchSeconds } = options;
   for (;;) {
-    const code = await lookOnce(options, seeds, out, complain);
+    const code = await printStatus(options, seeds, out, stderr);
     if (watchSeconds === undefined) return code;
     await delay(watchSeconds * 1000);
   }
 }
 
-async function lookOnce(
+async function printStatus(
   options: StatusOptions,
   seeds: readonly string[],
   out: Output,
-  complain: Output,
+  stderr: Output,
 ): Promise<number> {
-  const look = await lookWithLogin(seeds, options);
+  const cluster = await fetchWithLogin(seeds, options);
   const watched = options.watchSeconds !== undefined;
   const clears = watched && out.isTTY === true && !options.json;
-  if (look.nodes.length === 0) {
+  if (cluster.nodes.length === 0) {
     if (clears) out.write(clearScreen);
-    complain.write(nobodyWords(look, 'status'));
+    stderr.write(formatNoResponse(cluster, 'status'));
     return EXIT.failed;
   }
-  const view = withCommands(clusterView(look), options);
+  const view = withCommands(clusterView(cluster), options);
   if (options.json) {
     out.write(`${JSON.stringify(jsonOf(view), undefined, watched ? 0 : 2)}\n`);
   } else {
@@ -77,17 +77,17 @@ async function lookOnce(
   return options.check && view.verdict !== 'well' ? EXIT.notWell : 0;
 }
 
-async function lookWithLogin(seeds: readonly string[], options: StatusOptions): Promise<ClusterLook> {
+async function fetchWithLogin(seeds: readonly string[], options: StatusOptions): Promise<ClusterReport> {
   const login = loginOf(options);
-  const look = await lookAtCluster(seeds, timeoutMs, {
+  const cluster = await fetchClusterStatus(seeds, timeoutMs, {
     tls: typeof login === 'object' ? login.tls : undefined,
   });
-  if (!hasCredentials(login)) return look;
+  if (!hasCredentials(login)) return cluster;
   // Discover again from the seeds: a password is sent only to addresses learned over an equally secure
   // connection.
-  let again: Promise<ClusterLook> | undefined;
-  return withKeyNames(look, async ({ id }) => {
-    again ??= lookAtCluster(seeds, timeoutMs, login);
+  let again: Promise<ClusterReport> | undefined;
+  return withKeyNames(cluster, async ({ id }) => {
+    again ??= fetchClusterStatus(seeds, timeoutMs, login);
     return (await again).nodes.find((node) => node.id === id)?.answer;
   });
 }

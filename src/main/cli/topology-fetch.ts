@@ -4,20 +4,20 @@
  * that epoch.
  */
 
-import type { TopologyAnswer, TopologyMemberJson } from '../../http/api/topology-json.ts';
-import { addressWords, type Login } from '../common/http-call.ts';
-import { askNode } from './cluster-call.ts';
+import type { TopologyMemberJson, TopologyResponse } from '../../http/api/topology-json.ts';
+import { formatAddress, type Login } from '../common/http-call.ts';
+import { callNode } from './cluster-call.ts';
 
 /** The responses to one topology query. */
-export interface TopologyLook {
+export interface TopologySnapshot {
   /** Latest epoch first. Empty if no node responded. */
-  readonly answers: readonly TopologyAnswer[];
+  readonly answers: readonly TopologyResponse[];
   /** One error message for each node that did not respond. */
   readonly problems: readonly string[];
 }
 
 /** Rebalancing progress in the latest epoch, summed over all nodes. */
-export interface MoveSum {
+export interface RebalanceProgress {
   readonly partitions: number;
   readonly partitionsDone: number;
   readonly bytes: number;
@@ -31,41 +31,43 @@ export interface MoveSum {
 }
 
 /** @param addresses the seeds' HTTP addresses, as `host:port` */
-export async function lookAtTopology(
+export async function fetchTopology(
   addresses: readonly string[],
   login: Login | undefined,
   timeoutMs: number,
-): Promise<TopologyLook> {
-  const answers = new Map<string, TopologyAnswer>();
+): Promise<TopologySnapshot> {
+  const answers = new Map<string, TopologyResponse>();
   const problems: string[] = [];
-  const asked = new Set<string>();
-  const ask = async (address: string): Promise<void> => {
-    if (asked.has(address)) return;
-    asked.add(address);
-    const call = { path: '/v1/topology', method: 'GET' as const, timeoutMs, byHand: 'DURE.TOPOLOGY' };
-    const reply = await askNode<TopologyAnswer>({ id: 'the node', address }, call, login);
+  const queried = new Set<string>();
+  const query = async (address: string): Promise<void> => {
+    if (queried.has(address)) return;
+    queried.add(address);
+    const call = { path: '/v1/topology', method: 'GET' as const, timeoutMs, redisCommand: 'DURE.TOPOLOGY' };
+    const reply = await callNode<TopologyResponse>({ id: 'the node', address }, call, login);
     if ('body' in reply) answers.set(reply.body.node, reply.body);
     else problems.push(reply.problem);
   };
-  await Promise.all(addresses.map(ask));
+  await Promise.all(addresses.map(query));
   const named = [...answers.values()].flatMap(({ members }) => members.flatMap(httpAddressOf));
-  await Promise.all(named.map(ask));
+  await Promise.all(named.map(query));
   const latestFirst = [...answers.values()].sort((a, b) => b.epoch - a.epoch || (a.node < b.node ? -1 : 1));
   return { answers: latestFirst, problems };
 }
 
 function httpAddressOf({ host, httpPort }: TopologyMemberJson): string[] {
-  return host === undefined || httpPort === undefined || httpPort === 0 ? [] : [addressWords(host, httpPort)];
+  return host === undefined || httpPort === undefined || httpPort === 0
+    ? []
+    : [formatAddress(host, httpPort)];
 }
 
 /** Sums the progress of the nodes that know the latest epoch. */
-export function moveSumOf(answers: readonly TopologyAnswer[]): MoveSum {
+export function rebalanceProgressOf(answers: readonly TopologyResponse[]): RebalanceProgress {
   const epoch = answers[0]?.epoch ?? 0;
-  const there = answers.filter((answer) => answer.epoch === epoch);
-  const moves = there.map((answer) => answer.moves);
+  const current = answers.filter((answer) => answer.epoch === epoch);
+  const moves = current.map((answer) => answer.moves);
   const add = (read: (move: (typeof moves)[number]) => number): number =>
     moves.reduce((sum, move) => sum + read(move), 0);
-  const silent = (there[0]?.members ?? []).filter(({ live, state }) => live === false && state !== 'gone');
+  const silent = (current[0]?.members ?? []).filter(({ live, state }) => live === false && state !== 'gone');
   const behind = answers.filter((answer) => answer.epoch < epoch).map(({ node }) => node);
   return {
     partitions: add((move) => move.partitions),
@@ -77,7 +79,7 @@ export function moveSumOf(answers: readonly TopologyAnswer[]): MoveSum {
       ...new Set([...moves.flatMap(({ waitsFor }) => waitsFor), ...silent.map(({ id }) => id), ...behind]),
     ].sort(),
     strays: add((move) => move.strays),
-    fetching: there
+    fetching: current
       .filter(({ moves: { partitions } }) => partitions > 0)
       .map(({ node, moves: { partitions, partitionsDone } }) => ({ node, partitions, done: partitionsDone })),
   };

@@ -47,7 +47,7 @@ export function callTlsOf(
   return { requiredFor: required ? 'secrets' : undefined, authorityFile, certificateFile, keyFile };
 }
 
-export interface Connecting {
+export interface ConnectOptions {
   readonly address: string;
   readonly tls: CallTls;
   readonly hasSecret: boolean;
@@ -60,8 +60,8 @@ export interface Connecting {
  *
  * @throws Error if a required TLS connection cannot be established; no secret has been sent
  */
-export async function secureConnection(connecting: Connecting): Promise<TLSSocket | undefined> {
-  const { address, tls, hasSecret, probe, signal } = connecting;
+export async function secureConnection(request: ConnectOptions): Promise<TLSSocket | undefined> {
+  const { address, tls, hasSecret, probe, signal } = request;
   if (tls.requiredFor === 'all') return await connectHttps(address, tls, signal);
   if (!hasSecret && tls.dialPeer === undefined) return undefined;
   const { isRequired, peerAddress } = await probe();

@@ -43,14 +43,14 @@ export function headersOf(login: Login | undefined): Readonly<Record<string, str
   return { authorization: `Basic ${Buffer.from(`${user}:${password ?? ''}`).toString('base64')}` };
 }
 
-export interface HttpAnswer {
+export interface HttpResult {
   readonly status: number;
   /** The body as a stream. Must be read to its end, or the connection stays open. */
   readonly chunks: AsyncIterable<string>;
 }
 
 /** Formats `host:port`, with brackets around an IPv6 address. */
-export function addressWords(host: string, port: number): string {
+export function formatAddress(host: string, port: number): string {
   return `${host.includes(':') ? `[${host}]` : host}:${port}`;
 }
 
@@ -61,7 +61,7 @@ export function addressWords(host: string, port: number): string {
  * @throws Error here or while the body is read: a system error with its `code`, or one named `TimeoutError`.
  *   `wasNotSent` determines whether the node can have received the request.
  */
-export async function httpCall(address: string, path: string, call: HttpCall = {}): Promise<HttpAnswer> {
+export async function httpCall(address: string, path: string, call: HttpCall = {}): Promise<HttpResult> {
   const { method = 'GET', body, login, timeoutMs } = call;
   const text = body === undefined ? undefined : JSON.stringify(body);
   const signal = timeoutMs === undefined ? undefined : AbortSignal.timeout(timeoutMs);
@@ -127,8 +127,8 @@ async function* chunksOf(
 const lengthMaxDefault = 16 * 1024 * 1024;
 
 /** Reads the whole body. @throws Error if it is longer than `lengthMax` characters. */
-export async function wholeText(
-  { chunks }: HttpAnswer,
+export async function readBodyText(
+  { chunks }: HttpResult,
   lengthMax: number = lengthMaxDefault,
 ): Promise<string> {
   let text = '';
@@ -139,7 +139,7 @@ export async function wholeText(
   return text;
 }
 
-const words: Readonly<Record<string, string>> = {
+const errorMessages: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'nothing listens there',
   ENOTFOUND: 'the host name is not known',
   EAI_AGAIN: 'the host name cannot be looked up now',
@@ -151,8 +151,8 @@ const words: Readonly<Record<string, string>> = {
 };
 
 /** Describes a failed call for the user. */
-export function problemWords(error: unknown, timeoutMs?: number): string {
+export function describeCallError(error: unknown, timeoutMs?: number): string {
   const { name, message, code } = error as NodeJS.ErrnoException;
   if (name === 'TimeoutError' && timeoutMs !== undefined) return `no answer within ${timeoutMs / 1000} s`;
-  return words[code ?? ''] ?? message;
+  return errorMessages[code ?? ''] ?? message;
 }

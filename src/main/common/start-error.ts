@@ -20,7 +20,7 @@ export function portError(
   which: 'respPort' | 'peerPort' | 'httpPort',
 ): StartError {
   const address = `${config.bind}:${config.self[which]}`;
-  const words: Readonly<Record<string, string>> = {
+  const explanations: Readonly<Record<string, string>> = {
     EADDRINUSE: 'is in use by another process; stop it, or set another port',
     EACCES: 'may not be used by this user; choose a port above 1023',
     EADDRNOTAVAIL: 'is not an address of this machine; set bind',
@@ -28,6 +28,6 @@ export function portError(
   };
   return new StartError(
     EXIT.failed,
-    `${which} ${address} ${words[error.code ?? ''] ?? `cannot be used: ${error.message}`}.`,
+    `${which} ${address} ${explanations[error.code ?? ''] ?? `cannot be used: ${error.message}`}.`,
   );
 }

@@ -10,10 +10,10 @@ import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type ByteString, byteString, utf8Bytes } from '../../base/bytes.ts';
 import { type Policy, type PolicyRule, PolicyTable } from '../../coordinator/policy.ts';
-import { type PolicyWish, policyOfWish } from '../../coordinator/policy-text.ts';
+import { type PolicySpec, resolvePolicy } from '../../coordinator/policy-text.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
 import { databasePrefix } from '../../ring/databases.ts';
-import { addressWords } from '../common/http-call.ts';
+import { formatAddress } from '../common/http-call.ts';
 import { type JoinToken, readToken } from '../pki/join-token.ts';
 import {
   type HttpConfig,
@@ -28,7 +28,7 @@ import {
   type StorageConfig,
 } from './schema.ts';
 import { emptySecuritySettings } from './security.ts';
-import { type Gathered, gather, type Problem, type Sources, suggestion } from './sources.ts';
+import { type MergedSources, mergeSources, type Problem, type Sources, suggestion } from './sources.ts';
 import { decodedText, withoutLineEnd } from './text.ts';
 import { checkTls, type PeerFiles, peerFilesOf, type TlsFiles, tlsFilesOf } from './tls.ts';
 
@@ -56,8 +56,8 @@ export interface NodeConfig {
   readonly policy: Policy;
   readonly policies: readonly PolicyRule[];
   /** The policies as written, before N is applied; see `policyTableOf`. */
-  readonly policyWish: PolicyWish;
-  readonly policyWishes: readonly PolicyRuleConfig[];
+  readonly policySpec: PolicySpec;
+  readonly policyRuleSpecs: readonly PolicyRuleConfig[];
   /** Keyspace event classes; see `src/node/api/events.ts`. */
   readonly notifyKeyspaceEvents: number;
   readonly storage: StorageConfig;
@@ -75,7 +75,7 @@ export interface NodeConfig {
   readonly file: string | undefined;
 }
 
-export interface Loaded {
+export interface LoadedConfig {
   /** Undefined if there are problems. */
   readonly config: NodeConfig | undefined;
   readonly problems: readonly Problem[];
@@ -83,13 +83,13 @@ export interface Loaded {
 }
 
 /** Loads a configuration. Never throws and starts nothing. */
-export function loadConfig(sources: Sources): Loaded {
-  const gathered = gather(sources);
+export function loadConfig(sources: Sources): LoadedConfig {
+  const gathered = mergeSources(sources);
   const { values: read, issues } = readTree(gathered.tree);
   const { values, token } = withToken(read, gathered);
   const problems = [...gathered.problems, ...issues.map((issue) => problemOf(issue, gathered))];
-  const unread = gathered.problems.length > 0;
-  const members = unread ? undefined : membersOf(values, gathered, problems);
+  const hasUnreadableSource = gathered.problems.length > 0;
+  const members = hasUnreadableSource ? undefined : membersOf(values, gathered, problems);
   const warnings = [...gathered.warnings];
   checkPolicies(values, members, gathered, problems, warnings);
   checkStorage(values, gathered, problems);
@@ -108,7 +108,7 @@ export function loadConfig(sources: Sources): Loaded {
 }
 
 /** Expands a join token into its member addresses, and takes the default cluster name from it. */
-function withToken(values: Partial<RawConfig>, gathered: Gathered): TokenRead {
+function withToken(values: Partial<RawConfig>, gathered: MergedSources): TokenRead {
   const token = values.join?.map(readToken).find((each) => each !== undefined);
   if (token === undefined) return { values, token };
   const join = values.join!.flatMap((word) => readToken(word)?.members ?? word);
@@ -127,26 +127,26 @@ function storedPrefix({ database, prefix }: PolicyRuleConfig): ByteString {
 }
 
 /** Builds the policy table for `n` replicas. R and W are capped at `n`, since the cluster may have shrunk. */
-export function policyTableOf({ policyWish, policyWishes }: NodeConfig, n: number): PolicyTable {
-  const capped = ({ r, w, ...rest }: PolicyWish): PolicyWish => ({
+export function policyTableOf({ policySpec, policyRuleSpecs }: NodeConfig, n: number): PolicyTable {
+  const capped = ({ r, w, ...rest }: PolicySpec): PolicySpec => ({
     ...rest,
     ...(r === undefined ? {} : { r: Math.min(r, n) }),
     ...(w === undefined ? {} : { w: Math.min(w, n) }),
   });
-  const rules = policyWishes.map((rule) => {
-    return { prefix: storedPrefix(rule), policy: policyOfWish(capped(rule.policy), n) };
+  const rules = policyRuleSpecs.map((rule) => {
+    return { prefix: storedPrefix(rule), policy: resolvePolicy(capped(rule.policy), n) };
   });
-  return new PolicyTable(policyOfWish(capped(policyWish), n), rules, n);
+  return new PolicyTable(resolvePolicy(capped(policySpec), n), rules, n);
 }
 
 /** Formats problems for the user, one per line. */
-export function problemLines(problems: readonly Problem[]): string {
+export function formatProblems(problems: readonly Problem[]): string {
   const count = problems.length === 1 ? '1 problem' : `${problems.length} problems`;
   const lines = problems.map(({ where, message }) => `  ${where}: ${message}`);
   return [`${count} in the configuration; nothing was started:`, ...lines].join('\n');
 }
 
-function problemOf(issue: Issue, gathered: Gathered): Problem {
+function problemOf(issue: Issue, gathered: MergedSources): Problem {
   const message =
     issue.unknownKey === undefined
       ? issue.message
@@ -158,13 +158,13 @@ function problemOf(issue: Issue, gathered: Gathered): Problem {
 /** Returns the members, including this node, or undefined if a setting that they depend on is invalid. */
 function membersOf(
   values: Partial<RawConfig>,
-  gathered: Gathered,
+  gathered: MergedSources,
   problems: Problem[],
 ): readonly MemberConfig[] | undefined {
   const { nodeId, members, ports } = values;
   if (nodeId === undefined || members === undefined || ports === undefined) return undefined;
   if (!('zone' in values) || !('weight' in values)) return undefined;
-  const tell = (path: readonly (string | number)[], message: string): void => {
+  const report = (path: readonly (string | number)[], message: string): void => {
     problems.push({ where: gathered.whereOf(path), message });
   };
   if (members.length === 0) {
@@ -173,7 +173,7 @@ function membersOf(
     const peer = ports.peer ?? base + 1000;
     const http = ports.http ?? base + 2000;
     if (http > 65535 || peer > 65535) {
-      tell(
+      report(
         ['ports', 'resp'],
         `expected a port that leaves room for +1000 and +2000, at most 63535; found ${resp}`,
       );
@@ -188,15 +188,15 @@ function membersOf(
       zone: values.zone ?? 'default',
       weight: values.weight ?? 1,
     };
-    checkMembers([self], ['ports'], tell);
-    checkJoin(values, self, tell);
+    checkMembers([self], ['ports'], report);
+    checkJoin(values, self, report);
     return [self];
   }
-  checkMembers(members, ['members'], tell);
+  checkMembers(members, ['members'], report);
   const index = members.findIndex((member) => member.id === nodeId);
   if (index < 0) {
     const ids = members.map((member) => member.id);
-    tell(['nodeId'], `expected one of the members (${ids.join(', ')}); found "${nodeId}"`);
+    report(['nodeId'], `expected one of the members (${ids.join(', ')}); found "${nodeId}"`);
     return members;
   }
   const self = members[index]!;
@@ -207,41 +207,41 @@ function membersOf(
   ] as const;
   for (const [key, field] of pairs) {
     if (ports[key] === undefined || ports[key] === self[field]) continue;
-    tell(
+    report(
       ['ports', key],
       `expected ${self[field]}, as members say of "${nodeId}", or nothing; found ${ports[key]}`,
     );
   }
   for (const field of ['host', 'zone', 'weight'] as const) {
     if (values[field] === undefined || values[field] === self[field]) continue;
-    tell(
+    report(
       [field],
       `expected ${self[field]}, as members say of "${nodeId}", or nothing; found ${values[field]}`,
     );
   }
-  checkJoin(values, self, tell);
+  checkJoin(values, self, report);
   return members;
 }
 
 /** Checks that a joining node has a peer port, and a member other than itself to contact. */
-function checkJoin({ join = [] }: Partial<RawConfig>, self: MemberConfig, tell: Tell): void {
+function checkJoin({ join = [] }: Partial<RawConfig>, self: MemberConfig, report: Report): void {
   if (join.length === 0) return;
-  if (self.peerPort === 0) tell(['join'], 'a node that joins a cluster needs a peer port; set ports.peer');
-  const own = addressWords(self.host, self.httpPort);
+  if (self.peerPort === 0) report(['join'], 'a node that joins a cluster needs a peer port; set ports.peer');
+  const own = formatAddress(self.host, self.httpPort);
   if (join.every((address) => address === own)) {
-    tell(['join'], `expected other members than this node, which is at ${own}`);
+    report(['join'], `expected other members than this node, which is at ${own}`);
   }
 }
 
-type Tell = (path: readonly (string | number)[], message: string) => void;
+type Report = (path: readonly (string | number)[], message: string) => void;
 
-function checkMembers(members: readonly MemberConfig[], path: readonly string[], tell: Tell): void {
+function checkMembers(members: readonly MemberConfig[], path: readonly string[], report: Report): void {
   const ids = new Set<string>();
   const addresses = new Map<string, string>();
   members.forEach((member, i) => {
     const at = path[0] === 'members' ? [...path, i] : [...path];
     if (ids.has(member.id))
-      tell([...at, 'id'], `"${member.id}" is the id of two members; each needs its own`);
+      report([...at, 'id'], `"${member.id}" is the id of two members; each needs its own`);
     ids.add(member.id);
     for (const field of ['respPort', 'peerPort', 'httpPort'] as const) {
       if (member[field] === 0) continue;
@@ -249,7 +249,7 @@ function checkMembers(members: readonly MemberConfig[], path: readonly string[],
       const name = `${field} of ${member.id}`;
       const other = addresses.get(address);
       if (other !== undefined)
-        tell([...at, field], `${address} is also the ${other}; each port needs its own`);
+        report([...at, field], `${address} is also the ${other}; each port needs its own`);
       addresses.set(address, name);
     }
   });
@@ -262,26 +262,26 @@ function checkMembers(members: readonly MemberConfig[], path: readonly string[],
 function checkPolicies(
   values: Partial<RawConfig>,
   members: readonly MemberConfig[] | undefined,
-  gathered: Gathered,
+  gathered: MergedSources,
   problems: Problem[],
   warnings: string[],
 ): void {
   if (values.replicas === undefined || members === undefined) return;
   const n = values.replicas;
   // A joining node does not know the member count yet.
-  const most = values.join !== undefined && values.join.length > 0 ? n : Math.min(n, members.length);
-  const check = (wish: PolicyWish, path: readonly (string | number)[]): void => {
+  const available = values.join !== undefined && values.join.length > 0 ? n : Math.min(n, members.length);
+  const check = (spec: PolicySpec, path: readonly (string | number)[]): void => {
     for (const name of ['r', 'w'] as const) {
-      const value = wish[name];
-      if (value === undefined || value <= most) continue;
+      const value = spec[name];
+      if (value === undefined || value <= available) continue;
       const where = gathered.whereOf(path);
       if (value > n) {
         const message = `expected ${name} from 1 to ${n} (replicas is ${n}); found ${value}`;
         problems.push({ where, message });
       } else {
-        const there = most === 1 ? 'there is 1 member' : `there are ${most} members`;
+        const memberCount = available === 1 ? 'there is 1 member' : `there are ${available} members`;
         warnings.push(
-          `${where}: ${name} is ${value} and ${there}: until there are more, all of them are required`,
+          `${where}: ${name} is ${value} and ${memberCount}: until there are more, all of them are required`,
         );
       }
     }
@@ -301,55 +301,58 @@ function checkPolicies(
   });
 }
 
-function checkStorage(values: Partial<RawConfig>, gathered: Gathered, problems: Problem[]): void {
+function checkStorage(values: Partial<RawConfig>, gathered: MergedSources, problems: Problem[]): void {
   const { storage, limits } = values;
-  const tell = (path: readonly string[], message: string): void => {
+  const report = (path: readonly string[], message: string): void => {
     problems.push({ where: gathered.whereOf(path), message });
   };
   if (storage?.engine === 'disk') {
     if (storage.evictionPolicy !== 'none') {
-      tell(
+      report(
         ['storage', 'evictionPolicy'],
         'only the memory engine evicts; expected none with the disk engine',
       );
     }
     if (storage.memoryBytesMax !== 0) {
-      tell(['storage', 'memoryBytesMax'], 'only the memory engine has this limit; see storage.hotBytesMax');
+      report(['storage', 'memoryBytesMax'], 'only the memory engine has this limit; see storage.hotBytesMax');
     }
   }
   if (storage?.engine === 'memory') {
     const { evictionPolicy, memoryBytesMax } = storage;
     if (evictionPolicy !== 'none' && memoryBytesMax === 0) {
-      tell(['storage', 'evictionPolicy'], `${evictionPolicy} needs a limit: set storage.memoryBytesMax too`);
+      report(
+        ['storage', 'evictionPolicy'],
+        `${evictionPolicy} needs a limit: set storage.memoryBytesMax too`,
+      );
     }
   }
   if (limits !== undefined) {
     if (limits.silenceMaxMs < 2 * limits.heartbeatIntervalMs) {
-      tell(
+      report(
         ['limits', 'silenceMaxMs'],
         `expected at least twice limits.heartbeatIntervalMs (${limits.heartbeatIntervalMs} ms), otherwise ` +
           `one late heartbeat marks a peer as down; found ${limits.silenceMaxMs} ms`,
       );
     }
     if (limits.outputBytesSoft > limits.outputBytesHard) {
-      tell(['limits', 'outputBytesSoft'], 'expected at most limits.outputBytesHard');
+      report(['limits', 'outputBytesSoft'], 'expected at most limits.outputBytesHard');
     }
-    checkHorizons(limits, tell);
+    checkHorizons(limits, report);
   }
 }
 
 /** Checks that the tombstone horizon's margin covers any write in flight, and that its alarm can clear. */
-function checkHorizons(limits: LimitsConfig, tell: (path: string[], words: string) => void): void {
+function checkHorizons(limits: LimitsConfig, report: (path: string[], message: string) => void): void {
   const { horizonMarginMs, horizonAlarmMs, horizonIntervalMs, requestTimeoutMs, clockOffsetMaxMs } = limits;
   if (horizonMarginMs < requestTimeoutMs + 2 * clockOffsetMaxMs) {
-    tell(
+    report(
       ['limits', 'horizonMarginMs'],
       'expected at least limits.requestTimeoutMs and twice limits.clockOffsetMaxMs together, otherwise a ' +
         `write may be rejected as too late while it is in flight; found ${horizonMarginMs} ms`,
     );
   }
   if (horizonAlarmMs < horizonMarginMs + 2 * horizonIntervalMs) {
-    tell(
+    report(
       ['limits', 'horizonAlarmMs'],
       'expected at least limits.horizonMarginMs and twice limits.horizonIntervalMs together, otherwise ' +
         `the alarm is always on; found ${horizonAlarmMs} ms`,
@@ -363,29 +366,29 @@ function checkHorizons(limits: LimitsConfig, tell: (path: string[], words: strin
  */
 function passwordOf(
   { password, passwordFile }: Partial<RawConfig>,
-  gathered: Gathered,
+  gathered: MergedSources,
   sources: Sources,
   problems: Problem[],
 ): string | undefined {
   if (passwordFile === undefined) return password === undefined ? undefined : withoutLineEnd(password);
-  const tell = (message: string): undefined => {
+  const report = (message: string): undefined => {
     problems.push({ where: gathered.whereOf(['passwordFile']), message });
   };
-  if (password !== undefined) return tell('there is a password too; keep one of the two');
+  if (password !== undefined) return report('there is a password too; keep one of the two');
   const path = resolve(sources.file === undefined ? '' : dirname(resolve(sources.file)), passwordFile);
   try {
     const text = withoutLineEnd(decodedText(readFileSync(path)));
     if (text !== '' && !/[\n\ufffd]/.test(text)) return text;
-    return tell(`expected one line of text in UTF-8 in ${path}, the password`);
+    return report(`expected one line of text in UTF-8 in ${path}, the password`);
   } catch (error) {
-    return tell(`the file cannot be read: ${(error as Error).message}`);
+    return report(`the file cannot be read: ${(error as Error).message}`);
   }
 }
 
 function complete(
   values: RawConfig,
   members: readonly MemberConfig[],
-  gathered: Gathered,
+  gathered: MergedSources,
   sources: Sources,
 ): Omit<NodeConfig, 'joinToken'> {
   const self = members.find((member) => member.id === values.nodeId)!;
@@ -405,13 +408,13 @@ function complete(
     partitions: values.partitions,
     replicas: values.replicas,
     notifyKeyspaceEvents: eventClassesOf(values.notifyKeyspaceEvents)!,
-    policy: policyOfWish(values.policy, n),
+    policy: resolvePolicy(values.policy, n),
     policies: values.policies.map((rule) => ({
       prefix: storedPrefix(rule),
-      policy: policyOfWish(rule.policy, n),
+      policy: resolvePolicy(rule.policy, n),
     })),
-    policyWish: values.policy,
-    policyWishes: values.policies,
+    policySpec: values.policy,
+    policyRuleSpecs: values.policies,
     storage: values.storage,
     limits: values.limits,
     http: values.http,

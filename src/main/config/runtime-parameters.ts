@@ -10,7 +10,7 @@ import type { Statistics } from '../../commands/monitoring/statistics.ts';
 import { fixedSetting, integerSetting } from '../../commands/server/config-parameters.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type { NodeApi } from '../../node/api/api.ts';
-import { EVENTS_NOTE, eventClassesOf, eventClassesText } from '../../node/api/events.ts';
+import { EVENTS_METADATA_KEY, eventClassesOf, formatEventClasses } from '../../node/api/events.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { RespServer } from '../../server/resp-server.ts';
 import type { NodeConfig } from './config.ts';
@@ -65,12 +65,12 @@ export function settingsOf(
     // The policies in effect, which DURE.POLICY may have changed since the configuration was loaded.
     fixedSetting(
       'dure-policy',
-      () => policyWords(node, (prefix) => prefix === ''),
+      () => formatPolicies(node, (prefix) => prefix === ''),
       'DURE.POLICY SET changes it',
     ),
     fixedSetting(
       'dure-policies',
-      () => policyWords(node, (prefix) => prefix !== ''),
+      () => formatPolicies(node, (prefix) => prefix !== ''),
       'DURE.POLICY SET changes it',
     ),
     integerSetting(
@@ -103,27 +103,27 @@ export function settingsOf(
 /** `notify-keyspace-events` is cluster metadata, so it applies whichever node a client writes to. */
 function eventsSetting({ notifyKeyspaceEvents }: NodeConfig, node: NodeApi): Setting {
   return {
-    name: EVENTS_NOTE,
+    name: EVENTS_METADATA_KEY,
     get: () => {
-      const note = node.notes.get(EVENTS_NOTE);
-      return note === undefined ? eventClassesText(notifyKeyspaceEvents) : utf8Text(note);
+      const entry = node.metadata.get(EVENTS_METADATA_KEY);
+      return entry === undefined ? formatEventClasses(notifyKeyspaceEvents) : utf8Text(entry);
     },
     problem: (value) =>
       eventClassesOf(value) === undefined
         ? "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
         : undefined,
     set: (value, done) => {
-      const note = bytesOf(eventClassesText(eventClassesOf(value)!));
-      node.setNotes(new Map([[EVENTS_NOTE, note]]), (error) => done(error?.message));
+      const entry = bytesOf(formatEventClasses(eventClassesOf(value)!));
+      node.setMetadata(new Map([[EVENTS_METADATA_KEY, entry]]), (error) => done(error?.message));
     },
   };
 }
 
 /** Formats the policies of the selected prefixes on one line: `cart: PA/EC SIBLINGS; lock: PC/EC`. */
-function policyWords(node: NodeApi, isShown: (prefix: string) => boolean): string {
+function formatPolicies(node: NodeApi, isSelected: (prefix: string) => boolean): string {
   return node
     .policies()
-    .filter(({ prefix }) => isShown(prefix))
+    .filter(({ prefix }) => isSelected(prefix))
     .map(({ prefix, policy }) => {
       return `${utf8Text(bytesOf(prefix))} ${policyText(policy, node.topology.read.replicaCount)}`.trimStart();
     })

@@ -7,7 +7,7 @@ import { domainToASCII } from 'node:url';
 import { z } from 'zod';
 import { CodedError } from '../../base/errors.ts';
 import { POLICY_PRESETS } from '../../coordinator/policy.ts';
-import { POLICY_FIELDS, type PolicyWish, wishFromValue } from '../../coordinator/policy-text.ts';
+import { POLICY_FIELDS, type PolicySpec, policySpecFromValue } from '../../coordinator/policy-text.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from '../../http/limits.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
 import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
@@ -25,26 +25,26 @@ import {
   FLAG,
   HOST,
   integer,
+  metadataOf,
   NAME,
-  noteOf,
   number,
   optional,
   PORT,
   PORT_OR_NONE,
   required,
-  type SettingNote,
+  type SettingMetadata,
   setting,
   show,
+  stringList,
   TEXT,
   type ValueSchema,
-  words,
 } from './values.ts';
 
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
 /** A parsed value, or an error message. */
-type Reading<T> = { readonly value: T } | { readonly problem: string };
+type ParseResult<T> = { readonly value: T } | { readonly problem: string };
 
 function fieldsOf(value: unknown): Readonly<Record<string, unknown>> | undefined {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
@@ -53,14 +53,14 @@ function fieldsOf(value: unknown): Readonly<Record<string, unknown>> | undefined
 }
 
 /** Parses a policy with the same grammar as `dure policy`, HTTP and Redis commands (`policy-text.ts`). */
-function readPolicy(value: unknown): Reading<PolicyWish> {
+function readPolicy(value: unknown): ParseResult<PolicySpec> {
   try {
     // For an unknown single word, list the forms allowed in a file, not those of the command line.
     const isWord = typeof value === 'string' && !/[=\s]/.test(value);
     if (isWord && !Object.keys(POLICY_PRESETS).includes(value.toUpperCase())) {
       return { problem: `expected ${POLICY_FIELDS}; found ${show(value)}` };
     }
-    return { value: wishFromValue(value) };
+    return { value: policySpecFromValue(value) };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return { problem: error.message };
@@ -71,10 +71,10 @@ export interface PolicyRuleConfig {
   /** Default: 0. */
   readonly database: number;
   readonly prefix: string;
-  readonly policy: PolicyWish;
+  readonly policy: PolicySpec;
 }
 
-function readRule(value: unknown): Reading<PolicyRuleConfig> {
+function readRule(value: unknown): ParseResult<PolicyRuleConfig> {
   const { prefix, database = 0, ...policy } = fieldsOf(value) ?? {};
   if (typeof prefix !== 'string') {
     return {
@@ -94,7 +94,7 @@ function readRule(value: unknown): Reading<PolicyRuleConfig> {
     : { value: { database: Number(database), prefix, policy: reading.value } };
 }
 
-function reader<T>(read: (value: unknown) => Reading<T>): z.ZodType<T> {
+function reader<T>(read: (value: unknown) => ParseResult<T>): z.ZodType<T> {
   return z
     .unknown()
     .optional()
@@ -106,7 +106,7 @@ function reader<T>(read: (value: unknown) => Reading<T>): z.ZodType<T> {
     });
 }
 
-const policy = reader<PolicyWish>((value) => readPolicy(value ?? 'PA/EC'));
+const policy = reader<PolicySpec>((value) => readPolicy(value ?? 'PA/EC'));
 const rule = reader(readRule);
 
 const member = z.strictObject({
@@ -119,16 +119,16 @@ const member = z.strictObject({
   weight: setting(number(0.001, 1_000_000, false), 1, 'its share of the data, relative to the others'),
 });
 
-function list<T extends z.ZodType>(item: T, note: Omit<SettingNote, 'text' | 'fallback'>) {
+function list<T extends z.ZodType>(item: T, metadata: Omit<SettingMetadata, 'text' | 'defaultText'>) {
   return describe(
     z
       .array(item)
       .nullish()
       .transform((value) => value ?? []),
     {
-      ...note,
+      ...metadata,
       text: false,
-      fallback: '[]',
+      defaultText: '[]',
     },
   );
 }
@@ -170,84 +170,84 @@ const storage = z.strictObject({
   ),
 });
 
-const node = NODE_LIMITS_DEFAULT;
-const door = SERVER_LIMITS_DEFAULT;
+const nodeDefaults = NODE_LIMITS_DEFAULT;
+const serverDefaults = SERVER_LIMITS_DEFAULT;
 
 const limits = z.strictObject({
   pairBytesMax: setting(
     bytes(64, 16 * MiB),
-    node.pairBytesMax,
+    nodeDefaults.pairBytesMax,
     'maximum size of a key and its value together',
   ),
   siblingsMax: setting(
     integer(1),
-    node.siblingsMax,
+    nodeDefaults.siblingsMax,
     'maximum siblings per key under a SIBLINGS policy; writes that would add more are rejected',
   ),
   requestsMax: setting(
     integer(1),
-    node.requestsMax,
+    nodeDefaults.requestsMax,
     'maximum in-flight requests on this node; more are rejected',
   ),
-  requestTimeoutMs: setting(duration(1), node.requestTimeoutMs, 'request timeout'),
+  requestTimeoutMs: setting(duration(1), nodeDefaults.requestTimeoutMs, 'request timeout'),
   clockOffsetMaxMs: setting(
     duration(1),
-    node.clockOffsetMaxMs,
+    nodeDefaults.clockOffsetMaxMs,
     'maximum clock skew: rows with timestamps further in the future are rejected',
   ),
   heartbeatIntervalMs: setting(
     duration(10),
-    node.heartbeatIntervalMs,
+    nodeDefaults.heartbeatIntervalMs,
     'interval between heartbeats to a peer',
   ),
   silenceMaxMs: setting(
     duration(50),
-    node.silenceMaxMs,
+    nodeDefaults.silenceMaxMs,
     'a peer that is silent for longer is considered down',
   ),
   hedgeShareMax: setting(
     number(0, 1, false),
-    node.hedgeShareMax,
+    nodeDefaults.hedgeShareMax,
     'maximum extra reads caused by hedging, as a fraction of all reads',
   ),
   hintBytesMax: setting(
     bytes(64 * KiB),
-    node.hintBytesMax,
+    nodeDefaults.hintBytesMax,
     'maximum size of the hints this node stores for one unavailable member',
   ),
   handoffBytesPerSecond: setting(
     bytes(64 * KiB),
-    node.handoffBytesPerSecond,
+    nodeDefaults.handoffBytesPerSecond,
     'rate limit of hinted handoff, per second',
   ),
   moveBytesPerSecond: setting(
     bytes(64 * KiB),
-    node.moveBytesPerSecond,
+    nodeDefaults.moveBytesPerSecond,
     'rate limit of the data this node fetches during rebalancing, per second',
   ),
   repairIntervalMs: setting(
     duration(100, 30 * 24 * 3_600_000),
-    node.repairIntervalMs,
+    nodeDefaults.repairIntervalMs,
     'interval at which anti-entropy compares every partition with its replicas',
   ),
   repairShareMax: setting(
     number(0.001, 1, false),
-    node.repairShareMax,
+    nodeDefaults.repairShareMax,
     'fraction of a core that anti-entropy may use',
   ),
   horizonIntervalMs: setting(
     duration(100, 30 * 24 * 3_600_000),
-    node.horizonIntervalMs,
+    nodeDefaults.horizonIntervalMs,
     'interval between attempts to advance a tombstone horizon',
   ),
   horizonMarginMs: setting(
     duration(1000),
-    node.horizonMarginMs,
+    nodeDefaults.horizonMarginMs,
     'minimum age before a tombstone is collected; a row that arrives later than this is rejected',
   ),
   horizonAlarmMs: setting(
     duration(1000, 30 * 24 * 3_600_000),
-    node.horizonAlarmMs,
+    nodeDefaults.horizonAlarmMs,
     'raise an alarm when a tombstone horizon has been blocked for this long',
   ),
   drainGraceMs: setting(
@@ -265,23 +265,31 @@ const limits = z.strictObject({
     SCRIPT_LIMITS_DEFAULT.memoryBytes,
     'memory limit for scripts',
   ),
-  clientsMax: setting(integer(1), door.clientsMax, 'maximum concurrent Redis connections'),
+  clientsMax: setting(integer(1), serverDefaults.clientsMax, 'maximum concurrent Redis connections'),
   idleTimeoutMs: setting(
     duration(0),
-    door.idleTimeoutMs,
+    serverDefaults.idleTimeoutMs,
     'close a client connection that is idle for longer; 0: never',
   ),
-  pendingCommandsMax: setting(integer(1), door.pendingCommandsMax, 'maximum in-flight commands per client'),
-  outputBytesHard: setting(bytes(64 * KiB), door.outputBytesHard, "hard limit on a client's output buffer"),
+  pendingCommandsMax: setting(
+    integer(1),
+    serverDefaults.pendingCommandsMax,
+    'maximum in-flight commands per client',
+  ),
+  outputBytesHard: setting(
+    bytes(64 * KiB),
+    serverDefaults.outputBytesHard,
+    "hard limit on a client's output buffer",
+  ),
   outputBytesSoft: setting(
     bytes(64 * KiB),
-    door.outputBytesSoft,
+    serverDefaults.outputBytesSoft,
     "soft limit on a client's output buffer: applies when the client reads nothing for limits.outputSoftMs",
   ),
-  outputSoftMs: setting(duration(0), door.outputSoftMs, 'see limits.outputBytesSoft'),
+  outputSoftMs: setting(duration(0), serverDefaults.outputSoftMs, 'see limits.outputBytesSoft'),
   bufferedBytesMax: setting(
     bytes(MiB),
-    door.bufferedBytesMax,
+    serverDefaults.bufferedBytesMax,
     'limit on the query and output buffers of all clients together',
   ),
 });
@@ -301,7 +309,7 @@ function originOf(word: string): string | undefined {
 const http = z.strictObject({
   api: setting(FLAG, true, 'serve the data API (/v1) in addition to health, metrics and status'),
   hosts: setting(
-    words(
+    stringList(
       'a list of host names without ports, or *.example.com for all names below one',
       '[^\\s,/:]+',
       hostPatternOf,
@@ -310,7 +318,7 @@ const http = z.strictObject({
     "allowed Host names, in addition to localhost, IP addresses and the members' hosts",
   ),
   origins: setting(
-    words(
+    stringList(
       'a list of origins such as https://admin.example or https://*.example.com',
       'https?://[^\\s,/]+',
       originOf,
@@ -337,18 +345,18 @@ const log = z.strictObject({
 
 /** Returns the JSON Schema of a section or a member, with a description for each field. */
 function fieldsSchema(shape: Readonly<Record<string, object>>): ValueSchema {
-  const notes = Object.entries(shape).map(([name, type]) => [name, noteOf(type)!] as const);
-  const required = notes.filter(([, { isRequired }]) => isRequired).map(([name]) => name);
+  const fields = Object.entries(shape).map(([name, type]) => [name, metadataOf(type)!] as const);
+  const required = fields.filter(([, { isRequired }]) => isRequired).map(([name]) => name);
   return {
     type: 'object',
-    properties: Object.fromEntries(notes.map(([name, note]) => [name, schemaOf(note)])),
+    properties: Object.fromEntries(fields.map(([name, metadata]) => [name, schemaOf(metadata)])),
     ...(required.length > 0 ? { required } : {}),
     additionalProperties: false,
   };
 }
 
-function schemaOf({ description, fallback, schema }: SettingNote): ValueSchema {
-  return { description: `${description} (default: ${fallback})`, ...schema };
+function schemaOf({ description, defaultText, schema }: SettingMetadata): ValueSchema {
+  return { description: `${description} (default: ${defaultText})`, ...schema };
 }
 
 const replicaCount: ValueSchema = { type: 'integer', minimum: 1, maximum: 15 };
@@ -419,7 +427,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
     expected: POLICY_FIELDS,
     text: false,
     schema: policySchema,
-    fallback: 'PA/EC',
+    defaultText: 'PA/EC',
   }),
   policies: list(rule, {
     description: 'policies by key prefix; the longest matching prefix applies',
@@ -479,7 +487,7 @@ const sections: Readonly<Record<string, z.ZodObject>> = {
 export function configJsonSchema(): object {
   const properties = Object.entries(tree).map(([name, type]) => {
     const section = sections[name];
-    return [name, section === undefined ? schemaOf(noteOf(type)!) : fieldsSchema(section.shape)] as const;
+    return [name, section === undefined ? schemaOf(metadataOf(type)!) : fieldsSchema(section.shape)] as const;
   });
   return {
     $schema: 'http://json-schema.org/draft-07/schema#',
@@ -491,7 +499,7 @@ export function configJsonSchema(): object {
 }
 
 /** A setting's metadata, with its names in the file, on the command line and in the environment. */
-export interface SettingInfo extends SettingNote {
+export interface SettingInfo extends SettingMetadata {
   /** For example `storage.engine`. */
   readonly path: string;
   /** For example `storage-engine`, without the leading dashes. */
@@ -500,20 +508,20 @@ export interface SettingInfo extends SettingNote {
   readonly variable: string;
 }
 
-function infoOf(path: string, note: SettingNote): SettingInfo {
-  const words = path.replace(/\./g, '-').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-  return { ...note, path, flag: words, variable: `DURE_${words.replace(/-/g, '_').toUpperCase()}` };
+function infoOf(path: string, metadata: SettingMetadata): SettingInfo {
+  const text = path.replace(/\./g, '-').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+  return { ...metadata, path, flag: text, variable: `DURE_${text.replace(/-/g, '_').toUpperCase()}` };
 }
 
 function listSettings(): readonly SettingInfo[] {
   const infos: SettingInfo[] = [];
   for (const [name, type] of Object.entries(tree)) {
-    const note = noteOf(type);
-    if (note !== undefined) infos.push(infoOf(name, note));
+    const metadata = metadataOf(type);
+    if (metadata !== undefined) infos.push(infoOf(name, metadata));
     const section = sections[name];
     if (section === undefined) continue;
     for (const [key, leaf] of Object.entries(section.shape))
-      infos.push(infoOf(`${name}.${key}`, noteOf(leaf)!));
+      infos.push(infoOf(`${name}.${key}`, metadataOf(leaf)!));
   }
   return infos;
 }
@@ -602,7 +610,7 @@ export interface RawConfig {
   readonly join: readonly string[];
   readonly partitions: number;
   readonly replicas: number;
-  readonly policy: PolicyWish;
+  readonly policy: PolicySpec;
   readonly policies: readonly PolicyRuleConfig[];
   readonly notifyKeyspaceEvents: string;
   readonly storage: StorageConfig;
@@ -647,18 +655,18 @@ export function readTree(input: Readonly<Record<string, unknown>>): {
     const value = input[key] ?? (key in sections ? {} : undefined);
     const result = (type as z.ZodType).safeParse(value);
     if (result.success) values[key] = result.data;
-    else for (const issue of result.error.issues) issues.push(...told(key, issue));
+    else for (const issue of result.error.issues) issues.push(...issuesOf(key, issue));
   }
   return { values: values as Partial<RawConfig>, issues };
 }
 
 /** Example values, for the error message when a list was expected. */
-const lists: Readonly<Record<string, string>> = {
+const listExamples: Readonly<Record<string, string>> = {
   members: 'a list such as [{id: n1, host: 10.0.0.1, respPort: 6371, peerPort: 7371}, …]',
   policies: 'a list such as [{prefix: "cart:", policy: PA/EC SIBLINGS}, …]',
 };
 
-function told(key: string, issue: z.core.$ZodIssue): Issue[] {
+function issuesOf(key: string, issue: z.core.$ZodIssue): Issue[] {
   const path = [key, ...issue.path.map((part) => (typeof part === 'symbol' ? String(part) : part))];
   if (issue.code === 'unrecognized_keys') {
     return issue.keys.map((name) => ({ path, message: `unknown key "${name}"`, unknownKey: name }));
@@ -666,8 +674,8 @@ function told(key: string, issue: z.core.$ZodIssue): Issue[] {
   if (issue.code === 'invalid_type') {
     const expected =
       path.length === 1 && key in sections ? `a section with ${keysAt([key]).join(', ')}` : undefined;
-    const words = expected ?? (path.length === 2 ? 'keys and values' : (lists[key] ?? 'a list'));
-    return [{ path, message: `expected ${words}` }];
+    const text = expected ?? (path.length === 2 ? 'keys and values' : (listExamples[key] ?? 'a list'));
+    return [{ path, message: `expected ${text}` }];
   }
   return [{ path, message: issue.message }];
 }

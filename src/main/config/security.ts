@@ -6,7 +6,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { SETTINGS } from './schema.ts';
-import type { Gathered, Problem } from './sources.ts';
+import type { MergedSources, Problem } from './sources.ts';
 import { decodedText, isEmptyValue } from './text.ts';
 
 const securityPattern = /^(password|passwordFile|insecure|tls\..+|peers\..+|http\.api|log\.audit)$/;
@@ -22,7 +22,7 @@ const securityPaths: readonly string[] = [
  * The security settings that are given but empty, or that name an empty file.
  * @param configFile relative paths start at its directory
  */
-export function emptySecuritySettings(gathered: Gathered, configFile: string | undefined): Problem[] {
+export function emptySecuritySettings(gathered: MergedSources, configFile: string | undefined): Problem[] {
   const base = configFile === undefined ? '' : dirname(resolve(configFile));
   return securityPaths.flatMap((name) => {
     const path = name.split('.');

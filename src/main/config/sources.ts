@@ -24,7 +24,7 @@ export interface Sources {
   readonly values?: Readonly<Record<string, unknown>>;
 }
 
-export interface Gathered {
+export interface MergedSources {
   readonly tree: Readonly<Record<string, unknown>>;
   /** Problems that made a source unreadable. */
   readonly problems: readonly Problem[];
@@ -35,17 +35,17 @@ export interface Gathered {
   readonly isOverridden: (path: string) => boolean;
 }
 
-type Lines = (path: readonly (string | number)[]) => number | undefined;
+type LineLookup = (path: readonly (string | number)[]) => number | undefined;
 
 interface FileRead {
   readonly tree: Record<string, unknown>;
   readonly problems: Problem[];
   readonly warnings: readonly string[];
-  readonly lineOf: Lines;
+  readonly lineOf: LineLookup;
 }
 
 /** Reads all sources. Never throws: an unreadable source is reported as a problem. */
-export function gather(sources: Sources): Gathered {
+export function mergeSources(sources: Sources): MergedSources {
   const file = sources.file === undefined ? undefined : readFile(sources.file);
   const tree: Record<string, unknown> = file?.tree ?? { ...sources.values };
   const problems: Problem[] = file?.problems ?? [];
@@ -70,21 +70,21 @@ export function gather(sources: Sources): Gathered {
   return {
     tree,
     problems,
-    warnings: [...(file?.warnings ?? []), ...strangeVariables(environment), ...quotedPassword(environment)],
+    warnings: [...(file?.warnings ?? []), ...unknownVariables(environment), ...quotedPassword(environment)],
     isOverridden: (path) => overridden.has(path),
     whereOf: (path) => {
       const name = path.map((part) => (typeof part === 'number' ? `[${part}]` : `.${part}`)).join('');
-      const shown = name.replace(/^\./, '');
+      const displayPath = name.replace(/^\./, '');
       const by = overridden.get(String(path[0])) ?? overridden.get(`${path[0]}.${path[1]}`);
-      if (by !== undefined) return `${by} (${shown})`;
+      if (by !== undefined) return `${by} (${displayPath})`;
       const line = file?.lineOf(path);
-      return line === undefined ? shown : `${sources.file}:${line} ${shown}`;
+      return line === undefined ? displayPath : `${sources.file}:${line} ${displayPath}`;
     },
   };
 }
 
 function readFile(path: string): FileRead {
-  const unread = (...problems: Problem[]): FileRead => ({
+  const unreadable = (...problems: Problem[]): FileRead => ({
     tree: {},
     problems,
     warnings: [],
@@ -97,34 +97,34 @@ function readFile(path: string): FileRead {
     text = decodedText(bytes);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    const words = code === 'ENOENT' ? 'there is no such file' : `the file cannot be read: ${message}`;
-    return unread({ where: path, message: words });
+    const reason = code === 'ENOENT' ? 'there is no such file' : `the file cannot be read: ${message}`;
+    return unreadable({ where: path, message: reason });
   }
   const { document, problems, warnings, lineAt } = readYaml(text, bytes);
   if (document === undefined || problems.length > 0) {
-    return unread(...problems.map(({ line, message }) => ({ where: `${path}:${line}`, message })));
+    return unreadable(...problems.map(({ line, message }) => ({ where: `${path}:${line}`, message })));
   }
   const tree: unknown = document.toJS() ?? {};
   if (typeof tree !== 'object' || tree === null || Array.isArray(tree)) {
-    return unread({ where: path, message: 'expected settings, one "name: value" per line' });
+    return unreadable({ where: path, message: 'expected settings, one "name: value" per line' });
   }
-  const lineOf: Lines = (place) => {
+  const lineOf: LineLookup = (place) => {
     for (let length = place.length; length > 0; length--) {
       const found = document.getIn(place.slice(0, length), true) as { range?: [number] } | undefined;
       if (found?.range) return lineAt(found.range[0]);
     }
     return undefined;
   };
-  const told = warnings.map(({ line, message }) => `${path}:${line}: ${message}`);
+  const messages = warnings.map(({ line, message }) => `${path}:${line}: ${message}`);
   if (bytes.length === 0) {
-    told.push(
+    messages.push(
       `${path}: the file is empty, as after a full disk or a power loss: all settings have their defaults`,
     );
   }
   return {
     tree: tree as Record<string, unknown>,
     problems: [],
-    warnings: told,
+    warnings: messages,
     lineOf,
   };
 }
@@ -151,7 +151,7 @@ function assign(tree: Record<string, unknown>, path: string, value: unknown): vo
 }
 
 /** Warns of unknown `DURE_…` variables. They are not errors, because a platform may set its own. */
-function strangeVariables(environment: Readonly<Record<string, string | undefined>>): string[] {
+function unknownVariables(environment: Readonly<Record<string, string | undefined>>): string[] {
   const known = new Set(['DURE_CONFIG', 'DURE_USER', ...SETTINGS.map((info) => info.variable)]);
   return Object.keys(environment)
     .filter((name) => name.startsWith('DURE_') && !known.has(name))

@@ -9,7 +9,7 @@ import { isUtf8 } from 'node:buffer';
 import { type Alias, type Document, LineCounter, parseDocument, Scalar, visit } from 'yaml';
 
 /** A problem or a warning. Lines are numbered from 1. */
-export interface TextNote {
+export interface Diagnostic {
   readonly line: number;
   readonly message: string;
 }
@@ -17,8 +17,8 @@ export interface TextNote {
 export interface YamlText {
   /** Undefined if the text is not valid YAML; see `problems`. */
   readonly document: Document | undefined;
-  readonly problems: readonly TextNote[];
-  readonly warnings: readonly TextNote[];
+  readonly problems: readonly Diagnostic[];
+  readonly warnings: readonly Diagnostic[];
   readonly lineAt: (offset: number) => number;
 }
 
@@ -75,7 +75,7 @@ const causes: readonly (readonly [pattern: RegExp, message: string])[] = [
   [/^ *(?:```|~~~)/m, 'the line belongs to the page that this was copied from; delete it'],
 ];
 
-const legacyWords =
+const notUtf8Message =
   'the line is not UTF-8 (a code page of Windows?), and it cannot be known which letters are meant; save the file as UTF-8';
 
 /** Parses YAML. @param bytes the raw content, if the text came from a file */
@@ -87,7 +87,7 @@ export function readYaml(text: string, bytes?: Uint8Array): YamlText {
     prettyErrors: false,
     merge: true,
   });
-  const isForeign = bytes !== undefined && text.includes('\ufffd') && !isUtf8(bytes);
+  const isNotUtf8 = bytes !== undefined && text.includes('\ufffd') && !isUtf8(bytes);
   if (document.errors.length > 0) {
     // JSON is valid YAML, and may be indented with any whitespace.
     const isJson = text.trimStart().startsWith('{');
@@ -95,18 +95,18 @@ export function readYaml(text: string, bytes?: Uint8Array): YamlText {
       offset: isJson ? -1 : text.search(pattern),
       message,
     }));
-    if (isForeign) found.push({ offset: text.indexOf('\ufffd'), message: legacyWords });
+    if (isNotUtf8) found.push({ offset: text.indexOf('\ufffd'), message: notUtf8Message });
     const known = found.filter(({ offset }) => offset >= 0);
     const errors = document.errors.map((error) => ({ offset: error.pos[0], message: error.message }));
     // After a known cause the parser fails on every line, so keep only its first error.
-    const notes = [...known, ...(known.length > 0 ? errors.slice(0, 1) : errors)];
-    const problems = notes.map(({ offset, message }) => ({
+    const diagnostics = [...known, ...(known.length > 0 ? errors.slice(0, 1) : errors)];
+    const problems = diagnostics.map(({ offset, message }) => ({
       line: lineAt(offset),
       message: `not YAML: ${message}`,
     }));
     return { document: undefined, problems, warnings: [], lineAt };
   }
-  const { problems, warnings } = mend(document, lineAt, isForeign);
+  const { problems, warnings } = normalizeValues(document, lineAt, isNotUtf8);
   return { document, problems, warnings, lineAt };
 }
 
@@ -114,20 +114,20 @@ export function readYaml(text: string, bytes?: Uint8Array): YamlText {
  * Finds values that YAML parses differently from what was intended. Corrects unambiguous ones and reports the
  * rest.
  */
-function mend(
+function normalizeValues(
   document: Document,
   lineAt: (offset: number) => number,
-  isForeign: boolean,
-): { problems: TextNote[]; warnings: TextNote[] } {
-  const problems: TextNote[] = [];
-  const warnings: TextNote[] = [];
+  isNotUtf8: boolean,
+): { problems: Diagnostic[]; warnings: Diagnostic[] } {
+  const problems: Diagnostic[] = [];
+  const warnings: Diagnostic[] = [];
   visit(document, {
     Alias: (_key, node) => (node.resolve(document) === undefined ? textOfAlias(node) : undefined),
     Scalar: (_key, node) => {
       const { value, range } = node;
       if (typeof value !== 'string') return;
       const line = lineAt(range?.[0] ?? 0);
-      if (isForeign && value.includes('\ufffd')) problems.push({ line, message: legacyWords });
+      if (isNotUtf8 && value.includes('\ufffd')) problems.push({ line, message: notUtf8Message });
       if (node.type !== Scalar.PLAIN) return;
       // Trim whitespace that YAML does not recognize, such as U+00A0.
       node.value = value.trim();

@@ -78,48 +78,48 @@ export interface PeerFiles {
   readonly own: { readonly certificateFile: string; readonly keyFile: string } | undefined;
 }
 
-type Tell = (path: readonly string[], message: string) => void;
+type Report = (path: readonly string[], message: string) => void;
 
 /**
  * Checks that certificates and keys are set in pairs, and that settings which need a certificate have one.
  */
-export function checkTls(tls: TlsConfig | undefined, peers: PeersConfig | undefined, tell: Tell): void {
-  if (tls !== undefined) checkClients(tls, (key, message) => tell(['tls', key], message));
-  if (peers !== undefined) checkPeers(peers, (key, message) => tell(['peers', key], message));
+export function checkTls(tls: TlsConfig | undefined, peers: PeersConfig | undefined, report: Report): void {
+  if (tls !== undefined) checkClients(tls, (key, message) => report(['tls', key], message));
+  if (peers !== undefined) checkPeers(peers, (key, message) => report(['peers', key], message));
 }
 
 function checkClients(
   { certificateFile, keyFile, authorityFile, clientAuthorityFile, required }: TlsConfig,
-  tell: (key: string, message: string) => void,
+  report: (key: string, message: string) => void,
 ): void {
   if (certificateFile !== undefined && keyFile === undefined)
-    tell('certificateFile', 'its key is missing; set tls.keyFile');
+    report('certificateFile', 'its key is missing; set tls.keyFile');
   if (certificateFile !== undefined) return;
   const message = 'there is no certificate; set tls.certificateFile';
-  if (keyFile !== undefined) tell('keyFile', message);
-  if (authorityFile !== undefined) tell('authorityFile', message);
-  if (clientAuthorityFile !== undefined) tell('clientAuthorityFile', message);
-  if (required) tell('required', message);
+  if (keyFile !== undefined) report('keyFile', message);
+  if (authorityFile !== undefined) report('authorityFile', message);
+  if (clientAuthorityFile !== undefined) report('clientAuthorityFile', message);
+  if (required) report('required', message);
 }
 
 function checkPeers(
   { authorityFile, authorityKeyFile, certificateFile, keyFile }: PeersConfig,
-  tell: (key: string, message: string) => void,
+  report: (key: string, message: string) => void,
 ): void {
   if (certificateFile !== undefined && keyFile === undefined)
-    tell('certificateFile', 'its key is missing; set peers.keyFile');
+    report('certificateFile', 'its key is missing; set peers.keyFile');
   if (certificateFile === undefined && keyFile !== undefined)
-    tell('keyFile', 'there is no certificate; set peers.certificateFile');
-  const isAlone = authorityKeyFile === undefined && certificateFile === undefined;
-  if (authorityFile !== undefined && isAlone && keyFile === undefined) {
-    tell(
+    report('keyFile', 'there is no certificate; set peers.certificateFile');
+  const lacksCertificate = authorityKeyFile === undefined && certificateFile === undefined;
+  if (authorityFile !== undefined && lacksCertificate && keyFile === undefined) {
+    report(
       'authorityFile',
       'this node needs a certificate from that CA: set peers.certificateFile, or peers.authorityKeyFile to let it issue one',
     );
   }
   const message = 'the CA certificate is missing; set peers.authorityFile';
-  if (authorityFile === undefined && authorityKeyFile !== undefined) tell('authorityKeyFile', message);
-  else if (authorityFile === undefined && certificateFile !== undefined) tell('certificateFile', message);
+  if (authorityFile === undefined && authorityKeyFile !== undefined) report('authorityKeyFile', message);
+  else if (authorityFile === undefined && certificateFile !== undefined) report('certificateFile', message);
 }
 
 /** Returns a function that resolves paths against the configuration file's directory. */

@@ -25,7 +25,7 @@ export interface ValueSchema {
 }
 
 /** A value type. `read` returns undefined for an invalid value. */
-export interface Kind<T> {
+export interface ValueType<T> {
   /** Completes "expected …". */
   readonly expected: string;
   readonly read: (value: unknown) => T | undefined;
@@ -46,7 +46,7 @@ export function show(value: unknown): string {
  * Normalizes a string: converts the full-width characters of East Asian keyboards, trims it, and removes the
  * quotes that Docker leaves on a variable.
  */
-function plain(value: unknown): unknown {
+function normalized(value: unknown): unknown {
   if (typeof value !== 'string') return value;
   const text = value.normalize('NFKC').trim();
   return /^(["'])[^"']*\1$/.test(text) ? text.slice(1, -1) : text;
@@ -54,35 +54,35 @@ function plain(value: unknown): unknown {
 
 const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
 
-export const NAME: Kind<string> = {
+export const NAME: ValueType<string> = {
   expected: '1 to 64 chars of A-Z a-z 0-9 . _ -',
   text: true,
   schema: { type: 'string', pattern: namePattern.source },
   read: (value) => {
-    const name = plain(value);
+    const name = normalized(value);
     return typeof name === 'string' && namePattern.test(name) ? name : undefined;
   },
 };
 
-export const TEXT: Kind<string> = {
+export const TEXT: ValueType<string> = {
   expected: 'text (in quotes, if it looks like a number)',
   text: true,
   schema: { type: 'string', pattern: '.' },
   read: (value) => (typeof value === 'string' && value !== '' ? value : undefined),
 };
 
-export const HOST: Kind<string> = {
+export const HOST: ValueType<string> = {
   expected: 'a host name or an address, without a port',
   text: true,
   schema: { type: 'string', pattern: '^[^\\s/\\]"\']+$' },
   read: (value) => {
-    const host = plain(value);
+    const host = normalized(value);
     return typeof host === 'string' && /^[^\s/\]"']+$/.test(host) ? host : undefined;
   },
 };
 
 /** Includes the yes/no forms of YAML 1.1 and Redis. Quoted values are accepted too. */
-const flagWords: Readonly<Record<string, boolean>> = {
+const booleans: Readonly<Record<string, boolean>> = {
   true: true,
   yes: true,
   on: true,
@@ -93,22 +93,22 @@ const flagWords: Readonly<Record<string, boolean>> = {
   0: false,
 };
 
-export const FLAG: Kind<boolean> = {
+export const FLAG: ValueType<boolean> = {
   expected: 'true or false',
   schema: { type: 'boolean' },
   read: (value) => {
-    const word = String(plain(value)).toLowerCase();
-    return Object.hasOwn(flagWords, word) ? flagWords[word] : undefined;
+    const word = String(normalized(value)).toLowerCase();
+    return Object.hasOwn(booleans, word) ? booleans[word] : undefined;
   },
 };
 
 /** Reads a YAML list, or comma-separated text with optional brackets. */
 function listOf(value: unknown): readonly unknown[] | undefined {
-  if (Array.isArray(value)) return value.map(plain);
+  if (Array.isArray(value)) return value.map(normalized);
   if (typeof value !== 'string') return undefined;
   const text = value.trim();
   const inner = /^\[.*\]$/s.test(text) ? text.slice(1, -1) : text;
-  return inner.trim() === '' ? [] : inner.split(',').map(plain);
+  return inner.trim() === '' ? [] : inner.split(',').map(normalized);
 }
 
 /**
@@ -117,11 +117,11 @@ function listOf(value: unknown): readonly unknown[] | undefined {
  * @param pattern an approximate pattern of one item, for editors
  * @param parseItem normalizes one item, or returns undefined if it is invalid
  */
-export function words(
+export function stringList(
   expected: string,
   pattern: string,
-  readWord: (word: string) => string | undefined,
-): Kind<readonly string[]> {
+  parseItem: (word: string) => string | undefined,
+): ValueType<readonly string[]> {
   return {
     expected,
     text: true,
@@ -132,7 +132,7 @@ export function words(
       ],
     },
     read: (value) => {
-      const list = listOf(value)?.map((word) => (typeof word === 'string' ? readWord(word) : undefined));
+      const list = listOf(value)?.map((word) => (typeof word === 'string' ? parseItem(word) : undefined));
       return list?.every((word) => word !== undefined) ? list : undefined;
     },
     write: (value) => (value.length === 0 ? '[]' : value.join(', ')),
@@ -141,8 +141,8 @@ export function words(
 
 const addressPattern = /^(?:http:\/\/)?([^:[\]\s/,]+|\[[0-9a-fA-F:.]+\]):(\d{1,5})\/?$/;
 
-const addressWords = 'HTTP addresses of members, such as http://10.0.0.1:8371, or a token';
-const addresses = words(addressWords, '(http://)?[^\\s,/]+:[0-9]+/?|dure-join-[^\\s,]+', (word) => {
+const addressesExpected = 'HTTP addresses of members, such as http://10.0.0.1:8371, or a token';
+const addresses = stringList(addressesExpected, '(http://)?[^\\s,/]+:[0-9]+/?|dure-join-[^\\s,]+', (word) => {
   if (readToken(word) !== undefined) return word;
   const [, host, port] = addressPattern.exec(word) ?? [];
   return Number(port) >= 1 && Number(port) <= 65_535 ? `${host}:${Number(port)}` : undefined;
@@ -152,7 +152,7 @@ const addresses = words(addressWords, '(http://)?[^\\s,/]+:[0-9]+/?|dure-join-[^
  * HTTP addresses, normalized to `host:port`, or join tokens, which are left unchanged. An empty string is an
  * error, because the node would bootstrap a new cluster.
  */
-export const ADDRESSES: Kind<readonly string[]> = {
+export const ADDRESSES: ValueType<readonly string[]> = {
   ...addresses,
   read: (value) => (value === '' ? undefined : addresses.read(value)),
 };
@@ -161,14 +161,14 @@ export const ADDRESSES: Kind<readonly string[]> = {
 export function choice<const T extends string>(
   values: readonly T[],
   aliases: Readonly<Record<string, NoInfer<T>>> = {},
-): Kind<T> {
+): ValueType<T> {
   const byName = new Map([...values.map((each) => [each, each] as const), ...Object.entries(aliases)]);
   return {
     expected: `one of ${values.join(', ')}`,
     text: true,
     schema: { enum: [...byName.keys()] },
     read: (value) => {
-      const word = plain(value);
+      const word = normalized(value);
       return typeof word === 'string' ? byName.get(word.toLowerCase()) : undefined;
     },
   };
@@ -176,7 +176,7 @@ export function choice<const T extends string>(
 
 /** Reads a number, which may be quoted (as templates write it) and have `_` as a thousands separator. */
 function numberOf(value: unknown): number | undefined {
-  const text = plain(value);
+  const text = normalized(value);
   if (typeof text === 'number') return text;
   return typeof text === 'string' && /^\d+(_\d{3})*(\.\d+)?$/.test(text)
     ? Number(text.replaceAll('_', ''))
@@ -184,26 +184,26 @@ function numberOf(value: unknown): number | undefined {
 }
 
 /** A number from `min` to `max`. */
-export function number(min: number, max: number, whole: boolean): Kind<number> {
-  const kind = whole ? 'a whole number' : 'a number';
+export function number(min: number, max: number, isInteger: boolean): ValueType<number> {
+  const kind = isInteger ? 'a whole number' : 'a number';
   return {
     expected:
       max === Number.MAX_SAFE_INTEGER ? `${kind} of at least ${min}` : `${kind} from ${min} to ${max}`,
-    schema: { type: whole ? 'integer' : 'number', minimum: min, maximum: max },
+    schema: { type: isInteger ? 'integer' : 'number', minimum: min, maximum: max },
     read: (value) => {
       const found = numberOf(value);
-      const good = found !== undefined && found >= min && found <= max;
-      return good && (!whole || Number.isInteger(found)) ? found : undefined;
+      const isInRange = found !== undefined && found >= min && found <= max;
+      return isInRange && (!isInteger || Number.isInteger(found)) ? found : undefined;
     },
   };
 }
 
-export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): Kind<number> {
+export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): ValueType<number> {
   return number(min, max, true);
 }
 
-export const PORT: Kind<number> = { ...integer(1, 65535), expected: 'a port, 1 to 65535' };
-export const PORT_OR_NONE: Kind<number> = {
+export const PORT: ValueType<number> = { ...integer(1, 65535), expected: 'a port, 1 to 65535' };
+export const PORT_OR_NONE: ValueType<number> = {
   ...integer(0, 65535),
   expected: 'a port, 1 to 65535, or 0 for none',
 };
@@ -218,7 +218,7 @@ const sizeUnits: Readonly<Record<string, number>> = {
 };
 
 /** Bytes: a number, or text with a unit (64MiB, 64mb, 64Mi, 64m). As in Redis, `64mb` means 64 x 1024 x 1024. */
-export function bytes(min: number, max: number = Number.MAX_SAFE_INTEGER): Kind<number> {
+export function bytes(min: number, max: number = Number.MAX_SAFE_INTEGER): ValueType<number> {
   const most = max === Number.MAX_SAFE_INTEGER ? '' : ` and at most ${max}`;
   return {
     expected: `a size such as 65536, 64KiB or 1GiB, at least ${min}${most} bytes`,
@@ -252,7 +252,7 @@ const durationUnits: Readonly<Record<string, number>> = {
 };
 
 /** Milliseconds: a number, or text with a unit. */
-export function duration(min: number, max: number = 24 * 3_600_000): Kind<number> {
+export function duration(min: number, max: number = 24 * 3_600_000): ValueType<number> {
   return {
     expected: `a duration such as 500ms, 2s or 1m, from ${min} to ${max} ms`,
     schema: withUnitSchema(min, max, '(ms|s|m|h|d)'),
@@ -291,7 +291,7 @@ function withUnit(
   units: Readonly<Record<string, number>>,
   ending: RegExp,
 ): number | undefined {
-  const [, digits, letters = ''] = /^([\d._]+)\s*([a-z]*)$/i.exec(String(plain(value))) ?? [];
+  const [, digits, letters = ''] = /^([\d._]+)\s*([a-z]*)$/i.exec(String(normalized(value))) ?? [];
   const number = numberOf(digits);
   const word = letters.toLowerCase();
   const unit = units[word] ?? units[word.replace(ending, '')];
@@ -303,71 +303,78 @@ function inRange(value: number | undefined, min: number, max: number): number | 
 }
 
 /** A setting's metadata. */
-export interface SettingNote {
+export interface SettingMetadata {
   readonly description: string;
   readonly expected: string;
   /** Take a flag or a variable verbatim, instead of parsing it as YAML. */
   readonly text: boolean;
   /** The default as a user would write it, or a description of how it is derived. */
-  readonly fallback: string;
+  readonly defaultText: string;
   readonly schema?: ValueSchema | undefined;
   readonly isRequired?: boolean;
 }
 
-const notes = new WeakMap<object, SettingNote>();
+const metadataByType = new WeakMap<object, SettingMetadata>();
 
 /** Returns a setting's metadata, or undefined for a section. */
-export function noteOf(type: object): SettingNote | undefined {
-  return notes.get(type);
+export function metadataOf(type: object): SettingMetadata | undefined {
+  return metadataByType.get(type);
 }
 
 /** A setting with a default, which applies if it is absent or empty (`key:`). */
-export function setting<T>(kind: Kind<T>, fallback: NoInfer<T>, description: string): z.ZodType<T> {
-  return noted(kind, description, (kind.write ?? String)(fallback), fallback);
+export function setting<T>(kind: ValueType<T>, fallback: NoInfer<T>, description: string): z.ZodType<T> {
+  return withDefault(kind, description, (kind.write ?? String)(fallback), fallback);
 }
 
 /** An optional setting. `fallback` describes the behaviour if it is absent. */
-export function optional<T>(kind: Kind<T>, fallback: string, description: string): z.ZodType<T | undefined> {
-  return noted(kind, description, fallback, undefined);
+export function optional<T>(
+  kind: ValueType<T>,
+  fallback: string,
+  description: string,
+): z.ZodType<T | undefined> {
+  return withDefault(kind, description, fallback, undefined);
 }
 
 /** A required setting. */
-export function required<T>(kind: Kind<T>, description: string): z.ZodType<T> {
+export function required<T>(kind: ValueType<T>, description: string): z.ZodType<T> {
   return describe(
     z
       .unknown()
       .optional()
-      .transform((value, context) => readOrTell(kind, value, context)),
-    { ...noteFor(kind, description), fallback: '(must be given)', isRequired: true },
+      .transform((value, context) => readOrReport(kind, value, context)),
+    { ...metadataFor(kind, description), defaultText: '(must be given)', isRequired: true },
   );
 }
 
-function noted<T, I extends T | undefined>(
-  kind: Kind<T>,
+function withDefault<T, I extends T | undefined>(
+  kind: ValueType<T>,
   description: string,
-  fallback: string,
+  defaultText: string,
   initial: I,
 ): z.ZodType<T | I> {
   const type = z
     .unknown()
     .optional()
     .transform((value, context): T | I =>
-      value === undefined || value === null ? initial : readOrTell(kind, value, context),
+      value === undefined || value === null ? initial : readOrReport(kind, value, context),
     );
-  return describe(type, { ...noteFor(kind, description), fallback });
+  return describe(type, { ...metadataFor(kind, description), defaultText });
 }
 
-function noteFor<T>({ expected, text, schema }: Kind<T>, description: string): Omit<SettingNote, 'fallback'> {
+function metadataFor<T>(
+  { expected, text, schema }: ValueType<T>,
+  description: string,
+): Omit<SettingMetadata, 'defaultText'> {
   return { description, expected, text: text ?? false, schema };
 }
 
 /** Attaches metadata to a setting that has a custom zod type. */
-export function describe<T extends z.ZodType>(type: T, note: SettingNote): T {
-  notes.set(type, note);
+export function describe<T extends z.ZodType>(type: T, metadata: SettingMetadata): T {
+  metadataByType.set(type, metadata);
   return type;
 }
 
-function readOrTell<T>(kind: Kind<T>, value: unknown, context: z.core.$RefinementCtx): T {
+function readOrReport<T>(kind: ValueType<T>, value: unknown, context: z.core.$RefinementCtx): T {
   const result = kind.read(value);
   if (result !== undefined) return result;
   const found = value === undefined || value === null ? 'nothing' : show(value);

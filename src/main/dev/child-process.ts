@@ -2,15 +2,15 @@
 
 import type { ChildProcess } from 'node:child_process';
 import type { ClusterNode } from './files.ts';
-import type { Seat } from './running-nodes.ts';
+import type { NodeSpec } from './running-nodes.ts';
 
-export interface Hand {
-  readonly seat: Seat;
+export interface Child {
+  readonly spec: NodeSpec;
   readonly node: Omit<ClusterNode, 'pid'>;
   readonly pid: number;
   /** True once the node has begun to serve requests. */
   readonly isReady: boolean;
-  readonly isGone: boolean;
+  readonly hasExited: boolean;
   /** Set once the node is no longer a member. */
   readonly departed: 'left' | 'removed' | undefined;
   /** Resolves when the node is ready, or has exited before that. */
@@ -18,29 +18,29 @@ export interface Hand {
   readonly ended: Promise<void>;
 }
 
-export class OwnHand implements Hand {
-  readonly seat: Seat;
+export class ManagedChild implements Child {
+  readonly spec: NodeSpec;
   readonly node: Omit<ClusterNode, 'pid'>;
   pid = 0;
   isReady = false;
-  isGone = false;
+  hasExited = false;
   departed: 'left' | 'removed' | undefined = undefined;
   /** Undefined if no process is running, or if it was started externally. */
-  child: ChildProcess | undefined = undefined;
+  subprocess: ChildProcess | undefined = undefined;
   /** True for a joining node, which is restarted if it crashes. */
-  isNew: boolean;
+  isJoining: boolean;
   /** True if a restart was requested: start the node again once it has exited. */
-  isAwaited = false;
+  isRestartPending = false;
   /** True if the process was sent SIGKILL and is about to exit. */
   isKilled = false;
   starts = 0;
   #settled: PromiseWithResolvers<void> = Promise.withResolvers();
   #ended: PromiseWithResolvers<void> = Promise.withResolvers();
 
-  constructor(seat: Seat, node: Omit<ClusterNode, 'pid'>, isNew: boolean) {
-    this.seat = seat;
+  constructor(spec: NodeSpec, node: Omit<ClusterNode, 'pid'>, isJoining: boolean) {
+    this.spec = spec;
     this.node = node;
-    this.isNew = isNew;
+    this.isJoining = isJoining;
   }
 
   get settled(): Promise<void> {
@@ -52,27 +52,27 @@ export class OwnHand implements Hand {
   }
 
   /** Records that a process has started. */
-  begins(pid: number, child: ChildProcess | undefined): void {
-    if (this.isGone) this.#ended = Promise.withResolvers();
-    if (this.isGone || this.isReady) this.#settled = Promise.withResolvers();
+  onStarted(pid: number, subprocess: ChildProcess | undefined): void {
+    if (this.hasExited) this.#ended = Promise.withResolvers();
+    if (this.hasExited || this.isReady) this.#settled = Promise.withResolvers();
     this.pid = pid;
-    this.child = child;
+    this.subprocess = subprocess;
     this.isReady = false;
-    this.isGone = false;
-    this.isAwaited = false;
+    this.hasExited = false;
+    this.isRestartPending = false;
     this.isKilled = false;
     this.starts++;
   }
 
-  serves(): void {
+  onReady(): void {
     this.isReady = true;
     this.#settled.resolve();
   }
 
   /** Records that the process has exited and is not being restarted. */
-  goes(): void {
-    this.child = undefined;
-    this.isGone = true;
+  onExited(): void {
+    this.subprocess = undefined;
+    this.hasExited = true;
     this.#settled.resolve();
     this.#ended.resolve();
   }

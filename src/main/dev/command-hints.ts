@@ -3,18 +3,18 @@
 import { relative, resolve } from 'node:path';
 
 /** Returns the options that point another command at this cluster. The default, `.dure`, needs none. */
-export function whereWords(dataDir: string): string[] {
-  return dataDir === resolve('.dure') ? [] : ['--data-dir', shortened(dataDir)];
+export function dataDirOptions(dataDir: string): string[] {
+  return dataDir === resolve('.dure') ? [] : ['--data-dir', displayPath(dataDir)];
 }
 
-export function shortened(path: string): string {
+export function displayPath(path: string): string {
   const near = relative(process.cwd(), path);
   return near !== '' && !near.startsWith('..') ? near : path;
 }
 
 /** Returns the command that restarts a node of `dure dev`. */
 export function restartCommand(dataDir: string, id: string): string {
-  return commandOf(['npx', 'dure', 'dev', 'restart', id, ...whereWords(dataDir)]);
+  return commandOf(['npx', 'dure', 'dev', 'restart', id, ...dataDirOptions(dataDir)]);
 }
 
 /** Joins and quotes arguments so that they can be pasted into a shell. */

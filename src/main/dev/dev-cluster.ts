@@ -9,22 +9,29 @@
 import { createServer } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { type LocalAutoscale, scaleCrew } from '../autoscale/local.ts';
+import { type LocalAutoscale, runLocalAutoscaler } from '../autoscale/local.ts';
 import { AUTOSCALE_SETTINGS } from '../autoscale/settings.ts';
 import { callTlsOf } from '../common/call-tls.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { loadConfig, type NodeConfig, problemLines } from '../config/config.ts';
+import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { MemberConfig } from '../config/schema.ts';
 import { SETTINGS } from '../config/schema.ts';
-import { gather, type Problem } from '../config/sources.ts';
-import { withDevAuthority } from '../pki/peer-files.ts';
+import { mergeSources, type Problem } from '../config/sources.ts';
+import { withDevCa } from '../pki/peer-files.ts';
 import { LockedError, lockDirectory, lockOwner } from '../process/directory-lock.ts';
 import { VERSION } from '../version.ts';
-import { commandOf, shortened, whereWords } from './command-hints.ts';
+import { commandOf, dataDirOptions, displayPath } from './command-hints.ts';
 import { type ClusterFile, dataOf, departedFrom, ignoreFolder, readClusterFile } from './files.ts';
 import { Resize } from './resize.ts';
-import { earlierSeats, hasChanged, portOf, SEATS_MAX, type Seat, seatOf } from './running-nodes.ts';
-import { Crew, removedWords, signalOwner } from './supervisor.ts';
+import {
+  DEV_NODES_MAX,
+  earlierSpecs,
+  hasChanged,
+  type NodeSpec,
+  nodeSpecOf,
+  portOf,
+} from './running-nodes.ts';
+import { formatRemoved, Supervisor, signalOwner } from './supervisor.ts';
 
 export interface DevOptions {
   /** Default: as in the last run, otherwise three. */
@@ -62,14 +69,14 @@ export const DEV_NODES_DEFAULT = 3;
 export const DEV_PORT_DEFAULT = 6371;
 
 /** How long to wait for ports: the nodes of a killed run may still be exiting. */
-const portPatienceMs = 3000;
+const portTimeoutMs = 3000;
 const portPollMs = 100;
 /** How long to wait for a node to exit before killing it, in milliseconds. */
-const endPatienceMs = 10_000;
+const exitTimeoutMs = 10_000;
 
 /** The nodes to start, and the target cluster size. */
 interface DevPlan {
-  readonly seats: readonly Seat[];
+  readonly specs: readonly NodeSpec[];
   /** Undefined to keep the current size. */
   readonly nodes: number | undefined;
   readonly port: number;
@@ -85,9 +92,9 @@ export async function runDev(options: DevOptions): Promise<number> {
     return failed((error as Error).message);
   }
   const plan = planOf(options, earlier);
-  const { config, problems } = checked(options, plan);
+  const { config, problems } = validate(options, plan);
   if (config === undefined || problems.length > 0) {
-    process.stderr.write(`dure: ${problemLines(problems)}\n`);
+    process.stderr.write(`dure: ${formatProblems(problems)}\n`);
     return EXIT.config;
   }
   let release: () => void;
@@ -101,17 +108,17 @@ export async function runDev(options: DevOptions): Promise<number> {
     return failed(`${(error as Error).message}. ${why} another --data-dir (and --port).`);
   }
   try {
-    const moved = movedWords(dataDir, plan, earlier);
-    if (moved !== undefined) return failed(moved);
-    await endEarlier(dataDir, plan);
-    const taken = await portsTaken(plan);
-    if (taken !== undefined) return failed(taken);
+    const portError = portChangeError(dataDir, plan, earlier);
+    if (portError !== undefined) return failed(portError);
+    await stopEarlierNodes(dataDir, plan);
+    const inUse = await portsInUseError(plan);
+    if (inUse !== undefined) return failed(inUse);
     ignoreFolder(dataDir);
     return await runCluster({
       dataDir,
       plan,
       config,
-      settings: await withDevAuthority(settingsOf(options), config, dataDir),
+      settings: await withDevCa(settingsOf(options), config, dataDir),
       autoscale: options.autoscale,
     });
   } finally {
@@ -131,7 +138,7 @@ function presentIn(dataDir: string, file: ClusterFile | undefined): ClusterFile 
     dataDir,
     file.nodes.map(({ id }) => id),
   );
-  for (const id of departed) process.stdout.write(`${removedWords(dataDir, id)}\n`);
+  for (const id of departed) process.stdout.write(`${formatRemoved(dataDir, id)}\n`);
   return { nodes: file.nodes.filter(({ id }) => !departed.has(id)) };
 }
 
@@ -139,18 +146,18 @@ function planOf({ nodes, port }: DevOptions, earlier: ClusterFile | undefined): 
   const before = earlier === undefined ? undefined : portOf(earlier);
   const used = port ?? before ?? DEV_PORT_DEFAULT;
   if (earlier !== undefined && earlier.nodes.length > 0) {
-    return { seats: earlierSeats(earlier, used), nodes, port: used };
+    return { specs: earlierSpecs(earlier, used), nodes, port: used };
   }
   const count = nodes ?? DEV_NODES_DEFAULT;
-  const founders = Number.isInteger(count) ? Math.max(1, Math.min(count, SEATS_MAX)) : 1;
-  const seats = Array.from({ length: founders }, (_, i) => seatOf(i + 1, used, false));
-  return { seats, nodes: count, port: used };
+  const bootstrapCount = Number.isInteger(count) ? Math.max(1, Math.min(count, DEV_NODES_MAX)) : 1;
+  const specs = Array.from({ length: bootstrapCount }, (_, i) => nodeSpecOf(i + 1, used, false));
+  return { specs, nodes: count, port: used };
 }
 
 /**
  * Returns an error message if `--port` would change the addresses of a cluster whose membership has changed.
  */
-function movedWords(
+function portChangeError(
   dataDir: string,
   { port }: DevPlan,
   earlier: ClusterFile | undefined,
@@ -165,19 +172,19 @@ function movedWords(
 }
 
 /** Loads the first node's configuration, or returns all its problems. */
-function checked(
+function validate(
   options: DevOptions,
-  { seats, nodes, port }: DevPlan,
+  { specs, nodes, port }: DevPlan,
 ): { config: NodeConfig | undefined; problems: readonly Problem[] } {
   const problems: Problem[] = [...options.problems];
-  const members: readonly MemberConfig[] = seats.map(({ member }) => member);
-  if (nodes !== undefined && !(Number.isInteger(nodes) && nodes >= 1 && nodes <= SEATS_MAX)) {
-    problems.push({ where: '--nodes', message: `expected a whole number from 1 to ${SEATS_MAX}` });
+  const members: readonly MemberConfig[] = specs.map(({ member }) => member);
+  if (nodes !== undefined && !(Number.isInteger(nodes) && nodes >= 1 && nodes <= DEV_NODES_MAX)) {
+    problems.push({ where: '--nodes', message: `expected a whole number from 1 to ${DEV_NODES_MAX}` });
   }
-  if (!Number.isInteger(port) || port < 1 || port + SEATS_MAX + 2000 > 65535) {
+  if (!Number.isInteger(port) || port < 1 || port + DEV_NODES_MAX + 2000 > 65535) {
     problems.push({
       where: '--port',
-      message: `expected a port from 1 to ${65535 - 2000 - SEATS_MAX}, with room for +1000 and +2000`,
+      message: `expected a port from 1 to ${65535 - 2000 - DEV_NODES_MAX}, with room for +1000 and +2000`,
     });
   }
   const own = new Map([
@@ -193,7 +200,7 @@ function checked(
  * is started on its own.
  */
 function settingsOf(options: DevOptions): Readonly<Record<string, unknown>> {
-  return gather({ flags: options.flags, environment: nodeEnvironment() }).tree;
+  return mergeSources({ flags: options.flags, environment: nodeEnvironment() }).tree;
 }
 
 /**
@@ -211,39 +218,39 @@ function nodeEnvironment(): NodeJS.ProcessEnv {
  * Stops the nodes of an earlier run: those started manually that outlived it, and those still exiting after
  * it was killed. A node's process is identified by the lock on its data directory.
  */
-async function endEarlier(dataDir: string, { seats }: DevPlan): Promise<void> {
+async function stopEarlierNodes(dataDir: string, { specs }: DevPlan): Promise<void> {
   const end = async (id: string): Promise<void> => {
     const data = dataOf(dataDir, id);
     const pid = lockOwner(data);
     if (pid === undefined) return;
     process.stdout.write(`${id} is still running from an earlier run, as process ${pid}: restarting it.\n`);
     signalOwner(data, pid, 'SIGTERM');
-    const killAt = performance.now() + endPatienceMs;
-    while (lockOwner(data) === pid && performance.now() < killAt + endPatienceMs) {
+    const killAt = performance.now() + exitTimeoutMs;
+    while (lockOwner(data) === pid && performance.now() < killAt + exitTimeoutMs) {
       if (performance.now() > killAt) signalOwner(data, pid, 'SIGKILL');
       await delay(portPollMs);
     }
   };
-  await Promise.all(seats.map(({ member }) => end(member.id)));
+  await Promise.all(specs.map(({ member }) => end(member.id)));
 }
 
 /** Returns an error message that lists every port in use, or undefined if all are free. */
-async function portsTaken({ seats }: DevPlan): Promise<string | undefined> {
-  const wanted = seats.flatMap(({ member: { respPort, peerPort, httpPort } }) => [
+async function portsInUseError({ specs }: DevPlan): Promise<string | undefined> {
+  const wanted = specs.flatMap(({ member: { respPort, peerPort, httpPort } }) => [
     respPort,
     peerPort,
     httpPort,
   ]);
-  const deadline = performance.now() + portPatienceMs;
-  let taken: number[];
+  const deadline = performance.now() + portTimeoutMs;
+  let inUse: number[];
   for (;;) {
-    taken = (await Promise.all(wanted.map(async (port) => ((await isFree(port)) ? [] : [port])))).flat();
-    if (taken.length === 0 || performance.now() > deadline) break;
+    inUse = (await Promise.all(wanted.map(async (port) => ((await isFree(port)) ? [] : [port])))).flat();
+    if (inUse.length === 0 || performance.now() > deadline) break;
     await delay(portPollMs);
   }
-  if (taken.length === 0) return undefined;
-  const list = taken.sort((a, b) => a - b).join(', ');
-  return `in use by other processes: ${taken.length === 1 ? 'port' : 'ports'} ${list}. Choose another --port, or stop them.`;
+  if (inUse.length === 0) return undefined;
+  const list = inUse.sort((a, b) => a - b).join(', ');
+  return `in use by other processes: ${inUse.length === 1 ? 'port' : 'ports'} ${list}. Choose another --port, or stop them.`;
 }
 
 function isFree(port: number): Promise<boolean> {
@@ -273,39 +280,45 @@ async function runCluster(cluster: Cluster): Promise<number> {
     // The reader closed the pipe (`dure dev | head`).
     process.stdout.on('error', () => done());
   });
-  const crew = new Crew({ dataDir, port: plan.port, settings, environment: nodeEnvironment(), isPretty });
-  crew.start(plan.seats);
-  await Promise.race([Promise.all(crew.hands.map(({ settled }) => settled)), stopped]);
-  if (crew.hands.some(({ isReady }) => isReady)) process.stdout.write(welcome(cluster, crew));
+  const supervisor = new Supervisor({
+    dataDir,
+    port: plan.port,
+    settings,
+    environment: nodeEnvironment(),
+    isPretty,
+  });
+  supervisor.start(plan.specs);
+  await Promise.race([Promise.all(supervisor.children.map(({ settled }) => settled)), stopped]);
+  if (supervisor.children.some(({ isReady }) => isReady)) process.stdout.write(welcome(cluster, supervisor));
   const login = { password: config.password, tls: callTlsOf(config.tls) };
-  const resize = new Resize({ crew, login, out: process.stdout });
-  const resized = resize.to(plan.nodes ?? crew.hands.length).catch((error: unknown) => {
-    if (!crew.isStopping) process.stderr.write(`dure: ${(error as Error).message}\n`);
+  const resize = new Resize({ supervisor, login, out: process.stdout });
+  const resized = resize.to(plan.nodes ?? supervisor.children.length).catch((error: unknown) => {
+    if (!supervisor.isStopping) process.stderr.write(`dure: ${(error as Error).message}\n`);
     return false;
   });
   const ending = new AbortController();
   const scaled = resized.then(async () => {
-    if (autoscale === undefined || crew.isStopping) return;
-    await scaleCrew(crew, autoscale, login, !isPretty, process.stdout, ending.signal);
+    if (autoscale === undefined || supervisor.isStopping) return;
+    await runLocalAutoscaler(supervisor, autoscale, login, !isPretty, process.stdout, ending.signal);
   });
-  await Promise.race([stopped, crew.emptied]);
+  await Promise.race([stopped, supervisor.allExited]);
   ending.abort();
-  const alive = crew.hands.filter(({ isGone }) => !isGone).length;
+  const alive = supervisor.children.filter(({ hasExited }) => !hasExited).length;
   if (alive === 0) return failed('every node has exited.');
   process.stdout.write(`Stopping ${alive === 1 ? '1 node' : `${alive} nodes`} ...\n`);
-  await crew.stop();
+  await supervisor.stop();
   await scaled;
   process.stdout.write(`Stopped. The data stays in ${dataDir}.\n`);
   return 0;
 }
 
 /** Formats the welcome message: the nodes' addresses, and commands to try. */
-function welcome({ dataDir, plan, config }: Cluster, crew: Crew): string {
+function welcome({ dataDir, plan, config }: Cluster, supervisor: Supervisor): string {
   const { replicas, policy, storage, http, password } = config;
-  const { hands } = crew;
-  const count = hands.length;
+  const { children } = supervisor;
+  const count = children.length;
   const n = Math.min(replicas, count);
-  const rows = hands.map(({ node, pid, isReady }) => [
+  const rows = children.map(({ node, pid, isReady }) => [
     node.id,
     `127.0.0.1:${node.respPort}`,
     `http://127.0.0.1:${node.httpPort}/health/ready`,
@@ -313,25 +326,25 @@ function welcome({ dataDir, plan, config }: Cluster, crew: Crew): string {
     isReady ? String(pid) : 'not running',
   ]);
   const table = tableOf([['node', 'Redis', 'HTTP', 'peers', 'process'], ...rows]);
-  const first = hands[0]!.node.respPort;
-  const last = hands.at(-1)!.node.respPort;
+  const first = children[0]!.node.respPort;
+  const last = children.at(-1)!.node.respPort;
   const auth = password === undefined ? '' : ' -a PASSWORD';
   const bearer = auth === '' ? '' : "-H 'Authorization: Bearer PASSWORD' ";
   const durability = storage.engine === 'memory' ? 'memory only' : `on disk, fsync ${storage.durability}`;
   return [
     '',
     `Dure ${VERSION}: ${count === 1 ? '1 node' : `${count} nodes`}, N=${n} R=${policy.r} W=${policy.w}` +
-      `${policy.strict ? ' strict' : ''}, ${durability}, data in ${shortened(dataDir)}`,
+      `${policy.strict ? ' strict' : ''}, ${durability}, data in ${displayPath(dataDir)}`,
     '',
     ...table.map((line) => `  ${line}`),
     '',
     `  Try:   redis-cli -p ${first}${auth} SET greeting hello`,
     `         redis-cli -p ${last}${auth} GET greeting`,
     ...(http.api
-      ? [`         curl ${bearer}http://127.0.0.1:${hands[0]!.node.httpPort}/v1/keys/greeting`]
+      ? [`         curl ${bearer}http://127.0.0.1:${children[0]!.node.httpPort}/v1/keys/greeting`]
       : []),
-    `  Look:  http://localhost:${hands[0]!.node.httpPort}/`,
-    `         ${commandOf(['npx', 'dure', 'status', ...whereWords(dataDir)])}`,
+    `  Look:  http://localhost:${children[0]!.node.httpPort}/`,
+    `         ${commandOf(['npx', 'dure', 'status', ...dataDirOptions(dataDir)])}`,
     ...(plan.nodes === undefined || plan.nodes === count
       ? []
       : [`Next:  it ${plan.nodes > count ? 'grows' : 'shrinks'} to ${plan.nodes} while serving requests`]),

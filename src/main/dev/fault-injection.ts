@@ -8,16 +8,16 @@
 
 import type { LinkFault } from '../../adapters/net/link-faults.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { Treat, TreatmentWord } from '../../http/page/fault-injection.ts';
+import type { FaultAction, FaultInjector } from '../../http/page/fault-injection.ts';
 import type { CallTls } from '../common/call-tls.ts';
-import { addressWords, httpCall, problemWords, wholeText } from '../common/http-call.ts';
+import { describeCallError, formatAddress, httpCall, readBodyText } from '../common/http-call.ts';
 
 /** Timeout for a call to another node, in milliseconds. */
-const answerMsMax = 15_000;
+const callTimeoutMs = 15_000;
 
-export interface Treatment {
+export interface FaultRequest {
   readonly id: string;
-  readonly treatment: TreatmentWord;
+  readonly treatment: FaultAction;
 }
 
 /** An IPC message from `dure dev` to a node. */
@@ -27,7 +27,7 @@ interface ParentMessage {
 }
 
 /** Subscribes to the link faults that `dure dev` injects. Undefined if the process has no IPC channel. */
-export const linksByParent: ((set: (fault: LinkFault) => void) => void) | undefined =
+export const onLinkFault: ((set: (fault: LinkFault) => void) => void) | undefined =
   process.send === undefined
     ? undefined
     : (set) => {
@@ -37,7 +37,7 @@ export const linksByParent: ((set: (fault: LinkFault) => void) => void) | undefi
       };
 
 /** Creates the fault injector of a node started from the command line. */
-export function treatmentByParent(tls: CallTls): Treat {
+export function parentFaultInjector(tls: CallTls): FaultInjector {
   let mayBreak = false;
   if (process.send !== undefined) {
     process.on('message', (message: ParentMessage) => {
@@ -45,21 +45,21 @@ export function treatmentByParent(tls: CallTls): Treat {
     });
   }
   return {
-    get isPossible() {
+    get isAvailable() {
       return mayBreak && process.connected;
     },
-    hand: (id, treatment) => void process.send?.({ treat: { id, treatment } }),
-    async ask({ host, httpPort }, path, body, authorization) {
+    inject: (id, treatment) => void process.send?.({ treat: { id, treatment } }),
+    async proxy({ host, httpPort }, path, body, authorization) {
       const headers = authorization === undefined ? {} : { authorization };
-      const call = { method: 'POST', body, headers, login: { tls }, timeoutMs: answerMsMax } as const;
+      const call = { method: 'POST', body, headers, login: { tls }, timeoutMs: callTimeoutMs } as const;
       try {
-        const answer = await httpCall(addressWords(host, httpPort), path, call);
-        return { status: answer.status, text: await wholeText(answer) };
+        const answer = await httpCall(formatAddress(host, httpPort), path, call);
+        return { status: answer.status, text: await readBodyText(answer) };
       } catch (error) {
         throw new CodedError(
           'unavailable',
           'unknown',
-          `the node does not answer: ${problemWords(error, answerMsMax)}`,
+          `the node does not answer: ${describeCallError(error, callTimeoutMs)}`,
         );
       }
     },

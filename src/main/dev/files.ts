@@ -16,7 +16,7 @@ import { parse, stringify } from 'yaml';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
 import { makePrivateDirectory } from '../../adapters/storage/private-files.ts';
 import type { MemberConfig } from '../config/schema.ts';
-import { notedMembers } from '../process/identity-file.ts';
+import { readMembersFile } from '../process/identity-file.ts';
 
 /** A node in `cluster.json`. */
 export interface ClusterNode {
@@ -75,7 +75,7 @@ function nodesByFolders(dataDir: string): ClusterNode[] {
   const ports = new Map<string, Ports>();
   // Every node's files list the other members, so one intact file is enough.
   for (const id of ids) {
-    for (const { id: other, http } of notedMembers({ dataDir: dataOf(dataDir, id) })?.members ?? []) {
+    for (const { id: other, http } of readMembersFile({ dataDir: dataOf(dataDir, id) })?.members ?? []) {
       const httpPort = Number(http.split(':').at(-1));
       ports.set(other, { respPort: httpPort - 2000, peerPort: httpPort - 1000, httpPort });
     }
@@ -116,11 +116,13 @@ function settingsIn(path: string): Readonly<Record<string, unknown>> {
 
 /** Returns those of `ids` that were members but are not in the latest members file of any of them. */
 export function departedFrom(dataDir: string, ids: readonly string[]): ReadonlySet<string> {
-  const noted = ids.map((id) => notedMembers({ dataDir: dataOf(dataDir, id) }));
-  const latest = noted.reduce((a, b) => ((b?.epoch ?? 0) > (a?.epoch ?? 0) ? b : a), undefined);
+  const membersFiles = ids.map((id) => readMembersFile({ dataDir: dataOf(dataDir, id) }));
+  const latest = membersFiles.reduce((a, b) => ((b?.epoch ?? 0) > (a?.epoch ?? 0) ? b : a), undefined);
   // A node without a members file never joined.
   return new Set(
-    ids.filter((id, i) => noted[i] !== undefined && !latest!.members.some((member) => member.id === id)),
+    ids.filter(
+      (id, i) => membersFiles[i] !== undefined && !latest!.members.some((member) => member.id === id),
+    ),
   );
 }
 

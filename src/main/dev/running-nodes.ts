@@ -7,26 +7,26 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { addressWords } from '../common/http-call.ts';
+import { formatAddress } from '../common/http-call.ts';
 import type { MemberConfig } from '../config/schema.ts';
-import { notedMembers } from '../process/identity-file.ts';
+import { readMembersFile } from '../process/identity-file.ts';
 import { type ClusterFile, type ClusterNode, dataOf, writeNodeFile } from './files.ts';
 
-export interface Seat {
+export interface NodeSpec {
   readonly member: MemberConfig;
   /** True if the node joined an existing cluster; false for a bootstrap node. */
   readonly joined: boolean;
 }
 
-export const HOST_OF_DEV = '127.0.0.1';
+export const DEV_HOST = '127.0.0.1';
 /** The maximum number of nodes. */
-export const SEATS_MAX = 100;
+export const DEV_NODES_MAX = 100;
 
 /** Returns the spec of node `n{number}` in a cluster whose first node has Redis port `port`. */
-export function seatOf(number: number, port: number, joined: boolean): Seat {
+export function nodeSpecOf(number: number, port: number, joined: boolean): NodeSpec {
   const i = number - 1;
   const ports = { respPort: port + i, peerPort: port + 1000 + i, httpPort: port + 2000 + i };
-  return { member: { id: `n${number}`, host: HOST_OF_DEV, ...ports, zone: 'default', weight: 1 }, joined };
+  return { member: { id: `n${number}`, host: DEV_HOST, ...ports, zone: 'default', weight: 1 }, joined };
 }
 
 function numberOf(id: string): number {
@@ -44,49 +44,53 @@ export function portOf({ nodes }: ClusterFile): number | undefined {
 }
 
 /** Returns the specs of an earlier run's nodes, for the base port `port`. */
-export function earlierSeats({ nodes }: ClusterFile, port: number): Seat[] {
-  return nodes.map(({ id, joined }) => seatOf(numberOf(id), port, joined === true));
+export function earlierSpecs({ nodes }: ClusterFile, port: number): NodeSpec[] {
+  return nodes.map(({ id, joined }) => nodeSpecOf(numberOf(id), port, joined === true));
 }
 
 /** Returns true if the membership has changed since bootstrap, after which addresses must not change. */
 export function hasChanged(dataDir: string, { nodes }: ClusterFile): boolean {
   return nodes.some(({ id, joined }) => {
-    const noted = notedMembers({ dataDir: dataOf(dataDir, id) });
-    return joined === true || (noted?.epoch ?? 1) > 1;
+    const membersFile = readMembersFile({ dataDir: dataOf(dataDir, id) });
+    return joined === true || (membersFile?.epoch ?? 1) > 1;
   });
 }
 
 /** Returns a spec for a new node, with the first ID that is unused and has no leftover directory. */
-export function nextSeat(dataDir: string, seats: readonly Seat[], port: number): Seat | undefined {
-  for (let number = 1; number <= SEATS_MAX; number++) {
-    const seat = seatOf(number, port, true);
-    const { id } = seat.member;
-    const isFree = !seats.some(({ member }) => member.id === id) && !existsSync(join(dataDir, id));
-    if (isFree) return seat;
+export function nextNodeSpec(
+  dataDir: string,
+  specs: readonly NodeSpec[],
+  port: number,
+): NodeSpec | undefined {
+  for (let number = 1; number <= DEV_NODES_MAX; number++) {
+    const spec = nodeSpecOf(number, port, true);
+    const { id } = spec.member;
+    const isFree = !specs.some(({ member }) => member.id === id) && !existsSync(join(dataDir, id));
+    if (isFree) return spec;
   }
   return undefined;
 }
 
 /** Writes a node's configuration file and returns its path. */
-export function writeSeat(
+export function writeNodeConfig(
   dataDir: string,
-  seat: Seat,
-  seats: readonly Seat[],
+  spec: NodeSpec,
+  specs: readonly NodeSpec[],
   settings: Readonly<Record<string, unknown>>,
 ): string {
-  const { member, joined } = seat;
+  const { member, joined } = spec;
   if (!joined) {
-    const founders = seats.filter((each) => !each.joined).map((each) => each.member);
-    return writeNodeFile(dataDir, member.id, founders, settings);
+    const bootstrapMembers = specs.filter((each) => !each.joined).map((each) => each.member);
+    return writeNodeFile(dataDir, member.id, bootstrapMembers, settings);
   }
-  const others = seats.filter((each) => each.member.id !== member.id);
-  const addresses = others.map(({ member: { host, httpPort } }) => `http://${addressWords(host, httpPort)}`);
+  const others = specs.filter((each) => each.member.id !== member.id);
+  const addresses = others.map(({ member: { host, httpPort } }) => `http://${formatAddress(host, httpPort)}`);
   return writeNodeFile(dataDir, member.id, [member], { ...settings, join: addresses });
 }
 
 /** Returns a node's entry in `cluster.json`. */
 export function nodeOf(
-  { member, joined }: Seat,
+  { member, joined }: NodeSpec,
   config: string,
   argv: readonly string[],
 ): Omit<ClusterNode, 'pid'> {

@@ -16,20 +16,20 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { EXIT } from '../common/exit-codes.ts';
 import { lockOwner } from '../process/directory-lock.ts';
-import { type Hand, OwnHand } from './child-process.ts';
+import { type Child, ManagedChild } from './child-process.ts';
 import { commandOf, restartCommand } from './command-hints.ts';
-import type { Treatment } from './fault-injection.ts';
+import type { FaultRequest } from './fault-injection.ts';
 import { dataOf, departedFrom, writeClusterFile } from './files.ts';
-import { answerRequest, takeRequest } from './restart.ts';
-import { nextSeat, nodeOf, type Seat, writeSeat } from './running-nodes.ts';
+import { claimRestartRequest, finishRestartRequest } from './restart.ts';
+import { type NodeSpec, nextNodeSpec, nodeOf, writeNodeConfig } from './running-nodes.ts';
 
-export type { Hand } from './child-process.ts';
+export type { Child } from './child-process.ts';
 
 /** An IPC message from a node to `dure dev`. */
 interface NodeMessage {
   readonly ready?: true;
   readonly departed?: 'left' | 'removed';
-  readonly treat?: Treatment;
+  readonly treat?: FaultRequest;
 }
 
 /** The link faults that can be injected. The delay applies in each direction. */
@@ -41,13 +41,13 @@ const linkFaults = {
 const killAfterMs = 10_000;
 /** How many times a crashing joining node is started, and the pause between attempts in milliseconds. */
 const startsMax = 5;
-const startAgainMs = 1000;
+const restartDelayMs = 1000;
 /** Interval between checks for restart requests and externally started nodes, in milliseconds. */
-const lookMs = 250;
+const pollIntervalMs = 250;
 /** The CLI entry point: TypeScript in a checkout, JavaScript in the package. */
 const script = fileURLToPath(import.meta.url).replace(/dev[\\/]supervisor(\.[jt]s)$/, 'cli$1');
 
-export interface CrewOptions {
+export interface SupervisorOptions {
   readonly dataDir: string;
   /** Redis port of node `n1`. */
   readonly port: number;
@@ -59,27 +59,27 @@ export interface CrewOptions {
   readonly isPretty: boolean;
 }
 
-export class Crew {
-  readonly #options: CrewOptions;
+export class Supervisor {
+  readonly #options: SupervisorOptions;
   /** In start order. */
-  readonly #hands: OwnHand[] = [];
+  readonly #children: ManagedChild[] = [];
   readonly #terminal: boolean = process.stdout.isTTY === true;
   #isStopping = false;
-  readonly #emptied: PromiseWithResolvers<void> = Promise.withResolvers();
-  readonly #looking: NodeJS.Timeout;
+  readonly #allExited: PromiseWithResolvers<void> = Promise.withResolvers();
+  readonly #pollTimer: NodeJS.Timeout;
 
-  constructor(options: CrewOptions) {
+  constructor(options: SupervisorOptions) {
     this.#options = options;
-    this.#looking = setInterval(() => this.#look(), lookMs);
+    this.#pollTimer = setInterval(() => this.#poll(), pollIntervalMs);
   }
 
   /** All nodes that were started and have not left the cluster. */
-  get hands(): readonly Hand[] {
+  get children(): readonly Child[] {
     return this.#members;
   }
 
-  get #members(): readonly OwnHand[] {
-    return this.#hands.filter(({ departed }) => departed === undefined);
+  get #members(): readonly ManagedChild[] {
+    return this.#children.filter(({ departed }) => departed === undefined);
   }
 
   get isStopping(): boolean {
@@ -87,103 +87,103 @@ export class Crew {
   }
 
   /** Resolves when all processes have exited. */
-  get emptied(): Promise<void> {
-    return this.#emptied.promise;
+  get allExited(): Promise<void> {
+    return this.#allExited.promise;
   }
 
   /** Starts the cluster's existing nodes. */
-  start(seats: readonly Seat[]): void {
-    for (const seat of seats) this.#start(seat, seats, false);
+  start(specs: readonly NodeSpec[]): void {
+    for (const spec of specs) this.#start(spec, specs, false);
     this.#writeFile();
   }
 
   /** Starts a new node, which joins by itself. @throws Error if no node ID is left */
-  hire(): Hand {
+  addNode(): Child {
     const { dataDir, port } = this.#options;
-    const seats = this.#hands.map(({ seat }) => seat);
-    const seat = nextSeat(dataDir, seats, port);
-    if (seat === undefined) throw new Error('no node ID is left for another node');
-    const hand = this.#start(seat, [...this.hands.map((each) => each.seat), seat], true);
+    const specs = this.#children.map(({ spec }) => spec);
+    const spec = nextNodeSpec(dataDir, specs, port);
+    if (spec === undefined) throw new Error('no node ID is left for another node');
+    const child = this.#start(spec, [...this.children.map((each) => each.spec), spec], true);
     this.#writeFile();
-    return hand;
+    return child;
   }
 
   /** Marks a node as joined. From now on its exit is reported, and it is not restarted automatically. */
-  settledIn({ seat }: Hand): void {
-    const hand = this.#hands.find((each) => each.seat === seat);
-    if (hand !== undefined) hand.isNew = false;
+  markJoined({ spec }: Child): void {
+    const child = this.#children.find((each) => each.spec === spec);
+    if (child !== undefined) child.isJoining = false;
   }
 
   /** Stops all processes with SIGTERM, and kills those that have not exited after ten seconds. */
   async stop(): Promise<void> {
     this.#isStopping = true;
-    for (const hand of this.#hands) if (!hand.isGone) this.#end(hand);
-    await Promise.all(this.#hands.map(({ ended }) => ended));
-    clearInterval(this.#looking);
+    for (const child of this.#children) if (!child.hasExited) this.#terminate(child);
+    await Promise.all(this.#children.map(({ ended }) => ended));
+    clearInterval(this.#pollTimer);
   }
 
-  #start(seat: Seat, seats: readonly Seat[], isNew: boolean): Hand {
+  #start(spec: NodeSpec, specs: readonly NodeSpec[], isNew: boolean): Child {
     const { dataDir, settings } = this.#options;
-    const file = writeSeat(dataDir, seat, seats, settings);
-    answerRequest(dataDir, seat.member.id);
+    const file = writeNodeConfig(dataDir, spec, specs, settings);
+    finishRestartRequest(dataDir, spec.member.id);
     const argv = [process.execPath, script, 'start', '--config', file];
-    const hand = new OwnHand(seat, nodeOf(seat, file, argv), isNew);
-    this.#hands.push(hand);
-    this.#run(hand);
-    return hand;
-  }
-
-  /** Starts a process for a node that is not running. */
-  #run(hand: OwnHand): void {
-    const child = this.#spawn(hand);
-    hand.begins(child.pid ?? 0, child);
-    child.on('message', (message: NodeMessage) => {
-      if (message.treat !== undefined) this.#treat(message.treat);
-      if (message.departed !== undefined) hand.departed = message.departed;
-      if (message.ready !== true) return;
-      hand.serves();
-      answerRequest(this.#options.dataDir, hand.node.id);
-      // Enable fault injection on the node's status page.
-      child.send({ mayBreak: true }, () => {});
-    });
-    const gone = (code: number | null, signal: string | null): void => {
-      if (code === EXIT.notMember) hand.departed ??= 'removed';
-      this.#gone(hand, endWords(code, signal), code !== 0);
-    };
-    child.once('exit', gone);
-    child.once('error', () => {
-      if (child.pid === undefined) gone(null, null);
-    });
-  }
-
-  #spawn({ node }: OwnHand): ChildProcess {
-    const environment = { ...this.#options.environment };
-    if (this.#options.isPretty) environment.DURE_LOG_FORMAT ??= 'pretty';
-    if (this.#terminal) environment.FORCE_COLOR ??= '1';
-    const child = spawn(node.argv[0]!, node.argv.slice(1), {
-      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
-      env: environment,
-    });
-    this.#pass(node.id, child);
+    const child = new ManagedChild(spec, nodeOf(spec, file, argv), isNew);
+    this.#children.push(child);
+    this.#run(child);
     return child;
   }
 
+  /** Starts a process for a node that is not running. */
+  #run(child: ManagedChild): void {
+    const subprocess = this.#spawn(child);
+    child.onStarted(subprocess.pid ?? 0, subprocess);
+    subprocess.on('message', (message: NodeMessage) => {
+      if (message.treat !== undefined) this.#injectFault(message.treat);
+      if (message.departed !== undefined) child.departed = message.departed;
+      if (message.ready !== true) return;
+      child.onReady();
+      finishRestartRequest(this.#options.dataDir, child.node.id);
+      // Enable fault injection on the node's status page.
+      subprocess.send({ mayBreak: true }, () => {});
+    });
+    const onExit = (code: number | null, signal: string | null): void => {
+      if (code === EXIT.notMember) child.departed ??= 'removed';
+      this.#onExit(child, describeExit(code, signal), code !== 0);
+    };
+    subprocess.once('exit', onExit);
+    subprocess.once('error', () => {
+      if (subprocess.pid === undefined) onExit(null, null);
+    });
+  }
+
+  #spawn({ node }: ManagedChild): ChildProcess {
+    const environment = { ...this.#options.environment };
+    if (this.#options.isPretty) environment.DURE_LOG_FORMAT ??= 'pretty';
+    if (this.#terminal) environment.FORCE_COLOR ??= '1';
+    const subprocess = spawn(node.argv[0]!, node.argv.slice(1), {
+      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+      env: environment,
+    });
+    this.#forwardOutput(node.id, subprocess);
+    return subprocess;
+  }
+
   /** Sends SIGTERM, and SIGKILL if the process does not exit in time. */
-  #end(hand: OwnHand): void {
-    const { pid, node } = hand;
-    this.#signal(hand, 'SIGTERM');
+  #terminate(child: ManagedChild): void {
+    const { pid, node } = child;
+    this.#signal(child, 'SIGTERM');
     // It may have been frozen.
-    this.#signal(hand, 'SIGCONT');
+    this.#signal(child, 'SIGCONT');
     const timer = setTimeout(() => {
-      if (hand.isGone || hand.pid !== pid) return;
+      if (child.hasExited || child.pid !== pid) return;
       process.stderr.write(`dure: ${node.id} did not stop within ${killAfterMs / 1000} s and is killed\n`);
-      this.#signal(hand, 'SIGKILL');
+      this.#signal(child, 'SIGKILL');
     }, killAfterMs);
     timer.unref();
   }
 
-  #signal({ child, pid, node }: OwnHand, signal: NodeJS.Signals): void {
-    if (child !== undefined) child.kill(signal);
+  #signal({ subprocess, pid, node }: ManagedChild, signal: NodeJS.Signals): void {
+    if (subprocess !== undefined) subprocess.kill(signal);
     else signalOwner(dataOf(this.#options.dataDir, node.id), pid, signal);
   }
 
@@ -193,154 +193,155 @@ export class Crew {
    * @param how a description of the exit
    * @param hasFailed true unless it exited cleanly
    */
-  #gone(hand: OwnHand, how: string, hasFailed: boolean): void {
-    if (!this.#isStopping && hand.departed === undefined) {
-      if (hand.isAwaited) {
-        this.#run(hand);
+  #onExit(child: ManagedChild, how: string, hasFailed: boolean): void {
+    if (!this.#isStopping && child.departed === undefined) {
+      if (child.isRestartPending) {
+        this.#run(child);
         this.#writeFile();
         return;
       }
-      if (hand.isNew && hasFailed && hand.starts < startsMax) {
-        this.#startAgain(hand, how);
+      if (child.isJoining && hasFailed && child.starts < startsMax) {
+        this.#retryStart(child, how);
         return;
       }
     }
-    hand.goes();
-    answerRequest(this.#options.dataDir, hand.node.id);
+    child.onExited();
+    finishRestartRequest(this.#options.dataDir, child.node.id);
     if (!this.#isStopping) {
       this.#adopt();
-      this.#tellLoss(hand, how);
+      this.#reportExit(child, how);
     }
-    if (!this.#hands.every(({ isGone }) => isGone)) return;
-    clearInterval(this.#looking);
-    this.#emptied.resolve();
+    if (!this.#children.every(({ hasExited }) => hasExited)) return;
+    clearInterval(this.#pollTimer);
+    this.#allExited.resolve();
   }
 
   /** Executes a fault-injection request from the status page. */
-  #treat({ id, treatment }: Treatment): void {
+  #injectFault({ id, treatment }: FaultRequest): void {
     if (treatment === 'add') {
       if (!this.#isStopping) this.#add();
       return;
     }
-    const hand = this.#members.find(({ node }) => node.id === id);
-    if (hand === undefined || this.#isStopping) return;
+    const child = this.#members.find(({ node }) => node.id === id);
+    if (child === undefined || this.#isStopping) return;
     if (treatment === 'kill') {
-      hand.isKilled = true;
-      this.#signal(hand, 'SIGKILL');
-    } else if (treatment === 'freeze') this.#signal(hand, 'SIGSTOP');
-    else if (treatment !== 'revive') hand.child?.send({ links: linkFaults[treatment] }, () => {});
-    else if (hand.isGone) this.#restart(hand);
-    else if (hand.isKilled) hand.isAwaited = true;
-    else this.#signal(hand, 'SIGCONT');
+      child.isKilled = true;
+      this.#signal(child, 'SIGKILL');
+    } else if (treatment === 'freeze') this.#signal(child, 'SIGSTOP');
+    else if (treatment !== 'revive') child.subprocess?.send({ links: linkFaults[treatment] }, () => {});
+    else if (child.hasExited) this.#restart(child);
+    else if (child.isKilled) child.isRestartPending = true;
+    else this.#signal(child, 'SIGCONT');
   }
 
   /** Adds a node on request from the status page. */
   #add(): void {
     try {
-      const hand = this.hire();
-      process.stdout.write(`${hand.node.id} joins, at port ${hand.node.respPort}.\n`);
-      hand.settled.then(() => this.settledIn(hand));
+      const child = this.addNode();
+      process.stdout.write(`${child.node.id} joins, at port ${child.node.respPort}.\n`);
+      child.settled.then(() => this.markJoined(child));
     } catch (error) {
       process.stderr.write(`dure: ${(error as Error).message}\n`);
     }
   }
 
-  #startAgain(hand: OwnHand, how: string): void {
-    process.stderr.write(`dure: joining node ${hand.node.id} ${how}: restarting it\n`);
+  #retryStart(child: ManagedChild, how: string): void {
+    process.stderr.write(`dure: joining node ${child.node.id} ${how}: restarting it\n`);
     setTimeout(() => {
       if (this.#isStopping) {
-        this.#gone(hand, how, true);
+        this.#onExit(child, how, true);
         return;
       }
-      this.#run(hand);
+      this.#run(child);
       this.#writeFile();
-    }, startAgainMs);
+    }, restartDelayMs);
   }
 
   /** Handles restart requests, and detects the start and exit of external processes. */
-  #look(): void {
+  #poll(): void {
     const { dataDir } = this.#options;
     if (!this.#isStopping) {
-      for (const hand of this.#members) if (takeRequest(dataDir, hand.node.id)) this.#restart(hand);
+      for (const child of this.#members)
+        if (claimRestartRequest(dataDir, child.node.id)) this.#restart(child);
       this.#adopt();
     }
-    for (const hand of this.#members) {
-      const { id } = hand.node;
-      const isOver = !hand.isGone && hand.child === undefined;
-      if (!isOver || lockOwner(dataOf(dataDir, id)) === hand.pid) continue;
+    for (const child of this.#members) {
+      const { id } = child.node;
+      const isExternal = !child.hasExited && child.subprocess === undefined;
+      if (!isExternal || lockOwner(dataOf(dataDir, id)) === child.pid) continue;
       // The exit code of an external process is unavailable, so check the members files.
       const ids = this.#members.map(({ node }) => node.id);
-      if (departedFrom(dataDir, ids).has(id)) hand.departed = 'removed';
-      this.#gone(hand, 'has exited', false);
+      if (departedFrom(dataDir, ids).has(id)) child.departed = 'removed';
+      this.#onExit(child, 'has exited', false);
     }
   }
 
   /** Stops a node's process if it is running, and starts a new one. */
-  #restart(hand: OwnHand): void {
-    if (hand.isGone) {
-      this.#run(hand);
+  #restart(child: ManagedChild): void {
+    if (child.hasExited) {
+      this.#run(child);
       this.#writeFile();
       return;
     }
-    hand.isAwaited = true;
-    this.#end(hand);
+    child.isRestartPending = true;
+    this.#terminate(child);
   }
 
   /** Adopts nodes that exited and were then started externally. */
   #adopt(): void {
-    for (const hand of this.#members) {
-      const { id } = hand.node;
-      const pid = hand.isGone ? lockOwner(dataOf(this.#options.dataDir, id)) : undefined;
+    for (const child of this.#members) {
+      const { id } = child.node;
+      const pid = child.hasExited ? lockOwner(dataOf(this.#options.dataDir, id)) : undefined;
       if (pid === undefined) continue;
-      hand.begins(pid, undefined);
-      hand.serves();
+      child.onStarted(pid, undefined);
+      child.onReady();
       this.#writeFile();
       process.stdout.write(`${id} was restarted, as process ${pid}: it stops with the other nodes.\n`);
     }
   }
 
   /** Forwards a node's output line by line, so that the output of two nodes never mixes within a line. */
-  #pass(id: string, child: ChildProcess): void {
+  #forwardOutput(id: string, subprocess: ChildProcess): void {
     const prefix = this.#options.isPretty ? `${id} | ` : '';
     for (const [from, to] of [
-      [child.stdout!, process.stdout],
-      [child.stderr!, process.stderr],
+      [subprocess.stdout!, process.stdout],
+      [subprocess.stderr!, process.stderr],
     ] as const) {
       createInterface({ input: from }).on('line', (line) => to.write(`${prefix}${line}\n`));
     }
   }
 
   /** Reports an exit, with the command to restart the node unless it has left the cluster. */
-  #tellLoss({ node, pid, isReady, departed }: OwnHand, how: string): void {
-    const others = this.hands.filter(({ isGone }) => !isGone).length;
+  #reportExit({ node, pid, isReady, departed }: ManagedChild, how: string): void {
+    const others = this.children.filter(({ hasExited }) => !hasExited).length;
     const { dataDir } = this.#options;
     if (departed !== undefined) {
       const hasLeft = departed === 'left';
       // A decommissioned node has transferred all its data. A removed one may not have, so its data is kept.
       if (hasLeft) rmSync(join(dataDir, node.id), { recursive: true, force: true, maxRetries: 3 });
       this.#writeFile();
-      const words = hasLeft
+      const message = hasLeft
         ? `${node.id} has left: its data directory was deleted.`
-        : removedWords(dataDir, node.id);
-      process.stdout.write(`${words}\n`);
+        : formatRemoved(dataDir, node.id);
+      process.stdout.write(`${message}\n`);
       return;
     }
     // If no node is left, `dure dev` exits too, and cannot restart anything.
     const restart = others === 0 ? [] : ['or', `  ${restartCommand(dataDir, node.id)}`];
-    const words = [
+    const message = [
       `dure: ${node.id} (process ${pid}) ${how}${isReady ? '' : ' before it was ready'}. ${others} of ` +
-        `${this.hands.length} nodes are still running. To start it again:`,
+        `${this.children.length} nodes are still running. To start it again:`,
       `  ${commandOf(node.argv)}`,
       ...restart,
     ];
-    process.stderr.write(`${words.join('\n')}\n`);
+    process.stderr.write(`${message.join('\n')}\n`);
   }
 
   /**
    * Writes `cluster.json`. A failure, such as a full disk, is not fatal, since the file can be reconstructed.
    */
   #writeFile(): void {
-    const nodes = this.hands.map(({ node: { id, ...rest }, pid }) => ({ id, pid, ...rest }));
+    const nodes = this.children.map(({ node: { id, ...rest }, pid }) => ({ id, pid, ...rest }));
     try {
       writeClusterFile(this.#options.dataDir, { nodes });
     } catch (error) {
@@ -349,11 +350,11 @@ export class Crew {
   }
 }
 
-function endWords(code: number | null, signal: string | null): string {
+function describeExit(code: number | null, signal: string | null): string {
   return signal === null ? `exited with code ${code}` : `was killed by ${signal}`;
 }
 
-export function removedWords(dataDir: string, id: string): string {
+export function formatRemoved(dataDir: string, id: string): string {
   return `${id} was removed: its data stays in ${join(dataDir, id)}.`;
 }
 

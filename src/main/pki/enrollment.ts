@@ -13,24 +13,24 @@ import type { Signed } from '../../adapters/net/certificate-authority.ts';
 import type { Certificates } from '../../adapters/net/certificates.ts';
 import type { PeerTls } from '../../adapters/net/peer-tls.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { TokenAnswer } from '../../http/api/join-tokens.ts';
+import type { TokenResponse } from '../../http/api/join-tokens.ts';
 import type { Log } from '../../ports/log.ts';
 import { encodeTopology } from '../../topology/codec.ts';
 import type { Topology } from '../../topology/topology.ts';
-import { addressWords } from '../common/http-call.ts';
+import { formatAddress } from '../common/http-call.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { writeToken } from './join-token.ts';
 import {
-  keyMark,
-  lineFrom,
+  keyFingerprint,
+  readLine,
   type SignAnswer,
-  type SignRefusal,
+  type SignRejection,
   type SignRequest,
   type TopologyAnswer,
   type TopologyRequest,
 } from './signing.ts';
 
-export interface NewcomersParts {
+export interface EnrollmentParts {
   readonly config: NodeConfig;
   readonly security: {
     readonly tls: PeerTls;
@@ -43,14 +43,14 @@ export interface NewcomersParts {
   readonly log: Log;
 }
 
-interface Entry {
+interface TokenEntry {
   /** The only node ID that the token is valid for; undefined for any ID that is not a member's. */
   readonly nodeId: string | undefined;
   readonly expiresAt: number;
   usedBy?: string;
 }
 
-const tokenMs = 30 * 60_000;
+const tokenLifetimeMs = 30 * 60_000;
 /** Maximum number of unexpired tokens. */
 const tokensMax = 1000;
 /** Maximum number of member addresses in a token. */
@@ -58,14 +58,14 @@ const addressesMax = 5;
 /** The same pattern as `NAME` in the configuration. */
 const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
 
-export class Newcomers {
-  readonly #parts: NewcomersParts;
+export class Enrollment {
+  readonly #parts: EnrollmentParts;
   /** By the hash of the token's secret. */
-  readonly #tokens: Map<string, Entry> = new Map();
+  readonly #tokens: Map<string, TokenEntry> = new Map();
 
-  constructor(parts: NewcomersParts) {
+  constructor(parts: EnrollmentParts) {
     this.#parts = parts;
-    parts.security.tls.onNewcomer((socket) => void this.#serve(socket));
+    parts.security.tls.onJoiningNode((socket) => void this.#serve(socket));
   }
 
   /**
@@ -74,35 +74,35 @@ export class Newcomers {
    * @param nodeId a member that has lost its certificate; omit it for a joining node
    * @throws CodedError `unavailable` if this member does not hold the CA key
    */
-  makeToken(nodeId?: string): TokenAnswer {
+  makeToken(nodeId?: string): TokenResponse {
     const { config, security, topology, log } = this.#parts;
     if (security.authority === undefined) {
-      const words = `${config.nodeId} does not hold the CA key, and cannot admit nodes; nothing was done`;
-      throw new CodedError('unavailable', 'fail', words);
+      const message = `${config.nodeId} does not hold the CA key, and cannot admit nodes; nothing was done`;
+      throw new CodedError('unavailable', 'fail', message);
     }
-    this.#forget();
+    this.#deleteExpired();
     if (this.#tokens.size >= tokensMax) {
       throw new CodedError('overloaded', 'fail', 'there are too many unused tokens; nothing was done');
     }
     const secret = randomBytes(24).toString('base64url');
-    const expiresAt = Date.now() + tokenMs;
+    const expiresAt = Date.now() + tokenLifetimeMs;
     this.#tokens.set(hashOf(secret), { nodeId, expiresAt });
     log.write('info', 'join-token-created', { for: nodeId, expiresAt: new Date(expiresAt).toISOString() });
     const { self, clusterName: cluster } = config;
     const others = topology().members.filter(({ id }) => id !== self.id);
-    const asked = [self, ...others].filter(({ httpPort }) => httpPort > 0).slice(0, addressesMax);
-    const shown = new X509Certificate(security.certificates.now.cert).publicKey;
+    const contacts = [self, ...others].filter(({ httpPort }) => httpPort > 0).slice(0, addressesMax);
+    const publicKey = new X509Certificate(security.certificates.now.cert).publicKey;
     const token = writeToken({
       cluster,
-      members: asked.map(({ host, httpPort }) => addressWords(host, httpPort)),
-      signer: addressWords(self.host, self.peerPort),
-      signerKey: keyMark(shown.export({ type: 'spki', format: 'der' })),
+      members: contacts.map(({ host, httpPort }) => formatAddress(host, httpPort)),
+      signer: formatAddress(self.host, self.peerPort),
+      signerKey: keyFingerprint(publicKey.export({ type: 'spki', format: 'der' })),
       secret,
     });
     return { token, expiresAt: new Date(expiresAt).toISOString() };
   }
 
-  #forget(): void {
+  #deleteExpired(): void {
     const now = Date.now();
     for (const [hash, { expiresAt }] of this.#tokens) if (expiresAt <= now) this.#tokens.delete(hash);
   }
@@ -111,9 +111,9 @@ export class Newcomers {
     const { log } = this.#parts;
     const from = socket.remoteAddress;
     let nodeId: string | undefined;
-    let answer: SignAnswer | SignRefusal;
+    let answer: SignAnswer | SignRejection;
     try {
-      const request = JSON.parse(await lineFrom(socket)) as SignRequest & Partial<TopologyRequest>;
+      const request = JSON.parse(await readLine(socket)) as SignRequest & Partial<TopologyRequest>;
       if (request.topology === true) {
         // The topology is public, over HTTP too. This connection authenticates its source.
         const topology = Buffer.from(encodeTopology(this.#parts.topology())).toString('base64');
@@ -122,8 +122,8 @@ export class Newcomers {
         return;
       }
       nodeId = String(request.nodeId).slice(0, 64);
-      const refusal = this.#refusalOf(request, socket);
-      answer = refusal === undefined ? await this.#sign(request) : { problem: refusal };
+      const rejection = this.#rejectionOf(request, socket);
+      answer = rejection === undefined ? await this.#sign(request) : { problem: rejection };
     } catch (error) {
       answer = { problem: (error as Error).message };
     }
@@ -135,7 +135,7 @@ export class Newcomers {
   }
 
   /** Returns why a signing request is rejected, or undefined if it is valid. A valid token is consumed. */
-  #refusalOf({ nodeId, secret }: SignRequest, socket: TLSSocket): string | undefined {
+  #rejectionOf({ nodeId, secret }: SignRequest, socket: TLSSocket): string | undefined {
     if (!namePattern.test(String(nodeId))) return 'that is not a valid node ID';
     const isMember = this.#parts.topology().has(String(nodeId));
     if (secret === undefined) {
@@ -156,7 +156,7 @@ export class Newcomers {
     return undefined;
   }
 
-  async #sign({ nodeId, publicKey }: SignRequest): Promise<SignAnswer | SignRefusal> {
+  async #sign({ nodeId, publicKey }: SignRequest): Promise<SignAnswer | SignRejection> {
     const { authority } = this.#parts.security;
     if (authority === undefined) return { problem: 'this member does not hold the CA key' };
     const { signNode } = await import('../../adapters/net/certificate-authority.ts');

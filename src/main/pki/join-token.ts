@@ -16,22 +16,23 @@ export interface JoinToken {
   readonly secret: string;
 }
 
-const mark = 'dure-join-';
+const tokenPrefix = 'dure-join-';
 const fields = ['cluster', 'signer', 'signerKey', 'secret'] as const;
 
 export function writeToken(token: JoinToken): string {
-  return mark + Buffer.from(JSON.stringify(token)).toString('base64url');
+  return tokenPrefix + Buffer.from(JSON.stringify(token)).toString('base64url');
 }
 
 /** Parses a token. Returns undefined if the text is not a token, or is truncated. */
 export function readToken(text: string): JoinToken | undefined {
-  if (!text.startsWith(mark)) return undefined;
+  if (!text.startsWith(tokenPrefix)) return undefined;
   try {
     const token = JSON.parse(
-      Buffer.from(text.slice(mark.length), 'base64url').toString(),
+      Buffer.from(text.slice(tokenPrefix.length), 'base64url').toString(),
     ) as Partial<JoinToken>;
-    const isWhole = fields.every((field) => typeof token[field] === 'string') && Array.isArray(token.members);
-    return isWhole ? (token as JoinToken) : undefined;
+    const isComplete =
+      fields.every((field) => typeof token[field] === 'string') && Array.isArray(token.members);
+    return isComplete ? (token as JoinToken) : undefined;
   } catch {
     return undefined;
   }

@@ -12,7 +12,7 @@ import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { Signed } from '../../adapters/net/certificate-authority.ts';
 import { Certificates } from '../../adapters/net/certificates.ts';
-import { HTTP_PROTOCOL, NEWCOMER_PROTOCOL, namesIn, PeerTls } from '../../adapters/net/peer-tls.ts';
+import { HTTP_PROTOCOL, JOINING_NODE_PROTOCOL, namesIn, PeerTls } from '../../adapters/net/peer-tls.ts';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
 import type { PeerCertificateView } from '../../http/certificate.ts';
 import type { NodeApi } from '../../node/api/api.ts';
@@ -21,16 +21,22 @@ import type { PeerAddress } from '../../ports/transport.ts';
 import { decodeTopology } from '../../topology/codec.ts';
 import type { CallTls } from '../common/call-tls.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { addressWords } from '../common/http-call.ts';
+import { formatAddress } from '../common/http-call.ts';
 import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
-import type { Confirm, PeerSpeech } from '../process/joining.ts';
-import { Newcomers } from './enrollment.ts';
-import { authorityIn, type OwnFiles, publicKeyOf, signOwn, stateOf } from './peer-files.ts';
+import type { PeerTlsMode, VerifyTopology } from '../process/joining.ts';
+import { Enrollment } from './enrollment.ts';
 import {
-  askByToken,
-  askMember,
-  askToSign,
+  certificateStateOf,
+  issueOwnCertificate,
+  type PeerFilePaths,
+  publicKeyOf,
+  readCa,
+} from './peer-files.ts';
+import {
+  callMember,
+  requestSigning,
+  requestWithToken,
   type SignAnswer,
   type TopologyAnswer,
   type TopologyRequest,
@@ -38,16 +44,16 @@ import {
 
 export interface PeerCertificateParts {
   readonly config: NodeConfig;
-  readonly files: OwnFiles;
+  readonly files: PeerFilePaths;
   /** True if the cluster issues the certificate; false if the operator supplies it. */
-  readonly isOwn: boolean;
+  readonly isClusterIssued: boolean;
   readonly log: Log;
 }
 
 /** Interval between renewal checks, in milliseconds. */
-const lookEveryMs = 3_600_000;
+const renewalCheckIntervalMs = 3_600_000;
 /** Delay before the first check, in milliseconds, so that peers are connected by then. */
-const firstLookMs = 10_000;
+const firstRenewalCheckMs = 10_000;
 
 export class PeerCertificate {
   readonly #parts: PeerCertificateParts;
@@ -64,8 +70,8 @@ export class PeerCertificate {
 
   /** @throws StartError; Error if the files are unusable */
   static async open(parts: PeerCertificateParts): Promise<PeerCertificate> {
-    const { files, isOwn, log } = parts;
-    if (isOwn) await findOwn(parts);
+    const { files, isClusterIssued, log } = parts;
+    if (isClusterIssued) await ensureCertificate(parts);
     const { authorityFile: clientAuthorityFile, certificateFile, keyFile } = files;
     return new PeerCertificate(
       parts,
@@ -73,7 +79,7 @@ export class PeerCertificate {
     );
   }
 
-  get speaks(): PeerSpeech {
+  get tlsMode(): PeerTlsMode {
     return this.tls.isRequired ? 'tls' : 'both';
   }
 
@@ -95,7 +101,7 @@ export class PeerCertificate {
 
   /** The CA, if this node holds its key. */
   get authority(): Signed | undefined {
-    return authorityIn(this.#parts.files);
+    return readCa(this.#parts.files);
   }
 
   /**
@@ -104,21 +110,21 @@ export class PeerCertificate {
    * @param unproven see `TcpTransport.unproven`
    * @returns the view shown to operators
    */
-  attend(
+  start(
     node: Pick<NodeApi, 'topology'>,
     unproven: () => ReadonlyMap<string, string> | undefined,
   ): PeerCertificateView {
-    const { config, isOwn, log } = this.#parts;
-    const newcomers = new Newcomers({ config, security: this, topology: () => node.topology, log });
-    if (isOwn) this.#keep(() => node.topology.members);
+    const { config, isClusterIssued, log } = this.#parts;
+    const enrollment = new Enrollment({ config, security: this, topology: () => node.topology, log });
+    if (isClusterIssued) this.#scheduleRenewal(() => node.topology.members);
     return {
       isRequired: this.tls.isRequired,
       certificates: this.certificates,
-      isOwn,
+      isOwn: isClusterIssued,
       get unproven() {
         return unproven() ?? new Map();
       },
-      makeToken: (id) => newcomers.makeToken(id),
+      makeToken: (id) => enrollment.makeToken(id),
     };
   }
 
@@ -126,36 +132,36 @@ export class PeerCertificate {
    * Verifies a topology received over HTTP, by fetching it again from an authenticated member. Undefined if
    * plain text is allowed.
    */
-  get confirm(): Confirm | undefined {
+  get confirm(): VerifyTopology | undefined {
     if (!this.tls.isRequired) return undefined;
-    return async (told, address, waitMs) => {
-      const others = told.members.filter(({ id }) => id !== this.#parts.config.nodeId);
+    return async (unverified, address, waitMs) => {
+      const others = unverified.members.filter(({ id }) => id !== this.#parts.config.nodeId);
       const member =
-        others.find(({ host, httpPort }) => addressWords(host, httpPort) === address) ?? others[0];
+        others.find(({ host, httpPort }) => formatAddress(host, httpPort) === address) ?? others[0];
       if (member === undefined) throw new Error('no member is available to authenticate');
       const { id, host, peerPort } = member;
-      const socket = this.tls.dial(host, peerPort, NEWCOMER_PROTOCOL);
+      const socket = this.tls.dial(host, peerPort, JOINING_NODE_PROTOCOL);
       const request: TopologyRequest = { topology: true };
-      const answer = await askMember<TopologyAnswer>(
+      const answer = await callMember<TopologyAnswer>(
         socket,
         () => this.tls.faultOf(socket, id),
         request,
         waitMs,
       );
       if (typeof answer.topology === 'string') return decodeTopology(Buffer.from(answer.topology, 'base64'));
-      throw new Error(`${id} failed authentication at ${addressWords(host, peerPort)}: ${answer.problem}`);
+      throw new Error(`${id} failed authentication at ${formatAddress(host, peerPort)}: ${answer.problem}`);
     };
   }
 
   /** Schedules the renewal checks. @param members returns the current members, which may be asked to sign */
-  #keep(members: () => readonly PeerAddress[]): void {
-    const lookIn = (ms: number): void => {
+  #scheduleRenewal(members: () => readonly PeerAddress[]): void {
+    const checkAfter = (ms: number): void => {
       this.#timer = setTimeout(() => {
-        const looked = this.#timer;
-        void this.renew(members()).finally(() => this.#timer === looked && lookIn(lookEveryMs));
+        const timer = this.#timer;
+        void this.renew(members()).finally(() => this.#timer === timer && checkAfter(renewalCheckIntervalMs));
       }, ms).unref();
     };
-    lookIn(firstLookMs);
+    checkAfter(firstRenewalCheckMs);
   }
 
   /** Renews the certificate if it is due. Never throws. */
@@ -163,19 +169,19 @@ export class PeerCertificate {
     const { files, config, log } = this.#parts;
     const problems: string[] = [];
     try {
-      if (stateOf(files) === 'good') return;
+      if (certificateStateOf(files) === 'good') return;
       const { authority } = this;
       if (authority !== undefined) {
-        await signOwn(files, authority, config.nodeId);
+        await issueOwnCertificate(files, authority, config.nodeId);
         return;
       }
       const request = { nodeId: config.nodeId, publicKey: await publicKeyOf(files) };
       for (const { id, host, peerPort } of members) {
         if (id === config.nodeId) continue;
-        const socket = this.tls.dial(host, peerPort, NEWCOMER_PROTOCOL);
-        const answer = await askToSign(socket, () => this.tls.faultOf(socket, id), request);
+        const socket = this.tls.dial(host, peerPort, JOINING_NODE_PROTOCOL);
+        const answer = await requestSigning(socket, () => this.tls.faultOf(socket, id), request);
         if ('certificate' in answer) {
-          writeAnswer(files, answer);
+          writeCertificates(files, answer);
           return;
         }
         problems.push(`${id}: ${answer.problem}`);
@@ -197,13 +203,13 @@ export class PeerCertificate {
 }
 
 /** Ensures that a usable certificate exists. @throws StartError; Error */
-async function findOwn({ config, files, log }: PeerCertificateParts): Promise<void> {
-  const state = stateOf(files);
+async function ensureCertificate({ config, files, log }: PeerCertificateParts): Promise<void> {
+  const state = certificateStateOf(files);
   if (state === 'good') return;
   const { joinToken, nodeId } = config;
-  const authority = authorityIn(files);
+  const authority = readCa(files);
   if (authority !== undefined) {
-    await signOwn(files, authority, nodeId);
+    await issueOwnCertificate(files, authority, nodeId);
     return;
   }
   // Still valid: a member renews it once this node has started.
@@ -213,12 +219,12 @@ async function findOwn({ config, files, log }: PeerCertificateParts): Promise<vo
       state === 'none' ? 'has no peer certificate' : 'has a certificate that has expired or is unusable';
     throw new StartError(EXIT.config, `${nodeId} ${what}. ${adviceOf(nodeId)}`);
   }
-  const answer = await askByToken(joinToken, { nodeId, publicKey: await publicKeyOf(files) });
+  const answer = await requestWithToken(joinToken, { nodeId, publicKey: await publicKeyOf(files) });
   if ('problem' in answer) {
     const what = `${nodeId} got no certificate from ${joinToken.signer}: ${answer.problem}`;
     throw new StartError(EXIT.failed, `${what}. ${adviceOf(nodeId)}`);
   }
-  writeAnswer(files, answer);
+  writeCertificates(files, answer);
   log.write('info', 'certificate-received', { from: joinToken.signer });
 }
 
@@ -226,7 +232,7 @@ function adviceOf(nodeId: string): string {
   return `Start it with --join and a new token, from "dure node token ${nodeId}" on a running member.`;
 }
 
-function writeAnswer(files: OwnFiles, { certificate, authority }: SignAnswer): void {
+function writeCertificates(files: PeerFilePaths, { certificate, authority }: SignAnswer): void {
   mkdirSync(dirname(files.certificateFile), { recursive: true, mode: 0o700 });
   if (!existsSync(files.authorityFile) || readFileSync(files.authorityFile, 'utf8') !== authority) {
     writeDurably(files.authorityFile, authority);

@@ -17,7 +17,7 @@ import type { Signed } from '../../adapters/net/certificate-authority.ts';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
 import type { NodeConfig } from '../config/config.ts';
 
-export interface OwnFiles {
+export interface PeerFilePaths {
   readonly authorityFile: string;
   readonly authorityKeyFile: string;
   readonly certificateFile: string;
@@ -28,7 +28,7 @@ export interface OwnFiles {
 const secretMode = 0o600;
 
 /** Returns the files' paths. The configuration may override those of the CA. */
-export function ownFilesOf({ dataDir, peers }: Pick<NodeConfig, 'dataDir' | 'peers'>): OwnFiles {
+export function peerFilePathsOf({ dataDir, peers }: Pick<NodeConfig, 'dataDir' | 'peers'>): PeerFilePaths {
   const at = (name: string): string => join(dataDir, 'peers', name);
   return {
     authorityFile: peers?.authorityFile ?? at('authority.crt'),
@@ -39,13 +39,13 @@ export function ownFilesOf({ dataDir, peers }: Pick<NodeConfig, 'dataDir' | 'pee
 }
 
 /** Reads the CA, or returns undefined if this node does not hold its key. @throws a file system error */
-export function authorityIn({ authorityFile, authorityKeyFile }: OwnFiles): Signed | undefined {
+export function readCa({ authorityFile, authorityKeyFile }: PeerFilePaths): Signed | undefined {
   if (!existsSync(authorityKeyFile)) return undefined;
   return { cert: readFileSync(authorityFile, 'utf8'), key: readFileSync(authorityKeyFile, 'utf8') };
 }
 
 /** Creates the CA of a new cluster. */
-export async function foundAuthority(files: OwnFiles, clusterName: string): Promise<void> {
+export async function createCa(files: PeerFilePaths, clusterName: string): Promise<void> {
   const { makeAuthority } = await import('../../adapters/net/certificate-authority.ts');
   const { cert, key } = makeAuthority(clusterName);
   mkdirSync(join(files.keyFile, '..'), { recursive: true, mode: 0o700 });
@@ -57,14 +57,14 @@ export async function foundAuthority(files: OwnFiles, clusterName: string): Prom
  * Adds a CA to the settings of `dure dev --insecure false`, creating it in `folder` on first use. Returns the
  * settings unchanged if TLS was not requested or a CA is configured.
  */
-export async function withDevAuthority(
+export async function withDevCa(
   settings: Readonly<Record<string, unknown>>,
   { insecure, peers, clusterName }: NodeConfig,
   folder: string,
 ): Promise<Readonly<Record<string, unknown>>> {
   if (insecure !== false || peers !== undefined) return settings;
-  const files = ownFilesOf({ dataDir: folder, peers });
-  if (!existsSync(files.authorityKeyFile)) await foundAuthority(files, clusterName);
+  const files = peerFilePathsOf({ dataDir: folder, peers });
+  if (!existsSync(files.authorityKeyFile)) await createCa(files, clusterName);
   const { authorityFile, authorityKeyFile } = files;
   return { ...settings, peers: { authorityFile, authorityKeyFile } };
 }
@@ -72,7 +72,7 @@ export async function withDevAuthority(
 /**
  * Returns this node's public key in PEM. The key pair is generated on first use, and is kept across renewals.
  */
-export async function publicKeyOf({ keyFile }: OwnFiles): Promise<string> {
+export async function publicKeyOf({ keyFile }: PeerFilePaths): Promise<string> {
   if (!existsSync(keyFile)) {
     const { makeKey } = await import('../../adapters/net/certificate-authority.ts');
     mkdirSync(join(keyFile, '..'), { recursive: true, mode: 0o700 });
@@ -82,16 +82,16 @@ export async function publicKeyOf({ keyFile }: OwnFiles): Promise<string> {
 }
 
 /** Issues this node's certificate with the CA key. */
-export async function signOwn(files: OwnFiles, authority: Signed, nodeId: string): Promise<void> {
+export async function issueOwnCertificate(files: PeerFilePaths, ca: Signed, nodeId: string): Promise<void> {
   const publicKey = await publicKeyOf(files);
   const { signNode } = await import('../../adapters/net/certificate-authority.ts');
-  writeDurably(files.certificateFile, signNode(authority, nodeId, publicKey));
+  writeDurably(files.certificateFile, signNode(ca, nodeId, publicKey));
 }
 
 /** `due` means usable, but in the last third of its validity and so due for renewal. */
 export type CertificateState = 'none' | 'useless' | 'due' | 'good';
 
-export function stateOf({ certificateFile, authorityFile }: OwnFiles): CertificateState {
+export function certificateStateOf({ certificateFile, authorityFile }: PeerFilePaths): CertificateState {
   if (!existsSync(certificateFile)) return 'none';
   try {
     const own = new X509Certificate(readFileSync(certificateFile));

@@ -20,13 +20,13 @@ import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
 import { isLoopback } from '../../base/loopback.ts';
 import type { Log } from '../../ports/log.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { addressWords } from '../common/http-call.ts';
+import { formatAddress } from '../common/http-call.ts';
 import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { readIdentity } from '../process/identity-file.ts';
-import { askForNews } from '../process/joining.ts';
+import { queryTopology } from '../process/joining.ts';
 import type { PeerCertificate } from './peer-certificate.ts';
-import { foundAuthority, type OwnFiles, ownFilesOf } from './peer-files.ts';
+import { createCa, type PeerFilePaths, peerFilePathsOf } from './peer-files.ts';
 
 export interface PeerSecurityParts {
   readonly config: NodeConfig;
@@ -44,9 +44,9 @@ export interface PeerSecurityParts {
 export async function securePeers(parts: PeerSecurityParts): Promise<PeerCertificate | undefined> {
   const { config, log, hasDirectory } = parts;
   if (config.self.peerPort === 0) return undefined;
-  const files = ownFilesOf(config);
+  const files = peerFilePathsOf(config);
   const given = config.peers?.own;
-  if (given === undefined && !(await hasOwn(parts, files))) return undefined;
+  if (given === undefined && !(await usesClusterCa(parts, files))) return undefined;
   const { PeerCertificate } = await import('./peer-certificate.ts');
   const own = given === undefined ? files : undefined;
   if (own !== undefined && !hasDirectory) {
@@ -59,7 +59,7 @@ export async function securePeers(parts: PeerSecurityParts): Promise<PeerCertifi
     return await PeerCertificate.open({
       config,
       files: { ...files, ...given },
-      isOwn: given === undefined,
+      isClusterIssued: given === undefined,
       log,
     });
   } catch (error) {
@@ -69,7 +69,7 @@ export async function securePeers(parts: PeerSecurityParts): Promise<PeerCertifi
 }
 
 /** Returns true if this node has, or is to get, a certificate from the cluster's own CA. */
-async function hasOwn(parts: PeerSecurityParts, files: OwnFiles): Promise<boolean> {
+async function usesClusterCa(parts: PeerSecurityParts, files: PeerFilePaths): Promise<boolean> {
   const { config, hasDirectory } = parts;
   if (config.peers !== undefined || config.joinToken !== undefined) return true;
   if (hasDirectory && (existsSync(files.certificateFile) || existsSync(files.authorityKeyFile))) return true;
@@ -89,17 +89,17 @@ const plainMeaning =
  */
 async function withoutCertificate(
   { config, log, hasDirectory, isEmbedded }: PeerSecurityParts,
-  files: OwnFiles,
+  files: PeerFilePaths,
 ): Promise<boolean> {
   const isAlone = config.members.length === 1 && config.join.length === 0;
-  const isAsked = config.insecure === false;
+  const isTlsRequested = config.insecure === false;
   // A later step reports that it needs a join token.
-  if (isAsked && config.join.length > 0) return true;
+  if (isTlsRequested && config.join.length > 0) return true;
   // An embedding application or an existing cluster may predate `insecure`. The memory engine leaves no data
   // that would show whether its cluster is new.
-  const isOlder = isEmbedded || config.storage.engine === 'memory' || wasUsed(config);
-  if (isAlone && hasDirectory && (isAsked || !isOlder)) {
-    await foundAuthority(files, config.clusterName);
+  const mayPredateTls = isEmbedded || config.storage.engine === 'memory' || wasUsed(config);
+  if (isAlone && hasDirectory && (isTlsRequested || !mayPredateTls)) {
+    await createCa(files, config.clusterName);
     log.write('info', 'ca-created', {
       folder: files.authorityKeyFile,
       meaning:
@@ -107,8 +107,8 @@ async function withoutCertificate(
     });
     return true;
   }
-  const goesOn = isOlder || config.join.length > 0 || (await isRunning(config));
-  if (isAsked || !goesOn) throw new StartError(EXIT.config, choiceWords(config));
+  const allowsPlainText = mayPredateTls || config.join.length > 0 || (await isRunning(config));
+  if (isTlsRequested || !allowsPlainText) throw new StartError(EXIT.config, choiceRequiredMessage(config));
   log.write('warn', 'peers-in-plain-text', {
     bind: config.bind,
     port: config.self.peerPort,
@@ -131,17 +131,17 @@ function wasUsed({ dataDir }: NodeConfig): boolean {
 /** Returns true if another member responds, in which case this node is rejoining after losing its disk. */
 async function isRunning(config: NodeConfig): Promise<boolean> {
   const addresses = config.members.filter(({ httpPort }) => httpPort > 0);
-  const news = await askForNews(
+  const result = await queryTopology(
     config,
-    addresses.map(({ host, httpPort }) => addressWords(host, httpPort)),
+    addresses.map(({ host, httpPort }) => formatAddress(host, httpPort)),
     0,
   );
-  return news.answers > 0;
+  return result.answers > 0;
 }
 
-function choiceWords({ nodeId, bind, self }: NodeConfig): string {
+function choiceRequiredMessage({ nodeId, bind, self }: NodeConfig): string {
   return [
-    `${nodeId} is to accept peer connections on ${addressWords(bind, self.peerPort)}, and has no certificate to authenticate them. Choose one:`,
+    `${nodeId} is to accept peer connections on ${formatAddress(bind, self.peerPort)}, and has no certificate to authenticate them. Choose one:`,
     '  TLS, with a CA shared by all bootstrap nodes: peers.authorityFile and peers.authorityKeyFile. To create one:',
     '    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 7300 -subj /CN=dure \\',
     '      -keyout authority.key -out authority.crt',

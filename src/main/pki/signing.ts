@@ -9,7 +9,7 @@
 
 import { createHash } from 'node:crypto';
 import { connect, type TLSSocket } from 'node:tls';
-import { NEWCOMER_PROTOCOL } from '../../adapters/net/peer-tls.ts';
+import { JOINING_NODE_PROTOCOL } from '../../adapters/net/peer-tls.ts';
 import type { JoinToken } from './join-token.ts';
 
 export interface SignRequest {
@@ -36,39 +36,42 @@ export interface SignAnswer {
   readonly authority: string;
 }
 
-export interface SignRefusal {
+export interface SignRejection {
   readonly problem: string;
 }
 
-const answerMsMax = 10_000;
+const responseTimeoutMs = 10_000;
 /** Small, because requests are unauthenticated. */
 const requestBytesMax = 64 * 1024;
 /** Large enough for the topology of a large cluster. */
-const answerBytesMax = 16 * 1024 * 1024;
+const responseBytesMax = 16 * 1024 * 1024;
 
 /** Returns the key fingerprint by which a token identifies its issuer. */
-export function keyMark(publicKey: Uint8Array): string {
+export function keyFingerprint(publicKey: Uint8Array): string {
   return createHash('sha256').update(publicKey).digest('base64url');
 }
 
 /** Requests a certificate from the member that issued the token. Never throws. */
-export async function askByToken(token: JoinToken, request: SignRequest): Promise<SignAnswer | SignRefusal> {
+export async function requestWithToken(
+  token: JoinToken,
+  request: SignRequest,
+): Promise<SignAnswer | SignRejection> {
   const [, host = '', port] = /^\[?(.*?)\]?:(\d+)$/.exec(token.signer) ?? [];
   const socket = connect({
     host,
     port: Number(port),
-    ALPNProtocols: [NEWCOMER_PROTOCOL],
+    ALPNProtocols: [JOINING_NODE_PROTOCOL],
     rejectUnauthorized: false,
     minVersion: 'TLSv1.3',
   });
   // Check the issuer's key before sending the secret.
-  const fault = (): string | undefined => {
-    const shown = socket.getPeerX509Certificate()?.publicKey.export({ type: 'spki', format: 'der' });
-    return shown !== undefined && keyMark(shown) === token.signerKey
+  const verify = (): string | undefined => {
+    const publicKey = socket.getPeerX509Certificate()?.publicKey.export({ type: 'spki', format: 'der' });
+    return publicKey !== undefined && keyFingerprint(publicKey) === token.signerKey
       ? undefined
       : 'is not the node that issued the token, or its key has changed';
   };
-  return await askToSign(socket, fault, { ...request, secret: token.secret });
+  return await requestSigning(socket, verify, { ...request, secret: token.secret });
 }
 
 /**
@@ -76,48 +79,48 @@ export async function askByToken(token: JoinToken, request: SignRequest): Promis
  *
  * @param verify returns a reason to reject the server, if there is one
  */
-export async function askToSign(
+export async function requestSigning(
   socket: TLSSocket,
-  fault: () => string | undefined,
+  verify: () => string | undefined,
   request: SignRequest,
-): Promise<SignAnswer | SignRefusal> {
-  const { certificate, authority, problem } = await askMember<SignAnswer>(socket, fault, request);
+): Promise<SignAnswer | SignRejection> {
+  const { certificate, authority, problem } = await callMember<SignAnswer>(socket, verify, request);
   if (certificate !== undefined && authority !== undefined) return { certificate, authority };
   return { problem: problem ?? 'its response is malformed' };
 }
 
-/** Sends any request as `askToSign` does. The response is not validated. */
-export async function askMember<T>(
+/** Sends any request as `requestSigning` does. The response is not validated. */
+export async function callMember<T>(
   socket: TLSSocket,
-  fault: () => string | undefined,
+  verify: () => string | undefined,
   request: object,
-  answerMs: number = answerMsMax,
-): Promise<Partial<T & SignRefusal>> {
+  timeoutMs: number = responseTimeoutMs,
+): Promise<Partial<T & SignRejection>> {
   socket.on('secureConnect', () => {
-    const reason = fault();
+    const reason = verify();
     if (reason === undefined) socket.write(`${JSON.stringify(request)}\n`);
     else socket.destroy(new Error(`the server at that address ${reason}`));
   });
   try {
-    const answer: unknown = JSON.parse(await lineFrom(socket, answerMs, answerBytesMax));
+    const answer: unknown = JSON.parse(await readLine(socket, timeoutMs, responseBytesMax));
     return typeof answer === 'object' && answer !== null ? answer : {};
   } catch (error) {
-    const refusal: SignRefusal = { problem: (error as Error).message };
-    return refusal as Partial<T & SignRefusal>;
+    const rejection: SignRejection = { problem: (error as Error).message };
+    return rejection as Partial<T & SignRejection>;
   } finally {
     socket.destroy();
   }
 }
 
 /** Reads the first line. @throws Error on a timeout, or if the line is too long */
-export async function lineFrom(
+export async function readLine(
   socket: TLSSocket,
-  answerMs: number = answerMsMax,
+  timeoutMs: number = responseTimeoutMs,
   lineBytesMax: number = requestBytesMax,
 ): Promise<string> {
   const { promise, resolve, reject } = Promise.withResolvers<string>();
   let text = '';
-  const timer = setTimeout(() => reject(new Error(`no response for ${answerMs / 1000} s`)), answerMs);
+  const timer = setTimeout(() => reject(new Error(`no response for ${timeoutMs / 1000} s`)), timeoutMs);
   socket.on('error', reject);
   socket.on('close', () => reject(new Error('the connection was closed')));
   socket.on('data', (chunk: Buffer) => {

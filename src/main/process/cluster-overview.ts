@@ -6,30 +6,30 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import type { ActivityAnswer } from '../../http/api/activity.ts';
-import type { StatusAnswer } from '../../http/status.ts';
+import type { ActivityResponse } from '../../http/api/activity.ts';
+import type { StatusResponse } from '../../http/status.ts';
 import type { DescentStatus } from '../../node/api/status.ts';
-import { lookAtCluster } from '../cli/status-fetch.ts';
+import { fetchClusterStatus } from '../cli/status-fetch.ts';
 import { withKeyNames } from '../cli/status-login.ts';
 import { type ClusterView, clusterView, type NodeView } from '../cli/status-view.ts';
 import type { CallTls } from '../common/call-tls.ts';
-import { httpCall, wholeText } from '../common/http-call.ts';
+import { httpCall, readBodyText } from '../common/http-call.ts';
 
 /** A node's entry in the view, with a summary in place of its full status. */
 export interface PageNode extends Omit<NodeView, 'answer'> {
   /** A summary of its own status; absent if it did not respond. */
-  readonly own?: Pick<StatusAnswer, 'uptimeMs' | 'fault' | 'storage' | 'partitions' | 'change'> & {
+  readonly own?: Pick<StatusResponse, 'uptimeMs' | 'fault' | 'storage' | 'partitions' | 'change'> & {
     readonly state: string;
     /** The number of hints (rows) that it holds for other nodes. */
     readonly hintsKept: number;
     readonly descents: readonly DescentStatus[];
   };
   /** Absent if the node did not report it. */
-  readonly activity?: ActivityAnswer;
+  readonly activity?: ActivityResponse;
 }
 
 /** The response to `GET /app/look`. */
-export interface PageLook extends Omit<ClusterView, 'nodes'> {
+export interface ClusterOverview extends Omit<ClusterView, 'nodes'> {
   /** The node that served the request. */
   readonly node: string;
   /** Why client activity is hidden: the visitor is not logged in, or lacks administrator permissions. */
@@ -41,7 +41,7 @@ export interface PageLook extends Omit<ClusterView, 'nodes'> {
 
 export type Locked = 'unauthorized' | 'forbidden';
 
-export interface PageLookOptions {
+export interface OverviewOptions {
   /** Host and HTTP port of this node. */
   readonly self: () => string;
   /** Protects the login that is forwarded to the other nodes. */
@@ -51,7 +51,7 @@ export interface PageLookOptions {
 /** Timeout per node. Longer than that of `dure status`, since a person can wait for a busy node. */
 const timeoutMs = 2000;
 /** How long a result is cached, in milliseconds. */
-const freshMs = 900;
+const cacheMs = 900;
 /**
  * How long a rejected login is not retried. Nodes log each rejection, and an open page must not flood their
  * logs.
@@ -59,17 +59,17 @@ const freshMs = 900;
 const lockedMs = 60_000;
 
 /** Fetches the overview. @param authorization the request's header, which is forwarded to the nodes */
-export type Look = (authorization: string | undefined) => Promise<PageLook>;
+export type FetchOverview = (authorization: string | undefined) => Promise<ClusterOverview>;
 
-export function makeLook({ self, tls }: PageLookOptions): Look {
-  let last: { authorization: string | undefined; at: number; look: Promise<PageLook> } | undefined;
-  let refused: { authorization: string | undefined; at: number; locked: Locked } | undefined;
+export function makeOverviewFetcher({ self, tls }: OverviewOptions): FetchOverview {
+  let last: { authorization: string | undefined; at: number; overview: Promise<ClusterOverview> } | undefined;
+  let rejected: { authorization: string | undefined; at: number; locked: Locked } | undefined;
 
   const lockedFor = (authorization: string | undefined): { locked?: Locked } =>
-    refused === undefined || refused.authorization !== authorization ? {} : { locked: refused.locked };
+    rejected === undefined || rejected.authorization !== authorization ? {} : { locked: rejected.locked };
 
   /** Calls a node with the visitor's login. Resolves to undefined on any failure. */
-  const askAs = async <T>(
+  const fetchAs = async <T>(
     authorization: string | undefined,
     address: string,
     path: string,
@@ -78,9 +78,9 @@ export function makeLook({ self, tls }: PageLookOptions): Look {
     try {
       const headers = authorization === undefined ? {} : { authorization };
       const response = await httpCall(address, path, { timeoutMs, headers, login: { tls } });
-      const text = await wholeText(response);
+      const text = await readBodyText(response);
       const locked = lockedBy.get(response.status);
-      if (locked !== undefined) refused = { authorization, at: performance.now(), locked };
+      if (locked !== undefined) rejected = { authorization, at: performance.now(), locked };
       // Older versions lack this route.
       return response.status === 200 ? (JSON.parse(text) as T) : undefined;
     } catch {
@@ -88,41 +88,44 @@ export function makeLook({ self, tls }: PageLookOptions): Look {
     }
   };
 
-  const look = async (authorization: string | undefined): Promise<PageLook> => {
+  const overview = async (authorization: string | undefined): Promise<ClusterOverview> => {
     const own = self();
-    const seen = await lookAtCluster([own], timeoutMs);
-    if (seen.nodes.length === 0) {
+    const cluster = await fetchClusterStatus([own], timeoutMs);
+    if (cluster.nodes.length === 0) {
       throw new CodedError(
         'unavailable',
         'none',
-        `this node did not answer itself: ${seen.problems.join('; ')}`,
+        `this node did not answer itself: ${cluster.problems.join('; ')}`,
       );
     }
     const named =
       authorization === undefined
-        ? seen
-        : await withKeyNames(seen, ({ address }) => askAs(authorization, address, '/status'));
+        ? cluster
+        : await withKeyNames(cluster, ({ address }) => fetchAs(authorization, address, '/status'));
     const { nodes, ...view } = clusterView(named);
-    const shown = await Promise.all(
+    const pageNodes = await Promise.all(
       nodes.map(async ({ answer, ...node }): Promise<PageNode> => {
         if (answer === undefined) return node;
-        const activity = await askAs<ActivityAnswer>(authorization, node.address, '/v1/activity');
-        return { ...node, own: ownWords(answer), ...(activity === undefined ? {} : { activity }) };
+        const activity = await fetchAs<ActivityResponse>(authorization, node.address, '/v1/activity');
+        return { ...node, own: summaryOf(answer), ...(activity === undefined ? {} : { activity }) };
       }),
     );
     const node = nodes.find(({ address }) => address === own)?.id ?? '';
-    return { ...view, node, nodes: shown, ...lockedFor(authorization) };
+    return { ...view, node, nodes: pageNodes, ...lockedFor(authorization) };
   };
 
   return (authorization) => {
     const now = performance.now();
-    if (refused !== undefined && (refused.authorization !== authorization || now - refused.at > lockedMs)) {
-      refused = undefined;
+    if (
+      rejected !== undefined &&
+      (rejected.authorization !== authorization || now - rejected.at > lockedMs)
+    ) {
+      rejected = undefined;
     }
-    if (last === undefined || last.authorization !== authorization || now - last.at > freshMs) {
-      last = { authorization, at: now, look: look(authorization) };
+    if (last === undefined || last.authorization !== authorization || now - last.at > cacheMs) {
+      last = { authorization, at: now, overview: overview(authorization) };
     }
-    return last.look;
+    return last.overview;
   };
 }
 
@@ -131,7 +134,7 @@ const lockedBy: ReadonlyMap<number, Locked> = new Map([
   [403, 'forbidden'],
 ]);
 
-function ownWords(answer: StatusAnswer): NonNullable<PageNode['own']> {
+function summaryOf(answer: StatusResponse): NonNullable<PageNode['own']> {
   const { node, members, uptimeMs, fault, storage, partitions, hints, repair, change } = answer;
   return {
     uptimeMs,

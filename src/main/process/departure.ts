@@ -12,9 +12,9 @@ import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
-import { noteMembers } from './identity-file.ts';
+import { writeMembersFile } from './identity-file.ts';
 import { JoinWait } from './join-wait.ts';
-import { type Asking, askForNews, httpAddresses } from './joining.ts';
+import { httpAddresses, type JoinConfig, queryTopology } from './joining.ts';
 
 /** Why a node is no longer a member. */
 export interface Departure {
@@ -25,17 +25,17 @@ export interface Departure {
   readonly epoch: number;
 }
 
-const lookMs = 100;
+const pollIntervalMs = 100;
 /**
  * A node that hears no peer for about this many milliseconds fetches the topology, and repeats at this
  * interval.
  */
-const lonelyMs = 3000;
+const isolatedMs = 3000;
 /**
  * If only some peers are silent, it fetches this many times less often. The silent ones may have
  * force-removed this node and the peers that it still hears.
  */
-const sparselyTimes = 5;
+const partialSilenceFactor = 5;
 
 /** Returns how a node left the topology, or undefined if it is a member. */
 export function departureOf(topology: Topology, id: string): Departure | undefined {
@@ -46,9 +46,9 @@ export function departureOf(topology: Topology, id: string): Departure | undefin
 }
 
 /** A node that can be given a topology obtained outside its peer connections. */
-export type FollowedNode = NodeApi & { learnTopology(topology: Topology): void };
+export type WatchedNode = NodeApi & { learnTopology(topology: Topology): void };
 
-export interface Following {
+export interface TopologyWatcher {
   /** Resolves when the node has left or was removed. */
   readonly departed: Promise<Departure>;
   stop(): void;
@@ -60,37 +60,38 @@ export interface Following {
  * @param hasDirectory whether to write the members file
  * @param timeoutMs how long an isolated node waits before it fetches the topology
  */
-export function followTopology(
-  config: Asking,
-  node: FollowedNode,
+export function watchTopology(
+  config: JoinConfig,
+  node: WatchedNode,
   log: Log,
   hasDirectory: boolean,
-  patienceMs: number = lonelyMs,
-): Following {
+  timeoutMs: number = isolatedMs,
+): TopologyWatcher {
   const { promise, resolve } = Promise.withResolvers<Departure>();
   let seen: Topology | undefined;
   // Check twice per `timeoutMs`, and fetch if the node was isolated both times.
-  let [lookedAt, wasLonely, looksSince] = [performance.now(), false, 0];
+  let [checkedAt, wasIsolated, checksSinceFetch] = [performance.now(), false, 0];
   const joinWait = new JoinWait(config.nodeId, log);
-  const look = (): void => {
-    joinWait.look(node, performance.now());
-    if (performance.now() - lookedAt > patienceMs / 2) {
+  const poll = (): void => {
+    joinWait.check(node, performance.now());
+    if (performance.now() - checkedAt > timeoutMs / 2) {
       const silent = silentOf(node);
-      const lonely = silent.length > 0 && silent.length === node.members().length - 1;
-      const isTime = lonely ? wasLonely : ++looksSince > 2 * sparselyTimes;
-      if (isTime || silent.length === 0) looksSince = 0;
-      if (isTime && silent.length > 0) void hearNews(config, node, silent, lonely ? config.join : [], log);
-      [lookedAt, wasLonely] = [performance.now(), lonely && !wasLonely];
+      const isIsolated = silent.length > 0 && silent.length === node.members().length - 1;
+      const isDue = isIsolated ? wasIsolated : ++checksSinceFetch > 2 * partialSilenceFactor;
+      if (isDue || silent.length === 0) checksSinceFetch = 0;
+      if (isDue && silent.length > 0)
+        void refreshTopology(config, node, silent, isIsolated ? config.join : [], log);
+      [checkedAt, wasIsolated] = [performance.now(), isIsolated && !wasIsolated];
     }
     const { topology } = node;
     if (topology === seen) return;
     seen = topology;
-    if (hasDirectory) note(config, topology, log);
+    if (hasDirectory) saveMembers(config, topology, log);
     const departure = departureOf(topology, config.nodeId);
     if (departure !== undefined) resolve(departure);
   };
-  look();
-  const timer = setInterval(look, lookMs);
+  poll();
+  const timer = setInterval(poll, pollIntervalMs);
   timer.unref();
   return { departed: promise, stop: () => clearInterval(timer) };
 }
@@ -105,16 +106,16 @@ function silentOf(node: NodeApi): string[] {
  *
  * @param extraAddresses additional addresses to query
  */
-async function hearNews(
-  config: Asking,
-  node: FollowedNode,
+async function refreshTopology(
+  config: JoinConfig,
+  node: WatchedNode,
   silent: readonly string[],
-  besides: readonly string[],
+  extraAddresses: readonly string[],
   log: Log,
 ): Promise<void> {
   const { epoch, members } = node.topology;
-  const asked = httpAddresses({ members: members.filter(({ id }) => silent.includes(id)) });
-  const { latest } = await askForNews(config, [...asked, ...besides], epoch);
+  const addresses = httpAddresses({ members: members.filter(({ id }) => silent.includes(id)) });
+  const { latest } = await queryTopology(config, [...addresses, ...extraAddresses], epoch);
   if (latest === undefined || latest.epoch <= node.topology.epoch) return;
   log.write('warn', 'topology-fetched', { epoch: latest.epoch, before: node.topology.epoch });
   try {
@@ -128,9 +129,9 @@ async function hearNews(
 /**
  * Writes the members file. It is advisory, so a failure is only logged; a full disk is reported elsewhere.
  */
-function note(config: NodeConfig, topology: Topology, log: Log): void {
+function saveMembers(config: NodeConfig, topology: Topology, log: Log): void {
   try {
-    noteMembers(config, topology);
+    writeMembersFile(config, topology);
   } catch (error) {
     log.write('warn', 'members-file-write-failed', { reason: String(error) });
   }

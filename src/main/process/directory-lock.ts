@@ -81,7 +81,7 @@ function kernelLock(directory: string): (() => void) | undefined {
   }
 }
 
-const patienceMs = 3000;
+const lockTimeoutMs = 3000;
 const pollMs = 50;
 
 /**
@@ -89,8 +89,8 @@ const pollMs = 50;
  *
  * @throws LockedError if the lock is still held after 3 s
  */
-export async function lockDirectoryPatiently(directory: string): Promise<() => void> {
-  const deadline = performance.now() + patienceMs;
+export async function lockDirectoryWithRetry(directory: string): Promise<() => void> {
+  const deadline = performance.now() + lockTimeoutMs;
   for (;;) {
     try {
       return lockDirectory(directory);

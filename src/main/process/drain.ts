@@ -9,21 +9,21 @@
  *    unsure whether its command was executed.
  */
 
-import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
+import { setTimeout as delay, setImmediate as nextIteration } from 'node:timers/promises';
 import type { Log } from '../../ports/log.ts';
 
 /** The operations that draining needs from a node. */
-export interface Drained {
+export interface Drainable {
   /** Makes the readiness check fail with this reason. */
-  say(fault: string): void;
+  setNotReady(fault: string): void;
   /** Stops accepting connections. */
-  shut(): void;
+  stopAccepting(): void;
   /** Rejects new requests. In-flight requests continue. */
-  refuse(): void;
+  rejectRequests(): void;
   /** Returns the number of in-flight requests. */
-  waiting(): number;
+  inFlightCount(): number;
   /** Returns the number of commands received so far. */
-  commands(): number;
+  commandCount(): number;
 }
 
 /** Clients are assumed to have seen the rejections after this many milliseconds without a command. */
@@ -33,14 +33,14 @@ const finishMaxMs = 2000;
 const pollMs = 10;
 
 export class Drain {
-  readonly #house: Drained;
+  readonly #target: Drainable;
   readonly #log: Log;
-  #under: Promise<number> | undefined;
+  #draining: Promise<number> | undefined;
   /** The end of the grace period. */
   #graceUntil: number = Number.POSITIVE_INFINITY;
 
-  constructor(house: Drained, log: Log) {
-    this.#house = house;
+  constructor(target: Drainable, log: Log) {
+    this.#target = target;
     this.#log = log;
   }
 
@@ -52,33 +52,33 @@ export class Drain {
    */
   run(graceMs: number): Promise<number> {
     this.#graceUntil = Math.min(this.#graceUntil, performance.now() + graceMs);
-    this.#under ??= this.#run(graceMs);
-    return this.#under;
+    this.#draining ??= this.#run(graceMs);
+    return this.#draining;
   }
 
   async #run(graceMs: number): Promise<number> {
-    const house = this.#house;
+    const target = this.#target;
     this.#log.write('info', 'node-draining', { graceMs });
-    house.say('the node is draining');
+    target.setNotReady('the node is draining');
     while (performance.now() < this.#graceUntil) {
       await delay(Math.min(pollMs, this.#graceUntil - performance.now()));
     }
-    house.shut();
-    house.refuse();
-    const refusedAt = performance.now();
-    let quietSince = refusedAt;
-    let commands = house.commands();
-    while (performance.now() - refusedAt < finishMaxMs) {
+    target.stopAccepting();
+    target.rejectRequests();
+    const rejectingSince = performance.now();
+    let quietSince = rejectingSince;
+    let commands = target.commandCount();
+    while (performance.now() - rejectingSince < finishMaxMs) {
       await delay(pollMs);
       // After an event-loop stall, timers fire before pending I/O, so let the I/O run first.
-      await nextTurn();
-      if (house.commands() !== commands) {
-        commands = house.commands();
+      await nextIteration();
+      if (target.commandCount() !== commands) {
+        commands = target.commandCount();
         quietSince = performance.now();
       }
-      if (house.waiting() === 0 && performance.now() - quietSince >= quietMs) break;
+      if (target.inFlightCount() === 0 && performance.now() - quietSince >= quietMs) break;
     }
-    const unfinished = house.waiting();
+    const unfinished = target.inFlightCount();
     this.#log.write(unfinished === 0 ? 'info' : 'warn', 'node-drained', { unfinished });
     return unfinished;
   }

@@ -20,6 +20,6 @@ export function collectByGrowth(): void {
  * collection, as all requests do in a burst. From then on, every request's garbage stays until a major
  * collection.
  */
-export function allocateYoung(): void {
+export function disablePretenuring(): void {
   if (process.versions.v8.startsWith(versionKnown)) setFlagsFromString('--no-allocation-site-pretenuring');
 }

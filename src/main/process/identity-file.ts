@@ -16,11 +16,11 @@ import { join } from 'node:path';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { sealed, unsealedBody } from '../../base/sealed-note.ts';
+import { verifiedBody, withChecksum } from '../../base/sealed-note.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
-import { addressWords } from '../common/http-call.ts';
+import { formatAddress } from '../common/http-call.ts';
 import type { NodeConfig } from '../config/config.ts';
 
 /**
@@ -70,12 +70,12 @@ function identityIn(text: string): IdentityFile | undefined {
   }
   if (typeof file !== 'object' || file?.format === undefined) return undefined;
   // The fields of a later format are not validated.
-  const isWhole =
+  const isValid =
     !(file.format <= DATA_FORMAT) ||
     ([file.nodeId, file.clusterName, file.engine].every((word) => typeof word === 'string') &&
       [file.partitions, file.replicas].every(Number.isInteger) &&
       Array.isArray(file.members));
-  return isWhole ? (file as IdentityFile) : undefined;
+  return isValid ? (file as IdentityFile) : undefined;
 }
 
 function textOf(path: string): string | undefined {
@@ -102,44 +102,45 @@ export function dataFormat(config: NodeConfig): number | undefined {
  * @param found the identity; by default it is read from the file
  * @returns one message for each mismatch; none if the identity matches or is unknown
  */
-export function identityFaults(
+export function identityMismatches(
   config: NodeConfig,
   found: IdentityFile | undefined = readIdentity(config),
 ): string[] {
   if (found === undefined) return [];
-  const faults: string[] = [];
-  compare(faults, 'nodeId', found.nodeId, config.nodeId);
-  compare(faults, 'clusterName', found.clusterName, config.clusterName);
+  const mismatches: string[] = [];
+  compare(mismatches, 'nodeId', found.nodeId, config.nodeId);
+  compare(mismatches, 'clusterName', found.clusterName, config.clusterName);
   const engine = found.engine === storedDiskEngine ? 'disk' : found.engine;
-  compare(faults, 'storage.engine', engine, config.storage.engine);
+  compare(mismatches, 'storage.engine', engine, config.storage.engine);
   // A joining node takes the partition count from the cluster.
-  if (config.join.length === 0) compare(faults, 'partitions', found.partitions, config.partitions);
-  return faults;
+  if (config.join.length === 0) compare(mismatches, 'partitions', found.partitions, config.partitions);
+  return mismatches;
 }
 
 /**
  * Checks that the configuration still yields the ring by which the rows were placed. Applies to a directory
  * without a stored topology. Returns the mismatches.
  */
-export function foundingFaults(config: NodeConfig): string[] {
+export function bootstrapMismatches(config: NodeConfig): string[] {
   const found = readIdentity(config);
   // The memory engine keeps no rows across restarts, so the earlier placement is irrelevant.
   if (found === undefined || config.storage.engine === 'memory') return [];
-  const faults: string[] = [];
-  compare(faults, 'replicas', found.replicas, config.replicas);
+  const mismatches: string[] = [];
+  compare(mismatches, 'replicas', found.replicas, config.replicas);
   const was = found.members ?? [];
   const is = placedBy(config);
   for (const member of was) {
-    if (!is.includes(member)) faults.push(`members had "${member}" (id, weight, zone), which is gone`);
+    if (!is.includes(member)) mismatches.push(`members had "${member}" (id, weight, zone), which is gone`);
   }
   for (const member of is) {
-    if (!was.includes(member)) faults.push(`members now have "${member}" (id, weight, zone), which is new`);
+    if (!was.includes(member))
+      mismatches.push(`members now have "${member}" (id, weight, zone), which is new`);
   }
-  return faults;
+  return mismatches;
 }
 
-function compare(faults: string[], what: string, was: unknown, is: unknown): void {
-  if (was !== is) faults.push(`${what} was ${JSON.stringify(was)} and is now ${JSON.stringify(is)}`);
+function compare(mismatches: string[], what: string, was: unknown, is: unknown): void {
+  if (was !== is) mismatches.push(`${what} was ${JSON.stringify(was)} and is now ${JSON.stringify(is)}`);
 }
 
 function placedBy({ members }: NodeConfig): string[] {
@@ -151,14 +152,14 @@ function placedBy({ members }: NodeConfig): string[] {
  *
  * @param topology the cluster's topology, if it is not the bootstrap topology of this configuration
  */
-export function markIdentity(config: NodeConfig, told: Topology | undefined): void {
+export function ensureIdentity(config: NodeConfig, topology: Topology | undefined): void {
   if (readIdentity(config) !== undefined) return;
   writeIdentity(config, {
     nodeId: config.nodeId,
     clusterName: config.clusterName,
     engine: config.storage.engine === 'disk' ? storedDiskEngine : config.storage.engine,
-    partitions: told?.partitionCount ?? config.partitions,
-    replicas: told?.read.replicaCount ?? config.replicas,
+    partitions: topology?.partitionCount ?? config.partitions,
+    replicas: topology?.read.replicaCount ?? config.replicas,
     members: placedBy(config),
   });
 }
@@ -176,7 +177,7 @@ export function writeIdentity(
 /** Reads the copy in the database. Returns undefined if it is damaged, or missing as in earlier releases. */
 export function copiedIdentity(storage: Storage): IdentityFile | undefined {
   try {
-    const body = unsealedBody(storage.get(copyKey) ?? new Uint8Array());
+    const body = verifiedBody(storage.get(copyKey) ?? new Uint8Array());
     return body === undefined ? undefined : identityIn(Buffer.from(body).toString());
   } catch (error) {
     if (error instanceof CodedError && error.code === 'corrupt') return undefined;
@@ -189,7 +190,7 @@ export async function copyIdentity(config: NodeConfig, storage: Storage): Promis
   const text = textFor(readIdentity(config));
   if (!storage.durable || text === textFor(copiedIdentity(storage))) return;
   await new Promise<void>((resolve, reject) => {
-    const value = sealed(Buffer.from(text));
+    const value = withChecksum(Buffer.from(text));
     storage.write([{ key: copyKey, value }], 'always', (error) => (error ? reject(error) : resolve()));
   });
 }
@@ -204,14 +205,14 @@ export interface MembersFile {
 }
 
 /** Writes `members.json`, if it has changed. */
-export function noteMembers({ dataDir }: NodeConfig, { epoch, read, members }: Topology): void {
+export function writeMembersFile({ dataDir }: NodeConfig, { epoch, read, members }: Topology): void {
   const file: MembersFile = {
     format: 1,
     epoch,
     replicas: read.listLength,
     members: members.map(({ id, host, httpPort }) => ({
       id,
-      http: httpPort === 0 ? '' : addressWords(host, httpPort),
+      http: httpPort === 0 ? '' : formatAddress(host, httpPort),
     })),
   };
   const path = join(dataDir, 'members.json');
@@ -220,13 +221,13 @@ export function noteMembers({ dataDir }: NodeConfig, { epoch, read, members }: T
 }
 
 /** Reads `members.json`. Returns undefined if it is missing or invalid. */
-export function notedMembers({ dataDir }: Pick<NodeConfig, 'dataDir'>): MembersFile | undefined {
+export function readMembersFile({ dataDir }: Pick<NodeConfig, 'dataDir'>): MembersFile | undefined {
   try {
     const file = JSON.parse(textOf(join(dataDir, 'members.json')) ?? 'null') as MembersFile | null;
-    const isGood = [file?.epoch, file?.replicas].every(Number.isInteger) && Array.isArray(file?.members);
+    const isValid = [file?.epoch, file?.replicas].every(Number.isInteger) && Array.isArray(file?.members);
     const isMember = ({ id, http }: MembersFile['members'][number]): boolean =>
       typeof id === 'string' && typeof http === 'string';
-    return isGood && file!.members.every(isMember) ? file! : undefined;
+    return isValid && file!.members.every(isMember) ? file! : undefined;
   } catch {
     return undefined;
   }

@@ -9,16 +9,16 @@ import { memberState } from '../../topology/member-state.ts';
 import type { Topology } from '../../topology/topology.ts';
 
 /** Acknowledgements take a moment to propagate, so shorter waits are not logged. In milliseconds. */
-const patienceMs = 5000;
+const warnAfterMs = 5000;
 /** Interval between repeated warnings, in milliseconds. */
-const againMs = 60_000;
+const repeatIntervalMs = 60_000;
 
 export class JoinWait {
   readonly #id: string;
   readonly #log: Log;
   /** When the join became blocked; undefined while it is not. */
   #since: number | undefined;
-  #toldAt = Number.NEGATIVE_INFINITY;
+  #warnedAt = Number.NEGATIVE_INFINITY;
 
   constructor(id: string, log: Log) {
     this.#id = id;
@@ -26,18 +26,18 @@ export class JoinWait {
   }
 
   /** Must be called several times a second. @param now monotonic time in milliseconds */
-  look(node: Pick<NodeApi, 'topology' | 'members'>, now: number): void {
+  check(node: Pick<NodeApi, 'topology' | 'members'>, now: number): void {
     const { topology } = node;
     // Skip the member scan in the common case, when the node is not joining.
-    const isNewcomer = topology.phase !== 'steady' && memberState(topology, this.#id) === 'joining';
-    const waitsFor = isNewcomer ? awaitedOf(topology, node.members()) : [];
+    const isJoining = topology.phase !== 'steady' && memberState(topology, this.#id) === 'joining';
+    const waitsFor = isJoining ? blockingMembers(topology, node.members()) : [];
     if (waitsFor.length === 0) {
       this.#since = undefined;
       return;
     }
     this.#since ??= now;
-    if (now - this.#since < patienceMs || now - this.#toldAt < againMs) return;
-    this.#toldAt = now;
+    if (now - this.#since < warnAfterMs || now - this.#warnedAt < repeatIntervalMs) return;
+    this.#warnedAt = now;
     this.#log.write('warn', 'join-blocked', {
       waitsFor: waitsFor.join(','),
       phase: topology.phase,
@@ -48,7 +48,7 @@ export class JoinWait {
 }
 
 /** Returns the members that are unreachable and have not completed their part of the current epoch. */
-function awaitedOf({ epoch }: Topology, members: readonly MemberView[]): string[] {
+function blockingMembers({ epoch }: Topology, members: readonly MemberView[]): string[] {
   return members.filter(({ live, settledEpoch }) => !live && settledEpoch < epoch).map(({ id }) => id);
 }
 

@@ -23,43 +23,43 @@ import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { addressWords } from '../common/http-call.ts';
+import { formatAddress } from '../common/http-call.ts';
 import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { VERSION } from '../version.ts';
 import {
+  bootstrapMismatches,
   copiedIdentity,
   copyIdentity,
   DATA_FORMAT,
-  foundingFaults,
-  identityFaults,
-  markIdentity,
-  notedMembers,
-  noteMembers,
+  ensureIdentity,
+  identityMismatches,
   readIdentity,
+  readMembersFile,
   writeIdentity,
+  writeMembersFile,
 } from './identity-file.ts';
 import {
-  type Asking,
-  askForLost,
-  askForNews,
   checkAddress,
   httpAddresses,
+  type JoinConfig,
   type JoinTimes,
   joinCluster,
   notMember,
-  type PeerSpeech,
+  type PeerTlsMode,
+  queryTopology,
+  recoverTopology,
   topologyWarnings,
 } from './joining.ts';
 
-export interface KnownParts {
-  readonly config: Asking;
+export interface FindTopologyParts {
+  readonly config: JoinConfig;
   readonly storage: Storage;
   readonly log: Log;
   /** True if the node has a data directory. */
   readonly hasDirectory: boolean;
-  /** See `PeerSpeech`. */
-  readonly speaks?: PeerSpeech;
+  /** See `PeerTlsMode`. */
+  readonly tlsMode?: PeerTlsMode;
   /** For tests. */
   readonly times?: JoinTimes;
 }
@@ -74,52 +74,52 @@ export async function findTopology({
   storage,
   log,
   hasDirectory,
-  speaks,
+  tlsMode,
   times = {},
-}: KnownParts): Promise<Topology | undefined> {
+}: FindTopologyParts): Promise<Topology | undefined> {
   const { topology: stored } = storedTopology(storage);
   if (hasDirectory) restoreIdentity(config, storage, stored, log);
   if (stored !== undefined && !stored.has(config.nodeId)) throw notMember(config, stored);
   let known: Topology | undefined;
   if (stored === undefined && config.join.length > 0) {
-    known = await joinCluster(config, log, { ...times, speaks });
-    if (hasDirectory) markIdentity(config, known);
+    known = await joinCluster(config, log, { ...times, tlsMode });
+    if (hasDirectory) ensureIdentity(config, known);
   } else {
-    const noted = hasDirectory ? notedMembers(config) : undefined;
+    const saved = hasDirectory ? readMembersFile(config) : undefined;
     // Skip the check if the topology was lost with a quarantined database: the rows are gone too.
-    if (stored === undefined && hasDirectory && (noted?.epoch ?? 0) <= 1) checkFounding(config);
-    if (hasDirectory) markIdentity(config, stored);
-    const founders = config.members.map(({ host, httpPort }) => addressWords(host, httpPort));
+    if (stored === undefined && hasDirectory && (saved?.epoch ?? 0) <= 1) checkBootstrap(config);
+    if (hasDirectory) ensureIdentity(config, stored);
+    const bootstrapAddresses = config.members.map(({ host, httpPort }) => formatAddress(host, httpPort));
     const addresses = [
       ...config.join,
-      ...(stored === undefined ? founders : httpAddresses(stored)),
-      ...(noted?.members.map(({ http }) => http) ?? []),
+      ...(stored === undefined ? bootstrapAddresses : httpAddresses(stored)),
+      ...(saved?.members.map(({ http }) => http) ?? []),
     ];
-    const dialled = addresses.filter(isDialled);
+    const dialled = addresses.filter(isDialable);
     // Members without an HTTP port send the topology over peer connections, but a sole bootstrap node knows
     // no peers.
     const canAsk = dialled.length > 0 || config.members.length === 1;
-    if (stored === undefined && (noted?.epoch ?? 0) > 1 && canAsk) {
-      const isFleeting = config.storage.engine === 'memory';
-      known = await askForLost(config, dialled, noted!.epoch, isFleeting, log, times);
-    } else known = (await askForNews(config, dialled, stored?.epoch ?? 1)).latest ?? stored;
+    if (stored === undefined && (saved?.epoch ?? 0) > 1 && canAsk) {
+      const isEphemeral = config.storage.engine === 'memory';
+      known = await recoverTopology(config, dialled, saved!.epoch, isEphemeral, log, times);
+    } else known = (await queryTopology(config, dialled, stored?.epoch ?? 1)).latest ?? stored;
   }
-  if (hasDirectory) await copyIdentity(config, storage).catch((error: unknown) => notCopied(error, log));
+  if (hasDirectory) await copyIdentity(config, storage).catch((error: unknown) => logCopyFailure(error, log));
   if (known === undefined) return undefined;
   if (!known.has(config.nodeId)) throw notMember(config, known);
   checkAddress(config, known);
   for (const warning of topologyWarnings(config, known)) log.write('warn', 'config-warning', { warning });
-  if (hasDirectory) noteMembers(config, known);
+  if (hasDirectory) writeMembersFile(config, known);
   return known;
 }
 
 /** Returns false for the address of a member that has no HTTP port. */
-function isDialled(address: string): boolean {
+function isDialable(address: string): boolean {
   return address !== '' && !address.endsWith(':0');
 }
 
 /** Only logs the failure: a full disk is reported elsewhere, and the copy is retried at the next start. */
-function notCopied(error: unknown, log: Log): void {
+function logCopyFailure(error: unknown, log: Log): void {
   log.write('warn', 'identity-not-copied', { reason: String(error) });
 }
 
@@ -134,11 +134,11 @@ export function checkIdentity(config: NodeConfig): void {
     // The database holds a copy of the identity, but the memory engine would not open it.
     const hasDatabase = existsSync(storeDirectory(config.dataDir)) || hasLevelDb(config.dataDir);
     if (config.storage.engine !== 'memory' || !hasDatabase) return;
-    throw anotherRing(config, ['there is a database, and storage.engine is now "memory"']);
+    throw identityMismatchError(config, ['there is a database, and storage.engine is now "memory"']);
   }
-  if (!(found.format <= DATA_FORMAT)) throw laterFormat(config, found.format);
-  const faults = identityFaults(config);
-  if (faults.length > 0) throw anotherRing(config, faults);
+  if (!(found.format <= DATA_FORMAT)) throw laterFormatError(config, found.format);
+  const mismatches = identityMismatches(config);
+  if (mismatches.length > 0) throw identityMismatchError(config, mismatches);
 }
 
 /**
@@ -150,14 +150,14 @@ export function checkIdentity(config: NodeConfig): void {
 function restoreIdentity(config: NodeConfig, storage: Storage, stored: Topology | undefined, log: Log): void {
   if (readIdentity(config) !== undefined || storage.get(identityKey) === undefined) return;
   const copy = copiedIdentity(storage);
-  if (copy !== undefined && !(copy.format <= DATA_FORMAT)) throw laterFormat(config, copy.format);
-  const faults = identityFaults(config, copy);
+  if (copy !== undefined && !(copy.format <= DATA_FORMAT)) throw laterFormatError(config, copy.format);
+  const mismatches = identityMismatches(config, copy);
   // A node stores a record for every peer but none for itself (`src/node/shared/peer-records.ts`).
   if (storage.get(`${META_PREFIX}peer${config.nodeId}`) !== undefined) {
-    faults.push(`nodeId is now "${config.nodeId}", which this data records as a different member`);
+    mismatches.push(`nodeId is now "${config.nodeId}", which this data records as a different member`);
   }
-  if (faults.length > 0) throw anotherRing(config, faults);
-  if (copy === undefined) markIdentity(config, stored);
+  if (mismatches.length > 0) throw identityMismatchError(config, mismatches);
+  if (copy === undefined) ensureIdentity(config, stored);
   else writeIdentity(config, copy);
   const from = copy === undefined ? 'the configuration' : 'its copy in the database';
   log.write('warn', 'identity-restored', {
@@ -167,12 +167,12 @@ function restoreIdentity(config: NodeConfig, storage: Storage, stored: Topology 
 }
 
 /** @throws StartError */
-function checkFounding(config: NodeConfig): void {
-  const faults = foundingFaults(config);
-  if (faults.length > 0) throw anotherRing(config, faults);
+function checkBootstrap(config: NodeConfig): void {
+  const mismatches = bootstrapMismatches(config);
+  if (mismatches.length > 0) throw identityMismatchError(config, mismatches);
 }
 
-function laterFormat({ dataDir }: NodeConfig, format: number): StartError {
+function laterFormatError({ dataDir }: NodeConfig, format: number): StartError {
   return new StartError(
     EXIT.failed,
     [
@@ -183,12 +183,12 @@ function laterFormat({ dataDir }: NodeConfig, format: number): StartError {
   );
 }
 
-function anotherRing({ dataDir }: NodeConfig, faults: readonly string[]): StartError {
+function identityMismatchError({ dataDir }: NodeConfig, mismatches: readonly string[]): StartError {
   return new StartError(
     EXIT.failed,
     [
       `The data in ${dataDir} was written by another node, or with another ring:`,
-      ...faults.map((fault) => `  ${fault}`),
+      ...mismatches.map((fault) => `  ${fault}`),
       'Keys would map to the wrong nodes. Restore the configuration, or set another dataDir. To add a node to a',
       'cluster, start it with join; to decommission one, use "dure node leave".',
     ].join('\n'),
@@ -196,8 +196,8 @@ function anotherRing({ dataDir }: NodeConfig, faults: readonly string[]): StartE
 }
 
 /** Returns the number of replicas per row, as far as it is known before the database is open. */
-export function replicasBefore(config: NodeConfig, hasDirectory: boolean): number {
+export function replicasBeforeOpen(config: NodeConfig, hasDirectory: boolean): number {
   const { replicas, members, join } = config;
-  const noted = hasDirectory ? notedMembers(config)?.replicas : undefined;
-  return noted ?? (join.length > 0 ? replicas : Math.min(replicas, members.length));
+  const saved = hasDirectory ? readMembersFile(config)?.replicas : undefined;
+  return saved ?? (join.length > 0 ? replicas : Math.min(replicas, members.length));
 }

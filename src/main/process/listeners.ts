@@ -8,7 +8,7 @@
 import type { NodeDriver } from '../../adapters/driver.ts';
 import { Certificates } from '../../adapters/net/certificates.ts';
 import type { PeerTls } from '../../adapters/net/peer-tls.ts';
-import { type AcceptClient, TlsDoor } from '../../adapters/net/tls-listener.ts';
+import { type AcceptClient, TlsListener } from '../../adapters/net/tls-listener.ts';
 import { Audit } from '../../commands/acl/audit.ts';
 import { SENTINEL_TICK_MS, SentinelEvents } from '../../commands/cluster/sentinel-events.ts';
 import type { CommandContext } from '../../commands/core/command.ts';
@@ -16,25 +16,25 @@ import type { ScriptsContext } from '../../commands/core/scripts-context.ts';
 import { Dispatcher } from '../../commands/dispatcher.ts';
 import type { PeerCertificateView } from '../../http/certificate.ts';
 import { HttpServer, type HttpServerOptions } from '../../http/http-server.ts';
-import type { Treat } from '../../http/page/fault-injection.ts';
+import type { FaultInjector } from '../../http/page/fault-injection.ts';
 import type { Node } from '../../node/node.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
-import { ProcessFacts } from '../../server/facts.ts';
+import { ProcessContext } from '../../server/facts.ts';
 import { SERVER_LIMITS_DEFAULT, type ServerLimits } from '../../server/limits.ts';
 import { RespServer } from '../../server/resp-server.ts';
 import { type CallTls, callTlsOf } from '../common/call-tls.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { addressWords } from '../common/http-call.ts';
+import { formatAddress } from '../common/http-call.ts';
 import { portError, StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { settingsOf } from '../config/runtime-parameters.ts';
 import { VERSION } from '../version.ts';
-import { makeLook } from './cluster-overview.ts';
+import { makeOverviewFetcher } from './cluster-overview.ts';
 import type { PortReservation } from './port-reservation.ts';
 
 /** The node and services that the listeners use. */
-export interface House {
+export interface ListenerContext {
   readonly node: Node;
   readonly driver: NodeDriver;
   readonly log: Log;
@@ -49,67 +49,76 @@ export interface House {
   readonly reservation: PortReservation;
   /** See `NodeProcess.drain`. */
   readonly drain: (graceMs: number) => Promise<number>;
-  /** See `NodeProcessOptions.treat`. */
-  readonly treat?: Treat | undefined;
+  /** See `NodeProcessOptions.faultInjector`. */
+  readonly faultInjector?: FaultInjector | undefined;
 }
 
 /** A node's listeners, initially closed. */
-export interface Doors {
+export interface Listeners {
   /** Opens the listeners that have a port. @throws StartError if a port cannot be bound */
   open(): Promise<void>;
   /** Stops accepting Redis connections. */
-  shut(): void;
+  stopAccepting(): void;
   /** Redirects connected clients to other nodes. */
-  refuse(): void;
+  rejectRequests(): void;
   /** Returns the number of commands received from Redis clients so far. */
-  commands(): number;
+  commandCount(): number;
 }
 
-export type MakeDoors = (house: House) => Promise<Doors>;
+export type MakeListeners = (context: ListenerContext) => Promise<Listeners>;
 
 /**
  * Does the part that can fail without a node, so that a joining node fails before it is a member.
  * @throws StartError for certificate files that cannot be used
  */
-export async function prepareDoors(
+export async function prepareListeners(
   config: NodeConfig,
   log: Log,
-  undo: (() => unknown)[],
-): Promise<MakeDoors> {
+  cleanup: (() => unknown)[],
+): Promise<MakeListeners> {
   const certificates = await openCertificates(config, log);
-  if (certificates !== undefined) undo.push(() => certificates.close());
-  return (house) => makeDoors(config, house, certificates, undo);
+  if (certificates !== undefined) cleanup.push(() => certificates.close());
+  return (context) => makeListeners(config, context, certificates, cleanup);
 }
 
 /**
  * Creates the listeners without opening them. On a loaded machine this blocks for much of a second, whereas
  * opening them is fast. Their cleanup steps are pushed onto `cleanup`.
  */
-async function makeDoors(
+async function makeListeners(
   config: NodeConfig,
-  house: House,
+  context: ListenerContext,
   certificates: Certificates | undefined,
-  undo: (() => unknown)[],
-): Promise<Doors> {
-  const { node, log, fault, drain, peers, security, reservation } = house;
+  cleanup: (() => unknown)[],
+): Promise<Listeners> {
+  const { node, log, fault, drain, peers, security, reservation } = context;
   const { host, respPort, peerPort, httpPort } = config.self;
-  const tls = (isRequired: boolean): TlsMaker | undefined =>
-    certificates && ((serve) => new TlsDoor({ certificates, isRequired, log }, serve).accept);
+  const tls = (isRequired: boolean): TlsWrapper | undefined =>
+    certificates && ((serve) => new TlsListener({ certificates, isRequired, log }, serve).accept);
   const isTlsRequired = config.tls?.required === true;
-  const { server, facts, commands } = makeRespDoor(config, house, tls(isTlsRequired));
-  undo.push(() => facts.close());
+  const { server, serverContext, commands } = makeRespServer(config, context, tls(isTlsRequired));
+  cleanup.push(() => serverContext.close());
   let http: HttpServer | undefined;
   if (httpPort > 0) {
     const callTls = { ...callTlsOf(config.tls), dialPeer: security?.dialPeer };
-    const looking = { self: () => addressWords(host, httpPort), isTlsRequired, tls: callTls };
-    const look = makeLook(looking);
-    const about = { activity: commands, look, treat: house.treat };
-    const sources = { node, door: server, version: VERSION, fault, drain, certificates, peers, ...about };
-    const accept: TlsMaker = (serve) => {
+    const overviewOptions = { self: () => formatAddress(host, httpPort), isTlsRequired, tls: callTls };
+    const fetchOverview = makeOverviewFetcher(overviewOptions);
+    const about = { activity: commands, overview: fetchOverview, faultInjector: context.faultInjector };
+    const sources = {
+      node,
+      respServer: server,
+      version: VERSION,
+      fault,
+      drain,
+      certificates,
+      peers,
+      ...about,
+    };
+    const accept: TlsWrapper = (serve) => {
       security?.tls.onHttp(serve);
       return tls(false)?.(serve) ?? serve;
     };
-    const peerAddress = security === undefined ? undefined : addressWords(host, peerPort);
+    const peerAddress = security === undefined ? undefined : formatAddress(host, peerPort);
     const options = {
       ...httpOptions(config),
       commands,
@@ -117,10 +126,10 @@ async function makeDoors(
       tlsRequired: isTlsRequired,
       peerAddress,
     };
-    const made = new HttpServer(options, sources, log);
-    undo.push(() => made.close());
-    await made.ready();
-    http = made;
+    const httpServer = new HttpServer(options, sources, log);
+    cleanup.push(() => httpServer.close());
+    await httpServer.ready();
+    http = httpServer;
   }
   return {
     async open() {
@@ -134,17 +143,17 @@ async function makeDoors(
           throw portError(error, config, 'respPort');
         });
       }
-      undo.push(() => server.close());
+      cleanup.push(() => server.close());
     },
-    shut: () => void server.shut(),
-    refuse: () => {
-      facts.isDraining = true;
+    stopAccepting: () => void server.stopListening(),
+    rejectRequests: () => {
+      serverContext.isDraining = true;
     },
-    commands: () => commands.statistics.commandsProcessed,
+    commandCount: () => commands.statistics.commandsProcessed,
   };
 }
 
-type TlsMaker = (serve: AcceptClient) => AcceptClient;
+type TlsWrapper = (serve: AcceptClient) => AcceptClient;
 
 /** @throws StartError if the files are unusable */
 async function openCertificates({ tls }: NodeConfig, log: Log): Promise<Certificates | undefined> {
@@ -157,13 +166,13 @@ async function openCertificates({ tls }: NodeConfig, log: Log): Promise<Certific
 }
 
 /** Creates the RESP server without opening it. HTTP reports its statistics even if it is never opened. */
-function makeRespDoor(
+function makeRespServer(
   config: NodeConfig,
-  { node, driver, log, random, scripts }: House,
-  tls: TlsMaker | undefined,
-): { server: RespServer; facts: ProcessFacts; commands: CommandContext } {
+  { node, driver, log, random, scripts }: ListenerContext,
+  tls: TlsWrapper | undefined,
+): { server: RespServer; serverContext: ProcessContext; commands: CommandContext } {
   const { storage, password } = config;
-  const facts = new ProcessFacts({
+  const serverContext = new ProcessContext({
     version: VERSION,
     configFile: config.file ?? '',
     random,
@@ -176,16 +185,16 @@ function makeRespDoor(
       eviction: storage.evictionPolicy === 'none' ? 'noeviction' : `allkeys-${storage.evictionPolicy}`,
     },
   });
-  const dispatcher = new Dispatcher(node, facts, scripts, new Audit(log, config.log.audit));
-  const newcomer = dispatcher.context.users.default;
+  const dispatcher = new Dispatcher(node, serverContext, scripts, new Audit(log, config.log.audit));
+  const defaultUser = dispatcher.context.users.default;
   const server = new RespServer(
     {
       host: config.bind,
       port: config.self.respPort,
       limits: serverLimits(config),
-      account: newcomer,
+      account: defaultUser,
       get passwordRequired() {
-        return !newcomer.isOpen;
+        return !defaultUser.isOpen;
       },
       tls,
     },
@@ -193,16 +202,16 @@ function makeRespDoor(
     log,
     driver,
   );
-  facts.attach(server);
+  serverContext.attach(server);
   if (config.self.respPort > 0) {
     const sentinel = new SentinelEvents(dispatcher.context);
-    facts.repeat(SENTINEL_TICK_MS, () => sentinel.tick());
+    serverContext.repeat(SENTINEL_TICK_MS, () => sentinel.tick());
   }
-  facts.settings = settingsOf(config, server, node, dispatcher.statistics);
+  serverContext.settings = settingsOf(config, server, node, dispatcher.statistics);
   const { latencyEvents } = dispatcher.statistics;
-  driver.onLate = (milliseconds) => latencyEvents.note('event-loop', milliseconds, node.wall());
-  driver.onTurnEnd(() => server.flush());
-  return { server, facts, commands: dispatcher.context };
+  driver.onLate = (milliseconds) => latencyEvents.record('event-loop', milliseconds, node.wall());
+  driver.onIterationEnd(() => server.flush());
+  return { server, serverContext, commands: dispatcher.context };
 }
 
 function httpOptions({ bind, self, http }: NodeConfig): HttpServerOptions {

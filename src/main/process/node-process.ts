@@ -12,9 +12,9 @@ import zlib from 'node:zlib';
 import { SystemClock } from '../../adapters/clock.ts';
 import { NodeDriver } from '../../adapters/driver.ts';
 import { LuaScripts } from '../../adapters/lua/scripts.ts';
-import { type LinkFault, TrialLinks } from '../../adapters/net/link-faults.ts';
+import { FaultInjectingTransport, type LinkFault } from '../../adapters/net/link-faults.ts';
 import type { PeerTls } from '../../adapters/net/peer-tls.ts';
-import { LONE_TRANSPORT } from '../../adapters/net/single-node-transport.ts';
+import { SINGLE_NODE_TRANSPORT } from '../../adapters/net/single-node-transport.ts';
 import { TcpTransport } from '../../adapters/net/tcp-transport.ts';
 import { SecureRandom } from '../../adapters/random.ts';
 import { syncPath } from '../../adapters/storage/durable-file.ts';
@@ -24,7 +24,7 @@ import type { ScriptsContext } from '../../commands/core/scripts-context.ts';
 import { REDIS_VERSION } from '../../commands/core/versions.ts';
 import { familyOf, operationsOf, scriptsContext } from '../../commands/operations.ts';
 import { eventsOf } from '../../commands/strings/events.ts';
-import type { Treat } from '../../http/page/fault-injection.ts';
+import type { FaultInjector } from '../../http/page/fault-injection.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { Node } from '../../node/node.ts';
 import type { Log } from '../../ports/log.ts';
@@ -41,14 +41,14 @@ import { type NodeConfig, policyTableOf } from '../config/config.ts';
 import type { PeerCertificate } from '../pki/peer-certificate.ts';
 import { securePeers } from '../pki/peer-security.ts';
 import { VERSION } from '../version.ts';
-import { type Departure, followTopology } from './departure.ts';
-import { LockedError, lockDirectoryPatiently } from './directory-lock.ts';
-import { Drain, type Drained } from './drain.ts';
+import { type Departure, watchTopology } from './departure.ts';
+import { LockedError, lockDirectoryWithRetry } from './directory-lock.ts';
+import { Drain, type Drainable } from './drain.ts';
 import { dataFormat } from './identity-file.ts';
-import { type Asking, notMember } from './joining.ts';
-import { checkIdentity, findTopology, replicasBefore } from './known-topology.ts';
-import type { Doors, MakeDoors } from './listeners.ts';
-import { damageError, openStorage, setAside } from './open-storage.ts';
+import { type JoinConfig, notMember } from './joining.ts';
+import { checkIdentity, findTopology, replicasBeforeOpen } from './known-topology.ts';
+import type { Listeners, MakeListeners } from './listeners.ts';
+import { damageError, openStorage, quarantine } from './open-storage.ts';
 import { PortReservation } from './port-reservation.ts';
 
 const linkedPollMs = 20;
@@ -72,7 +72,7 @@ export interface NodeProcessOptions {
   /** True if the node runs inside an application. With the memory engine it then uses no directory. */
   readonly isEmbedded?: boolean;
   /** Fault injection for the status page; disabled if absent. */
-  readonly treat?: Treat;
+  readonly faultInjector?: FaultInjector;
   /** Receives the function that isolates or slows this node's links. Link faults are disabled if absent. */
   readonly onLinks?: ((set: (fault: LinkFault) => void) => void) | undefined;
   /** For tests: opens a storage to use instead of the configured engine. */
@@ -102,38 +102,42 @@ export interface NodeProcess {
 }
 
 /** Shutdown steps, run in reverse order. */
-type Undo = (() => unknown)[];
+type Cleanup = (() => unknown)[];
 
 /** Starts a node. @throws StartError, after releasing everything that was acquired */
 export async function startNode(config: NodeConfig, options: NodeProcessOptions): Promise<NodeProcess> {
   for (let attempt = 1; ; attempt++) {
-    const undo: Undo = [];
+    const cleanup: Cleanup = [];
     try {
-      return await assemble(config, options, undo);
+      return await assemble(config, options, cleanup);
     } catch (error) {
-      for (const step of undo.reverse()) await Promise.resolve(step()).catch(() => {});
+      for (const step of cleanup.reverse()) await Promise.resolve(step()).catch(() => {});
       if (error instanceof StartError || !(error instanceof CodedError)) throw asStartError(error, config);
       // The database does not open or its metadata is unreadable; or it failed during startup, and the next
       // open will report why.
       const isDamaged = error.code === 'corrupt';
-      const replicas = replicasBefore(config, hasOwnDirectory(config, options));
+      const replicas = replicasBeforeOpen(config, hasOwnDirectory(config, options));
       const mayRetry = replicas > 1 && attempt < attemptsMax;
-      if (isDamaged && mayRetry) setAside(config, options.log, error.message);
+      if (isDamaged && mayRetry) quarantine(config, options.log, error.message);
       else if (isDamaged) throw damageError(config, error.message);
       else if (error.code !== 'storage-failed' || !mayRetry) throw asStartError(error, config);
     }
   }
 }
 
-async function assemble(config: NodeConfig, options: NodeProcessOptions, undo: Undo): Promise<NodeProcess> {
+async function assemble(
+  config: NodeConfig,
+  options: NodeProcessOptions,
+  cleanup: Cleanup,
+): Promise<NodeProcess> {
   const { log } = options;
   const clock = new SystemClock();
   const random = new SecureRandom();
   accelerateCrc32((bytes, seed) => zlib.crc32(bytes, seed));
   const hasDirectory = hasOwnDirectory(config, options);
-  if (hasDirectory) undo.push(await lock(config));
+  if (hasDirectory) cleanup.push(await lock(config));
   const security = await securePeers({ config, log, hasDirectory, isEmbedded: options.isEmbedded === true });
-  if (security !== undefined) undo.push(() => security.close());
+  if (security !== undefined) cleanup.push(() => security.close());
   const { promise: failed, resolve: fail } = Promise.withResolvers<string>();
   const storage = await (options.openStorage?.(fail) ??
     openStorage({
@@ -141,53 +145,54 @@ async function assemble(config: NodeConfig, options: NodeProcessOptions, undo: U
       clock,
       random,
       log,
-      isReplaceable: replicasBefore(config, hasDirectory) > 1,
+      isReplicated: replicasBeforeOpen(config, hasDirectory) > 1,
       acceptLoss: options.acceptStorageLoss,
       onFail: fail,
     }));
-  undo.push(() => closed(storage));
-  const makeDoors = await prepareDoorsOf(config, log, undo);
+  cleanup.push(() => closed(storage));
+  const makeListeners = await prepareListenersOf(config, log, cleanup);
   const lua = new LuaScripts(scriptLimits(config), REDIS_VERSION, log);
   lua.prepare();
   const reservation = new PortReservation(config);
-  undo.push(() => reservation.releaseAll());
-  const asking = askingOf(config, security, reservation);
+  cleanup.push(() => reservation.releaseAll());
+  const joinConfig = joinConfigOf(config, security, reservation);
   const topology = await findTopology({
-    config: asking,
+    config: joinConfig,
     storage,
     log,
     hasDirectory,
-    speaks: security?.speaks,
+    tlsMode: security?.tlsMode,
   });
   // A killed process may have left directory entries that are not durable, so fsync before any write is
   // acknowledged.
   if (hasDirectory) syncPath(config.dataDir);
   const driver = makeDriver(config, clock);
   const tcp = makeTransport(config, topology, security?.tls, { clock, random, log });
-  const links = tcp === undefined || options.onLinks === undefined ? undefined : new TrialLinks(tcp);
+  const links =
+    tcp === undefined || options.onLinks === undefined ? undefined : new FaultInjectingTransport(tcp);
   if (links !== undefined) options.onLinks!((fault) => links.set(fault));
-  const transport = links ?? tcp ?? LONE_TRANSPORT;
-  const ports = { clock, random, transport, storage, log, turn: driver };
+  const transport = links ?? tcp ?? SINGLE_NODE_TRANSPORT;
+  const ports = { clock, random, transport, storage, log, eventLoop: driver };
   const scripts = scriptsContext(lua, random);
   const node = new Node({ ...nodeOptions(config, topology), updates: operationsOf(scripts) }, ports);
   let fault: string | undefined = 'the node is starting';
-  let doors: Doors | undefined;
-  const drained: Drained = {
-    say: (words) => {
-      fault = words;
+  let listeners: Listeners | undefined;
+  const drainable: Drainable = {
+    setNotReady: (reason) => {
+      fault = reason;
     },
-    shut: () => doors?.shut(),
-    refuse: () => {
+    stopAccepting: () => listeners?.stopAccepting(),
+    rejectRequests: () => {
       node.drain();
-      doors?.refuse();
+      listeners?.rejectRequests();
     },
-    waiting: () => node.figures().requestsInFlight,
-    commands: () => doors?.commands() ?? 0,
+    inFlightCount: () => node.figures().requestsInFlight,
+    commandCount: () => listeners?.commandCount() ?? 0,
   };
-  const draining = new Drain(drained, log);
+  const draining = new Drain(drainable, log);
   const drain = (graceMs: number): Promise<number> => draining.run(graceMs);
-  const peers = security?.attend(node, () => tcp?.unproven);
-  const house = {
+  const peers = security?.start(node, () => tcp?.unproven);
+  const context = {
     node,
     driver,
     log,
@@ -198,55 +203,55 @@ async function assemble(config: NodeConfig, options: NodeProcessOptions, undo: U
     peers,
     security,
     reservation,
-    treat: options.treat,
+    faultInjector: options.faultInjector,
   };
-  doors = await makeDoors?.(house);
+  listeners = await makeListeners?.(context);
   driver.start(node);
-  undo.push(() => driver.stop());
+  cleanup.push(() => driver.stop());
   reservation.release('peerPort');
-  await startAmongPeers(node, tcp, links?.hearFor(node) ?? node, config, undo);
-  undo.push(async () => {
+  await startWithTransport(node, tcp, links?.wrapHandler(node) ?? node, config, cleanup);
+  cleanup.push(async () => {
     node.stop();
     if (tcp === undefined) return;
     await delay(lingerMs);
     const until = node.monotonic() + lingerMaxMs - lingerMs;
-    while (!node.isGoodbyeHeard && node.monotonic() < until) await delay(linkedPollMs);
+    while (!node.isShutdownAcknowledged && node.monotonic() < until) await delay(linkedPollMs);
   });
-  await doors?.open();
+  await listeners?.open();
   fault = undefined;
   let hasFailed = false;
   failed.then(() => {
     hasFailed = true;
   });
-  const following = followTopology(asking, node, log, hasDirectory);
-  following.departed.then(() => {
+  const watcher = watchTopology(joinConfig, node, log, hasDirectory);
+  watcher.departed.then(() => {
     fault = 'the node is no longer a member of its cluster';
   });
-  undo.push(() => following.stop());
-  tellReady(config, log, storage.engine, hasDirectory ? dataFormat(config) : undefined);
+  cleanup.push(() => watcher.stop());
+  logReady(config, log, storage.engine, hasDirectory ? dataFormat(config) : undefined);
   return {
     node,
     scripts,
     failed,
-    departed: following.departed,
+    departed: watcher.departed,
     linked: (timeoutMs) => linkedWithin(timeoutMs, node),
     drain,
     async stop() {
       // In-flight requests cannot complete after a storage failure.
       if (!hasFailed) await drain(config.limits.drainGraceMs);
       fault = 'the node is stopping';
-      await takeApart(undo);
+      await runCleanup(cleanup);
     },
   };
 }
 
-function askingOf(
+function joinConfigOf(
   config: NodeConfig,
   security: PeerCertificate | undefined,
   reservation: PortReservation,
-): Asking {
+): JoinConfig {
   // Reserve the ports only now: when a cache cluster restarts, closed ports show that no member is left
-  // (`askForLost`).
+  // (`recoverTopology`).
   const beforeJoin = async (): Promise<void> => {
     security?.checkName();
     await reservation.reserve();
@@ -263,22 +268,26 @@ function makeDriver({ limits }: NodeConfig, clock: SystemClock): NodeDriver {
  * Prepares the listeners, if any are configured. They are created before peers can connect, because that
  * blocks the event loop. Peers would consider the node dead, and the outcome of their requests unknown.
  */
-async function prepareDoorsOf(config: NodeConfig, log: Log, undo: Undo): Promise<MakeDoors | undefined> {
+async function prepareListenersOf(
+  config: NodeConfig,
+  log: Log,
+  cleanup: Cleanup,
+): Promise<MakeListeners | undefined> {
   const { respPort, httpPort } = config.self;
   if (respPort === 0 && httpPort === 0) return undefined;
-  const { prepareDoors } = await import('./listeners.ts');
-  return prepareDoors(config, log, undo);
+  const { prepareListeners } = await import('./listeners.ts');
+  return prepareListeners(config, log, cleanup);
 }
 
 /**
  * Starts the node and its transport concurrently, since startup completes only after peers have been heard.
  */
-async function startAmongPeers(
+async function startWithTransport(
   node: Node,
   tcp: TcpTransport | undefined,
   handler: TransportHandler,
   config: NodeConfig,
-  undo: Undo,
+  cleanup: Cleanup,
 ): Promise<void> {
   const started = completed((done) => node.start(done));
   started.catch(() => {});
@@ -286,13 +295,13 @@ async function startAmongPeers(
     await completed((done) => tcp.start(handler, done)).catch((error: NodeJS.ErrnoException) => {
       throw portError(error, config, 'peerPort');
     });
-    undo.push(() => new Promise<void>((resolve) => tcp.close(resolve)));
+    cleanup.push(() => new Promise<void>((resolve) => tcp.close(resolve)));
   }
   await started.catch((error: unknown) => {
     throw node.topology.has(config.nodeId) ? error : notMember(config, node.topology);
   });
   // Fetch the cluster metadata before serving, so that permissions revoked meanwhile are not honoured.
-  await completed((done) => node.learn(done));
+  await completed((done) => node.syncPolicies(done));
 }
 
 /** Waits up to `timeoutMs` for all members to be reachable. Returns true if they are. */
@@ -304,10 +313,10 @@ async function linkedWithin(timeoutMs: number, node: Node): Promise<boolean> {
 }
 
 /** Runs the shutdown steps in reverse order. @throws the first error of any step */
-async function takeApart(undo: Undo): Promise<void> {
+async function runCleanup(cleanup: Cleanup): Promise<void> {
   // Run every step despite errors: a failed storage must not keep the directory locked.
   let failure: unknown;
-  for (const step of undo.reverse()) {
+  for (const step of cleanup.reverse()) {
     try {
       await step();
     } catch (error) {
@@ -342,7 +351,7 @@ function makeTransport(
   });
 }
 
-function tellReady(config: NodeConfig, log: Log, engine: string, format: number | undefined): void {
+function logReady(config: NodeConfig, log: Log, engine: string, format: number | undefined): void {
   const { respPort, peerPort, httpPort } = config.self;
   const address = (port: number): string | undefined => (port > 0 ? `${config.bind}:${port}` : undefined);
   log.write('info', 'node-ready', {
@@ -360,7 +369,7 @@ function tellReady(config: NodeConfig, log: Log, engine: string, format: number 
 async function lock(config: NodeConfig): Promise<() => void> {
   let release: () => void;
   try {
-    release = await lockDirectoryPatiently(config.dataDir);
+    release = await lockDirectoryWithRetry(config.dataDir);
   } catch (error) {
     if (!(error instanceof LockedError)) throw error;
     throw new StartError(

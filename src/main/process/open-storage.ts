@@ -37,7 +37,7 @@ export interface StorageParts {
   readonly random: Random;
   readonly log: Log;
   /** True if other nodes hold replicas of this node's rows. */
-  readonly isReplaceable: boolean;
+  readonly isReplicated: boolean;
   /** Continue despite data loss. */
   readonly acceptLoss: boolean;
   readonly onFail: (failure: string) => void;
@@ -45,11 +45,11 @@ export interface StorageParts {
 
 /** @throws StartError; CodedError `corrupt` if the database is unusable and other replicas hold its rows */
 export async function openStorage(parts: StorageParts): Promise<Storage> {
-  const { config, clock, random, log, isReplaceable, acceptLoss, onFail } = parts;
+  const { config, clock, random, log, isReplicated, acceptLoss, onFail } = parts;
   const { engine, memoryBytesMax, evictionPolicy } = config.storage;
   if (engine === 'memory') return new MemoryStorage({ clock, random, memoryBytesMax, evictionPolicy });
   await convertIfEarlier(parts);
-  noteIfGone(config);
+  recordLossIfMissing(config);
   const { durability, syncIntervalMs, cacheBytes, writeBufferBytes, hotBytesMax } = config.storage;
   const storage = new DiskStorage(config.dataDir, {
     random,
@@ -62,7 +62,7 @@ export async function openStorage(parts: StorageParts): Promise<Storage> {
     onFail,
   });
   const { loss } = storage;
-  if (loss === undefined || isReplaceable) return storage;
+  if (loss === undefined || isReplicated) return storage;
   if (!storage.isLossCertain) {
     log.write('warn', 'storage-loss-possible', { loss });
     storage.lossNoted();
@@ -82,22 +82,22 @@ export function isOfEarlierRelease(config: Pick<NodeConfig, 'dataDir'>): boolean
 }
 
 async function convertIfEarlier(parts: StorageParts): Promise<void> {
-  const { config, random, log, isReplaceable, acceptLoss } = parts;
+  const { config, random, log, isReplicated, acceptLoss } = parts;
   const { dataDir } = config;
   if (isOfEarlierRelease(config)) {
     const store = storeDirectory(dataDir);
     // A store is stale here: the earlier release has run since, or the last conversion stopped before writing
     // the format.
-    if (existsSync(store)) renameSync(store, `${store}-before-${stamp()}`);
+    if (existsSync(store)) renameSync(store, `${store}-before-${timestamp()}`);
     const database = await LevelDbReader.open(dataDir);
     try {
-      const noted = readLoss(dataDir);
-      const loss = database.loss ?? (noted?.isCertain === true ? noted.words : undefined);
-      if (loss !== undefined && !isReplaceable && !acceptLoss) throw lossError(config, loss);
-      await convert({ dataDir, database, random, log, isCounted: isKey, mayLack: acceptLoss });
+      const recorded = readLoss(dataDir);
+      const loss = database.loss ?? (recorded?.isCertain === true ? recorded.description : undefined);
+      if (loss !== undefined && !isReplicated && !acceptLoss) throw lossError(config, loss);
+      await convert({ dataDir, database, random, log, isCounted: isKey, acceptLoss });
     } catch (error) {
       const isDamaged = error instanceof CodedError && error.code === 'corrupt';
-      throw isDamaged && !isReplaceable ? lossError(config, error.message) : error;
+      throw isDamaged && !isReplicated ? lossError(config, error.message) : error;
     } finally {
       await database.close();
       // LevelDB creates files with its own permissions when it opens a database.
@@ -109,22 +109,22 @@ async function convertIfEarlier(parts: StorageParts): Promise<void> {
 }
 
 /** Records a loss if a directory that was in use has no store, which means that it was deleted. */
-function noteIfGone({ dataDir }: NodeConfig): void {
+function recordLossIfMissing({ dataDir }: NodeConfig): void {
   if (readIdentity({ dataDir }) === undefined || existsSync(storeDirectory(dataDir))) return;
   if (readLoss(dataDir) === undefined)
-    writeLoss(dataDir, { isCertain: true, words: 'the folder store was gone' });
+    writeLoss(dataDir, { isCertain: true, description: 'the folder store was gone' });
 }
 
-function stamp(): string {
+function timestamp(): string {
   return new Date().toISOString().replace(/[:.]/g, '-');
 }
 
 /** Moves an unusable database aside, so that an empty one can take its place. */
-export function setAside({ dataDir }: NodeConfig, log: Log, damage: string): void {
-  const keptIn = join(dataDir, `damaged-${stamp()}`);
+export function quarantine({ dataDir }: NodeConfig, log: Log, damage: string): void {
+  const keptIn = join(dataDir, `damaged-${timestamp()}`);
   makePrivateDirectory(keptIn);
   // Record the loss first: a crash halfway must not leave a directory that looks new.
-  writeLoss(dataDir, { isCertain: true, words: damage });
+  writeLoss(dataDir, { isCertain: true, description: damage });
   const names = readdirSync(dataDir);
   for (const path of [storeDirectory(dataDir), levelDbDirectory(dataDir)]) {
     if (existsSync(path)) renameSync(path, join(keptIn, path.slice(dataDir.length + 1)));

@@ -6,24 +6,24 @@
  */
 
 import { SystemClock } from '../../adapters/clock.ts';
-import { FoldedLog } from '../../adapters/deduplicating-log.ts';
+import { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
 import { withFormerEventNames } from '../../adapters/former-event-names.ts';
 import { PinoLog } from '../../adapters/pino-log.ts';
 import { callTlsOf } from '../common/call-tls.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { StartError } from '../common/start-error.ts';
-import { loadConfig, type NodeConfig, problemLines } from '../config/config.ts';
+import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { Problem, Sources } from '../config/sources.ts';
-import { linksByParent, treatmentByParent } from '../dev/fault-injection.ts';
+import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
 import type { Departure } from './departure.ts';
-import { allocateYoung, collectByGrowth } from './gc-tuning.ts';
+import { collectByGrowth, disablePretenuring } from './gc-tuning.ts';
 import { type NodeProcess, startNode } from './node-process.ts';
 
 /** Shutdown is aborted after this many milliseconds plus the drain grace period. */
 const stopMaxMs = 8000;
 
 /** How long a node that is no longer a member redirects clients before it stops, in milliseconds. */
-const sendAwayMs = 2000;
+const redirectMs = 2000;
 
 /** Maximum wait for peer connections before reporting readiness to the parent, in milliseconds. */
 const linkedMaxMs = 5000;
@@ -42,25 +42,25 @@ export async function runStart(options: StartOptions): Promise<void> {
   const loaded = loadConfig(options.sources);
   const problems = [...options.problems, ...loaded.problems];
   if (loaded.config === undefined || problems.length > 0) {
-    process.stderr.write(`dure: ${problemLines(problems)}\n`);
+    process.stderr.write(`dure: ${formatProblems(problems)}\n`);
     process.exitCode = EXIT.config;
     process.disconnect?.();
     return;
   }
   const { config } = loaded;
-  allocateYoung();
+  disablePretenuring();
   if (config.storage.engine !== 'memory') collectByGrowth();
   const log = await openLog(config);
   for (const warning of loaded.warnings) log.write('warn', 'config-warning', { warning });
-  crashLoudly(log);
-  const started = endableStart();
+  exitOnUncaughtError(log);
+  const started = exitOnSignalDuringStart();
   let node: NodeProcess;
   try {
     node = await startNode(config, {
       log,
       acceptStorageLoss: options.acceptStorageLoss,
-      treat: treatmentByParent(callTlsOf(config.tls)),
-      onLinks: linksByParent,
+      faultInjector: parentFaultInjector(callTlsOf(config.tls)),
+      onLinks: onLinkFault,
     });
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
@@ -95,7 +95,7 @@ export async function runStart(options: StartOptions): Promise<void> {
  *
  * @returns a function that removes the handlers
  */
-function endableStart(): () => void {
+function exitOnSignalDuringStart(): () => void {
   const ends = [
     ['disconnect', () => process.exit(EXIT.failed)],
     ['SIGTERM', () => process.exit(0)],
@@ -109,7 +109,12 @@ function endableStart(): () => void {
 }
 
 /** Stops a node that is no longer a member of its cluster. */
-function depart({ kind, epoch }: Departure, { dataDir }: NodeConfig, log: FoldedLog, stop: Stop): void {
+function depart(
+  { kind, epoch }: Departure,
+  { dataDir }: NodeConfig,
+  log: DeduplicatingLog,
+  stop: Stop,
+): void {
   const meaning =
     kind === 'left'
       ? `this node has left the cluster and transferred its data; ${dataDir} may be deleted`
@@ -119,10 +124,10 @@ function depart({ kind, epoch }: Departure, { dataDir }: NodeConfig, log: Folded
   if (process.connected) process.send?.({ departed: kind });
   const [reason, code] =
     kind === 'left' ? ['it has left the cluster', 0] : ['it was removed', EXIT.notMember];
-  setTimeout(() => stop(reason, code), sendAwayMs);
+  setTimeout(() => stop(reason, code), redirectMs);
 }
 
-async function openLog(config: NodeConfig): Promise<FoldedLog> {
+async function openLog(config: NodeConfig): Promise<DeduplicatingLog> {
   const { level, format } = config.log;
   const colors = process.env.FORCE_COLOR;
   const log = await PinoLog.open({
@@ -131,13 +136,13 @@ async function openLog(config: NodeConfig): Promise<FoldedLog> {
     nodeId: config.nodeId,
     ...(colors === undefined ? {} : { colors: colors !== '0' }),
   });
-  return new FoldedLog(log.isPretty ? log : withFormerEventNames(log), new SystemClock());
+  return new DeduplicatingLog(log.isPretty ? log : withFormerEventNames(log), new SystemClock());
 }
 
 /**
  * Exits on any uncaught error, since corrupt in-memory state could otherwise reach the disk and the peers.
  */
-function crashLoudly(log: FoldedLog): void {
+function exitOnUncaughtError(log: DeduplicatingLog): void {
   const crash = (error: unknown): void => {
     const { message, stack } = error instanceof Error ? error : new Error(String(error));
     log.write('alarm', 'crashed', { reason: message, stack });
@@ -151,7 +156,7 @@ function crashLoudly(log: FoldedLog): void {
 type Stop = (reason: string, exitCode: number) => void;
 
 /** Installs the signal handlers. Returns a function that stops the node for other reasons. */
-function stopOnSignal(node: NodeProcess, log: FoldedLog, maxMs: number): Stop {
+function stopOnSignal(node: NodeProcess, log: DeduplicatingLog, maxMs: number): Stop {
   let stopping = false;
   const stop = (reason: string, exitCode = 0): void => {
     if (stopping) return;

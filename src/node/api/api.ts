@@ -10,7 +10,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import type { StorageFigures } from '../../ports/storage.ts';
+import type { StorageStats } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -18,9 +18,9 @@ import type { Row, RowBody } from '../../rows/row.ts';
 import type { Values } from '../../rows/values.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
-import type { MoveFigures } from './move-figures.ts';
+import type { RebalanceStats } from './move-figures.ts';
 import type { PubSubApi } from './pubsub.ts';
-import type { RepairDemand, RepairDone, RepairFigures, RepairProgress } from './repair-demand.ts';
+import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from './repair-demand.ts';
 import type { ScriptsApi } from './scripts.ts';
 import type { NodeStatus } from './status.ts';
 import type { TrackingApi } from './tracking.ts';
@@ -44,7 +44,7 @@ export interface RequestOptions {
    * `last-write-wins`, the context only raises the write's timestamp above the one that was read.
    */
   readonly context?: Uint8Array;
-  /** Suppresses automatic keyspace notifications; the caller emits them with `KeysApi.tell`. */
+  /** Suppresses automatic keyspace notifications; the caller emits them with `KeysApi.notifyKeyspaceEvent`. */
   readonly isSilent?: boolean;
 }
 
@@ -143,7 +143,7 @@ export interface UpdateContext {
  * transactions. A transaction may catch it, continue in order to discover the other keys it needs, and
  * rethrow it at the end.
  */
-export class KeyUnknown {}
+export class KeyNotLoaded {}
 
 /**
  * The keys of one slot as a transaction sees them: the result of a quorum read, overlaid with the writes of
@@ -180,15 +180,15 @@ export interface KeysView {
  * A transaction: an atomic read-modify-write of keys in one slot. It is a pure function that runs on the
  * slot's coordinator, and may be retried on a different state.
  */
-export interface Program {
+export interface TransactionFunction {
   /** Returns the keys that it is known to access, so that one quorum read can fetch them all. */
   keysOf(args: readonly Uint8Array[]): readonly ByteString[];
   run(view: KeysView, args: readonly Uint8Array[]): UpdateReply;
   /** Parses the arguments once for both `keysOf` and `run`, where parsing is expensive. */
-  prepare?(args: readonly Uint8Array[]): PreparedProgram;
+  prepare?(args: readonly Uint8Array[]): PreparedTransaction;
 }
 
-export interface PreparedProgram {
+export interface PreparedTransaction {
   readonly keys: readonly ByteString[];
   run(view: KeysView): UpdateReply;
 }
@@ -283,7 +283,7 @@ export interface MemberView {
 }
 
 /** Hinted handoff statistics (`src/node/handoff/`): counters since startup, and gauges. */
-export interface HintFigures {
+export interface HintStats {
   /** Number of hints stored for other members, and the total size of their keys and rows. */
   readonly hints: number;
   readonly hintBytes: number;
@@ -301,7 +301,7 @@ export interface HintFigures {
 }
 
 /** Counters since startup, and gauges, for INFO and metrics. The names are stable. */
-export interface NodeFigures extends HintFigures, RepairFigures {
+export interface NodeFigures extends HintStats, RepairStats {
   readonly reads: number;
   readonly writes: number;
   readonly updates: number;
@@ -337,7 +337,7 @@ export interface NodeFigures extends HintFigures, RepairFigures {
   readonly writesUnsettled: number;
   readonly framesSent: number;
   readonly messagesSent: number;
-  readonly storage: StorageFigures;
+  readonly storage: StorageStats;
 }
 
 /** `topology` is the current epoch. `warnings` are complete sentences for the operator. */
@@ -387,7 +387,7 @@ export interface KeysApi {
    * Emits a keyspace notification. Within a transaction, it is deferred until the transaction is
    * acknowledged.
    */
-  tell(key: ByteString, event: string): void;
+  notifyKeyspaceEvent(key: ByteString, event: string): void;
   /** Seconds since the row's last access, and its access frequency. Only the memory engine tracks them. */
   idleSeconds(key: ByteString): number | undefined;
   frequency(key: ByteString): number | undefined;
@@ -426,19 +426,19 @@ export interface NodeApi extends KeysApi {
    * Cluster metadata that is replicated along with the policies, such as function libraries. Keyed by name,
    * most recent last. Each change produces a new map.
    */
-  readonly notes: ReadonlyMap<ByteString, Uint8Array>;
+  readonly metadata: ReadonlyMap<ByteString, Uint8Array>;
   /**
    * Writes cluster metadata entries on all nodes, with the same durability as `setPolicy`. Undefined deletes
    * an entry.
    */
-  setNotes(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void;
+  setMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void;
   /**
-   * Like `setNotes`, for multi-version entries, which preserve concurrent changes. Their names begin with
+   * Like `setMetadata`, for multi-version entries, which preserve concurrent changes. Their names begin with
    * `+`, and `versionsOf` (`src/coordinator/joined-note.ts`) reads them. An empty version deletes the entry.
    */
-  changeVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void;
+  updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void;
   /** Calls `listener` now, and after each change of `notes`. */
-  onNotes(heard: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void;
+  onMetadata(listener: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void;
   /**
    * Fast path for a purely local read (R=1, and the row is available without waiting and durable). Returns
    * the live row, or null if the key does not exist. Returns undefined if the fast path does not apply or
@@ -470,20 +470,20 @@ export interface NodeApi extends KeysApi {
   flush(options: RequestOptions, done: FlushDone, database?: number): void;
   /**
    * Changes the members or their weights. Completes when the first epoch of the change is chosen and
-   * installed on this node. The change then proceeds by itself and survives crashes; `topology` and `moves`
+   * installed on this node. The change then proceeds by itself and survives crashes; `topology` and `rebalanceStats`
    * show its progress.
    */
   changeTopology(request: TopologyRequest, done: TopologyDone): void;
   /** Returns this node's rebalancing progress. */
-  moves(): MoveFigures;
+  rebalanceStats(): RebalanceStats;
   /** Runs anti-entropy on demand. Calls `progress` periodically and `done` once. See `RepairRequest`. */
-  repair(demand: RepairDemand, progress: (progress: RepairProgress) => void, done: RepairDone): void;
+  repair(request: RepairRequest, progress: (progress: RepairProgress) => void, done: RepairDone): void;
   members(): readonly MemberView[];
   /**
    * Returns true if this node may serve reads of a partition from its own rows. After a disk loss, that
    * requires the partition to be rebuilt. Pass `strict` for a linearizable read.
    */
-  answersFor(partition: number, strict: boolean): boolean;
+  isReadyFor(partition: number, strict: boolean): boolean;
   figures(): NodeFigures;
   /**
    * Returns the node's status and health verdict; see `src/node/api/status.ts`. Takes about 100 µs, so it is

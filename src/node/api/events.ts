@@ -29,8 +29,8 @@ export const EVENTS_BY_KEY: number = bitOf('K');
 export const EVENTS_BY_NAME: number = bitOf('E');
 export const EVENTS_EXPIRED: number = EXPIRED;
 
-/** The cluster metadata entry (`NodeApi.notes`) that holds the enabled classes. */
-export const EVENTS_NOTE: ByteString = 'notify-keyspace-events';
+/** The cluster metadata entry (`NodeApi.metadata`) that holds the enabled classes. */
+export const EVENTS_METADATA_KEY: ByteString = 'notify-keyspace-events';
 
 /** Parses class letters into a bit mask. Returns undefined for an unknown letter. */
 export function eventClassesOf(text: string): number | undefined {
@@ -43,7 +43,7 @@ export function eventClassesOf(text: string): number | undefined {
   return classes;
 }
 
-export function eventClassesText(classes: number): string {
+export function formatEventClasses(classes: number): string {
   const isAll = (classes & allClasses) === allClasses;
   const shown = [...(isAll ? shownBesideAll : letters)].filter((letter) => (classes & bitOf(letter)) !== 0);
   return (isAll ? 'A' : '') + shown.join('');

@@ -1,7 +1,7 @@
 /** Rebalancing statistics; see `src/node/rebalancing/move-handler.ts`. */
 
 /** This node's progress in the current topology change. Zeros if there is none. */
-export interface MoveFigures {
+export interface RebalanceStats {
   /** The epoch that these statistics describe. */
   readonly epoch: number;
   /** Partitions that this node must copy, and those that it has copied. */
@@ -24,7 +24,7 @@ export interface MoveFigures {
   readonly partitionsCleaned: number;
 }
 
-export const NO_MOVES: MoveFigures = {
+export const NO_REBALANCING: RebalanceStats = {
   epoch: 0,
   partitions: 0,
   partitionsDone: 0,

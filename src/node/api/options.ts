@@ -9,11 +9,11 @@ import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Durability, Storage, StorageUsage } from '../../ports/storage.ts';
 import type { NodeId, Transport } from '../../ports/transport.ts';
-import type { Turn } from '../../ports/turn.ts';
+import type { EventLoop } from '../../ports/turn.ts';
 import type { Table } from '../../ring/table.ts';
 import type { PartLimits } from '../../rows/parts.ts';
 import type { Topology, TopologyMember } from '../../topology/topology.ts';
-import type { Program, UpdateFunction } from './api.ts';
+import type { TransactionFunction, UpdateFunction } from './api.ts';
 import type { EventsOf } from './events.ts';
 import type { UpdateFamily } from './status.ts';
 
@@ -100,7 +100,7 @@ export interface NodeOptions {
   readonly durability: Durability;
   readonly limits: NodeLimits;
   /** Read-modify-write operations by name. All nodes of a cluster must register the same ones. */
-  readonly updates: ReadonlyMap<string, UpdateFunction | Program>;
+  readonly updates: ReadonlyMap<string, UpdateFunction | TransactionFunction>;
   /**
    * Identifies updates that are safe only under a strict policy. Called for each update of a key that has no
    * such policy.
@@ -121,5 +121,5 @@ export interface NodePorts {
   readonly transport: Transport;
   readonly storage: Storage & Partial<StorageUsage>;
   readonly log: Log;
-  readonly turn: Turn;
+  readonly eventLoop: EventLoop;
 }

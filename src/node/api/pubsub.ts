@@ -52,7 +52,7 @@ export interface Subscriber {
 }
 
 /** Gauges, and counters since startup. */
-export interface PubSubFigures {
+export interface PubSubStats {
   /** Names that clients of this node subscribed to. */
   readonly channels: number;
   readonly patterns: number;
@@ -99,5 +99,5 @@ export interface PubSubApi {
   names(kind: TopicKind): ReadonlySet<ByteString>;
   /** The other nodes that are known to subscribe to a name under `TOPIC_NODES`. */
   subscribedNodes(name: ByteString): readonly string[];
-  readonly figures: PubSubFigures;
+  readonly figures: PubSubStats;
 }

@@ -4,7 +4,7 @@ import type { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 
 /** The scope of an on-demand repair. */
-export interface RepairDemand {
+export interface RepairRequest {
   /** Defaults to all partitions. */
   readonly partitions?: readonly number[];
   /** The peers to compare with. Defaults to all. */
@@ -39,7 +39,7 @@ export interface RepairProgress {
 export type RepairDone = (error: CodedError | undefined, progress: RepairProgress) => void;
 
 /** Anti-entropy counters since startup, and gauges, for INFO and metrics. */
-export interface RepairFigures {
+export interface RepairStats {
   readonly repairRowsSent: number;
   readonly repairRowsTaken: number;
   /** Rows deleted here because they were deleted and collected elsewhere. */

@@ -8,7 +8,7 @@
  * ones, but never rename.
  */
 
-import type { FileFigures } from '../../ports/storage.ts';
+import type { FileStats } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import type { ChangeKind } from '../../topology/topology.ts';
@@ -219,7 +219,7 @@ export interface HorizonView {
  * Whether this node still holds every write that it acknowledged. A node that has lost data reports it and
  * rebuilds from its peers.
  */
-export interface PastStatus {
+export interface RebuildStatus {
   /** The node is authoritative for all its partitions: `state` is `sure`. */
   readonly whole: boolean;
   /**
@@ -322,7 +322,7 @@ export interface StorageStatus {
   /** Rows that failed their checksum since start. */
   readonly rowsDamaged: number;
   /** Omitted by the memory engine, and by nodes of release 0.1.0. */
-  readonly files?: FileFigures;
+  readonly files?: FileStats;
 }
 
 export interface PartitionsStatus {
@@ -405,7 +405,7 @@ export interface NodeStatus {
   readonly hints?: HintsStatus;
   readonly repair?: RepairStatus;
   readonly horizon?: HorizonView;
-  readonly past?: PastStatus;
+  readonly past?: RebuildStatus;
   readonly policies?: PoliciesStatus;
   /** Omitted until a key under the `siblings` policy has been accessed. */
   readonly siblings?: SiblingsStatus;

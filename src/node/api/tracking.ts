@@ -16,7 +16,7 @@ export interface CachingClient {
 }
 
 /** Gauges, and a counter since startup. */
-export interface TrackingFigures {
+export interface TrackingStats {
   readonly clients: number;
   /** Number of tracked keys, and of pairs of key and client. */
   readonly keys: number;
@@ -46,5 +46,5 @@ export interface TrackingApi {
   end(client: CachingClient): void;
   /** Tracks a key for the client until the key next changes. Call it before the read begins. */
   track(client: CachingClient, key: ByteString): void;
-  readonly figures: TrackingFigures;
+  readonly figures: TrackingStats;
 }

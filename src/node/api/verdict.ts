@@ -3,7 +3,7 @@
  * recommended action, most severe first. Brief transient conditions are not reported.
  */
 
-import { bytesWords, durationWords, plural } from '../../base/words.ts';
+import { formatBytes, formatDuration, plural } from '../../base/words.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { VECTOR_ENTRIES_MAX } from '../../rows/context.ts';
 import type { ChangeStatus, MemberStatus, NodeStatus, ReasonCode, StatusReason, Verdict } from './status.ts';
@@ -49,11 +49,11 @@ export function reasonsOf(findings: Findings, context: VerdictContext): readonly
   quorumReason(findings, reasons);
   for (const member of findings.members) memberReason(findings, member, reasons);
   changeReasons(findings, reasons);
-  copiesReason(findings, reasons);
+  replicaCountReason(findings, reasons);
   hintReasons(findings, reasons);
   unreadableReason(findings, reasons);
   lagReasons(findings, reasons);
-  pastReason(findings, reasons);
+  localRebuildReason(findings, reasons);
   horizonReason(findings, reasons);
   siblingsReason(findings, reasons);
   return reasons
@@ -124,7 +124,7 @@ function setBackReason(
   { byMs, waitsFor }: NonNullable<VerdictContext['clockSetBack']>,
 ): StatusReason {
   return reason('critical', 'clock-set-back', node, [
-    `the clock of ${node} was set back: it is ${durationWords(byMs)} behind timestamps that are in use`,
+    `the clock of ${node} was set back: it is ${formatDuration(byMs)} behind timestamps that are in use`,
     'the node rejects writes, which would be superseded by older ones; no data is lost',
     waitsFor === undefined
       ? 'nothing: the cluster adjusts its timestamps within seconds, and writes resume'
@@ -141,9 +141,9 @@ function overloadReason(node: NodeId): StatusReason {
 }
 
 function quorumReason({ partitions, past }: Findings, reasons: StatusReason[]): void {
-  const { count, withoutQuorum, onStandIns } = partitions;
+  const { count, withoutQuorum, onStandIns: onFallbacks } = partitions;
   const notReady = past !== undefined && !past.whole ? ' and up to date' : '';
-  const short = withoutQuorum > 0 ? withoutQuorum : onStandIns;
+  const short = withoutQuorum > 0 ? withoutQuorum : onFallbacks;
   if (short === 0) return;
   const share = Math.max(1, Math.round((short / count) * 100));
   const what = `${short} of ${count} partitions (${share} % of the keys)`;
@@ -166,7 +166,7 @@ function quorumReason({ partitions, past }: Findings, reasons: StatusReason[]): 
 /**
  * Reports a cluster of fewer than N nodes, which has less redundancy than configured even if all are healthy.
  */
-function copiesReason({ members, replicas }: Findings, reasons: StatusReason[]): void {
+function replicaCountReason({ members, replicas }: Findings, reasons: StatusReason[]): void {
   const owners = members.filter(({ state }) => state === 'owning' || state === 'leaving').length;
   // Joining nodes are counted here, since the change in progress reports on them.
   const missing = replicas - members.length;
@@ -195,7 +195,7 @@ function memberReason(findings: Findings, member: MemberStatus, reasons: StatusR
     if (member.state === 'joining') return;
     reasons.push(
       reason('degraded', 'member-down', id, [
-        status === 'left' ? `${id} was stopped` : `${id} is down, silent for ${durationWords(silenceMs)}`,
+        status === 'left' ? `${id} was stopped` : `${id} is down, silent for ${formatDuration(silenceMs)}`,
         findings.partitions.withoutQuorum > 0
           ? 'its keys have one reachable replica fewer'
           : 'its keys are served by their other replicas, with reduced redundancy',
@@ -205,7 +205,7 @@ function memberReason(findings: Findings, member: MemberStatus, reasons: StatusR
   } else if (status === 'suspect') {
     reasons.push(
       reason('degraded', 'member-suspect', id, [
-        `${id} is suspected to be down, silent for ${durationWords(silenceMs)}`,
+        `${id} is suspected to be down, silent for ${formatDuration(silenceMs)}`,
         'requests are routed around it until it responds again',
         'nothing yet: within a few seconds it either responds or is marked down',
       ]),
@@ -226,11 +226,11 @@ function memberReason(findings: Findings, member: MemberStatus, reasons: StatusR
 function changeReasons(findings: Findings, reasons: StatusReason[]): void {
   const { change, members } = findings;
   if (change === undefined) return;
-  const words = changeWords(change);
+  const words = describeChange(change);
   for (const id of change.waitsFor) {
     const status = members.find((member) => member.id === id)?.status;
     const is = status === 'down' ? 'is down' : status === 'left' ? 'was stopped' : 'is unreachable';
-    const texts: [string, string, string] = isNewcomer(change, id)
+    const texts: [string, string, string] = isJoiningNode(change, id)
       ? [
           `${words} waits for ${id} to start`,
           'all keys are served as before; rebalancing starts when the other nodes can reach it',
@@ -247,12 +247,12 @@ function changeReasons(findings: Findings, reasons: StatusReason[]): void {
   }
   if (change.sinceMs < CHANGE_QUIET_MS) return;
   // No other member can settle until the joining node has started.
-  const isForNewcomer = change.waitsFor.some((id) => isNewcomer(change, id));
+  const waitsForJoiningNode = change.waitsFor.some((id) => isJoiningNode(change, id));
   for (const id of change.busy) {
-    if (change.waitsFor.includes(id) || isForNewcomer) continue;
+    if (change.waitsFor.includes(id) || waitsForJoiningNode) continue;
     reasons.push(
       reason('degraded', 'change-under-way', id, [
-        `${words}: ${workOf(findings, change, id)}`,
+        `${words}: ${describeRemainingWork(findings, change, id)}`,
         'all keys are served as before; rebalancing uses some CPU, disk and network until it completes',
         'nothing: the change continues automatically, even if the command that started it has exited',
       ]),
@@ -261,12 +261,12 @@ function changeReasons(findings: Findings, reasons: StatusReason[]): void {
 }
 
 /** Returns true if the member is a joining node that has no replicas yet. */
-function isNewcomer({ phase, nodes }: ChangeStatus, id: NodeId): boolean {
+function isJoiningNode({ phase, nodes }: ChangeStatus, id: NodeId): boolean {
   return phase === 'enrol' && nodes.includes(id);
 }
 
 /** Describes a change, such as `the join of n4`. */
-function changeWords({ kind, nodes, gone, cancelled }: ChangeStatus): string {
+function describeChange({ kind, nodes, gone, cancelled }: ChangeStatus): string {
   const named = {
     join: 'join',
     leave: 'decommissioning',
@@ -280,15 +280,15 @@ function changeWords({ kind, nodes, gone, cancelled }: ChangeStatus): string {
 }
 
 /** Describes a member's remaining work for the change. */
-function workOf({ node }: Findings, change: ChangeStatus, id: NodeId): string {
+function describeRemainingWork({ node }: Findings, change: ChangeStatus, id: NodeId): string {
   if (change.phase === 'enrol')
-    return isNewcomer(change, id) ? `${id} starts` : `${id} cannot reach ${change.nodes.join(', ')} yet`;
+    return isJoiningNode(change, id) ? `${id} starts` : `${id} cannot reach ${change.nodes.join(', ')} yet`;
   if (change.phase === 'switch') return `${id} is switching to the new replica sets and delivering its hints`;
   if (id !== node || change.partitions === 0) return `${id} is fetching or verifying its new partitions`;
   const { partitions, partitionsDone, bytesLeft, bytesPerSecond } = change;
   const left =
     bytesLeft > 0 && bytesPerSecond > 0
-      ? `, about ${durationWords((bytesLeft / bytesPerSecond) * 1000)} remaining`
+      ? `, about ${formatDuration((bytesLeft / bytesPerSecond) * 1000)} remaining`
       : '';
   return `${id} has fetched ${partitionsDone} of ${partitions} partitions${left}`;
 }
@@ -298,16 +298,16 @@ function rebuildingReason(findings: Findings, { id, rebuildingMs }: MemberStatus
   const { count, onRebuilding } = findings.partitions;
   const share = Math.max(1, Math.round((onRebuilding / count) * 100));
   return reason(onRebuilding > 0 ? 'critical' : 'degraded', 'rebuilding', id, [
-    `${id} lost data and has been rebuilding for ${durationWords(rebuildingMs)}`,
+    `${id} lost data and has been rebuilding for ${formatDuration(rebuildingMs)}`,
     onRebuilding > 0
       ? `too few other replicas are reachable for ${onRebuilding} of ${count} partitions (${share} % of the keys): reads of them fail until ${id} has rebuilt them`
       : 'partitions not yet rebuilt are read from the other replicas; redundancy is reduced until the rebuild completes',
-    untilWhole(findings, id),
+    rebuildAction(findings, id),
   ]);
 }
 
 /** Returns the recommended action for a rebuild, which needs every replica. */
-function untilWhole({ members }: Findings, id: NodeId): string {
+function rebuildAction({ members }: Findings, id: NodeId): string {
   const absent = members.filter((member) => member.id !== id && !member.reachable).map((member) => member.id);
   return absent.length === 0
     ? 'keep the other nodes running until the rebuild completes'
@@ -323,12 +323,12 @@ function hintReasons({ node, hints, members, partitions }: Findings, reasons: St
     const share = bytes / hints.bytesMax;
     if (share < hintsFillingShare) continue;
     const full = share >= hintsFullShare;
-    const kept = `${bytesWords(bytes)} of ${bytesWords(hints.bytesMax)}`;
+    const usage = `${formatBytes(bytes)} of ${formatBytes(hints.bytesMax)}`;
     const late = `reach ${target} through anti-entropy, which takes longer`;
     const isNeeded = partitions.onStandIns > 0 || partitions.withoutQuorum > 0;
     reasons.push(
       reason(full && isNeeded ? 'critical' : 'degraded', full ? 'hints-full' : 'hints-filling', target, [
-        `${node} holds ${kept} of hints for ${target}`,
+        `${node} holds ${usage} of hints for ${target}`,
         full
           ? `no more hints are accepted for it: writes that need a fallback node use another node or fail; other writes ${late}`
           : `at the limit, writes that need a fallback node use another node or fail; other writes ${late}`,
@@ -359,7 +359,7 @@ function lagReasons({ node, members }: Findings, reasons: StatusReason[]): void 
     if (status !== 'alive' || rebuildingMs > 0 || lagMs <= LAG_LIMIT_MS || id === node) continue;
     reasons.push(
       reason('degraded', 'lag-high', id, [
-        `${id} is missing writes from up to ${durationWords(lagMs)} ago`,
+        `${id} is missing writes from up to ${formatDuration(lagMs)} ago`,
         'nothing is lost: the other replicas have them; reads with R=1 at this replica may be stale',
         'wait: it is catching up; if the lag keeps growing, check its disk and its network',
       ]),
@@ -367,7 +367,7 @@ function lagReasons({ node, members }: Findings, reasons: StatusReason[]): void 
   }
 }
 
-function pastReason(findings: Findings, reasons: StatusReason[]): void {
+function localRebuildReason(findings: Findings, reasons: StatusReason[]): void {
   const { node, past } = findings;
   if (past === undefined || past.whole) return;
   const { state, vouched, vouchedLoosely, partitions } = past;
@@ -388,7 +388,7 @@ function pastReason(findings: Findings, reasons: StatusReason[]): void {
     reason('degraded', 'rebuilding', node, [
       `${node} ${how}${why} and is rebuilding: ${vouched} of ${partitions} partitions${loosely}`,
       'partitions not yet rebuilt are read from the other replicas; redundancy is reduced until the rebuild completes',
-      untilWhole(findings, node),
+      rebuildAction(findings, node),
     ]),
   );
 }
@@ -396,15 +396,15 @@ function pastReason(findings: Findings, reasons: StatusReason[]): void {
 function horizonReason({ horizon, members }: Findings, reasons: StatusReason[]): void {
   if (horizon === undefined || horizon.held === 0) return;
   const { heldBy, reason: why, held, ageMs } = horizon;
-  const isThere = members.some(({ id, status }) => id === heldBy && status === 'alive');
+  const isAlive = members.some(({ id, status }) => id === heldBy && status === 'alive');
   const whom = heldBy === '' ? '' : ` by ${heldBy}${why === '' ? '' : `: ${why}`}`;
   reasons.push(
     reason('degraded', 'horizon-held', heldBy, [
-      `tombstone garbage collection has been stalled in ${plural(held, 'partition')} for ${durationWords(ageMs)}, blocked${whom}`,
+      `tombstone garbage collection has been stalled in ${plural(held, 'partition')} for ${formatDuration(ageMs)}, blocked${whom}`,
       'deletes remain correct; tombstones accumulate, which only costs disk space',
       heldBy === ''
         ? "check this node's log"
-        : isThere
+        : isAlive
           ? `check ${heldBy}: collection resumes when it finishes; if it makes no progress, restart it`
           : `start ${heldBy} again`,
     ]),
@@ -423,7 +423,7 @@ function siblingsReason({ siblings }: Findings, reasons: StatusReason[]): void {
     reasons.push(
       reason('critical', 'siblings-full', '', [
         `siblings cap reached: keys beginning with ${refusedPrefix} (${refusedWhy})`,
-        `writes that would add a sibling are rejected, ${refused} since start, the last ${durationWords(refusedAgoMs)} ago; no value is discarded, and other keys are not affected`,
+        `writes that would add a sibling are rejected, ${refused} since start, the last ${formatDuration(refusedAgoMs)} ago; no value is discarded, and other keys are not affected`,
         action,
       ]),
     );

@@ -21,7 +21,7 @@ import { clockSetBackMs, type NodeContext, timestampNow } from '../shared/contex
  * Delay before the offset is raised, in milliseconds. It lets a small step pass, and lets a node that just
  * started measure its peers' clocks.
  */
-const patienceMs = 3000;
+const raiseDelayMs = 3000;
 
 export class ClockRecovery implements FamilyHandler {
   readonly family: number = FAMILY_CLOCKS;
@@ -59,7 +59,7 @@ export class ClockRecovery implements FamilyHandler {
       return;
     }
     this.#behindSince ??= now;
-    if (now - this.#behindSince < patienceMs || this.olderMember !== undefined) return;
+    if (now - this.#behindSince < raiseDelayMs || this.olderMember !== undefined) return;
     // The margin also covers peers whose clocks are behind ours by up to the allowed offset.
     const stepMs = Math.ceil(behindMs) + limits.clockOffsetMaxMs;
     const since = Math.floor(timestampNow(context) + behindMs);

@@ -10,17 +10,17 @@ import type { CodedError } from '../../base/errors.ts';
 import type { Collection } from '../../rows/collection.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { PART_LIMITS, type PartLimits } from '../../rows/parts.ts';
-import type { Row, Stamp } from '../../rows/row.ts';
-import type { Pending } from '../shared/collections.ts';
+import type { Row, Timestamp } from '../../rows/row.ts';
+import type { PendingRows } from '../shared/collections.ts';
 
 /** The capacity of the list of slow collections, in values. The other list has half as much. */
-const valuesKeptDefault = 4_000_000;
+const cachedValuesDefault = 4_000_000;
 /** The minimum weight of a collection, in values, to account for its head row and its index of parts. */
 const valuesMin = 500;
 
 /** An LRU list. The most recently used entry is last. */
-class KeptList {
-  readonly all: Map<RowKey, Kept> = new Map();
+class LruList {
+  readonly all: Map<RowKey, CachedCollection> = new Map();
   readonly valuesMax: number;
   values = 0;
 
@@ -28,14 +28,14 @@ class KeptList {
     this.valuesMax = valuesMax;
   }
 
-  add(kept: Kept): void {
-    kept.values = Math.max(valuesMin, kept.collection.size);
-    this.values += kept.values;
-    this.all.set(kept.rowKey, kept);
+  add(cached: CachedCollection): void {
+    cached.values = Math.max(valuesMin, cached.collection.size);
+    this.values += cached.values;
+    this.all.set(cached.rowKey, cached);
     if (this.values <= this.valuesMax) return;
     for (const oldest of this.all.values()) {
       // Never evict a collection that is still loading: requests wait for it.
-      if (this.values <= this.valuesMax || oldest === kept || oldest.waiting !== undefined) return;
+      if (this.values <= this.valuesMax || oldest === cached || oldest.waiting !== undefined) return;
       this.delete(oldest.rowKey);
     }
   }
@@ -51,15 +51,15 @@ class KeptList {
   }
 }
 
-export class KeptTable {
+export class CollectionCache {
   readonly #slowBytes: number;
-  readonly #slow: KeptList;
-  readonly #quick: KeptList;
+  readonly #slow: LruList;
+  readonly #quick: LruList;
 
-  constructor({ standbyBytes, valuesKept = valuesKeptDefault }: PartLimits = PART_LIMITS) {
+  constructor({ standbyBytes, cachedValuesMax = cachedValuesDefault }: PartLimits = PART_LIMITS) {
     this.#slowBytes = standbyBytes;
-    this.#slow = new KeptList(valuesKept);
-    this.#quick = new KeptList(valuesKept / 2);
+    this.#slow = new LruList(cachedValuesMax);
+    this.#quick = new LruList(cachedValuesMax / 2);
   }
 
   get isEmpty(): boolean {
@@ -67,7 +67,7 @@ export class KeptTable {
   }
 
   /** The collections that are slow to load. */
-  get slow(): Iterable<Kept> {
+  get slow(): Iterable<CachedCollection> {
     return this.#slow.all.values();
   }
 
@@ -76,7 +76,7 @@ export class KeptTable {
     return this.#slow.values < this.#slow.valuesMax / 2;
   }
 
-  get(rowKey: RowKey): Kept | undefined {
+  get(rowKey: RowKey): CachedCollection | undefined {
     return this.#quick.all.get(rowKey) ?? this.#slow.all.get(rowKey);
   }
 
@@ -84,14 +84,14 @@ export class KeptTable {
    * Returns true if the entry is still cached. An evicted entry has missed changes, and must never be used
    * again.
    */
-  has(kept: Kept): boolean {
-    return this.get(kept.rowKey) === kept;
+  has(cached: CachedCollection): boolean {
+    return this.get(cached.rowKey) === cached;
   }
 
   /** Inserts an entry as the most recently used, with its current size. May evict others. */
-  set(kept: Kept): void {
-    this.delete(kept.rowKey);
-    (kept.collection.bytes < this.#slowBytes ? this.#quick : this.#slow).add(kept);
+  set(cached: CachedCollection): void {
+    this.delete(cached.rowKey);
+    (cached.collection.bytes < this.#slowBytes ? this.#quick : this.#slow).add(cached);
   }
 
   delete(rowKey: RowKey): void {
@@ -106,7 +106,7 @@ export class KeptTable {
 }
 
 /** A cached large collection. */
-export class Kept {
+export class CachedCollection {
   readonly rowKey: RowKey;
   readonly collection: Collection;
   /** The count of flush mark changes when the entry was created. */
@@ -114,14 +114,14 @@ export class Kept {
   /**
    * The timestamp of the head row whose parts are known to be all present; undefined until that is verified.
    */
-  stamp: Stamp | undefined = undefined;
+  timestamp: Timestamp | undefined = undefined;
   /** Parts whose rows have changed. */
   readonly changed: Set<ByteString> = new Set();
   /** Rows from quorum reads that this replica has not stored yet. */
   readonly fetched: Map<ByteString, Row | undefined> = new Map();
   /** Parts that are corrupt locally and have not been read from a quorum yet. */
   readonly damaged: Set<ByteString> = new Set();
-  pending: Pending | undefined = undefined;
+  pending: PendingRows | undefined = undefined;
   /** The entry's weight in the cache. */
   values = 0;
   /** When a request last used it, in monotonic milliseconds. */

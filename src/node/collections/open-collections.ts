@@ -15,7 +15,14 @@ import { isHeadKey, isRowKey, type RowKey, rowKeyElement, rowKeySlot } from '../
 import { mergeRows } from '../../rows/merge.ts';
 import { seriesOf } from '../../rows/part.ts';
 import { isAliveInPart, type PartLimits } from '../../rows/parts.ts';
-import { compareRowStamp, isRowIntact, type Row, rowStamp, STAMP_NONE, type Stamp } from '../../rows/row.ts';
+import {
+  compareRowTimestamp,
+  isRowIntact,
+  type Row,
+  rowTimestamp,
+  TIMESTAMP_NONE,
+  type Timestamp,
+} from '../../rows/row.ts';
 import { FAMILY_PARTS, writeRefused } from '../../wire/messages.ts';
 import { KEPT, LIST, LISTED, readListed, writeListed } from '../../wire/part-messages.ts';
 import type { Link } from '../peers/links.ts';
@@ -24,30 +31,30 @@ import {
   type Head,
   newestOf,
   type PartReader,
-  type Pending,
+  type PendingRows,
 } from '../shared/collections.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { ServedByOther } from '../shared/served-by-other.ts';
-import { Kept, KeptTable } from './collection-cache.ts';
-import { PartsFlight } from './part-fetch.ts';
-import { NO_ROW, PartWalk } from './part-scan.ts';
+import { CachedCollection, CollectionCache } from './collection-cache.ts';
+import { PartFetch } from './part-fetch.ts';
+import { NO_ROW, PartScan } from './part-scan.ts';
 import { StandbyCollections } from './standby-collections.ts';
 
 /** The number of parts read per event-loop iteration: a few thousand values. */
-const partsPerTurn = 24;
-const headsPerTurn = 1000;
+const partsPerIteration = 24;
+const headsPerIteration = 1000;
 /** If more parts than this have changed, they are applied over several iterations. */
 const changedMax = 96;
 
 export class OpenCollections implements Collections {
   readonly family: number = FAMILY_PARTS;
   readonly #context: () => NodeContext;
-  readonly #walker: PartWalk;
-  readonly #kept: KeptTable;
+  readonly #scanner: PartScan;
+  readonly #cache: CollectionCache;
   readonly #standbys: StandbyCollections;
   /** The latest wall time at which cached values may have been expired, in milliseconds. */
   #wallMax = 0;
-  onLeft: Collections['onLeft'] = undefined;
+  onSeriesAbandoned: Collections['onSeriesAbandoned'] = undefined;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(
@@ -57,22 +64,22 @@ export class OpenCollections implements Collections {
     limits: PartLimits | undefined,
   ) {
     this.#context = context;
-    this.#kept = new KeptTable(limits);
-    this.#walker = new PartWalk(() => context().replica, storage, wake);
-    this.#standbys = new StandbyCollections(context, this, this.#kept);
+    this.#cache = new CollectionCache(limits);
+    this.#scanner = new PartScan(() => context().replica, storage, wake);
+    this.#standbys = new StandbyCollections(context, this, this.#cache);
   }
 
-  mayPart(rowKey: RowKey): boolean {
+  maySplit(rowKey: RowKey): boolean {
     const { replica, plans } = this.#context();
     return !replica.evicts && plans.of(rowKeySlot(rowKey)).selfIsReplica;
   }
 
   partChanged(rowKey: RowKey, isLost = false): void {
-    if (this.#kept.isEmpty) return;
+    if (this.#cache.isEmpty) return;
     const element = rowKeyElement(rowKey);
     const head = rowKey.slice(0, -element.length);
-    if (isLost) this.#kept.delete(head);
-    else this.#kept.get(head)?.changed.add(element);
+    if (isLost) this.#cache.delete(head);
+    else this.#cache.get(head)?.changed.add(element);
   }
 
   /**
@@ -83,218 +90,219 @@ export class OpenCollections implements Collections {
     const { wall, limits } = this.#context();
     const now = wall();
     const isSetBack = now < this.#wallMax - limits.clockOffsetMaxMs;
-    if (isSetBack) this.#kept.clear();
+    if (isSetBack) this.#cache.clear();
     if (isSetBack || now > this.#wallMax) this.#wallMax = now;
   }
 
-  take(head: Head, pending?: Pending): Collection | undefined {
+  getIfLoaded(head: Head, pending?: PendingRows): Collection | undefined {
     this.#checkClock();
-    const kept = this.#kept.get(head.rowKey);
-    if (kept === undefined || kept.waiting !== undefined || isFarBehind(kept)) return undefined;
-    if (!this.#isOf(kept, head, pending)) return undefined;
-    return kept.stamp === undefined || kept.damaged.size > 0 ? undefined : kept.collection;
+    const cached = this.#cache.get(head.rowKey);
+    if (cached === undefined || cached.waiting !== undefined || isFarBehind(cached)) return undefined;
+    if (!this.#tryFollow(cached, head, pending)) return undefined;
+    return cached.timestamp === undefined || cached.damaged.size > 0 ? undefined : cached.collection;
   }
 
   /** Like `follow`, but leaves locally corrupt parts to `PartFetch` instead of throwing. */
-  #isOf(kept: Kept, head: Head, pending: Pending | undefined): boolean {
+  #tryFollow(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean {
     try {
-      return this.follow(kept, head, pending);
+      return this.follow(cached, head, pending);
     } catch (error) {
-      if (error instanceof CodedError && kept.damaged.size > 0) return true;
+      if (error instanceof CodedError && cached.damaged.size > 0) return true;
       throw error;
     }
   }
 
   open(
     head: Head,
-    pending: Pending | undefined,
+    pending: PendingRows | undefined,
     reader: PartReader,
     done: (error: CodedError | undefined) => void,
   ): void {
     this.#checkClock();
-    let kept = this.#kept.get(head.rowKey);
-    if (kept !== undefined && kept.waiting === undefined && isFarBehind(kept))
-      this.#followChanged(kept, head, pending);
-    if (kept === undefined || (kept.waiting === undefined && !this.#isOf(kept, head, pending)))
-      kept = this.load(head, pending);
-    if (!kept.collection.hasParts) {
+    let cached = this.#cache.get(head.rowKey);
+    if (cached !== undefined && cached.waiting === undefined && isFarBehind(cached))
+      this.#followChanged(cached, head, pending);
+    if (cached === undefined || (cached.waiting === undefined && !this.#tryFollow(cached, head, pending)))
+      cached = this.load(head, pending);
+    if (!cached.collection.hasParts) {
       // It has expired since the head was read.
-      this.forget(head.rowKey);
+      this.evict(head.rowKey);
       done(undefined);
       return;
     }
-    kept.isStandby = false;
-    new PartsFlight(this.#context(), this, kept, head, pending, reader, done).start();
+    cached.isStandby = false;
+    new PartFetch(this.#context(), this, cached, head, pending, reader, done).start();
   }
 
-  #use(kept: Kept): void {
-    kept.usedAt = this.#context().now();
-    kept.isStandby = false;
+  #use(cached: CachedCollection): void {
+    cached.usedAt = this.#context().now();
+    cached.isStandby = false;
   }
 
   /** Applies a backlog of changed parts, a few per iteration. */
-  #followChanged(kept: Kept, { versions }: Head, pending: Pending | undefined): void {
-    const { rowKey, collection, changed } = kept;
+  #followChanged(cached: CachedCollection, { versions }: Head, pending: PendingRows | undefined): void {
+    const { rowKey, collection, changed } = cached;
     const { replica, wall } = this.#context();
     const isAlive = isAliveInPart(versions, wall(), replica.flushes.of(rowKey));
     collection.rollBack(0);
-    kept.pending = pending;
-    kept.waiting = [];
+    cached.pending = pending;
+    cached.waiting = [];
     const step = (): void => {
       let failure: CodedError | undefined;
       try {
-        for (const element of kept.firstChanged(partsPerTurn)) {
-          collection.lay(element, this.rowOf(kept, element), isAlive);
+        for (const element of cached.firstChanged(partsPerIteration)) {
+          collection.loadPart(element, this.rowOf(cached, element), isAlive);
           changed.delete(element);
         }
       } catch (error) {
         if (!(error instanceof CodedError)) throw error;
         failure = error;
       }
-      if (kept.damaged.size > 0) this.#goOn(kept, undefined);
-      else if (failure === undefined && changed.size > partsPerTurn) this.#walker.later(step);
-      else this.#goOn(kept, failure);
+      if (cached.damaged.size > 0) this.#finishLoading(cached, undefined);
+      else if (failure === undefined && changed.size > partsPerIteration) this.#scanner.later(step);
+      else this.#finishLoading(cached, failure);
     };
-    this.#walker.later(step);
+    this.#scanner.later(step);
   }
 
   /** Ends loading, successfully or not, and wakes the waiters. */
-  #goOn(kept: Kept, error: CodedError | undefined): void {
-    const { waiting } = kept;
-    kept.waiting = undefined;
-    if (error !== undefined) this.#kept.delete(kept.rowKey);
-    else if (this.#kept.has(kept)) this.#kept.set(kept);
+  #finishLoading(cached: CachedCollection, error: CodedError | undefined): void {
+    const { waiting } = cached;
+    cached.waiting = undefined;
+    if (error !== undefined) this.#cache.delete(cached.rowKey);
+    else if (this.#cache.has(cached)) this.#cache.set(cached);
     for (const waiter of waiting ?? []) waiter(error);
   }
 
   /**
-   * Applies the changes since the last use. Afterwards, `stamp` is set if all parts are present.
+   * Applies the changes since the last use. Afterwards, `timestamp` is set if all parts are present.
    * @returns false if the collection must be reloaded
    */
-  follow(kept: Kept, head: Head, pending: Pending | undefined): boolean {
-    const { rowKey, collection, changed } = kept;
+  follow(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean {
+    const { rowKey, collection, changed } = cached;
     const { replica, wall } = this.#context();
-    if (!this.#kept.has(kept)) return false;
-    this.#kept.delete(rowKey);
-    if (kept.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost) return false;
+    if (!this.#cache.has(cached)) return false;
+    this.#cache.delete(rowKey);
+    if (cached.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost)
+      return false;
     // A restarted batch may have left uncommitted changes.
     collection.rollBack(0);
-    kept.pending = pending;
+    cached.pending = pending;
     const flushedUpTo = replica.flushes.of(rowKey);
     const now = wall();
     // The whole collection has expired. Values that a fast clock timestamped after the expiry survive,
     // scattered among the dead ones.
     if (collection.expireAt !== 0 && collection.expireAt <= now) return false;
-    const isSame = kept.stamp !== undefined && compareRowStamp(head.row, kept.stamp) === 0;
+    const isSame = cached.timestamp !== undefined && compareRowTimestamp(head.row, cached.timestamp) === 0;
     if (!isSame) {
-      kept.stamp = undefined;
-      if (!collection.renew(head.versions, now, flushedUpTo)) return false;
+      cached.timestamp = undefined;
+      if (!collection.refresh(head.versions, now, flushedUpTo)) return false;
     }
-    this.#kept.set(kept);
+    this.#cache.set(cached);
     for (const key of pending?.().keys() ?? []) {
       if (!isHeadKey(key) && key.startsWith(rowKey)) changed.add(key.slice(rowKey.length));
     }
     if (changed.size > 0) {
       const isAlive = isAliveInPart(head.versions, now, flushedUpTo);
       for (const element of [...changed]) {
-        collection.lay(element, this.rowOf(kept, element), isAlive);
+        collection.loadPart(element, this.rowOf(cached, element), isAlive);
         changed.delete(element);
       }
     }
-    if (!isSame && collection.hasAll(head.versions, now, flushedUpTo)) this.complete(kept, head);
-    if (kept.stamp !== undefined) collection.expire(now);
-    this.#use(kept);
+    if (!isSame && collection.hasAll(head.versions, now, flushedUpTo)) this.complete(cached, head);
+    if (cached.timestamp !== undefined) collection.expire(now);
+    this.#use(cached);
     return true;
   }
 
   /** Records that all parts covered by a head row are present. */
-  complete(kept: Kept, { row }: Pick<Head, 'row'>): void {
-    kept.stamp = rowStamp(row!).slice();
+  complete(cached: CachedCollection, { row }: Pick<Head, 'row'>): void {
+    cached.timestamp = rowTimestamp(row!).slice();
   }
 
   /** A separate method, because a closure retains every variable that its sibling closures capture. */
-  #readParts(kept: Kept): void {
-    kept.collection.readParts((element) => this.rowOf(kept, element));
+  #readParts(cached: CachedCollection): void {
+    cached.collection.readParts((element) => this.rowOf(cached, element));
   }
 
   /** @throws CodedError if the row is corrupt */
-  rowOf(kept: Kept, element: ByteString): Row | undefined {
+  rowOf(cached: CachedCollection, element: ByteString): Row | undefined {
     const { replica } = this.#context();
-    const rowKey = kept.rowKey + element;
-    const fetched = kept.fetched.get(element);
+    const rowKey = cached.rowKey + element;
+    const fetched = cached.fetched.get(element);
     let held: Row | undefined;
     try {
-      held = newestOf(replica, rowKey, kept.pending?.().get(rowKey));
+      held = newestOf(replica, rowKey, cached.pending?.().get(rowKey));
     } catch (error) {
-      if (kept.fetched.has(element)) return fetched;
-      kept.damaged.add(element);
+      if (cached.fetched.has(element)) return fetched;
+      cached.damaged.add(element);
       throw error;
     }
     if (fetched === undefined) return held;
     const row = held === undefined ? fetched : mergeRows(rowKey, held, fetched);
-    if (row === held) kept.fetched.delete(element);
+    if (row === held) cached.fetched.delete(element);
     return row;
   }
 
   wrote(rowKey: RowKey, collection: Collection, head: Row): void {
-    for (const series of collection.seriesLeft) this.onLeft?.(rowKey, series);
+    for (const series of collection.abandonedSeries) this.onSeriesAbandoned?.(rowKey, series);
     // Only the head row changed.
     if (collection.isClosed) return;
-    const kept = this.#kept.get(rowKey);
-    if (kept?.collection !== collection || !collection.hasParts) {
-      this.forget(rowKey);
+    const cached = this.#cache.get(rowKey);
+    if (cached?.collection !== collection || !collection.hasParts) {
+      this.evict(rowKey);
       return;
     }
     // A collection that was cleared and refilled has lost its part reader.
-    this.#readParts(kept);
-    this.#kept.set(kept);
+    this.#readParts(cached);
+    this.#cache.set(cached);
     // Make the next reader verify the parts against the current head row.
-    if (collection.isBehind) kept.stamp = undefined;
-    else this.complete(kept, { row: head });
+    if (collection.isBehind) cached.timestamp = undefined;
+    else this.complete(cached, { row: head });
   }
 
-  forget(rowKey: RowKey): void {
-    this.#kept.delete(rowKey);
+  evict(rowKey: RowKey): void {
+    this.#cache.delete(rowKey);
   }
 
   /** Loads all local parts, a few per iteration. */
-  load(head: Head, pending: Pending | undefined): Kept {
+  load(head: Head, pending: PendingRows | undefined): CachedCollection {
     const { limits, replica, wall } = this.#context();
     const { rowKey, versions } = head;
     const flushedUpTo = replica.flushes.of(rowKey);
     const collection = new Collection(versions, wall(), flushedUpTo, limits.parts);
-    const kept = new Kept(rowKey, collection, replica.flushes.changes);
-    kept.pending = pending;
-    this.#readParts(kept);
-    this.#kept.set(kept);
+    const cached = new CachedCollection(rowKey, collection, replica.flushes.changes);
+    cached.pending = pending;
+    this.#readParts(cached);
+    this.#cache.set(cached);
     const isAlive = isAliveInPart(versions, wall(), flushedUpTo);
-    const over = (error?: CodedError): void => {
+    const onScanEnd = (error?: CodedError): void => {
       if (error === undefined && !collection.open()) {
-        this.#walker.later(over);
+        this.#scanner.later(onScanEnd);
         return;
       }
-      this.#goOn(kept, error);
+      this.#finishLoading(cached, error);
     };
-    this.#walker.walk(
+    this.#scanner.scan(
       rowKey,
       collection.series,
-      { limit: partsPerTurn, headsOnly: false },
+      { limit: partsPerIteration, headsOnly: false },
       (error, entries) => {
-        if (error !== undefined) over(error);
-        else if (entries === undefined) over();
+        if (error !== undefined) onScanEnd(error);
+        else if (entries === undefined) onScanEnd();
         else {
           for (const [element, row] of entries) {
             // A corrupt part is read from a quorum later.
-            if (isRowIntact(rowKey + element, row)) collection.lay(element, row, isAlive);
-            else kept.changed.add(element);
+            if (isRowIntact(rowKey + element, row)) collection.loadPart(element, row, isAlive);
+            else cached.changed.add(element);
           }
         }
       },
     );
-    return kept;
+    return cached;
   }
 
-  elsewhere(slot: number): ServedByOther | undefined {
+  redirectFor(slot: number): ServedByOther | undefined {
     return this.#standbys.elsewhere(slot);
   }
 
@@ -307,23 +315,23 @@ export class OpenCollections implements Collections {
     this.#standbys.livenessChanged();
   }
 
-  endTurn(): void {
-    this.#walker.endTurn();
+  endIteration(): void {
+    this.#scanner.endIteration();
   }
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
-    const { flights } = this.#context();
+    const { inFlight } = this.#context();
     if (type === KEPT) this.#standbys.message(link, reader);
     else if (type === LIST) this.#list(link, id, reader.u8() === 1, reader.text());
     else if (type === LISTED) {
       const parts = readListed(reader);
-      const flight = flights.get(id);
-      if (flight instanceof PartsFlight) flight.listedBy(link.member.id, parts);
+      const request = inFlight.get(id);
+      if (request instanceof PartFetch) request.listedBy(link.member.id, parts);
     } else throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
   }
 
   /** Handles LIST: sends the timestamps of the local parts of a series. */
-  #list(link: Link, id: number, isStrict: boolean, prefix: ByteString): void {
+  #list(link: Link, id: number, linearizable: boolean, prefix: ByteString): void {
     const { links, readiness, plans } = this.#context();
     const element = isRowKey(prefix) ? rowKeyElement(prefix) : '';
     if (element === '') throw new CodedError('protocol', 'none', 'a LIST with an invalid series');
@@ -333,33 +341,33 @@ export class OpenCollections implements Collections {
       const writer = link.generation === generation ? links.writer(link) : undefined;
       if (writer !== undefined) write(writer);
     };
-    if (!plans.of(slot).selfIsTarget || !readiness.mayAnswer(slot, isStrict)) {
+    if (!plans.of(slot).selfIsTarget || !readiness.mayServeRead(slot, linearizable)) {
       answer((writer) => writeRefused(writer, id, 'unavailable'));
       return;
     }
-    const parts: Map<ByteString, Stamp> = new Map();
+    const parts: Map<ByteString, Timestamp> = new Map();
     const rowKey = prefix.slice(0, -element.length);
-    this.#walker.walk(
+    this.#scanner.scan(
       rowKey,
       [seriesOf(element)],
-      { limit: headsPerTurn, headsOnly: true },
+      { limit: headsPerIteration, headsOnly: true },
       (error, entries) => {
         if (error !== undefined) answer((writer) => writeRefused(writer, id, error.code));
         else if (entries === undefined) answer((writer) => writeListed(writer, id, parts));
         else
           for (const [name, row] of entries)
-            parts.set(name, row === NO_ROW ? STAMP_NONE : rowStamp(row).slice());
+            parts.set(name, row === NO_ROW ? TIMESTAMP_NONE : rowTimestamp(row).slice());
       },
     );
   }
 
   /** A slot's rows may have moved to other nodes. */
   topologyChanged(): void {
-    this.#kept.clear();
+    this.#cache.clear();
     this.#standbys.topologyChanged();
   }
 }
 
-function isFarBehind({ isStandby, changed }: Kept): boolean {
+function isFarBehind({ isStandby, changed }: CachedCollection): boolean {
   return isStandby && changed.size > changedMax;
 }

@@ -6,90 +6,90 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
-import { OwnerBits } from '../../coordinator/owner-bits.ts';
-import { isLinearizable, quorumOf } from '../../coordinator/policy.ts';
+import { ReplicaBits } from '../../coordinator/owner-bits.ts';
+import { hasStrictQuorumOverlap, quorumOf } from '../../coordinator/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { rowKeySlot } from '../../rows/key.ts';
-import { compareRowStamp, type Row, type Stamp } from '../../rows/row.ts';
+import { compareRowTimestamp, type Row, type Timestamp } from '../../rows/row.ts';
 import { writeList } from '../../wire/part-messages.ts';
-import type { Collections, Head, PartReader, Pending } from '../shared/collections.ts';
+import type { Collections, Head, PartReader, PendingRows } from '../shared/collections.ts';
 import { deadlineError, type NodeContext, quorumError } from '../shared/context.ts';
-import { Flight } from '../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../shared/in-flight-requests.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
-import type { Kept } from './collection-cache.ts';
+import type { CachedCollection } from './collection-cache.ts';
 
 /** Limits on concurrent part reads: an absolute number, and a share of `limits.requestsMax`. */
-const readingMax = 64;
-const readingShare = 1 / 16;
+const concurrentReadsMax = 64;
+const concurrentReadsShare = 1 / 16;
 
 /** The subset of `open-collections.ts` that this file needs. */
-interface KeptCollections {
+interface CachedCollections {
   open: Collections['open'];
-  follow(kept: Kept, head: Head, pending: Pending | undefined): boolean;
-  complete(kept: Kept, head: Head): void;
-  rowOf(kept: Kept, element: ByteString): Row | undefined;
+  follow(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean;
+  complete(cached: CachedCollection, head: Head): void;
+  rowOf(cached: CachedCollection, element: ByteString): Row | undefined;
 }
 
-export class PartsFlight extends Flight {
+export class PartFetch extends InFlightRequest {
   readonly #context: NodeContext;
-  readonly #collections: KeptCollections;
-  readonly #kept: Kept;
+  readonly #collections: CachedCollections;
+  readonly #cached: CachedCollection;
   readonly #head: Head;
-  readonly #pending: Pending | undefined;
+  readonly #pending: PendingRows | undefined;
   readonly #reader: PartReader;
   readonly #done: (error: CodedError | undefined) => void;
-  #isOver = false;
+  #isFinished = false;
   /**
    * The replicas that have listed their parts, including this node. `#outstanding` counts the lists still
    * expected from each.
    */
-  #told: OwnerBits;
-  #asked: Map<NodeId, number> = new Map();
+  #listed: ReplicaBits;
+  #outstanding: Map<NodeId, number> = new Map();
   /** Parts whose version on another replica differs from the local one. */
   readonly #differing: Set<ByteString> = new Set();
 
   constructor(
     context: NodeContext,
-    collections: KeptCollections,
-    kept: Kept,
+    collections: CachedCollections,
+    cached: CachedCollection,
     head: Head,
-    pending: Pending | undefined,
+    pending: PendingRows | undefined,
     reader: PartReader,
     done: (error: CodedError | undefined) => void,
   ) {
     super(reader.deadline);
     this.#context = context;
     this.#collections = collections;
-    this.#kept = kept;
+    this.#cached = cached;
     this.#head = head;
     this.#pending = pending;
     this.#reader = reader;
     this.#done = done;
-    this.#told = new OwnerBits(context.plans.of(rowKeySlot(head.rowKey)));
+    this.#listed = new ReplicaBits(context.plans.of(rowKeySlot(head.rowKey)));
   }
 
   start(): void {
-    this.#context.flights.add(this);
-    if (this.#kept.waiting === undefined) this.#look();
+    this.#context.inFlight.add(this);
+    if (this.#cached.waiting === undefined) this.#refresh();
     else this.#wait();
   }
 
   #wait(): void {
     const { policy } = this.#reader;
-    this.#kept.waiting!.push((error) => {
+    this.#cached.waiting!.push((error) => {
       // A leader does not hand its slot over just because a collection is still loading.
-      if (error instanceof ServedByOther && isLinearizable(policy, this.#context.n)) this.#wait();
+      if (error instanceof ServedByOther && hasStrictQuorumOverlap(policy, this.#context.n)) this.#wait();
       else if (error !== undefined) this.#finish(error);
-      else this.#look();
+      else this.#refresh();
     });
   }
 
-  #look(): void {
-    if (this.#isOver) return;
-    const { damaged } = this.#kept;
+  #refresh(): void {
+    if (this.#isFinished) return;
+    const { damaged } = this.#cached;
     let isSame = true;
     try {
-      isSame = this.#collections.follow(this.#kept, this.#head, this.#pending);
+      isSame = this.#collections.follow(this.#cached, this.#head, this.#pending);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       if (damaged.size === 0) {
@@ -101,32 +101,32 @@ export class PartsFlight extends Flight {
     if (isSame && damaged.size > 0) {
       const elements = [...damaged];
       damaged.clear();
-      this.#read(elements, () => this.#look());
+      this.#read(elements, () => this.#refresh());
       return;
     }
     if (!isSame) {
       // The collection was written while it was being checked.
-      this.#isOver = true;
-      this.#context.flights.remove(this);
+      this.#isFinished = true;
+      this.#context.inFlight.remove(this);
       this.#collections.open(this.#head, this.#pending, this.#reader, this.#done);
-    } else if (this.#kept.stamp !== undefined) this.#finish(undefined);
-    else this.#ask();
+    } else if (this.#cached.timestamp !== undefined) this.#finish(undefined);
+    else this.#requestLists();
   }
 
-  #ask(): void {
+  #requestLists(): void {
     const { links, plans, readiness, self } = this.#context;
     const slot = rowKeySlot(this.#head.rowKey);
     const plan = plans.of(slot);
-    const isStrict = isLinearizable(this.#reader.policy, this.#context.n);
-    this.#told = new OwnerBits(plan);
-    this.#asked = new Map();
-    if (readiness.mayAnswer(slot, isStrict)) this.#told.add(self);
-    const { series } = this.#kept.collection;
+    const linearizable = hasStrictQuorumOverlap(this.#reader.policy, this.#context.n);
+    this.#listed = new ReplicaBits(plan);
+    this.#outstanding = new Map();
+    if (readiness.mayServeRead(slot, linearizable)) this.#listed.add(self);
+    const { series } = this.#cached.collection;
     for (const peer of this.#needsOthers ? plan.targets : []) {
       const writer = peer !== self && links.isLive(peer) ? links.writerTo(peer) : undefined;
       if (writer === undefined) continue;
-      this.#asked.set(peer, series.length);
-      for (const one of series) writeList(writer, this.id, isStrict, this.#head.rowKey + one);
+      this.#outstanding.set(peer, series.length);
+      for (const one of series) writeList(writer, this.id, linearizable, this.#head.rowKey + one);
     }
     this.#check();
   }
@@ -135,30 +135,30 @@ export class PartsFlight extends Flight {
     const { n } = this.#context;
     const { policy } = this.#reader;
     // Linearizable keys need a majority, even if R is smaller.
-    return Math.max(quorumOf(policy.r, n), isLinearizable(policy, n) ? Math.floor(n / 2) + 1 : 1);
+    return Math.max(quorumOf(policy.r, n), hasStrictQuorumOverlap(policy, n) ? Math.floor(n / 2) + 1 : 1);
   }
 
   get #needsOthers(): boolean {
-    return this.#told.least < this.#needed;
+    return this.#listed.least < this.#needed;
   }
 
-  listedBy(peer: NodeId, parts: ReadonlyMap<ByteString, Stamp>): void {
-    const left = this.#asked.get(peer);
-    if (left === undefined || this.#isOver) return;
-    for (const [element, stamp] of parts) {
+  listedBy(peer: NodeId, parts: ReadonlyMap<ByteString, Timestamp>): void {
+    const left = this.#outstanding.get(peer);
+    if (left === undefined || this.#isFinished) return;
+    for (const [element, timestamp] of parts) {
       if (this.#differing.has(element)) continue;
       let row: Row | undefined;
       try {
-        row = this.#collections.rowOf(this.#kept, element);
+        row = this.#collections.rowOf(this.#cached, element);
       } catch {
         // The local row is corrupt, so fetch it from the other replicas.
       }
-      if (row === undefined || compareRowStamp(row, stamp) !== 0) this.#differing.add(element);
+      if (row === undefined || compareRowTimestamp(row, timestamp) !== 0) this.#differing.add(element);
     }
-    if (left > 1) this.#asked.set(peer, left - 1);
+    if (left > 1) this.#outstanding.set(peer, left - 1);
     else {
-      this.#asked.delete(peer);
-      this.#told.add(peer);
+      this.#outstanding.delete(peer);
+      this.#listed.add(peer);
     }
     this.#check();
   }
@@ -168,25 +168,25 @@ export class PartsFlight extends Flight {
   }
 
   override peerLost(peer: NodeId): void {
-    if (this.#asked.delete(peer)) this.#check();
+    if (this.#outstanding.delete(peer)) this.#check();
   }
 
   override topologyChanged(): void {
-    if (this.#isOver || this.#kept.waiting !== undefined) return;
-    this.#context.flights.renumber(this);
-    this.#ask();
+    if (this.#isFinished || this.#cached.waiting !== undefined) return;
+    this.#context.inFlight.renumber(this);
+    this.#requestLists();
   }
 
   #check(): void {
-    if (this.#isOver || this.#asked.size > 0) return;
-    const have = this.#told.least;
+    if (this.#isFinished || this.#outstanding.size > 0) return;
+    const have = this.#listed.least;
     if (have < this.#needed) this.#finish(quorumError(this.#context, 'read', have, this.#needed, 'fail'));
     else {
       const elements = [...this.#differing];
       this.#differing.clear();
       this.#read(elements, () => {
         // The fetched parts are applied when the batch next opens the collection.
-        this.#collections.complete(this.#kept, this.#head);
+        this.#collections.complete(this.#cached, this.#head);
         this.#finish(undefined);
       });
     }
@@ -195,20 +195,20 @@ export class PartsFlight extends Flight {
   #read(left: ByteString[], done: () => void): void {
     let reading = 0;
     const { requestsMax } = this.#context.limits;
-    const atOnce = Math.max(1, Math.min(readingMax, requestsMax * readingShare));
+    const concurrency = Math.max(1, Math.min(concurrentReadsMax, requestsMax * concurrentReadsShare));
     const next = (): void => {
-      while (left.length > 0 && reading < atOnce && !this.#isOver) {
+      while (left.length > 0 && reading < concurrency && !this.#isFinished) {
         const element = left.pop()!;
         reading++;
         this.#reader.read(this.#head.rowKey + element, (error, row) => {
           reading--;
           if (error !== undefined) this.#finish(error);
-          else this.#kept.fetched.set(element, row);
-          this.#kept.changed.add(element);
+          else this.#cached.fetched.set(element, row);
+          this.#cached.changed.add(element);
           next();
         });
       }
-      if (left.length === 0 && reading === 0 && !this.#isOver) done();
+      if (left.length === 0 && reading === 0 && !this.#isFinished) done();
     };
     next();
   }
@@ -218,9 +218,9 @@ export class PartsFlight extends Flight {
   }
 
   #finish(error: CodedError | undefined): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#context.flights.remove(this);
+    if (this.#isFinished) return;
+    this.#isFinished = true;
+    this.#context.inFlight.remove(this);
     this.#done(error);
   }
 }

@@ -11,23 +11,23 @@ import type { Row } from '../../rows/row.ts';
 /** A placeholder for a row that is not durable yet. */
 export const NO_ROW: Row = new Uint8Array(0);
 
-export interface WalkOptions {
+export interface PartScanOptions {
   /** The number of parts read per iteration. */
   readonly limit: number;
   readonly headsOnly: boolean;
 }
 
 /** Receives each page of parts, keyed by element, and finally either an error or `undefined` entries. */
-export type PartsSeen = (
+export type PartsCallback = (
   error: CodedError | undefined,
   entries: readonly [ByteString, Row][] | undefined,
 ) => void;
 
-export class PartWalk {
+export class PartScan {
   readonly #replica: () => Replica;
   readonly #storage: Storage;
   readonly #wake: () => void;
-  #nextTurn: (() => void)[] = [];
+  #nextIteration: (() => void)[] = [];
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(replica: () => Replica, storage: Storage, wake: () => void) {
@@ -36,7 +36,12 @@ export class PartWalk {
     this.#wake = wake;
   }
 
-  walk(rowKey: RowKey, allSeries: readonly ByteString[], options: WalkOptions, next: PartsSeen): void {
+  scan(
+    rowKey: RowKey,
+    allSeries: readonly ByteString[],
+    options: PartScanOptions,
+    next: PartsCallback,
+  ): void {
     const [series, ...others] = allSeries;
     if (series === undefined) {
       next(undefined, undefined);
@@ -59,12 +64,12 @@ export class PartWalk {
           if (entries.length === limit) page(`${entries.at(-1)!.key}\0`);
           else {
             // Add the rows that have not been submitted to storage yet.
-            const own = this.#replica().pendingRows(rowKey + series);
+            const unsubmitted = this.#replica().pendingRows(rowKey + series);
             next(
               undefined,
-              own.map(([key, row]) => [key.slice(rowKey.length), headsOnly ? NO_ROW : row]),
+              unsubmitted.map(([key, row]) => [key.slice(rowKey.length), headsOnly ? NO_ROW : row]),
             );
-            this.walk(rowKey, others, options, next);
+            this.scan(rowKey, others, options, next);
           }
         });
       });
@@ -74,14 +79,14 @@ export class PartWalk {
 
   /** Defers `step` to the next iteration, so that other requests can run. */
   later(step: () => void): void {
-    this.#nextTurn.push(step);
+    this.#nextIteration.push(step);
     this.#wake();
   }
 
-  endTurn(): void {
-    if (this.#nextTurn.length === 0) return;
-    const steps = this.#nextTurn;
-    this.#nextTurn = [];
+  endIteration(): void {
+    if (this.#nextIteration.length === 0) return;
+    const steps = this.#nextIteration;
+    this.#nextIteration = [];
     for (const step of steps) step();
   }
 }

@@ -18,14 +18,14 @@ import { isAliveInPart } from '../../rows/parts.ts';
 import { versionsOfRow } from '../../rows/siblings.ts';
 import { writeKept } from '../../wire/part-messages.ts';
 import type { Link } from '../peers/links.ts';
-import { type Head, newestOf, type Pending } from '../shared/collections.ts';
+import { type Head, newestOf, type PendingRows } from '../shared/collections.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
-import type { Kept, KeptTable } from './collection-cache.ts';
+import type { CachedCollection, CollectionCache } from './collection-cache.ts';
 
 /** How often a collection is announced, and for how long after its last use, in milliseconds. */
-const tellMs = 1000;
-const usedMs = 60_000;
+const announceEveryMs = 1000;
+const announceForMs = 60_000;
 /**
  * A collection that a peer announces becomes a standby copy after this long without local use, in
  * milliseconds.
@@ -34,42 +34,44 @@ const idleMs = 5000;
 /** The number of changed parts that are reread per tick. */
 const partsPerTick = 8;
 
-const readingWords = 'this node still reads a large collection into memory';
+const loadingMessage = 'this node still reads a large collection into memory';
 
 /** The subset of `open-collections.ts` that this file needs. */
-interface KeptCollections {
-  load(head: Head, pending: Pending | undefined): Kept;
+interface CachedCollections {
+  load(head: Head, pending: PendingRows | undefined): CachedCollection;
 }
 
 export class StandbyCollections {
   readonly #context: () => NodeContext;
-  readonly #collections: KeptCollections;
-  readonly #kept: KeptTable;
-  #toldAt = 0;
+  readonly #collections: CachedCollections;
+  readonly #cache: CollectionCache;
+  #announcedAt = 0;
   /** The collections that are being loaded, each with the peer that has it cached. */
-  readonly #read: Map<Kept, NodeId> = new Map();
+  readonly #loading: Map<CachedCollection, NodeId> = new Map();
 
-  constructor(context: () => NodeContext, collections: KeptCollections, kept: KeptTable) {
+  constructor(context: () => NodeContext, collections: CachedCollections, cached: CollectionCache) {
     this.#context = context;
     this.#collections = collections;
-    this.#kept = kept;
+    this.#cache = cached;
   }
 
   tick(now: number): void {
-    if (this.#kept.isEmpty) return;
-    for (const kept of this.#kept.slow) if (kept.isStandby && kept.changed.size > 0) this.#followSome(kept);
-    if (now - this.#toldAt < tellMs) return;
-    this.#toldAt = now;
-    for (const kept of this.#kept.slow) if (!kept.isStandby && now - kept.usedAt < usedMs) this.#tell(kept);
+    if (this.#cache.isEmpty) return;
+    for (const cached of this.#cache.slow)
+      if (cached.isStandby && cached.changed.size > 0) this.#followSome(cached);
+    if (now - this.#announcedAt < announceEveryMs) return;
+    this.#announcedAt = now;
+    for (const cached of this.#cache.slow)
+      if (!cached.isStandby && now - cached.usedAt < announceForMs) this.#announce(cached);
   }
 
   /** Announces on the next tick, since the coordinator or its successor may have changed. */
   livenessChanged(): void {
-    this.#toldAt = -tellMs;
+    this.#announcedAt = -announceEveryMs;
   }
 
   /** Announces a collection to the first two live replicas: the coordinator and its successor. */
-  #tell({ rowKey, waiting }: Kept): void {
+  #announce({ rowKey, waiting }: CachedCollection): void {
     const { links, plans, self } = this.#context();
     if (waiting !== undefined) return;
     const live = plans.of(rowKeySlot(rowKey)).replicas.filter((id) => id === self || links.isLive(id));
@@ -84,65 +86,65 @@ export class StandbyCollections {
     const rowKey = reader.text();
     if (!isRowKey(rowKey) || !isHeadKey(rowKey))
       throw new CodedError('protocol', 'none', 'a KEPT with an invalid key');
-    const kept = this.#kept.get(rowKey) ?? this.#begin(rowKey);
-    if (kept === undefined) return;
-    const { waiting } = kept;
+    const cached = this.#cache.get(rowKey) ?? this.#startLoading(rowKey);
+    if (cached === undefined) return;
+    const { waiting } = cached;
     if (waiting === undefined) {
-      if (this.#context().now() - kept.usedAt > idleMs) kept.isStandby = true;
+      if (this.#context().now() - cached.usedAt > idleMs) cached.isStandby = true;
       return;
     }
     const peer = link.member.id;
-    this.#read.set(kept, peer);
-    for (const waiter of waiting.splice(0)) waiter(new ServedByOther(peer, readingWords));
+    this.#loading.set(cached, peer);
+    for (const waiter of waiting.splice(0)) waiter(new ServedByOther(peer, loadingMessage));
   }
 
-  #begin(rowKey: RowKey): Kept | undefined {
+  #startLoading(rowKey: RowKey): CachedCollection | undefined {
     const { replica, plans } = this.#context();
-    if (!this.#kept.hasRoom || !plans.of(rowKeySlot(rowKey)).selfIsReplica || replica.evicts)
+    if (!this.#cache.hasRoom || !plans.of(rowKeySlot(rowKey)).selfIsReplica || replica.evicts)
       return undefined;
     if (replica.isDamaged(rowKey)) return undefined;
     const row = newestOf(replica, rowKey, undefined);
-    const kept = this.#collections.load({ rowKey, row, versions: versionsOfRow(row) }, undefined);
-    if (!kept.collection.hasParts) {
-      this.#kept.delete(rowKey);
+    const cached = this.#collections.load({ rowKey, row, versions: versionsOfRow(row) }, undefined);
+    if (!cached.collection.hasParts) {
+      this.#cache.delete(rowKey);
       return undefined;
     }
-    kept.isStandby = true;
-    return kept;
+    cached.isStandby = true;
+    return cached;
   }
 
   /** Applies some of the changed parts, so that few remain at failover. */
-  #followSome(kept: Kept): void {
+  #followSome(cached: CachedCollection): void {
     const { replica, wall } = this.#context();
-    const { rowKey, collection, changed } = kept;
+    const { rowKey, collection, changed } = cached;
     // Only the next batch may roll back uncommitted changes: the batch that made them may still be running.
-    if (kept.waiting !== undefined || collection.changes > 0) return;
+    if (cached.waiting !== undefined || collection.changes > 0) return;
     try {
       const head = newestOf(replica, rowKey, undefined);
       const isAlive = isAliveInPart(versionsOfRow(head), wall(), replica.flushes.of(rowKey));
-      for (const element of kept.firstChanged(partsPerTick)) {
-        collection.lay(element, newestOf(replica, rowKey + element, undefined), isAlive);
+      for (const element of cached.firstChanged(partsPerTick)) {
+        collection.loadPart(element, newestOf(replica, rowKey + element, undefined), isAlive);
         changed.delete(element);
       }
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       // A part is corrupt. The next command that needs the collection repairs it.
-      kept.isStandby = false;
+      cached.isStandby = false;
     }
   }
 
-  /** See `Collections.elsewhere`. */
+  /** See `Collections.redirectFor`. */
   elsewhere(slot: number): ServedByOther | undefined {
-    if (this.#read.size === 0) return undefined;
-    for (const [kept, peer] of this.#read) {
-      if (kept.waiting === undefined) this.#read.delete(kept);
-      else if (rowKeySlot(kept.rowKey) === slot && this.#context().links.isLive(peer))
-        return new ServedByOther(peer, readingWords);
+    if (this.#loading.size === 0) return undefined;
+    for (const [cached, peer] of this.#loading) {
+      if (cached.waiting === undefined) this.#loading.delete(cached);
+      else if (rowKeySlot(cached.rowKey) === slot && this.#context().links.isLive(peer))
+        return new ServedByOther(peer, loadingMessage);
     }
     return undefined;
   }
 
   topologyChanged(): void {
-    this.#read.clear();
+    this.#loading.clear();
   }
 }

@@ -6,31 +6,31 @@
  */
 
 import type { FlushMark } from '../../replica/flush-marks.ts';
-import type { RedoRecord } from '../../replica/redo-records.ts';
+import type { ConsensusRecord } from '../../replica/redo-records.ts';
 import type { StoredWaiter } from '../../replica/write-batch.ts';
 import { writeFlushedUpTo } from '../../wire/messages.ts';
 import type { Link } from '../peers/links.ts';
-import { isTooFarAhead, type NodeContext, observeStamp } from '../shared/context.ts';
+import { isTooFarAhead, type NodeContext, observeTimestamp } from '../shared/context.ts';
 
 /**
  * Adopts the flush marks that are new to this node. Returns false if the timestamp of one is too far ahead.
  */
-export function learnFlushes(context: NodeContext, marks: readonly FlushMark[]): boolean {
+export function adoptFlushMarks(context: NodeContext, marks: readonly FlushMark[]): boolean {
   const { replica } = context;
-  for (const { database, stamp } of marks) {
-    if (!replica.flushes.isNews(stamp, database)) continue;
-    if (isTooFarAhead(context, stamp)) return false;
-    observeStamp(context, stamp);
-    replica.flushUpTo(stamp, undefined, database);
+  for (const { database, timestamp } of marks) {
+    if (!replica.flushes.wouldRaise(timestamp, database)) continue;
+    if (isTooFarAhead(context, timestamp)) return false;
+    observeTimestamp(context, timestamp);
+    replica.flushUpTo(timestamp, undefined, database);
   }
   return true;
 }
 
 /** Sends a slot's flush marks to a peer, ahead of a reply that depends on them. */
-export function tellFlushes({ links, replica }: NodeContext, link: Link, slot: number): void {
-  for (const { database, stamp } of replica.flushes.ofSlot(slot)) {
+export function sendFlushMarks({ links, replica }: NodeContext, link: Link, slot: number): void {
+  for (const { database, timestamp } of replica.flushes.ofSlot(slot)) {
     const writer = links.writer(link);
-    if (writer !== undefined) writeFlushedUpTo(writer, 0, stamp, database);
+    if (writer !== undefined) writeFlushedUpTo(writer, 0, timestamp, database);
   }
 }
 
@@ -44,21 +44,23 @@ export function tellFlushes({ links, replica }: NodeContext, link: Link, slot: n
 export function voteAfterFlushes(
   { openFlushes, replica }: NodeContext,
   slot: number,
-  record: RedoRecord,
+  record: ConsensusRecord,
   vote: StoredWaiter,
   flushed: () => void,
 ): StoredWaiter {
-  if (!openFlushes.isAny) {
+  if (!openFlushes.hasOpen) {
     openFlushes.votedFor(record);
     return vote;
   }
-  const closed = (): void => {
-    const isAlive = [...record.rows].some(([rowKey, row]) => !replica.isFlushed(rowKey, row));
-    if (isAlive && replica.flushes.isAbove(slot, record.flushes)) flushed();
+  const onFlushesEnded = (): void => {
+    const hasSurvivingRow = [...record.rows].some(([rowKey, row]) => !replica.isFlushed(rowKey, row));
+    if (hasSurvivingRow && replica.flushes.isAbove(slot, record.flushes)) flushed();
     else {
       openFlushes.votedFor(record);
       vote.stored(undefined);
     }
   };
-  return { stored: (error) => (error === undefined ? openFlushes.after(closed) : vote.stored(error)) };
+  return {
+    stored: (error) => (error === undefined ? openFlushes.after(onFlushesEnded) : vote.stored(error)),
+  };
 }

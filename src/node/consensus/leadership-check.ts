@@ -7,48 +7,48 @@
  * writes nothing to disk.
  */
 
-import { OwnerBits } from '../../coordinator/owner-bits.ts';
+import { ReplicaBits } from '../../coordinator/owner-bits.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { writeFlushMarks } from '../../replica/flush-marks.ts';
 import { CONFIRM, writeSlotBallot } from '../../wire/record-messages.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { Flight } from '../shared/in-flight-requests.ts';
-import type { Lead } from './leadership.ts';
+import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import type { Leadership } from './leadership.ts';
 import { mayVote } from './leadership.ts';
 
-export class ConfirmFlight extends Flight {
+export class LeadershipCheck extends InFlightRequest {
   readonly #context: NodeContext;
-  readonly #lead: Lead;
+  readonly #leadership: Leadership;
   readonly #r: number;
   readonly #plan: Plan;
-  readonly #confirmed: OwnerBits;
-  readonly #waiting: OwnerBits;
-  readonly #done: (isHeld: boolean) => void;
-  #isOver = false;
+  readonly #confirmed: ReplicaBits;
+  readonly #waiting: ReplicaBits;
+  readonly #done: (isLeader: boolean) => void;
+  #isFinished = false;
 
   constructor(
     context: NodeContext,
-    lead: Lead,
+    leadership: Leadership,
     r: number,
     deadline: number,
-    done: (isHeld: boolean) => void,
+    done: (isLeader: boolean) => void,
   ) {
     super(deadline);
     this.#context = context;
-    this.#lead = lead;
+    this.#leadership = leadership;
     this.#r = r;
     this.#done = done;
-    this.#plan = context.plans.of(lead.slot);
-    this.#confirmed = new OwnerBits(this.#plan);
-    this.#waiting = new OwnerBits(this.#plan);
+    this.#plan = context.plans.of(leadership.slot);
+    this.#confirmed = new ReplicaBits(this.#plan);
+    this.#waiting = new ReplicaBits(this.#plan);
   }
 
   start(): void {
-    const { flights, links, self } = this.#context;
-    const { slot, ballot, flushes } = this.#lead;
-    flights.add(this);
+    const { inFlight, links, self } = this.#context;
+    const { slot, ballot, flushes } = this.#leadership;
+    inFlight.add(this);
     // The caller has checked the local acceptor's promise: see `SlotConsensus.confirm`.
     if (mayVote(this.#context, slot)) this.#confirmed.add(self);
     for (const peer of this.#plan.remotesLive) {
@@ -58,12 +58,12 @@ export class ConfirmFlight extends Flight {
       writeSlotBallot(writer, CONFIRM, this.id, slot, ballot);
       writeFlushMarks(writer, flushes);
     }
-    this.#check();
+    this.#checkQuorum();
   }
 
   override readEqual({ member: { id: peer } }: Link): void {
     if (this.#waiting.delete(peer)) this.#confirmed.add(peer);
-    this.#check();
+    this.#checkQuorum();
   }
 
   outbid(_peer: NodeId): void {
@@ -75,7 +75,7 @@ export class ConfirmFlight extends Flight {
    * ahead, only that vote is lost.
    */
   override readFlushedUpTo(link: Link): void {
-    const { slot, flushes } = this.#lead;
+    const { slot, flushes } = this.#leadership;
     if (this.#context.replica.flushes.isAbove(slot, flushes)) this.#finish(false);
     else this.peerLost(link.member.id);
   }
@@ -85,10 +85,10 @@ export class ConfirmFlight extends Flight {
   }
 
   override peerLost(peer: NodeId): void {
-    if (this.#waiting.delete(peer)) this.#check();
+    if (this.#waiting.delete(peer)) this.#checkQuorum();
   }
 
-  override peerReborn(peer: NodeId): void {
+  override peerRestarted(peer: NodeId): void {
     if (this.#confirmed.has(peer)) this.#finish(false);
   }
 
@@ -100,15 +100,15 @@ export class ConfirmFlight extends Flight {
     this.#finish(false);
   }
 
-  #check(): void {
+  #checkQuorum(): void {
     if (this.#confirmed.isQuorum(this.#r, false)) this.#finish(true);
     else if (!this.#confirmed.isQuorum(this.#r, false, this.#waiting)) this.#finish(false);
   }
 
-  #finish(isHeld: boolean): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#context.flights.remove(this);
-    this.#done(isHeld);
+  #finish(isLeader: boolean): void {
+    if (this.#isFinished) return;
+    this.#isFinished = true;
+    this.#context.inFlight.remove(this);
+    this.#done(isLeader);
   }
 }

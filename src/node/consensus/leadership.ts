@@ -9,10 +9,21 @@
 import type { CodedError } from '../../base/errors.ts';
 import { type Ballot, compareBallots } from '../../paxos/ballot.ts';
 import { type FlushMark, isLaterFlush, NO_FLUSHES } from '../../replica/flush-marks.ts';
-import { type Fate, fateOf, type RecordId, type RedoRecord } from '../../replica/redo-records.ts';
+import {
+  type ConsensusRecord,
+  type InDoubtOutcome,
+  outcomeOf,
+  type RecordId,
+} from '../../replica/redo-records.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import type { RowKey } from '../../rows/key.ts';
-import { compareStamps, type Row, rowStamp, STAMP_BYTES, type Stamp } from '../../rows/row.ts';
+import {
+  compareTimestamps,
+  type Row,
+  rowTimestamp,
+  TIMESTAMP_BYTES,
+  type Timestamp,
+} from '../../rows/row.ts';
 import type { NodeContext } from '../shared/context.ts';
 
 const noBytes = new Uint8Array(0);
@@ -26,17 +37,17 @@ const ancestorsMax = 8;
 const ancestorsMs = 10_000;
 
 /** The capacity of `LatestVersions`, in keys, across all slots. */
-const knownMax = 131_072;
+const latestVersionsMax = 131_072;
 
 /** A key's stored row and its timestamp. For an absent key, the timestamp is the flush mark. */
-export interface Held {
+export interface StoredVersion {
   readonly row: Row | undefined;
-  readonly stamp: Stamp;
+  readonly timestamp: Timestamp;
 }
 
-export function isSame(one: Held, other: Held): boolean {
+export function isSameVersion(one: StoredVersion, other: StoredVersion): boolean {
   if (one.row === undefined || other.row === undefined) return one.row === other.row;
-  return compareStamps(one.stamp, other.stamp) === 0;
+  return compareTimestamps(one.timestamp, other.timestamp) === 0;
 }
 
 /**
@@ -44,38 +55,38 @@ export function isSame(one: Held, other: Held): boolean {
  * other node commits to the slot during a ballot, so these keys need no validation (step 4 of the write
  * path).
  */
-export class KnownRows {
+export class LatestVersions {
   /** Two generations approximate LRU: when `#recent` reaches half the capacity, it replaces `#old`. */
-  #young: Map<RowKey, Known> = new Map();
-  #old: Map<RowKey, Known> = new Map();
+  #recent: Map<RowKey, LatestVersion> = new Map();
+  #old: Map<RowKey, LatestVersion> = new Map();
 
   /**
    * Returns the key's latest version, or undefined if it was evicted or recorded under another leadership.
    */
-  of(rowKey: RowKey, lead: Lead): Held | undefined {
-    const known = this.#young.get(rowKey) ?? this.#old.get(rowKey);
-    return known?.lead === lead ? known : undefined;
+  get(rowKey: RowKey, leadership: Leadership): StoredVersion | undefined {
+    const known = this.#recent.get(rowKey) ?? this.#old.get(rowKey);
+    return known?.leadership === leadership ? known : undefined;
   }
 
-  learn(rowKey: RowKey, lead: Lead, { row, stamp }: Held): void {
-    let known = this.#young.get(rowKey);
+  set(rowKey: RowKey, leadership: Leadership, { row, timestamp }: StoredVersion): void {
+    let known = this.#recent.get(rowKey);
     if (known === undefined) {
-      if (2 * this.#young.size >= knownMax) [this.#old, this.#young] = [this.#young, new Map()];
-      known = { lead, row: undefined, stamp: new Uint8Array(STAMP_BYTES) };
-      this.#young.set(rowKey, known);
+      if (2 * this.#recent.size >= latestVersionsMax) [this.#old, this.#recent] = [this.#recent, new Map()];
+      known = { leadership, row: undefined, timestamp: new Uint8Array(TIMESTAMP_BYTES) };
+      this.#recent.set(rowKey, known);
     }
-    known.lead = lead;
+    known.leadership = leadership;
     // Record only that the row exists, since it may be large.
     known.row = row && noBytes;
-    known.stamp.set(stamp);
+    known.timestamp.set(timestamp);
   }
 }
 
 /** Updated in place: fresh entries would live just long enough for the garbage collector to copy them. */
-interface Known {
-  lead: Lead;
+interface LatestVersion {
+  leadership: Leadership;
   row: Row | undefined;
-  readonly stamp: Stamp;
+  readonly timestamp: Timestamp;
 }
 
 /** The result of a successful prepare phase: this node leads every slot of the group. */
@@ -85,26 +96,30 @@ export interface WonBallot {
   /** Monotonic milliseconds. */
   readonly wonAt: number;
   /** The highest record that the promises reported for each slot. It may or may not have been committed. */
-  readonly found: ReadonlyMap<number, RedoRecord>;
+  readonly recovered: ReadonlyMap<number, ConsensusRecord>;
   /**
    * True if this node's clock has passed every timestamp in the promises, so that a write need not read the
    * row it replaces (step 3).
    */
-  readonly isAbove: boolean;
+  readonly allowsBlindWrites: boolean;
   /**
    * True if an acceptor has promised a higher ballot and rejects this one's records. The next batch prepares
    * again.
    */
   isContested: boolean;
   /** The state of each slot that has run a batch, indexed by its position in the group. */
-  readonly leads: (Lead | undefined)[];
+  readonly leaderships: (Leadership | undefined)[];
 }
 
 /** @param fate the outcome of the record in doubt, passed instead of a leadership if an acceptor knew it */
-export type LeadDone = (error: CodedError | undefined, lead: Lead | undefined, fate?: Fate) => void;
+export type LeadershipDone = (
+  error: CodedError | undefined,
+  leadership: Leadership | undefined,
+  fate?: InDoubtOutcome,
+) => void;
 
 /** The leader's state for one slot under one ballot. */
-export class Lead {
+export class Leadership {
   readonly slot: number;
   readonly won: WonBallot;
   readonly ballot: Ballot;
@@ -113,28 +128,28 @@ export class Lead {
   number = 0;
   /** Rows that a write quorum may not have applied yet. The next record must carry them (invariant 3). */
   pending: ReadonlyMap<RowKey, Row>;
-  /** The flush marks that apply to the pending rows and the next record. See `RedoRecord.flushes`. */
+  /** The flush marks that apply to the pending rows and the next record. See `ConsensusRecord.flushes`. */
   flushes: readonly FlushMark[];
-  /** See `RedoRecord.ancestors`. */
+  /** See `ConsensusRecord.ancestors`. */
   readonly #ancestors: readonly RecordId[];
   /** The pending rows as they were before the latest record, for `withdraw`. */
-  #carried: ReadonlyMap<RowKey, Row> = noRows;
+  #previousPending: ReadonlyMap<RowKey, Row> = noRows;
   /**
    * True if acceptors may hold an uncommitted record. The next batch then commits a record, even an empty
    * one, so that a write that a read did not see cannot appear later (invariant 5).
    */
-  isOpen = true;
-  readonly #known: KnownRows;
+  needsRecord = true;
+  readonly #latestVersions: LatestVersions;
   /** The number of the latest committed record of this ballot; 0 if there is none. */
-  decided = 0;
+  committedNumber = 0;
 
-  constructor(won: WonBallot, slot: number, known: KnownRows) {
-    this.#known = known;
+  constructor(won: WonBallot, slot: number, known: LatestVersions) {
+    this.#latestVersions = known;
     this.won = won;
     this.epoch = won.epoch;
     this.slot = slot;
     this.ballot = won.ballot;
-    const found = won.found.get(slot);
+    const found = won.recovered.get(slot);
     this.pending = found?.rows ?? noRows;
     this.flushes = found?.flushes ?? NO_FLUSHES;
     const last = found === undefined ? origin : { ballot: found.ballot, number: found.number };
@@ -146,20 +161,21 @@ export class Lead {
    * flushed or never committed. After a new mark, the next batch commits a record, so that a majority knows
    * the mark before a client sees a key missing.
    */
-  goBy(flushes: readonly FlushMark[]): void {
+  adoptFlushes(flushes: readonly FlushMark[]): void {
     if (flushes === this.flushes) return;
-    this.isOpen ||= flushes.some((mark) => isLaterFlush(mark, this.flushes));
+    this.needsRecord ||= flushes.some((mark) => isLaterFlush(mark, this.flushes));
     this.flushes = flushes;
-    const found = this.won.found.get(this.slot);
-    if (found !== undefined && this.decided === 0) this.pending = this.#unflushed(this.pending, found);
+    const found = this.won.recovered.get(this.slot);
+    if (found !== undefined && this.committedNumber === 0)
+      this.pending = this.#withoutFlushed(this.pending, found);
   }
 
   /** Builds the next record: the pending rows, overlaid with the rows that the batch wrote. */
-  next(written: ReadonlyMap<RowKey, Row>, now: number): RedoRecord {
-    this.#carried = this.pending;
+  nextRecord(written: ReadonlyMap<RowKey, Row>, now: number): ConsensusRecord {
+    this.#previousPending = this.pending;
     const rows = this.pending.size === 0 ? written : new Map([...this.pending, ...written]);
     this.pending = rows;
-    this.isOpen = true;
+    this.needsRecord = true;
     this.number++;
     const ancestors = now - this.won.wonAt < ancestorsMs ? this.#ancestors : noRecords;
     return { ballot: this.ballot, number: this.number, ancestors, flushes: this.flushes, rows };
@@ -167,58 +183,59 @@ export class Lead {
 
   /** Abandons the latest record. Some acceptors may hold it, so another record must supersede it. */
   withdraw({ number }: RecordId): void {
-    if (number === this.number) this.pending = this.#carried;
+    if (number === this.number) this.pending = this.#previousPending;
   }
 
   /**
    * Returns the outcome of a record that this node left in doubt under an earlier ballot, or undefined if it
-   * is unknown. See `fateOf`.
+   * is unknown. See `outcomeOf`.
    */
-  fateOf(record: RedoRecord): Fate | undefined {
-    const { ballot, decided: number } = this;
-    const fate = number === 0 ? undefined : fateOf(record, { ballot, number }, this.#ancestors);
+  outcomeOf(record: ConsensusRecord): InDoubtOutcome | undefined {
+    const { ballot, committedNumber: number } = this;
+    const fate = number === 0 ? undefined : outcomeOf(record, { ballot, number }, this.#ancestors);
     if (fate !== 'committed' || !this.flushes.some((mark) => isLaterFlush(mark, record.flushes))) return fate;
     // The record is void only if this leader recovered it and dropped all its rows. An intermediate leader
     // may have committed it.
-    const isFound = compareBallots(this.#ancestors[0]!.ballot, record.ballot) === 0;
-    return isFound && this.#unflushed(record.rows, record).size === 0 ? 'void' : undefined;
+    const wasRecovered = compareBallots(this.#ancestors[0]!.ballot, record.ballot) === 0;
+    return wasRecovered && this.#withoutFlushed(record.rows, record).size === 0 ? 'void' : undefined;
   }
 
   /** Returns `rows` without those of databases that were flushed after the record was built. */
-  #unflushed(rows: ReadonlyMap<RowKey, Row>, { flushes }: RedoRecord): ReadonlyMap<RowKey, Row> {
-    const emptied = this.flushes
+  #withoutFlushed(rows: ReadonlyMap<RowKey, Row>, { flushes }: ConsensusRecord): ReadonlyMap<RowKey, Row> {
+    const flushedDatabases = this.flushes
       .filter((mark) => isLaterFlush(mark, flushes))
       .map(({ database }) => database);
-    return new Map([...rows].filter(([rowKey]) => !emptied.includes(databaseOf(rowKey, 2))));
+    return new Map([...rows].filter(([rowKey]) => !flushedDatabases.includes(databaseOf(rowKey, 2))));
   }
 
   /**
    * Returns the latest version of a key, for comparison only; undefined if it is not cached for this
    * leadership.
    */
-  newestOf(rowKey: RowKey): Held | undefined {
-    return this.#known.of(rowKey, this);
+  latestVersionOf(rowKey: RowKey): StoredVersion | undefined {
+    return this.#latestVersions.get(rowKey, this);
   }
 
   /** Records the version of a key that a read quorum returned under this ballot. */
-  wasRead(rowKey: RowKey, held: Held): void {
-    this.#known.learn(rowKey, this, held);
+  onQuorumRead(rowKey: RowKey, version: StoredVersion): void {
+    this.#latestVersions.set(rowKey, this, version);
   }
 
   /** Records that a write quorum has accepted the record (step 6). Its rows stay pending until applied. */
-  wasDecided({ number, rows }: RedoRecord): void {
-    for (const [rowKey, row] of rows) this.#known.learn(rowKey, this, { row, stamp: rowStamp(row) });
-    this.decided = number;
+  onCommitted({ number, rows }: ConsensusRecord): void {
+    for (const [rowKey, row] of rows)
+      this.#latestVersions.set(rowKey, this, { row, timestamp: rowTimestamp(row) });
+    this.committedNumber = number;
     if (number !== this.number) return;
-    this.isOpen = false;
-    this.#carried = noRows;
+    this.needsRecord = false;
+    this.#previousPending = noRows;
   }
 
   /**
    * Removes from the pending rows those that a write quorum has applied. Rows written by a later record stay
    * pending.
    */
-  wasApplied({ rows }: RedoRecord): void {
+  onApplied({ rows }: ConsensusRecord): void {
     const { pending } = this;
     const left =
       pending === rows ? noRows : new Map([...pending].filter(([key, row]) => rows.get(key) !== row));
@@ -231,5 +248,5 @@ export class Lead {
  * may have lost.
  */
 export function mayVote({ plans, readiness }: NodeContext, slot: number): boolean {
-  return plans.of(slot).selfIsTarget && readiness.mayAnswer(slot, true);
+  return plans.of(slot).selfIsTarget && readiness.mayServeRead(slot, true);
 }

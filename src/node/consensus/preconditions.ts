@@ -11,57 +11,59 @@ import { CodedError } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { isRowKey, type RowKey } from '../../rows/key.ts';
-import { compareStamps, rowStamp, STAMP_BYTES, type Stamp } from '../../rows/row.ts';
+import { compareTimestamps, rowTimestamp, TIMESTAMP_BYTES, type Timestamp } from '../../rows/row.ts';
 
-export interface Guard {
+export interface Precondition {
   readonly rowKey: RowKey;
   /** The timestamp that the batch read. For an absent key, the flush mark. */
-  readonly stamp: Stamp;
+  readonly timestamp: Timestamp;
 }
 
-export const NO_GUARDS: readonly Guard[] = [];
+export const NO_PRECONDITIONS: readonly Precondition[] = [];
 
 /** A batch with more unvalidated keys reads them from a quorum instead. */
-export const GUARDS_MAX = 255;
+export const PRECONDITIONS_MAX = 255;
 
 /**
  * Returns true if the leader and either follower form a read quorum. Both followers must be live: the leader
  * accepts only after a follower has, so with a single follower the two disk writes would be sequential.
  */
-export function mayGuard({ targets, remotesLive, otherMask }: Plan, r: number): boolean {
+export function mayUsePreconditions({ targets, remotesLive, otherMask }: Plan, r: number): boolean {
   return r === 2 && otherMask === 0 && targets.length === 3 && remotesLive.length === 2;
 }
 
 /**
  * Returns true if the replica durably holds exactly that timestamp. Returns false if the row cannot be read.
  */
-export function isMet(replica: Replica, { rowKey, stamp }: Guard): boolean {
+export function isPreconditionMet(replica: Replica, { rowKey, timestamp }: Precondition): boolean {
   if (replica.isPending(rowKey)) return false;
-  if (replica.holdsStamp(rowKey, stamp)) return true;
+  if (replica.holdsTimestamp(rowKey, timestamp)) return true;
   try {
     const row = replica.held(rowKey);
-    return compareStamps(row === undefined ? replica.flushes.of(rowKey) : rowStamp(row), stamp) === 0;
+    return (
+      compareTimestamps(row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row), timestamp) === 0
+    );
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return false;
   }
 }
 
-export function writeGuards(writer: ByteWriter, guards: readonly Guard[]): void {
-  writer.u8(guards.length);
-  for (const { rowKey, stamp } of guards) {
+export function writePreconditions(writer: ByteWriter, preconditions: readonly Precondition[]): void {
+  writer.u8(preconditions.length);
+  for (const { rowKey, timestamp } of preconditions) {
     writer.text(rowKey);
-    writer.raw(stamp);
+    writer.raw(timestamp);
   }
 }
 
 /** @throws CodedError `protocol` for an invalid row key */
-export function readGuards(reader: ByteReader): readonly Guard[] {
-  const guards: Guard[] = [];
+export function readPreconditions(reader: ByteReader): readonly Precondition[] {
+  const preconditions: Precondition[] = [];
   for (let left = reader.u8(); left > 0; left--) {
     const rowKey = reader.text();
     if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a precondition with an invalid row key');
-    guards.push({ rowKey, stamp: reader.raw(STAMP_BYTES) });
+    preconditions.push({ rowKey, timestamp: reader.raw(TIMESTAMP_BYTES) });
   }
-  return guards;
+  return preconditions;
 }

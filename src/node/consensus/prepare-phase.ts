@@ -10,68 +10,68 @@
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
-import { OwnerBits } from '../../coordinator/owner-bits.ts';
+import { ReplicaBits } from '../../coordinator/owner-bits.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import {
+  type ConsensusLog,
+  type ConsensusRecord,
   compareRecords,
-  type Fate,
+  type InDoubtOutcome,
   type RecordId,
-  type RedoRecord,
-  type RedoRecords,
   writeRecordId,
 } from '../../replica/redo-records.ts';
-import type { Stamp } from '../../rows/row.ts';
-import { PREPARE, writeMaybe, writeSlotBallot } from '../../wire/record-messages.ts';
+import type { Timestamp } from '../../rows/row.ts';
+import { PREPARE, writeOptional, writeSlotBallot } from '../../wire/record-messages.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { deadlineError, isTooFarAhead, observeStamp, quorumError } from '../shared/context.ts';
-import { Flight } from '../shared/in-flight-requests.ts';
+import { deadlineError, isTooFarAhead, observeTimestamp, quorumError } from '../shared/context.ts';
+import { InFlightRequest } from '../shared/in-flight-requests.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
 import type { WonBallot } from './leadership.ts';
 import { mayVote } from './leadership.ts';
 
 /** The initial backoff, in milliseconds. It doubles up to `backoffMsMax`. */
-const pauseMs = 4;
-const pauseMsMax = 64;
+const backoffMs = 4;
+const backoffMsMax = 64;
 
 /** A batch that waits for leadership of its slot. */
-export interface BallotWaiter {
+export interface PrepareWaiter {
   readonly slot: number;
   readonly deadline: number;
   /** A record in doubt. If an acceptor reports its outcome, the waiter no longer needs leadership. */
   readonly record: RecordId | undefined;
-  readonly done: (error: CodedError | undefined, fate?: Fate) => void;
+  readonly done: (error: CodedError | undefined, fate?: InDoubtOutcome) => void;
 }
 
-export class BallotFlight extends Flight {
+export class PreparePhase extends InFlightRequest {
   readonly #context: NodeContext;
-  readonly #records: RedoRecords;
+  readonly #records: ConsensusLog;
   readonly #random: Random;
   /** Any slot of the group. */
   readonly #slot: number;
   readonly #otherLeader: () => NodeId | undefined;
-  readonly #won: (won: WonBallot) => void;
-  readonly #over: () => void;
-  #waiters: BallotWaiter[] = [];
+  readonly #onWon: (won: WonBallot) => void;
+  readonly #onEnd: () => void;
+  #waiters: PrepareWaiter[] = [];
   /** The waiter whose record in doubt the current PREPARE names. */
-  #asker: BallotWaiter | undefined = undefined;
+  #inDoubtWaiter: PrepareWaiter | undefined = undefined;
   #plan: Plan;
   #ballot: Ballot | undefined = undefined;
   /** The highest ballot round seen so far. */
   #round: number;
-  #promised: OwnerBits;
+  #promised: ReplicaBits;
   /** Acceptors whose reply is outstanding. */
-  #waiting: OwnerBits;
-  readonly #found: Map<number, RedoRecord> = new Map();
-  #isAbove = true;
-  #wasRefused = false;
+  #waiting: ReplicaBits;
+  readonly #recovered: Map<number, ConsensusRecord> = new Map();
+  #allowsBlindWrites = true;
+  #wasOutbid = false;
   /** The number of acceptors that are reachable but may not vote yet. */
   #notReady = 0;
-  #tries = 0;
-  #againAt = Number.POSITIVE_INFINITY;
-  #isOver = false;
+  #attempts = 0;
+  #retryAt = Number.POSITIVE_INFINITY;
+  #isFinished = false;
 
   /**
    * @param round the highest ballot round seen so far
@@ -83,80 +83,80 @@ export class BallotFlight extends Flight {
    */
   constructor(
     context: NodeContext,
-    records: RedoRecords,
+    records: ConsensusLog,
     random: Random,
     slot: number,
     round: number,
-    vain: number,
+    failedBallots: number,
     otherLeader: () => NodeId | undefined,
     won: (won: WonBallot) => void,
-    over: () => void,
+    onEnd: () => void,
   ) {
     super(Number.POSITIVE_INFINITY);
     this.#round = round;
-    this.#tries = Math.max(0, vain - 1);
+    this.#attempts = Math.max(0, failedBallots - 1);
     this.#context = context;
     this.#records = records;
     this.#random = random;
     this.#slot = slot;
     this.#otherLeader = otherLeader;
-    this.#won = won;
-    this.#over = over;
+    this.#onWon = won;
+    this.#onEnd = onEnd;
     this.#plan = context.plans.of(slot);
-    this.#promised = new OwnerBits(this.#plan);
-    this.#waiting = new OwnerBits(this.#plan);
+    this.#promised = new ReplicaBits(this.#plan);
+    this.#waiting = new ReplicaBits(this.#plan);
   }
 
   start(): void {
-    this.#context.flights.add(this);
-    if (this.#tries > 0) this.#pause();
-    else this.#ask();
+    this.#context.inFlight.add(this);
+    if (this.#attempts > 0) this.#backOff();
+    else this.#sendPrepare();
   }
 
-  join(waiter: BallotWaiter): void {
+  join(waiter: PrepareWaiter): void {
     this.#waiters.push(waiter);
   }
 
   /** Starts an attempt: picks a higher ballot, and sends PREPARE (phase 1a) to all live acceptors. */
-  #ask(): void {
-    const { self, links, plans, flights } = this.#context;
+  #sendPrepare(): void {
+    const { self, links, plans, inFlight } = this.#context;
     // Ignore late replies to the previous ballot.
-    if (this.#ballot !== undefined) flights.renumber(this);
+    if (this.#ballot !== undefined) inFlight.renumber(this);
     const plan = plans.of(this.#slot);
     this.#plan = plan;
-    this.#promised = new OwnerBits(plan);
-    this.#waiting = new OwnerBits(plan);
-    this.#found.clear();
-    this.#isAbove = true;
-    this.#wasRefused = false;
+    this.#promised = new ReplicaBits(plan);
+    this.#waiting = new ReplicaBits(plan);
+    this.#recovered.clear();
+    this.#allowsBlindWrites = true;
+    this.#wasOutbid = false;
     this.#notReady = 0;
-    this.#againAt = Number.POSITIVE_INFINITY;
+    this.#retryAt = Number.POSITIVE_INFINITY;
     for (const waiter of this.#waiters) {
       const { slot, record } = waiter;
-      const fate = record && this.#records.fateOf(slot, record);
-      if (fate !== undefined) this.#tell(waiter, fate);
+      const fate = record && this.#records.outcomeOf(slot, record);
+      if (fate !== undefined) this.#reportOutcome(waiter, fate);
     }
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     const leader = this.#otherLeader();
-    if (plan.primary !== self) this.#leaveTo(leader ?? (plan.selfIsTarget ? undefined : plan.primary));
-    if (this.#isOver) return;
+    if (plan.primary !== self) this.#redirectTo(leader ?? (plan.selfIsTarget ? undefined : plan.primary));
+    if (this.#isFinished) return;
     if (leader !== undefined) {
-      this.#pause();
+      this.#backOff();
       return;
     }
     this.#round = Math.max(this.#round, this.#records.highestPromised(this.#slot)?.round ?? 0) + 1;
     const ballot = { round: this.#round, node: self, draw: this.#random.u32() };
     this.#ballot = ballot;
     const { id } = this;
-    this.#asker = this.#waiters.find(({ record }) => record !== undefined);
-    const { slot = this.#slot, record } = this.#asker ?? {};
+    this.#inDoubtWaiter = this.#waiters.find(({ record }) => record !== undefined);
+    const { slot = this.#slot, record } = this.#inDoubtWaiter ?? {};
     if (plan.selfIsTarget) this.#waiting.add(self);
     for (const peer of plan.remotesLive) {
       const writer = links.writerTo(peer);
       if (writer === undefined) continue;
       this.#waiting.add(peer);
       writeSlotBallot(writer, PREPARE, id, slot, ballot);
-      writeMaybe(writer, record, writeRecordId);
+      writeOptional(writer, record, writeRecordId);
     }
     if (plan.selfIsTarget && !mayVote(this.#context, this.#slot)) this.refusedBy(self, 'unavailable');
     else if (plan.selfIsTarget) {
@@ -164,50 +164,51 @@ export class BallotFlight extends Flight {
         if (ballot !== this.#ballot) return;
         const { identity } = this.#context;
         if (error === undefined)
-          this.promisedBy(self, identity.highest(), this.#records.recordsWith(this.#slot));
-        else this.#lose(self);
+          this.promisedBy(self, identity.highest(), this.#records.recordsOfGroup(this.#slot));
+        else this.#stopWaitingFor(self);
       };
-      if (!this.#records.promise(this.#slot, ballot, { stored })) this.#lose(self);
-    } else this.#check();
+      if (!this.#records.promise(this.#slot, ballot, { stored })) this.#stopWaitingFor(self);
+    } else this.#checkQuorum();
   }
 
   /**
    * Handles PROMISE (1b).
    * @param highest an upper bound on the timestamps of the acceptor's rows
    */
-  promisedBy(peer: NodeId, highest: Stamp, found: ReadonlyMap<number, RedoRecord>): void {
-    if (this.#isOver || !this.#waiting.delete(peer)) return;
-    if (isTooFarAhead(this.#context, highest)) this.#isAbove = false;
-    else observeStamp(this.#context, highest);
+  promisedBy(peer: NodeId, highest: Timestamp, reported: ReadonlyMap<number, ConsensusRecord>): void {
+    if (this.#isFinished || !this.#waiting.delete(peer)) return;
+    if (isTooFarAhead(this.#context, highest)) this.#allowsBlindWrites = false;
+    else observeTimestamp(this.#context, highest);
     this.#promised.add(peer);
-    for (const [slot, record] of found)
-      if (compareRecords(record, this.#found.get(slot)) > 0) this.#found.set(slot, record);
+    for (const [slot, record] of reported)
+      if (compareRecords(record, this.#recovered.get(slot)) > 0) this.#recovered.set(slot, record);
     if (!this.#promised.isQuorum(0, false)) {
-      this.#check();
+      this.#checkQuorum();
       return;
     }
-    this.#won({
+    this.#onWon({
       ballot: this.#ballot!,
       epoch: this.#plan.epoch,
       wonAt: this.#context.now(),
-      found: this.#found,
-      isAbove: this.#isAbove,
+      recovered: this.#recovered,
+      allowsBlindWrites: this.#allowsBlindWrites,
       isContested: false,
-      leads: [],
+      leaderships: [],
     });
     this.#finish(undefined);
   }
 
-  outbid(peer: NodeId, ballot: Ballot, fate: Fate | undefined): void {
+  outbid(peer: NodeId, ballot: Ballot, fate: InDoubtOutcome | undefined): void {
     this.#round = Math.max(this.#round, ballot.round);
-    this.#wasRefused = true;
-    if (fate !== undefined && this.#asker !== undefined) this.#tell(this.#asker, fate);
-    this.#lose(peer);
+    this.#wasOutbid = true;
+    if (fate !== undefined && this.#inDoubtWaiter !== undefined)
+      this.#reportOutcome(this.#inDoubtWaiter, fate);
+    this.#stopWaitingFor(peer);
   }
 
   /** Releases a waiter that only needed the outcome of its record. */
-  #tell(waiter: BallotWaiter, fate: Fate): void {
-    if (this.#isOver || !this.#waiters.includes(waiter)) return;
+  #reportOutcome(waiter: PrepareWaiter, fate: InDoubtOutcome): void {
+    if (this.#isFinished || !this.#waiters.includes(waiter)) return;
     this.#waiters = this.#waiters.filter((other) => other !== waiter);
     if (this.#waiters.length === 0) this.#end();
     waiter.done(undefined, fate);
@@ -215,32 +216,32 @@ export class BallotFlight extends Flight {
 
   override refusedBy(peer: NodeId, code: ErrorCode): void {
     if (code === 'unavailable' && this.#waiting.has(peer)) this.#notReady++;
-    this.#lose(peer);
+    this.#stopWaitingFor(peer);
   }
 
   override peerLost(peer: NodeId): void {
-    this.#lose(peer);
+    this.#stopWaitingFor(peer);
   }
 
   /** The acceptor restarted and may have lost its promise with its disk: start over. */
-  override peerReborn(peer: NodeId): void {
-    if (this.#promised.has(peer)) this.#ask();
+  override peerRestarted(peer: NodeId): void {
+    if (this.#promised.has(peer)) this.#sendPrepare();
   }
 
   override topologyChanged(): void {
-    this.#ask();
+    this.#sendPrepare();
   }
 
-  #lose(peer: NodeId): void {
-    if (this.#waiting.delete(peer)) this.#check();
+  #stopWaitingFor(peer: NodeId): void {
+    if (this.#waiting.delete(peer)) this.#checkQuorum();
   }
 
   /** Schedules a retry if the ballot was outbid, and fails if a majority can no longer promise. */
-  #check(): void {
-    if (this.#isOver) return;
-    if (this.#wasRefused) {
+  #checkQuorum(): void {
+    if (this.#isFinished) return;
+    if (this.#wasOutbid) {
       // Do not wait for the remaining acceptors, which may never reply.
-      if (this.#againAt === Number.POSITIVE_INFINITY) this.#pause();
+      if (this.#retryAt === Number.POSITIVE_INFINITY) this.#backOff();
       return;
     }
     if (this.#promised.isQuorum(0, false, this.#waiting)) return;
@@ -254,29 +255,29 @@ export class BallotFlight extends Flight {
    * Redirects the waiters to `leader`, since this node is not the first live replica. Waiters with a record
    * in doubt stay.
    */
-  #leaveTo(leader: NodeId | undefined): void {
+  #redirectTo(leader: NodeId | undefined): void {
     if (leader === undefined) return;
-    const leaving = this.#waiters.filter(({ record }) => record === undefined);
+    const redirected = this.#waiters.filter(({ record }) => record === undefined);
     this.#waiters = this.#waiters.filter(({ record }) => record !== undefined);
     if (this.#waiters.length === 0) this.#end();
-    for (const { done } of leaving)
+    for (const { done } of redirected)
       done(new ServedByOther(leader, 'another node leads the slot of this key'));
   }
 
-  #pause(): void {
-    const longest = Math.min(pauseMsMax, pauseMs * 2 ** this.#tries++);
-    this.#againAt = this.#context.now() + (longest * (1 + this.#random.u32() / 2 ** 32)) / 2;
+  #backOff(): void {
+    const longest = Math.min(backoffMsMax, backoffMs * 2 ** this.#attempts++);
+    this.#retryAt = this.#context.now() + (longest * (1 + this.#random.u32() / 2 ** 32)) / 2;
   }
 
   override tick(now: number): void {
-    const late = this.#waiters.filter(({ deadline }) => now >= deadline);
-    if (late.length > 0) {
+    const expired = this.#waiters.filter(({ deadline }) => now >= deadline);
+    if (expired.length > 0) {
       this.#waiters = this.#waiters.filter(({ deadline }) => now < deadline);
       // Abandon the ballot with its last waiter.
       if (this.#waiters.length === 0) this.#end();
-      for (const { done } of late) done(deadlineError(this.#context, 'update', 'fail'));
+      for (const { done } of expired) done(deadlineError(this.#context, 'update', 'fail'));
     }
-    if (!this.#isOver && now >= this.#againAt) this.#ask();
+    if (!this.#isFinished && now >= this.#retryAt) this.#sendPrepare();
   }
 
   override expire(): void {
@@ -284,14 +285,14 @@ export class BallotFlight extends Flight {
   }
 
   #finish(error: CodedError | undefined): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     this.#end();
     for (const { done } of this.#waiters) done(error);
   }
 
   #end(): void {
-    this.#isOver = true;
-    this.#context.flights.remove(this);
-    this.#over();
+    this.#isFinished = true;
+    this.#context.inFlight.remove(this);
+    this.#onEnd();
   }
 }

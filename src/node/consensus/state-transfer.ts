@@ -7,30 +7,30 @@
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { RedoRecord, RedoRecords } from '../../replica/redo-records.ts';
-import { writeFamilyHead } from '../../wire/messages.ts';
+import type { ConsensusLog, ConsensusRecord } from '../../replica/redo-records.ts';
+import { writeFamilyHeader } from '../../wire/messages.ts';
 import { FETCH } from '../../wire/record-messages.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { observeRow } from '../shared/context.ts';
-import { Flight } from '../shared/in-flight-requests.ts';
-import { learnFlushes } from './flushes.ts';
+import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import { adoptFlushMarks } from './flushes.ts';
 
 /** Generous, since a partition has few slots and records are small. */
 const timeoutMs = 5000;
 
-export class FetchFlight extends Flight {
+export class StateTransfer extends InFlightRequest {
   readonly #context: NodeContext;
-  readonly #records: RedoRecords;
+  readonly #records: ConsensusLog;
   readonly #partition: number;
   readonly #peer: NodeId;
   readonly #done: (error: CodedError | undefined) => void;
   /** The number of fetched slots that are not durable yet, plus one until FETCHED_ALL arrives. */
   #pending = 1;
-  #isOver = false;
+  #isFinished = false;
 
   constructor(
     context: NodeContext,
-    records: RedoRecords,
+    records: ConsensusLog,
     partition: number,
     peer: NodeId,
     done: (error: CodedError | undefined) => void,
@@ -44,23 +44,23 @@ export class FetchFlight extends Flight {
   }
 
   start(): void {
-    const { flights, links } = this.#context;
+    const { inFlight, links } = this.#context;
     const writer = links.writerTo(this.#peer);
-    flights.add(this);
+    inFlight.add(this);
     // No client waits for it.
-    flights.noteAnswered(this);
+    inFlight.markAnswered(this);
     if (writer === undefined) {
       this.#fail('unavailable');
       return;
     }
-    writeFamilyHead(writer, FETCH, this.id);
+    writeFamilyHeader(writer, FETCH, this.id);
     writer.u16(this.#partition);
   }
 
-  fetched(slot: number, promised: Ballot, record: RedoRecord | undefined): void {
-    if (this.#isOver) return;
+  fetched(slot: number, promised: Ballot, record: ConsensusRecord | undefined): void {
+    if (this.#isFinished) return;
     for (const row of record?.rows.values() ?? []) observeRow(this.#context, row);
-    if (record !== undefined) learnFlushes(this.#context, record.flushes);
+    if (record !== undefined) adoptFlushMarks(this.#context, record.flushes);
     this.#pending++;
     const stored = (error: CodedError | undefined): void => {
       if (error !== undefined) this.#fail(error.code);
@@ -78,7 +78,7 @@ export class FetchFlight extends Flight {
     if (peer === this.#peer) this.#fail('unavailable');
   }
 
-  override peerReborn(peer: NodeId): void {
+  override peerRestarted(peer: NodeId): void {
     if (peer === this.#peer) this.#fail('unavailable');
   }
 
@@ -91,9 +91,9 @@ export class FetchFlight extends Flight {
   }
 
   #finish(error: CodedError | undefined): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#context.flights.remove(this);
+    if (this.#isFinished) return;
+    this.#isFinished = true;
+    this.#context.inFlight.remove(this);
     this.#done(error);
   }
 }

@@ -25,9 +25,9 @@ import type { Reads } from '../requests/reads.ts';
 import type { NodeContext } from '../shared/context.ts';
 
 /** Interval between checks for due keys. */
-const lookMs = 100;
+const checkIntervalMs = 100;
 /** Delay before rechecking a key that another node should report, or that could not be read. */
-const againMs = 1000;
+const retryMs = 1000;
 /** A key that cannot be read is dropped this long after its expiry. */
 const giveUpMs = 30_000;
 /**
@@ -38,25 +38,25 @@ const takeoverSilences = 3;
 /** Rows per page of the scan. */
 const pageRows = 512;
 /** The scan uses at most one part in this many of the node's time. */
-const walkShare = 10;
+const scanShare = 10;
 /** The next scan starts this long before the first untracked key can expire. */
-const walkAheadMs = 60_000;
+const scanAheadMs = 60_000;
 /** Maximum concurrent reads. */
-const underwayMax = 256;
+const readsInFlightMax = 256;
 
 /** The subset of `NodeContext` that the watcher uses. */
-export interface ExpiryNeeds extends Pick<NodeContext, 'self' | 'now' | 'wall'> {
+export interface ExpiryContext extends Pick<NodeContext, 'self' | 'now' | 'wall'> {
   readonly limits: Pick<NodeContext['limits'], 'silenceMaxMs'>;
   readonly links: Pick<NodeContext['links'], 'isClockDoubted'>;
   readonly replica: Pick<NodeContext['replica'], 'held'>;
   readonly plans: { of(slot: number): { readonly primary: string | undefined } };
 }
 
-export class ExpiryWatch {
-  readonly #context: ExpiryNeeds;
+export class ExpiryWatcher {
+  readonly #context: ExpiryContext;
   readonly #storage: Pick<Storage, 'range'>;
   readonly #reads: Pick<Reads, 'readVersions'>;
-  readonly #tell: (key: ByteString) => void;
+  readonly #notify: (key: ByteString) => void;
   /** Keys that expired before this time are not reported. */
   #since: number;
   /** When each tracked key is due. */
@@ -69,26 +69,26 @@ export class ExpiryWatch {
   #trimAt: number;
   readonly #changed: Set<RowKey> = new Set();
   /** The scan's cursor; undefined when it has finished. */
-  #walkFrom: RowKey | undefined = slotStart(0);
+  #scanFrom: RowKey | undefined = slotStart(0);
   /** The scan tracks only keys that expire at or after this time; an earlier scan found the others. */
-  #walkSince = 0;
+  #scanSince = 0;
   /** Keys that became due during the scan, which must not track them again. */
-  readonly #dueInWalk: Set<RowKey> = new Set();
+  readonly #dueInScan: Set<RowKey> = new Set();
   #isReading = false;
-  #walkAt = 0;
+  #scanAt = 0;
   #due: RowKey[] = [];
-  #underway = 0;
-  #lookAt = 0;
+  #readsInFlight = 0;
+  #checkAt = 0;
 
   /**
    * @param notify publishes the event for a key
    * @param keysMax number of tracked keys above which the later half is dropped
    */
   constructor(
-    context: ExpiryNeeds,
+    context: ExpiryContext,
     storage: Pick<Storage, 'range'>,
     reads: Pick<Reads, 'readVersions'>,
-    tell: (key: ByteString) => void,
+    notify: (key: ByteString) => void,
     keysMax = 100_000,
   ) {
     this.#keysMax = keysMax;
@@ -96,7 +96,7 @@ export class ExpiryWatch {
     this.#context = context;
     this.#storage = storage;
     this.#reads = reads;
-    this.#tell = tell;
+    this.#notify = notify;
     this.#since = context.wall();
   }
 
@@ -106,20 +106,20 @@ export class ExpiryWatch {
   }
 
   tick(now: number): void {
-    if (now >= this.#walkAt) this.#walk(now);
-    if (now < this.#lookAt) return;
-    this.#lookAt = now + lookMs;
+    if (now >= this.#scanAt) this.#scan(now);
+    if (now < this.#checkAt) return;
+    this.#checkAt = now + checkIntervalMs;
     const [wall, isDoubted] = [this.#context.wall(), this.#isClockDoubted()];
     // The clock may have been ahead at startup.
     this.#since = Math.min(this.#since, wall);
     // Anti-entropy and rebalancing also deliver rows that expired long ago, which another replica has
     // reported.
     const since = isDoubted ? 0 : wall - this.#takeoverMs;
-    for (const rowKey of this.#changed) this.#note(rowKey, this.#held(rowKey), since);
+    for (const rowKey of this.#changed) this.#track(rowKey, this.#localRow(rowKey), since);
     this.#changed.clear();
     if (isDoubted) return;
     this.#findDue();
-    while (this.#due.length > 0 && this.#underway < underwayMax) this.#expire(this.#due.pop()!);
+    while (this.#due.length > 0 && this.#readsInFlight < readsInFlightMax) this.#expire(this.#due.pop()!);
   }
 
   #isClockDoubted(): boolean {
@@ -131,7 +131,7 @@ export class ExpiryWatch {
     return takeoverSilences * this.#context.limits.silenceMaxMs;
   }
 
-  #held(rowKey: RowKey): Row | undefined {
+  #localRow(rowKey: RowKey): Row | undefined {
     try {
       return this.#context.replica.held(rowKey);
     } catch (error) {
@@ -141,7 +141,7 @@ export class ExpiryWatch {
   }
 
   /** Tracks the row's expiry, if it has one at or after `since`. */
-  #note(rowKey: RowKey, row: Row | undefined, since = 0): void {
+  #track(rowKey: RowKey, row: Row | undefined, since = 0): void {
     const expireAt = row === undefined || isTombstone(row) ? 0 : rowExpireAt(row);
     if (expireAt <= this.#since || expireAt >= this.#until) this.#times.delete(rowKey);
     else if (expireAt >= since) this.#remember(rowKey, expireAt);
@@ -162,30 +162,30 @@ export class ExpiryWatch {
     this.#trimAt = Math.max(this.#keysMax, 2 * this.#times.size);
   }
 
-  #walk(now: number): void {
-    const isNeeded = this.#walkFrom === undefined && this.#until - this.#context.wall() < walkAheadMs;
+  #scan(now: number): void {
+    const isNeeded = this.#scanFrom === undefined && this.#until - this.#context.wall() < scanAheadMs;
     if (isNeeded && !this.#isClockDoubted()) {
-      this.#walkSince = this.#until;
+      this.#scanSince = this.#until;
       this.#until = Number.POSITIVE_INFINITY;
-      this.#walkFrom = slotStart(0);
+      this.#scanFrom = slotStart(0);
     }
-    const from = this.#walkFrom;
+    const from = this.#scanFrom;
     if (from === undefined || this.#isReading) return;
     this.#isReading = true;
     const query = { from, to: slotStart(SLOT_COUNT), limit: pageRows, headsOnly: true };
     this.#storage.range(query, (error, entries) => {
       this.#isReading = false;
-      this.#walkAt = now + (this.#context.now() - now) * walkShare;
+      this.#scanAt = now + (this.#context.now() - now) * scanShare;
       // A failed read is retried on a later tick.
       if (error !== undefined) return;
       for (const { key, value } of entries) {
         // A row that changes during the scan is handled by `rowChanged`.
         if (!isHeadKey(key) || rowExpireAt(value) === 0 || this.#times.has(key)) continue;
-        const isReported = this.#dueInWalk.has(key) && rowExpireAt(value) <= this.#context.wall();
-        if (!isReported) this.#note(key, value, this.#walkSince);
+        const isReported = this.#dueInScan.has(key) && rowExpireAt(value) <= this.#context.wall();
+        if (!isReported) this.#track(key, value, this.#scanSince);
       }
-      this.#walkFrom = entries.length < pageRows ? undefined : `${entries.at(-1)!.key}\x00`;
-      if (this.#walkFrom === undefined) this.#dueInWalk.clear();
+      this.#scanFrom = entries.length < pageRows ? undefined : `${entries.at(-1)!.key}\x00`;
+      if (this.#scanFrom === undefined) this.#dueInScan.clear();
     });
   }
 
@@ -198,7 +198,7 @@ export class ExpiryWatch {
       else {
         this.#times.delete(rowKey);
         this.#due.push(rowKey);
-        if (this.#walkFrom !== undefined && this.#dueInWalk.size < this.#keysMax) this.#dueInWalk.add(rowKey);
+        if (this.#scanFrom !== undefined && this.#dueInScan.size < this.#keysMax) this.#dueInScan.add(rowKey);
       }
     }
   }
@@ -206,28 +206,28 @@ export class ExpiryWatch {
   /** Reports a due key if this node is its first live replica. */
   #expire(rowKey: RowKey): void {
     const context = this.#context;
-    const row = this.#held(rowKey);
+    const row = this.#localRow(rowKey);
     if (row === undefined || isTombstone(row) || rowExpireAt(row) === 0) return;
     const [wall, expireAt] = [context.wall(), rowExpireAt(row)];
     if (expireAt > wall) {
-      this.#note(rowKey, row);
+      this.#track(rowKey, row);
       return;
     }
-    const againWithin = (ms: number): void => {
-      if (wall < expireAt + ms) this.#remember(rowKey, wall + againMs);
+    const retryWithin = (ms: number): void => {
+      if (wall < expireAt + ms) this.#remember(rowKey, wall + retryMs);
     };
     if (context.plans.of(rowKeySlot(rowKey)).primary !== context.self) {
-      againWithin(this.#takeoverMs);
+      retryWithin(this.#takeoverMs);
       return;
     }
     const key = rowKeyUserKey(rowKey);
     const expired = encodeContext(rowKey, versionsOfRow(row));
-    this.#underway++;
+    this.#readsInFlight++;
     this.#reads.readVersions(key, {}, (_error, newest) => {
-      this.#underway--;
-      if (newest?.versions.length === 0 && equalBytes(newest.context, expired)) this.#tell(key);
+      this.#readsInFlight--;
+      if (newest?.versions.length === 0 && equalBytes(newest.context, expired)) this.#notify(key);
       // The read failed, or found a newer row, which read repair will deliver.
-      else againWithin(giveUpMs);
+      else retryWithin(giveUpMs);
     });
   }
 }

@@ -14,9 +14,9 @@ import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
 import type {
-  Program,
   ReadDone,
   RequestOptions,
+  TransactionFunction,
   UpdateDone,
   UpdateFunction,
   UpdateReply,
@@ -26,9 +26,9 @@ import {
   EVENTS_BY_KEY,
   EVENTS_BY_NAME,
   EVENTS_EXPIRED,
+  EVENTS_METADATA_KEY,
   EVENTS_MISS,
   EVENTS_NEW,
-  EVENTS_NOTE,
   eventClassesOf,
   eventClassOf,
 } from '../api/events.ts';
@@ -38,22 +38,22 @@ import type { Policies } from '../requests/policies.ts';
 import type { Requests } from '../requests/requests.ts';
 import { isSiblingsPolicy } from '../requests/visible-value.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { ExpiryWatch } from './expiry-watch.ts';
+import { ExpiryWatcher } from './expiry-watch.ts';
 
 /**
  * The transaction that executes one update and also reports whether it created the key. Its name is sent to
  * peers.
  */
-const lookingName = '@looking';
+const detectNewName = '@looking';
 
-type Updates = ReadonlyMap<string, UpdateFunction | Program>;
+type Updates = ReadonlyMap<string, UpdateFunction | TransactionFunction>;
 
 /**
  * Its arguments are the key, the update's name and the update's arguments. For a plain write the name is
  * empty, followed by the value, expiry time and kind.
  */
-function lookingProgram(updates: Updates): readonly [string, Program] {
-  const run: Program['run'] = (view, [key, operation, ...args]) => {
+function detectNewTransaction(updates: Updates): readonly [string, TransactionFunction] {
+  const run: TransactionFunction['run'] = (view, [key, operation, ...args]) => {
     const own = byteString(key!);
     const current = view.get(own);
     const name = byteString(operation!);
@@ -61,10 +61,10 @@ function lookingProgram(updates: Updates): readonly [string, Program] {
     const update = updates.get(name) as UpdateFunction | undefined;
     const { reply, body, isNew } = update?.(current, args, context) ?? plainWrite(args);
     if (body !== undefined) view.put(own, body, isNew === true);
-    const isMade = current === undefined && body !== undefined && body.kind !== KIND_TOMBSTONE;
-    return [isMade ? 1 : 0, reply];
+    const isCreated = current === undefined && body !== undefined && body.kind !== KIND_TOMBSTONE;
+    return [isCreated ? 1 : 0, reply];
   };
-  return [lookingName, { keysOf: ([key]) => [byteString(key!)], run }];
+  return [detectNewName, { keysOf: ([key]) => [byteString(key!)], run }];
 }
 
 function plainWrite([value, expireAt, kind]: readonly Uint8Array[]): ReturnType<UpdateFunction> {
@@ -73,8 +73,8 @@ function plainWrite([value, expireAt, kind]: readonly Uint8Array[]): ReturnType<
 }
 
 /** Extends a node's updates with the transaction that `new` events need. */
-export function withEventPrograms(updates: Updates): Pick<Updates, 'get'> {
-  const own = new Map([lookingProgram(updates)]);
+export function withEventTransactions(updates: Updates): Pick<Updates, 'get'> {
+  const own = new Map([detectNewTransaction(updates)]);
   return { get: (name) => updates.get(name) ?? own.get(name) };
 }
 
@@ -91,23 +91,23 @@ export class KeyEvents {
   readonly #parts: EventParts;
   /** The enabled event classes; 0 if notifications are off. */
   classes = 0;
-  #expiry: ExpiryWatch | undefined = undefined;
+  #expiry: ExpiryWatcher | undefined = undefined;
 
   constructor(parts: EventParts) {
     this.#parts = parts;
-    parts.policies.onNotes((notes) => this.#use(notes));
+    parts.policies.onNotes((metadata) => this.#configure(metadata));
   }
 
-  #use(notes: ReadonlyMap<ByteString, Uint8Array>): void {
-    const note = notes.get(EVENTS_NOTE);
+  #configure(metadata: ReadonlyMap<ByteString, Uint8Array>): void {
+    const entry = metadata.get(EVENTS_METADATA_KEY);
     const classes =
-      note === undefined ? (this.#parts.options.events ?? 0) : (eventClassesOf(utf8Text(note)) ?? 0);
+      entry === undefined ? (this.#parts.options.events ?? 0) : (eventClassesOf(utf8Text(entry)) ?? 0);
     this.classes = (classes & (EVENTS_BY_KEY | EVENTS_BY_NAME)) === 0 ? 0 : classes;
     if ((this.classes & EVENTS_EXPIRED) === 0) this.#expiry = undefined;
     else if (this.#expiry === undefined) {
       const { context, storage, requests } = this.#parts;
-      const tell = (key: ByteString): void => this.tell(key, 'expired');
-      this.#expiry = new ExpiryWatch(context, storage, requests.reads, tell);
+      const notify = (key: ByteString): void => this.publish(key, 'expired');
+      this.#expiry = new ExpiryWatcher(context, storage, requests.reads, notify);
     }
   }
 
@@ -120,8 +120,8 @@ export class KeyEvents {
     this.#expiry?.tick(now);
   }
 
-  /** See `KeysApi.tell`. */
-  tell(key: ByteString, event: string): void {
+  /** See `KeysApi.notifyKeyspaceEvent`. */
+  publish(key: ByteString, event: string): void {
     const { classes } = this;
     if ((classes & eventClassOf(event)) === 0) return;
     const { pubsub } = this.#parts;
@@ -135,15 +135,15 @@ export class KeyEvents {
   }
 
   /** True if `keymiss` events are enabled. */
-  get hearsMisses(): boolean {
+  get reportsMisses(): boolean {
     return (this.classes & EVENTS_MISS) !== 0;
   }
 
   /** Wraps a read's callback to publish `keymiss` if the key is absent. */
-  reading(key: ByteString, { isSilent }: RequestOptions, done: ReadDone): ReadDone {
-    if (!this.hearsMisses || isSilent === true) return done;
+  wrapRead(key: ByteString, { isSilent }: RequestOptions, done: ReadDone): ReadDone {
+    if (!this.reportsMisses || isSilent === true) return done;
     return (error, row) => {
-      if (error === undefined && row === undefined) this.tell(key, 'keymiss');
+      if (error === undefined && row === undefined) this.publish(key, 'keymiss');
       done(error, row);
     };
   }
@@ -153,17 +153,17 @@ export class KeyEvents {
     const { requests, policies } = this.#parts;
     const written: WriteDone = (error, progress) => {
       if (error === undefined && options.isSilent !== true) {
-        this.tell(key, body.kind === KIND_TOMBSTONE ? 'del' : 'set');
-        if (body.expireAt > 0) this.tell(key, 'expire');
+        this.publish(key, body.kind === KIND_TOMBSTONE ? 'del' : 'set');
+        if (body.expireAt > 0) this.publish(key, 'expire');
       }
       done(error, progress);
     };
     // A sibling is written without reading the others.
     const isSibling = options.context !== undefined || isSiblingsPolicy(policies.of(key, options.policy));
-    if (isSibling || !this.#looksFirst) requests.writes.write(key, body, options, false, written);
+    if (isSibling || !this.#detectsNewKeys) requests.writes.write(key, body, options, false, written);
     else {
       const args = [body.value, bytesOf(String(body.expireAt)), bytesOf(String(body.kind))];
-      this.#look(key, '', args, options, (error, _, progress) => written(error, progress));
+      this.#updateDetectingNew(key, '', args, options, (error, _, progress) => written(error, progress));
     }
   }
 
@@ -179,20 +179,20 @@ export class KeyEvents {
     const updated: UpdateDone = (error, reply, progress) => {
       if (error === undefined && options.isSilent !== true) {
         const events = own.eventsOf?.(operation, args, reply, progress !== undefined, context.wall());
-        for (const event of events ?? []) this.tell(key, event);
+        for (const event of events ?? []) this.publish(key, event);
       }
       done(error, reply, progress);
     };
     const isPlain = typeof own.updates.get(operation) === 'function';
-    if (isPlain && this.#looksFirst) this.#look(key, operation, args, options, updated);
+    if (isPlain && this.#detectsNewKeys) this.#updateDetectingNew(key, operation, args, options, updated);
     else requests.updates.update(key, operation, args, options, false, updated);
   }
 
-  get #looksFirst(): boolean {
+  get #detectsNewKeys(): boolean {
     return (this.classes & EVENTS_NEW) !== 0;
   }
 
-  #look(
+  #updateDetectingNew(
     key: ByteString,
     operation: string,
     args: readonly Uint8Array[],
@@ -200,9 +200,9 @@ export class KeyEvents {
     done: UpdateDone,
   ): void {
     const all = [bytesOf(key), bytesOf(operation), ...args];
-    this.#parts.requests.updates.update(key, lookingName, all, options, false, (error, reply, progress) => {
+    this.#parts.requests.updates.update(key, detectNewName, all, options, false, (error, reply, progress) => {
       const [isNew, own] = error === undefined ? (reply as readonly UpdateReply[]) : [0, null];
-      if (Number(isNew) === 1 && options.isSilent !== true) this.tell(key, 'new');
+      if (Number(isNew) === 1 && options.isSilent !== true) this.publish(key, 'new');
       done(error, own!, progress);
     });
   }

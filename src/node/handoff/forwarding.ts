@@ -27,20 +27,20 @@ import type { Row } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
 import type { HintWaiter } from '../shared/hints.ts';
 import { hintKey, hintRowKey, hintsEndOf } from './hint-keys.ts';
-import type { HintBook } from './hint-registry.ts';
+import type { HintRegistry } from './hint-registry.ts';
 import type { HintTarget } from './hint-target.ts';
 
 /** Hint keys read per page. */
 const pageRows = 256;
 /** Maximum bytes of rows being forwarded at once. */
-const bytesUnderwayMax = 256 * 1024;
+const bytesInFlightMax = 256 * 1024;
 /** Bounds of the exponential backoff for hints that could not be forwarded, in milliseconds. */
 const retryMinMs = 500;
 const retryMaxMs = 30_000;
 
-export interface ForwardingOptions {
+export interface HintForwarderOptions {
   readonly self: NodeId;
-  readonly book: HintBook;
+  readonly registry: HintRegistry;
   readonly storage: Storage;
   readonly log: Log;
   /** Returns the future replicas of a slot; empty if all of them are lost. */
@@ -57,34 +57,34 @@ class ForwardedHint implements HintWaiter {
   readonly rowKey: RowKey;
   readonly row: Row;
   /** The forwarding generation in which its replicas were chosen. */
-  readonly round: number;
-  readonly #ended: (forwarded: ForwardedHint, isKept: boolean) => void;
-  #labels: number;
-  #isKept = true;
+  readonly generation: number;
+  readonly #ended: (forwarded: ForwardedHint, isStored: boolean) => void;
+  #pendingWrites: number;
+  #isStored = true;
 
   /** @param pendingWrites how many times `stored` will be called */
   constructor(
     id: NodeId,
     rowKey: RowKey,
     row: Row,
-    round: number,
-    labels: number,
-    ended: (forwarded: ForwardedHint, isKept: boolean) => void,
+    generation: number,
+    pendingWrites: number,
+    ended: (forwarded: ForwardedHint, isStored: boolean) => void,
   ) {
     this.id = id;
     this.rowKey = rowKey;
     this.row = row;
-    this.round = round;
-    this.#labels = labels;
+    this.generation = generation;
+    this.#pendingWrites = pendingWrites;
     this.#ended = ended;
   }
 
   stored(error: CodedError | undefined): void {
     // A straggler is deleted or already on all replicas. It can occur when a disk that lost writes restores a
     // delivered hint.
-    if (error !== undefined && error.code !== 'straggler') this.#isKept = false;
-    assert(this.#labels > 0, 'each write completes once');
-    if (--this.#labels === 0) this.#ended(this, this.#isKept);
+    if (error !== undefined && error.code !== 'straggler') this.#isStored = false;
+    assert(this.#pendingWrites > 0, 'each write completes once');
+    if (--this.#pendingWrites === 0) this.#ended(this, this.#isStored);
   }
 
   get bytes(): number {
@@ -92,8 +92,8 @@ class ForwardedHint implements HintWaiter {
   }
 }
 
-export class Forwarding {
-  readonly #options: ForwardingOptions;
+export class HintForwarder {
+  readonly #options: HintForwarderOptions;
   /** The target whose hints are being scanned, and the current page of keys. */
   #target: HintTarget | undefined;
   #cursor: ByteString = '';
@@ -102,24 +102,24 @@ export class Forwarding {
   #page: RowKey[] = [];
   #next = 0;
   /** Incremented on each topology change, which invalidates pages read earlier. */
-  #round = 0;
-  #underway = 0;
-  #bytesUnderway = 0;
+  #generation = 0;
+  #rowsInFlight = 0;
+  #bytesInFlight = 0;
   /** A hint could not be forwarded in this pass. */
-  #isLeftOver = false;
+  #needsRetry = false;
   #retryAt = 0;
   #retryMs = retryMinMs;
   /** Hinted rows forwarded since startup. */
   forwarded = 0;
 
-  constructor(options: ForwardingOptions) {
+  constructor(options: HintForwarderOptions) {
     this.#options = options;
   }
 
   /** Rescans all hints after a topology change. */
-  addressesChanged(): void {
-    for (const target of this.#options.book.targets()) if (target.rows > 0) target.misdirect();
-    this.#round++;
+  topologyChanged(): void {
+    for (const target of this.#options.registry.targets()) if (target.rows > 0) target.markMisdirected();
+    this.#generation++;
     this.#isReading = false;
     this.#target = undefined;
     this.#retryAt = 0;
@@ -135,40 +135,40 @@ export class Forwarding {
     this.#target ??= this.#begin();
     if (this.#target === undefined) return;
     while (this.#next < this.#page.length) {
-      if (this.#underway >= rowsMax || this.#bytesUnderway >= bytesUnderwayMax) return;
+      if (this.#rowsInFlight >= rowsMax || this.#bytesInFlight >= bytesInFlightMax) return;
       this.#forward(this.#target.id, this.#page[this.#next++]!);
     }
-    if (!this.#isLastPage) this.#turnPage(this.#target);
-    else if (this.#underway === 0) this.#endPass(now);
+    if (!this.#isLastPage) this.#readNextPage(this.#target);
+    else if (this.#rowsInFlight === 0) this.#endPass(now);
   }
 
   /** Starts a pass over the next target that may have misdirected hints. */
   #begin(): HintTarget | undefined {
-    for (const target of this.#options.book.targets()) {
+    for (const target of this.#options.registry.targets()) {
       if (!target.isMisdirected) continue;
       // A hint that arrives from now on is either seen by this pass or sets the flag again.
       target.isMisdirected = false;
       this.#cursor = hintKey(target.id, '');
       this.#isLastPage = false;
-      this.#page = this.#options.book.pendingOf(target.id);
+      this.#page = this.#options.registry.pendingOf(target.id);
       this.#next = 0;
-      this.#isLeftOver = false;
+      this.#needsRetry = false;
       return target;
     }
     return undefined;
   }
 
-  #turnPage(target: HintTarget): void {
+  #readNextPage(target: HintTarget): void {
     const { storage, log, wake } = this.#options;
-    const round = this.#round;
+    const generation = this.#generation;
     this.#isReading = true;
     const query = { from: this.#cursor, to: hintsEndOf(target.id), limit: pageRows };
     storage.range(query, (error, entries) => {
-      if (round !== this.#round) return;
+      if (generation !== this.#generation) return;
       this.#isReading = false;
       if (error !== undefined) {
         log.write('warn', 'hints-not-read', { target: target.id, code: error.code });
-        this.#isLeftOver = true;
+        this.#needsRetry = true;
       }
       this.#page = entries.map(({ key }) => hintRowKey(key));
       this.#next = 0;
@@ -182,8 +182,8 @@ export class Forwarding {
   #endPass(now: number): void {
     const target = this.#target!;
     this.#target = undefined;
-    if (this.#isLeftOver) {
-      target.misdirect();
+    if (this.#needsRetry) {
+      target.markMisdirected();
       this.#retryAt = now + this.#retryMs;
       this.#retryMs = Math.min(retryMaxMs, this.#retryMs * 2);
     } else {
@@ -194,64 +194,64 @@ export class Forwarding {
   }
 
   #forward(id: NodeId, rowKey: RowKey): void {
-    const { book, self, merge, owners } = this.#options;
+    const { registry, self, merge, owners } = this.#options;
     const slot = rowKeySlot(rowKey);
-    const claim = book.claimOf(id, slot);
-    if (claim === 'stays') return;
-    const row = this.#pendingForward(id, rowKey);
+    const role = registry.targetRoleOf(id, slot);
+    if (role === 'stays') return;
+    const row = this.#rowToForward(id, rowKey);
     // Damaged hints are resolved by `src/node/handoff/hint-repair.ts`, whatever their target.
     if (row === undefined) return;
     const to = owners(slot);
-    if (row === null && claim === 'goes') return;
+    if (row === null && role === 'goes') return;
     if (row === null) {
-      if (!book.forget(id, rowKey)) this.#isLeftOver = true;
+      if (!registry.delete(id, rowKey)) this.#needsRetry = true;
       return;
     }
     if (to.length === 0) {
-      this.#isLeftOver = true;
+      this.#needsRetry = true;
       return;
     }
     const isOwner = to.includes(self);
-    const labels = isOwner ? 1 : to.length;
-    const ended = (forwarded: ForwardedHint, isKept: boolean): void => this.#ended(forwarded, isKept);
-    const forwarded = new ForwardedHint(id, rowKey, row, this.#round, labels, ended);
-    this.#underway++;
-    this.#bytesUnderway += forwarded.bytes;
+    const pendingWrites = isOwner ? 1 : to.length;
+    const ended = (forwarded: ForwardedHint, isStored: boolean): void => this.#ended(forwarded, isStored);
+    const forwarded = new ForwardedHint(id, rowKey, row, this.#generation, pendingWrites, ended);
+    this.#rowsInFlight++;
+    this.#bytesInFlight += forwarded.bytes;
     if (isOwner) merge(rowKey, row, forwarded);
-    else for (const owner of to) book.accept(owner, rowKey, row, forwarded);
+    else for (const owner of to) registry.accept(owner, rowKey, row, forwarded);
   }
 
   /** Like `HintRegistry.rowToForward`, but also returns undefined if the storage read fails. */
-  #pendingForward(id: NodeId, rowKey: RowKey): Row | null | undefined {
+  #rowToForward(id: NodeId, rowKey: RowKey): Row | null | undefined {
     try {
-      return this.#options.book.forwarded(id, rowKey);
+      return this.#options.registry.rowToForward(id, rowKey);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      this.#isLeftOver = true;
+      this.#needsRetry = true;
       return undefined;
     }
   }
 
   /** Called when all writes have completed. `isStored` is false if any was rejected. */
-  #ended(forwarded: ForwardedHint, isKept: boolean): void {
-    const { book, self, owners, wake } = this.#options;
+  #ended(forwarded: ForwardedHint, isStored: boolean): void {
+    const { registry, self, owners, wake } = this.#options;
     const { id, rowKey, row } = forwarded;
-    this.#underway--;
-    this.#bytesUnderway -= forwarded.bytes;
+    this.#rowsInFlight--;
+    this.#bytesInFlight -= forwarded.bytes;
     wake();
     // The topology changed meanwhile. The next pass forwards the hint to the current replicas.
-    if (forwarded.round !== this.#round) return;
-    const now = isKept ? this.#pendingForward(id, rowKey) : undefined;
+    if (forwarded.generation !== this.#generation) return;
+    const now = isStored ? this.#rowToForward(id, rowKey) : undefined;
     const isSame = now !== undefined && now !== null && equalBytes(now, row);
     const slot = rowKeySlot(rowKey);
-    if (!isSame || (book.claimOf(id, slot) === 'none' && !book.forget(id, rowKey))) {
-      this.#isLeftOver = true;
+    if (!isSame || (registry.targetRoleOf(id, slot) === 'none' && !registry.delete(id, rowKey))) {
+      this.#needsRetry = true;
       return;
     }
     this.forwarded++;
     const to = owners(slot);
     if (!to.includes(self)) return;
     // The row is now on the local replica, so reference hints suffice for the others.
-    for (const owner of to) if (owner !== self) book.refer(owner, rowKey, rowTime(row));
+    for (const owner of to) if (owner !== self) registry.refer(owner, rowKey, rowTime(row));
   }
 }

@@ -15,7 +15,7 @@ import type { RowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import type { Budget } from '../shared/throttle.ts';
 import { hintKey, hintRowKey, hintsEndOf } from './hint-keys.ts';
-import type { HintBook } from './hint-registry.ts';
+import type { HintRegistry } from './hint-registry.ts';
 
 /** Maximum rows and bytes in flight to one target. */
 export const HANDOFF_WINDOW_ROWS = 64;
@@ -37,7 +37,7 @@ export interface Delivery {
 
 export interface HandoffOptions {
   readonly target: NodeId;
-  readonly book: HintBook;
+  readonly registry: HintRegistry;
   readonly storage: Storage;
   /** The token bucket for bytes sent. */
   readonly budget: Budget;
@@ -58,8 +58,8 @@ export class Handoff {
   /** The start of the next page; undefined between passes. */
   #cursor: ByteString | undefined = undefined;
   #lastPage = false;
-  readonly #underway: Map<RowKey, Delivery> = new Map();
-  #bytesUnderway = 0;
+  readonly #inFlight: Map<RowKey, Delivery> = new Map();
+  #bytesInFlight = 0;
   /** Whether this pass resolved a hint, and whether it backed off. */
   #progressed = false;
   #paused = false;
@@ -84,7 +84,7 @@ export class Handoff {
   }
 
   get #rows(): number {
-    return this.#options.book.target(this.target)?.rowsReadable ?? 0;
+    return this.#options.registry.target(this.target)?.rowsReadable ?? 0;
   }
 
   /** Updates the target's liveness and the delivery rate. */
@@ -105,12 +105,12 @@ export class Handoff {
    * Keeps the hints that are in flight during a topology change, since the target may no longer be a replica
    * when it stores them.
    */
-  addressesChanged(): void {
-    for (const delivery of this.#underway.values()) delivery.changed = true;
+  topologyChanged(): void {
+    for (const delivery of this.#inFlight.values()) delivery.changed = true;
   }
 
   get isIdle(): boolean {
-    return this.#underway.size === 0;
+    return this.#inFlight.size === 0;
   }
 
   /** Sends as much as the budget allows, with at most `rowsMax` rows in flight. */
@@ -118,22 +118,22 @@ export class Handoff {
     if (!this.#live || now < this.#pausedUntil) return;
     if (this.#cursor === undefined && !this.#begin()) return;
     const { budget, send } = this.#options;
-    while (this.#underway.size < rowsMax && this.#bytesUnderway < windowBytesMax) {
+    while (this.#inFlight.size < rowsMax && this.#bytesInFlight < windowBytesMax) {
       if (this.#next >= this.#page.length) {
-        this.#turnPage(now);
+        this.#readNextPage(now);
         return;
       }
       if (!budget.isOpen) return;
       const rowKey = this.#page[this.#next++]!;
-      if (this.#underway.has(rowKey)) continue;
+      if (this.#inFlight.has(rowKey)) continue;
       const row = this.#rowToSend(rowKey, now);
       if (row === null) return;
       if (row === undefined) continue;
       const delivery: Delivery = { rowKey, bytes: rowKey.length + row.length, changed: false };
-      this.#underway.set(rowKey, delivery);
-      this.#bytesUnderway += delivery.bytes;
+      this.#inFlight.set(rowKey, delivery);
+      this.#bytesInFlight += delivery.bytes;
       if (!send(this, delivery, row)) {
-        this.#forgetDelivery(delivery);
+        this.#removeDelivery(delivery);
         this.#next--;
         this.#backOff(now);
         return;
@@ -145,7 +145,7 @@ export class Handoff {
   /** Returns null if the storage read fails. */
   #rowToSend(rowKey: RowKey, now: number): Row | undefined | null {
     try {
-      return this.#options.book.rowToSend(this.target, rowKey);
+      return this.#options.registry.rowToSend(this.target, rowKey);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       this.#backOff(now);
@@ -162,18 +162,18 @@ export class Handoff {
     this.#paused = false;
     this.#page = [];
     this.#next = 0;
-    this.#options.book.target(this.target)!.onChanged = (rowKey) => {
-      const delivery = this.#underway.get(rowKey);
+    this.#options.registry.target(this.target)!.onChanged = (rowKey) => {
+      const delivery = this.#inFlight.get(rowKey);
       if (delivery !== undefined) delivery.changed = true;
     };
     this.#options.log.write('info', 'handoff-begins', { target: this.target, rows });
     return true;
   }
 
-  #turnPage(now: number): void {
+  #readNextPage(now: number): void {
     if (this.#reading) return;
     if (this.#lastPage) {
-      if (this.#underway.size === 0) this.#passEnded(now);
+      if (this.#inFlight.size === 0) this.#passEnded(now);
       return;
     }
     this.#reading = true;
@@ -218,27 +218,27 @@ export class Handoff {
     this.#next = 0;
   }
 
-  #forgetDelivery(delivery: Delivery): void {
-    this.#underway.delete(delivery.rowKey);
-    this.#bytesUnderway -= delivery.bytes;
+  #removeDelivery(delivery: Delivery): void {
+    this.#inFlight.delete(delivery.rowKey);
+    this.#bytesInFlight -= delivery.bytes;
   }
 
   // Delivery results.
 
   /** Handles an acknowledgement: the target durably holds the row or a newer one. */
   stored(delivery: Delivery): void {
-    this.#forgetDelivery(delivery);
+    this.#removeDelivery(delivery);
     this.rowsDelivered++;
     this.bytesDelivered += delivery.bytes;
     this.#backoffMs = backoffMinMs;
     this.#progressed = true;
-    if (!delivery.changed) this.#options.book.forget(this.target, delivery.rowKey);
+    if (!delivery.changed) this.#options.registry.delete(this.target, delivery.rowKey);
     this.#options.wake();
   }
 
   /** Handles a rejection by the target. */
-  refused(delivery: Delivery, code: ErrorCode, now: number): void {
-    this.#forgetDelivery(delivery);
+  rejected(delivery: Delivery, code: ErrorCode, now: number): void {
+    this.#removeDelivery(delivery);
     if (code !== 'straggler') {
       this.#backOff(now);
       return;
@@ -246,13 +246,13 @@ export class Handoff {
     // The row is behind the target's fence, so it is either deleted or already on all replicas.
     this.stragglers++;
     this.#progressed = true;
-    if (!delivery.changed) this.#options.book.forget(this.target, delivery.rowKey);
+    if (!delivery.changed) this.#options.registry.delete(this.target, delivery.rowKey);
     this.#options.wake();
   }
 
   /** Handles a missing reply. The target may or may not hold the row. */
   lost(delivery: Delivery, now: number): void {
-    this.#forgetDelivery(delivery);
+    this.#removeDelivery(delivery);
     this.#backOff(now);
   }
 

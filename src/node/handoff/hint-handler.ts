@@ -15,24 +15,24 @@ import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { isRowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
-import { isRowIntact, ROW_HEADER_BYTES, rowStamp } from '../../rows/row.ts';
+import { isRowIntact, ROW_HEADER_BYTES, rowTimestamp } from '../../rows/row.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { HINT, readHint } from '../../wire/hint-messages.ts';
-import { FAMILY_HINTS, writeHand } from '../../wire/messages.ts';
-import type { HintFigures } from '../api/api.ts';
+import { FAMILY_HINTS, writeReadRepair } from '../../wire/messages.ts';
+import type { HintStats } from '../api/api.ts';
 import type { HintsStatus, HintTargetStatus } from '../api/status.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeRow, timestampNow } from '../shared/context.ts';
-import { Flight } from '../shared/in-flight-requests.ts';
-import { OwedStored } from '../shared/owed-stored.ts';
-import { Forwarding } from './forwarding.ts';
+import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import { PendingAcknowledgement } from '../shared/owed-stored.ts';
+import { HintForwarder } from './forwarding.ts';
 import type { Delivery } from './handoff.ts';
 import { HANDOFF_WINDOW_ROWS, Handoff } from './handoff.ts';
-import type { HintBook } from './hint-registry.ts';
-import { HintMender } from './hint-repair.ts';
-import type { HintClaim } from './hint-target.ts';
+import type { HintRegistry } from './hint-registry.ts';
+import { HintRepairer } from './hint-repair.ts';
+import type { TargetRole } from './hint-target.ts';
 
 /** The number of unanswered client requests at which the delivery window is halved. */
 const requestsHalf = 64;
@@ -47,7 +47,7 @@ const windowRowsMin = 2;
 const loadRetryMs = 1000;
 
 /** The in-flight delivery of one hint. No client waits for it. */
-class DeliveryFlight extends Flight {
+class HintDelivery extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #handoff: Handoff;
   readonly #delivery: Delivery;
@@ -64,7 +64,7 @@ class DeliveryFlight extends Flight {
   }
 
   override refusedBy(peer: NodeId, code: ErrorCode): void {
-    if (this.#ends(peer)) this.#handoff.refused(this.#delivery, code, this.#context.now());
+    if (this.#ends(peer)) this.#handoff.rejected(this.#delivery, code, this.#context.now());
   }
 
   override peerLost(peer: NodeId): void {
@@ -72,13 +72,13 @@ class DeliveryFlight extends Flight {
   }
 
   override expire(): void {
-    this.#context.flights.remove(this);
+    this.#context.inFlight.remove(this);
     this.#handoff.lost(this.#delivery, this.#context.now());
   }
 
   #ends(peer: NodeId): boolean {
     if (peer !== this.#handoff.target) return false;
-    this.#context.flights.remove(this);
+    this.#context.inFlight.remove(this);
     return true;
   }
 }
@@ -86,47 +86,47 @@ class DeliveryFlight extends Flight {
 export class HintHandler implements FamilyHandler {
   readonly family: number = FAMILY_HINTS;
   readonly #context: NodeContext;
-  readonly #book: HintBook;
+  readonly #registry: HintRegistry;
   readonly #storage: Storage;
   readonly #wake: () => void;
   readonly #handoffs: Map<NodeId, Handoff> = new Map();
-  readonly #mender: HintMender;
-  readonly #forwarding: Forwarding;
+  readonly #repairer: HintRepairer;
+  readonly #forwarder: HintForwarder;
   /** Counters of handoffs to former members. */
   #deliveredBefore = 0;
   #stragglersBefore = 0;
   #tickedAt = Number.POSITIVE_INFINITY;
   #late = false;
-  #pumpWanted = false;
+  #pumpScheduled = false;
   #loadAt = 0;
 
-  constructor(context: NodeContext, book: HintBook, storage: Storage, wake: () => void) {
+  constructor(context: NodeContext, registry: HintRegistry, storage: Storage, wake: () => void) {
     this.#context = context;
-    this.#book = book;
+    this.#registry = registry;
     this.#storage = storage;
     this.#wake = wake;
-    this.#mender = new HintMender(context, book);
+    this.#repairer = new HintRepairer(context, registry);
     const owners = (slot: number): readonly NodeId[] => ownersOf(context.topology, slot);
-    book.claimOf = (id, slot) => claimOf(context.topology, id, slot);
-    this.#forwarding = new Forwarding({
+    registry.targetRoleOf = (id, slot) => targetRoleOf(context.topology, id, slot);
+    this.#forwarder = new HintForwarder({
       self: context.self,
-      book,
+      registry,
       storage,
       log: context.log,
       owners,
       merge: (rowKey, row, waiter) => context.replica.merge(rowKey, row, waiter),
-      wake: () => this.#wantPump(),
+      wake: () => this.#schedulePump(),
     });
   }
 
-  #wantPump(): void {
-    this.#pumpWanted = true;
+  #schedulePump(): void {
+    this.#pumpScheduled = true;
     this.#wake();
   }
 
   topologyChanged(): void {
-    this.#forwarding.addressesChanged();
-    for (const handoff of this.#handoffs.values()) handoff.addressesChanged();
+    this.#forwarder.topologyChanged();
+    for (const handoff of this.#handoffs.values()) handoff.topologyChanged();
   }
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
@@ -136,17 +136,17 @@ export class HintHandler implements FamilyHandler {
       throw new CodedError('protocol', 'none', 'a HINT without a whole row');
     }
     const context = this.#context;
-    const owed = new OwedStored(context, link, id);
-    const refusal = this.#refusalOf(target, rowKey, row);
-    if (refusal !== undefined) {
-      owed.stored(refusal);
+    const reply = new PendingAcknowledgement(context, link, id);
+    const rejection = this.#rejectionOf(target, rowKey, row);
+    if (rejection !== undefined) {
+      reply.stored(rejection);
       return;
     }
     observeRow(context, row);
-    context.hints.accept(target, rowKey, row, owed);
+    context.hints.accept(target, rowKey, row, reply);
   }
 
-  #refusalOf(target: NodeId, rowKey: string, row: Row): CodedError | undefined {
+  #rejectionOf(target: NodeId, rowKey: string, row: Row): CodedError | undefined {
     const context = this.#context;
     // A removed member may still appear in a partition table. Its hints are accepted and forwarded to the
     // replicas.
@@ -154,11 +154,11 @@ export class HintHandler implements FamilyHandler {
     if (target === context.self || !isKnown) {
       return new CodedError('unsupported', 'fail', 'the target of the hint is not a peer of this node');
     }
-    if (isAboutToGo(context.topology, context.self)) {
+    if (isAboutToLeave(context.topology, context.self)) {
       return new CodedError('unsupported', 'fail', 'this node is leaving the cluster and accepts no hints');
     }
-    if (isTooFarAhead(context, rowStamp(row))) {
-      context.tally.rowsRefusedClock++;
+    if (isTooFarAhead(context, rowTimestamp(row))) {
+      context.counters.rowsRefusedClock++;
       return new CodedError('clock-offset', 'fail', 'the timestamp of the row is too far ahead');
     }
     if (!isRowIntact(rowKey, row)) {
@@ -169,7 +169,7 @@ export class HintHandler implements FamilyHandler {
 
   tick(now: number): void {
     const { links, topology } = this.#context;
-    const hints = this.#book;
+    const hints = this.#registry;
     this.#late = now - this.#tickedAt > tickLateMs;
     this.#tickedAt = now;
     if (hints.isLoading && now >= this.#loadAt) {
@@ -185,13 +185,13 @@ export class HintHandler implements FamilyHandler {
       }
       handoff.tick(now, links.get(id)?.live === true);
     }
-    for (const [id, handoff] of this.#handoffs) if (!topology.has(id)) this.#dismiss(id, handoff, now);
+    for (const [id, handoff] of this.#handoffs) if (!topology.has(id)) this.#retire(id, handoff, now);
     this.#pump(now);
-    this.#mender.tick(now);
+    this.#repairer.tick(now);
   }
 
   /** Ends the handoff to a former member. */
-  #dismiss(id: NodeId, handoff: Handoff, now: number): void {
+  #retire(id: NodeId, handoff: Handoff, now: number): void {
     handoff.tick(now, false);
     if (!handoff.isIdle) return;
     this.#handoffs.delete(id);
@@ -199,21 +199,21 @@ export class HintHandler implements FamilyHandler {
     this.#stragglersBefore += handoff.stragglers;
   }
 
-  endTurn(): void {
-    if (this.#pumpWanted) this.#pump(this.#context.now());
+  endIteration(): void {
+    if (this.#pumpScheduled) this.#pump(this.#context.now());
   }
 
   #pump(now: number): void {
-    this.#pumpWanted = false;
+    this.#pumpScheduled = false;
     // Lateness is measured only at ticks, so the last measurement applies until the next one.
     const rowsMax = this.#windowRows();
     for (const handoff of this.#handoffs.values()) handoff.pump(now, rowsMax);
-    this.#forwarding.pump(now, rowsMax);
+    this.#forwarder.pump(now, rowsMax);
   }
 
   /** Returns the window size, which shrinks as more client requests wait. */
   #windowRows(): number {
-    const waiting = this.#context.flights.unanswered;
+    const waiting = this.#context.inFlight.unanswered;
     const rows = Math.floor((HANDOFF_WINDOW_ROWS * requestsHalf) / (requestsHalf + waiting));
     return Math.max(windowRowsMin, this.#late ? rows >> 2 : rows);
   }
@@ -222,35 +222,35 @@ export class HintHandler implements FamilyHandler {
     const context = this.#context;
     const handoff = new Handoff({
       target,
-      book: this.#book,
+      registry: this.#registry,
       storage: this.#storage,
       budget: context.throttle.handoff,
       log: context.log,
       send: (sender, delivery, row) => this.#send(sender, delivery, row),
-      wake: () => this.#wantPump(),
+      wake: () => this.#schedulePump(),
     });
     this.#handoffs.set(target, handoff);
     return handoff;
   }
 
   #send(handoff: Handoff, delivery: Delivery, row: Row): boolean {
-    const { flights, links, limits } = this.#context;
-    if (flights.closed || flights.isFull(limits.requestsMax)) return false;
+    const { inFlight, links, limits } = this.#context;
+    if (inFlight.closed || inFlight.isFull(limits.requestsMax)) return false;
     const writer = links.isLive(handoff.target) ? links.writerTo(handoff.target) : undefined;
     if (writer === undefined) return false;
     const deadline = this.#context.now() + limits.requestTimeoutMs;
-    const flight = new DeliveryFlight(this.#context, handoff, delivery, deadline);
-    flights.add(flight);
-    flights.noteAnswered(flight);
+    const request = new HintDelivery(this.#context, handoff, delivery, deadline);
+    inFlight.add(request);
+    inFlight.markAnswered(request);
     // A HAND with horizon 0 is stored like a WRITE, and signals that other replicas may lack the row too.
-    writeHand(writer, flight.id, delivery.rowKey, row, 0);
+    writeReadRepair(writer, request.id, delivery.rowKey, row, 0);
     return true;
   }
 
   /** Returns the hint section of `NodeStatus`. */
   status(): HintsStatus {
     const { limits, identity } = this.#context;
-    const hints = this.#book;
+    const hints = this.#registry;
     const wall = this.#context.wall();
     const ageOf = (time: number | undefined): number =>
       time === undefined ? 0 : Math.max(0, wall - identity.offset.wallOf(time));
@@ -276,14 +276,14 @@ export class HintHandler implements FamilyHandler {
       loading: !hints.isDurable,
       bytesMax: limits.hintBytesMax,
       oldestAgeMs: targets.reduce((oldest, { oldestAgeMs }) => Math.max(oldest, oldestAgeMs), 0),
-      delivered: this.figures().hintsDelivered,
+      delivered: this.stats().hintsDelivered,
       targets,
     };
   }
 
   /** Returns counters since startup, and gauges, for `NodeFigures`. */
-  figures(): HintFigures {
-    const hints = this.#book;
+  stats(): HintStats {
+    const hints = this.#registry;
     const { rows, bytes, unreadable } = hints.totals();
     let hintsDelivered = this.#deliveredBefore;
     let hintStragglers = this.#stragglersBefore;
@@ -298,7 +298,7 @@ export class HintHandler implements FamilyHandler {
       hintsUnreadable: unreadable,
       hintsDamaged: hints.damaged,
       hintsAccepted: hints.accepted,
-      hintsRefused: hints.refused,
+      hintsRefused: hints.rejected,
       hintsDelivered,
       hintStragglers,
     };
@@ -310,9 +310,9 @@ export class HintHandler implements FamilyHandler {
    */
   hintsClosedUpTo(): number {
     const { links } = this.#context;
-    const hints = this.#book;
+    const hints = this.#registry;
     const wall = this.#context.wall();
-    if (links.isClockConfirmed(this.#context.now(), wall)) hints.closeHintsUpTo(timestampNow(this.#context));
+    if (links.isClockConfirmed(this.#context.now(), wall)) hints.raiseWatermark(timestampNow(this.#context));
     return hints.hintsClosedUpTo;
   }
 }
@@ -323,13 +323,13 @@ function ownersOf(topology: Topology, slot: number): readonly NodeId[] {
   return list.every((id) => topology.has(id)) ? list : list.filter((id) => topology.has(id));
 }
 
-function claimOf(topology: Topology, id: NodeId, slot: number): HintClaim {
+function targetRoleOf(topology: Topology, id: NodeId, slot: number): TargetRole {
   if (!topology.has(id)) return 'none';
   if (topology.next.preferenceList(slot).includes(id)) return 'stays';
   return topology.read.preferenceList(slot).includes(id) ? 'goes' : 'none';
 }
 
 /** Returns true if the node is about to leave, and so must accept no more hints. */
-function isAboutToGo(topology: Topology, self: NodeId): boolean {
+function isAboutToLeave(topology: Topology, self: NodeId): boolean {
   return topology.phase === 'switch' && !topology.read.has(self);
 }

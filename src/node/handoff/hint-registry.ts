@@ -20,17 +20,17 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
-import type { Row, Stamp } from '../../rows/row.ts';
-import { compareRowStamps, isRowIntact, rowStamp, rowTime, STAMP_NONE } from '../../rows/row.ts';
+import type { Row, Timestamp } from '../../rows/row.ts';
+import { compareRowTimestamps, isRowIntact, rowTime, rowTimestamp, TIMESTAMP_NONE } from '../../rows/row.ts';
 import { isSiblingsRow, rowOldestTime } from '../../rows/siblings.ts';
 import type { HintReader, HintWaiter } from '../shared/hints.ts';
 import { HINTS_END, HINTS_FIRST, hintKey, hintRowKey, hintSlot, hintTarget } from './hint-keys.ts';
 import type { HintStore } from './hint-store.ts';
-import { type HintClaim, HintTarget, UNREADABLE_MAX, UnreadableHint } from './hint-target.ts';
+import { HintTarget, type TargetRole, UNREADABLE_MAX, UnreadableHint } from './hint-target.ts';
 import { isFullHint, REFERENCE_BYTES, referenceOf, referenceTime, unreadableError } from './hint-value.ts';
-import { HintsClosed } from './hints-closed.ts';
+import { HintWatermark } from './hints-closed.ts';
 
-export interface HintBookOptions {
+export interface HintRegistryOptions {
   readonly storage: Storage;
   readonly store: HintStore;
   readonly log: Log;
@@ -42,38 +42,38 @@ export interface HintBookOptions {
   readonly pageRows?: number;
 }
 
-export class HintBook {
-  readonly #options: HintBookOptions;
+export class HintRegistry {
+  readonly #options: HintRegistryOptions;
   readonly #store: HintStore;
   readonly #targets: Map<NodeId, HintTarget> = new Map();
-  readonly #closed: HintsClosed;
+  readonly #watermark: HintWatermark;
   /** Hints below this key have been counted. `HINTS_END` when loading is complete. */
   #loadedTo: ByteString = HINTS_FIRST;
   /** Hints beyond `#loadedTo` that changed since startup. They are counted when loading reaches them. */
-  readonly #fresh: Set<ByteString> = new Set();
+  readonly #changedWhileLoading: Set<ByteString> = new Set();
   #reading = false;
   /** Incremented by each recount, which invalidates pages read earlier. */
-  #counts = 0;
+  #loadGeneration = 0;
   readonly #pageRows: number;
   /** Returns a target's role in a slot's replica set. The hint handler replaces this default. */
-  claimOf: (id: NodeId, slot: number) => HintClaim = () => 'stays';
+  targetRoleOf: (id: NodeId, slot: number) => TargetRole = () => 'stays';
   /** Hinted rows accepted, and those rejected because the target's quota was full. */
   accepted = 0;
-  refused = 0;
+  rejected = 0;
   /** Reference hints skipped for lack of space. */
   referencesSkipped = 0;
   /** Hinted rows found to fail their checksum since startup. */
   damaged = 0;
 
-  constructor(options: HintBookOptions) {
+  constructor(options: HintRegistryOptions) {
     this.#options = options;
     this.#store = options.store;
     this.#pageRows = options.pageRows ?? 1000;
-    options.store.notes.onLost = (lost) => this.#lost(lost);
+    options.store.metadata.onLost = (lost) => this.#rollBack(lost);
     const { store, marginMs } = options;
-    this.#closed = new HintsClosed(
+    this.#watermark = new HintWatermark(
       {
-        note: (key, value, waiter) => store.note(key, value, waiter),
+        writeMetadata: (key, value, waiter) => store.writeMetadata(key, value, waiter),
         emptyTo: () => this.#emptyTo(),
         isSettled: () => this.isDurable,
       },
@@ -88,7 +88,7 @@ export class HintBook {
 
   /** True if the counts match what is durable in storage. */
   get isDurable(): boolean {
-    return !this.isLoading && this.#store.notes.areDurable;
+    return !this.isLoading && this.#store.metadata.areDurable;
   }
 
   /** Returns the targets that have or had hints. */
@@ -115,7 +115,7 @@ export class HintBook {
 
   /** Loads the hint watermark. Call it first. @throws CodedError if the storage read fails. */
   open(): void {
-    if (this.#closed.open(this.#options.storage)) return;
+    if (this.#watermark.open(this.#options.storage)) return;
     const meaning =
       'the record of the cutoff time before which hints are rejected is lost; no data is affected';
     this.#options.log.write('alarm', 'hint-cutoff-damaged', { meaning });
@@ -124,11 +124,11 @@ export class HintBook {
   /** Counts the stored hints, page by page. Call it after startup, and again if it failed. */
   load(): void {
     if (this.#reading || !this.isLoading) return;
-    const count = this.#counts;
+    const count = this.#loadGeneration;
     this.#reading = true;
     const query = { from: this.#loadedTo, to: HINTS_END, limit: this.#pageRows };
     this.#options.storage.range(query, (error, entries) => {
-      if (count !== this.#counts) return;
+      if (count !== this.#loadGeneration) return;
       this.#reading = false;
       if (error !== undefined) {
         this.#options.log.write('warn', 'hints-not-loaded', { code: error.code });
@@ -141,12 +141,13 @@ export class HintBook {
 
   /** Recounts all hints, since storage may hold writes that it reported as failed. */
   recount(): void {
-    this.#counts++;
+    this.#loadGeneration++;
     this.#reading = false;
     for (const target of this.#targets.values()) target.clear();
-    this.#fresh.clear();
+    this.#changedWhileLoading.clear();
     // Hints in pending write batches are counted with their current value when loading reaches them.
-    for (const key of this.#store.notes.pendingKeys()) if (key.startsWith(HINTS_FIRST)) this.#fresh.add(key);
+    for (const key of this.#store.metadata.pendingKeys())
+      if (key.startsWith(HINTS_FIRST)) this.#changedWhileLoading.add(key);
     this.#loadedTo = HINTS_FIRST;
     this.load();
   }
@@ -155,10 +156,10 @@ export class HintBook {
     const last = entries.at(-1);
     const to = last === undefined || entries.length < this.#pageRows ? HINTS_END : `${last.key}\0`;
     for (const { key, value } of entries)
-      if (!this.#fresh.has(key)) this.#add(this.#makeTarget(hintTarget(key)), key, value);
-    for (const key of this.#fresh) {
+      if (!this.#changedWhileLoading.has(key)) this.#add(this.#makeTarget(hintTarget(key)), key, value);
+    for (const key of this.#changedWhileLoading) {
       if (key >= to) continue;
-      this.#fresh.delete(key);
+      this.#changedWhileLoading.delete(key);
       const value = this.#peek(key);
       if (value !== undefined) this.#add(this.#makeTarget(hintTarget(key)), key, value);
     }
@@ -190,7 +191,8 @@ export class HintBook {
   // Counting.
 
   #add(target: HintTarget, key: ByteString, value: Uint8Array): void {
-    if (!target.isMisdirected && this.claimOf(target.id, hintSlot(key)) !== 'stays') target.misdirect();
+    if (!target.isMisdirected && this.targetRoleOf(target.id, hintSlot(key)) !== 'stays')
+      target.markMisdirected();
     target.rows++;
     target.bytes += key.length + value.length;
     if (isFullHint(value)) target.full.add(rowOldestTime(value));
@@ -212,7 +214,7 @@ export class HintBook {
     to: Uint8Array | undefined,
   ): void {
     if (this.isLoading && key >= this.#loadedTo) {
-      this.#fresh.add(key);
+      this.#changedWhileLoading.add(key);
       return;
     }
     if (from !== undefined) this.#remove(target, key, from);
@@ -221,9 +223,9 @@ export class HintBook {
   }
 
   /** Rolls back the counts for a failed write batch, except for hints that have changed again since. */
-  #lost(lost: ReadonlyMap<ByteString, Uint8Array | undefined>): void {
+  #rollBack(lost: ReadonlyMap<ByteString, Uint8Array | undefined>): void {
     for (const [key, value] of lost) {
-      if (!key.startsWith(HINTS_FIRST) || this.#store.notes.isLaid(key)) continue;
+      if (!key.startsWith(HINTS_FIRST) || this.#store.metadata.isInOpenBatch(key)) continue;
       this.#changed(this.#makeTarget(hintTarget(key)), key, value, this.#peek(key));
     }
   }
@@ -231,7 +233,7 @@ export class HintBook {
   /** Returns the hint, or undefined if there is none or the storage read fails. */
   #peek(key: ByteString): Uint8Array | undefined {
     try {
-      return this.#store.notes.get(key);
+      return this.#store.metadata.get(key);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return undefined;
@@ -246,7 +248,7 @@ export class HintBook {
    * verified the row's checksum, and checked and observed its timestamp.
    */
   accept(id: NodeId, rowKey: RowKey, row: Row, waiter: HintWaiter): void {
-    if (rowTime(row) <= this.#closed.closed) {
+    if (rowTime(row) <= this.#watermark.enforced) {
       waiter.stored(new CodedError('straggler', 'fail', 'the row is not newer than the hint watermark'));
       return;
     }
@@ -261,7 +263,7 @@ export class HintBook {
     if (old === null) return;
     const oldRow = old !== undefined && isFullHint(old) ? this.#intact(id, rowKey, old) : undefined;
     const isDamaged = oldRow === undefined && old !== undefined && isFullHint(old);
-    if (isDamaged && (isSiblingsRow(row) || compareRowStamps(old, row) > 0)) {
+    if (isDamaged && (isSiblingsRow(row) || compareRowTimestamps(old, row) > 0)) {
       // A damaged hint may hold an acknowledged write, so neither an older row nor a row with siblings may
       // replace it.
       waiter.stored(unreadableError('fail'));
@@ -269,18 +271,18 @@ export class HintBook {
     }
     const merged = oldRow === undefined ? row : mergeRows(rowKey, oldRow, row);
     if (merged === oldRow) {
-      this.#store.notes.whenDurable(key, waiter);
+      this.#store.metadata.whenDurable(key, waiter);
       return;
     }
     const before = old === undefined ? 0 : key.length + old.length;
     if (target.bytes - before + key.length + merged.length > this.#options.bytesMax) {
-      this.refused++;
+      this.rejected++;
       waiter.stored(new CodedError('overloaded', 'fail', `the hint quota for ${id} is full`));
       return;
     }
-    const refusal = this.#store.notes.lay(key, merged, waiter);
-    if (refusal !== undefined) {
-      waiter.stored(refusal);
+    const rejection = this.#store.metadata.put(key, merged, waiter);
+    if (rejection !== undefined) {
+      waiter.stored(rejection);
       return;
     }
     this.accepted++;
@@ -294,7 +296,7 @@ export class HintBook {
    */
   #lookup(key: ByteString, waiter: HintWaiter | undefined): Uint8Array | undefined | null {
     try {
-      return this.#store.notes.get(key);
+      return this.#store.metadata.get(key);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       waiter?.stored(error);
@@ -313,8 +315,8 @@ export class HintBook {
     if (old === null) return;
     if (old === undefined) {
       const value = referenceOf(time);
-      const room = target.bytes + key.length + REFERENCE_BYTES <= this.#options.bytesMax;
-      if (!room || this.#store.notes.lay(key, value, undefined) !== undefined) {
+      const hasRoom = target.bytes + key.length + REFERENCE_BYTES <= this.#options.bytesMax;
+      if (!hasRoom || this.#store.metadata.put(key, value, undefined) !== undefined) {
         this.referencesSkipped++;
         return;
       }
@@ -338,17 +340,17 @@ export class HintBook {
       row = this.held(rowKey, replicas, keys);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      out.local(error, STAMP_NONE, undefined);
+      out.local(error, TIMESTAMP_NONE, undefined);
       return;
     }
     const durable = (error: CodedError | undefined): void => {
       if (error !== undefined) {
-        out.local(error, STAMP_NONE, undefined);
+        out.local(error, TIMESTAMP_NONE, undefined);
         return;
       }
       const key = keys.pop();
       if (key === undefined) this.#store.answer(rowKey, row, out);
-      else this.#store.notes.whenDurable(key, { stored: durable });
+      else this.#store.metadata.whenDurable(key, { stored: durable });
     };
     durable(undefined);
   }
@@ -364,7 +366,7 @@ export class HintBook {
     for (const id of ids) {
       if (!this.isLoading && this.#targets.get(id)?.rows === 0) continue;
       const key = hintKey(id, rowKey);
-      const value = this.#store.notes.get(key);
+      const value = this.#store.metadata.get(key);
       if (value === undefined || !isFullHint(value)) continue;
       if (this.#intact(id, rowKey, value) === undefined) throw unreadableError('none');
       const merged = best === undefined ? value : mergeRows(rowKey, best, value);
@@ -396,10 +398,10 @@ export class HintBook {
    * from the damaged hints and returns undefined.
    * @throws CodedError if the storage read fails.
    */
-  unreadableStamp(id: NodeId, rowKey: RowKey): Stamp | undefined {
-    const value = this.#store.notes.get(hintKey(id, rowKey));
+  unreadableTimestamp(id: NodeId, rowKey: RowKey): Timestamp | undefined {
+    const value = this.#store.metadata.get(hintKey(id, rowKey));
     const damaged = value !== undefined && isFullHint(value) && !isRowIntact(rowKey, value);
-    if (damaged) return rowStamp(value);
+    if (damaged) return rowTimestamp(value);
     this.#targets.get(id)?.unreadable.delete(rowKey);
     return undefined;
   }
@@ -413,19 +415,19 @@ export class HintBook {
    * @throws CodedError if the storage read fails.
    */
   rowToSend(id: NodeId, rowKey: RowKey): Row | undefined {
-    if (!this.mayHand(id, rowKey)) return undefined;
+    if (!this.mayDeliver(id, rowKey)) return undefined;
     const value = this.#get(id, rowKey);
     if (value === undefined) return undefined;
-    const row = isFullHint(value) ? this.#intact(id, rowKey, value) : this.#held(rowKey);
+    const row = isFullHint(value) ? this.#intact(id, rowKey, value) : this.#replicaRow(rowKey);
     // Siblings must be durable locally before they are sent. Otherwise a peer that held them would mistake a
     // power failure for the loss of this disk.
     const isEarly =
-      row !== undefined && !isFullHint(value) && isSiblingsRow(row) && this.#store.isUnderway(rowKey);
+      row !== undefined && !isFullHint(value) && isSiblingsRow(row) && this.#store.isInFlight(rowKey);
     if (isEarly) return undefined;
     if (row !== undefined && !(this.#store.isFlushDurable && this.#store.isFlushed(rowKey, row))) return row;
     // A damaged hint is kept, since it may be the only copy of its row: see
     // `src/node/handoff/hint-repair.ts`.
-    if (row !== undefined || !isFullHint(value)) this.forget(id, rowKey);
+    if (row !== undefined || !isFullHint(value)) this.delete(id, rowKey);
     return undefined;
   }
 
@@ -433,16 +435,16 @@ export class HintBook {
    * Returns true if a hint may be delivered. An outgoing replica receives it only after it has been forwarded
    * to the new replicas.
    */
-  mayHand(id: NodeId, rowKey: RowKey): boolean {
-    const claim = this.claimOf(id, rowKeySlot(rowKey));
-    return claim === 'stays' || (claim === 'goes' && this.#targets.get(id)?.isForwarded === true);
+  mayDeliver(id: NodeId, rowKey: RowKey): boolean {
+    const role = this.targetRoleOf(id, rowKeySlot(rowKey));
+    return role === 'stays' || (role === 'goes' && this.#targets.get(id)?.isForwarded === true);
   }
 
   /**
    * Returns the hinted row, null for a reference hint, or undefined if the hint is gone or damaged.
    * @throws CodedError if the storage read fails.
    */
-  forwarded(id: NodeId, rowKey: RowKey): Row | null | undefined {
+  rowToForward(id: NodeId, rowKey: RowKey): Row | null | undefined {
     const value = this.#get(id, rowKey);
     if (value === undefined) return undefined;
     return isFullHint(value) ? this.#intact(id, rowKey, value) : null;
@@ -455,10 +457,10 @@ export class HintBook {
   #get(id: NodeId, rowKey: RowKey): Uint8Array | undefined {
     const key = hintKey(id, rowKey);
     try {
-      return this.#store.notes.get(key);
+      return this.#store.metadata.get(key);
     } catch (error) {
       if (!(error instanceof CodedError) || error.code !== 'corrupt') throw error;
-      if (this.#store.notes.lay(key, undefined, undefined) !== undefined) return undefined;
+      if (this.#store.metadata.put(key, undefined, undefined) !== undefined) return undefined;
       this.damaged++;
       const meaning =
         'the disk lost a hint for this member: the member receives the row only if another node also holds it';
@@ -471,7 +473,7 @@ export class HintBook {
 
   /** Returns the row keys of a target's hints that are not yet durable, which a range read may miss. */
   pendingOf(id: NodeId): RowKey[] {
-    return [...this.#store.notes.pendingKeys()]
+    return [...this.#store.metadata.pendingKeys()]
       .filter((key) => key.startsWith(hintKey(id, '')))
       .map(hintRowKey);
   }
@@ -480,7 +482,7 @@ export class HintBook {
    * Returns the local replica's row, or undefined if it is missing or damaged. A damaged row must be repaired
    * from other replicas first.
    */
-  #held(rowKey: RowKey): Row | undefined {
+  #replicaRow(rowKey: RowKey): Row | undefined {
     try {
       return this.#store.peek(rowKey);
     } catch (error) {
@@ -493,11 +495,11 @@ export class HintBook {
    * Deletes a hint whose row was delivered or is obsolete.
    * @returns false if storage rejected the deletion.
    */
-  forget(id: NodeId, rowKey: RowKey): boolean {
+  delete(id: NodeId, rowKey: RowKey): boolean {
     const key = hintKey(id, rowKey);
     const old = this.#peek(key);
     if (old === undefined) return true;
-    if (this.#store.notes.lay(key, undefined, undefined) !== undefined) return false;
+    if (this.#store.metadata.put(key, undefined, undefined) !== undefined) return false;
     this.#changed(this.#makeTarget(id), key, old, undefined);
     return true;
   }
@@ -509,7 +511,7 @@ export class HintBook {
    * accept none, even after a restart (`hints-closed.ts`). It never falls.
    */
   get hintsClosedUpTo(): number {
-    return this.#closed.told;
+    return this.#watermark.announced;
   }
 
   /**
@@ -517,13 +519,13 @@ export class HintBook {
    * clock: a watermark from a clock that is far ahead would reject hints until real time catches up.
    * @param now the current timestamp, in milliseconds
    */
-  closeHintsUpTo(now: number): void {
-    this.#closed.raise(now - this.#options.marginMs);
+  raiseWatermark(now: number): void {
+    this.#watermark.raise(now - this.#options.marginMs);
   }
 
   /** The enforced watermark: hinted rows at or below this time are rejected. Milliseconds. */
-  get refusedUpTo(): number {
-    return this.#closed.closed;
+  get rejectedUpTo(): number {
+    return this.#watermark.enforced;
   }
 
   #emptyTo(): number {

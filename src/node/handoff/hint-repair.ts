@@ -15,80 +15,80 @@
 import type { Policy } from '../../coordinator/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
-import type { Row, Stamp } from '../../rows/row.ts';
-import { compareStamps, stampTime } from '../../rows/row.ts';
-import { ReadFlight } from '../requests/quorum/quorum-read.ts';
+import type { Row, Timestamp } from '../../rows/row.ts';
+import { compareTimestamps, timestampTime } from '../../rows/row.ts';
+import { QuorumRead } from '../requests/quorum/quorum-read.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, timestampNow } from '../shared/context.ts';
-import type { HintBook } from './hint-registry.ts';
+import type { HintRegistry } from './hint-registry.ts';
 import type { HintTarget, UnreadableHint } from './hint-target.ts';
 
 /** Maximum concurrent checks. */
-const asksMax = 8;
+const checksMax = 8;
 const tickMs = 100;
 /** Delay before an unresolved hint is checked again, in milliseconds. */
 const retryMs = 5000;
-const askTimeoutMs = 1000;
+const checkTimeoutMs = 1000;
 
-export class HintMender {
+export class HintRepairer {
   readonly #context: NodeContext;
-  readonly #book: HintBook;
-  #asking = 0;
+  readonly #registry: HintRegistry;
+  #checksInFlight = 0;
   #tickAt = 0;
 
-  constructor(context: NodeContext, book: HintBook) {
+  constructor(context: NodeContext, registry: HintRegistry) {
     this.#context = context;
-    this.#book = book;
+    this.#registry = registry;
   }
 
   tick(now: number): void {
     if (now < this.#tickAt) return;
     this.#tickAt = now + tickMs;
-    for (const target of this.#book.targets()) {
+    for (const target of this.#registry.targets()) {
       for (const [rowKey, hint] of target.unreadable) {
-        if (this.#asking >= asksMax) return;
-        if (!hint.asking && now >= hint.askAt) this.#ask(target, rowKey, hint, now);
+        if (this.#checksInFlight >= checksMax) return;
+        if (!hint.isChecking && now >= hint.checkAt) this.#check(target, rowKey, hint, now);
       }
     }
   }
 
-  #ask(target: HintTarget, rowKey: RowKey, hint: UnreadableHint, now: number): void {
+  #check(target: HintTarget, rowKey: RowKey, hint: UnreadableHint, now: number): void {
     const context = this.#context;
-    hint.askAt = now + retryMs;
+    hint.checkAt = now + retryMs;
     if (hint.since === 0) hint.since = timestampNow(context);
-    if (this.#claimOf(target, rowKey) === undefined) return;
+    if (this.#apparentTimestamp(target, rowKey) === undefined) return;
     const plan = context.plans.of(rowKeySlot(rowKey));
     if (plan.remotesLive.length + (plan.selfIsReplica ? 1 : 0) < context.n) return;
-    if (context.flights.closed || context.flights.isFull(context.limits.requestsMax)) return;
-    this.#asking++;
-    hint.asking = true;
-    const heard = (error: unknown, _row: Row | undefined, stamp: Stamp): void => {
-      this.#asking--;
-      hint.asking = false;
-      if (error === undefined) this.#heard(target, rowKey, hint, stamp);
+    if (context.inFlight.closed || context.inFlight.isFull(context.limits.requestsMax)) return;
+    this.#checksInFlight++;
+    hint.isChecking = true;
+    const onRead = (error: unknown, _row: Row | undefined, timestamp: Timestamp): void => {
+      this.#checksInFlight--;
+      hint.isChecking = false;
+      if (error === undefined) this.#resolve(target, rowKey, hint, timestamp);
     };
     const policy: Policy = { r: context.n, w: context.n, strict: true };
-    new ReadFlight(context, { rowKey, plan, policy, deadline: now + askTimeoutMs }, heard).start();
+    new QuorumRead(context, { rowKey, plan, policy, deadline: now + checkTimeoutMs }, onRead).start();
   }
 
   /**
    * Returns the hint's apparent timestamp, or undefined if it is no longer damaged or the storage read fails.
    */
-  #claimOf(target: HintTarget, rowKey: RowKey): Stamp | undefined {
+  #apparentTimestamp(target: HintTarget, rowKey: RowKey): Timestamp | undefined {
     try {
-      return this.#book.unreadableStamp(target.id, rowKey);
+      return this.#registry.unreadableTimestamp(target.id, rowKey);
     } catch {
       return undefined;
     }
   }
 
   /** Deletes the hint if it is superseded, given that all replicas hold a row with this timestamp. */
-  #heard(target: HintTarget, rowKey: RowKey, hint: UnreadableHint, stamp: Stamp): void {
+  #resolve(target: HintTarget, rowKey: RowKey, hint: UnreadableHint, timestamp: Timestamp): void {
     const context = this.#context;
-    const claim = this.#claimOf(target, rowKey);
-    if (claim === undefined || isTooFarAhead(context, stamp)) return;
-    if (compareStamps(stamp, claim) < 0 && stampTime(stamp) <= hint.since) return;
-    if (!this.#book.forget(target.id, rowKey)) return;
+    const apparent = this.#apparentTimestamp(target, rowKey);
+    if (apparent === undefined || isTooFarAhead(context, timestamp)) return;
+    if (compareTimestamps(timestamp, apparent) < 0 && timestampTime(timestamp) <= hint.since) return;
+    if (!this.#registry.delete(target.id, rowKey)) return;
     context.log.write('info', 'hint-superseded', { target: target.id });
   }
 }

@@ -8,12 +8,12 @@ import type { HintReader, HintWaiter } from '../shared/hints.ts';
 
 /** The parts of the replica (`src/replica/`) that hints need: its metadata records, flush marks and rows. */
 export interface HintStore {
-  readonly notes: {
+  readonly metadata: {
     get(key: ByteString): Uint8Array | undefined;
-    isLaid(key: ByteString): boolean;
+    isInOpenBatch(key: ByteString): boolean;
     pendingKeys(): Iterable<ByteString>;
     readonly areDurable: boolean;
-    lay(
+    put(
       key: ByteString,
       value: Uint8Array | undefined,
       waiter: HintWaiter | undefined,
@@ -21,11 +21,11 @@ export interface HintStore {
     whenDurable(key: ByteString, waiter: HintWaiter): void;
     onLost: ((lost: ReadonlyMap<ByteString, Uint8Array | undefined>) => void) | undefined;
   };
-  note(key: ByteString, value: Uint8Array, waiter: HintWaiter): void;
+  writeMetadata(key: ByteString, value: Uint8Array, waiter: HintWaiter): void;
   readonly isFlushDurable: boolean;
   isFlushed(rowKey: RowKey, row: Row): boolean;
   merge(rowKey: RowKey, row: Row, waiter: HintWaiter | undefined): void;
   answer(rowKey: RowKey, row: Row | undefined, out: HintReader): void;
   peek(rowKey: RowKey): Row | undefined;
-  isUnderway(rowKey: RowKey): boolean;
+  isInFlight(rowKey: RowKey): boolean;
 }

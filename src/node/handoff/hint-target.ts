@@ -8,7 +8,7 @@ import { OldestTime } from './oldest-time.ts';
  * A target's role in a slot: a replica that `stays`, a replica that `goes` when the current change completes,
  * or `none`. A hint is *misdirected* unless its target stays.
  */
-export type HintClaim = 'stays' | 'goes' | 'none';
+export type TargetRole = 'stays' | 'goes' | 'none';
 
 /** Maximum damaged hints tracked per target. Others are found again later. */
 export const UNREADABLE_MAX = 1000;
@@ -18,8 +18,8 @@ export class UnreadableHint {
   /** Timestamp time of the first check, in milliseconds; 0 before it. */
   since = 0;
   /** Monotonic time of the next check against the replicas. */
-  askAt = 0;
-  asking = false;
+  checkAt = 0;
+  isChecking = false;
 }
 
 export class HintTarget {
@@ -43,7 +43,7 @@ export class HintTarget {
     this.id = id;
   }
 
-  misdirect(): void {
+  markMisdirected(): void {
     this.isMisdirected = true;
     this.isForwarded = false;
   }

@@ -12,22 +12,22 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { readU48, writeU48 } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { sealed, unsealed } from '../../base/sealed-note.ts';
+import { verifiedFixedBody, withChecksum } from '../../base/sealed-note.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 
 /** Outside the key range of the hints. */
-export const hintsClosedKey: ByteString = `${META_PREFIX}no-hints-before`;
+export const hintWatermarkKey: ByteString = `${META_PREFIX}no-hints-before`;
 
-const noteBytes = 6;
+const recordBytes = 6;
 
 /** The step size as a share of the margin. The watermark lags by at most one step. */
 const stepShare = 1 / 8;
 
 /** The watermark's dependencies. */
-export interface HintsClosedNeeds {
+export interface HintWatermarkDeps {
   /** Stores a metadata record with the next write batch. */
-  readonly note: (
+  readonly writeMetadata: (
     key: ByteString,
     value: Uint8Array,
     waiter: { stored(error: CodedError | undefined): void },
@@ -41,18 +41,18 @@ export interface HintsClosedNeeds {
   readonly isSettled: () => boolean;
 }
 
-export class HintsClosed {
-  readonly #needs: HintsClosedNeeds;
+export class HintWatermark {
+  readonly #deps: HintWatermarkDeps;
   readonly #stepMs: number;
-  #closed = 0;
+  #enforced = 0;
   /** The latest enforced watermark that is durable. */
   #durable = 0;
-  #told = 0;
-  #laying = false;
+  #announced = 0;
+  #isWriting = false;
 
   /** @param marginMs how far the watermark stays behind the clock, in milliseconds */
-  constructor(needs: HintsClosedNeeds, marginMs: number) {
-    this.#needs = needs;
+  constructor(deps: HintWatermarkDeps, marginMs: number) {
+    this.#deps = deps;
     this.#stepMs = marginMs * stepShare;
   }
 
@@ -62,12 +62,12 @@ export class HintsClosed {
    * @throws CodedError if the storage read fails
    */
   open(storage: Storage): boolean {
-    const note = storage.get(hintsClosedKey);
+    const note = storage.get(hintWatermarkKey);
     if (note === undefined) return true;
-    const body = unsealed(note, noteBytes);
+    const body = verifiedFixedBody(note, recordBytes);
     if (body === undefined) return false;
-    this.#closed = readU48(body, 0);
-    this.#durable = this.#closed;
+    this.#enforced = readU48(body, 0);
+    this.#durable = this.#enforced;
     return true;
   }
 
@@ -75,16 +75,16 @@ export class HintsClosed {
    * The announced watermark, in milliseconds. No hinted row at or below it is stored or will ever be
    * accepted.
    */
-  get told(): number {
+  get announced(): number {
     // Catch up after a start, or after a rejected write batch temporarily restored an older hint.
-    if (this.#told < this.#durable && this.#needs.isSettled() && this.#needs.emptyTo() >= this.#durable)
-      this.#told = this.#durable;
-    return this.#told;
+    if (this.#announced < this.#durable && this.#deps.isSettled() && this.#deps.emptyTo() >= this.#durable)
+      this.#announced = this.#durable;
+    return this.#announced;
   }
 
   /** The enforced watermark, in milliseconds. Hints at or below it are rejected. */
-  get closed(): number {
-    return this.#closed;
+  get enforced(): number {
+    return this.#enforced;
   }
 
   /**
@@ -92,19 +92,19 @@ export class HintsClosed {
    * follows once the record is durable.
    */
   raise(time: number): void {
-    const to = Math.floor(Math.min(time, this.#needs.emptyTo()));
-    if (this.#laying || to <= this.#closed || to - this.#closed < this.#stepMs) return;
-    this.#closed = to;
-    this.#laying = true;
-    const body = new Uint8Array(noteBytes);
+    const to = Math.floor(Math.min(time, this.#deps.emptyTo()));
+    if (this.#isWriting || to <= this.#enforced || to - this.#enforced < this.#stepMs) return;
+    this.#enforced = to;
+    this.#isWriting = true;
+    const body = new Uint8Array(recordBytes);
     writeU48(body, 0, to);
-    this.#needs.note(hintsClosedKey, sealed(body), {
+    this.#deps.writeMetadata(hintWatermarkKey, withChecksum(body), {
       stored: (error) => {
-        this.#laying = false;
+        this.#isWriting = false;
         if (error !== undefined) return;
         this.#durable = to;
         // All earlier writes have now succeeded or failed. A failed deletion may have restored an older hint.
-        if (this.#needs.emptyTo() >= to) this.#told = to;
+        if (this.#deps.emptyTo() >= to) this.#announced = to;
       },
     });
   }

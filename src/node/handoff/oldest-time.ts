@@ -29,11 +29,11 @@ export class OldestTime {
 
   remove(time: number): void {
     const bucket = Math.floor(time / bucketMs);
-    const marks = this.#buckets.get(bucket);
-    if (marks === undefined) return;
+    const count = this.#buckets.get(bucket);
+    if (count === undefined) return;
     this.size--;
-    if (marks > 1) {
-      this.#buckets.set(bucket, marks - 1);
+    if (count > 1) {
+      this.#buckets.set(bucket, count - 1);
       return;
     }
     this.#buckets.delete(bucket);

@@ -9,7 +9,7 @@
  * result.
  */
 
-import { PEERS_A_ROUND } from '../../membership/times.ts';
+import { PEERS_PER_ROUND } from '../../membership/times.ts';
 import type { Log } from '../../ports/log.ts';
 import type { NodeLimits } from '../api/options.ts';
 import type { PeerClock } from './peer-clock.ts';
@@ -17,7 +17,7 @@ import type { PeerClock } from './peer-clock.ts';
 /** A clock sample stays valid for this many milliseconds, or for ... */
 const clockKnownForMs = 10_000;
 /** ... this many ping cycles through all members, if that is longer, as in a large cluster. */
-const clockKnownForTurns = 3;
+const clockKnownForCycles = 3;
 
 /** A larger change of the wall clock relative to the monotonic clock counts as a step. Milliseconds. */
 const stepMs = 50;
@@ -25,7 +25,7 @@ const stepMs = 50;
 /** The parts of a `Link` that the vote needs. */
 interface Witness {
   readonly live: boolean;
-  readonly isNewcomer: boolean;
+  readonly isNewMember: boolean;
   readonly clock: PeerClock;
 }
 
@@ -48,9 +48,9 @@ export class ClockMajority {
   }
 
   /** Sets the number of other members. */
-  summon(others: number): void {
-    const turnMs = (this.#limits.heartbeatIntervalMs * (others + 1)) / PEERS_A_ROUND;
-    this.#knownForMs = Math.max(clockKnownForMs, clockKnownForTurns * turnMs);
+  setPeerCount(others: number): void {
+    const cycleMs = (this.#limits.heartbeatIntervalMs * (others + 1)) / PEERS_PER_ROUND;
+    this.#knownForMs = Math.max(clockKnownForMs, clockKnownForCycles * cycleMs);
   }
 
   /**
@@ -67,17 +67,17 @@ export class ClockMajority {
     this.#baseMs = wall - now;
     this.#decidedAt = now;
     let live = 0;
-    let far = 0;
+    let disagreeing = 0;
     let offsetMs = 0;
-    for (const { live: isLive, isNewcomer, clock } of all) {
-      if (!isLive || isNewcomer) continue;
+    for (const { live: isLive, isNewMember, clock } of all) {
+      if (!isLive || isNewMember) continue;
       live++;
       // A sample counts against our clock only if the offset exceeds the limit despite its uncertainty.
-      if (!clock.isSurelyOff(this.#limits.clockOffsetMaxMs, now, wall)) continue;
-      far++;
+      if (!clock.isCertainlySkewed(this.#limits.clockOffsetMaxMs, now, wall)) continue;
+      disagreeing++;
       offsetMs = Math.round(clock.offsetMs(now, wall));
     }
-    const doubted = far * 2 > live;
+    const doubted = disagreeing * 2 > live;
     if (doubted === this.doubted) return;
     this.doubted = doubted;
     const meaning = 'most peers disagree with the clock of this node: it rejects writes until they agree';
@@ -94,10 +94,10 @@ export class ClockMajority {
     let witnesses = 0;
     let agreeing = 0;
     for (const witness of all) {
-      if (witness.isNewcomer) continue;
+      if (witness.isNewMember) continue;
       witnesses++;
       if (!this.#isKnown(witness, now)) continue;
-      if (witness.clock.isSurelyNear(this.#limits.clockOffsetMaxMs, now, wall)) agreeing++;
+      if (witness.clock.isCertainlyInSync(this.#limits.clockOffsetMaxMs, now, wall)) agreeing++;
     }
     return witnesses === 0 || agreeing * 2 > witnesses;
   }

@@ -23,7 +23,7 @@ export class GossipHandler implements FamilyHandler {
   message(link: Link, type: number, _id: number, reader: ByteReader): void {
     const target = this.#links.get(readGossipTarget(reader));
     // The target is undefined for an unknown member or this node, and the message is then ignored.
-    if (type === GOSSIP_PROBE) this.#links.probeAsked(link, target, this.#now());
+    if (type === GOSSIP_PROBE) this.#links.probeRequested(link, target, this.#now());
     else if (type === GOSSIP_HEARD) this.#links.probeAnswered(link, target, this.#now());
     else throw new CodedError('protocol', 'none', `gossip message of unknown type ${type}`);
   }

@@ -22,7 +22,7 @@ export interface FamilyHandler {
   /** Called every few milliseconds, with the monotonic time in milliseconds. */
   tick?(now: number): void;
   /** Called at the end of an event-loop iteration: the last chance to add to its write batch and frames. */
-  endTurn?(): void;
+  endIteration?(): void;
   /** Called when frames from a peer were lost. They may have held an awaited reply. */
   framesLost?(link: Link): void;
   /** Called when `link.live` changes. */

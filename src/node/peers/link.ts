@@ -24,7 +24,7 @@ export class Link {
   number: number;
   readonly writer: ByteWriter = new ByteWriter(4096);
   /** The pending frame has only deferred messages. It waits for an urgent message or the next tick. */
-  isLate = false;
+  isDeferred = false;
   /** The outgoing connection is open. */
   up = false;
   /**
@@ -36,7 +36,7 @@ export class Link {
   /** Requests are sent to it. */
   live = false;
   /** It was added during this run and has not answered yet, so it does not take part in the clock check. */
-  isNewcomer = false;
+  isNewMember = false;
   /** The status that was logged last. */
   status = 'alive';
   /** Monotonic time we last heard from it. */
@@ -44,14 +44,14 @@ export class Link {
   /** Monotonic time at which the connection was last opened or reset. */
   resetAt = 0;
   /** A message was sent to it since the last tick, and nothing has been received since. */
-  wanted = false;
+  awaitsReply = false;
   /** Incremented when the connection breaks, which cancels pending replies. */
   generation = 0;
   readonly clock: PeerClock = new PeerClock();
   /** The sequence number of the latest ping; -1 if none was sent since the peer restarted. */
   pingSequence = 0;
   /** The ping that announced this node's shutdown, until it is answered. */
-  goodbyeSequence: number | undefined = undefined;
+  shutdownSequence: number | undefined = undefined;
   /**
    * Acknowledgements that are withheld until the peer's answer to the disk check is durable; undefined
    * afterwards (`docs/internals/lost-disks.md`).
@@ -61,7 +61,7 @@ export class Link {
   frameSequence: number;
   readonly replyTime: ReplyTime = new ReplyTime();
   /** Its latency for accepting and storing a conditional write. */
-  readonly takeTime: ReplyTime = new ReplyTime();
+  readonly acceptTime: ReplyTime = new ReplyTime();
   /** Discards its duplicate and reordered frames. */
   readonly frameOrder: FrameOrder = new FrameOrder();
 

@@ -13,7 +13,7 @@ import { assert } from '../../base/assert.ts';
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { TimestampOffset } from '../../causality/timestamp-offset.ts';
 import type { Liveness } from '../../coordinator/plan.ts';
-import type { Facts } from '../../membership/entry.ts';
+import type { ReportedState } from '../../membership/entry.ts';
 import { Membership, type MembershipActions, type PeerView } from '../../membership/membership.ts';
 import { membershipTimes } from '../../membership/times.ts';
 import type { Log } from '../../ports/log.ts';
@@ -23,7 +23,7 @@ import { FlushMarks } from '../../replica/flush-marks.ts';
 import { TIMESTAMP_OFFSET_PROTOCOL, writeTimestampOffset } from '../../wire/clock-messages.ts';
 import { isFrameEmpty, openFrame, PROTOCOL_VERSION, sealFrameInPlace } from '../../wire/frame.ts';
 import { writeGossipHeard, writeGossipProbe } from '../../wire/gossip-messages.ts';
-import { writeFlushedUpTo, writePingHead, writePongHead } from '../../wire/messages.ts';
+import { writeFlushedUpTo, writePingHeader, writePongHeader } from '../../wire/messages.ts';
 import type { Member, NodeLimits } from '../api/options.ts';
 import { ClockMajority } from './clock-majority.ts';
 import { Link, NO_NUMBER } from './link.ts';
@@ -33,7 +33,7 @@ export type { Link } from './link.ts';
 /** A frame larger than this is sent before the iteration ends. */
 const frameBytesFull = 1024 * 1024;
 /** The same limit within `inOneFrame`. It leaves room for the largest row below the maximum frame size. */
-const frameBytesTogether = 48 * 1024 * 1024;
+const atomicFrameBytesFull = 48 * 1024 * 1024;
 
 export interface LinkEvents {
   /** Called when `link.live` changes. */
@@ -67,7 +67,7 @@ export class Links implements Liveness, MembershipActions {
   readonly #majority: ClockMajority;
   readonly #offset: TimestampOffset;
   #dirty: Link[] = [];
-  #isTogether = false;
+  #isInOneFrame = false;
   #pingSequence = 0;
   /** The highest frame number sent to any removed member in this run. */
   #frameSequenceDropped = 0;
@@ -95,7 +95,7 @@ export class Links implements Liveness, MembershipActions {
     const ids = members.map((member) => member.id);
     this.#membership = new Membership({ self: self.id, members: ids, times, random }, this, now);
     this.#majority = new ClockMajority(limits, options.log);
-    this.#arrange(members);
+    this.#rebuildLinks(members);
   }
 
   /**
@@ -113,20 +113,20 @@ export class Links implements Liveness, MembershipActions {
     // adopted it.
     for (const [id, { up, number }] of before) if (up && !ids.includes(id)) this.ping(number);
     this.#membership.setMembers(self === undefined ? [...ids, this.#self.id] : ids, now);
-    this.#arrange(members);
-    for (const link of this.#links.values()) if (!before.has(link.member.id)) link.isNewcomer = true;
+    this.#rebuildLinks(members);
+    for (const link of this.#links.values()) if (!before.has(link.member.id)) link.isNewMember = true;
     for (const [id, link] of before) if (!this.#links.has(id)) this.#drop(link);
   }
 
   /** Creates or reuses a link for each peer, and renumbers the links to match the membership list. */
-  #arrange(members: readonly Member[]): void {
+  #rebuildLinks(members: readonly Member[]): void {
     const before = this.#links;
-    const { book } = this.#membership.list;
+    const { index } = this.#membership.list;
     this.#links = new Map();
     this.#byNumber = [];
     for (const member of members) {
       if (member.id === this.#self.id) continue;
-      const number = book.numberOf(member.id);
+      const number = index.numberOf(member.id);
       assert(number !== undefined, 'every member has a number');
       const link = before.get(member.id) ?? new Link(member, number, this.#frameSequenceDropped);
       link.member = member;
@@ -134,7 +134,7 @@ export class Links implements Liveness, MembershipActions {
       this.#links.set(member.id, link);
       this.#byNumber[number] = link;
     }
-    this.#majority.summon(this.#links.size);
+    this.#majority.setPeerCount(this.#links.size);
   }
 
   #drop(link: Link): void {
@@ -149,28 +149,28 @@ export class Links implements Liveness, MembershipActions {
   begin(incarnation: number, now: number): void {
     this.#membership.begin(incarnation, now);
     this.#now = now;
-    for (const link of this.#links.values()) if (link.up) this.#membership.greet(link.number, now);
+    for (const link of this.#links.values()) if (link.up) this.#membership.connected(link.number, now);
   }
 
   /** Sets the state that this node gossips about itself. */
-  setFacts(facts: Facts): void {
-    this.#membership.setFacts(facts);
+  setReportedState(state: ReportedState): void {
+    this.#membership.setReportedState(state);
   }
 
   /** Announces this node's shutdown to all connected peers, so that they do not suspect a failure. */
   leave(): void {
     this.#membership.leave();
     this.announce();
-    for (const link of this.#links.values()) if (link.up) link.goodbyeSequence = link.pingSequence;
+    for (const link of this.#links.values()) if (link.up) link.shutdownSequence = link.pingSequence;
   }
 
   /**
    * True once all connected peers have acknowledged the shutdown. They send no more requests, and their
    * earlier ones have arrived.
    */
-  get isGoodbyeHeard(): boolean {
-    for (const { up, goodbyeSequence } of this.#links.values())
-      if (up && goodbyeSequence !== undefined) return false;
+  get isShutdownAcknowledged(): boolean {
+    for (const { up, shutdownSequence } of this.#links.values())
+      if (up && shutdownSequence !== undefined) return false;
     return true;
   }
 
@@ -225,25 +225,25 @@ export class Links implements Liveness, MembershipActions {
   }
 
   writer(link: Link): ByteWriter | undefined {
-    link.wanted = true;
+    link.awaitsReply = true;
     return this.#writer(link);
   }
 
   /** Like `writer`, for a message that is not urgent. It is sent with the next urgent message or tick. */
-  writerLate(link: Link): ByteWriter | undefined {
+  deferredWriter(link: Link): ByteWriter | undefined {
     return this.#writer(link, true);
   }
 
   /** Like `writer`, for messages that need no reply or have their own timeout. */
-  #writer(link: Link, isLate = false): ByteWriter | undefined {
+  #writer(link: Link, isDeferred = false): ByteWriter | undefined {
     if (!link.up) return undefined;
     const writer = link.writer;
     const isNew = writer.length === 0;
-    if (isNew) link.isLate = isLate;
-    if (!isLate && (isNew || link.isLate)) this.#hurry(link);
+    if (isNew) link.isDeferred = isDeferred;
+    if (!isDeferred && (isNew || link.isDeferred)) this.#scheduleSend(link);
     if (isNew) {
       openFrame(writer, link.version);
-    } else if (writer.length > (this.#isTogether ? frameBytesTogether : frameBytesFull)) {
+    } else if (writer.length > (this.#isInOneFrame ? atomicFrameBytesFull : frameBytesFull)) {
       this.#send(link);
       // A full send queue resets the connection, possibly synchronously.
       if (!link.up) return undefined;
@@ -254,8 +254,8 @@ export class Links implements Liveness, MembershipActions {
   }
 
   /** Schedules a peer's frame for the end of this iteration. */
-  #hurry(link: Link): void {
-    link.isLate = false;
+  #scheduleSend(link: Link): void {
+    link.isDeferred = false;
     this.#dirty.push(link);
     this.#wake();
   }
@@ -264,14 +264,14 @@ export class Links implements Liveness, MembershipActions {
    * Puts all messages that `write` produces for a peer into one frame, so that the peer receives all of them
    * in one iteration, or none.
    */
-  together(write: () => void): void {
+  inOneFrame(write: () => void): void {
     // Send full frames first, to make room.
     for (const link of this.#dirty) if (link.writer.length > frameBytesFull) this.#send(link);
-    this.#isTogether = true;
+    this.#isInOneFrame = true;
     try {
       write();
     } finally {
-      this.#isTogether = false;
+      this.#isInOneFrame = false;
     }
   }
 
@@ -309,39 +309,39 @@ export class Links implements Liveness, MembershipActions {
     link.heardAt = now;
     link.resetAt = now;
     // Before anything else, so that the peer checks and issues timestamps as we do.
-    this.#tellOffset(link);
+    this.#sendOffset(link);
     this.#membership.answered(link.number, now);
     this.#now = now;
-    this.#membership.greet(link.number, now);
+    this.#membership.connected(link.number, now);
   }
 
   peerDown(id: NodeId, reason: string, now: number): void {
     const link = this.#links.get(id);
     if (link === undefined || !link.up) return;
     this.#closed(link, reason);
-    this.#membership.lost(link.number, now);
+    this.#membership.disconnected(link.number, now);
   }
 
   #closed(link: Link, reason: string): void {
     link.up = false;
     link.answers = false;
     link.writer.length = 0;
-    link.isLate = false;
+    link.isDeferred = false;
     if (link.withheld !== undefined) link.withheld = [];
     link.generation++;
-    link.clock.broken();
+    link.clock.connectionLost();
     this.#setLive(link, false, reason);
   }
 
   /** Handles a peer's restart. Replies to earlier pings prove nothing about its new run. */
-  reborn(link: Link): void {
+  peerRestarted(link: Link): void {
     link.pingSequence = -1;
   }
 
   /** Records that a frame arrived from the peer. */
-  heard(link: Link, now: number): void {
+  frameReceived(link: Link, now: number): void {
     link.heardAt = now;
-    link.wanted = false;
+    link.awaitsReply = false;
     this.#membership.heard(link.number, now);
     if (!link.up || link.answers) return;
     link.answers = true;
@@ -353,14 +353,14 @@ export class Links implements Liveness, MembershipActions {
   ping(peer: number): void {
     const link = this.#byNumber[peer];
     if (link === undefined) return;
-    this.#tellOffset(link);
+    this.#sendOffset(link);
     const writer = this.#writer(link);
     if (writer === undefined) return;
     this.#pingSequence = (this.#pingSequence + 1) >>> 0;
     link.pingSequence = this.#pingSequence;
-    link.clock.asked(this.#pingSequence, this.#now);
+    link.clock.pingSent(this.#pingSequence, this.#now);
     const { least } = this.#flushes;
-    const at = writePingHead(writer, this.#pingSequence, this.#wall, least);
+    const at = writePingHeader(writer, this.#pingSequence, this.#wall, least);
     this.#writeGossip(writer, link);
     writer.blobEnd(at);
     this.writeFlushes(writer);
@@ -368,10 +368,10 @@ export class Links implements Liveness, MembershipActions {
 
   /** Sends the timestamp offset to all members after it rose. */
   announceOffset(): void {
-    for (const link of this.#links.values()) this.#tellOffset(link);
+    for (const link of this.#links.values()) this.#sendOffset(link);
   }
 
-  #tellOffset(link: Link): void {
+  #sendOffset(link: Link): void {
     if (this.#offset.ms === 0 || link.version < TIMESTAMP_OFFSET_PROTOCOL) return;
     const writer = this.#writer(link);
     if (writer !== undefined) writeTimestampOffset(writer, this.#offset);
@@ -379,7 +379,8 @@ export class Links implements Liveness, MembershipActions {
 
   /** Writes the per-database flush marks that are later than the mark for all databases. */
   writeFlushes(writer: ByteWriter): void {
-    for (const { database, stamp } of this.#flushes.above) writeFlushedUpTo(writer, 0, stamp, database);
+    for (const { database, timestamp } of this.#flushes.above)
+      writeFlushedUpTo(writer, 0, timestamp, database);
   }
 
   #writeGossip(writer: ByteWriter, link: Link): void {
@@ -392,8 +393,8 @@ export class Links implements Liveness, MembershipActions {
     if (writer !== undefined) writeGossipProbe(writer, this.#byNumber[target]!.member.id);
   }
 
-  confirm(asker: number, target: number): void {
-    const link = this.#byNumber[asker];
+  confirm(requester: number, target: number): void {
+    const link = this.#byNumber[requester];
     const writer = link === undefined ? undefined : this.#writer(link);
     if (writer !== undefined) writeGossipHeard(writer, this.#byNumber[target]!.member.id);
   }
@@ -407,8 +408,8 @@ export class Links implements Liveness, MembershipActions {
       link.status = status;
     }
     const silence = Math.round(this.#now - link.heardAt);
-    const why = status === 'left' ? 'it announced its shutdown' : `no answer, silent for ${silence} ms`;
-    this.#setLive(link, link.answers && !avoided, avoided ? why : 'responding again');
+    const reason = status === 'left' ? 'it announced its shutdown' : `no answer, silent for ${silence} ms`;
+    this.#setLive(link, link.answers && !avoided, avoided ? reason : 'responding again');
   }
 
   refuted(): void {
@@ -420,7 +421,7 @@ export class Links implements Liveness, MembershipActions {
   // Indirect probes and heartbeats.
 
   /** `target` is undefined for an unknown member or this node. */
-  probeAsked(link: Link, target: Link | undefined, now: number): void {
+  probeRequested(link: Link, target: Link | undefined, now: number): void {
     this.#now = now;
     if (target !== undefined) this.#membership.pingRequested(link.number, target.number, now);
   }
@@ -438,7 +439,7 @@ export class Links implements Liveness, MembershipActions {
     this.#membership.readGossip(gossip, link.number, now);
     const writer = this.#writer(link);
     if (writer === undefined) return;
-    const at = writePongHead(writer, sequence, wall);
+    const at = writePongHeader(writer, sequence, wall);
     this.#writeGossip(writer, link);
     writer.blobEnd(at);
   }
@@ -457,14 +458,14 @@ export class Links implements Liveness, MembershipActions {
    * Handles a heartbeat reply with the peer's wall clock. The local clock reads `wall`.
    * @throws CodedError `protocol` if the gossip is malformed.
    */
-  pong(link: Link, sequence: number, theirs: number, gossip: ByteReader, now: number, wall: number): void {
-    if (sequence === link.goodbyeSequence) link.goodbyeSequence = undefined;
+  pong(link: Link, sequence: number, peerWall: number, gossip: ByteReader, now: number, wall: number): void {
+    if (sequence === link.shutdownSequence) link.shutdownSequence = undefined;
     this.#now = now;
     if (link.number === NO_NUMBER) return;
     this.#membership.readGossip(gossip, link.number, now);
     this.#membership.answered(link.number, now);
-    link.clock.answered(sequence, theirs, now);
-    link.isNewcomer = false;
+    link.clock.pongReceived(sequence, peerWall, now);
+    link.isNewMember = false;
     this.#majority.decide(this.#links.values(), now, wall);
   }
 
@@ -499,7 +500,7 @@ export class Links implements Liveness, MembershipActions {
   tick(now: number, wall: number, flushes: FlushMarks): void {
     // After a local pause, the peers' frames are still unread, so the pause does not count as their silence.
     const pauseMs = now - this.#tickedAt;
-    const asleepMs = this.#tickedAt > 0 && pauseMs > this.#limits.silenceMaxMs / 2 ? pauseMs : 0;
+    const localPauseMs = this.#tickedAt > 0 && pauseMs > this.#limits.silenceMaxMs / 2 ? pauseMs : 0;
     this.#tickedAt = now;
     this.#now = now;
     this.#wall = wall;
@@ -507,14 +508,14 @@ export class Links implements Liveness, MembershipActions {
     this.isClockDoubted(now, wall);
     for (const link of this.#links.values()) {
       if (!link.up) continue;
-      if (link.isLate) this.#hurry(link);
-      if (asleepMs > 0) link.heardAt = Math.min(now, link.heardAt + asleepMs);
-      if (link.wanted) {
-        link.wanted = false;
-        this.#membership.wanted(link.number, now);
+      if (link.isDeferred) this.#scheduleSend(link);
+      if (localPauseMs > 0) link.heardAt = Math.min(now, link.heardAt + localPauseMs);
+      if (link.awaitsReply) {
+        link.awaitsReply = false;
+        this.#membership.expectReply(link.number, now);
       }
       // A peer that announced its shutdown still replies to earlier requests.
-      if (!link.live && link.status !== 'left') this.#renew(link, now);
+      if (!link.live && link.status !== 'left') this.#reconnectIfStalled(link, now);
     }
     this.#membership.tick(now);
   }
@@ -523,12 +524,12 @@ export class Links implements Liveness, MembershipActions {
    * Reconnects to an unresponsive peer. After a network partition heals, an old TCP connection can stall for
    * seconds.
    */
-  #renew(link: Link, now: number): void {
+  #reconnectIfStalled(link: Link, now: number): void {
     const { silenceMaxMs } = this.#limits;
     const silent = now - link.heardAt > silenceMaxMs;
     // If it is still heard, only our direction may be blocked, or it may be busy, so wait longer.
-    const patienceMs = silent ? silenceMaxMs : 2 * silenceMaxMs;
-    if (now - link.resetAt <= patienceMs) return;
+    const timeoutMs = silent ? silenceMaxMs : 2 * silenceMaxMs;
+    if (now - link.resetAt <= timeoutMs) return;
     link.resetAt = now;
     this.#transport.reset(link.member.id, silent ? 'silent' : 'pings are not answered');
   }

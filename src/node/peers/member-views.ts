@@ -4,7 +4,7 @@ import type { MemberView } from '../api/api.ts';
 import type { Member } from '../api/options.ts';
 import type { Links } from './links.ts';
 
-type OwnFacts = Pick<MemberView, 'rebuildingSince' | 'epoch' | 'settledEpoch'>;
+type OwnState = Pick<MemberView, 'rebuildingSince' | 'epoch' | 'settledEpoch'>;
 
 /**
  * @param now monotonic milliseconds.
@@ -14,7 +14,7 @@ export function memberViews(
   members: readonly Member[],
   links: Links,
   now: number,
-  own: OwnFacts,
+  own: OwnState,
 ): readonly MemberView[] {
   return members.map((member) => {
     const link = links.get(member.id);
@@ -37,7 +37,7 @@ export function memberViews(
   });
 }
 
-function selfView(member: Member, incarnation: number, own: OwnFacts): MemberView {
+function selfView(member: Member, incarnation: number, own: OwnState): MemberView {
   return {
     ...member,
     live: true,

@@ -13,10 +13,10 @@
  */
 
 /** Timeout for the timed heartbeat, in milliseconds. */
-const answerMaxMs = 5000;
+const replyTimeoutMs = 5000;
 
 /** How long a precise sample is preferred to newer, less precise ones, in milliseconds. */
-const surerForMs = 5000;
+const preciseSampleMs = 5000;
 
 export class PeerClock {
   /** The peer's clock at local monotonic time 0, in milliseconds. */
@@ -30,15 +30,15 @@ export class PeerClock {
   #waiting = false;
 
   /** Records that a heartbeat was sent. @param now monotonic milliseconds */
-  asked(sequence: number, now: number): void {
-    if (this.#waiting && now - this.#timedAt < answerMaxMs) return;
+  pingSent(sequence: number, now: number): void {
+    if (this.#waiting && now - this.#timedAt < replyTimeoutMs) return;
     this.#waiting = true;
     this.#timed = sequence;
     this.#timedAt = now;
   }
 
   /** Abandons the timed heartbeat because the connection broke. */
-  broken(): void {
+  connectionLost(): void {
     this.#waiting = false;
   }
 
@@ -46,15 +46,15 @@ export class PeerClock {
    * Records a heartbeat reply.
    * @param peerWall the peer's wall clock, in milliseconds
    */
-  answered(sequence: number, theirs: number, now: number): void {
+  pongReceived(sequence: number, peerWall: number, now: number): void {
     if (!this.#waiting || !isSameOrLater(sequence, this.#timed)) return;
     this.#waiting = false;
     if (sequence !== this.#timed) return;
     const uncertaintyMs = Math.max(0, now - this.#timedAt) / 2;
-    const baseMs = theirs + uncertaintyMs - now;
+    const baseMs = peerWall + uncertaintyMs - now;
     const contradicts = Math.abs(baseMs - this.#baseMs) > uncertaintyMs + this.uncertaintyMs;
-    const isSurer = uncertaintyMs <= this.uncertaintyMs || now - this.knownAt > surerForMs;
-    if (!isSurer && !contradicts) return;
+    const isBetter = uncertaintyMs <= this.uncertaintyMs || now - this.knownAt > preciseSampleMs;
+    if (!isBetter && !contradicts) return;
     this.#baseMs = baseMs;
     this.uncertaintyMs = uncertaintyMs;
     this.knownAt = now;
@@ -74,12 +74,12 @@ export class PeerClock {
   }
 
   /** Returns true if the offset exceeds `limitMs` despite the uncertainty. */
-  isSurelyOff(limitMs: number, now: number, wall: number): boolean {
+  isCertainlySkewed(limitMs: number, now: number, wall: number): boolean {
     return this.isKnown && Math.abs(this.offsetMs(now, wall)) - this.uncertaintyMs > limitMs;
   }
 
   /** Returns true if the offset is within `limitMs` despite the uncertainty. */
-  isSurelyNear(limitMs: number, now: number, wall: number): boolean {
+  isCertainlyInSync(limitMs: number, now: number, wall: number): boolean {
     return this.isKnown && Math.abs(this.offsetMs(now, wall)) + this.uncertaintyMs <= limitMs;
   }
 }

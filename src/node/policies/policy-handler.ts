@@ -14,25 +14,25 @@ import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import { Hlc } from '../../causality/hlc.ts';
-import { type NoteStamp, replacedNote, versionsOf } from '../../coordinator/joined-note.ts';
+import { type VersionId, versionsOf, writeRegister } from '../../coordinator/joined-note.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { checkPolicy } from '../../coordinator/policy.ts';
 import type { StampedRule } from '../../coordinator/policy-document.ts';
 import {
   compareRules,
   isDropped,
-  isJoined,
-  JOINED_NOTES_MAX,
-  NOTE_PREFIX,
+  isMultiValue,
+  METADATA_ENTRY_PREFIX,
+  MULTI_VALUE_ENTRIES_MAX,
   POLICY_RULES_MAX,
   PolicyDocument,
 } from '../../coordinator/policy-document.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { storedNote } from '../../replica/stored-bytes.ts';
+import { readMetadata } from '../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import { FAMILY_POLICY } from '../../wire/messages.ts';
-import type { WiredRule } from '../../wire/policy-messages.ts';
+import type { WireRule } from '../../wire/policy-messages.ts';
 import {
   POLICY_CHANGE,
   POLICY_DIGEST,
@@ -64,16 +64,16 @@ const compareIntervalMs = 3000;
 /** How long to wait for live members, each of which makes one small write. */
 const acknowledgeMs = 2000;
 /** How long a starting node waits for a live peer to fetch rules from. */
-const companyMs = 1000;
+const peerWaitMs = 1000;
 /** Maximum changes in flight from this node. */
 const changesMax = 64;
 /** Maximum total size of all cluster metadata entries. */
-const notesBytesMax = 4 * 1024 * 1024;
+const metadataBytesMax = 4 * 1024 * 1024;
 /** Minimum interval between warnings about a member's clock. */
 const warnIntervalMs = 60_000;
 
 /** A change that is stored locally and awaits acknowledgements. */
-interface Underway {
+interface PendingChange {
   readonly waiting: Set<NodeId>;
   readonly acknowledged: NodeId[];
   readonly missed: NodeId[];
@@ -81,14 +81,14 @@ interface Underway {
   readonly done: PolicyDone;
 }
 
-function refuse(code: ErrorCode, message: string): CodedError {
+function notChanged(code: ErrorCode, message: string): CodedError {
   return new CodedError(code, 'fail', `${message}; nothing was changed`);
 }
 
 /** A rule that has no timestamp yet. */
-interface Line extends Pick<StampedRule, 'prefix' | 'policy' | 'note'> {
+interface DraftRule extends Pick<StampedRule, 'prefix' | 'policy' | 'note'> {
   /** Builds the metadata value if it depends on the timestamp. */
-  readonly noteAt?: (stamp: NoteStamp) => Uint8Array;
+  readonly metadataAt?: (timestamp: VersionId) => Uint8Array;
 }
 
 export class PolicyHandler implements FamilyHandler {
@@ -100,10 +100,10 @@ export class PolicyHandler implements FamilyHandler {
   /** The document that is in force and durable. */
   #document: PolicyDocument = PolicyDocument.EMPTY;
   /** The latest document submitted to storage; it includes everything in `#document`. */
-  #laid: PolicyDocument = PolicyDocument.EMPTY;
+  #submitted: PolicyDocument = PolicyDocument.EMPTY;
   /** Number of local changes waiting for storage. */
   #storing = 0;
-  readonly #underway: Map<number, Underway> = new Map();
+  readonly #pending: Map<number, PendingChange> = new Map();
   #id = 0;
   #compareAt = 0;
   #compareNext = 0;
@@ -111,7 +111,7 @@ export class PolicyHandler implements FamilyHandler {
   /** True once the stored document is loaded; only then are peers' rules accepted. */
   #isStarted = false;
   /** The pending `learn` call and its deadline. */
-  #learning: { readonly done: () => void; readonly deadline: number } | undefined = undefined;
+  #catchUp: { readonly done: () => void; readonly deadline: number } | undefined = undefined;
   /** True while changes are accepted. */
   open = false;
 
@@ -127,10 +127,10 @@ export class PolicyHandler implements FamilyHandler {
    * @throws CodedError if storage cannot be read
    */
   start(): void {
-    const note = storedNote(this.#storage, policiesKey);
+    const note = readMetadata(this.#storage, policiesKey);
     this.#isStarted = true;
     if (note === undefined) return;
-    const document = PolicyDocument.ofNote(note);
+    const document = PolicyDocument.decode(note);
     if (document === undefined) {
       this.#context.log.write('alarm', 'policies-damaged', {
         meaning:
@@ -139,7 +139,7 @@ export class PolicyHandler implements FamilyHandler {
       });
       return;
     }
-    this.#laid = document;
+    this.#submitted = document;
     this.#observe(document.rules());
     this.#apply(document);
   }
@@ -158,15 +158,15 @@ export class PolicyHandler implements FamilyHandler {
   stop(): void {
     this.open = false;
     this.#isStarted = false;
-    for (const [id, underway] of this.#underway) {
-      underway.missed.push(...underway.waiting);
-      this.#finish(id, underway);
+    for (const [id, pending] of this.#pending) {
+      pending.missed.push(...pending.waiting);
+      this.#finish(id, pending);
     }
   }
 
   /** True if no change is waiting for acknowledgements. */
   get isQuiet(): boolean {
-    return this.#underway.size === 0;
+    return this.#pending.size === 0;
   }
 
   #apply(document: PolicyDocument): void {
@@ -181,77 +181,81 @@ export class PolicyHandler implements FamilyHandler {
    * made while this node was down, or before it joined, would not apply to its first clients.
    */
   learn(done: () => void): void {
-    this.#learning = { done, deadline: this.#context.now() + companyMs };
-    this.#askAll(this.#context.now());
+    this.#catchUp = { done, deadline: this.#context.now() + peerWaitMs };
+    this.#tryCatchUp(this.#context.now());
   }
 
-  #askAll(now: number): void {
-    if (this.#learning === undefined) return;
-    const { done, deadline } = this.#learning;
+  #tryCatchUp(now: number): void {
+    if (this.#catchUp === undefined) return;
+    const { done, deadline } = this.#catchUp;
     const links = [...this.#context.links.all()];
     const mayAsk = this.open && links.some((link) => link.live);
     if (!mayAsk && links.length > 0 && now < deadline) return;
-    this.#learning = undefined;
-    for (const link of links) if (link.live) this.#compareWith(link);
+    this.#catchUp = undefined;
+    for (const link of links) if (link.live) this.#sendDigest(link);
     // An empty change acts as a barrier: messages are ordered, so each peer acknowledges it after sending its
     // rules.
-    this.#tellAll([], () => this.#whenStored(done));
+    this.#broadcast([], () => this.#whenStored(done));
   }
 
   /** Calls `done` once the submitted document is in force, or storage has rejected it. */
   #whenStored(done: () => void): void {
-    if (this.#laid === this.#document) done();
-    else this.#context.replica.note(policiesKey, this.#laid.note(), { stored: () => done() });
+    if (this.#submitted === this.#document) done();
+    else this.#context.replica.writeMetadata(policiesKey, this.#submitted.encode(), { stored: () => done() });
   }
 
   // Local changes.
 
   /** See `NodeApi.setPolicy`. */
   change(prefix: ByteString, policy: Policy | undefined, done: PolicyDone): void {
-    const refusal = this.#refusal() ?? this.#refusalOfPolicy(prefix, policy);
-    if (refusal !== undefined) done(refusal, undefined);
-    else this.#take([{ prefix, policy }], done);
+    const rejection = this.#checkAvailable() ?? this.#checkPolicy(prefix, policy);
+    if (rejection !== undefined) done(rejection, undefined);
+    else this.#commit([{ prefix, policy }], done);
   }
 
-  /** See `NodeApi.setNotes`. */
-  changeNotes(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
-    const refusal = this.#refusal() ?? this.#refusalOfNotes(notes);
-    if (refusal !== undefined) {
-      done(refusal, undefined);
+  /** See `NodeApi.setMetadata`. */
+  changeMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
+    const rejection = this.#checkAvailable() ?? this.#checkMetadata(notes);
+    if (rejection !== undefined) {
+      done(rejection, undefined);
       return;
     }
-    const lines = [...notes].map(([name, note]) => {
-      const line = { prefix: NOTE_PREFIX + name, policy: undefined };
-      return note === undefined ? line : { ...line, note };
+    const drafts = [...notes].map(([name, note]) => {
+      const draft = { prefix: METADATA_ENTRY_PREFIX + name, policy: undefined };
+      return note === undefined ? draft : { ...draft, note };
     });
-    this.#take(lines, done);
+    this.#commit(drafts, done);
   }
 
-  /** See `NodeApi.changeVersions`. */
+  /** See `NodeApi.updateMetadataVersions`. */
   changeVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void {
-    const refusal = this.#refusal();
-    if (refusal !== undefined) {
-      done(refusal, undefined);
+    const rejection = this.#checkAvailable();
+    if (rejection !== undefined) {
+      done(rejection, undefined);
       return;
     }
     const contents = new Map<ByteString, Uint8Array>();
-    const lines = [...changes].map(([name, change]): Line => {
-      const prefix = NOTE_PREFIX + name;
-      const known = this.#laid.get(prefix)?.note;
+    const drafts = [...changes].map(([name, change]): DraftRule => {
+      const prefix = METADATA_ENTRY_PREFIX + name;
+      const known = this.#submitted.get(prefix)?.note;
       const content = change(versionsOf(known));
       contents.set(name, content);
-      return { prefix, policy: undefined, noteAt: (stamp) => replacedNote(known, content, stamp) };
+      return {
+        prefix,
+        policy: undefined,
+        metadataAt: (timestamp) => writeRegister(known, content, timestamp),
+      };
     });
-    const why = this.#refusalOfNotes(contents);
+    const why = this.#checkMetadata(contents);
     if (why !== undefined) done(why, undefined);
-    else this.#take(lines, done);
+    else this.#commit(drafts, done);
   }
 
-  #take(lines: readonly Line[], done: PolicyDone): void {
+  #commit(drafts: readonly DraftRule[], done: PolicyDone): void {
     const context = this.#context;
-    const rules = lines.map(({ noteAt, ...line }): StampedRule => {
-      const stamp = { ...this.#hlc.next(Math.floor(timestampNow(context))), node: context.self };
-      return { ...line, ...stamp, ...(noteAt === undefined ? {} : { note: noteAt(stamp) }) };
+    const rules = drafts.map(({ metadataAt, ...draft }): StampedRule => {
+      const timestamp = { ...this.#hlc.next(Math.floor(timestampNow(context))), node: context.self };
+      return { ...draft, ...timestamp, ...(metadataAt === undefined ? {} : { note: metadataAt(timestamp) }) };
     });
     this.#storing++;
     this.#store(rules, (error) => {
@@ -264,75 +268,82 @@ export class PolicyHandler implements FamilyHandler {
         return;
       }
       for (const { prefix, policy } of rules) {
-        if (prefix.startsWith(NOTE_PREFIX)) continue;
+        if (prefix.startsWith(METADATA_ENTRY_PREFIX)) continue;
         context.log.write('info', 'policy-changed', { prefix, by: context.self, set: policy !== undefined });
       }
-      this.#tellAll(rules, done);
+      this.#broadcast(rules, done);
     });
   }
 
   /** Returns the error for a change that cannot be accepted now, if any. */
-  #refusal(): CodedError | undefined {
-    if (!this.open) return refuse('unavailable', 'this node is starting or stopping');
+  #checkAvailable(): CodedError | undefined {
+    if (!this.open) return notChanged('unavailable', 'this node is starting or stopping');
     if (this.#context.links.isClockDoubted(this.#context.now(), this.#context.wall())) {
-      return refuse('clock-offset', 'the clock of this node differs from most others: use another node');
+      return notChanged('clock-offset', 'the clock of this node differs from most others: use another node');
     }
     const aheadMs = this.#hlc.time - timestampNow(this.#context);
     if (aheadMs > this.#context.limits.clockOffsetMaxMs) {
       // A rule has a future timestamp, from a clock that has since gone back. Peers would reject an even
       // later one.
       const message = `a policy's timestamp is ${Math.ceil(aheadMs)} ms ahead of this node's clock, and other nodes would reject a later one: try again in a few seconds`;
-      return refuse('clock-offset', message);
+      return notChanged('clock-offset', message);
     }
-    if (this.#underway.size + this.#storing >= changesMax) {
-      return refuse('overloaded', `${changesMax} policy changes are already in progress on this node`);
+    if (this.#pending.size + this.#storing >= changesMax) {
+      return notChanged('overloaded', `${changesMax} policy changes are already in progress on this node`);
     }
     return undefined;
   }
 
-  #refusalOfNotes(notes: ReadonlyMap<ByteString, Uint8Array | undefined>): CodedError | undefined {
-    const all = new Map([...this.#laid.notes(), ...notes]);
+  #checkMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>): CodedError | undefined {
+    const all = new Map([...this.#submitted.metadataEntries(), ...notes]);
     let bytes = 0;
     for (const note of all.values()) bytes += note?.length ?? 0;
-    if (bytes > notesBytesMax) {
-      return refuse(
+    if (bytes > metadataBytesMax) {
+      return notChanged(
         'invalid',
-        `the cluster metadata would take ${bytes} bytes, and the limit is ${notesBytesMax}`,
+        `the cluster metadata would take ${bytes} bytes, and the limit is ${metadataBytesMax}`,
       );
     }
     const added = [...notes.keys()]
-      .map((name) => ({ prefix: NOTE_PREFIX + name }))
-      .filter(({ prefix }) => this.#laid.get(prefix) === undefined);
+      .map((name) => ({ prefix: METADATA_ENTRY_PREFIX + name }))
+      .filter(({ prefix }) => this.#submitted.get(prefix) === undefined);
     if (added.length === 0) return undefined;
-    const { size, joinedCount } = this.#laid;
-    if (added.some(isJoined)) {
-      if (joinedCount + added.length <= JOINED_NOTES_MAX) return undefined;
-      return refuse('invalid', `the limit is ${JOINED_NOTES_MAX} users, some that were deleted included`);
+    const { size, multiValueCount } = this.#submitted;
+    if (added.some(isMultiValue)) {
+      if (multiValueCount + added.length <= MULTI_VALUE_ENTRIES_MAX) return undefined;
+      return notChanged(
+        'invalid',
+        `the limit is ${MULTI_VALUE_ENTRIES_MAX} users, some that were deleted included`,
+      );
     }
-    if (size - joinedCount + added.length <= POLICY_RULES_MAX) return undefined;
-    return refuse('invalid', `the limit is ${POLICY_RULES_MAX} cluster metadata entries, policies included`);
+    if (size - multiValueCount + added.length <= POLICY_RULES_MAX) return undefined;
+    return notChanged(
+      'invalid',
+      `the limit is ${POLICY_RULES_MAX} cluster metadata entries, policies included`,
+    );
   }
 
-  #refusalOfPolicy(prefix: ByteString, policy: Policy | undefined): CodedError | undefined {
-    if (prefix.startsWith(NOTE_PREFIX)) return refuse('invalid', 'this prefix is reserved');
+  #checkPolicy(prefix: ByteString, policy: Policy | undefined): CodedError | undefined {
+    if (prefix.startsWith(METADATA_ENTRY_PREFIX)) return notChanged('invalid', 'this prefix is reserved');
     if (prefix.length > POLICY_PREFIX_MAX) {
       const { length } = prefix;
-      return refuse('invalid', `the prefix is ${length} bytes and the limit is ${POLICY_PREFIX_MAX}`);
+      return notChanged('invalid', `the prefix is ${length} bytes and the limit is ${POLICY_PREFIX_MAX}`);
     }
-    const known = this.#laid.get(prefix);
+    const known = this.#submitted.get(prefix);
     if (policy === undefined) {
       if (known?.policy !== undefined) return undefined;
       const why = 'only run-time policies can be unset; DURE.POLICY LIST or dure policy list shows them';
-      return refuse('invalid', `no policy was set at run time for this prefix: ${why}`);
+      return notChanged('invalid', `no policy was set at run time for this prefix: ${why}`);
     }
     try {
       checkPolicy(policy, this.#context.topology.read.replicaCount);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      return refuse('invalid', error.message);
+      return notChanged('invalid', error.message);
     }
-    if (known !== undefined || this.#laid.size - this.#laid.joinedCount < POLICY_RULES_MAX) return undefined;
-    return refuse(
+    if (known !== undefined || this.#submitted.size - this.#submitted.multiValueCount < POLICY_RULES_MAX)
+      return undefined;
+    return notChanged(
       'invalid',
       `policies of ${POLICY_RULES_MAX} prefixes were set at run time, unset ones included, which is the limit`,
     );
@@ -341,20 +352,20 @@ export class PolicyHandler implements FamilyHandler {
   /** Stores rules durably and puts them in force, then calls `stored`. */
   #store(rules: readonly StampedRule[], stored: (error: CodedError | undefined) => void): void {
     this.#observe(rules);
-    const laid = this.#laid.with(rules);
-    if (laid === this.#document) {
+    const submitted = this.#submitted.with(rules);
+    if (submitted === this.#document) {
       stored(undefined);
       return;
     }
-    this.#laid = laid;
-    this.#context.replica.note(policiesKey, laid.note(), {
+    this.#submitted = submitted;
+    this.#context.replica.writeMetadata(policiesKey, submitted.encode(), {
       stored: (error) => {
         if (error === undefined) {
           // Storage completes in order, so this includes everything in force, except entries that both
           // documents had dropped.
-          this.#apply(laid);
-        } else if (this.#laid === laid) {
-          this.#laid = this.#document;
+          this.#apply(submitted);
+        } else if (this.#submitted === submitted) {
+          this.#submitted = this.#document;
         } else {
           // A later document includes these rules and may still be stored.
           stored(new CodedError(error.code, 'unknown', error.message));
@@ -365,40 +376,40 @@ export class PolicyHandler implements FamilyHandler {
     });
   }
 
-  #tellAll(rules: readonly StampedRule[], done: PolicyDone): void {
+  #broadcast(rules: readonly StampedRule[], done: PolicyDone): void {
     const { self, links, now } = this.#context;
     this.#id = (this.#id + 1) >>> 0;
     const deadline = now() + acknowledgeMs;
-    const underway: Underway = { waiting: new Set(), acknowledged: [self], missed: [], deadline, done };
+    const pending: PendingChange = { waiting: new Set(), acknowledged: [self], missed: [], deadline, done };
     for (const link of links.all()) {
       const { id } = link.member;
       const writer = link.live && this.open ? links.writer(link) : undefined;
       if (writer === undefined) {
-        underway.missed.push(id);
+        pending.missed.push(id);
         continue;
       }
       writePolicyChange(writer, this.#id, ...rules);
-      underway.waiting.add(id);
+      pending.waiting.add(id);
     }
-    this.#underway.set(this.#id, underway);
-    this.#settle(this.#id, underway);
+    this.#pending.set(this.#id, pending);
+    this.#settle(this.#id, pending);
   }
 
-  #settle(id: number, underway: Underway): void {
-    if (underway.waiting.size === 0) this.#finish(id, underway);
+  #settle(id: number, pending: PendingChange): void {
+    if (pending.waiting.size === 0) this.#finish(id, pending);
   }
 
-  #finish(id: number, { acknowledged, missed, done }: Underway): void {
-    this.#underway.delete(id);
+  #finish(id: number, { acknowledged, missed, done }: PendingChange): void {
+    this.#pending.delete(id);
     done(undefined, { acknowledged: acknowledged.sort(), missed: missed.sort() });
   }
 
   /** Records a member's reply to a change, or that none will come. */
   #answered(id: number, member: NodeId, isStored: boolean): void {
-    const underway = this.#underway.get(id);
-    if (underway?.waiting.delete(member) !== true) return;
-    (isStored ? underway.acknowledged : underway.missed).push(member);
-    this.#settle(id, underway);
+    const pending = this.#pending.get(id);
+    if (pending?.waiting.delete(member) !== true) return;
+    (isStored ? pending.acknowledged : pending.missed).push(member);
+    this.#settle(id, pending);
   }
 
   // Peer messages.
@@ -412,13 +423,13 @@ export class PolicyHandler implements FamilyHandler {
       this.#answered(id, link.member.id, false);
     } else if (type === POLICY_DIGEST) {
       const digest = readPolicyDigest(reader);
-      if (this.#isStarted && !this.#document.hasDigest(digest)) this.#show(link, true);
+      if (this.#isStarted && !this.#document.hasDigest(digest)) this.#sendRules(link, true);
     } else if (type === POLICY_RULES) this.#rulesFrom(link, reader);
     else throw new CodedError('protocol', 'none', `policy message of unknown type ${type}`);
   }
 
-  #changeFrom(link: Link, id: number, rules: readonly WiredRule[]): void {
-    const believed = this.#believed(link, rules);
+  #changeFrom(link: Link, id: number, rules: readonly WireRule[]): void {
+    const plausible = this.#plausibleRules(link, rules);
     const { generation } = link;
     const answer = (code: string | undefined): void => {
       const writer = link.generation === generation ? this.#context.links.writer(link) : undefined;
@@ -427,12 +438,12 @@ export class PolicyHandler implements FamilyHandler {
       else writePolicyRefused(writer, id, code);
     };
     if (!this.#isStarted) answer('unavailable');
-    else if (believed.length < rules.length) answer('clock-offset');
+    else if (plausible.length < rules.length) answer('clock-offset');
     else {
-      this.#store(believed, (error) => {
-        const code = error?.code ?? this.#notInForce(believed);
+      this.#store(plausible, (error) => {
+        const code = error?.code ?? this.#notInForce(plausible);
         // Send the later rule now, so that the sender need not wait for the next digest comparison.
-        if (code === 'straggler' && link.generation === generation) this.#show(link, false);
+        if (code === 'straggler' && link.generation === generation) this.#sendRules(link, false);
         answer(code);
       });
     }
@@ -443,10 +454,10 @@ export class PolicyHandler implements FamilyHandler {
    */
   #notInForce(rules: readonly StampedRule[]): ErrorCode | undefined {
     for (const rule of rules) {
-      const known = this.#laid.get(rule.prefix);
+      const known = this.#submitted.get(rule.prefix);
       if (known === undefined && isDropped(rule)) continue;
       if (known === undefined) return 'overloaded';
-      if (!isJoined(rule) && compareRules(known, rule) > 0) return 'straggler';
+      if (!isMultiValue(rule) && compareRules(known, rule) > 0) return 'straggler';
     }
     return undefined;
   }
@@ -454,25 +465,25 @@ export class PolicyHandler implements FamilyHandler {
   #rulesFrom(link: Link, reader: ByteReader): void {
     const { isLast, wanted, digest, rules } = readPolicyRules(reader);
     if (!this.#isStarted) return;
-    const believed = this.#believed(link, rules);
+    const plausible = this.#plausibleRules(link, rules);
     // If the disk hangs, do not submit the same document again every few seconds.
-    if (this.#laid.with(believed) !== this.#laid) this.#store(believed, () => {});
-    if (isLast && wanted && !this.#laid.hasDigest(digest)) this.#show(link, false);
+    if (this.#submitted.with(plausible) !== this.#submitted) this.#store(plausible, () => {});
+    if (isLast && wanted && !this.#submitted.hasDigest(digest)) this.#sendRules(link, false);
   }
 
   /**
    * Drops rules whose timestamp is beyond the maximum clock offset, so that one bad clock cannot win for
    * years.
    */
-  #believed(link: Link, rules: readonly WiredRule[]): readonly WiredRule[] {
+  #plausibleRules(link: Link, rules: readonly WireRule[]): readonly WireRule[] {
     const { limits, log, now } = this.#context;
     const timeMax = timestampNow(this.#context) + limits.clockOffsetMaxMs;
-    const believed = rules.filter(({ time }) => time <= timeMax);
-    if (believed.length < rules.length && now() >= this.#warnAt) {
+    const plausible = rules.filter(({ time }) => time <= timeMax);
+    if (plausible.length < rules.length && now() >= this.#warnAt) {
       this.#warnAt = now() + warnIntervalMs;
       log.write('warn', 'policy-from-the-future', { peer: link.member.id });
     }
-    return believed;
+    return plausible;
   }
 
   /**
@@ -480,9 +491,9 @@ export class PolicyHandler implements FamilyHandler {
    *
    * @param wanted true to request the peer's rules in return
    */
-  #show(link: Link, wanted: boolean): void {
-    const { digest } = this.#laid;
-    const rules = this.#laid.rules();
+  #sendRules(link: Link, wanted: boolean): void {
+    const { digest } = this.#submitted;
+    const rules = this.#submitted.rules();
     for (let at = 0; at === 0 || at < rules.length; at += POLICY_PAGE_RULES) {
       const writer = this.#context.links.writer(link);
       if (writer === undefined) return;
@@ -491,31 +502,31 @@ export class PolicyHandler implements FamilyHandler {
     }
   }
 
-  #compareWith(link: Link): void {
+  #sendDigest(link: Link): void {
     const writer = this.#context.links.writer(link);
     if (writer !== undefined) writePolicyDigest(writer, this.#document.digest);
   }
 
   tick(now: number): void {
-    for (const [id, underway] of this.#underway) {
-      if (now < underway.deadline) continue;
-      underway.missed.push(...underway.waiting);
-      this.#finish(id, underway);
+    for (const [id, pending] of this.#pending) {
+      if (now < pending.deadline) continue;
+      pending.missed.push(...pending.waiting);
+      this.#finish(id, pending);
     }
-    this.#askAll(now);
+    this.#tryCatchUp(now);
     if (now < this.#compareAt) return;
     this.#compareAt = now + compareIntervalMs;
     if (!this.open || this.#document.size === 0) return;
     const live = [...this.#context.links.all()].filter((link) => link.live);
     const link = live[this.#compareNext++ % live.length];
-    if (link !== undefined) this.#compareWith(link);
+    if (link !== undefined) this.#sendDigest(link);
   }
 
   livenessChanged(link: Link): void {
     if (!link.live) {
-      for (const id of [...this.#underway.keys()]) this.#answered(id, link.member.id, false);
+      for (const id of [...this.#pending.keys()]) this.#answered(id, link.member.id, false);
     } else if (this.open && this.#document.size > 0) {
-      this.#compareWith(link);
+      this.#sendDigest(link);
     }
   }
 }

@@ -16,7 +16,7 @@ const waitingBytesMax = 64 * 1024 * 1024;
 /** Memory overhead per queued message. */
 const messageBytes = 128;
 
-interface Waiting {
+interface QueuedMessage {
   readonly kind: TopicKind;
   readonly channel: ByteString;
   readonly payload: Uint8Array;
@@ -26,7 +26,7 @@ interface Waiting {
 export class DeliveryQueue {
   readonly #subscriptions: Subscriptions;
   readonly #wake: () => void;
-  #waiting: Waiting[] = [];
+  #waiting: QueuedMessage[] = [];
   #waitingAt = 0;
   #waitingBytes = 0;
   #cost = 0;
@@ -45,7 +45,7 @@ export class DeliveryQueue {
    * @param done receives the number of subscriptions that it was delivered to
    * @returns false if the queue is full and the message was dropped
    */
-  take(
+  submit(
     kind: TopicKind,
     channel: ByteString,
     payload: Uint8Array,
@@ -75,7 +75,7 @@ export class DeliveryQueue {
     return receivers;
   }
 
-  endTurn(): void {
+  endIteration(): void {
     this.#cost = 0;
     while (this.#waitingAt < this.#waiting.length && this.#cost < costMax) {
       const { kind, channel, payload, done } = this.#waiting[this.#waitingAt++]!;

@@ -19,21 +19,21 @@ export class PeerInterest {
   /** The number of the last local change that it acknowledged; -1 if none on this connection. */
   confirmed = -1;
   /** Monotonic time at which local interest was last sent to it. */
-  toldAt = 0;
+  announcedAt = 0;
 
   constructor(link: Link) {
     this.link = link;
   }
 }
 
-const nobody: ReadonlySet<PeerInterest> = new Set();
+const noPeers: ReadonlySet<PeerInterest> = new Set();
 
 export class Interest {
   readonly #peers: Map<NodeId, PeerInterest> = new Map();
   /** Peers that have not announced their full set, or that lost a frame since. */
   readonly unknown: Set<PeerInterest> = new Set();
   /** The peers interested in each name, by kind. */
-  readonly #wanting: readonly Map<ByteString, Set<PeerInterest>>[] = [
+  readonly #interested: readonly Map<ByteString, Set<PeerInterest>>[] = [
     new Map(),
     new Map(),
     new Map(),
@@ -66,25 +66,25 @@ export class Interest {
   }
 
   /** Marks a peer's interest as unknown after frames were lost. */
-  forget(peer: PeerInterest): void {
+  markUnknown(peer: PeerInterest): void {
     this.unknown.add(peer);
   }
 
   /** Clears a peer's interest because it is about to announce its full set. */
-  beginWhole(peer: PeerInterest): void {
+  beginSnapshot(peer: PeerInterest): void {
     this.#clear(peer);
     this.unknown.delete(peer);
   }
 
   change(peer: PeerInterest, kind: InterestKind, name: ByteString, isWanted: boolean): void {
-    const wanting = this.#wanting[kind]!;
-    const peers = wanting.get(name);
+    const interested = this.#interested[kind]!;
+    const peers = interested.get(name);
     if (isWanted) {
       peer.names[kind]!.add(name);
-      if (peers === undefined) wanting.set(name, new Set([peer]));
+      if (peers === undefined) interested.set(name, new Set([peer]));
       else peers.add(peer);
     } else if (peer.names[kind]!.delete(name) && peers?.delete(peer) === true && peers.size === 0) {
-      wanting.delete(name);
+      interested.delete(name);
     }
   }
 
@@ -96,18 +96,18 @@ export class Interest {
 
   /** Returns the number of names of a kind that peers have announced. */
   size(kind: InterestKind): number {
-    return this.#wanting[kind]!.size;
+    return this.#interested[kind]!.size;
   }
 
   isWanted(kind: InterestKind, name: ByteString): boolean {
-    return this.#wanting[kind]!.has(name);
+    return this.#interested[kind]!.has(name);
   }
 
   /** Returns the peers that have, or may have, receivers for a channel. */
   ofChannel(kind: TopicKind, channel: ByteString): ReadonlySet<PeerInterest> {
-    const peers = this.#wanting[kind]!.get(channel);
-    const patterns = this.#wanting[TOPIC_PATTERN]!;
-    if (this.unknown.size === 0 && (kind !== TOPIC_CHANNEL || patterns.size === 0)) return peers ?? nobody;
+    const peers = this.#interested[kind]!.get(channel);
+    const patterns = this.#interested[TOPIC_PATTERN]!;
+    if (this.unknown.size === 0 && (kind !== TOPIC_CHANNEL || patterns.size === 0)) return peers ?? noPeers;
     const all = new Set(peers);
     for (const peer of this.unknown) all.add(peer);
     if (kind !== TOPIC_CHANNEL) return all;
@@ -119,6 +119,6 @@ export class Interest {
 
   /** Returns the peers that have, or may have, subscriptions to exactly this name. */
   ofName(kind: InterestKind, name: ByteString): ReadonlySet<PeerInterest> {
-    return new Set([...(this.#wanting[kind]!.get(name) ?? nobody), ...this.unknown]);
+    return new Set([...(this.#interested[kind]!.get(name) ?? noPeers), ...this.unknown]);
   }
 }

@@ -38,7 +38,7 @@ import {
   type InterestKind,
   MESSAGE_BYTES_MAX,
   type PubSubApi,
-  type PubSubFigures,
+  type PubSubStats,
   type Subscriber,
   TOPIC_CHANNEL,
   TOPIC_NODES,
@@ -59,9 +59,9 @@ const subscriptionBytesMax = 256 * 1024 * 1024;
  * Maximum bytes of messages in flight to peers; this much fits in the connection queues alongside other
  * traffic.
  */
-const flightBytesMax = 32 * 1024 * 1024;
+const inFlightBytesMax = 32 * 1024 * 1024;
 /** A peer that has not acknowledged an announcement after this time is sent the full set again. */
-const repeatMs = 500;
+const retryMs = 500;
 
 const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
 
@@ -76,7 +76,7 @@ export interface PubSubContext {
 }
 
 /** An in-flight request whose replies are receiver counts. */
-interface Flight {
+interface CountRequest {
   /** Peers that have not replied yet. */
   readonly waiting: Set<Link>;
   readonly bytes: number;
@@ -86,7 +86,7 @@ interface Flight {
 }
 
 /** A SUBSCRIBE that waits for the peers' acknowledgements. */
-interface Expected {
+interface PendingSubscribe {
   /** The number of the change that announces it. */
   readonly change: number;
   readonly begin: () => void;
@@ -104,12 +104,12 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   readonly #changed: readonly Set<ByteString>[] = [new Set(), new Set(), new Set(), new Set()];
   /** The number of the last change announced. */
   #change = 0;
-  #expected: Expected[] = [];
-  readonly #flights: Map<number, Flight> = new Map();
-  #flightBytes = 0;
-  #flightId = 0;
+  #pendingSubscribes: PendingSubscribe[] = [];
+  readonly #requests: Map<number, CountRequest> = new Map();
+  #inFlightBytes = 0;
+  #requestId = 0;
   /** The `topicOfKey` names of watched keys that changed in this iteration. */
-  readonly #news: Set<ByteString> = new Set();
+  readonly #changedKeys: Set<ByteString> = new Set();
   /** Called after a peer has announced its interest. */
   onInterest: (() => void) | undefined = undefined;
   #published = 0;
@@ -122,7 +122,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     this.#interest.setLinks(context.links.all());
   }
 
-  get figures(): PubSubFigures {
+  get figures(): PubSubStats {
     return {
       channels: this.#own.size(TOPIC_CHANNEL),
       patterns: this.#own.size(TOPIC_PATTERN),
@@ -147,18 +147,18 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       done(new CodedError('overloaded', 'none', message));
       return;
     }
-    for (const name of names) if (this.#own.expect(kind, name)) this.#note(kind, name);
+    for (const name of names) if (this.#own.expect(kind, name)) this.#markChanged(kind, name);
     const begin = (): void => {
       for (const name of names) this.#own.add(kind, name, subscriber);
       done(undefined);
     };
     const change = this.#hasChanges ? this.#change + 1 : this.#change;
     if (this.#confirmed() >= change) begin();
-    else this.#expected.push({ change, begin });
+    else this.#pendingSubscribes.push({ change, begin });
   }
 
   unsubscribe(kind: InterestKind, names: Iterable<ByteString>, subscriber: Subscriber): void {
-    for (const name of names) if (this.#own.remove(kind, name, subscriber)) this.#note(kind, name);
+    for (const name of names) if (this.#own.remove(kind, name, subscriber)) this.#markChanged(kind, name);
   }
 
   publish(
@@ -175,7 +175,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     }
     const peers = this.#interest.ofChannel(kind, channel);
     if (peers.size === 0) {
-      if (!this.#queue.take(kind, channel, payload, (receivers) => done(undefined, receivers))) {
+      if (!this.#queue.submit(kind, channel, payload, (receivers) => done(undefined, receivers))) {
         done(overloaded(), 0);
         return;
       }
@@ -183,8 +183,8 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       return;
     }
     if (
-      this.#flightBytes + bytes > flightBytesMax ||
-      this.#flights.size >= this.#context.limits.requestsMax
+      this.#inFlightBytes + bytes > inFlightBytesMax ||
+      this.#requests.size >= this.#context.limits.requestsMax
     ) {
       done(overloaded(), 0);
       return;
@@ -198,11 +198,11 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const answer = (): void => {
       if (here >= 0 && elsewhere >= 0) done(undefined, here + elsewhere);
     };
-    const isTaken = this.#queue.take(kind, channel, payload, (receivers) => {
+    const isAccepted = this.#queue.submit(kind, channel, payload, (receivers) => {
       here = receivers;
       answer();
     });
-    if (!isTaken) {
+    if (!isAccepted) {
       done(overloaded(), 0);
       return;
     }
@@ -239,7 +239,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   }
 
   /** Returns the peers that subscribe, or may subscribe, to a node topic. */
-  nodesWanting(name: ByteString): readonly Link[] {
+  peersInterestedIn(name: ByteString): readonly Link[] {
     return [...this.#interest.ofName(TOPIC_NODES, name)].map(({ link }) => link);
   }
 
@@ -258,16 +258,16 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const name = topicOfKey(rowKeyUserKey(rowKey));
     if (!this.#own.has(TOPIC_NODES, name) && !this.#interest.isWanted(TOPIC_NODES, name)) return;
     if (plans.of(rowKeySlot(rowKey)).primary !== self) return;
-    this.#news.add(name);
+    this.#changedKeys.add(name);
     this.#wake();
   }
 
-  #tellNews(): void {
-    if (this.#news.size === 0) return;
-    const news = [...this.#news];
-    this.#news.clear();
-    for (const name of news) {
-      for (const link of this.nodesWanting(name)) {
+  #notifyChangedKeys(): void {
+    if (this.#changedKeys.size === 0) return;
+    const changedKeys = [...this.#changedKeys];
+    this.#changedKeys.clear();
+    for (const name of changedKeys) {
+      for (const link of this.peersInterestedIn(name)) {
         const writer = this.#context.links.writer(link);
         if (writer !== undefined) writePublish(writer, 0, TOPIC_NODES, name, BYTES_EMPTY);
       }
@@ -284,8 +284,8 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     write: (writer: ByteWriter, id: number) => void,
     done: (sum: number) => void,
   ): void {
-    this.#flightId = (this.#flightId + 1) >>> 0;
-    const id = this.#flightId;
+    this.#requestId = (this.#requestId + 1) >>> 0;
+    const id = this.#requestId;
     const waiting = new Set<Link>();
     for (const { link } of peers) {
       const writer = this.#context.links.writer(link);
@@ -299,25 +299,25 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       return;
     }
     const deadline = this.#context.now() + this.#context.limits.requestTimeoutMs;
-    this.#flightBytes += bytes;
-    this.#flights.set(id, { waiting, bytes, deadline, receivers: 0, done });
+    this.#inFlightBytes += bytes;
+    this.#requests.set(id, { waiting, bytes, deadline, receivers: 0, done });
   }
 
-  #answered(id: number, flight: Flight, link: Link, receivers: number): void {
-    if (!flight.waiting.delete(link)) return;
-    flight.receivers += receivers;
-    if (flight.waiting.size === 0) this.#finish(id, flight);
+  #answered(id: number, request: CountRequest, link: Link, receivers: number): void {
+    if (!request.waiting.delete(link)) return;
+    request.receivers += receivers;
+    if (request.waiting.size === 0) this.#finish(id, request);
   }
 
-  #finish(id: number, flight: Flight): void {
-    this.#flights.delete(id);
-    this.#flightBytes -= flight.bytes;
-    flight.done(flight.receivers);
+  #finish(id: number, request: CountRequest): void {
+    this.#requests.delete(id);
+    this.#inFlightBytes -= request.bytes;
+    request.done(request.receivers);
   }
 
   // Announcing local interest.
 
-  #note(kind: InterestKind, name: ByteString): void {
+  #markChanged(kind: InterestKind, name: ByteString): void {
     this.#changed[kind]!.add(name);
     this.#wake();
   }
@@ -326,7 +326,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     return this.#changed.some(({ size }) => size > 0);
   }
 
-  #tellChanges(): void {
+  #announceChanges(): void {
     if (!this.#hasChanges) return;
     this.#change++;
     const changes: TopicChange[] = [];
@@ -341,15 +341,15 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       if (peer.link.version === 0) continue;
       const writer = this.#context.links.writer(peer.link);
       if (writer === undefined) continue;
-      peer.toldAt = this.#context.now();
+      peer.announcedAt = this.#context.now();
       writeInterest(writer, this.#change, false, changes);
     }
   }
 
-  #tellAll(peer: PeerInterest): void {
+  #announceAll(peer: PeerInterest): void {
     const writer = this.#context.links.writer(peer.link);
     if (writer === undefined) return;
-    peer.toldAt = this.#context.now();
+    peer.announcedAt = this.#context.now();
     writeInterest(writer, this.#change, true, this.#all());
   }
 
@@ -366,11 +366,11 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     return least;
   }
 
-  #beginExpected(): void {
-    if (this.#expected.length === 0) return;
+  #completeSubscribes(): void {
+    if (this.#pendingSubscribes.length === 0) return;
     const confirmed = this.#confirmed();
-    const waiting = this.#expected.findIndex(({ change }) => change > confirmed);
-    const ready = this.#expected.splice(0, waiting < 0 ? Infinity : waiting);
+    const waiting = this.#pendingSubscribes.findIndex(({ change }) => change > confirmed);
+    const ready = this.#pendingSubscribes.splice(0, waiting < 0 ? Infinity : waiting);
     for (const { begin } of ready) begin();
   }
 
@@ -392,14 +392,14 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
         const writer = link.generation === generation ? this.#context.links.writer(link) : undefined;
         if (writer !== undefined) writeReceived(writer, id, receivers);
       };
-      if (!this.#queue.take(kind, channel, payload, answer)) answer(0);
+      if (!this.#queue.submit(kind, channel, payload, answer)) answer(0);
     } else if (type === PUBSUB_RECEIVED) {
       const receivers = reader.u32();
-      const flight = this.#flights.get(id);
-      if (flight !== undefined) this.#answered(id, flight, link, receivers);
+      const request = this.#requests.get(id);
+      if (request !== undefined) this.#answered(id, request, link, receivers);
     } else if (type === PUBSUB_KNOWN) {
       if (peer !== undefined) peer.confirmed = Math.max(peer.confirmed, id);
-      this.#beginExpected();
+      this.#completeSubscribes();
     } else if (type === PUBSUB_COUNT) {
       const count = this.#own.count(readTopicKind(reader), reader.text());
       const writer = this.#context.links.writer(link);
@@ -410,8 +410,8 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   #interestFrom(link: Link, peer: PeerInterest | undefined, id: number, reader: ByteReader): void {
     readInterest(
       reader,
-      (isWhole) => {
-        if (isWhole && peer !== undefined) this.#interest.beginWhole(peer);
+      (isSnapshot) => {
+        if (isSnapshot && peer !== undefined) this.#interest.beginSnapshot(peer);
       },
       (kind, name, isWanted) => {
         if (peer !== undefined) this.#interest.change(peer, kind, name, isWanted);
@@ -424,7 +424,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
 
   framesLost(link: Link): void {
     const peer = this.#interest.of(link);
-    if (peer !== undefined) this.#interest.forget(peer);
+    if (peer !== undefined) this.#interest.markUnknown(peer);
   }
 
   livenessChanged(link: Link): void {
@@ -432,33 +432,33 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     if (link.live && peer !== undefined) {
       // The peer may have restarted, or missed a change.
       peer.confirmed = -1;
-      this.#tellAll(peer);
+      this.#announceAll(peer);
     } else {
-      for (const [id, flight] of this.#flights) this.#answered(id, flight, link, 0);
-      this.#beginExpected();
+      for (const [id, request] of this.#requests) this.#answered(id, request, link, 0);
+      this.#completeSubscribes();
     }
   }
 
   topologyChanged(_before: Topology, _now: Topology): void {
     this.#interest.setLinks(this.#context.links.all());
-    this.#beginExpected();
+    this.#completeSubscribes();
   }
 
   tick(now: number): void {
     for (const peer of this.#interest.peers) {
-      if (peer.confirmed < this.#change && now - peer.toldAt >= repeatMs) this.#tellAll(peer);
+      if (peer.confirmed < this.#change && now - peer.announcedAt >= retryMs) this.#announceAll(peer);
     }
     // The map is ordered by age, and all requests have the same timeout.
-    for (const [id, flight] of this.#flights) {
-      if (now < flight.deadline) break;
-      this.#finish(id, flight);
+    for (const [id, request] of this.#requests) {
+      if (now < request.deadline) break;
+      this.#finish(id, request);
     }
   }
 
-  endTurn(): void {
-    this.#tellNews();
-    this.#tellChanges();
-    this.#queue.endTurn();
+  endIteration(): void {
+    this.#notifyChangedKeys();
+    this.#announceChanges();
+    this.#queue.endIteration();
   }
 }
 

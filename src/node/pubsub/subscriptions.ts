@@ -78,17 +78,17 @@ export class Subscriptions {
   /** Delivers a message to all matching subscriptions, and returns their number. */
   deliver(kind: InterestKind, channel: ByteString, payload: Uint8Array): number {
     const topic = this.#topics[kind]!.get(channel);
-    let count = topic === undefined ? 0 : hand(topic, new Message(kind, channel, channel, payload));
+    let count = topic === undefined ? 0 : deliverTo(topic, new Message(kind, channel, channel, payload));
     if (kind !== TOPIC_CHANNEL) return count;
     for (const [pattern, matching] of this.#topics[TOPIC_PATTERN]!) {
       if (!matchesGlob(pattern, channel)) continue;
-      count += hand(matching, new Message(TOPIC_PATTERN, pattern, channel, payload));
+      count += deliverTo(matching, new Message(TOPIC_PATTERN, pattern, channel, payload));
     }
     return count;
   }
 }
 
-function hand({ subscribers }: Topic, message: Message): number {
+function deliverTo({ subscribers }: Topic, message: Message): number {
   // Count first, because delivery may close a subscriber and remove its subscription.
   const count = subscribers.size;
   for (const subscriber of subscribers) subscriber.take(message);

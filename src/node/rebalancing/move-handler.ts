@@ -7,30 +7,30 @@
 import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { MoveFigures } from '../api/move-figures.ts';
+import type { RebalanceStats } from '../api/move-figures.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Rebuild } from '../recovery/rebuild.ts';
 import type { OrphanMarks } from '../repair/orphan-marks.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { knowsEpoch } from '../shared/known-epoch.ts';
-import { OrphanedRows, type OrphanNeighbours } from './orphaned-rows.ts';
+import { OrphanedRows, type OrphanReceivers } from './orphaned-rows.ts';
 
 /** Sampling interval for the transfer rate, in milliseconds. */
 const rateEveryMs = 1000;
 
 /** The handler's dependencies. */
-export interface MoveNeighbours {
+export interface RebalanceDeps {
   readonly rebuild: Rebuild;
   /** Anti-entropy. */
-  readonly repair: OrphanNeighbours & { readonly open: boolean };
+  readonly repair: OrphanReceivers & { readonly open: boolean };
   /** Tracks the partitions that may hold orphaned rows. */
   readonly orphans: OrphanMarks;
 }
 
-export class MoveHandler implements FamilyHandler {
+export class RebalanceHandler implements FamilyHandler {
   readonly family: number = 9;
   readonly #context: NodeContext;
-  readonly #neighbours: MoveNeighbours;
+  readonly #deps: RebalanceDeps;
   readonly #orphans: OrphanedRows;
   /** The transfer counters when the current epoch was installed. */
   #rowsBefore = 0;
@@ -39,14 +39,14 @@ export class MoveHandler implements FamilyHandler {
   #rateAt = 0;
   #rateBytes = 0;
 
-  constructor(context: NodeContext, storage: Storage, neighbours: MoveNeighbours) {
+  constructor(context: NodeContext, storage: Storage, deps: RebalanceDeps) {
     this.#context = context;
-    this.#neighbours = neighbours;
-    this.#orphans = new OrphanedRows(context, storage, neighbours.orphans, neighbours.repair);
+    this.#deps = deps;
+    this.#orphans = new OrphanedRows(context, storage, deps.orphans, deps.repair);
   }
 
   topologyChanged(): void {
-    const { rebuild } = this.#neighbours;
+    const { rebuild } = this.#deps;
     this.#rowsBefore = rebuild.rowsMoved;
     this.#bytesBefore = rebuild.bytesMoved;
     this.#orphans.topologyChanged();
@@ -56,42 +56,44 @@ export class MoveHandler implements FamilyHandler {
   get isSettled(): boolean {
     const { topology, self, hints, links, identity } = this.#context;
     if (!topology.has(self) || topology.phase === 'steady') return true;
-    if (topology.phase === 'copy') return this.#neighbours.rebuild.moves.size === 0;
+    if (topology.phase === 'copy') return this.#deps.rebuild.moves.size === 0;
     // A joining node must finish its disk check before it acknowledges anything. Otherwise a member that
     // restarts could answer later with a record of this very run, which would look like a disk loss.
     if (topology.phase === 'enrol')
-      return topology.newcomers.every(({ id }) => (id === self ? identity.isAllTold : links.isLive(id)));
+      return topology.joiningNodes.every(({ id }) =>
+        id === self ? identity.haveAllPeersReported : links.isLive(id),
+      );
     return topology.read.has(self) || hints.isEmpty;
   }
 
   get isQuiet(): boolean {
-    return this.#neighbours.rebuild.isQuiet && this.#orphans.isQuiet;
+    return this.#deps.rebuild.isQuiet && this.#orphans.isQuiet;
   }
 
   tick(now: number): void {
     this.#measure(now);
-    if (this.#neighbours.repair.open) this.#orphans.tick(now);
+    if (this.#deps.repair.open) this.#orphans.tick(now);
   }
 
   #measure(now: number): void {
-    const passedMs = now - this.#rateAt;
-    if (passedMs < rateEveryMs) return;
-    const { bytesMoved } = this.#neighbours.rebuild;
-    const rate = ((bytesMoved - this.#rateBytes) * 1000) / passedMs;
+    const elapsedMs = now - this.#rateAt;
+    if (elapsedMs < rateEveryMs) return;
+    const { bytesMoved } = this.#deps.rebuild;
+    const rate = ((bytesMoved - this.#rateBytes) * 1000) / elapsedMs;
     this.#rate = this.#rateAt === 0 ? 0 : (this.#rate + rate) / 2;
     this.#rateAt = now;
     this.#rateBytes = bytesMoved;
   }
 
-  figures(): MoveFigures {
-    const { moves, movesListed, rowsMoved, bytesMoved } = this.#neighbours.rebuild;
+  stats(): RebalanceStats {
+    const { moves, movesPlanned, rowsMoved, bytesMoved } = this.#deps.rebuild;
     const toFetch = [...moves.values()].filter(({ isFetched }) => !isFetched).length;
-    const fetched = movesListed - toFetch;
+    const fetched = movesPlanned - toFetch;
     const bytes = bytesMoved - this.#bytesBefore;
     return {
       epoch: this.#context.topology.epoch,
-      partitions: movesListed,
-      partitionsDone: movesListed - moves.size,
+      partitions: movesPlanned,
+      partitionsDone: movesPlanned - moves.size,
       rows: rowsMoved - this.#rowsBefore,
       bytes,
       bytesLeft: fetched === 0 ? 0 : Math.round((bytes / fetched) * toFetch),
@@ -110,7 +112,7 @@ export class MoveHandler implements FamilyHandler {
     const { topology, links, self } = this.#context;
     if (topology.phase === 'steady' || !topology.has(self)) return [];
     const needed = new Set<NodeId>();
-    for (const { owners } of this.#neighbours.rebuild.moves.values()) for (const id of owners) needed.add(id);
+    for (const { owners } of this.#deps.rebuild.moves.values()) for (const id of owners) needed.add(id);
     for (const { id } of topology.members) if (!knowsEpoch(this.#context, id)) needed.add(id);
     return [...needed].filter((id) => !links.isLive(id)).sort();
   }

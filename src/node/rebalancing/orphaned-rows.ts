@@ -20,7 +20,7 @@ import type { Storage, StorageEntry } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { damagedStored, peekStored } from '../../replica/stored-bytes.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../rows/key.ts';
-import { compareRowStamps, ROW_HEADER_BYTES } from '../../rows/row.ts';
+import { compareRowTimestamps, ROW_HEADER_BYTES } from '../../rows/row.ts';
 import type { OrphanMarks } from '../repair/orphan-marks.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { doAllKnowEpoch } from '../shared/known-epoch.ts';
@@ -28,7 +28,7 @@ import { doAllKnowEpoch } from '../shared/known-epoch.ts';
 /**
  * Partitions cleaned up concurrently, and rows deleted per write batch. Clients are served between batches.
  */
-const underwayMax = 4;
+const cleanupsMax = 4;
 const pageEntries = 64;
 /** Estimated cost of deleting a row in the engine's background threads, in milliseconds. */
 const dropCostMs = 0.03;
@@ -36,13 +36,13 @@ const dropCostMs = 0.03;
 const retryMs = 500;
 
 /** The cleanup's interface to anti-entropy. */
-export interface OrphanNeighbours {
+export interface OrphanReceivers {
   /** See `RepairHandler.pushTo`. */
-  give(partition: number, owner: NodeId, done: (error: CodedError | undefined) => void): void;
+  pushTo(partition: number, owner: NodeId, done: (error: CodedError | undefined) => void): void;
 }
 
 /** The cleanup of one partition. It has been cancelled if it is no longer in `#inProgress`. */
-interface Work {
+interface Cleanup {
   readonly partition: number;
   /**
    * The partition's arrival count when the cleanup began. Confirmations are valid only while it is unchanged.
@@ -56,24 +56,24 @@ export class OrphanedRows {
   readonly #context: NodeContext;
   readonly #storage: Storage;
   readonly #marks: OrphanMarks;
-  readonly #neighbours: OrphanNeighbours;
-  readonly #underway: Map<number, Work> = new Map();
+  readonly #receivers: OrphanReceivers;
+  readonly #inProgress: Map<number, Cleanup> = new Map();
   readonly #retryAt: Map<number, number> = new Map();
   /** Partitions in which rows were found. */
   readonly #found: Set<number> = new Set();
   /** Partitions that were foreign at startup and have not been probed yet. Most are empty. */
-  readonly #unseen: Set<number> = new Set();
+  readonly #unprobed: Set<number> = new Set();
   /** Partitions cleaned up and rows deleted since startup. */
   cleaned = 0;
   rowsDropped = 0;
 
-  constructor(context: NodeContext, storage: Storage, marks: OrphanMarks, neighbours: OrphanNeighbours) {
+  constructor(context: NodeContext, storage: Storage, marks: OrphanMarks, receivers: OrphanReceivers) {
     this.#context = context;
     this.#storage = storage;
     this.#marks = marks;
-    this.#neighbours = neighbours;
-    this.#hold();
-    for (const partition of marks.marked) this.#unseen.add(partition);
+    this.#receivers = receivers;
+    this.#updateOwnership();
+    for (const partition of marks.marked) this.#unprobed.add(partition);
   }
 
   /**
@@ -81,25 +81,25 @@ export class OrphanedRows {
    */
   get count(): number {
     let count = 0;
-    for (const partition of this.#marks.marked) if (!this.#unseen.has(partition)) count++;
+    for (const partition of this.#marks.marked) if (!this.#unprobed.has(partition)) count++;
     return count;
   }
 
   get isQuiet(): boolean {
-    return this.#underway.size === 0;
+    return this.#inProgress.size === 0;
   }
 
   /** Cancels all cleanups, since their confirmations came from the previous replica sets. */
   topologyChanged(): void {
-    this.#underway.clear();
+    this.#inProgress.clear();
     this.#retryAt.clear();
-    this.#hold();
+    this.#updateOwnership();
   }
 
-  #hold(): void {
+  #updateOwnership(): void {
     const { topology, self } = this.#context;
-    this.#marks.hold((partition) => topology.isHolder(partition, self));
-    for (const partitions of [this.#found, this.#unseen]) {
+    this.#marks.setOwnership((partition) => topology.isHolder(partition, self));
+    for (const partitions of [this.#found, this.#unprobed]) {
       for (const partition of partitions)
         if (!this.#marks.marked.has(partition)) partitions.delete(partition);
     }
@@ -107,115 +107,120 @@ export class OrphanedRows {
 
   /** Starts cleanups. Call it every few milliseconds. */
   tick(now: number): void {
-    if (this.#marks.marked.size === 0 || !this.#mayWork()) return;
+    if (this.#marks.marked.size === 0 || !this.#mayClean()) return;
     for (const partition of this.#marks.marked) {
-      if (this.#underway.size >= underwayMax) return;
-      if (this.#underway.has(partition) || now < (this.#retryAt.get(partition) ?? 0)) continue;
-      this.#look(partition);
+      if (this.#inProgress.size >= cleanupsMax) return;
+      if (this.#inProgress.has(partition) || now < (this.#retryAt.get(partition) ?? 0)) continue;
+      this.#probe(partition);
     }
   }
 
-  #mayWork(): boolean {
+  #mayClean(): boolean {
     const { topology, self, replica } = this.#context;
     if (topology.phase !== 'steady' || !topology.has(self) || replica.failure !== undefined) return false;
     return doAllKnowEpoch(this.#context);
   }
 
-  #look(partition: number): void {
+  #probe(partition: number): void {
     const { replica, topology } = this.#context;
     const owners = topology.read.preferenceListOfPartition(partition);
-    const work: Work = { partition, arrivals: this.#marks.arrivals(partition), owners: [...owners] };
-    this.#underway.set(partition, work);
+    const cleanup: Cleanup = { partition, arrivals: this.#marks.arrivals(partition), owners: [...owners] };
+    this.#inProgress.set(partition, cleanup);
     // Wait for pending write batches, whose rows a range read would miss.
-    replica.notes.whenBatchesWritten({
+    replica.metadata.whenBatchesWritten({
       stored: () =>
-        this.#read(work, slotStart(replica.horizons.slotsOf(partition).slotFirst), 1, (entries) => {
-          this.#unseen.delete(partition);
-          if (entries.length === 0) this.#clean(work);
+        this.#read(cleanup, slotStart(replica.horizons.slotsOf(partition).slotFirst), 1, (entries) => {
+          this.#unprobed.delete(partition);
+          if (entries.length === 0) this.#finish(cleanup);
           else {
             this.#found.add(partition);
-            this.#prove(work);
+            this.#offerToReplicas(cleanup);
           }
         }),
     });
   }
 
   /** Returns true if the cleanup may continue: it was not cancelled, and no row has arrived. */
-  #goesOn(work: Work): boolean {
-    if (this.#underway.get(work.partition) !== work) return false;
-    if (this.#marks.arrivals(work.partition) === work.arrivals) return true;
-    this.#later(work, 0);
+  #isStillValid(cleanup: Cleanup): boolean {
+    if (this.#inProgress.get(cleanup.partition) !== cleanup) return false;
+    if (this.#marks.arrivals(cleanup.partition) === cleanup.arrivals) return true;
+    this.#retryLater(cleanup, 0);
     return false;
   }
 
-  #later(work: Work, afterMs: number): void {
-    if (this.#underway.get(work.partition) !== work) return;
-    this.#underway.delete(work.partition);
-    this.#retryAt.set(work.partition, this.#context.now() + afterMs);
+  #retryLater(cleanup: Cleanup, afterMs: number): void {
+    if (this.#inProgress.get(cleanup.partition) !== cleanup) return;
+    this.#inProgress.delete(cleanup.partition);
+    this.#retryAt.set(cleanup.partition, this.#context.now() + afterMs);
   }
 
-  #read(work: Work, from: RowKey, limit: number, then: (entries: readonly StorageEntry[]) => void): void {
-    if (!this.#goesOn(work)) return;
-    const { slotEnd } = this.#context.replica.horizons.slotsOf(work.partition);
+  #read(
+    cleanup: Cleanup,
+    from: RowKey,
+    limit: number,
+    then: (entries: readonly StorageEntry[]) => void,
+  ): void {
+    if (!this.#isStillValid(cleanup)) return;
+    const { slotEnd } = this.#context.replica.horizons.slotsOf(cleanup.partition);
     this.#storage.range({ from, to: slotStart(slotEnd), limit }, (error, entries) => {
-      if (error !== undefined) this.#later(work, retryMs);
-      else if (this.#goesOn(work)) then(entries);
+      if (error !== undefined) this.#retryLater(cleanup, retryMs);
+      else if (this.#isStillValid(cleanup)) then(entries);
     });
   }
 
-  #clean(work: Work): void {
-    const { partition } = work;
-    this.#underway.delete(partition);
+  #finish(cleanup: Cleanup): void {
+    const { partition } = cleanup;
+    this.#inProgress.delete(partition);
     this.#retryAt.delete(partition);
     this.#marks.clear(partition);
     if (this.#found.delete(partition)) this.cleaned++;
   }
 
-  #prove(work: Work): void {
-    const owner = work.owners[0];
+  #offerToReplicas(cleanup: Cleanup): void {
+    const owner = cleanup.owners[0];
     if (owner === undefined) {
-      this.#forgetHorizon(work);
+      this.#forgetHorizon(cleanup);
       return;
     }
-    this.#neighbours.give(work.partition, owner, (error) => {
-      if (error !== undefined) this.#later(work, retryMs);
-      else if (this.#goesOn(work)) {
-        work.owners.shift();
-        this.#prove(work);
+    this.#receivers.pushTo(cleanup.partition, owner, (error) => {
+      if (error !== undefined) this.#retryLater(cleanup, retryMs);
+      else if (this.#isStillValid(cleanup)) {
+        cleanup.owners.shift();
+        this.#offerToReplicas(cleanup);
       }
     });
   }
 
-  #forgetHorizon(work: Work): void {
+  #forgetHorizon(cleanup: Cleanup): void {
     const { replica } = this.#context;
     const { horizons } = replica;
-    const { partition } = work;
+    const { partition } = cleanup;
     const from = slotStart(horizons.slotsOf(partition).slotFirst);
-    horizons.forgetOf(partition);
-    replica.note(horizons.noteKey(partition), horizons.noteOf(partition), {
+    horizons.resetPartition(partition);
+    replica.writeMetadata(horizons.metadataKey(partition), horizons.encode(partition), {
       stored: (error) => {
-        if (error !== undefined) this.#later(work, retryMs);
-        else this.#drop(work, from);
+        if (error !== undefined) this.#retryLater(cleanup, retryMs);
+        else this.#drop(cleanup, from);
       },
     });
   }
 
-  #drop(work: Work, from: RowKey): void {
-    this.#context.throttle.urgent.whenOpen(() => this.#dropFrom(work, from));
+  #drop(cleanup: Cleanup, from: RowKey): void {
+    this.#context.throttle.urgent.whenOpen(() => this.#dropFrom(cleanup, from));
   }
 
-  #dropFrom(work: Work, from: RowKey): void {
-    this.#read(work, from, pageEntries, (entries) => {
+  #dropFrom(cleanup: Cleanup, from: RowKey): void {
+    this.#read(cleanup, from, pageEntries, (entries) => {
       const last = entries.at(-1);
       if (last === undefined) {
         // Start over, to find any rows that were skipped.
-        this.#later(work, 0);
+        this.#retryLater(cleanup, 0);
         return;
       }
       const next = `${last.key}\x00`;
       this.#dropPage(entries, (error) => {
-        if (error !== undefined) this.#later(work, retryMs);
-        else this.#drop(work, next);
+        if (error !== undefined) this.#retryLater(cleanup, retryMs);
+        else this.#drop(cleanup, next);
       });
     });
   }
@@ -224,19 +229,21 @@ export class OrphanedRows {
   #dropPage(entries: readonly StorageEntry[], done: (error: CodedError | undefined) => void): void {
     const { replica, now } = this.#context;
     const began = now();
-    const dropped = entries.filter(({ key, value }) => !replica.isPending(key) && this.#isAsRead(key, value));
+    const dropped = entries.filter(
+      ({ key, value }) => !replica.isPending(key) && this.#isUnchanged(key, value),
+    );
     this.rowsDropped += dropped.length;
     for (const { key } of dropped) {
       replica.horizons.dropped(rowKeySlot(key));
-      replica.note(key, undefined, { stored: () => undefined });
+      replica.writeMetadata(key, undefined, { stored: () => undefined });
     }
     this.#context.throttle.urgent.spend(now() - began + dropped.length * dropCostMs);
-    replica.notes.whenBatchesWritten({ stored: done });
+    replica.metadata.whenBatchesWritten({ stored: done });
   }
 
-  #isAsRead(key: RowKey, value: Uint8Array): boolean {
-    const held = peekStored(this.#storage, key) ?? damagedStored(this.#storage, key);
-    if (held?.length !== value.length) return false;
-    return held.length < ROW_HEADER_BYTES || compareRowStamps(held, value) === 0;
+  #isUnchanged(key: RowKey, value: Uint8Array): boolean {
+    const current = peekStored(this.#storage, key) ?? damagedStored(this.#storage, key);
+    if (current?.length !== value.length) return false;
+    return current.length < ROW_HEADER_BYTES || compareRowTimestamps(current, value) === 0;
   }
 }

@@ -21,7 +21,7 @@ import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { READY_LOOSE, READY_NONE, readinessKey } from '../../replica/partition-readiness.ts';
-import { encodeStamp } from '../../rows/row.ts';
+import { encodeTimestamp } from '../../rows/row.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { DiskRecord } from '../../wire/disk-record-messages.ts';
 import {
@@ -41,7 +41,7 @@ import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead } from '../shared/context.ts';
 import type { Identity } from '../shared/identity.ts';
 import { DiskLoss } from './disk-loss.ts';
-import { isOtherDisk, lossOf, lossOfAll } from './expected-records.ts';
+import { describeEmptyDisk, describeLoss, isReplacedDisk } from './expected-records.ts';
 import { type PeerAnswer, PeerAnswers } from './peer-answers.ts';
 import type { Rebuild } from './rebuild.ts';
 
@@ -54,10 +54,10 @@ export const DISK_RECORD_WAIT_MS = 1000;
 const tickMs = 50;
 const askEveryMs = 200;
 /** Interval between progress reports, in milliseconds. Each goes to a few members. */
-const markEveryMs = 100;
+const reportEveryMs = 100;
 
 /** The state of the disk check and the rebuild, for status and metrics. */
-export interface DiskLossFigures {
+export interface DiskLossStats {
   /**
    * `sure`: the disk is trusted; `asking`: the check is in progress; `new`, `lost`: some partitions are not
    * ready.
@@ -104,7 +104,7 @@ export class DiskLossDetector implements FamilyHandler {
   readonly #answers: PeerAnswers;
   readonly #loss: DiskLoss;
   /** Storage itself reported a loss when it was opened. Such a loss covers at most the last writes. */
-  #hasShownLoss = false;
+  #hasLocalEvidence = false;
   /**
    * Called if more than the last writes is missing, before the write batch that records the loss is
    * committed.
@@ -112,11 +112,11 @@ export class DiskLossDetector implements FamilyHandler {
   onAllLost: (() => void) | undefined = undefined;
   #phase: Phase = 'asking';
   /** Monotonic time at which the `reconnected` phase ends. */
-  #meetingUntil = 0;
+  #reconnectedUntil = 0;
   #done: ((error?: CodedError) => void) | undefined = undefined;
   #startedAt = 0;
   #tickAt = 0;
-  #markAt = 0;
+  #reportAt = 0;
 
   constructor(context: NodeContext, random: Random, storage: Storage, rebuild: Rebuild) {
     this.#context = context;
@@ -126,7 +126,7 @@ export class DiskLossDetector implements FamilyHandler {
     this.#answers = new PeerAnswers(context.links.all());
     this.#loss = new DiskLoss(context, random, storage, rebuild, {
       stored: (error) => this.#reserved(error),
-      otherDisk: () => this.onAllLost?.(),
+      diskReplaced: () => this.onAllLost?.(),
     });
   }
 
@@ -139,60 +139,60 @@ export class DiskLossDetector implements FamilyHandler {
     this.#done = done;
     this.#startedAt = this.#context.now();
     identity.open(this.#storage, this.#random);
-    identity.isAllTold = this.#answers.unheard === 0;
+    identity.haveAllPeersReported = this.#answers.unheard === 0;
     peerRecords.load(this.#storage);
-    const loss = this.#lossShown();
+    const loss = this.#localEvidenceOfLoss();
     if (loss !== undefined) {
-      this.#hasShownLoss = true;
-      this.#lose(loss);
+      this.#hasLocalEvidence = true;
+      this.#declareLoss(loss);
       return;
     }
-    if (identity.opened.isNew) this.#beNew();
+    if (identity.opened.isNew) this.#markNew();
     else if (!readiness.isFull) this.#rebuild.restart();
     this.#answers.store(replica);
     identity.start(replica, (error) => this.#reserved(error));
   }
 
   /** Returns a description of any local evidence of lost rows. */
-  #lossShown(): string | undefined {
+  #localEvidenceOfLoss(): string | undefined {
     const { identity, readiness, replica } = this.#context;
     const isExpectedIntact = this.#answers.load(this.#storage, openedRecord(identity));
     const isReadinessIntact = readiness.load(this.#storage);
     if (this.#storage.loss !== undefined) return this.#storage.loss;
     const isIntact =
-      !identity.opened.isDamaged && isExpectedIntact && isReadinessIntact && replica.areNotesIntact;
+      !identity.opened.isDamaged && isExpectedIntact && isReadinessIntact && replica.isMetadataIntact;
     return isIntact ? undefined : 'a metadata record of this node fails its checksum';
   }
 
   /** Handles storage reopening its files at run time, which may have lost data. */
   storageReopened(): void {
     const { loss } = this.#storage;
-    if (loss !== undefined && loss !== this.#loss.reason) this.#lose(loss);
+    if (loss !== undefined && loss !== this.#loss.reason) this.#declareLoss(loss);
   }
 
   /** Declares a loss. */
-  #lose(reason: string): void {
+  #declareLoss(reason: string): void {
     this.#loss.begin(reason);
-    this.#expectNothing();
+    this.#resetExpected();
   }
 
   /**
    * Resets the expected records, since members that have not answered can only remember the state before the
    * loss.
    */
-  #expectNothing(): void {
+  #resetExpected(): void {
     const { identity, replica } = this.#context;
     const { generation, actor } = identity;
-    this.#answers.expectNothing({ generation, actor, reserved: 0, time: 0, logical: 0 });
+    this.#answers.resetExpected({ generation, actor, reserved: 0, time: 0, logical: 0 });
     this.#answers.store(replica);
   }
 
   /** Marks the disk as new, so that linearizable reads wait for the other members' answers. */
-  #beNew(): void {
+  #markNew(): void {
     const { readiness, replica, wall } = this.#context;
-    readiness.lose('new', this.#rebuild.partitions, wall());
-    const note = readiness.note();
-    if (note !== undefined) replica.note(readinessKey, note, { stored: () => {} });
+    readiness.markUnready('new', this.#rebuild.partitions, wall());
+    const metadata = readiness.encode();
+    if (metadata !== undefined) replica.writeMetadata(readinessKey, metadata, { stored: () => {} });
   }
 
   // Messages.
@@ -204,13 +204,13 @@ export class DiskLossDetector implements FamilyHandler {
       const writer = links.writer(link);
       if (writer === undefined) return;
       links.writeFlushes(writer);
-      writeDiskRecordTell(writer, id, replica.flushes.least, peerRecords.told(peer));
+      writeDiskRecordTell(writer, id, replica.flushes.least, peerRecords.snapshotOf(peer));
     } else if (type === DISK_RECORD_TELL) {
       const { flushedUpTo, record } = readDiskRecordTell(reader);
       // Ignore answers to a request from an earlier run.
-      if (id === links.bootId) this.#told(peer, flushedUpTo, record);
+      if (id === links.bootId) this.#onAnswer(peer, flushedUpTo, record);
     } else if (type === DISK_RECORD_MARK) {
-      peerRecords.marked(peer, readDiskRecord(reader));
+      peerRecords.onMark(peer, readDiskRecord(reader));
       if (peerRecords.isUrgent) peerRecords.store(replica);
     } else {
       throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
@@ -218,75 +218,78 @@ export class DiskLossDetector implements FamilyHandler {
   }
 
   /** Handles a member's answer. `record` is undefined if it never met this node. */
-  #told(peer: NodeId, flushedUpTo: Uint8Array, record: DiskRecord | undefined): void {
+  #onAnswer(peer: NodeId, flushedUpTo: Uint8Array, record: DiskRecord | undefined): void {
     const answer = this.#answers.get(peer);
     const expected = answer?.expected;
     if (answer === undefined || expected === undefined) return;
     const context = this.#context;
     const { identity, replica } = context;
     answer.expected = undefined;
-    this.#rebuild.told(peer);
-    if (replica.flushes.isNews(flushedUpTo) && !isTooFarAhead(context, flushedUpTo)) {
+    this.#rebuild.peerAnswered(peer);
+    if (replica.flushes.wouldRaise(flushedUpTo) && !isTooFarAhead(context, flushedUpTo)) {
       identity.observe(flushedUpTo);
       replica.flushUpTo(flushedUpTo, undefined);
     }
-    if (record === undefined) this.#rebuild.cleared(peer);
-    else this.#judge(peer, record, expected);
-    identity.isAllTold = this.#answers.unheard === 0;
+    if (record === undefined) this.#rebuild.nothingToRecoverFrom(peer);
+    else this.#checkRecord(peer, record, expected);
+    identity.haveAllPeersReported = this.#answers.unheard === 0;
     this.#answers.store(replica);
-    if (this.#phase === 'alone' || this.#phase === 'meeting') this.#heardFirst();
-    this.#settleIfHeard();
+    if (this.#phase === 'alone' || this.#phase === 'meeting') this.#onFirstAnswer();
+    this.#settleIfAnswered();
   }
 
   /** Checks whether a member's record reveals a loss. */
-  #judge(peer: NodeId, record: DiskRecord, expected: DiskRecord): void {
+  #checkRecord(peer: NodeId, record: DiskRecord, expected: DiskRecord): void {
     const context = this.#context;
     const { identity } = context;
     const loss = this.#loss;
     // Issue future timestamps above the lost ones.
     const { generation, time, logical } = record;
-    const stamp = encodeStamp({ time, logical, actor: 0, counter: 0 });
-    if (!isTooFarAhead(context, stamp)) identity.observe(stamp);
-    const missing = identity.opened.isNew ? lossOfAll(peer) : lossOf(peer, record, expected);
-    loss.generationRemembered = Math.max(loss.generationRemembered, generation);
+    const timestamp = encodeTimestamp({ time, logical, actor: 0, counter: 0 });
+    if (!isTooFarAhead(context, timestamp)) identity.observe(timestamp);
+    const missing = identity.opened.isNew ? describeEmptyDisk(peer) : describeLoss(peer, record, expected);
+    loss.peerGenerationMax = Math.max(loss.peerGenerationMax, generation);
     if (missing === undefined) {
       // Its record is of this generation, not of an earlier one.
-      if (generation === expected.generation) this.#rebuild.cleared(peer);
+      if (generation === expected.generation) this.#rebuild.nothingToRecoverFrom(peer);
       return;
     }
-    if (identity.opened.isNew || this.#isOtherDisk(peer, record)) loss.foundOtherDisk();
+    if (identity.opened.isNew || this.#isReplacedDisk(peer, record)) loss.foundReplacedDisk();
     if (loss.reason === undefined) {
-      this.#lose(missing);
+      this.#declareLoss(missing);
     } else if (generation >= identity.generation) {
-      loss.outliveRemembered();
-      this.#expectNothing();
+      loss.raiseGeneration();
+      this.#resetExpected();
     }
   }
 
   /**
    * Returns true if a member's record shows a greater loss than the last writes that storage itself reported.
    */
-  #isOtherDisk(peer: NodeId, record: DiskRecord): boolean {
+  #isReplacedDisk(peer: NodeId, record: DiskRecord): boolean {
     const opened = openedRecord(this.#context.identity);
-    return lossOf(peer, record, opened) !== undefined && (!this.#hasShownLoss || isOtherDisk(record, opened));
+    return (
+      describeLoss(peer, record, opened) !== undefined &&
+      (!this.#hasLocalEvidence || isReplacedDisk(record, opened))
+    );
   }
 
   // Phase transitions.
 
   /** Called when the actor's reservation is durable, or could not be stored. */
   #reserved(error: CodedError | undefined): void {
-    if (error === undefined) this.#settleIfHeard();
+    if (error === undefined) this.#settleIfAnswered();
     else if (this.#phase === 'asking') this.#finish(error);
   }
 
   /** Ends the `asking` phase once all members have answered or the timeout has expired. */
-  #settleIfHeard(): void {
+  #settleIfAnswered(): void {
     if (this.#phase !== 'asking' || !this.#context.identity.isReserved) return;
     const waitedMs = this.#context.now() - this.#startedAt;
-    const unheard = [...this.#answers.all()].filter(({ told }) => !told);
+    const unheard = [...this.#answers.all()].filter(({ hasAnswered }) => !hasAnswered);
     const isAnyConnected = unheard.some(({ link }) => link.up);
-    const patienceMs = isAnyConnected ? 3 * DISK_RECORD_WAIT_MS : DISK_RECORD_WAIT_MS;
-    if (unheard.length === 0 || waitedMs >= patienceMs) this.#settle();
+    const timeoutMs = isAnyConnected ? 3 * DISK_RECORD_WAIT_MS : DISK_RECORD_WAIT_MS;
+    if (unheard.length === 0 || waitedMs >= timeoutMs) this.#settle();
   }
 
   #settle(): void {
@@ -294,8 +297,8 @@ export class DiskLossDetector implements FamilyHandler {
     const { size, unheard } = this.#answers;
     this.#phase = size > 0 && unheard === size ? 'alone' : 'heard';
     identity.isSettled = true;
-    readiness.setUnsure(false, false);
-    identity.note(replica, (error) => this.#finish(error));
+    readiness.setUnverified(false, false);
+    identity.persist(replica, (error) => this.#finish(error));
   }
 
   #finish(error: CodedError | undefined): void {
@@ -305,15 +308,15 @@ export class DiskLossDetector implements FamilyHandler {
   }
 
   /** Handles the first contact after the node started alone. */
-  #meetFirst(): void {
+  #onFirstContact(): void {
     this.#phase = 'meeting';
-    this.#meetingUntil = this.#context.now() + DISK_RECORD_WAIT_MS;
-    this.#context.readiness.setUnsure(false, true);
+    this.#reconnectedUntil = this.#context.now() + DISK_RECORD_WAIT_MS;
+    this.#context.readiness.setUnverified(false, true);
   }
 
-  #heardFirst(): void {
+  #onFirstAnswer(): void {
     this.#phase = 'heard';
-    this.#context.readiness.setUnsure(false, false);
+    this.#context.readiness.setUnverified(false, false);
   }
 
   // Ticks and membership changes.
@@ -321,9 +324,9 @@ export class DiskLossDetector implements FamilyHandler {
   livenessChanged(link: Link): void {
     const answer = this.#answers.get(link.member.id);
     if (answer === undefined) return;
-    this.#checkPipe(answer);
+    this.#checkConnection(answer);
     if (!link.live) return;
-    if (!answer.told && this.#phase === 'alone') this.#meetFirst();
+    if (!answer.hasAnswered && this.#phase === 'alone') this.#onFirstContact();
     this.#ask(answer, this.#context.now());
   }
 
@@ -331,15 +334,15 @@ export class DiskLossDetector implements FamilyHandler {
    * Forgets the last progress report after a reconnect, since the report may be lost or the peer may have
    * restarted.
    */
-  #checkPipe(answer: PeerAnswer): void {
+  #checkConnection(answer: PeerAnswer): void {
     const { link } = answer;
     if (link.generation === answer.generation) return;
     answer.generation = link.generation;
-    answer.marked = undefined;
+    answer.reported = undefined;
   }
 
   #ask(answer: PeerAnswer, now: number): void {
-    if (answer.told || !answer.link.up) return;
+    if (answer.hasAnswered || !answer.link.up) return;
     const writer = this.#context.links.writer(answer.link);
     if (writer === undefined) return;
     answer.askedAt = now;
@@ -347,7 +350,7 @@ export class DiskLossDetector implements FamilyHandler {
   }
 
   /** Stores peer records in the same write batch as the rows that advanced them. */
-  endTurn(): void {
+  endIteration(): void {
     if (this.#context.peerRecords.isUrgent) this.#context.peerRecords.store(this.#context.replica);
   }
 
@@ -361,24 +364,24 @@ export class DiskLossDetector implements FamilyHandler {
   topologyChanged(before: Topology, topology: Topology): void {
     const { identity, readiness, links, replica } = this.#context;
     // Repeat this, since a loss may have been found after the epoch was stored.
-    this.#rebuild.topologyComing(before, topology);
+    this.#rebuild.beforeTopologyChange(before, topology);
     this.#rebuild.topologyChanged(topology);
     const wasOnlyMember = this.#answers.size === 0;
     const isSure = this.#phase !== 'asking' && this.#answers.unheard === 0 && readiness.reason !== 'lost';
-    const areStrangers = isSure && !wasOnlyMember;
-    const { came, isChanged } = this.#answers.follow(links.all());
-    for (const answer of came) {
-      if (areStrangers) answer.expected = undefined;
-      if (!answer.told) continue;
-      answer.noted();
-      this.#rebuild.told(answer.link.member.id);
+    const canSkipCheck = isSure && !wasOnlyMember;
+    const { added, isChanged } = this.#answers.setMembers(links.all());
+    for (const answer of added) {
+      if (canSkipCheck) answer.expected = undefined;
+      if (!answer.hasAnswered) continue;
+      answer.releaseAcknowledgements();
+      this.#rebuild.peerAnswered(answer.link.member.id);
     }
     if (!isChanged) return;
-    identity.isAllTold = this.#answers.unheard === 0;
+    identity.haveAllPeersReported = this.#answers.unheard === 0;
     this.#answers.store(replica);
     // A new disk that had no peers at startup has some now, so it must wait for their answers.
-    if (wasOnlyMember && identity.opened.isNew && readiness.reason === undefined) this.#beNew();
-    this.#settleIfHeard();
+    if (wasOnlyMember && identity.opened.isNew && readiness.reason === undefined) this.#markNew();
+    this.#settleIfAnswered();
   }
 
   tick(now: number): void {
@@ -387,31 +390,31 @@ export class DiskLossDetector implements FamilyHandler {
     if (now < this.#tickAt) return;
     this.#tickAt = now + tickMs;
     for (const answer of this.#answers.all()) {
-      this.#checkPipe(answer);
-      if (!answer.told && now - answer.askedAt >= askEveryMs) this.#ask(answer, now);
+      this.#checkConnection(answer);
+      if (!answer.hasAnswered && now - answer.askedAt >= askEveryMs) this.#ask(answer, now);
     }
     this.#loss.tick(now);
-    this.#answers.storeAgain(replica);
+    this.#answers.retryStore(replica);
     // Report only durable state, and only after the check, since peers record it.
-    if (this.#phase !== 'asking' && identity.isDurable && now >= this.#markAt) {
-      this.#markAt = now + markEveryMs;
-      this.#markSome(now);
+    if (this.#phase !== 'asking' && identity.isDurable && now >= this.#reportAt) {
+      this.#reportAt = now + reportEveryMs;
+      this.#reportProgress(now);
     }
-    if (this.#phase === 'meeting' && now >= this.#meetingUntil) this.#heardFirst();
-    this.#settleIfHeard();
+    if (this.#phase === 'meeting' && now >= this.#reconnectedUntil) this.#onFirstAnswer();
+    this.#settleIfAnswered();
     peerRecords.store(replica);
   }
 
   /** Reports durable progress to the members that have waited longest for a report. */
-  #markSome(now: number): void {
+  #reportProgress(now: number): void {
     const { generation, actor, reserved, markDurable } = this.#context.identity;
     const { time, logical } = markDurable;
     const record: DiskRecord = { generation, actor, reserved, time, logical };
-    for (const answer of this.#answers.dueForMark(record, now)) {
+    for (const answer of this.#answers.dueForReport(record, now)) {
       const writer = this.#context.links.writer(answer.link);
       if (writer === undefined) continue;
-      answer.marked = record;
-      answer.markedAt = now;
+      answer.reported = record;
+      answer.reportedAt = now;
       writeDiskRecordMark(writer, record);
     }
   }
@@ -427,7 +430,7 @@ export class DiskLossDetector implements FamilyHandler {
     return this.#answers.unheard;
   }
 
-  figures(): DiskLossFigures {
+  stats(): DiskLossStats {
     const { identity, readiness } = this.#context;
     const partitions = this.#rebuild.partitions.length;
     const partitionsNone = readiness.count(READY_NONE);

@@ -22,7 +22,7 @@ export interface DiskLossEvents {
   /**
    * Called if more than the last writes is missing. Any resulting changes must be stored in this iteration.
    */
-  otherDisk(): void;
+  diskReplaced(): void;
 }
 
 export class DiskLoss {
@@ -34,9 +34,9 @@ export class DiskLoss {
   /** Description of the loss; undefined while none is known. */
   reason: string | undefined = undefined;
   /** This node's highest generation in any peer record. */
-  generationRemembered = -1;
+  peerGenerationMax = -1;
   /** Even fsynced data is missing, not only the last writes. */
-  #isOtherDisk = false;
+  #isReplacedDisk = false;
   #retryAt: number = Number.POSITIVE_INFINITY;
 
   constructor(
@@ -59,9 +59,9 @@ export class DiskLoss {
     const { partitions } = this.#rebuild;
     this.reason = reason;
     const actorBefore = identity.actor;
-    identity.generation = Math.max(identity.generation, this.generationRemembered) + 1;
-    readiness.lose('lost', partitions, wall());
-    replica.forgetHorizons();
+    identity.generation = Math.max(identity.generation, this.peerGenerationMax) + 1;
+    readiness.markUnready('lost', partitions, wall());
+    replica.resetHorizons();
     identity.renew(this.#random);
     this.#store();
     this.#rebuild.restart();
@@ -81,24 +81,24 @@ export class DiskLoss {
   }
 
   /** Records that a peer record shows more missing than the last writes. */
-  foundOtherDisk(): void {
-    if (this.#isOtherDisk) return;
-    this.#isOtherDisk = true;
-    if (this.reason !== undefined) this.#events.otherDisk();
+  foundReplacedDisk(): void {
+    if (this.#isReplacedDisk) return;
+    this.#isReplacedDisk = true;
+    if (this.reason !== undefined) this.#events.diskReplaced();
   }
 
   /** Raises the generation above that of a peer record that arrived after the loss was declared. */
-  outliveRemembered(): void {
+  raiseGeneration(): void {
     const { identity, replica } = this.#context;
-    identity.generation = this.generationRemembered + 1;
-    identity.note(replica, () => {});
+    identity.generation = this.peerGenerationMax + 1;
+    identity.persist(replica, () => {});
   }
 
   #store(): void {
     const { identity, readiness, replica, now } = this.#context;
-    const note = readiness.note();
-    if (note !== undefined) replica.note(readinessKey, note, { stored: () => {} });
-    if (this.#isOtherDisk) this.#events.otherDisk();
+    const metadata = readiness.encode();
+    if (metadata !== undefined) replica.writeMetadata(readinessKey, metadata, { stored: () => {} });
+    if (this.#isReplacedDisk) this.#events.diskReplaced();
     identity.start(replica, (error) => {
       if (error === undefined) this.#storage.lossNoted?.();
       else this.#retryAt = now() + retryMs;

@@ -7,11 +7,11 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { sealed, unsealedBody } from '../../base/sealed-note.ts';
-import { durationWords } from '../../base/words.ts';
+import { verifiedBody, withChecksum } from '../../base/sealed-note.ts';
+import { formatDuration } from '../../base/words.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { storedNote } from '../../replica/stored-bytes.ts';
+import { readMetadata } from '../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { DiskRecord } from '../../wire/disk-record-messages.ts';
 import { readDiskRecord, writeDiskRecord } from '../../wire/disk-record-messages.ts';
@@ -20,28 +20,28 @@ import { compareMarks } from '../shared/identity.ts';
 export const expectedRecordsKey: ByteString = `${META_PREFIX}baselines`;
 
 /** The upper bound for the record of a member that has not answered yet. */
-export interface Expected {
+export interface ExpectedRecord {
   readonly id: NodeId;
   readonly expected: DiskRecord;
 }
 
 /** Encodes the metadata record. Returns undefined, which deletes it, if all members have answered. */
-export function noteOfExpected(unheard: readonly Expected[]): Uint8Array | undefined {
-  if (unheard.length === 0) return undefined;
-  const writer = new ByteWriter(64 * unheard.length);
-  for (const { id, expected } of unheard) {
+export function encodeExpected(unanswered: readonly ExpectedRecord[]): Uint8Array | undefined {
+  if (unanswered.length === 0) return undefined;
+  const writer = new ByteWriter(64 * unanswered.length);
+  for (const { id, expected } of unanswered) {
     writer.text(id);
     writeDiskRecord(writer, expected);
   }
-  return sealed(writer.view());
+  return withChecksum(writer.view());
 }
 
 /** Loads the metadata record. Returns undefined if it is damaged. */
 export function readExpected(storage: Storage): ReadonlyMap<NodeId, DiskRecord> | undefined {
   const records = new Map<NodeId, DiskRecord>();
-  const note = storedNote(storage, expectedRecordsKey);
-  if (note === undefined) return records;
-  const body = unsealedBody(note);
+  const metadata = readMetadata(storage, expectedRecordsKey);
+  if (metadata === undefined) return records;
+  const body = verifiedBody(metadata);
   if (body === undefined) return undefined;
   try {
     const reader = new ByteReader(body);
@@ -54,7 +54,7 @@ export function readExpected(storage: Storage): ReadonlyMap<NodeId, DiskRecord> 
 }
 
 /** Describes the loss when the disk is empty but a member remembers this node. */
-export function lossOfAll(peer: NodeId): string {
+export function describeEmptyDisk(peer: NodeId): string {
   return `the disk is empty, and ${peer} remembers what this node wrote and acknowledged before`;
 }
 
@@ -62,23 +62,23 @@ export function lossOfAll(peer: NodeId): string {
 const lastWritesMs = 60_000;
 
 /** Returns true if a peer record shows that the disk was replaced, or lacks more than its last writes. */
-export function isOtherDisk(record: DiskRecord, expected: DiskRecord): boolean {
-  const isLaterLife = record.generation > expected.generation || record.actor !== expected.actor;
-  return (record.actor !== 0 && isLaterLife) || record.time - expected.time > lastWritesMs;
+export function isReplacedDisk(record: DiskRecord, expected: DiskRecord): boolean {
+  const isLaterGeneration = record.generation > expected.generation || record.actor !== expected.actor;
+  return (record.actor !== 0 && isLaterGeneration) || record.time - expected.time > lastWritesMs;
 }
 
 /** Describes the loss that a peer record reveals, or returns undefined if it reveals none. */
-export function lossOf(peer: NodeId, record: DiskRecord, expected: DiskRecord): string | undefined {
+export function describeLoss(peer: NodeId, record: DiskRecord, expected: DiskRecord): string | undefined {
   // The record has no actor if this node acknowledged rows before its first progress report.
-  const isNameless = record.actor === 0;
-  if (record.generation < expected.generation && !isNameless) return undefined;
-  if (isNameless) {
+  const hasNoActor = record.actor === 0;
+  if (record.generation < expected.generation && !hasNoActor) return undefined;
+  if (hasNoActor) {
     if (compareMarks(record, expected) <= 0) return undefined;
   } else if (record.generation > expected.generation || record.actor !== expected.actor) {
     return `${peer} remembers a later start of this node than the disk does: it is an older copy, or another one`;
   }
   if (record.reserved > expected.reserved || compareMarks(record, expected) > 0) {
-    const missing = durationWords(record.time - expected.time);
+    const missing = formatDuration(record.time - expected.time);
     return `the disk ends ${missing} before what ${peer} knows to have been durable: it is an older copy, or lost its last writes`;
   }
   return undefined;

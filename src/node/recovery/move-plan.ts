@@ -46,8 +46,8 @@ function nearestFirst(
   partition: number,
   zoneOf: (id: NodeId) => string,
 ): NodeId[] {
-  const turn = partition % peers.length;
-  const turned = [...peers.slice(turn), ...peers.slice(0, turn)];
+  const rotation = partition % peers.length;
+  const rotated = [...peers.slice(rotation), ...peers.slice(0, rotation)];
   const zone = zoneOf(self);
-  return [...turned.filter((id) => zoneOf(id) === zone), ...turned.filter((id) => zoneOf(id) !== zone)];
+  return [...rotated.filter((id) => zoneOf(id) === zone), ...rotated.filter((id) => zoneOf(id) !== zone)];
 }

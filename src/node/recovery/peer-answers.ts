@@ -16,14 +16,14 @@ import type { Replica } from '../../replica/replica.ts';
 import type { DiskRecord } from '../../wire/disk-record-messages.ts';
 import type { Link } from '../peers/links.ts';
 import { compareMarks } from '../shared/identity.ts';
-import { expectedRecordsKey, noteOfExpected, readExpected } from './expected-records.ts';
+import { encodeExpected, expectedRecordsKey, readExpected } from './expected-records.ts';
 
 /** Interval at which an unchanged progress report is repeated, in milliseconds. */
-const markAgainMs = 10_000;
+const reportAgainMs = 10_000;
 /**
  * Members per progress report. In a large cluster each is updated less often, but some are always current.
  */
-const marksAtATime = 3;
+const reportsAtATime = 3;
 
 /** The state of one member in this run. */
 export class PeerAnswer {
@@ -33,8 +33,8 @@ export class PeerAnswer {
   /** The upper bound for its record; undefined once it has answered. */
   expected: DiskRecord | undefined;
   askedAt = 0;
-  markedAt: number = Number.NEGATIVE_INFINITY;
-  marked: DiskRecord | undefined = undefined;
+  reportedAt: number = Number.NEGATIVE_INFINITY;
+  reported: DiskRecord | undefined = undefined;
 
   constructor(link: Link, expected: DiskRecord | undefined) {
     this.link = link;
@@ -44,26 +44,26 @@ export class PeerAnswer {
   }
 
   /** True once it has answered. */
-  get told(): boolean {
+  get hasAnswered(): boolean {
     return this.expected === undefined;
   }
 
   /** Releases the withheld acknowledgements, now that its answer is durably noted. */
-  noted(): void {
+  releaseAcknowledgements(): void {
     const withheld = this.link.withheld ?? [];
     this.link.withheld = undefined;
     for (const acknowledgement of withheld) acknowledgement.stored(undefined);
   }
 
   /** Returns true if it is due a progress report, because the disk has advanced or the last report is old. */
-  isMarkDue(record: DiskRecord, now: number): boolean {
-    const { link, marked, markedAt } = this;
+  isReportDue(record: DiskRecord, now: number): boolean {
+    const { link, reported, reportedAt } = this;
     if (link.withheld !== undefined || !link.up) return false;
-    if (marked === undefined || now - markedAt >= markAgainMs) return true;
+    if (reported === undefined || now - reportedAt >= reportAgainMs) return true;
     return (
-      marked.generation !== record.generation ||
-      marked.reserved !== record.reserved ||
-      compareMarks(marked, record) !== 0
+      reported.generation !== record.generation ||
+      reported.reserved !== record.reserved ||
+      compareMarks(reported, record) !== 0
     );
   }
 }
@@ -73,12 +73,12 @@ export class PeerAnswers {
   /** Members that answered and then left. If one rejoins, its record can only have advanced in this run. */
   readonly #departed: Set<NodeId> = new Set();
   /** The disk's state at startup, or the reset state after a loss. */
-  #first: DiskRecord = { generation: 0, actor: 0, reserved: 0, time: 0, logical: 0 };
+  #initial: DiskRecord = { generation: 0, actor: 0, reserved: 0, time: 0, logical: 0 };
   /** The metadata record is out of date because storing it failed. */
   #isDirty = false;
 
   constructor(links: Iterable<Link>) {
-    for (const link of links) this.#answers.set(link.member.id, new PeerAnswer(link, this.#first));
+    for (const link of links) this.#answers.set(link.member.id, new PeerAnswer(link, this.#initial));
   }
 
   /**
@@ -87,7 +87,7 @@ export class PeerAnswers {
    * @returns false if the metadata record is damaged.
    */
   load(storage: Storage, opened: DiskRecord): boolean {
-    this.#first = opened;
+    this.#initial = opened;
     const stored = readExpected(storage);
     for (const [id, answer] of this.#answers) answer.expected = stored?.get(id) ?? opened;
     return stored !== undefined;
@@ -97,28 +97,28 @@ export class PeerAnswers {
    * Resets the expected records after a loss. Members that have not answered can only remember the state
    * before it.
    */
-  expectNothing(record: DiskRecord): void {
-    this.#first = record;
-    for (const answer of this.#answers.values()) if (!answer.told) answer.expected = record;
+  resetExpected(record: DiskRecord): void {
+    this.#initial = record;
+    for (const answer of this.#answers.values()) if (!answer.hasAnswered) answer.expected = record;
   }
 
   /** Stores which members have answered. Only then may their records advance. */
   store(replica: Replica): void {
     this.#isDirty = false;
-    const heard = this.heard();
+    const answered = this.answered();
     const unheard = [...this.#answers].flatMap(([id, { expected }]) =>
       expected === undefined ? [] : [{ id, expected }],
     );
-    replica.note(expectedRecordsKey, noteOfExpected(unheard), {
+    replica.writeMetadata(expectedRecordsKey, encodeExpected(unheard), {
       stored: (error) => {
         if (error !== undefined) this.#isDirty = true;
-        else for (const answer of heard) answer.noted();
+        else for (const answer of answered) answer.releaseAcknowledgements();
       },
     });
   }
 
   /** Retries `store` if it failed. */
-  storeAgain(replica: Replica): void {
+  retryStore(replica: Replica): void {
     if (this.#isDirty) this.store(replica);
   }
 
@@ -135,13 +135,13 @@ export class PeerAnswers {
   }
 
   /** Returns the members that have answered. */
-  heard(): PeerAnswer[] {
-    return [...this.#answers.values()].filter(({ told }) => told);
+  answered(): PeerAnswer[] {
+    return [...this.#answers.values()].filter(({ hasAnswered }) => hasAnswered);
   }
 
   /** Number of members that have not answered. */
   get unheard(): number {
-    return this.size - this.heard().length;
+    return this.size - this.answered().length;
   }
 
   /**
@@ -149,10 +149,10 @@ export class PeerAnswers {
    * answered if the old one did.
    * @returns the added members, and whether the membership changed.
    */
-  follow(links: Iterable<Link>): { readonly came: readonly PeerAnswer[]; readonly isChanged: boolean } {
+  setMembers(links: Iterable<Link>): { readonly added: readonly PeerAnswer[]; readonly isChanged: boolean } {
     const before = new Map(this.#answers);
     this.#answers.clear();
-    const came: PeerAnswer[] = [];
+    const added: PeerAnswer[] = [];
     for (const link of links) {
       const { id } = link.member;
       const known = before.get(id);
@@ -160,19 +160,19 @@ export class PeerAnswers {
         before.delete(id);
         this.#answers.set(id, known);
       } else {
-        came.push(new PeerAnswer(link, this.#first));
-        this.#answers.set(id, came.at(-1)!);
+        added.push(new PeerAnswer(link, this.#initial));
+        this.#answers.set(id, added.at(-1)!);
       }
     }
-    for (const [id, { told }] of before) if (told) this.#departed.add(id);
-    for (const answer of came) if (this.#departed.has(answer.link.member.id)) answer.expected = undefined;
-    return { came, isChanged: came.length + before.size > 0 };
+    for (const [id, { hasAnswered }] of before) if (hasAnswered) this.#departed.add(id);
+    for (const answer of added) if (this.#departed.has(answer.link.member.id)) answer.expected = undefined;
+    return { added, isChanged: added.length + before.size > 0 };
   }
 
   /** Returns the members to send a progress report now: those that have waited longest. */
-  dueForMark(record: DiskRecord, now: number): readonly PeerAnswer[] {
-    const due = [...this.#answers.values()].filter((answer) => answer.isMarkDue(record, now));
-    if (due.length <= marksAtATime) return due;
-    return due.sort((a, b) => a.markedAt - b.markedAt).slice(0, marksAtATime);
+  dueForReport(record: DiskRecord, now: number): readonly PeerAnswer[] {
+    const due = [...this.#answers.values()].filter((answer) => answer.isReportDue(record, now));
+    if (due.length <= reportsAtATime) return due;
+    return due.sort((a, b) => a.reportedAt - b.reportedAt).slice(0, reportsAtATime);
   }
 }

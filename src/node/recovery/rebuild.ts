@@ -6,7 +6,7 @@
  * - *Lost*: the disk lost them. The partition serves ordinary reads once it has been compared with all live
  *   replicas, and linearizable reads once compared with all replicas (`src/replica/partition-readiness.ts`).
  *   A coordinator that does not know of this run yet may still count an earlier run's acknowledgement
- *   (`WriteFlight.peerReborn`), and that row may reach the other replicas after they were compared. So full
+ *   (`QuorumWrite.peerRestarted`), and that row may reach the other replicas after they were compared. So full
  *   readiness requires comparisons that began after all replicas answered the disk check.
  * - *Gained*: the topology is changing (`move-plan.ts`), and the change waits until every old replica has
  *   been compared. A coordinator that does not know the epoch yet may write to the old replicas alone, after
@@ -34,12 +34,12 @@ export interface RebuildSource {
   compare(
     partition: number,
     peer: NodeId,
-    done: (error: CodedError | undefined, compared: Compared | undefined) => void,
-    how: { readonly moves: boolean },
+    done: (error: CodedError | undefined, compared: ComparisonResult | undefined) => void,
+    options: { readonly moves: boolean },
   ): void;
 }
 
-interface Compared {
+interface ComparisonResult {
   readonly rowsTaken: number;
   readonly rowBytesTaken: number;
 }
@@ -55,7 +55,7 @@ export interface Move {
 /** Maximum concurrent comparisons, equal to anti-entropy's limit for rebalancing sessions. */
 export const COMPARISONS_MAX = 24;
 /** Interval for re-evaluating readiness, in milliseconds, since an awaited replica may have gone down. */
-const judgeEveryMs = 250;
+const evaluateEveryMs = 250;
 /** Delay before a peer is retried after a failed comparison, in milliseconds. */
 const retryMs = 500;
 const storeEveryMs = 1000;
@@ -68,19 +68,19 @@ export class Rebuild {
   #levels: Map<NodeId, Uint8Array> = new Map();
   /** The partitions still to be copied for the current change, and their initial number. */
   readonly moves: Map<number, Move> = new Map();
-  movesListed = 0;
+  movesPlanned = 0;
   /** All members know the current epoch. */
   #mayMove = false;
   /**
    * Partitions being compared. Comparisons of an earlier generation count too, since they use a session until
    * they end.
    */
-  readonly #underway: Set<number> = new Set();
+  readonly #inProgress: Set<number> = new Set();
   readonly #retryAt: Map<NodeId, number> = new Map();
   /** Incremented on each loss, which invalidates comparisons in progress. */
-  #round = 0;
+  #generation = 0;
   #storeAt = 0;
-  #judgeAt = 0;
+  #evaluateAt = 0;
   #isDirty = false;
   /** Rows received since the loss. */
   rows = 0;
@@ -89,12 +89,12 @@ export class Rebuild {
   bytesMoved = 0;
   #startedAt = 0;
   /** Members that have answered the disk check, and so know of this run. */
-  readonly #told: Set<NodeId> = new Set();
+  readonly #answered: Set<NodeId> = new Set();
 
   constructor(context: NodeContext, source: RebuildSource) {
     this.#context = context;
     this.#source = source;
-    this.#listMoves();
+    this.#planMoves();
   }
 
   /** The partitions that this node replicates and that have other replicas. */
@@ -121,7 +121,7 @@ export class Rebuild {
   }
 
   get isQuiet(): boolean {
-    return this.#underway.size === 0;
+    return this.#inProgress.size === 0;
   }
 
   /**
@@ -129,7 +129,7 @@ export class Rebuild {
    * phase is over, an earlier run copied them and the disk has lost them, so they are marked lost. While the
    * disk is known to lack rows, the same applies in any phase.
    */
-  topologyComing(before: Topology, next: Topology): void {
+  beforeTopologyChange(before: Topology, next: Topology): void {
     const { readiness, self, wall } = this.#context;
     const { reason, sinceWall } = readiness;
     if (next.phase === 'copy' && reason === undefined) return;
@@ -140,7 +140,7 @@ export class Rebuild {
     }
     if (gained.length === 0) return;
     if (reason === undefined) this.#startedAt = this.#context.now();
-    readiness.lose(reason ?? 'lost', gained, reason === undefined ? wall() : sinceWall);
+    readiness.markUnready(reason ?? 'lost', gained, reason === undefined ? wall() : sinceWall);
     if (reason !== 'new')
       for (const levels of this.#levels.values())
         for (const partition of gained) levels[partition] = READY_NONE;
@@ -152,13 +152,13 @@ export class Rebuild {
     // Recompute lazily: the list is rarely needed, and installing an epoch must not delay requests.
     this.#partitions = undefined;
     for (const peer of this.#levels.keys()) if (!topology.has(peer)) this.#levels.delete(peer);
-    for (const peer of this.#told) if (!topology.has(peer)) this.#told.delete(peer);
-    this.#listMoves();
-    this.#releaseOthers();
+    for (const peer of this.#answered) if (!topology.has(peer)) this.#answered.delete(peer);
+    this.#planMoves();
+    this.#releaseForeignPartitions();
   }
 
   /** Marks the partitions that this node no longer replicates as ready, since they need no rebuild. */
-  #releaseOthers(): void {
+  #releaseForeignPartitions(): void {
     const { readiness, topology } = this.#context;
     if (readiness.isFull) return;
     const held = new Set(this.partitions);
@@ -169,12 +169,12 @@ export class Rebuild {
   }
 
   /** Plans the moves again. Comparisons in progress count only for the moves that they were started for. */
-  #listMoves(): void {
+  #planMoves(): void {
     const { self, topology, links } = this.#context;
     const moves = movesTo(self, topology, (id) => links.zoneOf(id));
     this.moves.clear();
     for (const { partition, peers } of moves) this.moves.set(partition, { owners: peers, isFetched: false });
-    this.movesListed = moves.length;
+    this.movesPlanned = moves.length;
     this.#mayMove = false;
   }
 
@@ -183,31 +183,31 @@ export class Rebuild {
    * node stopped between the two writes.
    */
   restart(): void {
-    this.#round++;
+    this.#generation++;
     this.#levels = new Map();
     this.#retryAt.clear();
-    this.#listMoves();
+    this.#planMoves();
     this.rows = 0;
     this.#startedAt = this.#context.now();
-    this.#releaseOthers();
+    this.#releaseForeignPartitions();
   }
 
   /** Records that a member answered the disk check. It no longer counts acknowledgements of earlier runs. */
-  told(peer: NodeId): void {
-    this.#told.add(peer);
+  peerAnswered(peer: NodeId): void {
+    this.#answered.add(peer);
   }
 
-  #knows(peer: NodeId): boolean {
-    return this.#told.has(peer);
+  #hasAnswered(peer: NodeId): boolean {
+    return this.#answered.has(peer);
   }
 
   /**
    * Records that a peer knows no earlier state of this node, so a new disk has nothing to recover from it.
    */
-  cleared(peer: NodeId): void {
+  nothingToRecoverFrom(peer: NodeId): void {
     if (this.#context.readiness.reason !== 'new') return;
     this.#levelsOf(peer).fill(READY_FULL);
-    for (const partition of this.partitions) this.#judge(partition);
+    for (const partition of this.partitions) this.#updateReadiness(partition);
     this.#store();
   }
 
@@ -224,43 +224,43 @@ export class Rebuild {
   tick(now: number): void {
     const { readiness } = this.#context;
     if (this.#isDirty && now >= this.#storeAt) this.#store();
-    if (!readiness.isFull && now >= this.#judgeAt) {
-      this.#judgeAt = now + judgeEveryMs;
+    if (!readiness.isFull && now >= this.#evaluateAt) {
+      this.#evaluateAt = now + evaluateEveryMs;
       for (const partition of this.partitions) {
-        if (readiness.level(partition) !== READY_FULL) this.#judge(partition);
+        if (readiness.level(partition) !== READY_FULL) this.#updateReadiness(partition);
       }
     }
-    if (this.#source.open) this.#beginSome(now);
+    if (this.#source.open) this.#startComparisons(now);
   }
 
-  #beginSome(now: number): void {
+  #startComparisons(now: number): void {
     const isLost = this.#context.readiness.reason === 'lost';
     this.#mayMove = this.moves.size > 0 && doAllKnowEpoch(this.#context);
     if (!isLost && !this.#mayMove) return;
     for (const partition of isLost ? this.partitions : this.moves.keys()) {
-      if (this.#underway.size >= COMPARISONS_MAX) return;
-      if (!this.#underway.has(partition)) this.#begin(partition, now);
+      if (this.#inProgress.size >= COMPARISONS_MAX) return;
+      if (!this.#inProgress.has(partition)) this.#startComparison(partition, now);
     }
   }
 
   /** Compares a partition with the next reachable peer, if there is one. */
-  #begin(partition: number, now: number): void {
+  #startComparison(partition: number, now: number): void {
     const { links, readiness } = this.#context;
     const move = this.#mayMove ? this.moves.get(partition) : undefined;
     const isLost = readiness.reason === 'lost' && readiness.level(partition) !== READY_FULL;
     if (move === undefined && !isLost) return;
     const others = this.#othersOf(partition);
-    const level = others.every((id) => this.#knows(id)) ? READY_FULL : READY_LOOSE;
-    const isReached = (id: NodeId): boolean => links.isLive(id) && now >= (this.#retryAt.get(id) ?? 0);
-    const isOfUse = (id: NodeId): boolean => isReached(id) && this.#levelsOf(id)[partition]! < level;
-    const owner = move?.owners.find(isReached);
-    const peer = owner ?? (isLost ? others.find(isOfUse) : undefined);
+    const level = others.every((id) => this.#hasAnswered(id)) ? READY_FULL : READY_LOOSE;
+    const isReachable = (id: NodeId): boolean => links.isLive(id) && now >= (this.#retryAt.get(id) ?? 0);
+    const isUseful = (id: NodeId): boolean => isReachable(id) && this.#levelsOf(id)[partition]! < level;
+    const owner = move?.owners.find(isReachable);
+    const peer = owner ?? (isLost ? others.find(isUseful) : undefined);
     if (peer === undefined) return;
-    this.#underway.add(partition);
-    const round = this.#round;
-    const done = (error: CodedError | undefined, compared: Compared | undefined): void => {
-      this.#underway.delete(partition);
-      if (round !== this.#round) return;
+    this.#inProgress.add(partition);
+    const generation = this.#generation;
+    const done = (error: CodedError | undefined, compared: ComparisonResult | undefined): void => {
+      this.#inProgress.delete(partition);
+      if (generation !== this.#generation) return;
       const at = this.#context.now();
       // Received rows are kept, and counted, even if the comparison failed.
       if (compared !== undefined) this.#count(compared, owner !== undefined);
@@ -273,13 +273,13 @@ export class Rebuild {
         move.owners = move.owners.filter((id) => id !== peer);
         move.isFetched = true;
       }
-      this.#judge(partition);
-      this.#begin(partition, at);
+      this.#updateReadiness(partition);
+      this.#startComparison(partition, at);
     };
     this.#source.compare(partition, peer, done, { moves: owner !== undefined });
   }
 
-  #count({ rowsTaken, rowBytesTaken }: Compared, isMove: boolean): void {
+  #count({ rowsTaken, rowBytesTaken }: ComparisonResult, isMove: boolean): void {
     if (this.#context.readiness.reason === 'lost') this.rows += rowsTaken;
     if (!isMove) return;
     this.rowsMoved += rowsTaken;
@@ -290,7 +290,7 @@ export class Rebuild {
    * Raises a partition's readiness as far as its comparisons allow, and completes its move if nothing is
    * missing.
    */
-  #judge(partition: number): void {
+  #updateReadiness(partition: number): void {
     const { readiness, links } = this.#context;
     const { reason } = readiness;
     const others = this.#othersOf(partition);
@@ -304,11 +304,11 @@ export class Rebuild {
     if (isFull && this.moves.get(partition)?.owners.length === 0) this.moves.delete(partition);
     if (!isRaised) return;
     this.#isDirty = true;
-    if (readiness.isFull && reason === 'lost') this.#whole();
+    if (readiness.isFull && reason === 'lost') this.#completed();
     else if (readiness.isFull) this.#store();
   }
 
-  #whole(): void {
+  #completed(): void {
     const context = this.#context;
     context.log.write('info', 'rebuild-completed', {
       meaning: 'this node has fetched every row that the other replicas hold, and serves all reads again',
@@ -323,7 +323,7 @@ export class Rebuild {
     const { replica, readiness } = this.#context;
     this.#isDirty = false;
     this.#storeAt = this.#context.now() + storeEveryMs;
-    replica.note(readinessKey, readiness.note(), {
+    replica.writeMetadata(readinessKey, readiness.encode(), {
       stored: (error) => {
         if (error !== undefined) this.#isDirty = true;
       },

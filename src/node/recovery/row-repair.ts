@@ -22,36 +22,36 @@
 import type { Policy } from '../../coordinator/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
-import type { Row, Stamp } from '../../rows/row.ts';
+import type { Row, Timestamp } from '../../rows/row.ts';
 import type { Policies } from '../requests/policies.ts';
-import { ReadFlight } from '../requests/quorum/quorum-read.ts';
+import { QuorumRead } from '../requests/quorum/quorum-read.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, observeStamp, timestampNow } from '../shared/context.ts';
+import { isTooFarAhead, observeTimestamp, timestampNow } from '../shared/context.ts';
 
 /** Maximum queued keys. */
 const keysMax = 10_000;
 /** Maximum concurrent repairs. */
-const mendsMax = 32;
+const repairsMax = 32;
 const tickMs = 100;
 /** Delay before a failed repair is retried, in milliseconds. */
 const retryMs = 1000;
-const mendTimeoutMs = 1000;
+const repairTimeoutMs = 1000;
 
 /** A queued damaged row. */
 interface DamagedRow {
   readonly noticedAt: number;
   /** Monotonic time of the next attempt. */
-  from: number;
+  retryAt: number;
 }
 
-export class RowMender {
+export class RowRepairer {
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #damaged: Map<RowKey, DamagedRow> = new Map();
-  readonly #underway: Set<RowKey> = new Set();
+  readonly #inProgress: Set<RowKey> = new Set();
   #tickAt = 0;
   /** Rows repaired since startup. */
-  mended = 0;
+  repaired = 0;
 
   /** @param policies give each key's W */
   constructor(context: NodeContext, policies: Policies) {
@@ -68,7 +68,7 @@ export class RowMender {
   damaged(rowKey: RowKey): boolean {
     if (this.#damaged.has(rowKey)) return false;
     if (this.#context.n > 1 && this.#damaged.size < keysMax) {
-      this.#damaged.set(rowKey, { noticedAt: this.#context.now(), from: 0 });
+      this.#damaged.set(rowKey, { noticedAt: this.#context.now(), retryAt: 0 });
     }
     return true;
   }
@@ -78,54 +78,54 @@ export class RowMender {
     if (this.#damaged.size === 0 || now < this.#tickAt) return;
     this.#tickAt = now + tickMs;
     for (const [rowKey, damaged] of this.#damaged) {
-      if (this.#underway.size >= mendsMax) return;
-      if (now >= damaged.from && !this.#underway.has(rowKey)) this.#mend(rowKey, damaged, now);
+      if (this.#inProgress.size >= repairsMax) return;
+      if (now >= damaged.retryAt && !this.#inProgress.has(rowKey)) this.#repair(rowKey, damaged, now);
     }
   }
 
-  #mend(rowKey: RowKey, damaged: DamagedRow, now: number): void {
+  #repair(rowKey: RowKey, damaged: DamagedRow, now: number): void {
     const context = this.#context;
     const plan = context.plans.of(rowKeySlot(rowKey));
     if (!plan.selfIsTarget || !context.replica.isDamaged(rowKey)) {
       this.#damaged.delete(rowKey);
       return;
     }
-    damaged.from = now + retryMs;
+    damaged.retryAt = now + retryMs;
     // All other replicas of the read set. This node may be only in the other set of a topology change.
     const others = plan.replicas.length - (plan.selfIsReplica ? 1 : 0);
     if (plan.remotesLive.length < others) return;
-    this.#underway.add(rowKey);
-    const heard = (error: unknown, row: Row | undefined, stamp: Stamp): void => {
-      this.#underway.delete(rowKey);
-      if (error === undefined) this.#replace(rowKey, now - damaged.noticedAt, row, stamp);
+    this.#inProgress.add(rowKey);
+    const onRead = (error: unknown, row: Row | undefined, timestamp: Timestamp): void => {
+      this.#inProgress.delete(rowKey);
+      if (error === undefined) this.#replace(rowKey, now - damaged.noticedAt, row, timestamp);
     };
-    const deadline = now + mendTimeoutMs;
+    const deadline = now + repairTimeoutMs;
     const policy: Policy = { r: Math.max(1, others), w: Math.min(2, context.n), strict: true };
-    const bearable = this.#damagedBearable(rowKey);
+    const tolerated = this.#damagedCopiesTolerated(rowKey);
     // Pending consensus records are merged into the repaired row. Other replicas may also have them pending,
     // because their copy is damaged too.
     const request = {
-      ...{ rowKey, plan, policy, deadline, mending: true, damagedBearable: bearable },
+      ...{ rowKey, plan, policy, deadline, isRepair: true, corruptTolerated: tolerated },
       asLeader: true,
     };
-    new ReadFlight(context, request, heard).start();
+    new QuorumRead(context, request, onRead).start();
   }
 
   /** Returns how many other replicas may also hold the row damaged. */
-  #damagedBearable(rowKey: RowKey): number {
+  #damagedCopiesTolerated(rowKey: RowKey): number {
     const w = this.#policies.leastW(rowKeyUserKey(rowKey));
     return Math.max(0, Math.min(w, this.#context.n) - 2);
   }
 
   /** @param afterMs milliseconds between the detection of the damage and the start of the read */
-  #replace(rowKey: RowKey, afterMs: number, row: Row | undefined, stamp: Stamp): void {
+  #replace(rowKey: RowKey, afterMs: number, row: Row | undefined, timestamp: Timestamp): void {
     const context = this.#context;
-    if (isTooFarAhead(context, stamp)) return;
-    observeStamp(context, stamp);
-    const isOver = afterMs > context.limits.requestTimeoutMs;
-    const now = isOver ? Number.POSITIVE_INFINITY : timestampNow(context);
+    if (isTooFarAhead(context, timestamp)) return;
+    observeTimestamp(context, timestamp);
+    const hasTimeoutPassed = afterMs > context.limits.requestTimeoutMs;
+    const now = hasTimeoutPassed ? Number.POSITIVE_INFINITY : timestampNow(context);
     if (!context.replica.replaceDamaged(rowKey, row, now)) return;
-    this.mended++;
+    this.repaired++;
     this.#damaged.delete(rowKey);
   }
 }

@@ -5,12 +5,12 @@
 
 import type { ByteReader } from '../../base/bytes.ts';
 import type { RowKey } from '../../rows/key.ts';
-import { type Row, rowStamp, rowTime, type Stamp } from '../../rows/row.ts';
-import { readAscending, readShort } from '../../wire/repair-messages.ts';
+import { type Row, rowTime, rowTimestamp, type Timestamp } from '../../rows/row.ts';
+import { readAscending, readShortHash } from '../../wire/repair-messages.ts';
 import {
   type BucketPart,
   ENTRIES_MAX,
-  nonsense,
+  malformed,
   ROOTS_MAX,
   readBucketPart,
   readCount,
@@ -18,22 +18,22 @@ import {
   readVersion,
   type Version,
 } from './codec.ts';
-import type { Shortening } from './tree.ts';
+import type { ShortHasher } from './tree.ts';
 
-export interface AskedBucket {
+export interface RequestedBucket {
   readonly item: BucketPart;
   /** Maps each short key hash to its entry's index, or to -1 if the key is skipped. */
   readonly indices: Map<number, number>;
   readonly versions: Version[];
   readonly found: boolean[];
-  readonly others: { index: number; stamp: Stamp }[];
+  readonly others: { index: number; timestamp: Timestamp }[];
   readonly only: { key: number; time: number }[];
-  readonly drops: { key: RowKey; stamp: Stamp }[];
+  readonly drops: { key: RowKey; timestamp: Timestamp }[];
   damaged: number;
 }
 
 /** A local row in a bucket, with its short hashes. */
-export interface MetRow {
+export interface LocalEntry {
   readonly key: number;
   readonly version: Version;
   readonly rowKey: RowKey;
@@ -45,41 +45,42 @@ export interface MetRow {
  * @param isBehindPeerHorizon the row is at or below the initiator's horizon, which is ahead of ours. If the
  *   initiator lacks it, it was deleted and its tombstone collected
  */
-export function meetBucket(
-  bucket: AskedBucket,
-  { key, version, rowKey, row }: MetRow,
-  settledThere: boolean,
+export function compareWithBucket(
+  bucket: RequestedBucket,
+  { key, version, rowKey, row }: LocalEntry,
+  isBehindPeerHorizon: boolean,
 ): void {
   if (bucket.only.length + bucket.others.length > ENTRIES_MAX) return;
   const index = bucket.indices.get(key);
   if (index === -1) return;
   if (index === undefined) {
-    if (settledThere) bucket.drops.push({ key: rowKey, stamp: rowStamp(row).slice() });
+    if (isBehindPeerHorizon) bucket.drops.push({ key: rowKey, timestamp: rowTimestamp(row).slice() });
     else bucket.only.push({ key, time: rowTime(row) });
     return;
   }
   bucket.found[index] = true;
-  const asked = bucket.versions[index]!;
-  if (asked.a === version.a && asked.b === version.b) return;
-  bucket.others.push({ index, stamp: rowStamp(row).slice() });
+  const requested = bucket.versions[index]!;
+  if (requested.a === version.a && requested.b === version.b) return;
+  bucket.others.push({ index, timestamp: rowTimestamp(row).slice() });
 }
 
-export function readAskedBucket(reader: ByteReader, short: Shortening): AskedBucket {
+export function readRequestedBucket(reader: ByteReader, short: ShortHasher): RequestedBucket {
   const { item, skipped } = readBucketPart(reader);
   const indices = new Map<number, number>();
   const versions: Version[] = [];
   for (let left = readCount(reader); left > 0; left--) {
-    indices.set(readShort(reader, short.keyBytes), versions.length);
+    indices.set(readShortHash(reader, short.keyBytes), versions.length);
     versions.push(readVersion(reader, short));
   }
   if (skipped) {
-    for (let left = readCount(reader); left > 0; left--) indices.set(readShort(reader, short.keyBytes), -1);
+    for (let left = readCount(reader); left > 0; left--)
+      indices.set(readShortHash(reader, short.keyBytes), -1);
   }
   const found = versions.map(() => false);
   return { item, indices, versions, found, others: [], only: [], drops: [], damaged: 0 };
 }
 
-export interface AskedRoot {
+export interface RequestedRoot {
   readonly partition: number;
   readonly a: number;
   readonly b: number;
@@ -87,17 +88,21 @@ export interface AskedRoot {
 }
 
 /** Reads the requested roots, which are in ascending order of partition. */
-export function readAskedRoots(reader: ByteReader, wide: boolean, partitionCount: number): AskedRoot[] {
-  const asked: AskedRoot[] = [];
+export function readRequestedRoots(
+  reader: ByteReader,
+  wide: boolean,
+  partitionCount: number,
+): RequestedRoot[] {
+  const requested: RequestedRoot[] = [];
   let before = -1;
   const count = readCount(reader);
-  if (count > ROOTS_MAX) throw nonsense('too many partitions');
+  if (count > ROOTS_MAX) throw malformed('too many partitions');
   for (let left = count; left > 0; left--) {
     const partition = readAscending(reader, before);
-    if (partition <= before || partition >= partitionCount) throw nonsense('an invalid partition');
+    if (partition <= before || partition >= partitionCount) throw malformed('an invalid partition');
     before = partition;
     const { a, b } = readHash(reader);
-    asked.push({ partition, a, b, horizon: wide ? reader.u48() : 0 });
+    requested.push({ partition, a, b, horizon: wide ? reader.u48() : 0 });
   }
-  return asked;
+  return requested;
 }

@@ -9,10 +9,10 @@ import type { NodeHash } from '../../merkle/hash-forest.ts';
 import type { RowHash } from '../../merkle/row-hash.ts';
 import { foldTime } from '../../merkle/row-hash.ts';
 import { isRowKey, type RowKey } from '../../rows/key.ts';
-import { isRowIntact, type Row, STAMP_BYTES, type Stamp } from '../../rows/row.ts';
-import { readAscending, readShort, writeAscending, writeShort } from '../../wire/repair-messages.ts';
+import { isRowIntact, type Row, TIMESTAMP_BYTES, type Timestamp } from '../../rows/row.ts';
+import { readAscending, readShortHash, writeAscending, writeShortHash } from '../../wire/repair-messages.ts';
 import type { TreeNode } from './tree.ts';
-import { isLeaf, type Shortening } from './tree.ts';
+import { isLeaf, type ShortHasher } from './tree.ts';
 
 /** Maximum entries that one side lists for a bucket or a part of one. */
 export const ENTRIES_MAX = 8192;
@@ -47,7 +47,7 @@ export function readFetchAll(reader: ByteReader, partitionCount: number): FetchA
   const partition = reader.u16();
   const after = reader.text();
   if (partition >= partitionCount || (after !== '' && !isRowKey(after)))
-    throw nonsense('an invalid partition');
+    throw malformed('an invalid partition');
   return { partition, after };
 }
 
@@ -72,7 +72,7 @@ export function readHash(reader: ByteReader): NodeHash {
  * The responder's baseline for a wide session. The responder is stateless, so it sends the baseline with its
  * first reply, and the initiator repeats it in each further request for the same roots.
  */
-export interface Footing {
+export interface Baseline {
   /**
    * `LocalRows.token` at the first request. Rows that other peers deliver later may be missing from the
    * hashes.
@@ -82,19 +82,19 @@ export interface Footing {
   readonly since: number;
 }
 
-export function writeFooting(writer: ByteWriter, footing: Footing): void {
-  writer.u32(footing.token);
+export function writeBaseline(writer: ByteWriter, baseline: Baseline): void {
+  writer.u32(baseline.token);
   // Round up, so that a leaf computed earlier does not count.
-  writer.u48(Math.ceil(footing.since));
+  writer.u48(Math.ceil(baseline.since));
 }
 
-export function readFooting(reader: ByteReader): Footing {
+export function readBaseline(reader: ByteReader): Baseline {
   const token = reader.u32();
   return { token, since: reader.u48() };
 }
 
 /** Returns a 16-bit fingerprint of a horizon. */
-export function horizonMark(horizon: number): number {
+export function horizonFingerprint(horizon: number): number {
   return foldTime(0, 0, horizon)[0] & 0xffff;
 }
 
@@ -107,42 +107,42 @@ export function readCount(reader: ByteReader): number {
   return readAscending(reader, -1);
 }
 
-export function writeNodeHash(writer: ByteWriter, short: Shortening, hash: NodeHash): void {
+export function writeNodeHash(writer: ByteWriter, short: ShortHasher, hash: NodeHash): void {
   if (short.wide) writeHash(writer, hash);
-  else writeShort(writer, short.node(hash), 3);
+  else writeShortHash(writer, short.node(hash), 3);
 }
 
 /** Reads a tree node's hash, and returns a function that compares it with a local hash. */
-export function readEqualNodeHash(reader: ByteReader, short: Shortening): (own: NodeHash) => boolean {
+export function readEqualNodeHash(reader: ByteReader, short: ShortHasher): (own: NodeHash) => boolean {
   if (short.wide) {
     const theirs = readHash(reader);
     return (own) => own.a === theirs.a && own.b === theirs.b;
   }
-  const theirs = readShort(reader, 3);
+  const theirs = readShortHash(reader, 3);
   return (own) => short.node(own) === theirs;
 }
 
 export function writeTreeNode(writer: ByteWriter, node: TreeNode): void {
-  writeShort(writer, node, 3);
+  writeShortHash(writer, node, 3);
 }
 
 export function readTreeNode(reader: ByteReader): TreeNode {
-  return readShort(reader, 3);
+  return readShortHash(reader, 3);
 }
 
 const flagSkipped = 0x80;
 
 export function writeBucketPart(writer: ByteWriter, item: BucketPart, skipped: boolean): void {
-  writeShort(writer, item.leaf, 3);
+  writeShortHash(writer, item.leaf, 3);
   writer.u8(item.partsLog | (skipped ? flagSkipped : 0));
   if (item.partsLog > 0) writer.u16(item.part);
 }
 
 export function readBucketPart(reader: ByteReader): { item: BucketPart; skipped: boolean } {
-  const leaf = readShort(reader, 3);
+  const leaf = readShortHash(reader, 3);
   const flags = reader.u8();
   const partsLog = flags & 0x7f;
-  if (!isLeaf(leaf) || partsLog > PARTS_LOG_MAX) throw nonsense('an invalid bucket');
+  if (!isLeaf(leaf) || partsLog > PARTS_LOG_MAX) throw malformed('an invalid bucket');
   return {
     item: { leaf, partsLog, part: partsLog > 0 ? reader.u16() : 0 },
     skipped: (flags & flagSkipped) !== 0,
@@ -155,27 +155,27 @@ export interface Version {
   readonly b: number;
 }
 
-export function versionOf(hash: RowHash, short: Shortening): Version {
+export function versionOf(hash: RowHash, short: ShortHasher): Version {
   return short.wide ? { a: hash.a, b: hash.b } : { a: short.version(hash), b: 0 };
 }
 
-export function writeVersion(writer: ByteWriter, short: Shortening, version: Version): void {
+export function writeVersion(writer: ByteWriter, short: ShortHasher, version: Version): void {
   if (short.wide) writeHash(writer, version);
-  else writeShort(writer, version.a, 3);
+  else writeShortHash(writer, version.a, 3);
 }
 
-export function readVersion(reader: ByteReader, short: Shortening): Version {
-  return short.wide ? readHash(reader) : { a: readShort(reader, 3), b: 0 };
+export function readVersion(reader: ByteReader, short: ShortHasher): Version {
+  return short.wide ? readHash(reader) : { a: readShortHash(reader, 3), b: 0 };
 }
 
 /** The differences that the responder found in a bucket. Indices refer to the initiator's entries. */
-export interface BucketAnswer {
+export interface BucketDiff {
   /** The bucket has too many entries and must be compared in parts. */
   readonly split: boolean;
   /** Rows that the responder lacks. */
   readonly wants: readonly number[];
   /** Rows that it holds in another version, with that version's timestamp. */
-  readonly others: readonly { readonly index: number; readonly stamp: Stamp }[];
+  readonly others: readonly { readonly index: number; readonly timestamp: Timestamp }[];
   /** Rows that only it holds: short key hash and timestamp time. */
   readonly only: readonly { readonly key: number; readonly time: number }[];
   /**
@@ -186,30 +186,30 @@ export interface BucketAnswer {
   readonly damaged: number;
 }
 
-const answerSplit = 1;
-const answerWants = 2;
-const answerOthers = 4;
-const answerOnly = 8;
-const answerLosses = 16;
+const diffSplit = 1;
+const diffWants = 2;
+const diffOthers = 4;
+const diffOnly = 8;
+const diffLosses = 16;
 
-export function writeBucketAnswer(
+export function writeBucketDiff(
   writer: ByteWriter,
-  short: Shortening,
+  short: ShortHasher,
   entryCount: number,
-  answer: BucketAnswer,
+  diff: BucketDiff,
 ): void {
-  const { split, wants, others, only, dropped, unresolved, damaged } = answer;
+  const { split, wants, others, only, dropped, unresolved, damaged } = diff;
   const losses = dropped + unresolved + damaged > 0;
   if (split) {
-    writer.u8(answerSplit);
+    writer.u8(diffSplit);
     return;
   }
   const index = (at: number): void => (entryCount < 256 ? writer.u8(at) : writer.u16(at));
   writer.u8(
-    (wants.length > 0 ? answerWants : 0) |
-      (others.length > 0 ? answerOthers : 0) |
-      (only.length > 0 ? answerOnly : 0) |
-      (losses ? answerLosses : 0),
+    (wants.length > 0 ? diffWants : 0) |
+      (others.length > 0 ? diffOthers : 0) |
+      (only.length > 0 ? diffOnly : 0) |
+      (losses ? diffLosses : 0),
   );
   if (wants.length > 0) {
     writeCount(writer, wants.length);
@@ -219,47 +219,47 @@ export function writeBucketAnswer(
     writeCount(writer, others.length);
     for (const other of others) {
       index(other.index);
-      writer.raw(other.stamp);
+      writer.raw(other.timestamp);
     }
   }
   if (only.length > 0) {
     writeCount(writer, only.length);
     for (const { key, time } of only) {
-      writeShort(writer, key, short.keyBytes);
+      writeShortHash(writer, key, short.keyBytes);
       writer.u48(time);
     }
   }
   if (losses) for (const count of [dropped, unresolved, damaged]) writer.u16(Math.min(0xffff, count));
 }
 
-export function readBucketAnswer(reader: ByteReader, short: Shortening, entryCount: number): BucketAnswer {
+export function readBucketDiff(reader: ByteReader, short: ShortHasher, entryCount: number): BucketDiff {
   const flags = reader.u8();
   const wants: number[] = [];
-  const others: { index: number; stamp: Stamp }[] = [];
+  const others: { index: number; timestamp: Timestamp }[] = [];
   const only: { key: number; time: number }[] = [];
   const index = (): number => {
     const at = entryCount < 256 ? reader.u8() : reader.u16();
-    if (at >= entryCount) throw nonsense('an unknown entry');
+    if (at >= entryCount) throw malformed('an unknown entry');
     return at;
   };
-  if (flags & answerWants) for (let left = readCount(reader); left > 0; left--) wants.push(index());
-  if (flags & answerOthers) {
+  if (flags & diffWants) for (let left = readCount(reader); left > 0; left--) wants.push(index());
+  if (flags & diffOthers) {
     for (let left = readCount(reader); left > 0; left--) {
       const at = index();
-      others.push({ index: at, stamp: reader.raw(STAMP_BYTES).slice() });
+      others.push({ index: at, timestamp: reader.raw(TIMESTAMP_BYTES).slice() });
     }
   }
-  if (flags & answerOnly) {
+  if (flags & diffOnly) {
     for (let left = readCount(reader); left > 0; left--) {
-      const key = readShort(reader, short.keyBytes);
+      const key = readShortHash(reader, short.keyBytes);
       only.push({ key, time: reader.u48() });
     }
   }
-  const losses = (flags & answerLosses) !== 0;
+  const losses = (flags & diffLosses) !== 0;
   const dropped = losses ? reader.u16() : 0;
   const unresolved = losses ? reader.u16() : 0;
   const damaged = losses ? reader.u16() : 0;
-  return { split: (flags & answerSplit) !== 0, wants, others, only, dropped, unresolved, damaged };
+  return { split: (flags & diffSplit) !== 0, wants, others, only, dropped, unresolved, damaged };
 }
 
 /** Writes a row, with six bytes of overhead beyond its key and value. */
@@ -272,10 +272,10 @@ export function writeRow(writer: ByteWriter, rowKey: RowKey, row: Row): void {
 export function readRow(reader: ByteReader): { rowKey: RowKey; row: Row | undefined } {
   const rowKey = reader.text();
   const row = reader.blob();
-  if (!isRowKey(rowKey)) throw nonsense('a row without a row key');
+  if (!isRowKey(rowKey)) throw malformed('a row without a row key');
   return { rowKey, row: isRowIntact(rowKey, row) ? row.slice() : undefined };
 }
 
-export function nonsense(what: string): CodedError {
+export function malformed(what: string): CodedError {
   return new CodedError('protocol', 'none', `malformed anti-entropy message: ${what}`);
 }

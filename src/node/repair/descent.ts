@@ -8,7 +8,7 @@ import type { DescentStatus } from '../api/status.ts';
 import type { PartitionOutcome } from './outcome.ts';
 import { nodeFirst, nodeLevel, partitionRoot } from './tree.ts';
 
-const keptMax = 4;
+const recentMax = 4;
 
 interface Descent {
   readonly peer: NodeId;
@@ -19,20 +19,20 @@ interface Descent {
 export class Descents {
   readonly #partitionCount: number;
   /** Newest first. */
-  #kept: readonly Descent[] = [];
+  #recent: readonly Descent[] = [];
 
   constructor(partitionCount: number) {
     this.#partitionCount = partitionCount;
   }
 
   /** Records a finished comparison. @param at monotonic milliseconds */
-  note(peer: NodeId, outcome: PartitionOutcome, at: number): void {
+  record(peer: NodeId, outcome: PartitionOutcome, at: number): void {
     if (outcome.differing === 0 || outcome.descent === undefined) return;
-    this.#kept = [{ peer, outcome, at }, ...this.#kept.slice(0, keptMax - 1)];
+    this.#recent = [{ peer, outcome, at }, ...this.#recent.slice(0, recentMax - 1)];
   }
 
   status(now: number): DescentStatus[] {
-    return this.#kept.map(({ peer, outcome, at }) => ({
+    return this.#recent.map(({ peer, outcome, at }) => ({
       peer,
       partition: outcome.partition,
       ageMs: Math.round(now - at),

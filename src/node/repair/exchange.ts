@@ -11,24 +11,24 @@ import type { CodedError } from '../../base/errors.ts';
 import { RowHash } from '../../merkle/row-hash.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
-import type { Row, Stamp } from '../../rows/row.ts';
-import { compareStamps, rowStamp, stampTime } from '../../rows/row.ts';
-import { isMade } from '../../rows/siblings.ts';
+import type { Row, Timestamp } from '../../rows/row.ts';
+import { compareTimestamps, rowTimestamp, timestampTime } from '../../rows/row.ts';
+import { isDerivedTimestamp } from '../../rows/siblings.ts';
 import {
   REPAIR_ENTRIES,
   REPAIR_FETCH,
   REPAIR_PUSH,
-  type RepairHead,
-  writeShort,
+  type RepairHeader,
+  writeShortHash,
 } from '../../wire/repair-messages.ts';
-import type { BucketAnswer, BucketPart, FetchAll, Version } from './codec.ts';
+import type { BucketDiff, BucketPart, FetchAll, Version } from './codec.ts';
 import {
   BUCKETS_MAX,
   ENTRIES_MAX,
-  horizonMark,
-  nonsense,
+  horizonFingerprint,
+  malformed,
   PARTS_LOG_MAX,
-  readBucketAnswer,
+  readBucketDiff,
   readRow,
   versionOf,
   writeBucketPart,
@@ -38,8 +38,8 @@ import {
   writeVersion,
 } from './codec.ts';
 import type { PartitionOutcome, SessionOptions } from './outcome.ts';
-import type { Need } from './ports.ts';
-import { ascending, isInPart, LEAF_COUNT, partitionOfLeaf, type Shortening } from './tree.ts';
+import type { ScanOptions } from './ports.ts';
+import { ascending, isInPart, LEAF_COUNT, partitionOfLeaf, type ShortHasher } from './tree.ts';
 
 /** Maximum short key hashes per FETCH. */
 const fetchKeysMax = 2048;
@@ -48,9 +48,9 @@ const partsStep = 2;
 
 export interface ExchangeOptions {
   readonly session: SessionOptions;
-  readonly short: Shortening;
-  head(): RepairHead;
-  need(): Need;
+  readonly short: ShortHasher;
+  head(): RepairHeader;
+  need(): ScanOptions;
   outcomeOf(leaf: number): PartitionOutcome;
   /** Ends the step, and continues or fails the session. */
   next(error: CodedError | undefined): void;
@@ -60,11 +60,11 @@ interface Entry {
   readonly key: number;
   readonly version: Version;
   readonly rowKey: RowKey;
-  readonly stamp: Stamp;
+  readonly timestamp: Timestamp;
 }
 
 /** The local contents of a bucket or a part of one. */
-interface OwnBucket {
+interface LocalBucket {
   readonly item: BucketPart;
   readonly entries: Map<number, Entry>;
   /** Short hashes of keys to skip: damaged rows, and keys whose short hashes collide. */
@@ -80,19 +80,19 @@ export class Exchange {
   /** Short key hashes of rows that this node lacks or holds in an older version, by leaf. */
   #fetches: Map<number, Set<number>> = new Map();
   /** The position of a bulk copy, used when this node holds nothing of a partition. */
-  #all: FetchAll | undefined = undefined;
+  #bulkCopy: FetchAll | undefined = undefined;
 
   constructor(options: ExchangeOptions) {
     this.#options = options;
   }
 
   get hasRows(): boolean {
-    return this.#pushes.length > 0 || this.#fetches.size > 0 || this.#all !== undefined;
+    return this.#pushes.length > 0 || this.#fetches.size > 0 || this.#bulkCopy !== undefined;
   }
 
   /** Starts a bulk copy of a partition. The partition must still be compared afterwards. */
-  addAll(partition: number): void {
-    this.#all = { partition, after: '' };
+  startBulkCopy(partition: number): void {
+    this.#bulkCopy = { partition, after: '' };
   }
 
   get hasBuckets(): boolean {
@@ -106,7 +106,7 @@ export class Exchange {
   #call(type: number, write: (writer: ByteWriter) => void, read: (reader: ByteReader) => void): void {
     const { session, next } = this.#options;
     session.call(type, this.#options.head(), write, (error, reader) => {
-      if (error !== undefined || reader === undefined) next(error ?? nonsense('no body'));
+      if (error !== undefined || reader === undefined) next(error ?? malformed('no body'));
       else read(reader);
     });
   }
@@ -123,9 +123,9 @@ export class Exchange {
    */
   #collect(items: readonly BucketPart[]): void {
     const { session, short, next } = this.#options;
-    const owns: OwnBucket[] = items.map((item) => ({ item, entries: new Map(), skipped: new Set() }));
-    const byLeaf = new Map<number, OwnBucket[]>();
-    for (const own of owns) byLeaf.set(own.item.leaf, [...(byLeaf.get(own.item.leaf) ?? []), own]);
+    const buckets: LocalBucket[] = items.map((item) => ({ item, entries: new Map(), skipped: new Set() }));
+    const byLeaf = new Map<number, LocalBucket[]>();
+    for (const own of buckets) byLeaf.set(own.item.leaf, [...(byLeaf.get(own.item.leaf) ?? []), own]);
     let count = 0;
     session.local.collect(
       ascending(byLeaf.keys()),
@@ -141,13 +141,13 @@ export class Exchange {
             key,
             version: versionOf(hash, short),
             rowKey,
-            stamp: rowStamp(row).slice(),
+            timestamp: rowTimestamp(row).slice(),
           });
         }
       },
       (error) => {
         if (error !== undefined) next(error);
-        else if (count <= ENTRIES_MAX) this.#askEntries(owns);
+        else if (count <= ENTRIES_MAX) this.#sendEntries(buckets);
         else if (items.length > 1) {
           const half = items.length >>> 1;
           this.#buckets.unshift(...items.slice(half));
@@ -160,7 +160,7 @@ export class Exchange {
     );
   }
 
-  #skip(own: OwnBucket, key: number, damaged: boolean): void {
+  #skip(own: LocalBucket, key: number, damaged: boolean): void {
     own.entries.delete(key);
     own.skipped.add(key);
     const outcome = this.#options.outcomeOf(own.item.leaf);
@@ -183,34 +183,34 @@ export class Exchange {
     }
   }
 
-  #askEntries(owns: readonly OwnBucket[]): void {
+  #sendEntries(buckets: readonly LocalBucket[]): void {
     const { session, short } = this.#options;
-    const lists = owns.map((own) => [...own.entries.values()]);
+    const lists = buckets.map((own) => [...own.entries.values()]);
     this.#call(
       REPAIR_ENTRIES,
       (writer) => {
         if (session.wide) {
           // A node that only pushes orphaned rows may lack some, so it sends horizon 0: the peer must not
           // infer deletions from its list.
-          const { horizonOurs } = this.#options.outcomeOf(owns[0]!.item.leaf);
+          const { horizonOurs } = this.#options.outcomeOf(buckets[0]!.item.leaf);
           writer.u48(session.gives === true ? 0 : horizonOurs);
         }
-        writer.u16(owns.length);
-        owns.forEach(({ item, skipped }, i) => {
+        writer.u16(buckets.length);
+        buckets.forEach(({ item, skipped }, i) => {
           writeBucketPart(writer, item, skipped.size > 0);
           writeCount(writer, lists[i]!.length);
           for (const { key, version } of lists[i]!) {
-            writeShort(writer, key, short.keyBytes);
+            writeShortHash(writer, key, short.keyBytes);
             writeVersion(writer, short, version);
           }
           if (skipped.size === 0) return;
           writeCount(writer, skipped.size);
-          for (const key of skipped) writeShort(writer, key, short.keyBytes);
+          for (const key of skipped) writeShortHash(writer, key, short.keyBytes);
         });
       },
       (reader) => {
-        owns.forEach(({ item }, i) => {
-          this.#file(item, lists[i]!, readBucketAnswer(reader, short, lists[i]!.length));
+        buckets.forEach(({ item }, i) => {
+          this.#processDiff(item, lists[i]!, readBucketDiff(reader, short, lists[i]!.length));
         });
         this.#options.next(undefined);
       },
@@ -218,40 +218,41 @@ export class Exchange {
   }
 
   /** Processes the peer's diff of a bucket, and queues the rows to push, fetch or delete. */
-  #file(item: BucketPart, entries: readonly Entry[], answer: BucketAnswer): void {
+  #processDiff(item: BucketPart, entries: readonly Entry[], diff: BucketDiff): void {
     const { leaf } = item;
-    if (answer.split) {
+    if (diff.split) {
       this.#split(item);
       return;
     }
     const outcome = this.#options.outcomeOf(leaf);
-    const drops: { key: RowKey; stamp: Stamp }[] = [];
-    for (const index of answer.wants) {
-      const { rowKey, stamp } = entries[index]!;
-      const time = stampTime(stamp);
-      const settledThere = outcome.horizonTheirs > outcome.horizonOurs && time <= outcome.horizonTheirs;
-      if (settledThere) drops.push({ key: rowKey, stamp });
+    const drops: { key: RowKey; timestamp: Timestamp }[] = [];
+    for (const index of diff.wants) {
+      const { rowKey, timestamp } = entries[index]!;
+      const time = timestampTime(timestamp);
+      const isBehindPeerHorizon =
+        outcome.horizonTheirs > outcome.horizonOurs && time <= outcome.horizonTheirs;
+      if (isBehindPeerHorizon) drops.push({ key: rowKey, timestamp });
       else this.#push(outcome, rowKey, time);
     }
-    for (const { index, stamp } of answer.others) {
+    for (const { index, timestamp } of diff.others) {
       const own = entries[index]!;
-      const order = compareStamps(own.stamp, stamp);
-      if (isMade(own.stamp) || isMade(stamp)) {
+      const order = compareTimestamps(own.timestamp, timestamp);
+      if (isDerivedTimestamp(own.timestamp) || isDerivedTimestamp(timestamp)) {
         // With siblings, each side may have versions that the other lacks. Fetch theirs first, then push the
         // merged row.
-        this.#fetch(outcome, leaf, own.key, stampTime(stamp));
-        this.#push(outcome, own.rowKey, stampTime(own.stamp));
-      } else if (order > 0) this.#push(outcome, own.rowKey, stampTime(own.stamp));
-      else if (order < 0) this.#fetch(outcome, leaf, own.key, stampTime(stamp));
+        this.#fetch(outcome, leaf, own.key, timestampTime(timestamp));
+        this.#push(outcome, own.rowKey, timestampTime(own.timestamp));
+      } else if (order > 0) this.#push(outcome, own.rowKey, timestampTime(own.timestamp));
+      else if (order < 0) this.#fetch(outcome, leaf, own.key, timestampTime(timestamp));
     }
-    for (const { key, time } of answer.only) this.#fetch(outcome, leaf, key, time);
-    const lost = answer.dropped + answer.unresolved + answer.damaged;
+    for (const { key, time } of diff.only) this.#fetch(outcome, leaf, key, time);
+    const lost = diff.dropped + diff.unresolved + diff.damaged;
     // A node that pushes orphaned rows waits until the replica's copy is repaired, since its own may be the
     // only intact one.
-    if (this.#options.session.gives === true) outcome.unresolved += answer.damaged;
-    else outcome.damaged += answer.damaged;
-    outcome.rowsDropped += answer.dropped;
-    outcome.unresolved += answer.unresolved;
+    if (this.#options.session.gives === true) outcome.unresolved += diff.damaged;
+    else outcome.damaged += diff.damaged;
+    outcome.rowsDropped += diff.dropped;
+    outcome.unresolved += diff.unresolved;
     outcome.differing += lost;
     if (lost > 0) outcome.oldestDifferenceTime = 0;
     this.#drop(outcome, drops);
@@ -273,7 +274,7 @@ export class Exchange {
     keys.add(key);
   }
 
-  #drop(outcome: PartitionOutcome, drops: readonly { key: RowKey; stamp: Stamp }[]): void {
+  #drop(outcome: PartitionOutcome, drops: readonly { key: RowKey; timestamp: Timestamp }[]): void {
     const { session } = this.#options;
     if (drops.length === 0) return;
     const dropped = session.local.drop(drops);
@@ -286,22 +287,22 @@ export class Exchange {
   // Rows.
 
   rowsStep(): void {
-    if (this.#all !== undefined) this.#allStep(this.#all);
+    if (this.#bulkCopy !== undefined) this.#bulkStep(this.#bulkCopy);
     else if (this.#fetches.size > 0) this.#fetchStep();
     else this.#pushStep();
   }
 
-  #allStep(all: FetchAll): void {
+  #bulkStep(all: FetchAll): void {
     this.#options.session.local.throttle.whenFetchAllowed(() =>
       this.#call(
         REPAIR_FETCH,
         (writer) => writeFetchAll(writer, all),
-        (reader) => this.#allFetched(all, reader),
+        (reader) => this.#bulkFetched(all, reader),
       ),
     );
   }
 
-  #allFetched({ partition }: FetchAll, reader: ByteReader): void {
+  #bulkFetched({ partition }: FetchAll, reader: ByteReader): void {
     const { local, peer } = this.#options.session;
     const outcome = this.#options.outcomeOf((partition * LEAF_COUNT) / local.partitionCount);
     const more = reader.u8() === 1;
@@ -311,13 +312,13 @@ export class Exchange {
     for (const { rowKey, row } of rows) {
       bytes += rowKey.length + (row?.length ?? 0);
       if (partitionOfLeaf(rowKeySlot(rowKey) * 16, local.partitionCount) === partition) continue;
-      this.#options.next(nonsense('a row of another partition'));
+      this.#options.next(malformed('a row of another partition'));
       return;
     }
     local.throttle.fetched(bytes);
     outcome.rowBytesTaken += bytes;
     const last = rows.at(-1);
-    this.#all = more && last !== undefined ? { partition, after: last.rowKey } : undefined;
+    this.#bulkCopy = more && last !== undefined ? { partition, after: last.rowKey } : undefined;
     let left = 1;
     const stored = (taken: number): void => {
       outcome.rowsTaken += taken;
@@ -328,39 +329,39 @@ export class Exchange {
       if (row === undefined) continue;
       left++;
       // The comparison that follows finds any rows that are rejected.
-      local.take(peer, rowKey, row, source, (error) => stored(error === undefined ? 1 : 0));
+      local.merge(peer, rowKey, row, source, (error) => stored(error === undefined ? 1 : 0));
     }
     stored(0);
   }
 
   #fetchStep(): void {
     const { session, short } = this.#options;
-    const asked: [number, Set<number>][] = [];
+    const requested: [number, Set<number>][] = [];
     let count = 0;
     for (const [leaf, keys] of this.#fetches) {
-      if (count > 0 && (count + keys.size > fetchKeysMax || asked.length === BUCKETS_MAX)) break;
-      asked.push([leaf, keys]);
+      if (count > 0 && (count + keys.size > fetchKeysMax || requested.length === BUCKETS_MAX)) break;
+      requested.push([leaf, keys]);
       count += keys.size;
     }
-    for (const [leaf] of asked) this.#fetches.delete(leaf);
+    for (const [leaf] of requested) this.#fetches.delete(leaf);
     const ask = (): void =>
       this.#call(
         REPAIR_FETCH,
         (writer) => {
-          writer.u16(asked.length);
-          for (const [leaf, keys] of asked) {
+          writer.u16(requested.length);
+          for (const [leaf, keys] of requested) {
             writeBucketPart(writer, { leaf, partsLog: 0, part: 0 }, false);
             writeCount(writer, keys.size);
-            for (const key of keys) writeShort(writer, key, short.keyBytes);
+            for (const key of keys) writeShortHash(writer, key, short.keyBytes);
           }
         },
-        (reader) => this.#fetched(asked, reader),
+        (reader) => this.#fetched(requested, reader),
       );
     if (session.moves === true) session.local.throttle.whenFetchAllowed(ask);
     else session.local.throttle.whenAllowed(session.urgent, 0, ask);
   }
 
-  #fetched(asked: readonly [number, Set<number>][], reader: ByteReader): void {
+  #fetched(requested: readonly [number, Set<number>][], reader: ByteReader): void {
     const { session, short, next } = this.#options;
     const { local, peer } = session;
     const more = reader.u8() === 1;
@@ -372,23 +373,24 @@ export class Exchange {
         rows.reduce((sum, { rowKey, row }) => sum + rowKey.length + (row?.length ?? 0), 0),
       );
     }
-    const keysOf = new Map(asked);
-    let met = false;
+    const keysOf = new Map(requested);
+    let hasProgressed = false;
     let left = 1;
     const stored = (outcome: PartitionOutcome | undefined, error: CodedError | undefined): void => {
       if (outcome !== undefined && error === undefined) outcome.rowsTaken++;
       else if (outcome !== undefined) outcome.unresolved++;
       if (--left > 0) return;
       // Request the rows that did not fit again, but not those that no longer exist.
-      if (more && met) for (const [leaf, keys] of asked) if (keys.size > 0) this.#fetches.set(leaf, keys);
+      if (more && hasProgressed)
+        for (const [leaf, keys] of requested) if (keys.size > 0) this.#fetches.set(leaf, keys);
       next(undefined);
     };
     for (const { rowKey, row } of rows) {
       this.#hash.key(rowKey);
       const leaf = rowKeySlot(rowKey) * 16 + this.#hash.bucket;
-      if (keysOf.get(leaf)?.delete(short.key(short.keyFull(this.#hash)))) met = true;
+      if (keysOf.get(leaf)?.delete(short.key(short.keyFull(this.#hash)))) hasProgressed = true;
       if (!keysOf.has(leaf)) {
-        next(nonsense('a row that was not asked for'));
+        next(malformed('a row that was not asked for'));
         return;
       }
       const outcome = this.#options.outcomeOf(leaf);
@@ -399,7 +401,7 @@ export class Exchange {
       }
       left++;
       const source = outcome.horizonTheirs >= local.horizonOf(outcome.partition) ? 'sync' : 'request';
-      local.take(peer, rowKey, row, source, (error) => stored(outcome, error));
+      local.merge(peer, rowKey, row, source, (error) => stored(outcome, error));
     }
     stored(undefined, undefined);
   }
@@ -442,27 +444,27 @@ export class Exchange {
           const horizon = local.horizonOf(partition);
           writer.u16(partition);
           if (session.wide) writer.u48(horizon);
-          else writer.u16(horizonMark(horizon));
+          else writer.u16(horizonFingerprint(horizon));
           writeCount(writer, rows.length);
           for (const { rowKey, row } of rows) writeRow(writer, rowKey, row);
         }
       },
       (reader) => {
         reader.u16();
-        const refused = reader.u16();
+        const rejected = reader.u16();
         reader.u8();
-        for (const [partition, rows] of groups) this.#pushed(partition, rows, refused);
+        for (const [partition, rows] of groups) this.#pushed(partition, rows, rejected);
         this.#options.next(undefined);
       },
     );
   }
 
-  #pushed(partition: number, rows: readonly { rowKey: RowKey; row: Row }[], refused: number): void {
+  #pushed(partition: number, rows: readonly { rowKey: RowKey; row: Row }[], rejected: number): void {
     const outcome = this.#options.outcomeOf(rowKeySlot(rows[0]!.rowKey) * 16);
     outcome.rowsSent += rows.length;
     for (const { rowKey, row } of rows) outcome.rowBytesSent += rowKey.length + row.length;
     // The reply does not say which rows were rejected, so none of these partitions counts as complete.
-    if (refused > 0 && outcome.partition === partition) outcome.unresolved += refused;
+    if (rejected > 0 && outcome.partition === partition) outcome.unresolved += rejected;
   }
 
   /** Notifies the peer that the whole partition was compared, so that it may adopt our horizon. */

@@ -31,7 +31,7 @@ export class OrphanMarks {
   }
 
   /** Updates which partitions this node replicates, and marks those that it no longer does. */
-  hold(isHolder: (partition: number) => boolean): void {
+  setOwnership(isHolder: (partition: number) => boolean): void {
     for (let partition = 0; partition < this.#isHeld.length; partition++) {
       const isHeld = isHolder(partition) ? 1 : 0;
       if (isHeld === this.#isHeld[partition]) continue;

@@ -24,7 +24,7 @@ export interface SessionOptions {
   /** 16 bits, different in each session. */
   readonly salt: number;
   /** Timeout for a scan of local storage, in milliseconds. */
-  readonly lookWithinMs: number;
+  readonly scanTimeoutMs: number;
   readonly local: LocalRows;
   readonly call: RepairCall;
 }

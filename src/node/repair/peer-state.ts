@@ -21,16 +21,16 @@ const stateDiffering = 2;
  * Maximum partitions per range. Large ranges amortize the messages; the range shrinks if it cannot be hashed
  * in time.
  */
-const stretchMax = 256;
+const rangeMax = 256;
 /**
  * A smaller limit for unscheduled comparisons: after an outage much may differ, and other replicas compare
  * with the peer too.
  */
 const soonMax = 64;
 /** Batches of repeatedly differing partitions that are compared per `recheckMs`. */
-const laterHandfuls = 8;
+const laterBatches = 8;
 /** After the peer rejects rows, the next deferred comparison waits this many times `recheckMs`. */
-const refusedFactor = 6;
+const rejectedFactor = 6;
 
 export interface PairCounts {
   readonly equal: number;
@@ -38,12 +38,12 @@ export interface PairCounts {
   readonly unknown: number;
 }
 
-export class PeerBook {
+export class PeerRepairState {
   readonly peer: NodeId;
   /** Partitions that both nodes replicate. */
   shared: readonly number[] = [];
   /** The shared partitions whose rounds this node initiates. */
-  walked: readonly number[] = [];
+  initiated: readonly number[] = [];
   readonly #isShared: Uint8Array;
   readonly #self: NodeId;
   readonly #intervalMs: number;
@@ -55,21 +55,21 @@ export class PeerBook {
   /** The current round: the index of its next partition, its start time, and whether all ranges succeeded. */
   #at = 0;
   #roundAt: number;
-  #roundWell = true;
-  #stretchOut = false;
+  #roundSucceeded = true;
+  #isRangeInFlight = false;
   /** The range in flight belongs to an abandoned round. */
-  #stretchStale = false;
-  #stretchLength: number = stretchMax;
+  #isRangeStale = false;
+  #rangeLength: number = rangeMax;
   /** Partitions to compare soon, and the earliest time. */
   #soon: Set<number> = new Set();
   #soonAt = 0;
   /**
    * Partitions that received hints, which the peer may lack too. They are compared once hints stop arriving.
    */
-  readonly #handed: Set<number> = new Set();
-  #handedAt = 0;
+  readonly #hinted: Set<number> = new Set();
+  #hintedAt = 0;
   /** Partitions already rechecked in this round. Further rechecks are deferred to idle time. */
-  readonly #again: Set<number> = new Set();
+  readonly #rechecked: Set<number> = new Set();
   /**
    * Partitions that differed again, typically under continuous writes, and the time of their next
    * low-priority comparison.
@@ -94,7 +94,7 @@ export class PeerBook {
 
   #list(table: Table): void {
     const shared: number[] = [];
-    const walked: number[] = [];
+    const initiated: number[] = [];
     this.#isShared.fill(0);
     for (let partition = 0; partition < table.partitionCount; partition++) {
       const list = table.preferenceListOfPartition(partition);
@@ -103,10 +103,10 @@ export class PeerBook {
       if (own < 0 || theirs < 0) continue;
       this.#isShared[partition] = 1;
       shared.push(partition);
-      if (own < theirs) walked.push(partition);
+      if (own < theirs) initiated.push(partition);
     }
     this.shared = shared;
-    this.walked = walked;
+    this.initiated = initiated;
   }
 
   /**
@@ -115,61 +115,62 @@ export class PeerBook {
    *   those
    */
   setTable(table: Table, isPair: (partition: number) => boolean, now: number): void {
-    const walkedBefore = this.walked;
+    const initiatedBefore = this.initiated;
     this.#list(table);
     for (let partition = 0; partition < table.partitionCount; partition++) {
       if (this.#isShared[partition] === 0) {
-        for (const waiting of [this.#soon, this.#handed, this.#again, this.#later]) waiting.delete(partition);
+        for (const waiting of [this.#soon, this.#hinted, this.#rechecked, this.#later])
+          waiting.delete(partition);
       }
       if (isPair(partition)) continue;
       this.#states[partition] = stateUnknown;
       this.#completedAt[partition] = Number.NEGATIVE_INFINITY;
       this.#lacking.delete(partition);
     }
-    const known = new Set(walkedBefore);
-    const news = this.walked.filter((partition) => !known.has(partition));
-    if (news.length === 0 && this.walked.length === walkedBefore.length) return;
+    const known = new Set(initiatedBefore);
+    const added = this.initiated.filter((partition) => !known.has(partition));
+    if (added.length === 0 && this.initiated.length === initiatedBefore.length) return;
     // A round in progress restarts; one that is not yet due keeps its time.
     if (this.#at > 0) this.#roundAt = now;
     this.#at = 0;
-    this.#stretchStale = this.#stretchOut;
-    if (news.length > 0 && this.#soon.size === 0) this.#soonAt = now + this.againMs;
-    for (const partition of news) this.#soon.add(partition);
+    this.#isRangeStale = this.#isRangeInFlight;
+    if (added.length > 0 && this.#soon.size === 0) this.#soonAt = now + this.recheckMs;
+    for (const partition of added) this.#soon.add(partition);
   }
 
   /** Returns the round's next range if it is due. `rangeDone` must follow. */
-  takeStretch(now: number): readonly number[] {
-    const { walked } = this;
-    if (this.#stretchOut || walked.length === 0) return [];
-    const dueAt = this.#roundAt + (this.#intervalMs * this.#at) / walked.length;
+  takeRange(now: number): readonly number[] {
+    const { initiated } = this;
+    if (this.#isRangeInFlight || initiated.length === 0) return [];
+    const dueAt = this.#roundAt + (this.#intervalMs * this.#at) / initiated.length;
     if (now < dueAt) return [];
     if (this.#at === 0) {
       this.#roundAt = now;
-      this.#roundWell = true;
-      this.#again.clear();
+      this.#roundSucceeded = true;
+      this.#rechecked.clear();
     }
-    this.#stretchOut = true;
-    const stretch = walked.slice(this.#at, this.#at + this.#stretchLength);
-    this.#at += stretch.length;
-    return stretch;
+    this.#isRangeInFlight = true;
+    const range = initiated.slice(this.#at, this.#at + this.#rangeLength);
+    this.#at += range.length;
+    return range;
   }
 
   /** Shrinks the next range if the last one timed out, and otherwise grows it. */
-  fitStretch(tooLong: boolean): void {
-    const length = tooLong ? this.#stretchLength / 4 : this.#stretchLength * 2;
-    this.#stretchLength = Math.max(1, Math.min(stretchMax, Math.floor(length)));
+  adjustRangeLength(tooLong: boolean): void {
+    const length = tooLong ? this.#rangeLength / 4 : this.#rangeLength * 2;
+    this.#rangeLength = Math.max(1, Math.min(rangeMax, Math.floor(length)));
   }
 
   /** Records that the range in flight has finished, successfully or not. */
-  stretchDone(well: boolean, now: number): void {
-    this.#stretchOut = false;
-    if (this.#stretchStale) {
-      this.#stretchStale = false;
+  rangeDone(succeeded: boolean, now: number): void {
+    this.#isRangeInFlight = false;
+    if (this.#isRangeStale) {
+      this.#isRangeStale = false;
       return;
     }
-    this.#roundWell &&= well;
-    if (this.#at < this.walked.length) return;
-    if (this.#roundWell) {
+    this.#roundSucceeded &&= succeeded;
+    if (this.#at < this.initiated.length) return;
+    if (this.#roundSucceeded) {
       this.rounds++;
       this.roundBeganAt = this.#roundAt;
       this.roundTookMs = now - this.#roundAt;
@@ -180,32 +181,36 @@ export class PeerBook {
 
   /** Progress of the current round, 0 to 1. */
   get progress(): number {
-    return this.walked.length === 0 ? 0 : this.#at / this.walked.length;
+    return this.initiated.length === 0 ? 0 : this.#at / this.initiated.length;
   }
 
   /**
    * Schedules all partitions that this node initiates for comparison from `at` on, after the peer has
    * returned.
    */
-  walkSoon(at: number): void {
+  compareAllSoon(at: number): void {
     // Each node starts at a different partition, so that they do not all send the same rows.
-    const turn = murmur3(this.#self) % Math.max(1, this.walked.length);
-    this.#soon = new Set([...this.walked.slice(turn), ...this.walked.slice(0, turn), ...this.#soon]);
+    const rotation = murmur3(this.#self) % Math.max(1, this.initiated.length);
+    this.#soon = new Set([
+      ...this.initiated.slice(rotation),
+      ...this.initiated.slice(0, rotation),
+      ...this.#soon,
+    ]);
     this.#soonAt = at;
-    this.#again.clear();
+    this.#rechecked.clear();
   }
 
   /** Returns the partitions that are due for a comparison outside the round. */
   takeSoon(now: number): number[] {
-    if (this.#handed.size > 0 && now >= this.#handedAt) {
+    if (this.#hinted.size > 0 && now >= this.#hintedAt) {
       if (this.#soon.size === 0) this.#soonAt = now;
-      for (const partition of this.#handed) this.#soon.add(partition);
-      this.#handed.clear();
+      for (const partition of this.#hinted) this.#soon.add(partition);
+      this.#hinted.clear();
     }
     if (this.#soon.size === 0 || now < this.#soonAt) return [];
     const taken: number[] = [];
     for (const partition of this.#soon) {
-      if (taken.length === Math.min(soonMax, this.#stretchLength)) break;
+      if (taken.length === Math.min(soonMax, this.#rangeLength)) break;
       taken.push(partition);
       this.#soon.delete(partition);
     }
@@ -220,12 +225,12 @@ export class PeerBook {
     if (this.#later.size === 0 || now < this.#laterAt) return [];
     const taken: number[] = [];
     for (const partition of this.#later) {
-      if (taken.length === Math.min(soonMax, this.#stretchLength)) break;
+      if (taken.length === Math.min(soonMax, this.#rangeLength)) break;
       taken.push(partition);
       this.#later.delete(partition);
     }
     // Let the round continue between batches.
-    this.#laterAt = Math.max(this.#laterAt, now + this.againMs / laterHandfuls);
+    this.#laterAt = Math.max(this.#laterAt, now + this.recheckMs / laterBatches);
     return taken.sort((a, b) => a - b);
   }
 
@@ -233,49 +238,49 @@ export class PeerBook {
    * Records that a hint for the partition was delivered here, so the peer may lack the row whatever the last
    * comparison found. This node compares when the handoff ends, even if the peer initiates the rounds.
    */
-  handedOver(partition: number, now: number): void {
+  hintDelivered(partition: number, now: number): void {
     if (this.#isShared[partition] === 0) return;
     this.#states[partition] = stateUnknown;
-    this.#handed.add(partition);
-    this.#handedAt = now + this.againMs;
+    this.#hinted.add(partition);
+    this.#hintedAt = now + this.recheckMs;
   }
 
   /** Delay before a differing partition is compared again, in milliseconds. */
-  get againMs(): number {
+  get recheckMs(): number {
     return Math.min(5000, Math.max(50, this.#intervalMs / 10));
   }
 
-  #lookAgain(partition: number, now: number): void {
-    if (this.#again.has(partition)) {
-      if (this.#later.size === 0) this.#laterAt = now + this.againMs;
+  #scheduleRecheck(partition: number, now: number): void {
+    if (this.#rechecked.has(partition)) {
+      if (this.#later.size === 0) this.#laterAt = now + this.recheckMs;
       this.#later.add(partition);
       return;
     }
-    this.#again.add(partition);
-    if (this.#soon.size === 0) this.#soonAt = now + this.againMs;
+    this.#rechecked.add(partition);
+    if (this.#soon.size === 0) this.#soonAt = now + this.recheckMs;
     this.#soon.add(partition);
   }
 
   /** Records the result of a comparison that this node began at `beganAt`. */
   record(outcome: PartitionOutcome, failed: boolean, beganAt: number, now: number): void {
     const { partition } = outcome;
-    const left = failed || outcome.unresolved > 0 || outcome.damaged > 0;
-    if (outcome.oldestLackingTime < Number.POSITIVE_INFINITY && left) {
+    const isIncomplete = failed || outcome.unresolved > 0 || outcome.damaged > 0;
+    if (outcome.oldestLackingTime < Number.POSITIVE_INFINITY && isIncomplete) {
       this.#lacking.set(partition, outcome.oldestLackingTime);
-    } else if (!left) this.#lacking.delete(partition);
+    } else if (!isIncomplete) this.#lacking.delete(partition);
     // A comparison that began before a hint arrived says nothing about that row.
-    if (outcome.equal && !this.#handed.has(partition)) this.#states[partition] = stateEqual;
+    if (outcome.equal && !this.#hinted.has(partition)) this.#states[partition] = stateEqual;
     else if (outcome.compared && !outcome.equal) this.#states[partition] = stateDiffering;
-    if (!left) this.#completedAt[partition] = beganAt;
-    if (!outcome.equal && this.#isShared[partition] === 1) this.#lookAgain(partition, now);
+    if (!isIncomplete) this.#completedAt[partition] = beganAt;
+    if (!outcome.equal && this.#isShared[partition] === 1) this.#scheduleRecheck(partition, now);
     // Back off if the peer rejected rows, as on a full disk.
     if (outcome.unresolved > 0 && outcome.rowsSent > 0) {
-      this.#laterAt = Math.max(this.#laterAt, now + refusedFactor * this.againMs);
+      this.#laterAt = Math.max(this.#laterAt, now + rejectedFactor * this.recheckMs);
     }
   }
 
   /** Records the result of a root comparison that the peer initiated. */
-  heard(partition: number, equal: boolean, now: number): void {
+  comparedByPeer(partition: number, equal: boolean, now: number): void {
     this.#states[partition] = equal ? stateEqual : stateDiffering;
     if (!equal) return;
     this.#lacking.delete(partition);

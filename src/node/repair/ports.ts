@@ -9,12 +9,12 @@ import type { NodeHash, SlotRange } from '../../merkle/hash-forest.ts';
 import type { RowHash } from '../../merkle/row-hash.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
-import type { Row, Stamp } from '../../rows/row.ts';
-import type { RepairHead } from '../../wire/repair-messages.ts';
+import type { Row, Timestamp } from '../../rows/row.ts';
+import type { RepairHeader } from '../../wire/repair-messages.ts';
 import type { Throttle } from '../shared/throttle.ts';
 
 /** The freshness and priority required of a storage scan. */
-export interface Need {
+export interface ScanOptions {
   /** Leaves computed at or after this monotonic time are fresh enough. */
   readonly since: number;
   /** Recomputes leaves even if no write has touched them. */
@@ -33,13 +33,13 @@ export interface Need {
 export type RowCallback = (leaf: number, hash: RowHash, rowKey: RowKey, row: Row | undefined) => void;
 
 /** A copy of a row, for transfer. */
-export interface CarriedRow {
+export interface CopiedRow {
   readonly rowKey: RowKey;
   readonly row: Row;
 }
 
 /** `more` is true if further rows follow the last one. */
-export type PageDone = (error: CodedError | undefined, rows: readonly CarriedRow[], more: boolean) => void;
+export type PageDone = (error: CodedError | undefined, rows: readonly CopiedRow[], more: boolean) => void;
 
 export type RepairDone = (error: CodedError | undefined) => void;
 
@@ -56,15 +56,15 @@ export interface LocalRows {
   isReplica(partition: number): boolean;
   horizonOf(partition: number): number;
   /** Recomputes the stale leaves of the slots, which must be ascending, as `slotsOfNodes` returns them. */
-  refresh(slots: readonly SlotRange[], need: Need, done: RepairDone): void;
+  refresh(slots: readonly SlotRange[], scan: ScanOptions, done: RepairDone): void;
   /** Visits all rows of the leaves (ascending), except flushed and collected ones. */
-  collect(leaves: readonly number[], need: Need, visit: RowCallback, done: RepairDone): void;
+  collect(leaves: readonly number[], scan: ScanOptions, visit: RowCallback, done: RepairDone): void;
   /**
    * Copies a partition's rows after the key `after` (empty for the start), in key order, up to `bytesMax` but
    * at least one. Skips flushed, collected and damaged rows.
    */
   page(partition: number, after: RowKey, bytesMax: number, urgent: boolean, done: PageDone): void;
-  /** Returns the sum of a range of leaves; see `HashForest`. */
+  /** Returns the sum of a range of leaves; see `MerkleForest`. */
   sum(first: number, count: number): NodeHash;
   /**
    * Returns a view of the row to send for a key, or undefined if it is missing, flushed, collected or
@@ -75,9 +75,9 @@ export interface LocalRows {
    * Merges a row from a peer, with `source` as in `Replica.merge`. Calls `done` when the result is durable.
    * The row's bytes are retained and must not change.
    */
-  take(peer: NodeId, rowKey: RowKey, row: Row, source: 'sync' | 'request', done: RepairDone): void;
+  merge(peer: NodeId, rowKey: RowKey, row: Row, source: 'sync' | 'request', done: RepairDone): void;
   /** Deletes rows that were deleted and collected elsewhere. @returns how many were deleted. */
-  drop(entries: readonly { key: RowKey; stamp: Stamp }[]): number;
+  drop(entries: readonly { key: RowKey; timestamp: Timestamp }[]): number;
   raiseHorizon(partition: number, time: number, done: RepairDone): void;
   /**
    * Raises the fence to the peer's horizon `time`, so that late rows are rejected. @returns true if the fence
@@ -96,7 +96,7 @@ export interface LocalRows {
  */
 export type RepairCall = (
   type: number,
-  head: RepairHead,
+  head: RepairHeader,
   write: (writer: ByteWriter) => void,
   done: (error: CodedError | undefined, reader: ByteReader | undefined) => void,
 ) => void;

@@ -6,7 +6,7 @@
 import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { writeFamilyHead } from '../../wire/messages.ts';
+import { writeFamilyHeader } from '../../wire/messages.ts';
 import {
   REPAIR_BUSY,
   REPAIR_MISSED,
@@ -14,7 +14,7 @@ import {
   REPAIR_PUSH,
   REPAIR_PUSHED,
   REPAIR_ROOTS,
-  writeRepairHead,
+  writeRepairHeader,
 } from '../../wire/repair-messages.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
@@ -22,12 +22,12 @@ import type { RepairCall } from './ports.ts';
 import type { Responder } from './responder.ts';
 
 /** Time allowed for a reply in addition to the peer's scan timeout, in milliseconds. */
-const answerMs = 2000;
+const replyGraceMs = 2000;
 const rootsMs = 3000;
 /** An id that no call uses. It marks REPAIR_MISSED. */
 const missedId = 0;
 /** Size of the type, id and length that precede a body. */
-const headBytes = 9;
+const headerBytes = 9;
 
 interface Call {
   readonly link: Link;
@@ -39,18 +39,18 @@ interface Call {
 export class RepairCalls {
   readonly #context: NodeContext;
   readonly #responder: Responder;
-  readonly #lookWithinMs: number;
+  readonly #scanTimeoutMs: number;
   readonly #calls: Map<number, Call> = new Map();
   #id: number;
   /** Bytes of all messages in both directions since startup. */
   bytes = 0;
 
   /** @param firstId random, so that a reply to an earlier run matches no call of this one */
-  constructor(context: NodeContext, responder: Responder, firstId: number, lookWithinMs: number) {
+  constructor(context: NodeContext, responder: Responder, firstId: number, scanTimeoutMs: number) {
     this.#context = context;
     this.#responder = responder;
     this.#id = firstId;
-    this.#lookWithinMs = lookWithinMs;
+    this.#scanTimeoutMs = scanTimeoutMs;
   }
 
   /**
@@ -62,24 +62,24 @@ export class RepairCalls {
       const link = this.#context.links.get(peer);
       const writer = link?.live === true ? this.#context.links.writer(link) : undefined;
       if (link === undefined || writer === undefined) {
-        done(awayError(peer), undefined);
+        done(peerUnavailableError(peer), undefined);
         return;
       }
       do {
         this.#id = (this.#id + 1) >>> 0;
       } while (this.#id === missedId || this.#calls.has(this.#id));
       const before = writer.length;
-      writeFamilyHead(writer, type, this.#id);
+      writeFamilyHeader(writer, type, this.#id);
       const at = writer.blobBegin();
-      writeRepairHead(writer, head);
+      writeRepairHeader(writer, head);
       write(writer);
       writer.blobEnd(at);
       const bytes = writer.length - before;
       this.bytes += bytes;
       count(bytes);
       const quick = type === REPAIR_ROOTS || type === REPAIR_PUSH;
-      const withinMs = quick ? Math.min(rootsMs, this.#lookWithinMs) : this.#lookWithinMs;
-      const until = this.#context.now() + withinMs + answerMs;
+      const withinMs = quick ? Math.min(rootsMs, this.#scanTimeoutMs) : this.#scanTimeoutMs;
+      const until = this.#context.now() + withinMs + replyGraceMs;
       this.#calls.set(this.#id, { link, until, count, done });
     };
   }
@@ -101,7 +101,7 @@ export class RepairCalls {
     this.peerLost(link);
     const writer = this.#context.links.writer(link);
     if (writer === undefined) return;
-    writeFamilyHead(writer, REPAIR_PUSHED, missedId);
+    writeFamilyHeader(writer, REPAIR_PUSHED, missedId);
     const at = writer.blobBegin();
     writer.u8(REPAIR_MISSED);
     writer.blobEnd(at);
@@ -119,17 +119,17 @@ export class RepairCalls {
   /** Handles a request or a reply. @throws CodedError `protocol` if it is malformed */
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     const body = reader.blobReader();
-    this.bytes += body.remaining + headBytes;
+    this.bytes += body.remaining + headerBytes;
     if (type % 2 === 1) {
-      this.#answered(link, id, body);
+      this.#onReply(link, id, body);
       return;
     }
     const { generation } = link;
-    this.#responder.ask(link.member.id, type, body, (replyType, status, write) => {
+    this.#responder.handle(link.member.id, type, body, (replyType, status, write) => {
       const writer = link.generation === generation ? this.#context.links.writer(link) : undefined;
       if (writer === undefined) return;
       const before = writer.length;
-      writeFamilyHead(writer, replyType, id);
+      writeFamilyHeader(writer, replyType, id);
       const at = writer.blobBegin();
       writer.u8(status);
       write?.(writer);
@@ -138,7 +138,7 @@ export class RepairCalls {
     });
   }
 
-  #answered(link: Link, id: number, body: ByteReader): void {
+  #onReply(link: Link, id: number, body: ByteReader): void {
     if (id === missedId) {
       if (body.u8() === REPAIR_MISSED) this.peerLost(link);
       return;
@@ -147,7 +147,7 @@ export class RepairCalls {
     // The call has already ended.
     if (call === undefined || call.link !== link) return;
     this.#calls.delete(id);
-    call.count(body.remaining + headBytes);
+    call.count(body.remaining + headerBytes);
     const status = body.u8();
     if (status === REPAIR_OK) call.done(undefined, body);
     else if (status === REPAIR_BUSY) call.done(busyError(), undefined);
@@ -157,7 +157,7 @@ export class RepairCalls {
   }
 }
 
-export function awayError(peer: NodeId): CodedError {
+export function peerUnavailableError(peer: NodeId): CodedError {
   return new CodedError('unavailable', 'none', `${peer} is unavailable`);
 }
 
@@ -166,11 +166,11 @@ function lostError(): CodedError {
 }
 
 /** The error for a partition that the two nodes do not share, or no longer share. */
-export function strangeError(partition: number, peer: NodeId): CodedError {
+export function notSharedError(partition: number, peer: NodeId): CodedError {
   return new CodedError('invalid', 'none', `partition ${partition} is not shared with ${peer}`);
 }
 
-export function changedError(): CodedError {
+export function replicasChangedError(): CodedError {
   return new CodedError('unavailable', 'none', 'the replica set of the partition changed');
 }
 

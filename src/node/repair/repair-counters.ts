@@ -1,20 +1,20 @@
 /** Anti-entropy counters since startup, and the statistics and status derived from them. */
 
-import type { RepairFigures } from '../api/repair-demand.ts';
+import type { RepairStats } from '../api/repair-demand.ts';
 import type { RepairStatus } from '../api/status.ts';
 import type { Descents } from './descent.ts';
 import type { PartitionOutcome } from './outcome.ts';
-import type { PeerBook } from './peer-state.ts';
-import type { ResponderFigures } from './responder.ts';
+import type { PeerRepairState } from './peer-state.ts';
+import type { ResponderStats } from './responder.ts';
 
 /** The window over which the time share is measured, in milliseconds. */
 const shareWindowMs = 10_000;
 
 /** The inputs of the statistics other than the counters. */
 export interface RepairSources {
-  readonly books: readonly PeerBook[];
+  readonly peerStates: readonly PeerRepairState[];
   /** Work done as a responder. */
-  readonly answered: ResponderFigures;
+  readonly responder: ResponderStats;
   /** Bytes of all messages. */
   readonly bytes: number;
   readonly rows: { readonly rowsRead: number; readonly spentMs: number };
@@ -49,24 +49,24 @@ export class RepairCounters {
   }
 
   /** Updates `share`. `spentMs` is the total time spent since startup. */
-  pass(now: number, spentMs: number): void {
+  updateShare(now: number, spentMs: number): void {
     if (now - this.#windowAt < shareWindowMs) return;
     this.share = (spentMs - this.#windowSpentMs) / (now - this.#windowAt);
     this.#windowAt = now;
     this.#windowSpentMs = spentMs;
   }
 
-  figures({ books, answered, bytes, rows, sessions }: RepairSources): RepairFigures {
-    const rowBytes = this.#rowBytes + answered.rowBytesSent + answered.rowBytesTaken;
+  stats({ peerStates, responder, bytes, rows, sessions }: RepairSources): RepairStats {
+    const rowBytes = this.#rowBytes + responder.rowBytesSent + responder.rowBytesTaken;
     return {
-      repairRowsSent: this.#rowsSent + answered.rowsSent,
-      repairRowsTaken: this.#rowsTaken + answered.rowsTaken,
-      repairRowsDropped: this.#rowsDropped + answered.rowsDropped,
+      repairRowsSent: this.#rowsSent + responder.rowsSent,
+      repairRowsTaken: this.#rowsTaken + responder.rowsTaken,
+      repairRowsDropped: this.#rowsDropped + responder.rowsDropped,
       repairRowBytes: rowBytes,
       repairMetadataBytes: Math.max(0, bytes - rowBytes),
       repairRowsRead: rows.rowsRead,
-      repairRounds: books.reduce((sum, { rounds }) => sum + rounds, 0),
-      repairRoundMs: books.reduce((most, { roundTookMs }) => Math.max(most, roundTookMs), 0),
+      repairRounds: peerStates.reduce((sum, { rounds }) => sum + rounds, 0),
+      repairRoundMs: peerStates.reduce((most, { roundTookMs }) => Math.max(most, roundTookMs), 0),
       repairFailures: this.failures,
       repairSessions: sessions,
       repairTimeMs: rows.spentMs,
@@ -75,9 +75,9 @@ export class RepairCounters {
 }
 
 export function repairStatus(
-  books: readonly PeerBook[],
-  figures: RepairFigures,
-  tally: RepairCounters,
+  peerStates: readonly PeerRepairState[],
+  stats: RepairStats,
+  counters: RepairCounters,
   now: number,
 ): RepairStatus {
   let comparisons = 0;
@@ -85,18 +85,18 @@ export function repairStatus(
   let differing = 0;
   let roundAgeMs: number | null = 0;
   let progress = 1;
-  for (const book of books) {
-    const counts = book.counts();
-    comparisons += book.shared.length;
+  for (const state of peerStates) {
+    const counts = state.counts();
+    comparisons += state.shared.length;
     equal += counts.equal;
     differing += counts.differing;
-    if (book.walked.length === 0) continue;
-    progress = Math.min(progress, book.progress);
+    if (state.initiated.length === 0) continue;
+    progress = Math.min(progress, state.progress);
     // Measured from the round's start, since it covers everything written before then.
-    if (book.roundBeganAt === Number.NEGATIVE_INFINITY) roundAgeMs = null;
-    else if (roundAgeMs !== null) roundAgeMs = Math.max(roundAgeMs, now - book.roundBeganAt);
+    if (state.roundBeganAt === Number.NEGATIVE_INFINITY) roundAgeMs = null;
+    else if (roundAgeMs !== null) roundAgeMs = Math.max(roundAgeMs, now - state.roundBeganAt);
   }
-  const running = figures.repairSessions > 0;
+  const running = stats.repairSessions > 0;
   return {
     running,
     comparisons,
@@ -105,9 +105,9 @@ export function repairStatus(
     unknown: comparisons - equal - differing,
     roundAgeMs,
     progress: running ? progress : 0,
-    rowsSent: figures.repairRowsSent,
-    rowsTaken: figures.repairRowsTaken,
-    timeShare: tally.share,
-    descents: tally.descents.status(now),
+    rowsSent: stats.repairRowsSent,
+    rowsTaken: stats.repairRowsTaken,
+    timeShare: counters.share,
+    descents: counters.descents.status(now),
   };
 }

@@ -3,17 +3,17 @@
  * marks the partition if the row is orphaned (`orphan-marks.ts`).
  */
 
-import type { HashForest } from '../../merkle/hash-forest.ts';
+import type { MerkleForest } from '../../merkle/hash-forest.ts';
 import type { RowWatcher } from '../../replica/replica.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { OrphanMarks } from './orphan-marks.ts';
 
 export class RepairMarks implements RowWatcher {
-  readonly #forest: HashForest;
+  readonly #forest: MerkleForest;
   readonly #orphans: OrphanMarks | undefined;
 
-  constructor(forest: HashForest, orphans?: OrphanMarks) {
+  constructor(forest: MerkleForest, orphans?: OrphanMarks) {
     this.#forest = forest;
     this.#orphans = orphans;
   }

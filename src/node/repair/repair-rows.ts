@@ -8,7 +8,7 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import type { Freshness, HashForest, NodeHash, SlotRange } from '../../merkle/hash-forest.ts';
+import type { Freshness, MerkleForest, NodeHash, SlotRange } from '../../merkle/hash-forest.ts';
 import { BUCKETS_PER_SLOT } from '../../merkle/hash-forest.ts';
 import { RowHash } from '../../merkle/row-hash.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
@@ -17,13 +17,13 @@ import { SLOT_COUNT } from '../../ring/slots.ts';
 import type { Table } from '../../ring/table.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot, slotStart } from '../../rows/key.ts';
-import type { Row, Stamp } from '../../rows/row.ts';
-import { isRowIntact, ROW_HEADER_BYTES, rowStamp } from '../../rows/row.ts';
+import type { Row, Timestamp } from '../../rows/row.ts';
+import { isRowIntact, ROW_HEADER_BYTES, rowTimestamp } from '../../rows/row.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, observeStamp, timestampNow } from '../shared/context.ts';
+import { isTooFarAhead, observeTimestamp, timestampNow } from '../shared/context.ts';
 import type { Budget, Throttle } from '../shared/throttle.ts';
 import { ROWS_BYTES_MAX } from './codec.ts';
-import type { LocalRows, Need, PageDone, RepairDone, RowCallback } from './ports.ts';
+import type { LocalRows, PageDone, RepairDone, RowCallback, ScanOptions } from './ports.ts';
 import { RowCopier } from './row-copier.ts';
 import { slotsOfNodes } from './tree.ts';
 
@@ -33,7 +33,7 @@ const runSlotsMin = 64;
 /** Maximum queued jobs. During rebalancing, each member may have a dozen sessions with this node. */
 const jobsMax = 256;
 /** The offset of the timestamp in a row. */
-const stampOffset = 2;
+const timestampOffset = 2;
 /** Estimated garbage collection cost per row, added to the measured time. Milliseconds. */
 const rowCostMs = 0.0002;
 /**
@@ -46,7 +46,7 @@ const damagedMax = 1000;
 
 interface Job {
   readonly slots: readonly SlotRange[];
-  readonly need: Need;
+  readonly scan: ScanOptions;
   /** Leaves to visit; undefined for a job that only hashes. */
   readonly leaves: ReadonlySet<number> | undefined;
   readonly visit: RowCallback | undefined;
@@ -71,7 +71,7 @@ interface Run {
 export interface RepairRowsOptions {
   readonly context: NodeContext;
   readonly storage: Storage;
-  readonly forest: HashForest;
+  readonly forest: MerkleForest;
   /**
    * Random per node and run. It makes damaged rows hash differently on each node, and initializes the tokens.
    */
@@ -84,7 +84,7 @@ export class RepairRows implements LocalRows {
   readonly throttle: Throttle;
   readonly #context: NodeContext;
   readonly #storage: Storage;
-  readonly #forest: HashForest;
+  readonly #forest: MerkleForest;
   readonly #seed: number;
   readonly #hash: RowHash = new RowHash();
   readonly #damaged: Set<RowKey> = new Set();
@@ -93,8 +93,8 @@ export class RepairRows implements LocalRows {
   #offsetMs = 0;
   #flushes = 0;
   /** Rows received per partition, in total and by peer. */
-  readonly #taken: Uint32Array;
-  readonly #takenFrom: Map<NodeId, Uint32Array> = new Map();
+  readonly #received: Uint32Array;
+  readonly #receivedFrom: Map<NodeId, Uint32Array> = new Map();
   #jobs: Job[] = [];
   readonly #copier: RowCopier;
   #run: Run | undefined = undefined;
@@ -125,7 +125,7 @@ export class RepairRows implements LocalRows {
     });
     this.#horizons = new Float64Array(this.partitionCount);
     // Start from a random value, so that tokens of an earlier run do not match.
-    this.#taken = new Uint32Array(this.partitionCount).fill(options.seed);
+    this.#received = new Uint32Array(this.partitionCount).fill(options.seed);
   }
 
   get #table(): Table {
@@ -142,7 +142,7 @@ export class RepairRows implements LocalRows {
 
   /** Forgets a departed member. Its rows now count as received from any other node. */
   forget(peer: NodeId): void {
-    this.#takenFrom.delete(peer);
+    this.#receivedFrom.delete(peer);
   }
 
   horizonOf(partition: number): number {
@@ -155,7 +155,7 @@ export class RepairRows implements LocalRows {
 
   /** Milliseconds spent on comparisons since startup. */
   get spentMs(): number {
-    return this.throttle.patient.spent + this.throttle.urgent.spent;
+    return this.throttle.routine.spent + this.throttle.urgent.spent;
   }
 
   /** True if no scan or send is pending. */
@@ -164,8 +164,8 @@ export class RepairRows implements LocalRows {
   }
 
   /** True if background work may start. */
-  get isCalm(): boolean {
-    return this.#jobs.length === 0 && this.throttle.patient.isOpen;
+  get isIdle(): boolean {
+    return this.#jobs.length === 0 && this.throttle.routine.isOpen;
   }
 
   /** Dequeues the key of a row that failed its checksum and needs repair. */
@@ -177,36 +177,36 @@ export class RepairRows implements LocalRows {
     return undefined;
   }
 
-  refresh(slots: readonly SlotRange[], need: Need, done: RepairDone): void {
+  refresh(slots: readonly SlotRange[], scan: ScanOptions, done: RepairDone): void {
     // Wait for pending write batches, whose rows are not in storage and have not marked their slots yet.
-    const stored = (): void => this.#refresh(slots, need, done);
-    this.#context.replica.notes.whenBatchesWritten({ stored });
+    const stored = (): void => this.#refresh(slots, scan, done);
+    this.#context.replica.metadata.whenBatchesWritten({ stored });
   }
 
-  #refresh(slots: readonly SlotRange[], need: Need, done: RepairDone): void {
-    this.#followHorizons(slots);
-    const freshness = this.#freshness(need);
+  #refresh(slots: readonly SlotRange[], scan: ScanOptions, done: RepairDone): void {
+    this.#markStaleLeaves(slots);
+    const freshness = this.#freshness(scan);
     if (slots.every((range) => this.#forest.nextStale(range, freshness) === range.end)) done(undefined);
-    else this.#add({ slots, need, leaves: undefined, visit: undefined, done, range: 0, slot: 0 });
+    else this.#add({ slots, scan, leaves: undefined, visit: undefined, done, range: 0, slot: 0 });
   }
 
-  collect(leaves: readonly number[], need: Need, visit: RowCallback, done: RepairDone): void {
+  collect(leaves: readonly number[], scan: ScanOptions, visit: RowCallback, done: RepairDone): void {
     const slots = slotsOfNodes(leaves);
-    this.#followHorizons(slots);
-    this.#add({ slots, need, leaves: new Set(leaves), visit, done, range: 0, slot: 0 });
+    this.#markStaleLeaves(slots);
+    this.#add({ slots, scan, leaves: new Set(leaves), visit, done, range: 0, slot: 0 });
   }
 
   /** Returns the conditions under which a slot's cached leaves may be used. */
-  #freshness({ since, rescan, whole }: Need): Freshness {
+  #freshness({ since, rescan, whole: requireVerified }: ScanOptions): Freshness {
     const scrubBefore = this.now() - scrubIntervals * this.#context.limits.repairIntervalMs;
-    return { since, unmarkedSince: rescan ? Number.POSITIVE_INFINITY : scrubBefore, whole };
+    return { since, unmarkedSince: rescan ? Number.POSITIVE_INFINITY : scrubBefore, requireVerified };
   }
 
   /**
    * Marks slots dirty if the flush marks, timestamp offset or horizon rose, since these decide which rows the
    * leaves include.
    */
-  #followHorizons(slots: readonly SlotRange[]): void {
+  #markStaleLeaves(slots: readonly SlotRange[]): void {
     const { replica, identity } = this.#context;
     if (replica.flushes.changes !== this.#flushes || identity.offset.ms !== this.#offsetMs) {
       this.#offsetMs = identity.offset.ms;
@@ -243,8 +243,8 @@ export class RepairRows implements LocalRows {
   /** Expires overdue jobs and continues the rest. Call it every few milliseconds. */
   tick(now: number): void {
     if (this.isQuiet) return;
-    for (const job of this.#jobs.filter(({ need }) => now >= need.until)) {
-      if (this.#run?.job !== job) this.#finish(job, lateError());
+    for (const job of this.#jobs.filter(({ scan }) => now >= scan.until)) {
+      if (this.#run?.job !== job) this.#finish(job, scanTimeoutError());
     }
     this.#pump();
   }
@@ -262,19 +262,19 @@ export class RepairRows implements LocalRows {
   }
 
   #step(): boolean {
-    const urgent = this.#jobs.some(({ need }) => need.urgent);
+    const urgent = this.#jobs.some(({ scan }) => scan.urgent);
     const budget = this.throttle.time(urgent);
     if (this.#jobs.length === 0 || !budget.isOpen) return false;
-    const run = this.#run ?? this.#nextRun(this.#jobs.find(({ need }) => need.urgent === urgent)!);
+    const run = this.#run ?? this.#nextRun(this.#jobs.find(({ scan }) => scan.urgent === urgent)!);
     if (run !== undefined) this.#readPage(run, budget);
     return true;
   }
 
   /** Begins a job's next run of slots. If there is none, finishes the job and returns undefined. */
   #nextRun(job: Job): Run | undefined {
-    const { need } = job;
-    const freshness = this.#freshness(need);
-    const first = this.#nextWanted(job, freshness);
+    const { scan } = job;
+    const freshness = this.#freshness(scan);
+    const first = this.#nextSlot(job, freshness);
     if (first === undefined) {
       this.#finish(job, undefined);
       return undefined;
@@ -283,7 +283,7 @@ export class RepairRows implements LocalRows {
     const forest = this.#forest;
     const end = job.leaves === undefined ? forest.nextFresh({ first, end: endMax }, freshness) : endMax;
     // Unchanged rows are read whole, since the purpose of rereading them is to detect damage.
-    const headsOnly = job.visit === undefined && !need.whole && !forest.hasUnmarked({ first, end });
+    const headsOnly = job.visit === undefined && !scan.whole && !forest.hasUnmarked({ first, end });
     // Clear the marks before reading, so that a concurrent write sets them again.
     forest.unmark({ first, end });
     job.slot = end;
@@ -296,7 +296,7 @@ export class RepairRows implements LocalRows {
   /**
    * Advances `job.range` to the job's next slot to scan and returns that slot, or undefined if there is none.
    */
-  #nextWanted(job: Job, freshness: Freshness): number | undefined {
+  #nextSlot(job: Job, freshness: Freshness): number | undefined {
     for (; job.range < job.slots.length; job.range++) {
       const { first, end } = job.slots[job.range]!;
       const from = Math.max(first, job.slot);
@@ -308,7 +308,7 @@ export class RepairRows implements LocalRows {
 
   #readPage(run: Run, budget: Budget): void {
     this.#reading = true;
-    const asked = this.now();
+    const requestedAt = this.now();
     const { from, end, headsOnly } = run;
     const query = { from, to: slotStart(end), limit: pageEntries, headsOnly };
     this.#storage.range(query, (error, entries) => {
@@ -316,16 +316,16 @@ export class RepairRows implements LocalRows {
       const began = this.now();
       let failure = error;
       if (failure === undefined) {
-        this.#page(run, entries);
-        budget.spend(this.now() - asked + entries.length * rowCostMs);
-        if (this.#run === run && began >= run.job.need.until) failure = lateError();
+        this.#hashPage(run, entries);
+        budget.spend(this.now() - requestedAt + entries.length * rowCostMs);
+        if (this.#run === run && began >= run.job.scan.until) failure = scanTimeoutError();
       }
-      if (failure !== undefined) this.#breakOff(run, failure);
+      if (failure !== undefined) this.#abortRun(run, failure);
       this.#pump();
     });
   }
 
-  #breakOff(run: Run, error: CodedError): void {
+  #abortRun(run: Run, error: CodedError): void {
     if (this.#run === run) {
       this.#forest.abandon();
       this.#forest.markRange(run.slot, run.end);
@@ -334,11 +334,11 @@ export class RepairRows implements LocalRows {
     this.#finish(run.job, error);
   }
 
-  #page(run: Run, entries: readonly StorageEntry[]): void {
+  #hashPage(run: Run, entries: readonly StorageEntry[]): void {
     this.rowsRead += entries.length;
     for (const { key, value } of entries) {
-      this.#reach(run, rowKeySlot(key));
-      this.#weigh(run, key, value);
+      this.#advanceTo(run, rowKeySlot(key));
+      this.#hashRow(run, key, value);
     }
     if (entries.length === pageEntries) {
       run.from = `${entries.at(-1)!.key}\x00`;
@@ -349,12 +349,12 @@ export class RepairRows implements LocalRows {
     if (wasLongest && entries.length < pageEntries / 4) {
       this.#runSlotsMax = Math.min(2 * this.#runSlotsMax, SLOT_COUNT);
     }
-    this.#reach(run, run.end);
+    this.#advanceTo(run, run.end);
     this.#run = undefined;
   }
 
   /** Completes the leaves of all slots before `slot`. */
-  #reach(run: Run, slot: number): void {
+  #advanceTo(run: Run, slot: number): void {
     if (run.slot >= slot) return;
     this.#forest.end();
     this.#forest.empty({ first: run.slot + 1, end: slot }, run.beganAt, !run.headsOnly);
@@ -362,7 +362,7 @@ export class RepairRows implements LocalRows {
     if (slot < run.end) this.#forest.begin(slot, run.beganAt, !run.headsOnly);
   }
 
-  #weigh(run: Run, rowKey: RowKey, value: Uint8Array): void {
+  #hashRow(run: Run, rowKey: RowKey, value: Uint8Array): void {
     const hash = this.#hash;
     hash.key(rowKey);
     let row: Row | undefined = value;
@@ -374,7 +374,7 @@ export class RepairRows implements LocalRows {
       if (this.#damaged.size < damagedMax) this.#damaged.add(rowKey);
     } else {
       if (this.#context.replica.isGone(rowKey, value)) return;
-      hash.stamp(value, stampOffset);
+      hash.timestamp(value, timestampOffset);
     }
     const { bucket } = hash;
     this.#forest.add(bucket, hash.a, hash.b);
@@ -397,40 +397,40 @@ export class RepairRows implements LocalRows {
   rowOf(rowKey: RowKey): Row | undefined {
     try {
       const row = this.#storage.get(rowKey);
-      return row !== undefined && this.#copier.isCarried(rowKey, row) ? row : undefined;
+      return row !== undefined && this.#copier.isTransferable(rowKey, row) ? row : undefined;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return undefined;
     }
   }
 
-  take(peer: NodeId, rowKey: RowKey, row: Row, source: 'sync' | 'request', done: RepairDone): void {
+  merge(peer: NodeId, rowKey: RowKey, row: Row, source: 'sync' | 'request', done: RepairDone): void {
     const context = this.#context;
-    const stamp = rowStamp(row);
-    if (isTooFarAhead(context, stamp)) {
-      context.tally.rowsRefusedClock++;
+    const timestamp = rowTimestamp(row);
+    if (isTooFarAhead(context, timestamp)) {
+      context.counters.rowsRefusedClock++;
       done(new CodedError('clock-offset', 'fail', 'the timestamp of a row is too far ahead of our clock'));
       return;
     }
     // The siblings do not advance any peer record, since the peer may send rows that are not yet durable.
-    observeStamp(context, stamp);
+    observeTimestamp(context, timestamp);
     const partition = this.#table.partitionOfSlot(rowKeySlot(rowKey));
-    let from = this.#takenFrom.get(peer);
+    let from = this.#receivedFrom.get(peer);
     if (from === undefined) {
       from = new Uint32Array(this.partitionCount);
-      this.#takenFrom.set(peer, from);
+      this.#receivedFrom.set(peer, from);
     }
-    this.#taken[partition] = this.#taken[partition]! + 1;
+    this.#received[partition] = this.#received[partition]! + 1;
     from[partition] = from[partition]! + 1;
     const began = this.now();
     // A key that is stored here was not deleted below the horizon, so a newer version is accepted from any
     // source.
     const trusted = source === 'sync' || this.rowOf(rowKey) !== undefined;
     context.replica.merge(rowKey, row, { stored: done }, trusted ? 'sync' : 'request');
-    this.throttle.patient.spend(this.now() - began);
+    this.throttle.routine.spend(this.now() - began);
   }
 
-  drop(entries: readonly { key: RowKey; stamp: Stamp }[]): number {
+  drop(entries: readonly { key: RowKey; timestamp: Timestamp }[]): number {
     return this.#context.replica.dropRows(entries, undefined);
   }
 
@@ -452,11 +452,13 @@ export class RepairRows implements LocalRows {
 
   token(partition: number, peer: NodeId): number {
     // Rows that read repair wrote behind the fence may have come from any node.
-    const handed = this.#context.replica.horizons.handedBehindFence(partition);
-    return (this.#taken[partition]! - (this.#takenFrom.get(peer)?.[partition] ?? 0) + handed) >>> 0;
+    const readRepairs = this.#context.replica.horizons.readRepairsBehindFence(partition);
+    return (
+      (this.#received[partition]! - (this.#receivedFrom.get(peer)?.[partition] ?? 0) + readRepairs) >>> 0
+    );
   }
 }
 
-function lateError(): CodedError {
+function scanTimeoutError(): CodedError {
   return new CodedError('deadline-exceeded', 'none', 'the rows could not be read in time');
 }

@@ -48,7 +48,7 @@ export class RepairRun implements RepairProgress {
   /** Called once all pairs have been added. */
   begin(): void {
     this.#begun = true;
-    this.#tell();
+    this.#report();
   }
 
   mayRetry(attempt: number): boolean {
@@ -61,8 +61,8 @@ export class RepairRun implements RepairProgress {
    */
   isDone(outcome: PartitionOutcome): boolean {
     const { compared, unresolved, damaged, horizonOurs, horizonTheirs, oldestDifferenceTime } = outcome;
-    const isWhole = compared && unresolved === 0 && damaged === 0 && horizonOurs === horizonTheirs;
-    return isWhole && outcome.differing > 0 && oldestDifferenceTime > this.#upTo;
+    const isComplete = compared && unresolved === 0 && damaged === 0 && horizonOurs === horizonTheirs;
+    return isComplete && outcome.differing > 0 && oldestDifferenceTime > this.#upTo;
   }
 
   /** Counts a finished comparison, successful or not. */
@@ -78,7 +78,7 @@ export class RepairRun implements RepairProgress {
   /** Counts a pair as equal. */
   pairEqual(): void {
     this.equal++;
-    this.#tell();
+    this.#report();
   }
 
   /** Counts a pair that could not be synchronized. */
@@ -86,7 +86,7 @@ export class RepairRun implements RepairProgress {
     this.failed++;
     this.failure = error.message;
     this.#error = error;
-    if (this.#begun) this.#tell();
+    if (this.#begun) this.#report();
   }
 
   /** Returns a plain copy, suitable for JSON. */
@@ -97,7 +97,7 @@ export class RepairRun implements RepairProgress {
     return { pairs, equal, failed, ...rows, bytes, rowBytes, failure, beganAt };
   }
 
-  #tell(): void {
+  #report(): void {
     if (this.#ended) return;
     if (this.equal + this.failed < this.pairs) {
       this.#progress(this.snapshot());

@@ -4,14 +4,14 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
-import type { PeerBook } from './peer-state.ts';
+import type { PeerRepairState } from './peer-state.ts';
 import type { RepairRun } from './repair-run.ts';
 import type { Session } from './session.ts';
 
-export const noHow: CompareHow = {};
+export const defaultMode: CompareMode = {};
 
 /** The result of comparing one partition with one peer. */
-export interface RepairCompared {
+export interface CompareResult {
   /** Both had the same rows and horizon before anything was exchanged. */
   readonly equal: boolean;
   /** Rows that differed. */
@@ -25,40 +25,40 @@ export interface RepairCompared {
 }
 
 /** The mode of a wide session: see `SessionOptions`. */
-export interface CompareHow {
+export interface CompareMode {
   readonly gives?: boolean;
   readonly moves?: boolean;
 }
 
 /** After an error, `compared` (if present) describes what was exchanged before it. */
-export type CompareDone = (error: CodedError | undefined, compared: RepairCompared | undefined) => void;
+export type CompareDone = (error: CodedError | undefined, compared: CompareResult | undefined) => void;
 
 /** A queued wide session of one partition. */
 export interface WideTask {
   readonly partition: number;
   readonly done: CompareDone | undefined;
-  readonly demand: DemandTask | undefined;
-  readonly how: CompareHow;
+  readonly onDemand: OnDemandTask | undefined;
+  readonly mode: CompareMode;
 }
 
 /** A partition of an on-demand repair, and the number of attempts so far. */
-export interface DemandTask {
+export interface OnDemandTask {
   readonly run: RepairRun;
   readonly partition: number;
   readonly attempt: number;
 }
 
 export interface PeerWork {
-  readonly book: PeerBook;
+  readonly state: PeerRepairState;
   readonly wide: WideTask[];
-  readonly demands: DemandTask[];
+  readonly onDemandTasks: OnDemandTask[];
   /** Sessions in progress with this peer. Rebalancing sessions are counted separately in `moves`. */
   sessions: number;
   moves: number;
-  awaySince: number;
+  unavailableSince: number;
 }
 
-export interface Outgoing {
+export interface ActiveSession {
   readonly session: Session;
   readonly peer: PeerWork;
   readonly kind: 'round' | 'soon' | 'demand' | 'wide';

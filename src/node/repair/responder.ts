@@ -14,7 +14,7 @@ import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
-import type { RepairHead } from '../../wire/repair-messages.ts';
+import type { RepairHeader } from '../../wire/repair-messages.ts';
 import {
   REPAIR_BUSY,
   REPAIR_ENTRIES,
@@ -29,36 +29,36 @@ import {
   REPAIR_ROOTS,
   REPAIR_ROOTS_REPLY,
   REPAIR_ROWS,
-  readRepairHead,
-  readShort,
+  readRepairHeader,
+  readShortHash,
   writeBits,
 } from '../../wire/repair-messages.ts';
-import type { AskedBucket, AskedRoot, MetRow } from './asked.ts';
-import { meetBucket, readAskedBucket, readAskedRoots } from './asked.ts';
-import type { BucketAnswer, Footing } from './codec.ts';
+import type { LocalEntry, RequestedBucket, RequestedRoot } from './asked.ts';
+import { compareWithBucket, readRequestedBucket, readRequestedRoots } from './asked.ts';
+import type { Baseline, BucketDiff } from './codec.ts';
 import {
   BUCKETS_MAX,
   ENTRIES_MAX,
   FETCH_ALL,
   type FetchAll,
-  horizonMark,
+  horizonFingerprint,
+  malformed,
   NODES_MAX,
-  nonsense,
   PAGE_BYTES_MAX,
+  readBaseline,
   readBucketPart,
   readCount,
   readEqualNodeHash,
   readFetchAll,
-  readFooting,
   readRow,
   readTreeNode,
   versionOf,
-  writeBucketAnswer,
-  writeFooting,
+  writeBaseline,
+  writeBucketDiff,
   writeHash,
   writeRow,
 } from './codec.ts';
-import type { CarriedRow, LocalRows, Need } from './ports.ts';
+import type { CopiedRow, LocalRows, ScanOptions } from './ports.ts';
 import {
   ascending,
   childCount,
@@ -69,7 +69,7 @@ import {
   nodeLevel,
   partitionOfLeaf,
   partitionRoot,
-  Shortening,
+  ShortHasher,
   slotsOfNode,
   slotsOfNodes,
 } from './tree.ts';
@@ -78,12 +78,12 @@ import {
 const rootsWithinMs = 3000;
 
 /** Sends a reply, now or later. `write` appends its body. */
-export type RepairAnswer = (type: number, status: number, write?: (writer: ByteWriter) => void) => void;
+export type RepairReply = (type: number, status: number, write?: (writer: ByteWriter) => void) => void;
 
 export type ComparedByPeer = (peer: NodeId, partition: number, equal: boolean) => void;
 
 /** The responder's counters. */
-export interface ResponderFigures {
+export interface ResponderStats {
   rowsSent: number;
   rowsTaken: number;
   rowsDropped: number;
@@ -92,7 +92,7 @@ export interface ResponderFigures {
 }
 
 export class Responder {
-  readonly figures: ResponderFigures = {
+  readonly stats: ResponderStats = {
     rowsSent: 0,
     rowsTaken: 0,
     rowsDropped: 0,
@@ -100,22 +100,22 @@ export class Responder {
     rowBytesTaken: 0,
   };
   readonly #local: LocalRows;
-  readonly #lookWithinMs: number;
+  readonly #scanTimeoutMs: number;
   readonly #compared: ComparedByPeer;
 
   /**
    * @param scanTimeoutMs timeout for a storage scan, in milliseconds
    * @param compared called for each partition whose root a peer compared
    */
-  constructor(local: LocalRows, lookWithinMs: number, compared: ComparedByPeer) {
+  constructor(local: LocalRows, scanTimeoutMs: number, compared: ComparedByPeer) {
     this.#local = local;
-    this.#lookWithinMs = lookWithinMs;
+    this.#scanTimeoutMs = scanTimeoutMs;
     this.#compared = compared;
   }
 
   /** Handles a request. @throws CodedError `protocol` if it is malformed. */
-  ask(peer: NodeId, type: number, reader: ByteReader, answer: RepairAnswer): void {
-    const head = readRepairHead(reader);
+  handle(peer: NodeId, type: number, reader: ByteReader, answer: RepairReply): void {
+    const head = readRepairHeader(reader);
     switch (type) {
       case REPAIR_ROOTS:
         this.#roots(peer, head, reader, answer);
@@ -133,54 +133,54 @@ export class Responder {
         this.#push(peer, head, reader, answer);
         return;
       default:
-        throw nonsense(`a request of unknown type ${type}`);
+        throw malformed(`a request of unknown type ${type}`);
     }
   }
 
-  #need(head: RepairHead, withinMs: number = this.#lookWithinMs): Need {
+  #scanOptions(head: RepairHeader, withinMs: number = this.#scanTimeoutMs): ScanOptions {
     const now = this.#local.now();
     const { wide, urgent, rescan } = head;
     return { since: now - head.ageMs, rescan, whole: wide || rescan, urgent, until: now + withinMs };
   }
 
-  #roots(peer: NodeId, head: RepairHead, reader: ByteReader, answer: RepairAnswer): void {
-    let footing = head.wide && reader.u8() === 1 ? readFooting(reader) : undefined;
-    const asked = readAskedRoots(reader, head.wide, this.#local.partitionCount);
-    for (const { partition, horizon } of asked) {
+  #roots(peer: NodeId, head: RepairHeader, reader: ByteReader, answer: RepairReply): void {
+    let baseline = head.wide && reader.u8() === 1 ? readBaseline(reader) : undefined;
+    const requested = readRequestedRoots(reader, head.wide, this.#local.partitionCount);
+    for (const { partition, horizon } of requested) {
       if (horizon <= this.#local.horizonOf(partition)) continue;
       // The fence rose, and a late write may have arrived since hashing began, so take a new baseline.
-      if (this.#local.raiseFence(partition, horizon)) footing = undefined;
+      if (this.#local.raiseFence(partition, horizon)) baseline = undefined;
     }
-    const [first] = asked;
-    if (!head.wide || first === undefined || footing !== undefined) {
-      this.#weighRoots(peer, head, asked, footing, answer);
+    const [first] = requested;
+    if (!head.wide || first === undefined || baseline !== undefined) {
+      this.#hashRoots(peer, head, requested, baseline, answer);
       return;
     }
     // Read the token before waiting for the write batches, so that every row it counts is in storage when
     // hashing begins.
     const token = this.#local.token(first.partition, peer);
-    this.#local.refresh([], this.#need(head), () => {
-      this.#weighRoots(peer, head, asked, { token, since: this.#local.now() }, answer);
+    this.#local.refresh([], this.#scanOptions(head), () => {
+      this.#hashRoots(peer, head, requested, { token, since: this.#local.now() }, answer);
     });
   }
 
-  #weighRoots(
+  #hashRoots(
     peer: NodeId,
-    head: RepairHead,
-    asked: readonly AskedRoot[],
-    footing: Footing | undefined,
-    answer: RepairAnswer,
+    head: RepairHeader,
+    requested: readonly RequestedRoot[],
+    baseline: Baseline | undefined,
+    answer: RepairReply,
   ): void {
-    const within = this.#need(head, Math.min(rootsWithinMs, this.#lookWithinMs));
-    const need = { ...within, since: footing?.since ?? within.since };
+    const within = this.#scanOptions(head, Math.min(rootsWithinMs, this.#scanTimeoutMs));
+    const scan = { ...within, since: baseline?.since ?? within.since };
     let done = 0;
     const next = (error: CodedError | undefined): void => {
-      if (error === undefined && done < asked.length) {
-        const { partition } = asked[done]!;
+      if (error === undefined && done < requested.length) {
+        const { partition } = requested[done]!;
         if (!this.#local.isReplica(partition)) answer(REPAIR_ROOTS_REPLY, REPAIR_FAILED);
         else {
           const slots = slotsOfNode(partitionRoot(partition, this.#local.partitionCount));
-          this.#local.refresh([slots], need, (failure) => {
+          this.#local.refresh([slots], scan, (failure) => {
             if (failure === undefined) done++;
             next(failure);
           });
@@ -190,21 +190,21 @@ export class Responder {
       // Reply with the roots hashed in time. The initiator requests the rest again, and hashing resumes where
       // it stopped.
       if (error !== undefined && error.code !== 'deadline-exceeded')
-        refuse(answer, REPAIR_ROOTS_REPLY, error);
-      else this.#answerRoots(peer, head, asked.slice(0, done), footing, answer);
+        reject(answer, REPAIR_ROOTS_REPLY, error);
+      else this.#answerRoots(peer, head, requested.slice(0, done), baseline, answer);
     };
     next(undefined);
   }
 
   #answerRoots(
     peer: NodeId,
-    head: RepairHead,
-    asked: readonly AskedRoot[],
-    footing: Footing | undefined,
-    answer: RepairAnswer,
+    head: RepairHeader,
+    requested: readonly RequestedRoot[],
+    baseline: Baseline | undefined,
+    answer: RepairReply,
   ): void {
     const local = this.#local;
-    const differs = asked.map((root) => {
+    const differs = requested.map((root) => {
       const own = this.#rootOf(root.partition);
       if (head.wide) {
         const same = own.a === root.a && own.b === root.b;
@@ -213,14 +213,14 @@ export class Responder {
       const [a, b] = foldTime(own.a, own.b, local.horizonOf(root.partition));
       return a !== root.a || b !== root.b;
     });
-    asked.forEach(({ partition }, i) => {
+    requested.forEach(({ partition }, i) => {
       this.#compared(peer, partition, !differs[i]);
     });
     answer(REPAIR_ROOTS_REPLY, REPAIR_OK, (writer) => {
-      writer.u16(asked.length);
+      writer.u16(requested.length);
       writeBits(writer, differs);
-      if (footing !== undefined) writeFooting(writer, footing);
-      asked.forEach(({ partition }, i) => {
+      if (baseline !== undefined) writeBaseline(writer, baseline);
+      requested.forEach(({ partition }, i) => {
         if (!differs[i]) return;
         writer.u48(local.horizonOf(partition));
         if (head.wide) writeHash(writer, this.#rootOf(partition));
@@ -241,15 +241,15 @@ export class Responder {
     return this.#local.sum(nodeFirst(root), 2 ** nodeLevel(root));
   }
 
-  #nodes(head: RepairHead, reader: ByteReader, answer: RepairAnswer): void {
-    const short = new Shortening(head.wide, head.salt);
+  #nodes(head: RepairHeader, reader: ByteReader, answer: RepairReply): void {
+    const short = new ShortHasher(head.wide, head.salt);
     const count = reader.u16();
-    if (count > NODES_MAX) throw nonsense('too many nodes');
+    if (count > NODES_MAX) throw malformed('too many nodes');
     const nodes: number[] = [];
     const equal: ReturnType<typeof readEqualNodeHash>[][] = [];
     for (let left = count; left > 0; left--) {
       const node = readTreeNode(reader);
-      if (!isInnerNode(node)) throw nonsense('a node that has no children');
+      if (!isInnerNode(node)) throw malformed('a node that has no children');
       nodes.push(node);
       equal.push(Array.from({ length: childCount(node) }, () => readEqualNodeHash(reader, short)));
     }
@@ -257,9 +257,9 @@ export class Responder {
       answer(REPAIR_NODES_REPLY, REPAIR_BUSY);
       return;
     }
-    this.#local.refresh(slotsOfNodes(nodes), this.#need(head), (error) => {
+    this.#local.refresh(slotsOfNodes(nodes), this.#scanOptions(head), (error) => {
       if (error !== undefined) {
-        refuse(answer, REPAIR_NODES_REPLY, error);
+        reject(answer, REPAIR_NODES_REPLY, error);
         return;
       }
       const differs = nodes.flatMap((node, i) =>
@@ -272,27 +272,27 @@ export class Responder {
     });
   }
 
-  #entries(head: RepairHead, reader: ByteReader, answer: RepairAnswer): void {
-    const short = new Shortening(head.wide, head.salt);
+  #entries(head: RepairHeader, reader: ByteReader, answer: RepairReply): void {
+    const short = new ShortHasher(head.wide, head.salt);
     const theirHorizon = head.wide ? reader.u48() : 0;
     const count = reader.u16();
-    if (count > BUCKETS_MAX) throw nonsense('too many buckets');
-    const asked: AskedBucket[] = [];
-    for (let left = count; left > 0; left--) asked.push(readAskedBucket(reader, short));
-    const areOurs = (): boolean => asked.every(({ item }) => this.#isOurs(item.leaf));
+    if (count > BUCKETS_MAX) throw malformed('too many buckets');
+    const requested: RequestedBucket[] = [];
+    for (let left = count; left > 0; left--) requested.push(readRequestedBucket(reader, short));
+    const areOurs = (): boolean => requested.every(({ item }) => this.#isOurs(item.leaf));
     if (!areOurs()) {
       answer(REPAIR_ENTRIES_REPLY, REPAIR_BUSY);
       return;
     }
-    const byLeaf = new Map<number, AskedBucket[]>();
-    for (const bucket of asked) {
+    const byLeaf = new Map<number, RequestedBucket[]>();
+    for (const bucket of requested) {
       const parts = byLeaf.get(bucket.item.leaf);
       if (parts === undefined) byLeaf.set(bucket.item.leaf, [bucket]);
       else parts.push(bucket);
     }
     this.#local.collect(
       ascending(byLeaf.keys()),
-      this.#need(head),
+      this.#scanOptions(head),
       (leaf, hash, rowKey, row) => {
         const full = short.keyFull(hash);
         for (const bucket of byLeaf.get(leaf)!) {
@@ -300,7 +300,7 @@ export class Responder {
           // Skip a damaged row; a quorum read repairs it.
           if (row === undefined) bucket.indices.set(short.key(full), -1);
           else
-            this.#meet(
+            this.#compareRow(
               bucket,
               { key: short.key(full), version: versionOf(hash, short), rowKey, row },
               theirHorizon,
@@ -310,13 +310,13 @@ export class Responder {
       },
       (error) => {
         if (error !== undefined || !areOurs()) {
-          refuse(answer, REPAIR_ENTRIES_REPLY, error);
+          reject(answer, REPAIR_ENTRIES_REPLY, error);
           return;
         }
-        const answers = asked.map((bucket) => this.#bucketAnswer(bucket));
+        const diffs = requested.map((bucket) => this.#bucketDiff(bucket));
         answer(REPAIR_ENTRIES_REPLY, REPAIR_OK, (writer) => {
-          answers.forEach((one, i) => {
-            writeBucketAnswer(writer, short, asked[i]!.versions.length, one);
+          diffs.forEach((one, i) => {
+            writeBucketDiff(writer, short, requested[i]!.versions.length, one);
           });
         });
       },
@@ -327,13 +327,13 @@ export class Responder {
    * Compares a local row with the initiator's entries. @param theirHorizon rows at or below it that the
    * initiator lacks were deleted
    */
-  #meet(bucket: AskedBucket, met: MetRow, theirHorizon: number): void {
+  #compareRow(bucket: RequestedBucket, entry: LocalEntry, theirHorizon: number): void {
     const horizon = this.#local.horizonOf(partitionOfLeaf(bucket.item.leaf, this.#local.partitionCount));
-    const settledThere = theirHorizon > horizon && rowTime(met.row) <= theirHorizon;
-    meetBucket(bucket, met, settledThere);
+    const isBehindPeerHorizon = theirHorizon > horizon && rowTime(entry.row) <= theirHorizon;
+    compareWithBucket(bucket, entry, isBehindPeerHorizon);
   }
 
-  #bucketAnswer(bucket: AskedBucket): BucketAnswer {
+  #bucketDiff(bucket: RequestedBucket): BucketDiff {
     const { others, only, drops } = bucket;
     const split = only.length + others.length > ENTRIES_MAX;
     const wants: number[] = [];
@@ -343,14 +343,14 @@ export class Responder {
     let dropped = 0;
     if (drops.length > 0) {
       dropped = this.#local.drop(drops);
-      this.figures.rowsDropped += dropped;
+      this.stats.rowsDropped += dropped;
     }
     const unresolved = drops.length - dropped;
     return { split, wants, others, only, dropped, unresolved, damaged: bucket.damaged };
   }
 
-  #fetch(head: RepairHead, reader: ByteReader, answer: RepairAnswer): void {
-    const short = new Shortening(head.wide, head.salt);
+  #fetch(head: RepairHeader, reader: ByteReader, answer: RepairReply): void {
+    const short = new ShortHasher(head.wide, head.salt);
     const wanted = new Map<number, Set<number>>();
     const count = reader.u16();
     if (count === FETCH_ALL) {
@@ -362,7 +362,7 @@ export class Responder {
       const keys = wanted.get(item.leaf) ?? new Set<number>();
       wanted.set(item.leaf, keys);
       for (let keysLeft = readCount(reader); keysLeft > 0; keysLeft--) {
-        keys.add(readShort(reader, short.keyBytes));
+        keys.add(readShortHash(reader, short.keyBytes));
       }
     }
     if (![...wanted.keys()].every((leaf) => this.#isOurs(leaf))) {
@@ -375,7 +375,7 @@ export class Responder {
     let more = false;
     this.#local.collect(
       ascending(wanted.keys()),
-      this.#need(head),
+      this.#scanOptions(head),
       (leaf, hash, rowKey, row) => {
         if (row === undefined || !wanted.get(leaf)!.has(short.key(short.keyFull(hash)))) return;
         if (bytes > 0 && bytes + rowKey.length + row.length > this.#local.messageBytesMax) {
@@ -387,7 +387,7 @@ export class Responder {
       },
       (error) => {
         if (error !== undefined) {
-          refuse(answer, REPAIR_ROWS, error);
+          reject(answer, REPAIR_ROWS, error);
           return;
         }
         this.#sendRows(head, rows, more, answer);
@@ -396,22 +396,22 @@ export class Responder {
   }
 
   /** Serves a page of a bulk copy: the partition's rows after a key. */
-  #fetchAll(head: RepairHead, { partition, after }: FetchAll, answer: RepairAnswer): void {
+  #fetchAll(head: RepairHeader, { partition, after }: FetchAll, answer: RepairReply): void {
     const isOurs = (): boolean => this.#local.isReplica(partition);
     if (!isOurs()) answer(REPAIR_ROWS, REPAIR_BUSY);
     else {
       this.#local.page(partition, after, PAGE_BYTES_MAX, head.urgent, (error, rows, more) => {
-        if (error !== undefined || !isOurs()) refuse(answer, REPAIR_ROWS, error);
+        if (error !== undefined || !isOurs()) reject(answer, REPAIR_ROWS, error);
         else this.#sendRows(head, rows, more, answer);
       });
     }
   }
 
-  #sendRows(head: RepairHead, rows: readonly CarriedRow[], more: boolean, answer: RepairAnswer): void {
+  #sendRows(head: RepairHeader, rows: readonly CopiedRow[], more: boolean, answer: RepairReply): void {
     const bytes = rows.reduce((sum, { rowKey, row }) => sum + rowKey.length + row.length, 0);
     this.#local.throttle.whenAllowed(head.urgent, bytes, () => {
-      this.figures.rowsSent += rows.length;
-      this.figures.rowBytesSent += bytes;
+      this.stats.rowsSent += rows.length;
+      this.stats.rowBytesSent += bytes;
       answer(REPAIR_ROWS, REPAIR_OK, (writer) => {
         writer.u8(more ? 1 : 0);
         writer.u16(rows.length);
@@ -420,22 +420,22 @@ export class Responder {
     });
   }
 
-  #push(peer: NodeId, head: RepairHead, reader: ByteReader, answer: RepairAnswer): void {
+  #push(peer: NodeId, head: RepairHeader, reader: ByteReader, answer: RepairReply): void {
     const settle =
       reader.u8() === 1 ? { partition: reader.u16(), horizon: reader.u48(), token: reader.u32() } : undefined;
     if (settle !== undefined && settle.partition >= this.#local.partitionCount)
-      throw nonsense('an invalid partition');
+      throw malformed('an invalid partition');
     let areOurs = settle === undefined || this.#local.isReplica(settle.partition);
     const rows: { rowKey: RowKey; row: Row | undefined; source: 'sync' | 'request' }[] = [];
     for (let groups = readCount(reader); groups > 0; groups--) {
       const partition = reader.u16();
-      if (partition >= this.#local.partitionCount) throw nonsense('an invalid partition');
+      if (partition >= this.#local.partitionCount) throw malformed('an invalid partition');
       const own = this.#local.horizonOf(partition);
-      const isBehind = head.wide ? reader.u48() < own : reader.u16() !== horizonMark(own);
+      const isBehind = head.wide ? reader.u48() < own : reader.u16() !== horizonFingerprint(own);
       for (let left = readCount(reader); left > 0; left--) {
         const { rowKey, row } = readRow(reader);
         const at = partitionOfLeaf(rowKeySlot(rowKey) * 16, this.#local.partitionCount);
-        if (at !== partition) throw nonsense('a row of another partition');
+        if (at !== partition) throw malformed('a row of another partition');
         areOurs &&= this.#local.isReplica(partition);
         rows.push({ rowKey, row, source: isBehind ? 'request' : 'sync' });
       }
@@ -446,19 +446,19 @@ export class Responder {
     }
     let left = 1;
     let stored = 0;
-    let refused = 0;
+    let rejected = 0;
     const one = (error: CodedError | undefined, counted: number): void => {
       if (error === undefined) stored += counted;
-      else refused += counted;
+      else rejected += counted;
       if (--left > 0) return;
-      this.figures.rowsTaken += stored;
-      this.#settle(peer, settle, stored, refused, answer);
+      this.stats.rowsTaken += stored;
+      this.#settle(peer, settle, stored, rejected, answer);
     };
     for (const { rowKey, row, source } of rows) {
       left++;
-      this.figures.rowBytesTaken += rowKey.length + (row?.length ?? 0);
-      if (row === undefined) one(nonsense('a row that is damaged'), 1);
-      else this.#local.take(peer, rowKey, row, source, (error) => one(error, 1));
+      this.stats.rowBytesTaken += rowKey.length + (row?.length ?? 0);
+      if (row === undefined) one(malformed('a row that is damaged'), 1);
+      else this.#local.merge(peer, rowKey, row, source, (error) => one(error, 1));
     }
     one(undefined, 0);
   }
@@ -467,23 +467,23 @@ export class Responder {
     peer: NodeId,
     settle: { readonly partition: number; readonly horizon: number; readonly token: number } | undefined,
     stored: number,
-    refused: number,
-    answer: RepairAnswer,
+    rejected: number,
+    answer: RepairReply,
   ): void {
     const reply = (settled: boolean): void =>
       answer(REPAIR_PUSHED, REPAIR_OK, (writer) => {
         writer.u16(stored);
-        writer.u16(refused);
+        writer.u16(rejected);
         writer.u8(settled ? 1 : 0);
       });
-    if (settle === undefined || refused > 0) reply(false);
+    if (settle === undefined || rejected > 0) reply(false);
     else if (this.#local.token(settle.partition, peer) !== settle.token) reply(false);
     else this.#local.raiseHorizon(settle.partition, settle.horizon, (error) => reply(error === undefined));
   }
 }
 
 /** @param error undefined if the replica set changed during the scan */
-function refuse(answer: RepairAnswer, type: number, error: CodedError | undefined): void {
+function reject(answer: RepairReply, type: number, error: CodedError | undefined): void {
   const busy = error === undefined || error.code === 'overloaded' || error.code === 'deadline-exceeded';
   answer(type, busy ? REPAIR_BUSY : REPAIR_FAILED);
 }

@@ -12,7 +12,7 @@ import type { Replica } from '../../replica/replica.ts';
 import { type RowKey, slotStart } from '../../rows/key.ts';
 import { isRowIntact, ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
 import type { Throttle } from '../shared/throttle.ts';
-import type { CarriedRow, PageDone } from './ports.ts';
+import type { CopiedRow, PageDone } from './ports.ts';
 
 /** Rows per storage read. It is small, so that little is wasted when large rows fill the page. */
 const entriesMax = 64;
@@ -28,20 +28,20 @@ export interface RowCopierOptions {
 }
 
 /** A page being filled. */
-interface Load {
+interface PendingPage {
   readonly to: RowKey;
   readonly bytesMax: number;
   readonly urgent: boolean;
   readonly done: PageDone;
-  readonly rows: CarriedRow[];
+  readonly rows: CopiedRow[];
   from: RowKey;
   bytes: number;
 }
 
 export class RowCopier {
   readonly #options: RowCopierOptions;
-  readonly #waiting: Load[] = [];
-  #isAway = false;
+  readonly #waiting: PendingPage[] = [];
+  #isReading = false;
 
   constructor(options: RowCopierOptions) {
     this.#options = options;
@@ -60,42 +60,42 @@ export class RowCopier {
   }
 
   /** Returns true if a stored row may be sent: it is intact, and neither flushed nor collected. */
-  isCarried(rowKey: RowKey, row: Row): boolean {
+  isTransferable(rowKey: RowKey, row: Row): boolean {
     const { storage, replica } = this.#options;
     if (row.length < ROW_HEADER_BYTES || (storage.durable && !isRowIntact(rowKey, row))) return false;
     return !replica.isGone(rowKey, row);
   }
 
   #next(): void {
-    const load = this.#isAway ? undefined : this.#waiting.shift();
-    if (load === undefined) return;
-    this.#isAway = true;
-    this.#options.throttle.time(load.urgent).whenOpen(() => this.#fetch(load));
+    const page = this.#isReading ? undefined : this.#waiting.shift();
+    if (page === undefined) return;
+    this.#isReading = true;
+    this.#options.throttle.time(page.urgent).whenOpen(() => this.#fetch(page));
   }
 
-  #fetch(load: Load): void {
+  #fetch(page: PendingPage): void {
     const { storage, now, spent } = this.#options;
-    storage.range({ from: load.from, to: load.to, limit: entriesMax }, (error, entries) => {
+    storage.range({ from: page.from, to: page.to, limit: entriesMax }, (error, entries) => {
       const began = now();
-      const isFull = error === undefined && entries.some(({ key, value }) => !this.#lay(load, key, value));
-      spent(load.urgent, entries.length, now() - began);
-      this.#isAway = false;
-      const isWhole = error !== undefined || isFull || entries.length < entriesMax;
-      if (!isWhole) {
-        load.from = `${entries.at(-1)!.key}\x00`;
-        this.#waiting.push(load);
+      const isFull = error === undefined && entries.some(({ key, value }) => !this.#append(page, key, value));
+      spent(page.urgent, entries.length, now() - began);
+      this.#isReading = false;
+      const isComplete = error !== undefined || isFull || entries.length < entriesMax;
+      if (!isComplete) {
+        page.from = `${entries.at(-1)!.key}\x00`;
+        this.#waiting.push(page);
       }
       this.#next();
-      if (isWhole) load.done(error, load.rows, isFull);
+      if (isComplete) page.done(error, page.rows, isFull);
     });
   }
 
   /** @returns false if the row does not fit */
-  #lay(load: Load, rowKey: RowKey, row: Row): boolean {
-    if (!this.isCarried(rowKey, row)) return true;
-    load.bytes += rowKey.length + row.length;
-    if (load.rows.length > 0 && load.bytes > load.bytesMax) return false;
-    load.rows.push({ rowKey, row: row.slice() });
+  #append(page: PendingPage, rowKey: RowKey, row: Row): boolean {
+    if (!this.isTransferable(rowKey, row)) return true;
+    page.bytes += rowKey.length + row.length;
+    if (page.rows.length > 0 && page.bytes > page.bytesMax) return false;
+    page.rows.push({ rowKey, row: row.slice() });
     return true;
   }
 }

@@ -18,26 +18,26 @@ import { foldTime } from '../../merkle/row-hash.ts';
 import {
   REPAIR_NODES,
   REPAIR_ROOTS,
-  type RepairHead,
+  type RepairHeader,
   readBits,
   writeAscending,
 } from '../../wire/repair-messages.ts';
 import {
-  type Footing,
+  type Baseline,
+  malformed,
   NODES_MAX,
-  nonsense,
   ROOTS_MAX,
-  readFooting,
+  readBaseline,
   readHash,
+  writeBaseline,
   writeCount,
-  writeFooting,
   writeHash,
   writeNodeHash,
   writeTreeNode,
 } from './codec.ts';
 import { Exchange } from './exchange.ts';
 import type { PartitionOutcome, SessionOptions } from './outcome.ts';
-import type { LocalRows, Need } from './ports.ts';
+import type { LocalRows, ScanOptions } from './ports.ts';
 import {
   childCount,
   childOf,
@@ -45,7 +45,7 @@ import {
   nodeLevel,
   partitionOfLeaf,
   partitionRoot,
-  Shortening,
+  ShortHasher,
   slotsOfNodes,
   type TreeNode,
 } from './tree.ts';
@@ -59,7 +59,7 @@ export type SessionDone = (error: CodedError | undefined, outcomes: readonly Par
 export class Session {
   readonly options: SessionOptions;
   readonly #local: LocalRows;
-  readonly #short: Shortening;
+  readonly #short: ShortHasher;
   readonly #startedAt: number;
   /** Only leaves computed since this time are used. */
   #since = 0;
@@ -70,34 +70,34 @@ export class Session {
   #nodes: number[] = [];
   #tokenOurs = 0;
   /** The responder's baseline since hashing began; see `Baseline`. */
-  #footing: Footing | undefined = undefined;
+  #baseline: Baseline | undefined = undefined;
   /**
    * A bulk copy was started, which happens at most once; and the comparison must restart when it completes.
    */
   #isBulkDone = false;
-  #isAnewDue = false;
-  #settling = false;
+  #isRestartDue = false;
+  #isReconciling = false;
   #finished = false;
 
   constructor(options: SessionOptions, done: SessionDone) {
     this.options = options;
     this.#local = options.local;
-    this.#short = new Shortening(options.wide, options.salt);
+    this.#short = new ShortHasher(options.wide, options.salt);
     this.#startedAt = options.local.now();
     this.#roots = [...options.partitions];
     this.#done = done;
-    for (const partition of options.partitions) this.#outcomes.set(partition, this.#blank(partition));
+    for (const partition of options.partitions) this.#outcomes.set(partition, this.#emptyOutcome(partition));
     this.#exchange = new Exchange({
       session: options,
       short: this.#short,
       head: () => this.#head(),
-      need: () => this.#need(),
+      need: () => this.#scanOptions(),
       outcomeOf: (leaf) => this.#outcomes.get(partitionOfLeaf(leaf, this.#local.partitionCount))!,
       next: (error) => this.#next(error),
     });
   }
 
-  #blank(partition: number): PartitionOutcome {
+  #emptyOutcome(partition: number): PartitionOutcome {
     return {
       partition,
       compared: false,
@@ -119,11 +119,11 @@ export class Session {
   }
 
   start(): void {
-    this.#weighAnew();
+    this.#restartHashing();
   }
 
   /** Starts or restarts the comparison, discarding hashes computed before now. */
-  #weighAnew(): void {
+  #restartHashing(): void {
     const { wide, partitions, peer } = this.options;
     this.#since = this.#local.now();
     if (!wide) {
@@ -133,8 +133,8 @@ export class Session {
     // Read the token before hashing, since rows that a third member delivers meanwhile may be missing from
     // the hashes. Earlier rows are in storage once the write batches complete.
     this.#tokenOurs = this.#local.token(partitions[0]!, peer);
-    this.#footing = undefined;
-    this.#local.refresh([], this.#need(), () => {
+    this.#baseline = undefined;
+    this.#local.refresh([], this.#scanOptions(), () => {
       this.#since = this.#local.now();
       this.#next(undefined);
     });
@@ -149,14 +149,14 @@ export class Session {
     return this.#finished;
   }
 
-  #head(): RepairHead {
+  #head(): RepairHeader {
     const { wide, urgent, rescan, salt } = this.options;
     return { wide, urgent, rescan, salt, ageMs: this.#local.now() - this.#since };
   }
 
-  #need(): Need {
-    const { wide, urgent, rescan, lookWithinMs } = this.options;
-    const until = this.#local.now() + lookWithinMs;
+  #scanOptions(): ScanOptions {
+    const { wide, urgent, rescan, scanTimeoutMs } = this.options;
+    const until = this.#local.now() + scanTimeoutMs;
     return { since: this.#since, rescan, whole: wide || rescan, urgent, until };
   }
 
@@ -164,13 +164,13 @@ export class Session {
     if (this.#finished) return;
     if (error !== undefined) this.#finish(error);
     else if (this.#exchange.hasRows) this.#exchange.rowsStep();
-    else if (this.#isAnewDue) {
-      this.#isAnewDue = false;
-      this.#weighAnew();
-    } else if (this.#nodes.length > 0) this.#askNodes();
+    else if (this.#isRestartDue) {
+      this.#isRestartDue = false;
+      this.#restartHashing();
+    } else if (this.#nodes.length > 0) this.#sendNodes();
     else if (this.#exchange.hasBuckets) this.#exchange.bucketsStep();
-    else if (this.#roots.length > 0) this.#askRoots();
-    else if (this.options.wide && !this.#settling) this.#settle();
+    else if (this.#roots.length > 0) this.#sendRoots();
+    else if (this.options.wide && !this.#isReconciling) this.#reconcileHorizons();
     else this.#finish(undefined);
   }
 
@@ -184,7 +184,7 @@ export class Session {
   #call(type: number, write: (writer: ByteWriter) => void, read: (reader: ByteReader) => void): void {
     this.options.call(type, this.#head(), write, (error, reader) => {
       if (this.#finished) return;
-      if (error !== undefined || reader === undefined) this.#finish(error ?? nonsense('no body'));
+      if (error !== undefined || reader === undefined) this.#finish(error ?? malformed('no body'));
       else read(reader);
     });
   }
@@ -194,17 +194,17 @@ export class Session {
     return this.#local.sum(nodeFirst(root), 2 ** nodeLevel(root));
   }
 
-  #askRoots(): void {
+  #sendRoots(): void {
     const local = this.#local;
-    const asked = this.#roots.slice(0, ROOTS_MAX);
+    const requested = this.#roots.slice(0, ROOTS_MAX);
     if (local.now() - this.#startedAt > rootsWithinMs) {
       this.#finish(new CodedError('deadline-exceeded', 'none', 'the peer did not hash its rows in time'));
       return;
     }
-    const slots = slotsOfNodes(asked.map((partition) => partitionRoot(partition, local.partitionCount)));
+    const slots = slotsOfNodes(requested.map((partition) => partitionRoot(partition, local.partitionCount)));
     // The peer is not waiting yet, so hashing may take long.
-    const need = { ...this.#need(), until: local.now() + rootsWithinMs };
-    local.refresh(slots, need, (failure) => {
+    const scan = { ...this.#scanOptions(), until: local.now() + rootsWithinMs };
+    local.refresh(slots, scan, (failure) => {
       if (failure !== undefined) {
         this.#finish(failure);
         return;
@@ -213,18 +213,18 @@ export class Session {
         REPAIR_ROOTS,
         (writer) => {
           if (this.options.wide) {
-            writer.u8(this.#footing === undefined ? 0 : 1);
-            if (this.#footing !== undefined) writeFooting(writer, this.#footing);
+            writer.u8(this.#baseline === undefined ? 0 : 1);
+            if (this.#baseline !== undefined) writeBaseline(writer, this.#baseline);
           }
-          writeCount(writer, asked.length);
+          writeCount(writer, requested.length);
           let before = -1;
-          for (const partition of asked) {
+          for (const partition of requested) {
             writeAscending(writer, partition, before);
             before = partition;
             this.#writeRoot(writer, partition);
           }
         },
-        (reader) => this.#rootsAnswered(asked, reader),
+        (reader) => this.#onRootsReply(requested, reader),
       );
     });
   }
@@ -242,15 +242,15 @@ export class Session {
     }
   }
 
-  #rootsAnswered(asked: readonly number[], reader: ByteReader): void {
+  #onRootsReply(requested: readonly number[], reader: ByteReader): void {
     const done = reader.u16();
-    if (done > asked.length) throw nonsense('more roots than were asked about');
+    if (done > requested.length) throw malformed('more roots than were asked about');
     const differs = readBits(reader, done);
-    if (this.options.wide) this.#footing = readFooting(reader);
-    let anew = false;
+    if (this.options.wide) this.#baseline = readBaseline(reader);
+    let mustRestart = false;
     this.#roots = this.#roots.slice(done);
     for (let i = 0; i < done; i++) {
-      const partition = asked[i]!;
+      const partition = requested[i]!;
       const outcome = this.#outcomes.get(partition)!;
       outcome.compared = true;
       if (!differs[i]) {
@@ -268,7 +268,7 @@ export class Session {
         ) {
           // A late write may have arrived since hashing, so hash again behind the raised fence.
           this.#roots.push(partition);
-          anew = true;
+          mustRestart = true;
           continue;
         }
         const own = this.#rootOf(partition);
@@ -282,7 +282,7 @@ export class Session {
         this.#nodes.push(partitionRoot(partition, this.#local.partitionCount));
       }
     }
-    if (anew) this.#weighAnew();
+    if (mustRestart) this.#restartHashing();
     else this.#next(undefined);
   }
 
@@ -294,15 +294,15 @@ export class Session {
     const own = this.#rootOf(partition);
     if (this.options.moves !== true || this.#isBulkDone || own.a !== 0 || own.b !== 0) return false;
     this.#isBulkDone = true;
-    this.#isAnewDue = true;
+    this.#isRestartDue = true;
     this.#roots.push(partition);
-    this.#exchange.addAll(partition);
+    this.#exchange.startBulkCopy(partition);
     return true;
   }
 
-  #askNodes(): void {
+  #sendNodes(): void {
     const nodes = this.#nodes.splice(0, NODES_MAX);
-    this.#local.refresh(slotsOfNodes(nodes), this.#need(), (failure) => {
+    this.#local.refresh(slotsOfNodes(nodes), this.#scanOptions(), (failure) => {
       if (failure !== undefined) {
         this.#finish(failure);
         return;
@@ -319,12 +319,12 @@ export class Session {
             }
           }
         },
-        (reader) => this.#nodesAnswered(nodes, reader),
+        (reader) => this.#onNodesReply(nodes, reader),
       );
     });
   }
 
-  #nodesAnswered(nodes: readonly number[], reader: ByteReader): void {
+  #onNodesReply(nodes: readonly number[], reader: ByteReader): void {
     const children = nodes.reduce((sum, node) => sum + childCount(node), 0);
     const differs = readBits(reader, children);
     let at = 0;
@@ -334,7 +334,7 @@ export class Session {
         if (!differs[at++]) continue;
         found = true;
         const child = childOf(node, i);
-        this.#note(child);
+        this.#recordDescent(child);
         if (nodeLevel(child) === 0) this.#exchange.addBucket(nodeFirst(child));
         else this.#nodes.push(child);
       }
@@ -348,18 +348,18 @@ export class Session {
   }
 
   /** Records a differing tree node, for display. */
-  #note(node: TreeNode): void {
+  #recordDescent(node: TreeNode): void {
     const outcome = this.#outcomes.get(partitionOfLeaf(nodeFirst(node), this.#local.partitionCount))!;
     const level = nodeLevel(node);
     outcome.descent ??= [];
     outcome.descent[level] ??= [];
-    const met = outcome.descent[level];
-    if (met.length < descentWidthMax) met.push(nodeFirst(node));
+    const recorded = outcome.descent[level];
+    if (recorded.length < descentWidthMax) recorded.push(nodeFirst(node));
   }
 
   /** Raises the lower horizon to the higher one, now that the whole partition has been compared. */
-  #settle(): void {
-    this.#settling = true;
+  #reconcileHorizons(): void {
+    this.#isReconciling = true;
     const [outcome] = this.#outcomes.values();
     const { peer } = this.options;
     const local = this.#local;
@@ -370,7 +370,7 @@ export class Session {
     }
     const { partition, horizonOurs, horizonTheirs } = outcome;
     if (horizonOurs > horizonTheirs) {
-      this.#exchange.settle(partition, horizonOurs, this.#footing?.token ?? 0, (settled) => {
+      this.#exchange.settle(partition, horizonOurs, this.#baseline?.token ?? 0, (settled) => {
         outcome.settled = settled;
         if (!settled) outcome.unresolved++;
         this.#finish(undefined);

@@ -86,7 +86,7 @@ const narrowBytes = 3;
 const narrowShift = 8;
 
 /** Computes the salted short hashes of one session. */
-export class Shortening {
+export class ShortHasher {
   readonly wide: boolean;
   readonly salt: number;
   readonly keyBytes: number;

@@ -11,25 +11,25 @@ import { reachableNodes } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { quorumOf } from '../../coordinator/policy.ts';
 import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
-import type { StrictSlots } from '../consensus/slot-consensus.ts';
+import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import { clockDoubtedError, type NodeContext } from '../shared/context.ts';
-import type { Rounds } from './batches/update-batches.ts';
+import type { UpdateBatches } from './batches/update-batches.ts';
 import type { Policies } from './policies.ts';
 
 export class Admission {
   readonly #context: NodeContext;
   readonly #policies: Policies;
-  readonly #rounds: Pick<Rounds, 'waiting'>;
+  readonly #batches: Pick<UpdateBatches, 'waiting'>;
   /** True while the node can accept requests. */
   isServing = false;
   /** Why the node is not serving, if the reason is neither startup nor shutdown. */
-  closedBecause: string | undefined = undefined;
+  closedReason: string | undefined = undefined;
   #isDrained = false;
 
-  constructor(context: NodeContext, policies: Policies, rounds: Pick<Rounds, 'waiting'>) {
+  constructor(context: NodeContext, policies: Policies, batches: Pick<UpdateBatches, 'waiting'>) {
     this.#context = context;
     this.#policies = policies;
-    this.#rounds = rounds;
+    this.#batches = batches;
   }
 
   /** True if the node accepts new requests. */
@@ -46,20 +46,20 @@ export class Admission {
   }
 
   /** Why requests are rejected, for error messages. */
-  get refusalWords(): string {
+  get refusalReason(): string {
     const phase = this.#isDrained ? 'this node is draining' : 'this node is starting or stopping';
-    return this.closedBecause ?? phase;
+    return this.closedReason ?? phase;
   }
 
   /** The number of unanswered requests. */
   get waiting(): number {
-    return this.#context.flights.unanswered + this.#rounds.waiting;
+    return this.#context.inFlight.unanswered + this.#batches.waiting;
   }
 
   /** True if the node has reached its limit of concurrent requests. */
   get isFull(): boolean {
-    const { flights, limits } = this.#context;
-    return this.waiting >= limits.requestsMax || flights.isFull(limits.requestsMax);
+    const { inFlight, limits } = this.#context;
+    return this.waiting >= limits.requestsMax || inFlight.isFull(limits.requestsMax);
   }
 
   /** Returns the error with which to reject a request before it starts, or undefined to admit it. */
@@ -68,7 +68,7 @@ export class Admission {
     const { links } = context;
     const outcome = forWrite ? 'fail' : 'none';
     if (!this.open) {
-      return new CodedError('unavailable', outcome, `${this.refusalWords}; nothing was done`);
+      return new CodedError('unavailable', outcome, `${this.refusalReason}; nothing was done`);
     }
     if (context.replica.failure !== undefined) {
       return new CodedError(
@@ -81,7 +81,7 @@ export class Admission {
     if (forWrite && links.clockDoubted && links.isClockDoubted(context.now(), context.wall()))
       return clockDoubtedError(context, 'written');
     if (this.isFull) {
-      context.tally.failuresOverload++;
+      context.counters.failuresOverload++;
       return new CodedError(
         'overloaded',
         outcome,
@@ -112,8 +112,8 @@ export class Admission {
   }
 
   /** Returns true if this node is a fallback node for the key and can reach a sloppy quorum. */
-  canStandIn(plan: Plan, policy: Policy, needed: number): boolean {
-    if (policy.strict || !plan.standIns.includes(this.#context.self)) return false;
+  canFallback(plan: Plan, policy: Policy, needed: number): boolean {
+    if (policy.strict || !plan.fallbacks.includes(this.#context.self)) return false;
     return reachableNodes(plan, true) >= quorumOf(needed, plan.replicas.length);
   }
 
@@ -121,7 +121,7 @@ export class Admission {
    * Returns the plan for coordinating as a fallback node after a replica failed, with no effect, for lack of
    * a quorum; otherwise undefined.
    */
-  standInAfter(
+  fallbackAfter(
     error: CodedError | undefined,
     slot: number,
     policy: Policy,
@@ -131,7 +131,7 @@ export class Admission {
     if (error.code !== 'quorum-unreachable' && error.code !== 'unavailable') return undefined;
     if (!this.open) return undefined;
     const plan = this.#context.plans.of(slot);
-    return this.canStandIn(plan, policy, needed) ? plan : undefined;
+    return this.canFallback(plan, policy, needed) ? plan : undefined;
   }
 }
 
@@ -150,10 +150,10 @@ export function notAReplica(outcome: 'fail' | 'none'): CodedError {
 }
 
 /** The dependencies shared by reads, writes and updates. */
-export interface RequestParts {
+export interface RequestDependencies {
   readonly context: NodeContext;
   readonly policies: Policies;
   readonly admission: Admission;
-  readonly rounds: Rounds;
-  readonly strict: StrictSlots;
+  readonly batches: UpdateBatches;
+  readonly consensus: SlotConsensus;
 }

@@ -7,7 +7,7 @@ import type { RowBody } from '../../rows/row.ts';
 import { KIND_STRING, KIND_TOMBSTONE } from '../../rows/row.ts';
 import type { UpdateReply } from '../api/api.ts';
 import { UpdateError } from '../api/api.ts';
-import type { ScriptBook } from '../shared/script-registry.ts';
+import type { ScriptRegistry } from '../shared/script-registry.ts';
 
 /** The status of a FORWARD_REPLY, which determines the layout of its body. */
 export const STATUS_NONE = 0;
@@ -53,7 +53,7 @@ export interface UpdateCall {
 }
 
 /** Shorter scripts are always sent in full: the saving is not worth a round trip on a cache miss. */
-const namedBytesMin = 512;
+const hashedScriptBytesMin = 512;
 
 /**
  * Encodes an update. Client libraries run scripts of tens of kilobytes repeatedly, so an argument that is a
@@ -63,22 +63,22 @@ const namedBytesMin = 512;
 export function writeUpdateCall(
   writer: ByteWriter,
   { operation, args }: UpdateCall,
-  scripts: ScriptBook,
-  isWhole: boolean,
+  scripts: ScriptRegistry,
+  includeSources: boolean,
 ): void {
   writer.text(operation);
   writer.u32(args.length);
-  let named: Map<number, string> | undefined;
+  let hashes: Map<number, string> | undefined;
   for (let at = 0; at < args.length; at++) {
     const arg = args[at]!;
-    const sha = arg.length < namedBytesMin ? undefined : scripts.hashOf(arg);
-    writer.blob(sha === undefined || isWhole ? arg : BYTES_EMPTY);
+    const sha = arg.length < hashedScriptBytesMin ? undefined : scripts.hashOf(arg);
+    writer.blob(sha === undefined || includeSources ? arg : BYTES_EMPTY);
     if (sha === undefined) continue;
-    named ??= new Map();
-    named.set(at, sha);
+    hashes ??= new Map();
+    hashes.set(at, sha);
   }
-  if (named === undefined) return;
-  for (const [at, sha] of named) {
+  if (hashes === undefined) return;
+  for (const [at, sha] of hashes) {
     writer.u32(at);
     writer.text(sha);
   }
@@ -88,7 +88,7 @@ export function writeUpdateCall(
  * Decodes an update. Returns undefined if it names a script that is not registered here.
  * @throws CodedError `protocol`
  */
-export function readUpdateCall(reader: ByteReader, scripts: ScriptBook): UpdateCall | undefined {
+export function readUpdateCall(reader: ByteReader, scripts: ScriptRegistry): UpdateCall | undefined {
   const operation = reader.text();
   const args: Uint8Array[] = [];
   for (let left = reader.u32(); left > 0; left--) args.push(reader.blob());
@@ -98,7 +98,7 @@ export function readUpdateCall(reader: ByteReader, scripts: ScriptBook): UpdateC
     const source = args[at];
     if (source === undefined)
       throw new CodedError('protocol', 'none', 'a script hash for a missing argument');
-    if (source.length > 0) scripts.note({ sha, source });
+    if (source.length > 0) scripts.cache({ sha, source });
     else {
       const known = scripts.get(sha);
       if (known === undefined) return undefined;

@@ -11,11 +11,11 @@ import type { Policy } from '../../coordinator/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import { ROW_HEADER_BYTES } from '../../rows/row.ts';
-import { readError, writeForwardHead } from '../../wire/messages.ts';
+import { readError, writeForwardHeader } from '../../wire/messages.ts';
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError, quorumError } from '../shared/context.ts';
-import { Flight } from '../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../shared/in-flight-requests.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
 import { readReply, STATUS_ERROR, STATUS_REPLY, STATUS_ROW, STATUS_SCRIPT_UNKNOWN } from './forward-codec.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
@@ -36,19 +36,19 @@ export interface ForwardRequest {
   /** The nodes to try, in order of preference. */
   readonly targets: readonly NodeId[];
   /** True if the request is safe to retry, which holds only for reads. */
-  readonly repeatable: boolean;
+  readonly idempotent: boolean;
   /** @param includeSources see `writeUpdateCall` */
-  readonly body: (writer: ByteWriter, isWhole: boolean) => void;
+  readonly body: (writer: ByteWriter, includeSources: boolean) => void;
 }
 
-export class ForwardFlight extends Flight {
+export class ForwardedRequest extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #request: ForwardRequest;
   readonly #done: ForwardDone;
   #target: NodeId | undefined = undefined;
   #next = 0;
   #finished = false;
-  #isWhole = false;
+  #includeSources = false;
 
   constructor(context: NodeContext, request: ForwardRequest, deadline: number, done: ForwardDone) {
     super(deadline);
@@ -58,8 +58,8 @@ export class ForwardFlight extends Flight {
   }
 
   start(): void {
-    this.#context.tally.forwards++;
-    this.#context.flights.add(this);
+    this.#context.counters.forwards++;
+    this.#context.inFlight.add(this);
     if (!this.#send()) this.#failUnsent();
   }
 
@@ -77,8 +77,8 @@ export class ForwardFlight extends Flight {
       const siblings = isSiblingsPolicy(policy);
       const siblingsError = policy.siblingsRead === 'error';
       const head = { id: this.id, timeoutMs, r, w, strict, siblings, siblingsError, ttlMs, kind, key };
-      const at = writeForwardHead(writer, head);
-      body(writer, this.#isWhole);
+      const at = writeForwardHeader(writer, head);
+      body(writer, this.#includeSources);
       writer.blobEnd(at);
       return true;
     }
@@ -86,16 +86,16 @@ export class ForwardFlight extends Flight {
   }
 
   #failUnsent(): void {
-    const { repeatable, policy, key, targets } = this.#request;
-    const [what, outcome, needed] = repeatable
+    const { idempotent, policy, key, targets } = this.#request;
+    const [operation, outcome, needed] = idempotent
       ? (['read', 'none', policy.r] as const)
       : (['write', 'fail', policy.w] as const);
     const reached = reachableNodes(this.#context.plans.of(rowKeySlot(rowKeyOf(key))), false);
-    const error = quorumError(this.#context, what, reached, needed, outcome);
+    const error = quorumError(this.#context, operation, reached, needed, outcome);
     if (reached < needed) this.#finish(error);
     else {
       // Other replicas are reachable, but they would only forward the request again.
-      const message = `${targets.join(' and ')} would have to execute this ${what} and cannot be reached; try again`;
+      const message = `${targets.join(' and ')} would have to execute this ${operation} and cannot be reached; try again`;
       this.#finish(new CodedError(error.code, outcome, message));
     }
   }
@@ -103,8 +103,8 @@ export class ForwardFlight extends Flight {
   override forwardReply(peer: NodeId, status: number, body: ByteReader): void {
     if (peer !== this.#target) return;
     if (status === STATUS_ERROR) this.#refused(readError(body));
-    else if (status === STATUS_SCRIPT_UNKNOWN) this.#sendWhole();
-    else if (status === STATUS_ROW) this.#finish(undefined, wholeRow(body));
+    else if (status === STATUS_SCRIPT_UNKNOWN) this.#resendWithSources();
+    else if (status === STATUS_ROW) this.#finish(undefined, readRowBlob(body));
     else {
       // An absent key, a completed write, or an update's reply.
       const reply = status === STATUS_REPLY ? readReply(body) : null;
@@ -114,10 +114,10 @@ export class ForwardFlight extends Flight {
   }
 
   /** Resends to the same target, with the scripts' sources. */
-  #sendWhole(): void {
-    if (this.#isWhole)
+  #resendWithSources(): void {
+    if (this.#includeSources)
       throw new CodedError('protocol', 'none', 'a script that was sent in full was reported as unknown');
-    this.#isWhole = true;
+    this.#includeSources = true;
     this.#next--;
     if (!this.#send()) this.#failUnsent();
   }
@@ -139,7 +139,7 @@ export class ForwardFlight extends Flight {
 
   override peerLost(peer: NodeId): void {
     if (peer !== this.#target || this.#finished) return;
-    if (this.#request.repeatable) {
+    if (this.#request.idempotent) {
       if (!this.#send()) this.#failUnsent();
       return;
     }
@@ -148,9 +148,9 @@ export class ForwardFlight extends Flight {
   }
 
   override expire(): void {
-    const { repeatable } = this.#request;
+    const { idempotent } = this.#request;
     this.#finish(
-      deadlineError(this.#context, repeatable ? 'read' : 'write', repeatable ? 'none' : 'unknown'),
+      deadlineError(this.#context, idempotent ? 'read' : 'write', idempotent ? 'none' : 'unknown'),
     );
   }
 
@@ -162,7 +162,7 @@ export class ForwardFlight extends Flight {
   ): void {
     if (this.#finished) return;
     this.#finished = true;
-    this.#context.flights.remove(this);
+    this.#context.inFlight.remove(this);
     this.#done(error, row, reply, progress);
   }
 }
@@ -171,7 +171,7 @@ export class ForwardFlight extends Flight {
  * Wraps the callback of a locally executed request, so that a `ServedByOther` error forwards the request to
  * that node.
  */
-export function orByOther(
+export function withRedirect(
   context: NodeContext,
   request: Omit<ForwardRequest, 'targets'>,
   deadline: number,
@@ -179,12 +179,12 @@ export function orByOther(
 ): ForwardDone {
   return (error, row, reply, progress) => {
     if (!(error instanceof ServedByOther)) answer(error, row, reply, progress);
-    else new ForwardFlight(context, { ...request, targets: [error.other] }, deadline, answer).start();
+    else new ForwardedRequest(context, { ...request, targets: [error.other] }, deadline, answer).start();
   };
 }
 
 /** @throws CodedError `protocol` for a truncated row */
-function wholeRow(body: ByteReader): Uint8Array {
+function readRowBlob(body: ByteReader): Uint8Array {
   const row = body.blob();
   if (row.length >= ROW_HEADER_BYTES) return row;
   throw new CodedError('protocol', 'none', 'a forwarded read was answered with a malformed row');

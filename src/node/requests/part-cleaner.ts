@@ -25,8 +25,8 @@ import { elementsOf, isAliveInPart, seriesIn } from '../../rows/parts.ts';
 import { BODY_TOMBSTONE, isRowIntact, isTombstone, type Row, rowTime } from '../../rows/row.ts';
 import { liveSet, rowOfVersions, versionsOfRow } from '../../rows/siblings.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { ReadFlight } from './quorum/quorum-read.ts';
-import { nextStamp, WriteFlight } from './quorum/quorum-write.ts';
+import { QuorumRead } from './quorum/quorum-read.ts';
+import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
 
 const rowsPerTick = 12;
 const timeoutMs = 5000;
@@ -53,10 +53,10 @@ export class PartCleaner {
   constructor(context: NodeContext, storage: Storage) {
     this.#context = context;
     this.#storage = storage;
-    context.collections.onLeft = (head, series) => this.#begin(head, series, 0);
+    context.collections.onSeriesAbandoned = (head, series) => this.#begin(head, series, 0);
   }
 
-  get isQuiet(): boolean {
+  get isIdle(): boolean {
     return this.#jobs.size === 0;
   }
 
@@ -83,7 +83,7 @@ export class PartCleaner {
   }
 
   /** Called with each page of rows that the background scan reads. */
-  met(entries: readonly StorageEntry[]): void {
+  onScanned(entries: readonly StorageEntry[]): void {
     const { plans, self } = this.#context;
     for (const { key, value } of entries) {
       if (isHeadKey(key) || !isRowKey(key) || isTombstone(value)) continue;
@@ -93,13 +93,14 @@ export class PartCleaner {
       const element = rowKeyElement(key);
       const head = key.slice(0, -element.length);
       const series = seriesOf(element);
-      if (this.#jobs.has(head + series) || this.#isTold(head, series, this.#expiredBy(settledUpTo))) continue;
+      if (this.#jobs.has(head + series) || this.#isReferenced(head, series, this.#expiredBy(settledUpTo)))
+        continue;
       this.#begin(head, series, settledUpTo);
     }
   }
 
   /** Returns true if the head row references the series, or cannot be read. */
-  #isTold(head: RowKey, series: ByteString, time: number): boolean {
+  #isReferenced(head: RowKey, series: ByteString, time: number): boolean {
     const { replica } = this.#context;
     try {
       const { kind, siblings } = liveSet(versionsOfRow(replica.held(head)), time, replica.flushes.of(head));
@@ -128,7 +129,7 @@ export class PartCleaner {
   #readHead(job: Job, done: (error: CodedError | undefined, head: Row | undefined) => void): void {
     const context = this.#context;
     if (job.settledUpTo === 0) {
-      context.replica.read(job.head, { local: (error, _stamp, row) => done(error, row) });
+      context.replica.read(job.head, { local: (error, _timestamp, row) => done(error, row) });
       return;
     }
     const plan = context.plans.of(rowKeySlot(job.head));
@@ -137,9 +138,9 @@ export class PartCleaner {
       done(new CodedError('unavailable', 'none', 'a replica of the head row is unavailable'), undefined);
       return;
     }
-    const ofAll: Policy = { r: plan.replicas.length, w: 1, strict: true };
+    const allReplicas: Policy = { r: plan.replicas.length, w: 1, strict: true };
     const deadline = context.now() + timeoutMs;
-    new ReadFlight(context, { rowKey: job.head, plan, policy: ofAll, deadline }, done).start();
+    new QuorumRead(context, { rowKey: job.head, plan, policy: allReplicas, deadline }, done).start();
   }
 
   #cleanPage(name: RowKey, job: Job, head: Row | undefined): void {
@@ -163,14 +164,14 @@ export class PartCleaner {
       const isAlive = this.#aliveUnder(job, head);
       if (seen.siblings.every(isAlive)) return;
       const plan = plans.of(rowKeySlot(rowKey));
-      const stamp = nextStamp(context, 'takes no writes', 'written');
+      const timestamp = nextTimestamp(context, 'takes no writes', 'written');
       const rowsOfChange: Collection['rowsOfChange'] = (own, _seen, before, event) =>
         new Map([[own, rowOfVersions(own, changeIn(before, before, event, isAlive, []))!]]);
       const change = { collection: { rowsOfChange }, row: held, seen };
-      const { rows } = context.siblings.composeChange(context, rowKey, change, stamp, plan.replicas);
+      const { rows } = context.siblings.composeChange(context, rowKey, change, timestamp, plan.replicas);
       const deadline = context.now() + timeoutMs;
       const request = { rowKey, body: BODY_TOMBSTONE, row: rows.get(rowKey)!, plan, policy, deadline };
-      new WriteFlight(context, { ...request, seen: contextOf(seen) }, () => {}).start(true);
+      new QuorumWrite(context, { ...request, seen: contextOf(seen) }, () => {}).start(true);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
     }

@@ -10,27 +10,33 @@ import type { Plan } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { ReadCore } from '../../coordinator/read-core.ts';
 import { mayListAll } from '../../replica/partition-readiness.ts';
-import { horizonOfRow, mergeHanded } from '../../replica/read-repair-write.ts';
+import { horizonOfRow, mergeReadRepair } from '../../replica/read-repair-write.ts';
 import type { ReadWaiter, StoredWaiter } from '../../replica/replica.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { isRowKey, rowKeySlot } from '../../rows/key.ts';
-import type { Row, Stamp } from '../../rows/row.ts';
-import { compareStamps, isRowIntact, ROW_HEADER_BYTES, rowStamp, STAMP_NONE } from '../../rows/row.ts';
-import { isMade } from '../../rows/siblings.ts';
-import type { ForwardHead, MessageHandler, ScanRow } from '../../wire/messages.ts';
+import type { Row, Timestamp } from '../../rows/row.ts';
+import {
+  compareTimestamps,
+  isRowIntact,
+  ROW_HEADER_BYTES,
+  rowTimestamp,
+  TIMESTAMP_NONE,
+} from '../../rows/row.ts';
+import { isDerivedTimestamp } from '../../rows/siblings.ts';
+import type { ForwardHeader, MessageHandler, ScanRow } from '../../wire/messages.ts';
 import {
   FORWARD_READ,
   FORWARD_UPDATE,
   FORWARD_WRITE,
   writeCountReply,
   writeError,
-  writeFamilyHead,
-  writeForwardReplyHead,
+  writeFamilyHeader,
+  writeForwardReplyHeader,
   writeReadEqual,
   writeReadFlushedUpTo,
   writeReadRow,
-  writeReadStamp,
+  writeReadTimestamp,
   writeRefused,
   writeScanReply,
 } from '../../wire/messages.ts';
@@ -39,9 +45,9 @@ import type { RequestOptions, UpdateReply, WriteProgress } from '../api/api.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, losesToFuture, observeRow, observeStamp } from '../shared/context.ts';
-import { OwedStored } from '../shared/owed-stored.ts';
-import { GuardHandler } from './batches/conditional-write-handler.ts';
+import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from '../shared/context.ts';
+import { PendingAcknowledgement } from '../shared/owed-stored.ts';
+import { ConditionalWriteHandler } from './batches/conditional-write-handler.ts';
 import {
   readUpdateCall,
   readWriteCall,
@@ -60,7 +66,7 @@ import type { Requests } from './requests.ts';
  * The pending reply to a READ. It is sent immediately, or once the row is durable if the deadline has not
  * passed.
  */
-class OwedRead implements ReadWaiter {
+class PendingReadReply implements ReadWaiter {
   isAnswered = false;
   /**
    * The monotonic time after which the peer no longer waits. Set only if the read did not complete
@@ -71,8 +77,8 @@ class OwedRead implements ReadWaiter {
   readonly #link: Link;
   readonly #generation: number;
   readonly #id: number;
-  readonly #stampOnly: boolean;
-  readonly #theirs: Stamp;
+  readonly #timestampOnly: boolean;
+  readonly #theirs: Timestamp;
   /** The requested row; undefined on a fallback node, which has no horizon to report. */
   readonly #rowKey: ByteString | undefined;
 
@@ -80,20 +86,20 @@ class OwedRead implements ReadWaiter {
     context: NodeContext,
     link: Link,
     id: number,
-    stampOnly: boolean,
-    theirs: Stamp,
+    timestampOnly: boolean,
+    theirs: Timestamp,
     rowKey: ByteString | undefined,
   ) {
     this.#context = context;
     this.#link = link;
     this.#generation = link.generation;
     this.#id = id;
-    this.#stampOnly = stampOnly;
+    this.#timestampOnly = timestampOnly;
     this.#theirs = theirs;
     this.#rowKey = rowKey;
   }
 
-  local(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void {
+  local(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void {
     this.isAnswered = true;
     if (this.deadline !== Number.POSITIVE_INFINITY && this.#context.now() >= this.deadline) return;
     const writer =
@@ -103,13 +109,16 @@ class OwedRead implements ReadWaiter {
       writeRefused(writer, this.#id, error.code);
       return;
     }
-    const order = compareStamps(stamp, this.#theirs);
+    const order = compareTimestamps(timestamp, this.#theirs);
     // With siblings, the row with the lesser timestamp may contain versions that the other lacks.
-    const mixed = row !== undefined && !this.#stampOnly && (isMade(stamp) || isMade(this.#theirs));
+    const mixed =
+      row !== undefined &&
+      !this.#timestampOnly &&
+      (isDerivedTimestamp(timestamp) || isDerivedTimestamp(this.#theirs));
     if (order === 0) writeReadEqual(writer, this.#id);
-    else if ((order < 0 && !mixed) || this.#stampOnly) writeReadStamp(writer, this.#id, stamp);
+    else if ((order < 0 && !mixed) || this.#timestampOnly) writeReadTimestamp(writer, this.#id, timestamp);
     else if (row !== undefined) writeReadRow(writer, this.#id, row, this.#horizon);
-    else writeReadFlushedUpTo(writer, this.#id, stamp);
+    else writeReadFlushedUpTo(writer, this.#id, timestamp);
   }
 
   get #horizon(): number {
@@ -121,7 +130,7 @@ class OwedRead implements ReadWaiter {
  * Reads both the local row and the local hints, and reconciles them. For a node that is only in the second
  * replica set.
  */
-class ReadOfBoth implements ReadWaiter {
+class RowAndHintRead implements ReadWaiter {
   readonly #context: NodeContext;
   readonly #rowKey: ByteString;
   readonly #plan: Plan;
@@ -140,19 +149,19 @@ class ReadOfBoth implements ReadWaiter {
     this.#context.replica.read(this.#rowKey, this);
   }
 
-  local(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void {
+  local(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void {
     if (error !== undefined) {
-      this.#out.local(error, stamp, row);
+      this.#out.local(error, timestamp, row);
       return;
     }
-    this.#core.add(this.#context.self, stamp, row);
-    if (this.#core.isEnough) this.#out.local(undefined, this.#core.stamp, this.#core.row);
+    this.#core.add(this.#context.self, timestamp, row);
+    if (this.#core.hasQuorum) this.#out.local(undefined, this.#core.timestamp, this.#core.row);
     else this.#context.hints.read(this.#rowKey, this.#plan.replicas, this);
   }
 }
 
 /** Returns the policy that the sender determined for a forwarded request. */
-function policyOfHead({ r, w, strict, siblings, siblingsError, ttlMs }: ForwardHead): Policy {
+function policyOfHead({ r, w, strict, siblings, siblingsError, ttlMs }: ForwardHeader): Policy {
   if (!siblings) return { r, w, strict, ttlMs };
   return { r, w, strict, ttlMs, conflicts: 'siblings', siblingsRead: siblingsError ? 'error' : 'newest' };
 }
@@ -161,8 +170,9 @@ function policyOfHead({ r, w, strict, siblings, siblingsError, ttlMs }: ForwardH
  * @throws CodedError `protocol` if a flush mark is a synthetic timestamp of siblings, instead of an issued
  *   one
  */
-function checkFlush(stamp: Stamp): void {
-  if (isMade(stamp)) throw new CodedError('protocol', 'none', 'a flush mark with a synthetic timestamp');
+function checkFlush(timestamp: Timestamp): void {
+  if (isDerivedTimestamp(timestamp))
+    throw new CodedError('protocol', 'none', 'a flush mark with a synthetic timestamp');
 }
 
 export class PeerHandler implements MessageHandler<Link> {
@@ -170,7 +180,7 @@ export class PeerHandler implements MessageHandler<Link> {
   readonly #requests: Requests;
   readonly #scans: LocalScans;
   readonly #handlers: ReadonlyMap<number, FamilyHandler>;
-  readonly #handedOver: (slot: number) => void;
+  readonly #onHandoff: (slot: number) => void;
 
   /**
    * @param handlers the handlers of the message families
@@ -181,13 +191,13 @@ export class PeerHandler implements MessageHandler<Link> {
     requests: Requests,
     scans: LocalScans,
     handlers: readonly FamilyHandler[],
-    handedOver: (slot: number) => void,
+    onHandoff: (slot: number) => void,
   ) {
     this.#context = context;
-    this.#handedOver = handedOver;
+    this.#onHandoff = onHandoff;
     this.#requests = requests;
     this.#scans = scans;
-    const all = [...handlers, new GuardHandler(context, (...write) => this.#store(0, ...write))];
+    const all = [...handlers, new ConditionalWriteHandler(context, (...write) => this.#store(0, ...write))];
     this.#handlers = new Map(all.map((handler) => [handler.family, handler]));
   }
 
@@ -201,12 +211,12 @@ export class PeerHandler implements MessageHandler<Link> {
     link: Link,
     id: number,
     timeoutMs: number,
-    stampOnly: boolean,
+    timestampOnly: boolean,
     rowKey: ByteString,
-    stamp: Uint8Array,
+    timestamp: Uint8Array,
     strict: boolean,
     asLeader: boolean,
-    isHeadEnough: boolean,
+    isHeaderEnough: boolean,
   ): void {
     if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a READ with an invalid row key');
     const { readiness, plans, records, replica } = this.#context;
@@ -214,52 +224,53 @@ export class PeerHandler implements MessageHandler<Link> {
     const plan = plans.of(slot);
     // The sender may be one epoch ahead or behind, so a member of either replica set answers as a replica.
     const held = plan.selfIsTarget ? rowKey : undefined;
-    const owed = new OwedRead(this.#context, link, id, stampOnly, stamp, held);
+    const pendingReply = new PendingReadReply(this.#context, link, id, timestampOnly, timestamp, held);
     if (!plan.selfIsTarget && !strict) {
       // A fallback node answers from its hints.
-      this.#context.hints.read(rowKey, plan.replicas, owed);
+      this.#context.hints.read(rowKey, plan.replicas, pendingReply);
     } else if (!plan.selfIsTarget) {
       // The leftover rows of a former replica must not count towards a strict quorum.
       this.#refuse(link, id, 'unavailable');
       return;
-    } else if (!readiness.isWhole && !readiness.mayAnswer(slot, strict)) {
+    } else if (!readiness.servesAllReads && !readiness.mayServeRead(slot, strict)) {
       this.#refuse(link, id, 'unavailable');
       return;
-    } else if (strict && !asLeader && records.isOpen(rowKey)) {
+    } else if (strict && !asLeader && records.hasUnappliedWrite(rowKey)) {
       // The key is in an accepted record that may be committed but is not applied yet. Only the leader can
       // answer.
       this.#refuse(link, id, 'unavailable');
       return;
     } else if (plan.selfIsReplica || strict) {
       // Fast path: the timestamps usually match, and the value need not be read.
-      if (isHeadEnough && replica.holdsStamp(rowKey, stamp)) owed.local(undefined, stamp, undefined);
-      else replica.read(rowKey, owed);
+      if (isHeaderEnough && replica.holdsTimestamp(rowKey, timestamp))
+        pendingReply.local(undefined, timestamp, undefined);
+      else replica.read(rowKey, pendingReply);
     } else {
       // This node may have been a fallback node in the previous epoch.
-      new ReadOfBoth(this.#context, rowKey, plan, owed).start();
+      new RowAndHintRead(this.#context, rowKey, plan, pendingReply).start();
     }
     // Nearly all reads complete synchronously, and need not read the clock.
-    if (!owed.isAnswered) owed.deadline = this.#context.now() + timeoutMs;
+    if (!pendingReply.isAnswered) pendingReply.deadline = this.#context.now() + timeoutMs;
   }
 
   write(link: Link, id: number, rowKey: ByteString, row: Uint8Array): void {
     this.#store(0, link, id, rowKey, row);
   }
 
-  hand(link: Link, id: number, rowKey: ByteString, row: Uint8Array, horizon: number): void {
-    if (horizon === 0 && isRowKey(rowKey)) this.#handedOver(rowKeySlot(rowKey));
+  readRepair(link: Link, id: number, rowKey: ByteString, row: Uint8Array, horizon: number): void {
+    if (horizon === 0 && isRowKey(rowKey)) this.#onHandoff(rowKeySlot(rowKey));
     this.#store(horizon, link, id, rowKey, row);
   }
 
   /** @param base the timestamp of the row from which this one was derived, if the writer sent it */
-  #store(horizon: number, link: Link, id: number, rowKey: ByteString, row: Row, base?: Stamp): void {
+  #store(horizon: number, link: Link, id: number, rowKey: ByteString, row: Row, base?: Timestamp): void {
     const context = this.#context;
     if (!isRowKey(rowKey) || row.length < ROW_HEADER_BYTES) {
       throw new CodedError('protocol', 'none', 'a WRITE with a malformed row');
     }
-    const stamp = rowStamp(row);
-    if (isTooFarAhead(context, stamp)) {
-      context.tally.rowsRefusedClock++;
+    const timestamp = rowTimestamp(row);
+    if (isTooFarAhead(context, timestamp)) {
+      context.counters.rowsRefusedClock++;
       context.log.write('alarm', 'row-refused-clock', {
         peer: link.member.id,
         meaning:
@@ -276,38 +287,42 @@ export class PeerHandler implements MessageHandler<Link> {
       this.#refuse(link, id, 'clock-offset');
       return;
     }
-    const owed = id === 0 ? undefined : new OwedStored(context, link, id);
+    const pendingReply = id === 0 ? undefined : new PendingAcknowledgement(context, link, id);
     observeRow(context, row);
-    if (base === undefined) mergeHanded(context.replica, rowKey, row, horizon, owed);
-    else context.replica.merge(rowKey, row, owed, 'request', base);
+    if (base === undefined) mergeReadRepair(context.replica, rowKey, row, horizon, pendingReply);
+    else context.replica.merge(rowKey, row, pendingReply, 'request', base);
   }
 
-  flushedUpTo(link: Link, id: number, stamp: Uint8Array, database: number | undefined): void {
+  flushedUpTo(link: Link, id: number, timestamp: Uint8Array, database: number | undefined): void {
     const { links, identity, openFlushes, now } = this.#context;
     const peer = link.member.id;
-    if (compareStamps(stamp, STAMP_NONE) === 0) {
+    if (compareTimestamps(timestamp, TIMESTAMP_NONE) === 0) {
       openFlushes.open(peer, id, now());
       const writer = links.writer(link);
-      if (writer !== undefined) writeReadStamp(writer, id, identity.highest());
+      if (writer !== undefined) writeReadTimestamp(writer, id, identity.highest());
       return;
     }
-    checkFlush(stamp);
+    checkFlush(timestamp);
     if (database !== undefined && database >= DATABASE_COUNT) {
       throw new CodedError('protocol', 'none', `a flush of database ${database}, which does not exist`);
     }
-    if (isTooFarAhead(this.#context, stamp)) this.#refuse(link, id, 'clock-offset');
+    if (isTooFarAhead(this.#context, timestamp)) this.#refuse(link, id, 'clock-offset');
     else {
-      const isOvertaken = id !== 0 && openFlushes.isOvertaken(stamp);
+      const isOvertaken = id !== 0 && openFlushes.isOvertaken(timestamp);
       const writer = isOvertaken ? links.writer(link) : undefined;
-      if (writer !== undefined) writeFamilyHead(writer, OVERTAKEN, id);
-      this.#flushUpTo(stamp, database, id === 0 ? undefined : new OwedStored(this.#context, link, id));
+      if (writer !== undefined) writeFamilyHeader(writer, OVERTAKEN, id);
+      this.#flushUpTo(
+        timestamp,
+        database,
+        id === 0 ? undefined : new PendingAcknowledgement(this.#context, link, id),
+      );
     }
     openFlushes.close(peer, id);
   }
 
-  #flushUpTo(stamp: Stamp, database: number | undefined, waiter: StoredWaiter | undefined): void {
-    observeStamp(this.#context, stamp);
-    this.#context.replica.flushUpTo(stamp, waiter, database);
+  #flushUpTo(timestamp: Timestamp, database: number | undefined, waiter: StoredWaiter | undefined): void {
+    observeTimestamp(this.#context, timestamp);
+    this.#context.replica.flushUpTo(timestamp, waiter, database);
   }
 
   #refuse(link: Link, id: number, code: ErrorCode): void {
@@ -316,36 +331,36 @@ export class PeerHandler implements MessageHandler<Link> {
   }
 
   readEqual(link: Link, id: number): void {
-    this.#context.flights.get(id)?.readEqual(link);
+    this.#context.inFlight.get(id)?.readEqual(link);
   }
 
-  readStamp(link: Link, id: number, stamp: Uint8Array): void {
-    this.#context.flights.get(id)?.readStamp(link, stamp);
+  readTimestamp(link: Link, id: number, timestamp: Uint8Array): void {
+    this.#context.inFlight.get(id)?.readTimestamp(link, timestamp);
   }
 
   readRow(link: Link, id: number, row: Uint8Array, horizon: number): void {
     if (row.length < ROW_HEADER_BYTES)
       throw new CodedError('protocol', 'none', 'a READ_ROW with a malformed row');
-    this.#context.flights.get(id)?.readRow(link, row, horizon);
+    this.#context.inFlight.get(id)?.readRow(link, row, horizon);
   }
 
-  readFlushedUpTo(link: Link, id: number, stamp: Uint8Array): void {
-    checkFlush(stamp);
-    this.#context.flights.get(id)?.readFlushedUpTo(link, stamp);
+  readFlushedUpTo(link: Link, id: number, timestamp: Uint8Array): void {
+    checkFlush(timestamp);
+    this.#context.inFlight.get(id)?.readFlushedUpTo(link, timestamp);
   }
 
   stored(link: Link, id: number): void {
-    this.#context.flights.get(id)?.storedBy(link.member.id);
+    this.#context.inFlight.get(id)?.storedBy(link.member.id);
   }
 
   refused(link: Link, id: number, code: ErrorCode): void {
-    this.#context.flights.get(id)?.refusedBy(link.member.id, code);
+    this.#context.inFlight.get(id)?.refusedBy(link.member.id, code);
   }
 
   ping(link: Link, sequence: number, _wall: number, flushedUpTo: Uint8Array, gossip: ByteReader): void {
     const context = this.#context;
     checkFlush(flushedUpTo);
-    if (context.replica.flushes.isNews(flushedUpTo) && !isTooFarAhead(context, flushedUpTo)) {
+    if (context.replica.flushes.wouldRaise(flushedUpTo) && !isTooFarAhead(context, flushedUpTo)) {
       this.#flushUpTo(flushedUpTo, undefined, undefined);
     }
     context.links.pinged(link, sequence, gossip, context.now(), context.wall());
@@ -356,7 +371,7 @@ export class PeerHandler implements MessageHandler<Link> {
     context.links.pong(link, sequence, wall, gossip, context.now(), context.wall());
   }
 
-  forward(link: Link, head: ForwardHead, body: ByteReader): void {
+  forward(link: Link, head: ForwardHeader, body: ByteReader): void {
     const { timeoutMs, key } = head;
     const options: RequestOptions = { policy: policyOfHead(head), timeoutMs };
     const answer = this.#answerForward(link, head.id);
@@ -401,8 +416,8 @@ export class PeerHandler implements MessageHandler<Link> {
       const writer = link.generation === generation ? this.#context.links.writer(link) : undefined;
       if (writer === undefined) return;
       const missing = status === STATUS_ROW && row === undefined;
-      const shown = error !== undefined ? STATUS_ERROR : missing ? STATUS_NONE : status;
-      const at = writeForwardReplyHead(writer, id, shown);
+      const replyStatus = error !== undefined ? STATUS_ERROR : missing ? STATUS_NONE : status;
+      const at = writeForwardReplyHeader(writer, id, replyStatus);
       if (error !== undefined) writeError(writer, error);
       else if (row !== undefined) writer.blob(row);
       else if (status === STATUS_REPLY) writeReply(writer, reply ?? null);
@@ -413,7 +428,7 @@ export class PeerHandler implements MessageHandler<Link> {
   }
 
   forwardReply(link: Link, id: number, status: number, body: ByteReader): void {
-    this.#context.flights.get(id)?.forwardReply(link.member.id, status, body);
+    this.#context.inFlight.get(id)?.forwardReply(link.member.id, status, body);
   }
 
   scan(link: Link, id: number, timeoutMs: number, cursor: number, slotEnd: number, count: number): void {
@@ -424,7 +439,7 @@ export class PeerHandler implements MessageHandler<Link> {
       this.#refuse(link, id, 'unavailable');
       return;
     }
-    const wanted = this.#wanted(link, timeoutMs);
+    const wanted = this.#stillWanted(link, timeoutMs);
     this.#scans.scan(cursor, slotEnd, count, wanted, (error, cursorNext, rows) => {
       if (!wanted()) return;
       const writer = error === undefined ? this.#context.links.writer(link) : undefined;
@@ -437,14 +452,14 @@ export class PeerHandler implements MessageHandler<Link> {
    * Returns a function that checks whether the peer still waits: the deadline has not passed and the
    * connection is the same.
    */
-  #wanted(link: Link, timeoutMs: number): () => boolean {
+  #stillWanted(link: Link, timeoutMs: number): () => boolean {
     const generation = link.generation;
     const deadline = this.#context.now() + timeoutMs;
     return () => link.generation === generation && this.#context.now() < deadline;
   }
 
   scanReply(link: Link, id: number, cursorNext: number, rows: readonly ScanRow[]): void {
-    this.#context.flights.get(id)?.scanReply(link.member.id, cursorNext, rows);
+    this.#context.inFlight.get(id)?.scanReply(link.member.id, cursorNext, rows);
   }
 
   count(link: Link, id: number, timeoutMs: number, ranges: readonly number[]): void {
@@ -457,7 +472,7 @@ export class PeerHandler implements MessageHandler<Link> {
       this.#refuse(link, id, 'unavailable');
       return;
     }
-    const wanted = this.#wanted(link, timeoutMs);
+    const wanted = this.#stillWanted(link, timeoutMs);
     this.#scans.count(ranges, wanted, (error, count) => {
       if (!wanted()) return;
       const writer = error === undefined ? this.#context.links.writer(link) : undefined;
@@ -467,6 +482,6 @@ export class PeerHandler implements MessageHandler<Link> {
   }
 
   countReply(link: Link, id: number, count: number): void {
-    this.#context.flights.get(id)?.countReply(link.member.id, count);
+    this.#context.inFlight.get(id)?.countReply(link.member.id, count);
   }
 }

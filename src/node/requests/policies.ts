@@ -8,8 +8,8 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { murmur3 } from '../../base/murmur3.ts';
 import type { Policy, PolicyRule } from '../../coordinator/policy.ts';
-import { isLinearizable, PolicyTable } from '../../coordinator/policy.ts';
-import { NOTE_PREFIX, PolicyDocument } from '../../coordinator/policy-document.ts';
+import { hasStrictQuorumOverlap, PolicyTable } from '../../coordinator/policy.ts';
+import { METADATA_ENTRY_PREFIX, PolicyDocument } from '../../coordinator/policy-document.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type { PolicyDigest } from '../../wire/policy-messages.ts';
 import type { PolicyEntry } from '../api/api.ts';
@@ -34,7 +34,7 @@ export class Policies {
   constructor(configured: PolicyTable) {
     this.#configured = configured;
     this.#table = configured;
-    this.#hangUp(configured);
+    this.#install(configured);
   }
 
   /** The policy for keys without a rule, and for requests without a key. */
@@ -76,30 +76,30 @@ export class Policies {
     return policy;
   }
 
-  /** See `NodeApi.notes`. */
+  /** See `NodeApi.metadata`. */
   notes: ReadonlyMap<ByteString, Uint8Array> = new Map();
-  readonly #hearers: ((notes: ReadonlyMap<ByteString, Uint8Array>) => void)[] = [];
+  readonly #listeners: ((notes: ReadonlyMap<ByteString, Uint8Array>) => void)[] = [];
 
-  /** See `NodeApi.onNotes`. */
-  onNotes(heard: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void {
-    this.#hearers.push(heard);
-    heard(this.notes);
+  /** See `NodeApi.onMetadata`. */
+  onNotes(listener: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void {
+    this.#listeners.push(listener);
+    listener(this.notes);
   }
 
   /** Applies a policy document to all requests that start from now on. */
   use(document: PolicyDocument): void {
     this.#document = document;
-    this.notes = document.notes();
-    for (const heard of this.#hearers) heard(this.notes);
+    this.notes = document.metadataEntries();
+    for (const listener of this.#listeners) listener(this.notes);
     const rules = new Map<ByteString, PolicyRule>();
     for (const rule of this.#configured.rules) rules.set(rule.prefix, rule);
     for (const { prefix, policy } of document.rules()) {
-      if (policy !== undefined) rules.set(prefix, { prefix, policy: this.#possible(policy) });
+      if (policy !== undefined) rules.set(prefix, { prefix, policy: this.#capped(policy) });
     }
-    this.#hangUp(new PolicyTable(this.#configured.fallback, [...rules.values()], this.#configured.n));
+    this.#install(new PolicyTable(this.#configured.fallback, [...rules.values()], this.#configured.n));
   }
 
-  #hangUp(table: PolicyTable): void {
+  #install(table: PolicyTable): void {
     this.#table = table;
     const { fallback, rules, n } = table;
     this.flushW = flushWOf(fallback, n);
@@ -112,7 +112,7 @@ export class Policies {
   }
 
   /** Caps R and W at N, which may have shrunk since the policy was set. */
-  #possible(policy: Policy): Policy {
+  #capped(policy: Policy): Policy {
     const { n } = this.#configured;
     if (policy.r <= n && policy.w <= n) return policy;
     return { ...policy, r: Math.min(policy.r, n), w: Math.min(policy.w, n) };
@@ -128,7 +128,7 @@ export class Policies {
     }
     for (const { prefix, policy, time } of this.#document.rules()) {
       if (policy === undefined) continue;
-      entries.set(prefix, { prefix, policy: this.#possible(policy), origin: 'run-time', time });
+      entries.set(prefix, { prefix, policy: this.#capped(policy), origin: 'run-time', time });
     }
     return [...entries.values()].sort((a, b) => (a.prefix < b.prefix ? -1 : 1));
   }
@@ -138,12 +138,12 @@ export class Policies {
    * microseconds per policy.
    */
   status(): PoliciesStatus {
-    const rules = this.#document.rules().filter(({ prefix }) => !prefix.startsWith(NOTE_PREFIX));
+    const rules = this.#document.rules().filter(({ prefix }) => !prefix.startsWith(METADATA_ENTRY_PREFIX));
     const { n } = this.#configured;
-    const words = this.list().map(
+    const lines = this.list().map(
       ({ prefix, policy }) => `${prefix.length} ${prefix}${policyText(policy, n)}`,
     );
-    const text = words.join('\n');
+    const text = lines.join('\n');
     return {
       atRunTime: rules.filter(({ policy }) => policy !== undefined).length,
       changedAt: rules.reduce((latest, { time }) => Math.max(latest, time), 0),
@@ -158,7 +158,7 @@ export class Policies {
  * majority, must include a member that has the mark.
  */
 export function flushWOf(policy: Policy, n: number): number {
-  return isLinearizable(policy, n) ? Math.max(policy.w, Math.floor(n / 2) + 1) : policy.w;
+  return hasStrictQuorumOverlap(policy, n) ? Math.max(policy.w, Math.floor(n / 2) + 1) : policy.w;
 }
 
 function hexOf({ high, low }: PolicyDigest): string {

@@ -7,7 +7,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import { isLinearizable } from '../../coordinator/policy.ts';
+import { hasStrictQuorumOverlap } from '../../coordinator/policy.ts';
 import { Collection } from '../../rows/collection.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
@@ -24,18 +24,22 @@ import type {
   ValuesDone,
   VersionsDone,
 } from '../api/api.ts';
-import type { StrictSlots } from '../consensus/slot-consensus.ts';
+import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { RequestParts } from './admission.ts';
+import type { RequestDependencies } from './admission.ts';
 import { type Admission, notAReplica } from './admission.ts';
-import type { ProgramView } from './batches/transaction-view.ts';
-import type { Rounds } from './batches/update-batches.ts';
-import { ForwardFlight, orByOther } from './forwarded-request.ts';
+import type { TransactionView } from './batches/transaction-view.ts';
+import type { UpdateBatches } from './batches/update-batches.ts';
+import { ForwardedRequest, withRedirect } from './forwarded-request.ts';
 import type { Policies } from './policies.ts';
-import { ReadFlight } from './quorum/quorum-read.ts';
+import { QuorumRead } from './quorum/quorum-read.ts';
 import type { Updates } from './updates.ts';
-import { flushShown, shownRow, versionsShown } from './visible-value.ts';
-import { argumentsOfWhole, WHOLE_NAME, wholeOf } from './whole-collection.ts';
+import { visibleFlushMark, visibleRow, visibleVersions } from './visible-value.ts';
+import {
+  decodeFetchedCollection,
+  FETCH_COLLECTION_NAME,
+  fetchCollectionArguments,
+} from './whole-collection.ts';
 
 /** Reads share a quorum read only if their deadlines are this close, in milliseconds. */
 const sharedDeadlineMs = 20;
@@ -44,23 +48,23 @@ export class Reads {
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #admission: Admission;
-  readonly #rounds: Rounds;
-  readonly #strict: StrictSlots;
+  readonly #batches: UpdateBatches;
+  readonly #consensus: SlotConsensus;
   readonly #updates: Updates;
   /** The reads started in this iteration, which other reads of the same key may join. */
-  #shared: Map<RowKey, ReadFlight> = new Map();
+  #shared: Map<RowKey, QuorumRead> = new Map();
 
-  constructor({ context, policies, admission, rounds, strict }: RequestParts, updates: Updates) {
+  constructor({ context, policies, admission, batches, consensus }: RequestDependencies, updates: Updates) {
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
-    this.#rounds = rounds;
-    this.#strict = strict;
+    this.#batches = batches;
+    this.#consensus = consensus;
     this.#updates = updates;
   }
 
   /** Stops sharing: a later read must not use a quorum read that started before it. */
-  turnEnded(): void {
+  iterationEnded(): void {
     // Not `clear`: see `young-map.ts`.
     if (this.#shared.size > 0) this.#shared = new Map();
   }
@@ -83,56 +87,68 @@ export class Reads {
       done(refusal, undefined);
       return;
     }
-    context.tally.reads++;
+    context.counters.reads++;
     const rowKey = rowKeyOf(key);
     const plan = context.plans.of(rowKeySlot(rowKey));
     const policy = this.#admission.policyOf(key, options, forwarded);
     if (!plan.selfIsReplica && !(forwarded && plan.selfIsTarget)) {
       if (forwarded) done(notAReplica('none'), undefined);
-      else if (plan.remotesLive.length === 0 && this.#admission.canStandIn(plan, policy, policy.r)) {
+      else if (plan.remotesLive.length === 0 && this.#admission.canFallback(plan, policy, policy.r)) {
         this.#readByQuorum(rowKey, plan, policy, this.#admission.deadline(options), done, raw);
       } else this.#forwardRead(key, rowKey, plan, policy, this.#admission.deadline(options), done, raw);
       return;
     }
-    const here = raw && !forwarded ? undefined : this.#readHere(rowKey, plan, policy);
-    if (here === undefined)
+    const localRow = raw && !forwarded ? undefined : this.#tryReadLocal(rowKey, plan, policy);
+    if (localRow === undefined)
       this.#readByQuorum(rowKey, plan, policy, this.#admission.deadline(options), done, raw);
-    else done(undefined, here ?? undefined);
+    else done(undefined, localRow ?? undefined);
   }
 
   /** See `NodeApi.readVersions`. */
   readVersions(key: ByteString, options: RequestOptions, done: VersionsDone): void {
     const rowKey = rowKeyOf(key);
     const policy = this.#policies.of(key, options.policy);
-    const show: ReadDone = (error, row) => {
+    const onRow: ReadDone = (error, row) => {
       if (error !== undefined) done(error, undefined);
-      else answerWith(done, () => versionsShown(this.#context, rowKey, row, policy));
+      else answerWith(done, () => visibleVersions(this.#context, rowKey, row, policy));
     };
-    this.read(key, options, false, show, true);
+    this.read(key, options, false, onRow, true);
   }
 
   /** See `NodeApi.readCollection`. */
   readCollection(key: ByteString, options: RequestOptions, done: CollectionDone, mayBeClosed = false): void {
     const context = this.#context;
     const deadline = this.#admission.deadline(options);
-    const see: CollectionDone = (error, found) => {
+    const onCollection: CollectionDone = (error, found) => {
       if (found?.isClosed !== true || mayBeClosed) done(error, found);
       else {
         const left = { ...options, timeoutMs: Math.max(0, deadline - context.now()) };
-        this.#updates.update(key, WHOLE_NAME, argumentsOfWhole(key), left, false, (failure, reply) => {
-          if (failure !== undefined) done(new CodedError(failure.code, 'none', failure.message), undefined);
-          else answerWith(done, () => wholeOf(reply as Uint8Array));
-        });
+        this.#updates.update(
+          key,
+          FETCH_COLLECTION_NAME,
+          fetchCollectionArguments(key),
+          left,
+          false,
+          (failure, reply) => {
+            if (failure !== undefined) done(new CodedError(failure.code, 'none', failure.message), undefined);
+            else answerWith(done, () => decodeFetchedCollection(reply as Uint8Array));
+          },
+        );
       }
     };
-    const show: ReadDone = (error, row) => {
-      if (error !== undefined) see(error, undefined);
+    const onRow: ReadDone = (error, row) => {
+      if (error !== undefined) onCollection(error, undefined);
       else {
-        const flushedUpTo = flushShown(context, rowKeyOf(key), row, this.#policies.of(key, options.policy));
-        answerWith(see, () => new Collection(versionsOfRow(row), context.wall(), flushedUpTo));
+        const flushedUpTo = visibleFlushMark(
+          context,
+          rowKeyOf(key),
+          row,
+          this.#policies.of(key, options.policy),
+        );
+        answerWith(onCollection, () => new Collection(versionsOfRow(row), context.wall(), flushedUpTo));
       }
     };
-    this.read(key, options, false, show, true);
+    this.read(key, options, false, onRow, true);
   }
 
   /** See `NodeApi.readValues`. */
@@ -140,21 +156,24 @@ export class Reads {
     const context = this.#context;
     const rowKey = rowKeyOf(key);
     const policy = this.#policies.of(key, options.policy);
-    const show: ReadDone = (error, row) => {
+    const onRow: ReadDone = (error, row) => {
       if (error !== undefined) done(error, undefined);
-      else answerWith(done, () => valuesOfRow(row, context.wall(), flushShown(context, rowKey, row, policy)));
+      else
+        answerWith(done, () =>
+          valuesOfRow(row, context.wall(), visibleFlushMark(context, rowKey, row, policy)),
+        );
     };
-    this.read(key, options, false, show, true);
+    this.read(key, options, false, onRow, true);
   }
 
   /** Answers with the raw or the visible row. */
-  #show(rowKey: RowKey, policy: Policy, raw: boolean, row: Row | undefined, done: ReadDone): void {
+  #replyWithRow(rowKey: RowKey, policy: Policy, raw: boolean, row: Row | undefined, done: ReadDone): void {
     answerWith(done, () => {
-      if (!raw) return shownRow(this.#context, rowKey, row, policy);
+      if (!raw) return visibleRow(this.#context, rowKey, row, policy);
       // The forwarding node may not know of the flush.
       return row === undefined
         ? row
-        : withoutFlushed(rowKey, row, flushShown(this.#context, rowKey, row, policy));
+        : withoutFlushed(rowKey, row, visibleFlushMark(this.#context, rowKey, row, policy));
     });
   }
 
@@ -169,25 +188,25 @@ export class Reads {
   ): void {
     const context = this.#context;
     const joined = this.#shared.get(rowKey);
-    const show = (error: CodedError | undefined, row: Row | undefined): void => {
+    const onRow = (error: CodedError | undefined, row: Row | undefined): void => {
       if (error !== undefined) done(error, undefined);
-      else this.#show(rowKey, policy, raw, row, done);
+      else this.#replyWithRow(rowKey, policy, raw, row, done);
     };
-    const isLed = this.#strict.isLed(policy, rowKeySlot(rowKey));
-    const share = (error: CodedError | undefined, row: Row | undefined): void => {
-      if (isLed && error?.code === 'quorum-unreachable') {
-        this.#readLed(rowKeyUserKey(rowKey), rowKey, policy, deadline, show);
-      } else show(error, row);
+    const usesConsensus = this.#consensus.usesConsensus(policy, rowKeySlot(rowKey));
+    const onResult = (error: CodedError | undefined, row: Row | undefined): void => {
+      if (usesConsensus && error?.code === 'quorum-unreachable') {
+        this.#readAtLeader(rowKeyUserKey(rowKey), rowKey, policy, deadline, onRow);
+      } else onRow(error, row);
     };
     const near = joined !== undefined && Math.abs(joined.deadline - deadline) <= sharedDeadlineMs;
     if (near && !joined.isFinished && joined.policy === policy) {
-      context.tally.readsShared++;
-      joined.join(share);
+      context.counters.readsShared++;
+      joined.join(onResult);
       return;
     }
-    const flight = new ReadFlight(context, { rowKey, plan, policy, deadline }, share);
-    this.#shared.set(rowKey, flight);
-    flight.start();
+    const request = new QuorumRead(context, { rowKey, plan, policy, deadline }, onResult);
+    this.#shared.set(rowKey, request);
+    request.start();
   }
 
   /** See `NodeApi.readNow`. */
@@ -196,8 +215,8 @@ export class Reads {
     if ((policy.r > 1 && this.#context.n > 1) || this.#admission.refusal(key, false) !== undefined)
       return undefined;
     const rowKey = rowKeyOf(key);
-    const row = this.#readHere(rowKey, this.#context.plans.of(rowKeySlot(rowKey)), policy, isBrief);
-    if (row !== undefined) this.#context.tally.reads++;
+    const row = this.#tryReadLocal(rowKey, this.#context.plans.of(rowKeySlot(rowKey)), policy, isBrief);
+    if (row !== undefined) this.#context.counters.reads++;
     return row;
   }
 
@@ -205,13 +224,13 @@ export class Reads {
    * Fast path for when the local replica is a quorum by itself. Returns the live row, null if there is none,
    * or undefined if the path does not apply.
    */
-  #readHere(rowKey: RowKey, plan: Plan, policy: Policy, isBrief = false): Row | null | undefined {
+  #tryReadLocal(rowKey: RowKey, plan: Plan, policy: Policy, isBrief = false): Row | null | undefined {
     const context = this.#context;
     const { length } = plan.replicas;
     if (!plan.selfIsReplica || (policy.r > 1 && length > 1)) return undefined;
-    if (isLinearizable(policy, length) || context.replica.isPending(rowKey)) return undefined;
+    if (hasStrictQuorumOverlap(policy, length) || context.replica.isPending(rowKey)) return undefined;
     const { readiness } = context;
-    if (!readiness.isWhole && !readiness.mayAnswer(rowKeySlot(rowKey), false)) return undefined;
+    if (!readiness.servesAllReads && !readiness.mayServeRead(rowKeySlot(rowKey), false)) return undefined;
     let row: Row | undefined;
     try {
       row = context.replica.peek(rowKey, isBrief);
@@ -221,8 +240,8 @@ export class Reads {
     }
     if (row !== undefined && isSiblingsRow(row)) return undefined;
     // Read the clock only if the row can expire.
-    const lasting = row !== undefined && rowExpireAt(row) === 0;
-    return isRowLive(row, lasting ? 0 : context.wall()) ? row : null;
+    const neverExpires = row !== undefined && rowExpireAt(row) === 0;
+    return isRowLive(row, neverExpires ? 0 : context.wall()) ? row : null;
   }
 
   #forwardRead(
@@ -235,12 +254,12 @@ export class Reads {
     raw: boolean,
   ): void {
     const targets = plan.remotesLive;
-    const request = { kind: FORWARD_READ, key, policy, targets, repeatable: true, body: () => {} };
-    new ForwardFlight(this.#context, request, deadline, (error, row) => {
-      const now = this.#admission.standInAfter(error, rowKeySlot(rowKey), policy, policy.r);
+    const request = { kind: FORWARD_READ, key, policy, targets, idempotent: true, body: () => {} };
+    new ForwardedRequest(this.#context, request, deadline, (error, row) => {
+      const now = this.#admission.fallbackAfter(error, rowKeySlot(rowKey), policy, policy.r);
       if (now !== undefined) this.#readByQuorum(rowKey, now, policy, deadline, done, raw);
       else if (error !== undefined) done(error, undefined);
-      else this.#show(rowKey, policy, raw, row, done);
+      else this.#replyWithRow(rowKey, policy, raw, row, done);
     }).start();
   }
 
@@ -248,39 +267,46 @@ export class Reads {
    * Retries a linearizable read as a read-only batch at the slot's leader. The quorum read may have failed
    * because replicas hold the key in an unapplied record. See "Reads" in docs/internals/consensus.md.
    */
-  #readLed(key: ByteString, rowKey: RowKey, policy: Policy, deadline: number, done: ReadDone): void {
+  #readAtLeader(key: ByteString, rowKey: RowKey, policy: Policy, deadline: number, done: ReadDone): void {
     const context = this.#context;
     const slot = rowKeySlot(rowKey);
     const plan = context.plans.of(slot);
-    const request = { kind: FORWARD_READ, key, policy, repeatable: true, body: () => {} };
+    const request = { kind: FORWARD_READ, key, policy, idempotent: true, body: () => {} };
     if (plan.primary === context.self) {
       let row: Row | undefined;
-      const run = (view: ProgramView): null => {
+      const run = (view: TransactionView): null => {
         row = view.rowOf(key);
         return null;
       };
-      const heard = orByOther(context, request, deadline, (error, found) => {
+      const respond = withRedirect(context, request, deadline, (error, found) => {
         if (error !== undefined) done(new CodedError(error.code, 'none', error.message), undefined);
         else done(undefined, found);
       });
-      const looked: UpdateDone = (error) => heard(error, row, null, undefined);
-      const program = { keys: [key], run, policyOf: () => policy, deadline, done: looked, isLook: true };
-      this.#rounds.enqueue(slot, true, program);
+      const onDone: UpdateDone = (error) => respond(error, row, null, undefined);
+      const transaction = {
+        keys: [key],
+        run,
+        policyOf: () => policy,
+        deadline,
+        done: onDone,
+        isReadOnly: true,
+      };
+      this.#batches.enqueue(slot, true, transaction);
       return;
     }
     const targets = plan.replicas.filter((id) => plan.remotesLive.includes(id));
-    new ForwardFlight(context, { ...request, targets }, deadline, done).start();
+    new ForwardedRequest(context, { ...request, targets }, deadline, done).start();
   }
 }
 
 /** Answers with the result of `decode`, or with its error, since a row from a peer may be malformed. */
 function answerWith<T>(
   done: (error: CodedError | undefined, answer: T | undefined) => void,
-  look: () => T | CodedError | undefined,
+  decode: () => T | CodedError | undefined,
 ): void {
   let answer: T | CodedError | undefined;
   try {
-    answer = look();
+    answer = decode();
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     answer = error;

@@ -6,10 +6,10 @@
  */
 
 import type { RowKey } from '../../rows/key.ts';
-import type { StrictSlots } from '../consensus/slot-consensus.ts';
+import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { Admission } from './admission.ts';
-import { Rounds } from './batches/update-batches.ts';
+import { UpdateBatches } from './batches/update-batches.ts';
 import type { Policies } from './policies.ts';
 import { Reads } from './reads.ts';
 import { Updates, type UpdateTable } from './updates.ts';
@@ -20,36 +20,36 @@ export class Requests {
   readonly reads: Reads;
   readonly writes: Writes;
   readonly updates: Updates;
-  readonly #rounds: Rounds;
+  readonly #batches: UpdateBatches;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(
     context: NodeContext,
     policies: Policies,
-    known: UpdateTable,
-    strict: StrictSlots,
+    updateTable: UpdateTable,
+    consensus: SlotConsensus,
     wake: () => void,
   ) {
-    this.#rounds = new Rounds(context, strict, wake);
-    this.admission = new Admission(context, policies, this.#rounds);
-    const parts = { context, policies, admission: this.admission, rounds: this.#rounds, strict };
-    this.writes = new Writes(parts);
-    this.updates = new Updates(parts, known);
-    this.reads = new Reads(parts, this.updates);
+    this.#batches = new UpdateBatches(context, consensus, wake);
+    this.admission = new Admission(context, policies, this.#batches);
+    const dependencies = { context, policies, admission: this.admission, batches: this.#batches, consensus };
+    this.writes = new Writes(dependencies);
+    this.updates = new Updates(dependencies, updateTable);
+    this.reads = new Reads(dependencies, this.updates);
   }
 
   /** Starts the queued update batches. Call this at the end of each event-loop iteration. */
-  turnEnded(): void {
-    this.reads.turnEnded();
-    this.#rounds.turnEnded();
+  iterationEnded(): void {
+    this.reads.iterationEnded();
+    this.#batches.iterationEnded();
   }
 
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
-    this.#rounds.deferred.rowChanged(rowKey);
+    this.#batches.deferred.rowChanged(rowKey);
   }
 
   tick(now: number): void {
-    this.#rounds.tick(now);
+    this.#batches.tick(now);
   }
 }

@@ -9,26 +9,32 @@
 import type { ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import { isSamePolicy, isSerial } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, isSamePolicy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyUserKey } from '../../rows/key.ts';
 import { FORWARD_UPDATE } from '../../wire/messages.ts';
-import type { Program, RequestOptions, UpdateDone, UpdateFunction, UpdateReply } from '../api/api.ts';
-import type { StrictSlots } from '../consensus/slot-consensus.ts';
+import type {
+  RequestOptions,
+  TransactionFunction,
+  UpdateDone,
+  UpdateFunction,
+  UpdateReply,
+} from '../api/api.ts';
+import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError } from '../shared/context.ts';
 import { ServedByOther } from '../shared/served-by-other.ts';
-import type { RequestParts } from './admission.ts';
+import type { RequestDependencies } from './admission.ts';
 import { type Admission, notAReplica } from './admission.ts';
-import type { ProgramView } from './batches/transaction-view.ts';
-import type { Rounds } from './batches/update-batches.ts';
+import type { TransactionView } from './batches/transaction-view.ts';
+import type { UpdateBatches } from './batches/update-batches.ts';
 import { type UpdateCall, writeUpdateCall } from './forward-codec.ts';
-import { type ForwardDone, ForwardFlight } from './forwarded-request.ts';
+import { type ForwardDone, ForwardedRequest } from './forwarded-request.ts';
 import type { Policies } from './policies.ts';
-import { WHOLE, WHOLE_NAME } from './whole-collection.ts';
+import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './whole-collection.ts';
 
 /** The limit on the total size of an update's arguments, well below the frame limit. */
 const argumentBytesMax = 8 * 1024 * 1024;
@@ -36,32 +42,33 @@ const argumentBytesMax = 8 * 1024 * 1024;
 /** Reserved: it must not collide with the update names of embedding applications. */
 const finishName = '@finish';
 /** An empty transaction. Its batch makes the leader supersede the slot's unfinished record. */
-const finish: Program = { keysOf: () => [], run: () => null };
-const ownPrograms: ReadonlyMap<string, Program> = new Map([
+const finish: TransactionFunction = { keysOf: () => [], run: () => null };
+const internalTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
   [finishName, finish],
-  [WHOLE_NAME, WHOLE],
+  [FETCH_COLLECTION_NAME, FETCH_COLLECTION],
 ]);
 
 /** The update and transaction functions, by the names that nodes use to forward them. */
-export type UpdateTable = Pick<ReadonlyMap<string, UpdateFunction | Program>, 'get'>;
+export type UpdateTable = Pick<ReadonlyMap<string, UpdateFunction | TransactionFunction>, 'get'>;
 
 export class Updates {
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #admission: Admission;
-  readonly #rounds: Rounds;
-  readonly #strict: StrictSlots;
-  readonly #known: UpdateTable;
+  readonly #batches: UpdateBatches;
+  readonly #consensus: SlotConsensus;
+  readonly #table: UpdateTable;
 
-  constructor({ context, policies, admission, rounds, strict }: RequestParts, known: UpdateTable) {
+  constructor({ context, policies, admission, batches, consensus }: RequestDependencies, known: UpdateTable) {
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
-    this.#rounds = rounds;
-    this.#strict = strict;
-    this.#known = known;
-    strict.finish = (rowKey, done) => this.#finish(rowKey, done);
-    strict.isAlwaysLed = (rowKey) => isSerial(policies.policyOf(rowKeyUserKey(rowKey)), context.n);
+    this.#batches = batches;
+    this.#consensus = consensus;
+    this.#table = known;
+    consensus.finishRecord = (rowKey, done) => this.#finish(rowKey, done);
+    consensus.alwaysUsesConsensus = (rowKey) =>
+      isLinearizablePolicy(policies.policyOf(rowKeyUserKey(rowKey)), context.n);
   }
 
   /**
@@ -83,36 +90,36 @@ export class Updates {
     done: UpdateDone,
   ): void {
     const context = this.#context;
-    const known = this.#known.get(operation) ?? ownPrograms.get(operation);
+    const known = this.#table.get(operation) ?? internalTransactions.get(operation);
     const refusal =
       this.#admission.refusal(key, true) ?? argumentsError(args) ?? unknownError(known, operation);
     if (refusal !== undefined || known === undefined) {
       done(refusal, null, undefined);
       return;
     }
-    context.tally.updates++;
+    context.counters.updates++;
     const slot = slotOf(key);
     const plan = context.plans.of(slot);
     const policy = this.#admission.policyOf(key, options, forwarded);
-    if (!forwarded) context.unsafeUpdates.note(key, policy, context.n, operation, args);
+    if (!forwarded) context.unsafeUpdates.record(key, policy, context.n, operation, args);
     const deadline = this.#admission.deadline(options) + extraTimeMs(options, args);
     const needed = Math.max(policy.r, policy.w);
-    const alone = plan.primary === undefined && this.#admission.canStandIn(plan, policy, needed);
-    const here = plan.selfIsReplica ? plan.primary : alone ? plan.standIns[0] : undefined;
+    const isFallbackOnly = plan.primary === undefined && this.#admission.canFallback(plan, policy, needed);
+    const coordinator = plan.selfIsReplica ? plan.primary : isFallbackOnly ? plan.fallbacks[0] : undefined;
     const update = { known, operation, key, args, slot, policy, deadline, done };
-    if (here === context.self || (forwarded && (plan.selfIsTarget || alone))) {
-      this.#updateHere(update);
+    if (coordinator === context.self || (forwarded && (plan.selfIsTarget || isFallbackOnly))) {
+      this.#enqueueLocally(update);
     } else if (forwarded) {
       done(notAReplica('fail'), null, undefined);
     } else {
       // If no replica is live, the first fallback node serializes the slot's updates.
-      const targets = alone
-        ? plan.standIns.slice(0, 1)
+      const targets = isFallbackOnly
+        ? plan.fallbacks.slice(0, 1)
         : plan.replicas.filter((id) => plan.remotesLive.includes(id));
       this.#forward(update, targets, (error, _row, reply, progress) => {
-        if (this.#admission.standInAfter(error, slot, policy, needed) === undefined)
+        if (this.#admission.fallbackAfter(error, slot, policy, needed) === undefined)
           done(error, reply, progress);
-        else this.#updateHere(update);
+        else this.#enqueueLocally(update);
       });
     }
   }
@@ -120,10 +127,10 @@ export class Updates {
   #forward(update: Update, targets: readonly NodeId[], done: ForwardDone): void {
     const context = this.#context;
     const { key, policy, deadline } = update;
-    const body = (writer: ByteWriter, isWhole: boolean): void =>
-      writeUpdateCall(writer, update, context.scripts, isWhole);
-    const request = { kind: FORWARD_UPDATE, key, policy, targets, repeatable: false, body };
-    new ForwardFlight(context, request, deadline, done).start();
+    const body = (writer: ByteWriter, includeSources: boolean): void =>
+      writeUpdateCall(writer, update, context.scripts, includeSources);
+    const request = { kind: FORWARD_UPDATE, key, policy, targets, idempotent: false, body };
+    new ForwardedRequest(context, request, deadline, done).start();
   }
 
   /**
@@ -136,15 +143,15 @@ export class Updates {
    */
   #policiesFrom(first: ByteString, policy: Policy, slot: number): (key: ByteString) => Policy {
     const override = overrideOf(policy, this.#policies.policyOf(first));
-    let given: Map<ByteString, Policy> | undefined;
+    let memoized: Map<ByteString, Policy> | undefined;
     return (key) => {
       if (key === first) return policy;
-      const before = given?.get(key);
+      const before = memoized?.get(key);
       if (before !== undefined) return before;
       const own = this.#policies.of(key, override);
-      if (this.#strict.isLed(own, slot) === this.#strict.isLed(policy, slot)) {
-        given ??= new Map();
-        given.set(key, own);
+      if (this.#consensus.usesConsensus(own, slot) === this.#consensus.usesConsensus(policy, slot)) {
+        memoized ??= new Map();
+        memoized.set(key, own);
         return own;
       }
       const [one, two] = [policy, own].map((each) => policyText(each, this.#context.n));
@@ -153,15 +160,16 @@ export class Updates {
     };
   }
 
-  #updateHere(update: Update): void {
+  #enqueueLocally(update: Update): void {
     const { known, key, args, slot, policy, deadline } = update;
     const done: UpdateDone = (error, reply, progress) => {
-      if (error instanceof ServedByOther) this.#sendOn(update, error.other);
+      if (error instanceof ServedByOther) this.#redirect(update, error.other);
       else update.done(error, reply, progress);
     };
     const { collections, plans, self } = this.#context;
-    const isLed = this.#strict.isLed(policy, slot);
-    const other = !isLed && plans.of(slot).primary === self ? collections.elsewhere(slot) : undefined;
+    const usesConsensus = this.#consensus.usesConsensus(policy, slot);
+    const other =
+      !usesConsensus && plans.of(slot).primary === self ? collections.redirectFor(slot) : undefined;
     if (other !== undefined) {
       done(other, null, undefined);
       return;
@@ -171,11 +179,11 @@ export class Updates {
       return;
     }
     try {
-      const { keys, run } = programOf(known, key, args);
+      const { keys, run } = bindTransaction(known, key, args);
       const policyOf = this.#policiesFrom(key, policy, slot);
       for (const each of keys) policyOf(each);
-      const program = { keys, run, policyOf, deadline, done };
-      this.#rounds.enqueue(slot, isLed, program);
+      const transaction = { keys, run, policyOf, deadline, done };
+      this.#batches.enqueue(slot, usesConsensus, transaction);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       done(error, null, undefined);
@@ -183,14 +191,14 @@ export class Updates {
   }
 
   /** Forwards an update that was redirected to another node. */
-  #sendOn(update: Update, other: NodeId): void {
+  #redirect(update: Update, other: NodeId): void {
     this.#forward(update, [other], (error, _row, reply, progress) => update.done(error, reply, progress));
   }
 }
 
 /** An admitted update or transaction. */
 interface Update extends UpdateCall {
-  readonly known: UpdateFunction | Program;
+  readonly known: UpdateFunction | TransactionFunction;
   readonly key: ByteString;
   readonly slot: number;
   readonly policy: Policy;
@@ -224,11 +232,11 @@ function extraTimeMs({ timeoutMs }: RequestOptions, { length }: readonly Uint8Ar
 }
 
 /** Binds an update or transaction function to its arguments. */
-function programOf(
-  known: UpdateFunction | Program,
+function bindTransaction(
+  known: UpdateFunction | TransactionFunction,
   key: ByteString,
   args: readonly Uint8Array[],
-): { readonly keys: readonly ByteString[]; readonly run: (view: ProgramView) => UpdateReply } {
+): { readonly keys: readonly ByteString[]; readonly run: (view: TransactionView) => UpdateReply } {
   if (typeof known !== 'function') {
     const prepared = known.prepare?.(args);
     const keys = prepared?.keys ?? known.keysOf(args);
@@ -237,7 +245,7 @@ function programOf(
       run: (view) => (prepared === undefined ? known.run(view, args) : prepared.run(view)),
     };
   }
-  const run = (view: ProgramView): UpdateReply => {
+  const run = (view: TransactionView): UpdateReply => {
     const context = { key, wall: view.wall, contextOf: () => view.contextOf(key) };
     const { reply, body, isNew } = known(view.get(key), args, context);
     if (body !== undefined) view.put(key, body, isNew === true);
@@ -248,7 +256,7 @@ function programOf(
 
 /** Returns an error if this node does not know the update. */
 function unknownError(
-  known: UpdateFunction | Program | undefined,
+  known: UpdateFunction | TransactionFunction | undefined,
   operation: string,
 ): CodedError | undefined {
   if (known !== undefined) return undefined;

@@ -4,11 +4,11 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import { isSerial, type Policy } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
 import { encodeContext } from '../../rows/context.ts';
 import type { RowKey } from '../../rows/key.ts';
-import type { Row, RowBody, Stamp } from '../../rows/row.ts';
-import { encodeRow, isRowLive, KIND_TOMBSTONE, STAMP_NONE } from '../../rows/row.ts';
+import type { Row, RowBody, Timestamp } from '../../rows/row.ts';
+import { encodeRow, isRowLive, KIND_TOMBSTONE, TIMESTAMP_NONE } from '../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../rows/siblings.ts';
 import type { Versions } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
@@ -22,33 +22,33 @@ export function isSiblingsPolicy(policy: Policy): boolean {
  * is ordered before a flush that deletes it, because this node may be the only one that knows of the flush
  * yet.
  */
-export function flushShown(
+export function visibleFlushMark(
   { replica, n }: NodeContext,
   rowKey: RowKey,
   row: Row | undefined,
   policy: Policy,
-): Stamp {
-  const isBefore = row !== undefined && replica.isFlushed(rowKey, row) && isSerial(policy, n);
-  return isBefore ? STAMP_NONE : replica.flushes.of(rowKey);
+): Timestamp {
+  const isBefore = row !== undefined && replica.isFlushed(rowKey, row) && isLinearizablePolicy(policy, n);
+  return isBefore ? TIMESTAMP_NONE : replica.flushes.of(rowKey);
 }
 
 /**
  * Returns the row that a single-value read sees, or undefined if nothing is live. Among siblings that is the
  * newest by timestamp, or a `siblings` error if the policy says so.
  */
-export function shownRow(
+export function visibleRow(
   context: NodeContext,
   rowKey: RowKey,
   row: Row | undefined,
   policy: Policy,
 ): Row | undefined | CodedError {
   if (row === undefined || !isSiblingsRow(row)) return isRowLive(row, context.wall()) ? row : undefined;
-  const versions = liveVersions(row, context.wall(), flushShown(context, rowKey, row, policy));
+  const versions = liveVersions(row, context.wall(), visibleFlushMark(context, rowKey, row, policy));
   context.siblings.watch.read(context.now(), rowKey, versions.length);
   const [newest] = versions;
   if (newest === undefined) return undefined;
   if (versions.length > 1) {
-    context.tally.siblingsMet++;
+    context.counters.siblingsMet++;
     if (policy.siblingsRead === 'error') return siblingsError(versions.length);
   }
   return encodeRow(rowKey, newest.value, newest.event);
@@ -60,17 +60,17 @@ function siblingsError(count: number): CodedError {
 }
 
 /** Returns all live versions of a row, and their causal context. */
-export function versionsShown(
+export function visibleVersions(
   context: NodeContext,
   rowKey: RowKey,
   row: Row | undefined,
   policy: Policy,
 ): Versions {
-  const versions = liveVersions(row, context.wall(), flushShown(context, rowKey, row, policy));
+  const versions = liveVersions(row, context.wall(), visibleFlushMark(context, rowKey, row, policy));
   if (row !== undefined && isSiblingsRow(row)) {
     context.siblings.watch.read(context.now(), rowKey, versions.length);
   }
-  if (versions.length > 1) context.tally.siblingsMet++;
+  if (versions.length > 1) context.counters.siblingsMet++;
   return {
     versions: versions.map(({ event, value }) => ({
       ...value,

@@ -22,21 +22,21 @@ import type { NodeLimits } from '../api/options.ts';
 import type { ScriptsApi } from '../api/scripts.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
-import type { ScriptBook } from '../shared/script-registry.ts';
+import type { ScriptRegistry } from '../shared/script-registry.ts';
 
 const noSource = new Uint8Array(0);
 
 /** The subset of `NodeContext` that the handler uses. */
-export interface ScriptsNeeds {
+export interface ScriptsContext {
   readonly links: Pick<Links, 'all' | 'writer'>;
   readonly limits: Pick<NodeLimits, 'requestTimeoutMs'>;
-  readonly scripts: ScriptBook;
+  readonly scripts: ScriptRegistry;
   /** Monotonic time in milliseconds. */
   now(): number;
 }
 
 /** An in-flight request to the peers for a script. */
-interface Question {
+interface ScriptLookup {
   readonly sha: string;
   /** Peers that have not replied yet. */
   readonly waiting: Set<Link>;
@@ -46,49 +46,49 @@ interface Question {
 
 export class ScriptHandler implements FamilyHandler, ScriptsApi {
   readonly family: number = FAMILY_SCRIPTS;
-  readonly #context: ScriptsNeeds;
-  readonly #book: ScriptBook;
-  readonly #questions: Map<number, Question> = new Map();
+  readonly #context: ScriptsContext;
+  readonly #cache: ScriptRegistry;
+  readonly #lookups: Map<number, ScriptLookup> = new Map();
   #id = 0;
 
-  constructor(context: ScriptsNeeds) {
+  constructor(context: ScriptsContext) {
     this.#context = context;
-    this.#book = context.scripts;
+    this.#cache = context.scripts;
   }
 
   find(sha: string, done: (script: Script | undefined) => void): void {
-    const known = this.#book.get(sha);
+    const known = this.#cache.get(sha);
     if (known !== undefined) {
       done(known);
       return;
     }
     this.#id = (this.#id % 0xffff_ffff) + 1;
     const waiting = new Set<Link>();
-    this.#tell((link, writer) => {
+    this.#broadcast((link, writer) => {
       writeScriptAsk(writer, this.#id, sha);
       waiting.add(link);
     });
     const deadline = this.#context.now() + this.#context.limits.requestTimeoutMs;
     if (waiting.size === 0) done(undefined);
-    else this.#questions.set(this.#id, { sha, waiting, deadline, done });
+    else this.#lookups.set(this.#id, { sha, waiting, deadline, done });
   }
 
   note(script: Script): void {
-    this.#book.note(script);
+    this.#cache.cache(script);
   }
 
   load(script: Script): boolean {
-    if (!this.#book.load(script)) return false;
-    this.#tell((_, writer) => writeScriptSource(writer, 0, script.sha, script.source));
+    if (!this.#cache.load(script)) return false;
+    this.#broadcast((_, writer) => writeScriptSource(writer, 0, script.sha, script.source));
     return true;
   }
 
   forget(): void {
-    this.#book.clear();
-    this.#tell((_, writer) => writeScriptForget(writer));
+    this.#cache.clear();
+    this.#broadcast((_, writer) => writeScriptForget(writer));
   }
 
-  #tell(write: (link: Link, writer: NonNullable<ReturnType<Links['writer']>>) => void): void {
+  #broadcast(write: (link: Link, writer: NonNullable<ReturnType<Links['writer']>>) => void): void {
     const { links } = this.#context;
     for (const link of links.all()) {
       const writer = link.live ? links.writer(link) : undefined;
@@ -100,36 +100,36 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
     if (type === SCRIPT_ASK) {
       const sha = reader.text();
       const writer = this.#context.links.writer(link);
-      if (writer !== undefined) writeScriptSource(writer, id, sha, this.#book.get(sha)?.source ?? noSource);
+      if (writer !== undefined) writeScriptSource(writer, id, sha, this.#cache.get(sha)?.source ?? noSource);
     } else if (type === SCRIPT_SOURCE) {
       const sha = reader.text();
       const source = reader.blob();
-      if (source.length > 0) this.#book.load({ sha, source });
+      if (source.length > 0) this.#cache.load({ sha, source });
       this.#answered(id, link);
-    } else if (type === SCRIPT_FORGET) this.#book.clear();
+    } else if (type === SCRIPT_FORGET) this.#cache.clear();
     else throw new CodedError('protocol', 'none', `script message of unknown type ${type}`);
   }
 
   /** Records a peer's reply or failure. The first reply with the script completes the lookup. */
   #answered(id: number, link: Link): void {
-    const question = this.#questions.get(id);
-    if (question === undefined) return;
-    question.waiting.delete(link);
-    const script = this.#book.get(question.sha);
-    if (script === undefined && question.waiting.size > 0) return;
-    this.#questions.delete(id);
-    question.done(script);
+    const lookup = this.#lookups.get(id);
+    if (lookup === undefined) return;
+    lookup.waiting.delete(link);
+    const script = this.#cache.get(lookup.sha);
+    if (script === undefined && lookup.waiting.size > 0) return;
+    this.#lookups.delete(id);
+    lookup.done(script);
   }
 
   livenessChanged(link: Link): void {
-    if (!link.live) for (const id of [...this.#questions.keys()]) this.#answered(id, link);
+    if (!link.live) for (const id of [...this.#lookups.keys()]) this.#answered(id, link);
   }
 
   tick(now: number): void {
-    for (const [id, { deadline, done }] of this.#questions) {
+    for (const [id, { deadline, done }] of this.#lookups) {
       // The map is ordered by age, and all lookups have the same timeout.
       if (now < deadline) break;
-      this.#questions.delete(id);
+      this.#lookups.delete(id);
       done(undefined);
     }
   }

@@ -29,7 +29,7 @@ export function raiseBootNumber(
   // A record of another length is corrupt. The peers will report the right number.
   const last = stored?.length === 6 ? readU48(stored, 0) : 0;
   const incarnation = bootNumberOfStart(last);
-  const note = new Uint8Array(6);
-  writeU48(note, 0, incarnation);
-  replica.note(bootNumberKey, note, { stored: (error) => done(error, incarnation) });
+  const encoded = new Uint8Array(6);
+  writeU48(encoded, 0, incarnation);
+  replica.writeMetadata(bootNumberKey, encoded, { stored: (error) => done(error, incarnation) });
 }

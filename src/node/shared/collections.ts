@@ -23,7 +23,7 @@ export interface Head {
 }
 
 /** Returns the rows that are written but may not be applied on this replica yet. */
-export type Pending = () => ReadonlyMap<RowKey, Row>;
+export type PendingRows = () => ReadonlyMap<RowKey, Row>;
 
 /** Reads part rows on behalf of a batch. */
 export interface PartReader {
@@ -35,12 +35,12 @@ export interface PartReader {
 
 export interface Collections extends FamilyHandler {
   /** Called when a write abandons a series of parts, with the key of the head row. */
-  onLeft: ((head: RowKey, series: ByteString) => void) | undefined;
+  onSeriesAbandoned: ((head: RowKey, series: ByteString) => void) | undefined;
   /**
    * Returns true if a collection may be split into parts. That requires this node to be a replica, and
    * storage not to evict rows individually.
    */
-  mayPart(rowKey: RowKey): boolean;
+  maySplit(rowKey: RowKey): boolean;
   /**
    * Reports that a part row has changed.
    * @param isLost true if storage failed to store the previous change
@@ -50,11 +50,11 @@ export interface Collections extends FamilyHandler {
    * Returns the collection of a head row if it is completely cached.
    * @throws CodedError if a part is corrupt
    */
-  take(head: Head, pending?: Pending): Collection | undefined;
+  getIfLoaded(head: Head, pending?: PendingRows): Collection | undefined;
   /** Loads a collection completely, fetching parts from other replicas if necessary. */
   open(
     head: Head,
-    pending: Pending | undefined,
+    pending: PendingRows | undefined,
     reader: PartReader,
     done: (error: CodedError | undefined) => void,
   ): void;
@@ -64,9 +64,9 @@ export interface Collections extends FamilyHandler {
    * Returns a redirect if this node is still loading a large collection of the slot that another node has
    * cached.
    */
-  elsewhere(slot: number): ServedByOther | undefined;
+  redirectFor(slot: number): ServedByOther | undefined;
   /** Evicts a collection whose write may have failed. */
-  forget(rowKey: RowKey): void;
+  evict(rowKey: RowKey): void;
 }
 
 /**

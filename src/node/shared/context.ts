@@ -6,15 +6,15 @@
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { HedgeBudget } from '../../coordinator/hedge.ts';
-import type { PlanBook } from '../../coordinator/plan.ts';
+import type { PlanCache } from '../../coordinator/plan.ts';
 import type { Log } from '../../ports/log.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionReadiness } from '../../replica/partition-readiness.ts';
-import type { RedoRecords } from '../../replica/redo-records.ts';
+import type { ConsensusLog } from '../../replica/redo-records.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { RowKey } from '../../rows/key.ts';
-import type { Row, Stamp } from '../../rows/row.ts';
-import { rowStamp, rowTime, stampTime } from '../../rows/row.ts';
+import type { Row, Timestamp } from '../../rows/row.ts';
+import { rowTime, rowTimestamp, timestampTime } from '../../rows/row.ts';
 import { hasActor, isSiblingsRow, writesIn } from '../../rows/siblings.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeLimits } from '../api/options.ts';
@@ -23,10 +23,10 @@ import type { Collections } from './collections.ts';
 import type { NodeCounters } from './counters.ts';
 import type { Hints } from './hints.ts';
 import type { Identity } from './identity.ts';
-import type { Flights } from './in-flight-requests.ts';
+import type { InFlightRequests } from './in-flight-requests.ts';
 import type { OpenFlushes } from './open-flushes.ts';
 import type { PeerRecords } from './peer-records.ts';
-import type { ScriptBook } from './script-registry.ts';
+import type { ScriptRegistry } from './script-registry.ts';
 import type { SiblingComposer } from './sibling-composer.ts';
 import type { Throttle } from './throttle.ts';
 import type { UnsafeUpdates } from './unsafe-updates.ts';
@@ -41,7 +41,7 @@ export interface NodeContext {
   readonly log: Log;
   readonly replica: Replica;
   /** This node's Paxos acceptor state: promises and accepted records. */
-  readonly records: RedoRecords;
+  readonly records: ConsensusLog;
   readonly openFlushes: OpenFlushes;
   /** Rows held for unavailable members. */
   readonly hints: Hints;
@@ -51,17 +51,17 @@ export interface NodeContext {
   /** What this node knows about its peers' stored data, to detect data loss. */
   readonly peerRecords: PeerRecords;
   readonly links: Links;
-  readonly plans: PlanBook;
-  readonly flights: Flights;
+  readonly plans: PlanCache;
+  readonly inFlight: InFlightRequests;
   /** Large collections that this node coordinates. */
   readonly collections: Collections;
   /** Builds the rows of writes under the `siblings` policy. */
   readonly siblings: SiblingComposer;
-  readonly scripts: ScriptBook;
+  readonly scripts: ScriptRegistry;
   /** Tracks updates that are unsafe under their key's policy. */
   readonly unsafeUpdates: UnsafeUpdates;
   readonly hedgeBudget: HedgeBudget;
-  readonly tally: NodeCounters;
+  readonly counters: NodeCounters;
   /** The budget for background work. */
   readonly throttle: Throttle;
   /** Monotonic milliseconds. */
@@ -89,8 +89,8 @@ export function clockSetBackMs(context: NodeContext, now: number = timestampNow(
 }
 
 /** Returns true if a timestamp is ahead of the local clock by more than the tolerated offset. */
-export function isTooFarAhead(context: NodeContext, stamp: Stamp): boolean {
-  return stampTime(stamp) > timestampNow(context) + context.limits.clockOffsetMaxMs;
+export function isTooFarAhead(context: NodeContext, timestamp: Timestamp): boolean {
+  return timestampTime(timestamp) > timestampNow(context) + context.limits.clockOffsetMaxMs;
 }
 
 /**
@@ -106,7 +106,7 @@ export function losesToFuture(context: NodeContext, rowKey: RowKey, row: Row): b
   if (!isJustRaised && clockSetBackMs(context) === 0) return false;
   try {
     const held = replica.held(rowKey);
-    const heldTime = held === undefined ? stampTime(replica.flushes.of(rowKey)) : rowTime(held);
+    const heldTime = held === undefined ? timestampTime(replica.flushes.of(rowKey)) : rowTime(held);
     return heldTime > rowTime(row) + limits.clockOffsetMaxMs;
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
@@ -115,16 +115,16 @@ export function losesToFuture(context: NodeContext, rowKey: RowKey, row: Row): b
 }
 
 /** Advances the HLC past a remote timestamp, unless that is too far ahead. */
-export function observeStamp(context: NodeContext, stamp: Stamp): void {
-  if (isTooFarAhead(context, stamp)) return;
-  context.identity.observe(stamp);
+export function observeTimestamp(context: NodeContext, timestamp: Timestamp): void {
+  if (isTooFarAhead(context, timestamp)) return;
+  context.identity.observe(timestamp);
 }
 
 /**
  * Observes an intact row before it is stored: advances the HLC, and records which members wrote its siblings.
  */
 export function observeRow(context: NodeContext, row: Row): void {
-  observeStamp(context, rowStamp(row));
+  observeTimestamp(context, rowTimestamp(row));
   if (!isSiblingsRow(row)) return;
   try {
     const { peerRecords } = context;
@@ -149,20 +149,20 @@ export function refusalCode(error: CodedError): ErrorCode {
  */
 export function quorumError(
   context: NodeContext,
-  what: 'read' | 'write',
+  operation: 'read' | 'write',
   have: number,
   needed: number,
   outcome: 'fail' | 'unknown' | 'none',
   notReady = 0,
 ): CodedError {
-  context.tally.failuresQuorum++;
+  context.counters.failuresQuorum++;
   let message = `only ${have} of ${context.n} replicas of this key can `;
   if (notReady === 0) {
-    message += `be reached and the ${what} needs ${needed}`;
+    message += `be reached and the ${operation} needs ${needed}`;
   } else {
     const [are, they] = notReady === 1 ? ['is', 'it is'] : ['are', 'they are'];
     message +=
-      `answer and the ${what} needs ${needed}; ${notReady} more ${are} reached and may not answer: ` +
+      `answer and the ${operation} needs ${needed}; ${notReady} more ${are} reached and may not answer: ` +
       `${they} starting, or rebuilding after data loss`;
   }
   return new CodedError('quorum-unreachable', outcome, message);
@@ -172,20 +172,20 @@ export function quorumError(
  * Returns the error for a node whose clock disagrees with most peers.
  * @param action the past participle for "nothing was ...", such as `written`
  */
-export function clockDoubtedError({ limits }: NodeContext, done: string): CodedError {
-  const message = `the clock of this node differs from most others by more than ${limits.clockOffsetMaxMs} ms; nothing was ${done}; use another node`;
+export function clockDoubtedError({ limits }: NodeContext, action: string): CodedError {
+  const message = `the clock of this node differs from most others by more than ${limits.clockOffsetMaxMs} ms; nothing was ${action}; use another node`;
   return new CodedError('clock-offset', 'fail', message);
 }
 
 /** Returns the error for a request that timed out or was aborted by shutdown. */
 export function deadlineError(
   context: NodeContext,
-  what: string,
+  operation: string,
   outcome: 'fail' | 'unknown' | 'none',
 ): CodedError {
-  context.tally.failuresDeadline++;
-  if (context.flights.closed) {
-    return new CodedError('unavailable', outcome, `this node stopped before the ${what} was done`);
+  context.counters.failuresDeadline++;
+  if (context.inFlight.closed) {
+    return new CodedError('unavailable', outcome, `this node stopped before the ${operation} was done`);
   }
-  return new CodedError('deadline-exceeded', outcome, `the ${what} did not finish in time`);
+  return new CodedError('deadline-exceeded', outcome, `the ${operation} did not finish in time`);
 }

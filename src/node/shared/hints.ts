@@ -7,7 +7,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
-import type { Row, Stamp } from '../../rows/row.ts';
+import type { Row, Timestamp } from '../../rows/row.ts';
 
 /** Notified when a hint is durable or has failed. */
 export interface HintWaiter {
@@ -16,7 +16,7 @@ export interface HintWaiter {
 
 /** Receives the result of `Hints.read`. */
 export interface HintReader {
-  local(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void;
+  local(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void;
 }
 
 export interface Hints {
@@ -27,7 +27,7 @@ export interface Hints {
   /** Stores a reference hint: a member lacks a row that this node holds as a replica. */
   refer(id: NodeId, rowKey: RowKey, time: number): void;
   /**
-   * Passes `out` the newest hinted version of a row once it is durable, or `STAMP_NONE` if there is none.
+   * Passes `out` the newest hinted version of a row once it is durable, or `TIMESTAMP_NONE` if there is none.
    * @param replicas the members whose hints to check while the hints are still being loaded
    */
   read(rowKey: RowKey, replicas: readonly NodeId[], out: HintReader): void;

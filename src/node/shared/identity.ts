@@ -13,7 +13,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { readU32, readU48, writeU32, writeU48 } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { sealed, unsealed } from '../../base/sealed-note.ts';
+import { verifiedFixedBody, withChecksum } from '../../base/sealed-note.ts';
 import type { HlcReading } from '../../causality/hlc.ts';
 import { Hlc } from '../../causality/hlc.ts';
 import { TimestampOffset } from '../../causality/timestamp-offset.ts';
@@ -21,8 +21,8 @@ import type { Random } from '../../ports/random.ts';
 import type { Storage, StorageWrite } from '../../ports/storage.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { META_PREFIX } from '../../rows/key.ts';
-import type { Stamp, StampParts } from '../../rows/row.ts';
-import { encodeStamp, stampLogical, stampTime } from '../../rows/row.ts';
+import type { Timestamp, TimestampParts } from '../../rows/row.ts';
+import { encodeTimestamp, timestampLogical, timestampTime } from '../../rows/row.ts';
 
 export const identityKey: ByteString = `${META_PREFIX}identity`;
 const clockKey: ByteString = `${META_PREFIX}clock`;
@@ -42,8 +42,8 @@ const clockWithOffsetBytes = 20;
 
 const markNone: HlcReading = { time: 0, logical: 0 };
 
-function readMark(note: Uint8Array): HlcReading {
-  return { time: readU48(note, 0), logical: (note[6]! << 8) | note[7]! };
+function readMark(encoded: Uint8Array): HlcReading {
+  return { time: readU48(encoded, 0), logical: (encoded[6]! << 8) | encoded[7]! };
 }
 
 /** Compares two HLC readings. Returns a negative number if `a` is earlier. */
@@ -52,16 +52,16 @@ export function compareMarks(a: HlcReading, b: HlcReading): number {
 }
 
 /** The stored clock record. `damaged` means that it exists but fails its checksum. */
-interface ClockFound {
+interface StoredClock {
   readonly mark: HlcReading;
   readonly damaged: boolean;
   readonly offset?: Pick<TimestampOffset, 'ms' | 'since'>;
 }
 
-function clockFound(storage: Pick<Storage, 'get'>): ClockFound {
-  const note = storage.get(clockKey);
-  if (note === undefined) return { mark: markNone, damaged: false };
-  const body = unsealed(note, clockBytes) ?? unsealed(note, clockWithOffsetBytes);
+function readStoredClock(storage: Pick<Storage, 'get'>): StoredClock {
+  const encoded = storage.get(clockKey);
+  if (encoded === undefined) return { mark: markNone, damaged: false };
+  const body = verifiedFixedBody(encoded, clockBytes) ?? verifiedFixedBody(encoded, clockWithOffsetBytes);
   if (body === undefined) return { mark: markNone, damaged: true };
   const found = { mark: readMark(body), damaged: false };
   if (body.length === clockBytes) return found;
@@ -69,8 +69,10 @@ function clockFound(storage: Pick<Storage, 'get'>): ClockFound {
 }
 
 /** Decodes the identity record. Returns undefined if it is corrupt. */
-function readIdentity(note: Uint8Array): { actor: number; reserved: number; generation: number } | undefined {
-  const body = unsealed(note, identityBytes);
+function readIdentity(
+  encoded: Uint8Array,
+): { actor: number; reserved: number; generation: number } | undefined {
+  const body = verifiedFixedBody(encoded, identityBytes);
   if (body === undefined) return undefined;
   return { actor: readU48(body, 0), reserved: readU48(body, 6), generation: readU32(body, 12) };
 }
@@ -80,7 +82,7 @@ function readIdentity(note: Uint8Array): { actor: number; reserved: number; gene
  * it is corrupt. No stored row has a greater timestamp, since rows are observed before they are stored.
  */
 export function clockMark(storage: Storage): HlcReading | undefined {
-  const { mark, damaged } = clockFound(storage);
+  const { mark, damaged } = readStoredClock(storage);
   return damaged ? undefined : mark;
 }
 
@@ -126,40 +128,40 @@ export class Identity {
   /** True once the check for data loss against the peers has finished, so that timestamps may be issued. */
   isSettled = false;
   /** True once every other member has reported its record of this node. */
-  isAllTold = false;
+  haveAllPeersReported = false;
   /** The high-water mark in the last durable write batch. */
   markDurable: HlcReading = markNone;
-  #markHanded: HlcReading = markNone;
+  #markSubmitted: HlcReading = markNone;
   #counter = 0;
   /** Counters below this are reserved durably for `actor`. */
   #reserved = 0;
   /** The same, including reservations that are submitted to storage but not durable yet. */
-  #reservedHanded = 0;
+  #reservedSubmitted = 0;
   #reserving = false;
   #generationDurable = -1;
 
   /** Loads the timestamp offset. Call this before checking the timestamp of any stored row. */
   loadOffset(storage: Pick<Storage, 'get'>): void {
-    const { offset } = clockFound(storage);
+    const { offset } = readStoredClock(storage);
     if (offset !== undefined) this.offset.raise(offset.ms, offset.since);
   }
 
   /** Loads the identity and the clock, or draws a new actor. Writes nothing. */
   open(storage: Storage, random: Random): void {
-    const clock = clockFound(storage);
-    const note = storage.get(identityKey);
-    const found = note === undefined ? undefined : readIdentity(note);
+    const clock = readStoredClock(storage);
+    const encoded = storage.get(identityKey);
+    const found = encoded === undefined ? undefined : readIdentity(encoded);
     this.actor = found?.actor ?? drawActor(random);
     this.generation = found?.generation ?? 0;
     const reserved = found?.reserved ?? 0;
     // Skip a random number of blocks. If this disk is an older copy and no peer can say so, the lost copy is
     // unlikely to have used the same block.
-    const blocksOn = reserved === 0 ? 0 : random.u32() & (blocksSkippedMax - 1);
-    this.#counter = reserved + blocksOn * reservationSize;
+    const blocksSkipped = reserved === 0 ? 0 : random.u32() & (blocksSkippedMax - 1);
+    this.#counter = reserved + blocksSkipped * reservationSize;
     this.hlc.observe(clock.mark.time, clock.mark.logical);
     this.opened = {
-      isNew: note === undefined,
-      isDamaged: clock.damaged || (note !== undefined && found === undefined),
+      isNew: encoded === undefined,
+      isDamaged: clock.damaged || (encoded !== undefined && found === undefined),
       generation: this.generation,
       actor: this.actor,
       reserved,
@@ -177,7 +179,7 @@ export class Identity {
     this.actor = drawActor(random);
     this.#counter = 0;
     this.#reserved = 0;
-    this.#reservedHanded = 0;
+    this.#reservedSubmitted = 0;
   }
 
   /** True once the actor's first counters are reserved. */
@@ -196,15 +198,15 @@ export class Identity {
   }
 
   /** Stores the current identity, and with it the clock. */
-  note(replica: Replica, done: (error?: CodedError) => void): void {
+  persist(replica: Replica, done: (error?: CodedError) => void): void {
     // Include a reservation in progress, which this write would otherwise undo.
-    const upTo = Math.max(this.#reserved, this.#reservedHanded, this.#counter);
+    const upTo = Math.max(this.#reserved, this.#reservedSubmitted, this.#counter);
     this.#store(replica, upTo, done);
   }
 
   #store(replica: Replica, upTo: number, done: (error?: CodedError) => void): void {
     const { generation } = this;
-    replica.note(identityKey, this.#noteOf(upTo), {
+    replica.writeMetadata(identityKey, this.#encode(upTo), {
       stored: (error) => {
         if (error === undefined) this.#generationDurable = generation;
         done(error);
@@ -212,18 +214,18 @@ export class Identity {
     });
   }
 
-  #noteOf(upTo: number): Uint8Array {
-    const note = new Uint8Array(identityBytes);
-    writeU48(note, 0, this.actor);
-    writeU48(note, 6, upTo);
-    writeU32(note, 12, this.generation);
-    return sealed(note);
+  #encode(upTo: number): Uint8Array {
+    const encoded = new Uint8Array(identityBytes);
+    writeU48(encoded, 0, this.actor);
+    writeU48(encoded, 6, upTo);
+    writeU32(encoded, 12, this.generation);
+    return withChecksum(encoded);
   }
 
   #reserve(replica: Replica, upTo: number, done: (error?: CodedError) => void): void {
     const { actor } = this;
     this.#reserving = true;
-    this.#reservedHanded = upTo;
+    this.#reservedSubmitted = upTo;
     this.#store(replica, upTo, (error) => {
       // Ignore the reservation of an actor that has since been replaced.
       if (actor === this.actor) {
@@ -240,7 +242,7 @@ export class Identity {
    * @throws CodedError `unavailable` if the reserved counters are used up, or the check for data loss has not
    *   finished
    */
-  next(now: number, replica: Replica): StampParts {
+  next(now: number, replica: Replica): TimestampParts {
     if (this.#counter >= this.#reserved || !this.isSettled) {
       throw new CodedError(
         'unavailable',
@@ -259,27 +261,27 @@ export class Identity {
   }
 
   /** Advances the HLC past a timestamp from another node. */
-  observe(stamp: Stamp): void {
-    this.hlc.observe(stampTime(stamp), stampLogical(stamp));
+  observe(timestamp: Timestamp): void {
+    this.hlc.observe(timestampTime(timestamp), timestampLogical(timestamp));
   }
 
   /**
    * True if the disk is known to hold everything that this actor ever wrote: either this process drew the
    * actor, or no peer remembers more than the disk does.
    */
-  get isContinued(): boolean {
-    return this.isAllTold || this.opened.isNew || this.actor !== this.opened.actor;
+  get hasCompleteHistory(): boolean {
+    return this.haveAllPeersReported || this.opened.isNew || this.actor !== this.opened.actor;
   }
 
   /** Returns the highest HLC reading issued or observed, as a timestamp without an actor. */
-  highest(): Stamp {
-    return encodeStamp({ time: this.hlc.time, logical: this.hlc.logical, actor: 0, counter: 0 });
+  highest(): Timestamp {
+    return encodeTimestamp({ time: this.hlc.time, logical: this.hlc.logical, actor: 0, counter: 0 });
   }
 
   /** Returns the metadata record for each write batch: the high-water mark and the timestamp offset. */
-  clockNote(): StorageWrite {
+  clockRecord(): StorageWrite {
     const { time, logical } = this.hlc;
-    this.#markHanded = { time, logical };
+    this.#markSubmitted = { time, logical };
     const { ms, since } = this.offset;
     const value = new Uint8Array(ms === 0 ? clockBytes : clockWithOffsetBytes);
     writeU48(value, 0, time);
@@ -289,16 +291,16 @@ export class Identity {
       writeU48(value, 8, ms);
       writeU48(value, 14, since);
     }
-    return { key: clockKey, value: sealed(value) };
+    return { key: clockKey, value: withChecksum(value) };
   }
 
   /** Reports that the write batch with the last `clockRecord` is durable. Only one is in flight at a time. */
   committed(): void {
-    this.markDurable = this.#markHanded;
+    this.markDurable = this.#markSubmitted;
   }
 }
 
-const actorMost = 2 ** 47 - 1;
+const actorMax = 2 ** 47 - 1;
 
 /**
  * Draws an actor: 47 random bits. The 48th marks the synthetic timestamps of siblings
@@ -315,6 +317,6 @@ export function drawActor(random: Random): number {
  * changes that the leader's disk lacks. Under the node's own actor, that would look like data loss. A leader
  * knows all committed writes, so peers need not track this actor.
  */
-export function leadingActorOf(actor: number): number {
-  return actorMost - actor;
+export function leaderActorOf(actor: number): number {
+  return actorMax - actor;
 }

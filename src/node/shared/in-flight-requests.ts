@@ -10,7 +10,7 @@ import type { ByteReader } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { youngCopy } from '../../base/young-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { Stamp } from '../../rows/row.ts';
+import type { Timestamp } from '../../rows/row.ts';
 import type { ScanRow } from '../../wire/messages.ts';
 import type { Link } from '../peers/links.ts';
 
@@ -23,7 +23,7 @@ const tableFactor = 4;
  * A request in flight. Each subclass overrides the replies that it expects; other replies are stale and
  * ignored.
  */
-export abstract class Flight {
+export abstract class InFlightRequest {
   id = 0;
   /**
    * True if the caller has its answer, and only late replicas are awaited. See
@@ -45,17 +45,17 @@ export abstract class Flight {
    * Called when a member has restarted. It may have lost its disk, so its acknowledgement counts only if it
    * is repeated.
    */
-  peerReborn(_peer: NodeId): void {}
+  peerRestarted(_peer: NodeId): void {}
   /** Called when a member becomes live. */
-  peerBack(_peer: NodeId): void {}
+  peerRecovered(_peer: NodeId): void {}
   /** Called on a new epoch. The replicas and quorums may have changed. */
   topologyChanged(): void {}
   /** Called periodically, for hedging and retries. */
   tick(_now: number): void {}
   readEqual(_link: Link): void {}
-  readStamp(_link: Link, _stamp: Stamp): void {}
+  readTimestamp(_link: Link, _timestamp: Timestamp): void {}
   readRow(_link: Link, _row: Uint8Array, _horizon: number): void {}
-  readFlushedUpTo(_link: Link, _stamp: Stamp): void {}
+  readFlushedUpTo(_link: Link, _timestamp: Timestamp): void {}
   /** See `OpenFlushes.isOvertaken`. */
   overtakenAt(_peer: NodeId): void {}
   storedBy(_peer: NodeId): void {}
@@ -65,8 +65,8 @@ export abstract class Flight {
   countReply(_peer: NodeId, _count: number): void {}
 }
 
-export class Flights {
-  #flights: Map<number, Flight> = new Map();
+export class InFlightRequests {
+  #requests: Map<number, InFlightRequest> = new Map();
   #id: number;
   #answered = 0;
   /** True once the node is stopping. No new request may start. */
@@ -81,7 +81,7 @@ export class Flights {
 
   /** The number of requests that are not answered yet. */
   get unanswered(): number {
-    return this.#flights.size - this.#answered;
+    return this.#requests.size - this.#answered;
   }
 
   /** The number of answered requests that still wait for replicas. */
@@ -91,66 +91,66 @@ export class Flights {
 
   /** Returns true if the table, including answered requests, is full. */
   isFull(requestsMax: number): boolean {
-    return this.#flights.size >= tableFactor * requestsMax;
+    return this.#requests.size >= tableFactor * requestsMax;
   }
 
   /** Adds a request and assigns its id, which is never 0. */
-  add(flight: Flight): void {
+  add(request: InFlightRequest): void {
     do {
       this.#id = (this.#id + 1) & idMask;
-    } while (this.#id === 0 || this.#flights.has(this.#id));
-    flight.id = this.#id;
-    this.#flights.set(this.#id, flight);
+    } while (this.#id === 0 || this.#requests.has(this.#id));
+    request.id = this.#id;
+    this.#requests.set(this.#id, request);
   }
 
-  get(id: number): Flight | undefined {
-    return this.#flights.get(id);
+  get(id: number): InFlightRequest | undefined {
+    return this.#requests.get(id);
   }
 
   /** Assigns a new id to a request, so that replies to the old id are ignored. */
-  renumber(flight: Flight): void {
-    if (!this.#flights.delete(flight.id)) return;
-    this.add(flight);
+  renumber(request: InFlightRequest): void {
+    if (!this.#requests.delete(request.id)) return;
+    this.add(request);
   }
 
-  remove(flight: Flight): void {
-    if (this.#flights.delete(flight.id) && flight.answered) this.#answered--;
+  remove(request: InFlightRequest): void {
+    if (this.#requests.delete(request.id) && request.answered) this.#answered--;
   }
 
   /** Marks a request as answered. It may stay in the table to collect further replies. */
-  noteAnswered(flight: Flight): void {
-    if (flight.answered || this.#flights.get(flight.id) !== flight) return;
-    flight.answered = true;
+  markAnswered(request: InFlightRequest): void {
+    if (request.answered || this.#requests.get(request.id) !== request) return;
+    request.answered = true;
     this.#answered++;
   }
 
   tick(now: number): void {
-    this.#flights = youngCopy(this.#flights);
-    for (const flight of this.#flights.values()) {
-      if (now >= flight.deadline) flight.expire();
-      else flight.tick(now);
+    this.#requests = youngCopy(this.#requests);
+    for (const request of this.#requests.values()) {
+      if (now >= request.deadline) request.expire();
+      else request.tick(now);
     }
   }
 
   peerLost(peer: NodeId): void {
-    for (const flight of [...this.#flights.values()]) flight.peerLost(peer);
+    for (const request of [...this.#requests.values()]) request.peerLost(peer);
   }
 
-  peerBack(peer: NodeId): void {
-    for (const flight of [...this.#flights.values()]) flight.peerBack(peer);
+  peerRecovered(peer: NodeId): void {
+    for (const request of [...this.#requests.values()]) request.peerRecovered(peer);
   }
 
-  peerReborn(peer: NodeId): void {
-    for (const flight of [...this.#flights.values()]) flight.peerReborn(peer);
+  peerRestarted(peer: NodeId): void {
+    for (const request of [...this.#requests.values()]) request.peerRestarted(peer);
   }
 
   topologyChanged(): void {
-    for (const flight of [...this.#flights.values()]) flight.topologyChanged();
+    for (const request of [...this.#requests.values()]) request.topologyChanged();
   }
 
   /** Expires every request, at shutdown. */
   expireAll(): void {
     this.closed = true;
-    for (const flight of [...this.#flights.values()]) flight.expire();
+    for (const request of [...this.#requests.values()]) request.expire();
   }
 }

@@ -5,8 +5,8 @@
  */
 
 import type { NodeId } from '../../ports/transport.ts';
-import type { RedoRecord } from '../../replica/redo-records.ts';
-import { rowLogical, rowTime, type Stamp, stampLogical, stampTime } from '../../rows/row.ts';
+import type { ConsensusRecord } from '../../replica/redo-records.ts';
+import { rowLogical, rowTime, type Timestamp, timestampLogical, timestampTime } from '../../rows/row.ts';
 
 interface OpenFlush {
   readonly node: NodeId;
@@ -29,7 +29,7 @@ export class OpenFlushes {
     this.#waitMs = waitMs;
   }
 
-  get isAny(): boolean {
+  get hasOpen(): boolean {
     return this.#open.length > 0;
   }
 
@@ -42,12 +42,12 @@ export class OpenFlushes {
    * Calls `callback` when all currently open flushes have closed. A later flush gets a mark above every row
    * that is here by then.
    */
-  after(go: () => void): void {
+  after(callback: () => void): void {
     let left = this.#open.length;
     const closed = (): void => {
-      if (--left === 0) go();
+      if (--left === 0) callback();
     };
-    if (left === 0) go();
+    if (left === 0) callback();
     else for (const { waiting } of this.#open) waiting.push(closed);
   }
 
@@ -57,23 +57,23 @@ export class OpenFlushes {
   }
 
   /** Closes flushes whose coordinator is down or slow, so that writes do not wait for it. */
-  tick(now: number, isThere: (node: NodeId) => boolean): void {
-    if (this.isAny) this.#close(({ node, until }) => now >= until || !isThere(node));
+  tick(now: number, isLive: (node: NodeId) => boolean): void {
+    if (this.hasOpen) this.#close(({ node, until }) => now >= until || !isLive(node));
   }
 
-  #close(isOver: (flush: OpenFlush) => boolean): void {
-    const over = this.#open.filter(isOver);
-    this.#open = this.#open.filter((flush) => !over.includes(flush));
-    for (const { waiting } of over) for (const closed of waiting) closed();
+  #close(shouldClose: (flush: OpenFlush) => boolean): void {
+    const closing = this.#open.filter(shouldClose);
+    this.#open = this.#open.filter((flush) => !closing.includes(flush));
+    for (const { waiting } of closing) for (const closed of waiting) closed();
   }
 
-  votedFor({ rows }: RedoRecord): void {
+  votedFor({ rows }: ConsensusRecord): void {
     for (const row of rows.values()) this.#voted(rowTime(row), rowLogical(row));
   }
 
   /** Accounts for votes cast before a restart. */
-  votedUpTo(stamp: Stamp): void {
-    this.#voted(stampTime(stamp), stampLogical(stamp));
+  votedUpTo(timestamp: Timestamp): void {
+    this.#voted(timestampTime(timestamp), timestampLogical(timestamp));
   }
 
   #voted(time: number, logical: number): void {
@@ -83,7 +83,7 @@ export class OpenFlushes {
   }
 
   /** Returns true if this node has voted for a row whose HLC reading is not below the flush mark. */
-  isOvertaken(stamp: Stamp): boolean {
-    return (this.#time - stampTime(stamp) || this.#logical - stampLogical(stamp)) >= 0;
+  isOvertaken(timestamp: Timestamp): boolean {
+    return (this.#time - timestampTime(timestamp) || this.#logical - timestampLogical(timestamp)) >= 0;
   }
 }

@@ -14,26 +14,26 @@ import type { Link } from '../peers/links.ts';
 import type { NodeContext } from './context.ts';
 import { refusalCode } from './context.ts';
 
-export class OwedStored implements StoredWaiter {
+export class PendingAcknowledgement implements StoredWaiter {
   readonly #context: NodeContext;
   readonly #link: Link;
   readonly #generation: number;
   readonly #id: number;
   readonly #write: (writer: ByteWriter, id: number) => void;
-  readonly #isLate: boolean;
+  readonly #piggyback: boolean;
 
   /**
    * @param write encodes the reply for success
-   * @param piggyback true if the reply is not urgent: see `Links.writerLate`
+   * @param piggyback true if the reply is not urgent: see `Links.deferredWriter`
    */
   constructor(
     context: NodeContext,
     link: Link,
     id: number,
     write: (writer: ByteWriter, id: number) => void = writeStored,
-    isLate = false,
+    piggyback = false,
   ) {
-    this.#isLate = isLate;
+    this.#piggyback = piggyback;
     this.#write = write;
     this.#context = context;
     this.#link = link;
@@ -48,7 +48,7 @@ export class OwedStored implements StoredWaiter {
     }
     if (this.#link.generation !== this.#generation) return;
     const { links } = this.#context;
-    const writer = this.#isLate ? links.writerLate(this.#link) : links.writer(this.#link);
+    const writer = this.#piggyback ? links.deferredWriter(this.#link) : links.writer(this.#link);
     if (writer === undefined) return;
     if (error === undefined) this.#write(writer, this.#id);
     else writeRefused(writer, this.#id, refusalCode(error));

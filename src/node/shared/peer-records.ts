@@ -17,14 +17,14 @@
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { sealed, unsealedBody } from '../../base/sealed-note.ts';
+import { verifiedBody, withChecksum } from '../../base/sealed-note.ts';
 import type { WriteEvent } from '../../causality/version-set.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { META_PREFIX } from '../../rows/key.ts';
-import type { Stamp } from '../../rows/row.ts';
-import { stampLogical, stampTime } from '../../rows/row.ts';
+import type { Timestamp } from '../../rows/row.ts';
+import { timestampLogical, timestampTime } from '../../rows/row.ts';
 import type { DiskRecord } from '../../wire/disk-record-messages.ts';
 import { DISK_RECORD_BYTES, readDiskRecord, writeDiskRecord } from '../../wire/disk-record-messages.ts';
 
@@ -38,12 +38,12 @@ class PeerRecord {
   /** True if anything is known about the member. */
   known = false;
   /** The record as it was when the member's current process first made contact. */
-  met: DiskRecord | undefined = undefined;
+  snapshot: DiskRecord | undefined = undefined;
   dirty = false;
 
-  meet(): void {
+  takeSnapshot(): void {
     const { generation, actor, reserved, time, logical } = this;
-    this.met = this.known ? { generation, actor, reserved, time, logical } : undefined;
+    this.snapshot = this.known ? { generation, actor, reserved, time, logical } : undefined;
   }
 
   raise(time: number, logical: number): void {
@@ -54,13 +54,13 @@ class PeerRecord {
   }
 }
 
-function noteOf(record: PeerRecord): Uint8Array {
+function encodePeerRecord(record: PeerRecord): Uint8Array {
   const writer = new ByteWriter(DISK_RECORD_BYTES);
   writeDiskRecord(writer, record);
-  return sealed(writer.view());
+  return withChecksum(writer.view());
 }
 
-function noteKey(id: NodeId): string {
+function metadataKey(id: NodeId): string {
   return `${META_PREFIX}peer${id}`;
 }
 
@@ -95,8 +95,8 @@ export class PeerRecords {
   /** Loads the records. One that fails its checksum is treated as absent. */
   load(storage: Storage): void {
     for (const [id, record] of this.#records) {
-      const note = storage.get(noteKey(id));
-      const body = note === undefined ? undefined : unsealedBody(note);
+      const encoded = storage.get(metadataKey(id));
+      const body = encoded === undefined ? undefined : verifiedBody(encoded);
       // Release 0.1.0 stored extra bytes after the record. They are ignored.
       if (body === undefined || body.length < DISK_RECORD_BYTES) continue;
       Object.assign(record, readDiskRecord(new ByteReader(body)));
@@ -111,30 +111,30 @@ export class PeerRecords {
   }
 
   /** Takes the snapshot, on the first frame from a member's new process. */
-  met(id: NodeId): void {
-    this.#records.get(id)?.meet();
+  onFirstContact(id: NodeId): void {
+    this.#records.get(id)?.takeSnapshot();
   }
 
   /** Returns the snapshot to report to a member, or undefined if nothing was known about it then. */
-  told(id: NodeId): DiskRecord | undefined {
-    return this.#records.get(id)?.met;
+  snapshotOf(id: NodeId): DiskRecord | undefined {
+    return this.#records.get(id)?.snapshot;
   }
 
   /** Handles MARK: a member reports the confirmed state of its disk. */
-  marked(id: NodeId, mark: DiskRecord): void {
+  onMark(id: NodeId, mark: DiskRecord): void {
     const record = this.#records.get(id);
     if (record === undefined) return;
     const isNewer = mark.generation > record.generation;
     const isSame = mark.generation === record.generation && mark.actor === record.actor;
-    const isNameless = record.known && record.actor === 0;
-    if (record.known && !isNewer && !isSame && !isNameless) return; // the member has not yet learned of its later generation
+    const hasNoActor = record.known && record.actor === 0;
+    if (record.known && !isNewer && !isSame && !hasNoActor) return; // the member has not yet learned of its later generation
     const { generation, actor, reserved, time, logical } = mark;
-    if (!record.known || (isNewer && !isNameless)) {
+    if (!record.known || (isNewer && !hasNoActor)) {
       Object.assign(record, { generation, actor, reserved, time, logical, known: true, dirty: true });
       this.isUrgent = true;
       return;
     }
-    if (isNameless || reserved > record.reserved) {
+    if (hasNoActor || reserved > record.reserved) {
       Object.assign(record, { generation, actor, reserved, dirty: true });
       this.isUrgent = true;
     }
@@ -153,8 +153,8 @@ export class PeerRecords {
   }
 
   /** Like `acknowledged`, given the row's timestamp. */
-  acknowledgedStamp(id: NodeId, stamp: Stamp): void {
-    this.acknowledged(id, stampTime(stamp), stampLogical(stamp));
+  acknowledgedTimestamp(id: NodeId, timestamp: Timestamp): void {
+    this.acknowledged(id, timestampTime(timestamp), timestampLogical(timestamp));
   }
 
   /** Returns true if the actor is known to be a member's own. */
@@ -183,7 +183,7 @@ export class PeerRecords {
     this.isUrgent = false;
     for (const id of this.#dropped) {
       this.#dropped.delete(id);
-      replica.note(noteKey(id), undefined, {
+      replica.writeMetadata(metadataKey(id), undefined, {
         stored: (error?: CodedError) => {
           if (error === undefined) return;
           const record = this.#records.get(id);
@@ -195,7 +195,7 @@ export class PeerRecords {
     for (const [id, record] of this.#records) {
       if (!record.dirty || !record.known) continue;
       record.dirty = false;
-      replica.note(noteKey(id), noteOf(record), {
+      replica.writeMetadata(metadataKey(id), encodePeerRecord(record), {
         stored: (error?: CodedError) => {
           if (error !== undefined) record.dirty = true;
         },

@@ -6,18 +6,18 @@
 import type { Script } from '../../ports/scripts.ts';
 
 /** The most scripts that are cached from running, without being loaded. The oldest are evicted. */
-const runMax = 500;
+const recentMax = 500;
 /** The limit on the total size of all sources. */
 const bytesMax = 64 * 1024 * 1024;
 
-export class ScriptBook {
+export class ScriptRegistry {
   readonly #loaded: Map<string, Script> = new Map();
-  readonly #run: Map<string, Script> = new Map();
+  readonly #recent: Map<string, Script> = new Map();
   readonly #hashes: WeakMap<Uint8Array, string> = new WeakMap();
   #bytes = 0;
 
   get(sha: string): Script | undefined {
-    return this.#loaded.get(sha) ?? this.#run.get(sha);
+    return this.#loaded.get(sha) ?? this.#recent.get(sha);
   }
 
   /** Returns the SHA-1 of a source array that `get` returned. Matches by object identity, not content. */
@@ -28,7 +28,7 @@ export class ScriptBook {
   /** Stores a copy of a script until `clear`. Returns false if there is no room. */
   load(script: Script): boolean {
     if (this.#loaded.has(script.sha)) return true;
-    this.#forget(script.sha);
+    this.#evict(script.sha);
     this.#makeRoom(script);
     if (this.#bytes + script.source.length > bytesMax) return false;
     this.#loaded.set(script.sha, this.#copyOf(script));
@@ -37,34 +37,34 @@ export class ScriptBook {
   }
 
   /** Stores a copy of a script that may be evicted. */
-  note(script: Script): void {
+  cache(script: Script): void {
     if (this.get(script.sha) !== undefined) return;
     this.#makeRoom(script);
-    if (this.#run.size >= runMax) this.#forgetOldest();
+    if (this.#recent.size >= recentMax) this.#evictOldest();
     if (this.#bytes + script.source.length > bytesMax) return;
-    this.#run.set(script.sha, this.#copyOf(script));
+    this.#recent.set(script.sha, this.#copyOf(script));
     this.#bytes += script.source.length;
   }
 
   clear(): void {
     this.#loaded.clear();
-    this.#run.clear();
+    this.#recent.clear();
     this.#bytes = 0;
   }
 
   #makeRoom({ source }: Script): void {
-    while (this.#run.size > 0 && this.#bytes + source.length > bytesMax) this.#forgetOldest();
+    while (this.#recent.size > 0 && this.#bytes + source.length > bytesMax) this.#evictOldest();
   }
 
-  #forgetOldest(): void {
-    const [sha] = this.#run.keys();
-    if (sha !== undefined) this.#forget(sha);
+  #evictOldest(): void {
+    const [sha] = this.#recent.keys();
+    if (sha !== undefined) this.#evict(sha);
   }
 
-  #forget(sha: string): void {
-    const script = this.#run.get(sha);
+  #evict(sha: string): void {
+    const script = this.#recent.get(sha);
     if (script === undefined) return;
-    this.#run.delete(sha);
+    this.#recent.delete(sha);
     this.#bytes -= script.source.length;
   }
 

@@ -35,8 +35,14 @@ import type { Replica } from '../../replica/replica.ts';
 import type { Collection, Prune } from '../../rows/collection.ts';
 import { decodeContext, latestOf, reaffirmingOf, VECTOR_ENTRIES_MAX } from '../../rows/context.ts';
 import type { RowKey } from '../../rows/key.ts';
-import type { Row, RowBody, Stamp, StampParts } from '../../rows/row.ts';
-import { compareRowStamps, compareStamps, encodeStamp, KIND_TOMBSTONE, rowStamp } from '../../rows/row.ts';
+import type { Row, RowBody, Timestamp, TimestampParts } from '../../rows/row.ts';
+import {
+  compareRowTimestamps,
+  compareTimestamps,
+  encodeTimestamp,
+  KIND_TOMBSTONE,
+  rowTimestamp,
+} from '../../rows/row.ts';
 import { type RowVersions, rowOfVersions, SIBLINGS_BYTES_MAX, versionsOfRow } from '../../rows/siblings.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeLimits } from '../api/options.ts';
@@ -54,7 +60,7 @@ export interface ComposerContext {
   readonly replica: Replica;
   readonly hints: Hints;
   readonly identity: Identity;
-  readonly tally: NodeCounters;
+  readonly counters: NodeCounters;
   readonly topology: Pick<Topology, 'epoch'>;
   /** Monotonic milliseconds. */
   now(): number;
@@ -70,7 +76,7 @@ export interface CollectionChange {
   readonly seen: RowVersions;
   readonly prune?: Prune;
   /** True if another replica stores the change first. Requires `mayWriteConditionally`. */
-  readonly isGuarded?: boolean;
+  readonly isConditional?: boolean;
 }
 
 /** The rows that result from a change, including the head row. */
@@ -80,11 +86,11 @@ export interface ChangedRows {
    * The timestamp of each row's predecessor. A replica that holds exactly that row can skip the merge.
    * Omitted if no other replica can hold it.
    */
-  readonly bases: ReadonlyMap<RowKey, Stamp>;
+  readonly bases: ReadonlyMap<RowKey, Timestamp>;
 }
 
 /** The actor of conditional changes, and the state in which it was drawn. */
-interface GuardedActor {
+interface ConditionalActor {
   readonly actor: number;
   /** The actor is retired in a new epoch, in which this node may give its rows away, and after data loss. */
   readonly epoch: number;
@@ -96,24 +102,24 @@ interface GuardedActor {
  * Failures retire actors of conditional changes. None is added to a vector of this length, so that they
  * cannot fill it.
  */
-const guardedVectorMax = 16;
+const conditionalVectorMax = 16;
 
 /** The number of keys for which the last write as a fallback node is remembered. */
-const standInsMax = 4096;
+const fallbacksMax = 4096;
 
 export class SiblingComposer {
   readonly #random: Random;
   /** This node's last write of each key for which it was a fallback node. */
-  readonly #standIns: Map<RowKey, WriteEvent> = new Map();
+  readonly #fallbacks: Map<RowKey, WriteEvent> = new Map();
   /**
    * The temporary actor, or 0 if none has been drawn. It is valid only in this process, and until a corrupt
    * row is replaced.
    */
-  #aside = 0;
-  #asideSince = 0;
+  #temporaryActor = 0;
+  #temporarySince = 0;
   /** The node's own actor, whose counters the temporary actor shares. A new own actor restarts them. */
-  #asideFor = 0;
-  #guarded: GuardedActor | undefined = undefined;
+  #temporaryFor = 0;
+  #conditional: ConditionalActor | undefined = undefined;
   /** The most siblings that any write has left since startup. */
   siblingsMost = 0;
   readonly watch: SiblingWatch = new SiblingWatch();
@@ -145,7 +151,7 @@ export class SiblingComposer {
     rowKey: RowKey,
     body: RowBody,
     seen: CausalContext,
-    stamp: StampParts,
+    timestamp: TimestampParts,
     replicas: readonly NodeId[],
     prune?: Prune,
   ): Row {
@@ -156,11 +162,11 @@ export class SiblingComposer {
     const living = withoutDead(
       versionsOfRow(held),
       (event, { expireAt }) =>
-        (expireAt !== 0 && expireAt <= wall) || compareStamps(encodeStamp(event), flushedUpTo) <= 0,
+        (expireAt !== 0 && expireAt <= wall) || compareTimestamps(encodeTimestamp(event), flushedUpTo) <= 0,
     );
-    const event = this.#eventOf(context, rowKey, isReplica, living.vector, stamp);
-    const whole = writeInto(living, seen, event, body.kind === KIND_TOMBSTONE ? undefined : body);
-    const set = prune?.(rowKey, whole) ?? whole;
+    const event = this.#eventOf(context, rowKey, isReplica, living.vector, timestamp);
+    const unpruned = writeInto(living, seen, event, body.kind === KIND_TOMBSTONE ? undefined : body);
+    const set = prune?.(rowKey, unpruned) ?? unpruned;
     const row = rowOfVersions(rowKey, set)!;
     const written = { values: versionsOf(set).length, actors: set.vector.length, rowBytes: row.length };
     const before = {
@@ -168,7 +174,7 @@ export class SiblingComposer {
       actors: living.vector.length,
       rowBytes: held?.length ?? 0,
     };
-    this.#bound(context, rowKey, written, before);
+    this.#enforceLimits(context, rowKey, written, before);
     return row;
   }
 
@@ -179,63 +185,69 @@ export class SiblingComposer {
   composeChange(
     context: ComposerContext,
     rowKey: RowKey,
-    { collection, row, seen, prune, isGuarded = false }: CollectionChange,
-    stamp: StampParts,
+    { collection, row, seen, prune, isConditional = false }: CollectionChange,
+    timestamp: TimestampParts,
     replicas: readonly NodeId[],
   ): ChangedRows {
     const isReplica = replicas.includes(context.self);
-    const own = isReplica ? heldOr(context.replica, rowKey, row) : context.hints.held(rowKey, replicas);
+    const own = isReplica ? currentRow(context.replica, rowKey, row) : context.hints.held(rowKey, replicas);
     const isSame =
-      own === row || (own !== undefined && row !== undefined && compareRowStamps(own, row) === 0);
+      own === row || (own !== undefined && row !== undefined && compareRowTimestamps(own, row) === 0);
     const held = isSame ? seen : versionsOfRow(own);
     const vector = isReplica && !isSame ? mergeVectors(held.vector, seen.vector) : held.vector;
     const isReaffirming = isReplica && collection.differsSince?.(0) === false;
     const event =
-      (isReaffirming ? this.#asReaffirming(context, vector, stamp) : undefined) ??
-      (isGuarded
-        ? this.#asGuarded(context, vector, stamp)
-        : this.#eventOf(context, rowKey, isReplica, vector, stamp));
-    const bases: Map<RowKey, Stamp> = new Map();
+      (isReaffirming ? this.#asReaffirming(context, vector, timestamp) : undefined) ??
+      (isConditional
+        ? this.#asConditional(context, vector, timestamp)
+        : this.#eventOf(context, rowKey, isReplica, vector, timestamp));
+    const bases: Map<RowKey, Timestamp> = new Map();
     const rows = collection.rowsOfChange(rowKey, seen, held, event, prune, bases, context.identity.offset.ms);
-    if (isReplica && own !== undefined) bases.set(rowKey, rowStamp(own));
+    if (isReplica && own !== undefined) bases.set(rowKey, rowTimestamp(own));
     return { rows, bases };
   }
 
   /** Returns true if a row with this vector may be changed by a conditional write. */
-  mayGuard(context: ComposerContext, vector: readonly WriteEvent[]): boolean {
-    return vector.length < guardedVectorMax || entryOf(vector, this.#guardedActor(context)) !== undefined;
+  mayWriteConditionally(context: ComposerContext, vector: readonly WriteEvent[]): boolean {
+    return (
+      vector.length < conditionalVectorMax || entryOf(vector, this.#conditionalActor(context)) !== undefined
+    );
   }
 
   /** Retires the actor of conditional changes, because another replica may hold one that this node lacks. */
-  guardedMissed(): void {
-    this.#guarded = undefined;
+  retireConditionalActor(): void {
+    this.#conditional = undefined;
   }
 
-  #asGuarded(context: ComposerContext, vector: readonly WriteEvent[], stamp: StampParts): WriteEvent {
-    const { time, logical, counter } = stamp;
-    const event = { time, logical, actor: this.#guardedActor(context), counter };
-    if (isNews(vector, event)) return event;
-    this.guardedMissed();
-    return { ...event, actor: this.#guardedActor(context) };
+  #asConditional(
+    context: ComposerContext,
+    vector: readonly WriteEvent[],
+    timestamp: TimestampParts,
+  ): WriteEvent {
+    const { time, logical, counter } = timestamp;
+    const event = { time, logical, actor: this.#conditionalActor(context), counter };
+    if (isNewEvent(vector, event)) return event;
+    this.retireConditionalActor();
+    return { ...event, actor: this.#conditionalActor(context) };
   }
 
   /** Returns undefined if the vector has no room. The write then counts as an ordinary change. */
   #asReaffirming(
     context: ComposerContext,
     vector: readonly WriteEvent[],
-    stamp: StampParts,
+    timestamp: TimestampParts,
   ): WriteEvent | undefined {
-    const event = reaffirmingOf({ ...stamp, actor: this.#guardedActor(context) });
-    const hasRoom = vector.length < guardedVectorMax || entryOf(vector, event.actor) !== undefined;
-    return hasRoom && isNews(vector, event) ? event : undefined;
+    const event = reaffirmingOf({ ...timestamp, actor: this.#conditionalActor(context) });
+    const hasRoom = vector.length < conditionalVectorMax || entryOf(vector, event.actor) !== undefined;
+    return hasRoom && isNewEvent(vector, event) ? event : undefined;
   }
 
-  #guardedActor({ topology: { epoch }, identity, replica: { rowsReplaced } }: ComposerContext): number {
-    const known = this.#guarded;
+  #conditionalActor({ topology: { epoch }, identity, replica: { rowsReplaced } }: ComposerContext): number {
+    const known = this.#conditional;
     if (known?.epoch === epoch && known.ownActor === identity.actor && known.rowsReplaced === rowsReplaced)
       return known.actor;
-    this.#guarded = { actor: drawActor(this.#random), epoch, ownActor: identity.actor, rowsReplaced };
-    return this.#guarded.actor;
+    this.#conditional = { actor: drawActor(this.#random), epoch, ownActor: identity.actor, rowsReplaced };
+    return this.#conditional.actor;
   }
 
   /** @param vector the known writes of the key */
@@ -244,54 +256,60 @@ export class SiblingComposer {
     rowKey: RowKey,
     isReplica: boolean,
     vector: readonly WriteEvent[],
-    stamp: StampParts,
+    timestamp: TimestampParts,
   ): WriteEvent {
-    if (isReplica) return this.#asReplica(context, vector, stamp);
-    const event = this.#asStandIn(rowKey, vector, stamp);
+    if (isReplica) return this.#asReplica(context, vector, timestamp);
+    const event = this.#asFallback(rowKey, vector, timestamp);
     this.#remember(rowKey, event);
     return event;
   }
 
-  #asReplica(context: ComposerContext, vector: readonly WriteEvent[], stamp: StampParts): WriteEvent {
+  #asReplica(context: ComposerContext, vector: readonly WriteEvent[], timestamp: TimestampParts): WriteEvent {
     const { identity, replica } = context;
-    const knowsAll = identity.isContinued && replica.rowsReplaced === 0;
-    if (knowsAll && isNews(vector, stamp)) return stamp;
-    const isSameStretch = this.#asideSince === replica.rowsReplaced && this.#asideFor === identity.actor;
-    const stale = !isSameStretch || !isNews(vector, { ...stamp, actor: this.#aside });
-    if (this.#aside === 0 || stale) {
-      this.#aside = drawActor(this.#random);
-      this.#asideSince = replica.rowsReplaced;
-      this.#asideFor = identity.actor;
+    const knowsAll = identity.hasCompleteHistory && replica.rowsReplaced === 0;
+    if (knowsAll && isNewEvent(vector, timestamp)) return timestamp;
+    const isStillValid =
+      this.#temporarySince === replica.rowsReplaced && this.#temporaryFor === identity.actor;
+    const stale = !isStillValid || !isNewEvent(vector, { ...timestamp, actor: this.#temporaryActor });
+    if (this.#temporaryActor === 0 || stale) {
+      this.#temporaryActor = drawActor(this.#random);
+      this.#temporarySince = replica.rowsReplaced;
+      this.#temporaryFor = identity.actor;
     }
-    return { ...stamp, actor: this.#aside };
+    return { ...timestamp, actor: this.#temporaryActor };
   }
 
-  #asStandIn(rowKey: RowKey, vector: readonly WriteEvent[], stamp: StampParts): WriteEvent {
-    const last = this.#standIns.get(rowKey);
+  #asFallback(rowKey: RowKey, vector: readonly WriteEvent[], timestamp: TimestampParts): WriteEvent {
+    const last = this.#fallbacks.get(rowKey);
     const known = last === undefined ? undefined : entryOf(vector, last.actor);
     if (last !== undefined && known?.counter === last.counter) {
-      return { ...stamp, actor: last.actor, counter: last.counter + 1 };
+      return { ...timestamp, actor: last.actor, counter: last.counter + 1 };
     }
-    return { ...stamp, actor: drawActor(this.#random), counter: 1 };
+    return { ...timestamp, actor: drawActor(this.#random), counter: 1 };
   }
 
   #remember(rowKey: RowKey, event: WriteEvent): void {
-    this.#standIns.delete(rowKey);
-    this.#standIns.set(rowKey, event);
-    if (this.#standIns.size > standInsMax) this.#standIns.delete(this.#standIns.keys().next().value!);
+    this.#fallbacks.delete(rowKey);
+    this.#fallbacks.set(rowKey, event);
+    if (this.#fallbacks.size > fallbacksMax) this.#fallbacks.delete(this.#fallbacks.keys().next().value!);
   }
 
   /**
    * Enforces the limits on siblings. They are never truncated: a write that grows a row beyond a limit is
    * rejected, and one that shrinks it never is.
    */
-  #bound(context: ComposerContext, rowKey: RowKey, written: SiblingsWritten, before: SiblingsWritten): void {
-    const { limits, log, tally } = context;
+  #enforceLimits(
+    context: ComposerContext,
+    rowKey: RowKey,
+    written: SiblingsWritten,
+    before: SiblingsWritten,
+  ): void {
+    const { limits, log, counters } = context;
     const { values, actors, rowBytes } = written;
-    tally.siblingWrites++;
+    counters.siblingWrites++;
     let why = '';
-    const isCrowded = actors > VECTOR_ENTRIES_MAX && actors > before.actors;
-    if (isCrowded) why = `it was written by more than ${VECTOR_ENTRIES_MAX} actors`;
+    const hasTooManyActors = actors > VECTOR_ENTRIES_MAX && actors > before.actors;
+    if (hasTooManyActors) why = `it was written by more than ${VECTOR_ENTRIES_MAX} actors`;
     else if (values > limits.siblingsMax && values > before.values) {
       why = `it has ${before.values} siblings and the limit is ${limits.siblingsMax}`;
     } else if (rowBytes > SIBLINGS_BYTES_MAX && rowBytes > before.rowBytes) {
@@ -302,13 +320,13 @@ export class SiblingComposer {
       this.watch.written(context.now(), rowKey, written);
       return;
     }
-    if (values === 1 && before.values <= 1 && !isCrowded) {
+    if (values === 1 && before.values <= 1 && !hasTooManyActors) {
       const message = `the value and its causality are ${rowBytes} bytes and the limit under policy siblings is ${SIBLINGS_BYTES_MAX}; nothing was written`;
       throw new CodedError('pair-too-large', 'fail', message);
     }
-    tally.siblingsRefused++;
+    counters.siblingsRefused++;
     this.watch.refused(context.now(), rowKey, why, log);
-    const remedy = isCrowded
+    const remedy = hasTooManyActors
       ? 'read it with DURE.GET, and write one value without siblings, which forgets them (DURE.WITH PA/EC LWW DO SET)'
       : 'read it with all its siblings (DURE.GET) and write one value with the context that comes with them';
     const message = `the key is full: ${why}; nothing was written; ${remedy}`;
@@ -316,18 +334,20 @@ export class SiblingComposer {
   }
 
   /** Returns the sibling statistics for `NodeStatus`. */
-  status(context: Pick<ComposerContext, 'tally' | 'limits' | 'now'>): SiblingsStatus {
-    return this.watch.status(context.now(), context.tally, context.limits.siblingsMax);
+  status(context: Pick<ComposerContext, 'counters' | 'limits' | 'now'>): SiblingsStatus {
+    return this.watch.status(context.now(), context.counters, context.limits.siblingsMax);
   }
 }
 
 /** Returns the local row. It is usually the one that was already read, and need not be read again. */
-function heldOr(replica: Replica, rowKey: RowKey, read: Row | undefined): Row | undefined {
-  return read !== undefined && replica.holdsStamp(rowKey, rowStamp(read)) ? read : replica.held(rowKey);
+function currentRow(replica: Replica, rowKey: RowKey, read: Row | undefined): Row | undefined {
+  return read !== undefined && replica.holdsTimestamp(rowKey, rowTimestamp(read))
+    ? read
+    : replica.held(rowKey);
 }
 
 /** Returns true if the event is later than every write of its actor in the vector. */
-function isNews(vector: readonly WriteEvent[], event: WriteEvent): boolean {
+function isNewEvent(vector: readonly WriteEvent[], event: WriteEvent): boolean {
   const own = entryOf(vector, event.actor);
   return own === undefined || own.counter < event.counter;
 }

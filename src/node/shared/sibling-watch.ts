@@ -32,36 +32,36 @@ export interface SiblingsWritten {
 }
 
 /** The maximum of a value over the current and the previous window. */
-class Lately {
-  #most = 0;
-  #before = 0;
+class WindowedMax {
+  #current = 0;
+  #previous = 0;
   #label = '';
-  #labelBefore = '';
+  #previousLabel = '';
 
-  note(value: number, label: string): void {
-    if (value <= this.#most) return;
-    this.#most = value;
+  record(value: number, label: string): void {
+    if (value <= this.#current) return;
+    this.#current = value;
     this.#label = label;
   }
 
-  turn(isNext: boolean): void {
-    this.#before = isNext ? this.#most : 0;
-    this.#labelBefore = isNext ? this.#label : '';
-    this.#most = 0;
+  rotate(isNext: boolean): void {
+    this.#previous = isNext ? this.#current : 0;
+    this.#previousLabel = isNext ? this.#label : '';
+    this.#current = 0;
     this.#label = '';
   }
 
   /** Returns true if `value` would be a new maximum of the current window. */
-  isMore(value: number): boolean {
-    return value > this.#most;
+  isNewMax(value: number): boolean {
+    return value > this.#current;
   }
 
   get value(): number {
-    return Math.max(this.#most, this.#before);
+    return Math.max(this.#current, this.#previous);
   }
 
   get label(): string {
-    return this.#most >= this.#before ? this.#label : this.#labelBefore;
+    return this.#current >= this.#previous ? this.#label : this.#previousLabel;
   }
 }
 
@@ -76,9 +76,9 @@ export class SiblingWatch {
   readonly #byValues: number[] = new Array(SIBLING_BOUNDS.length + 1).fill(0);
   #valuesSum = 0;
   #windowFrom = Number.NEGATIVE_INFINITY;
-  readonly #values: Lately = new Lately();
-  readonly #actors: Lately = new Lately();
-  readonly #rowBytes: Lately = new Lately();
+  readonly #values: WindowedMax = new WindowedMax();
+  readonly #actors: WindowedMax = new WindowedMax();
+  readonly #rowBytes: WindowedMax = new WindowedMax();
   #refusedAt = Number.NEGATIVE_INFINITY;
   #refusedPrefix = '';
   #refusedWhy = '';
@@ -89,20 +89,20 @@ export class SiblingWatch {
    * @param values the number of live values in it
    */
   read(now: number, rowKey: RowKey, values: number): void {
-    let column = 0;
-    while (column < SIBLING_BOUNDS.length && values > SIBLING_BOUNDS[column]!) column++;
-    this.#byValues[column]!++;
+    let bucket = 0;
+    while (bucket < SIBLING_BOUNDS.length && values > SIBLING_BOUNDS[bucket]!) bucket++;
+    this.#byValues[bucket]!++;
     this.#valuesSum += values;
-    this.#turn(now);
-    if (this.#values.isMore(values)) this.#values.note(values, prefixOf(rowKey));
+    this.#rotateWindow(now);
+    if (this.#values.isNewMax(values)) this.#values.record(values, prefixOf(rowKey));
   }
 
   /** Records the size of a row after a write. */
   written(now: number, rowKey: RowKey, { values, actors, rowBytes }: SiblingsWritten): void {
-    this.#turn(now);
-    if (this.#values.isMore(values)) this.#values.note(values, prefixOf(rowKey));
-    if (this.#actors.isMore(actors)) this.#actors.note(actors, prefixOf(rowKey));
-    this.#rowBytes.note(rowBytes, '');
+    this.#rotateWindow(now);
+    if (this.#values.isNewMax(values)) this.#values.record(values, prefixOf(rowKey));
+    if (this.#actors.isNewMax(actors)) this.#actors.record(actors, prefixOf(rowKey));
+    this.#rowBytes.record(rowBytes, '');
   }
 
   /**
@@ -141,7 +141,7 @@ export class SiblingWatch {
     { siblingWrites, siblingsMet, siblingsRefused }: SiblingCounters,
     valuesMax: number,
   ): SiblingsStatus {
-    this.#turn(now);
+    this.#rotateWindow(now);
     return {
       reads: siblingsMet,
       writes: siblingWrites,
@@ -160,10 +160,10 @@ export class SiblingWatch {
     };
   }
 
-  #turn(now: number): void {
+  #rotateWindow(now: number): void {
     const age = now - this.#windowFrom;
     if (age < SIBLING_WINDOW_MS) return;
-    for (const each of [this.#values, this.#actors, this.#rowBytes]) each.turn(age < 2 * SIBLING_WINDOW_MS);
+    for (const each of [this.#values, this.#actors, this.#rowBytes]) each.rotate(age < 2 * SIBLING_WINDOW_MS);
     this.#windowFrom = now;
   }
 }
@@ -182,7 +182,9 @@ export interface SiblingCounters {
 export function prefixOf(rowKey: RowKey): string {
   const key = rowKeyUserKey(rowKey);
   const end = key.search(/[:/]/);
-  const isWhole = end >= 0 && end < prefixBytesMax;
-  const shown = isWhole ? key.slice(0, end + 1) : key.slice(0, prefixBytesMax / 2);
-  return shown.replace(/[^\x21-\x7e]/g, '?') + (isWhole || shown.length === key.length ? '' : '…');
+  const hasSeparator = end >= 0 && end < prefixBytesMax;
+  const prefixText = hasSeparator ? key.slice(0, end + 1) : key.slice(0, prefixBytesMax / 2);
+  return (
+    prefixText.replace(/[^\x21-\x7e]/g, '?') + (hasSeparator || prefixText.length === key.length ? '' : '…')
+  );
 }

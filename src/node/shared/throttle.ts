@@ -12,27 +12,27 @@
 import type { NodeLimits } from '../api/options.ts';
 
 /** The tolerated timer lag, averaged over about `lagTicks` ticks, in milliseconds. */
-const lagMostMs = 1;
+const lagMaxMs = 1;
 const lagTicks = 20;
 /** The interval between adjustments that are based on the average lag, in milliseconds. */
 const stepMs = 50;
-const raise = 1 / 60;
-const lower = 0.75;
+const additiveIncrease = 1 / 60;
+const decreaseFactor = 0.75;
 /**
  * A single tick that is later than this affects p99 latency, and lowers the share immediately. In
  * milliseconds.
  */
-const lateMostMs = 8;
-const lowerAtOnce = 0.5;
+const lateMaxMs = 8;
+const spikeDecreaseFactor = 0.5;
 const shareMin = 1 / 16;
 /** Above this many requests in flight, all buckets fill at a quarter of the share. */
-const requestsMany = 256;
+const busyRequestsMin = 256;
 
 /** Urgent anti-entropy may use this multiple of `repairShareMax`, within the bounds below. */
 const urgentFactor = 6;
 const [urgentMin, urgentMax] = [0.1, 0.5];
 /** Caps the debt. Elapsed time includes process pauses, and no single step really takes this long. */
-const owedMaxMs = 100;
+const debtMaxMs = 100;
 /** The time charged per byte transferred, in milliseconds: 100 MB/s at a rate of 1. */
 const byteCostMs = 0.00001;
 /** The size charged for a fetch until its real size is known. Otherwise all fetches would start at once. */
@@ -42,9 +42,9 @@ export interface BudgetOptions {
   /** The fill rate: milliseconds or bytes per millisecond. */
   readonly perMs: number;
   /** The burst size. */
-  readonly savedMax: number;
+  readonly burstMax: number;
   /** The greatest debt; unlimited if absent. */
-  readonly owedMax?: number;
+  readonly debtMax?: number;
   /** The fraction of the rate that is guaranteed under any load, from 0 to 1. */
   readonly shareMin: number;
 }
@@ -52,14 +52,14 @@ export interface BudgetOptions {
 /** A token bucket of time or bytes. */
 export class Budget {
   readonly #options: BudgetOptions;
-  #left: number;
+  #balance: number;
   #waiting: (() => void)[] = [];
   /** The total spent. */
   spent = 0;
 
   constructor(options: BudgetOptions) {
     this.#options = options;
-    this.#left = options.savedMax;
+    this.#balance = options.burstMax;
   }
 
   /**
@@ -67,18 +67,18 @@ export class Budget {
    * @param share the fraction of the rate, from 0 to 1
    */
   fill(ms: number, share = 1): void {
-    const { perMs, savedMax, shareMin: least } = this.#options;
-    this.#left = Math.min(savedMax, this.#left + ms * perMs * Math.max(least, share));
+    const { perMs, burstMax, shareMin: least } = this.#options;
+    this.#balance = Math.min(burstMax, this.#balance + ms * perMs * Math.max(least, share));
   }
 
   /** True if work may start. It may cost more than the balance, which leaves a debt. */
   get isOpen(): boolean {
-    return this.#left > 0;
+    return this.#balance > 0;
   }
 
   spend(amount: number): void {
-    const { owedMax = Number.POSITIVE_INFINITY } = this.#options;
-    this.#left = Math.max(-owedMax, this.#left - amount);
+    const { debtMax = Number.POSITIVE_INFINITY } = this.#options;
+    this.#balance = Math.max(-debtMax, this.#balance - amount);
     this.spent += amount;
   }
 
@@ -100,7 +100,7 @@ export class Budget {
 
 export class Throttle {
   /** Time for routine anti-entropy, in milliseconds. */
-  readonly patient: Budget;
+  readonly routine: Budget;
   /** Time for urgent anti-entropy, on which something waits, and for rebalancing. */
   readonly urgent: Budget;
   /** Bytes received by rebalancing. The burst is small, because bursts delay clients. */
@@ -114,11 +114,11 @@ export class Throttle {
 
   constructor({ repairShareMax, moveBytesPerSecond, handoffBytesPerSecond }: NodeLimits) {
     const urgentMs = Math.min(urgentMax, Math.max(urgentMin, repairShareMax * urgentFactor));
-    const [moved, handed] = [moveBytesPerSecond / 1000, handoffBytesPerSecond / 1000];
-    this.patient = new Budget({ perMs: repairShareMax, savedMax: 2, owedMax: owedMaxMs, shareMin: 1 / 4 });
-    this.urgent = new Budget({ perMs: urgentMs, savedMax: 8, owedMax: owedMaxMs, shareMin: 1 / 6 });
-    this.moves = new Budget({ perMs: moved, savedMax: 20 * moved, shareMin });
-    this.handoff = new Budget({ perMs: handed, savedMax: 100 * handed, shareMin: 1 });
+    const [movePerMs, handoffPerMs] = [moveBytesPerSecond / 1000, handoffBytesPerSecond / 1000];
+    this.routine = new Budget({ perMs: repairShareMax, burstMax: 2, debtMax: debtMaxMs, shareMin: 1 / 4 });
+    this.urgent = new Budget({ perMs: urgentMs, burstMax: 8, debtMax: debtMaxMs, shareMin: 1 / 6 });
+    this.moves = new Budget({ perMs: movePerMs, burstMax: 20 * movePerMs, shareMin });
+    this.handoff = new Budget({ perMs: handoffPerMs, burstMax: 100 * handoffPerMs, shareMin: 1 });
   }
 
   /**
@@ -127,27 +127,27 @@ export class Throttle {
    * @param requests the number of client requests in flight
    */
   tick(now: number, lateMs: number, requests: number): void {
-    this.#judge(now, lateMs);
+    this.#adjustShare(now, lateMs);
     const ms = now > this.#tickedAt ? now - this.#tickedAt : 0;
     this.#tickedAt = now;
-    const share = requests > requestsMany ? this.#share / 4 : this.#share;
-    for (const budget of [this.patient, this.urgent, this.moves, this.handoff]) budget.fill(ms, share);
+    const share = requests > busyRequestsMin ? this.#share / 4 : this.#share;
+    for (const budget of [this.routine, this.urgent, this.moves, this.handoff]) budget.fill(ms, share);
   }
 
-  #judge(now: number, lateMs: number): void {
+  #adjustShare(now: number, lateMs: number): void {
     this.#lagMs += (lateMs - this.#lagMs) / lagTicks;
-    if (lateMs > lateMostMs) this.#share *= lowerAtOnce;
+    if (lateMs > lateMaxMs) this.#share *= spikeDecreaseFactor;
     if (now - this.#stepAt >= stepMs) {
       this.#stepAt = now;
-      if (this.#lagMs > lagMostMs) this.#share *= lower;
-      else this.#share += raise;
+      if (this.#lagMs > lagMaxMs) this.#share *= decreaseFactor;
+      else this.#share += additiveIncrease;
     }
     this.#share = Math.min(1, Math.max(shareMin, this.#share));
   }
 
   /** Returns the time budget for anti-entropy. */
   time(urgent: boolean): Budget {
-    return urgent ? this.urgent : this.patient;
+    return urgent ? this.urgent : this.routine;
   }
 
   /** Charges `bytes` that are about to be sent, and calls `run` when the time budget allows. */
@@ -170,11 +170,11 @@ export class Throttle {
   }
 
   get hasWaiters(): boolean {
-    return this.patient.hasWaiters || this.urgent.hasWaiters || this.moves.hasWaiters;
+    return this.routine.hasWaiters || this.urgent.hasWaiters || this.moves.hasWaiters;
   }
 
   /** Runs the waiters whose buckets have tokens again. */
   release(): void {
-    for (const budget of [this.moves, this.urgent, this.patient]) budget.release();
+    for (const budget of [this.moves, this.urgent, this.routine]) budget.release();
   }
 }

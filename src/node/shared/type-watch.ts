@@ -13,7 +13,14 @@ import type { Log } from '../../ports/log.ts';
 import type { TypeWatcher } from '../../replica/replica-options.ts';
 import { isHeadKey, type RowKey } from '../../rows/key.ts';
 import { isCollectionKind } from '../../rows/names.ts';
-import { compareRowStamp, isRowLive, type Row, rowKind, rowTime, type Stamp } from '../../rows/row.ts';
+import {
+  compareRowTimestamp,
+  isRowLive,
+  type Row,
+  rowKind,
+  rowTime,
+  type Timestamp,
+} from '../../rows/row.ts';
 import { isSiblingsRow, liveSet, versionsOfRow } from '../../rows/siblings.ts';
 import type { NodeLimits, NodePorts } from '../api/options.ts';
 import type { NodeCounters } from './counters.ts';
@@ -23,7 +30,7 @@ import { prefixOf } from './sibling-watch.ts';
 const alarmEveryMs = 60_000;
 
 export class TypeWatch implements TypeWatcher {
-  readonly #tally: Pick<NodeCounters, 'typeConflicts'>;
+  readonly #counters: Pick<NodeCounters, 'typeConflicts'>;
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #lateMs: number;
@@ -35,13 +42,13 @@ export class TypeWatch implements TypeWatcher {
   constructor(
     { clock, log }: NodePorts,
     limits: NodeLimits,
-    tally: Pick<NodeCounters, 'typeConflicts'>,
+    counters: Pick<NodeCounters, 'typeConflicts'>,
     offset: TimestampOffset,
     isSerial: (rowKey: RowKey) => boolean,
   ) {
     this.#offset = offset;
     this.#isSerial = isSerial;
-    this.#tally = tally;
+    this.#counters = counters;
     this.#clock = clock;
     this.#log = log;
     this.#lateMs = limits.requestTimeoutMs + limits.clockOffsetMaxMs;
@@ -51,15 +58,16 @@ export class TypeWatch implements TypeWatcher {
     return this.#clock.wall() + this.#offset.ms - rowTime(row) > this.#lateMs;
   }
 
-  merged(rowKey: RowKey, held: Row, row: Row, merged: Row, flushedUpTo: Stamp): void {
+  merged(rowKey: RowKey, held: Row, row: Row, merged: Row, flushedUpTo: Timestamp): void {
     const [one, other] = [rowKind(held), rowKind(row)];
     if (one === other || !(isCollectionKind(one) || isCollectionKind(other)) || !isHeadKey(rowKey)) return;
     const wall = this.#clock.wall();
-    if (!isRowLive(held, wall) || !isRowLive(row, wall) || compareRowStamp(held, flushedUpTo) <= 0) return;
+    if (!isRowLive(held, wall) || !isRowLive(row, wall) || compareRowTimestamp(held, flushedUpTo) <= 0)
+      return;
     if (!isCollectionKind(rowKind(merged)) && !isCollectionKind(other) && !this.isLate(row)) return;
     if (isSiblingsRow(merged) && !liveSet(versionsOfRow(merged), wall, flushedUpTo).hasHidden) return;
     if (this.#isSerial(rowKey)) return;
-    this.#tally.typeConflicts++;
+    this.#counters.typeConflicts++;
     const now = this.#clock.monotonic();
     if (now - this.#alarmAt < alarmEveryMs) return;
     this.#alarmAt = now;

@@ -7,7 +7,7 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { isSerial, type Policy } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import type { NodeOptions } from '../api/options.ts';
 import type { UnsafeUpdatesStatus, UpdateFamily } from '../api/status.ts';
@@ -15,7 +15,7 @@ import { prefixOf } from './sibling-watch.ts';
 
 /** Returns true if updates under `policy` are linearizable with `n` replicas. */
 function isSafe(policy: Policy, n: number): boolean {
-  return n < 2 || isSerial(policy, n);
+  return n < 2 || isLinearizablePolicy(policy, n);
 }
 
 export class UnsafeUpdates {
@@ -30,7 +30,7 @@ export class UnsafeUpdates {
    * Records an update that a client sent to this node.
    * @param n the size of a replica set
    */
-  note(key: ByteString, policy: Policy, n: number, operation: string, args: readonly Uint8Array[]): void {
+  record(key: ByteString, policy: Policy, n: number, operation: string, args: readonly Uint8Array[]): void {
     if (isSafe(policy, n)) return;
     const family = this.#familyOf(operation, args);
     if (family === undefined) return;

@@ -19,13 +19,13 @@ import { clockSetBackMs, type NodeContext } from '../shared/context.ts';
 import type { HorizonHandler } from '../tombstones/horizon-handler.ts';
 import type { TopologyHandler } from '../topology/topology-handler.ts';
 import { nodeStatus } from './node-status.ts';
-import { type Reach, reachOf } from './reach.ts';
+import { type Availability, availabilityOf } from './reach.ts';
 
 /** Interval for refreshing this node's gossiped state, in milliseconds. */
-const factsIntervalMs = 1000;
+const gossipRefreshMs = 1000;
 
 /** The components that provide state. */
-export interface TellingParts {
+export interface ReporterSources {
   readonly context: NodeContext;
   readonly storage: NodePorts['storage'];
   readonly requests: Requests;
@@ -38,38 +38,38 @@ export interface TellingParts {
   readonly topologyHandler: TopologyHandler;
 }
 
-export class NodeFacts {
-  readonly #parts: TellingParts;
+export class NodeReporter {
+  readonly #sources: ReporterSources;
   readonly #startedAt: number;
-  #toldAt = Number.NEGATIVE_INFINITY;
+  #gossipedAt = Number.NEGATIVE_INFINITY;
   /** Requests and rows rejected for overload as of the last tick, and when that count last rose. */
   #overloads = 0;
   #overloadedAt = Number.NEGATIVE_INFINITY;
-  #reach: Reach | undefined = undefined;
+  #availability: Availability | undefined = undefined;
   /** The inputs from which the cached availability was computed. */
-  #reachFrom: readonly unknown[] = [];
+  #availabilityInputs: readonly unknown[] = [];
 
-  constructor(parts: TellingParts) {
-    this.#parts = parts;
-    this.#startedAt = parts.context.now();
+  constructor(sources: ReporterSources) {
+    this.#sources = sources;
+    this.#startedAt = sources.context.now();
   }
 
   /** Tracks overload, and periodically refreshes the gossiped state. */
   tick(now: number): void {
-    const { tally, replica } = this.#parts.context;
-    const overloads = tally.failuresOverload + replica.rowsRefusedFull;
+    const { counters, replica } = this.#sources.context;
+    const overloads = counters.failuresOverload + replica.rowsRejectedFull;
     if (overloads !== this.#overloads) this.#overloadedAt = now;
     this.#overloads = overloads;
-    if (now - this.#toldAt >= factsIntervalMs) this.tell();
+    if (now - this.#gossipedAt >= gossipRefreshMs) this.updateGossip();
   }
 
   /** Refreshes the gossiped state now, after a change that other members wait for. */
-  tell(): void {
-    const { context, diskLoss, hints, topologyHandler } = this.#parts;
-    this.#toldAt = context.now();
+  updateGossip(): void {
+    const { context, diskLoss, hints, topologyHandler } = this.#sources;
+    this.#gossipedAt = context.now();
     const { rebuildingSince } = diskLoss;
     const { epoch, settledEpoch } = topologyHandler;
-    context.links.setFacts({
+    context.links.setReportedState({
       epoch,
       settledEpoch,
       rebuildingSince,
@@ -79,31 +79,31 @@ export class NodeFacts {
 
   /** Returns a member's hint watermark, as it gossips; see `HintRegistry.hintsClosedUpTo`. */
   hintsClosedUpToOf(member: NodeId): number {
-    const { context, hints } = this.#parts;
+    const { context, hints } = this.#sources;
     if (member === context.self) return hints.hintsClosedUpTo();
     const link = context.links.get(member);
     return link === undefined ? 0 : context.links.view(link, context.now()).hintsClosedUpTo;
   }
 
   members(): readonly MemberView[] {
-    const { context, diskLoss, topologyHandler } = this.#parts;
+    const { context, diskLoss, topologyHandler } = this.#sources;
     const { topology, links } = context;
     const { rebuildingSince } = diskLoss;
     const { epoch, settledEpoch } = topologyHandler;
     return memberViews(topology.members, links, context.now(), { rebuildingSince, epoch, settledEpoch });
   }
 
-  figures(): NodeFigures {
-    const { context, storage, requests, hints, repair } = this.#parts;
-    const { tally, replica, siblings, flights, links } = context;
+  stats(): NodeFigures {
+    const { context, storage, requests, hints, repair } = this.#sources;
+    const { counters, replica, siblings, inFlight, links } = context;
     return {
-      ...tally,
-      ...hints.figures(),
-      ...repair.figures(),
+      ...counters,
+      ...hints.stats(),
+      ...repair.stats(),
       rowsDamaged: replica.rowsDamaged,
       siblingsMost: siblings.siblingsMost,
       requestsInFlight: requests.admission.waiting,
-      writesUnsettled: flights.answered,
+      writesUnsettled: inFlight.answered,
       framesSent: links.framesSent,
       messagesSent: links.messagesSent,
       storage: storage.figures(),
@@ -112,22 +112,22 @@ export class NodeFacts {
 
   /** @param node the node's public interface. */
   status(node: NodeApi): NodeStatus {
-    const { context, storage, hints, repair, horizon, clocks, diskLoss, policies } = this.#parts;
+    const { context, storage, hints, repair, horizon, clocks, diskLoss, policies } = this.#sources;
     const { links, replica, siblings, unsafeUpdates, limits } = context;
     const byMs = clockSetBackMs(context);
     return nodeStatus({
       node,
       uptimeMs: context.now() - this.#startedAt,
-      reach: this.#reachOf(node),
+      reach: this.#availabilityOf(node),
       storage,
       failure: replica.failure,
       clockDoubted: links.clockDoubted,
       clockSetBack: byMs === 0 ? undefined : { byMs, waitsFor: clocks.olderMember },
       isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,
-      hasOpenRecords: context.records.areOpen,
+      hasOpenRecords: context.records.hasStalledRecords,
       clockOffsetOf: (id) => links.clockOffsetOf(id, context.now(), context.wall()),
       hints: hints.status(),
-      past: diskLoss.figures(),
+      past: diskLoss.stats(),
       repair: repair.status(),
       horizon: horizon.status,
       differenceAgeMs: (member) => repair.lagMs(member.id),
@@ -142,14 +142,17 @@ export class NodeFacts {
    * Returns partition availability, recomputed only if its inputs changed. After a failure, all reconnecting
    * clients request it at once.
    */
-  #reachOf(node: NodeApi): Reach {
-    const { plans, readiness } = this.#parts.context;
+  #availabilityOf(node: NodeApi): Availability {
+    const { plans, readiness } = this.#sources.context;
     const rebuilding = node.members().flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : []));
-    const from = [plans.changes, readiness.changes, node.policyOf(''), rebuilding.join()];
-    if (this.#reach === undefined || from.some((each, at) => each !== this.#reachFrom[at])) {
-      this.#reach = reachOf(node);
-      this.#reachFrom = from;
+    const inputs = [plans.changes, readiness.changes, node.policyOf(''), rebuilding.join()];
+    if (
+      this.#availability === undefined ||
+      inputs.some((each, at) => each !== this.#availabilityInputs[at])
+    ) {
+      this.#availability = availabilityOf(node);
+      this.#availabilityInputs = inputs;
     }
-    return this.#reach;
+    return this.#availability;
   }
 }

@@ -8,30 +8,30 @@ import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { memberState } from '../../topology/member-state.ts';
 import type { MemberView, NodeApi } from '../api/api.ts';
-import { NO_MOVES } from '../api/move-figures.ts';
+import { NO_REBALANCING } from '../api/move-figures.ts';
 import type {
   ChangeStatus,
   HintsStatus,
   HorizonView,
   MemberStatus,
   NodeStatus,
-  PastStatus,
   PoliciesStatus,
+  RebuildStatus,
   RepairStatus,
   SiblingsStatus,
   StorageStatus,
   UnsafeUpdatesStatus,
 } from '../api/status.ts';
 import { isSettled, reasonsOf, type VerdictContext, verdictOf } from '../api/verdict.ts';
-import type { DiskLossFigures } from '../recovery/disk-loss-detector.ts';
+import type { DiskLossStats } from '../recovery/disk-loss-detector.ts';
 import type { HorizonStatus } from '../tombstones/horizon-handler.ts';
-import type { Reach } from './reach.ts';
+import type { Availability } from './reach.ts';
 
 /** The raw inputs from the node's components. */
 export interface StatusParts extends VerdictContext {
   readonly node: NodeApi;
   readonly uptimeMs: number;
-  readonly reach: Reach;
+  readonly reach: Availability;
   readonly storage: Pick<Storage, 'engine' | 'durable'>;
   /** The error that made storage unusable. */
   readonly failure: CodedError | undefined;
@@ -46,7 +46,7 @@ export interface StatusParts extends VerdictContext {
   readonly differenceAgeMs: (member: MemberView) => number;
   readonly hints?: HintsStatus;
   readonly repair?: RepairStatus;
-  readonly past?: DiskLossFigures;
+  readonly past?: DiskLossStats;
   readonly horizon?: HorizonStatus;
   readonly horizonAlarmMs: number;
   readonly siblings?: SiblingsStatus;
@@ -68,13 +68,13 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     replicas: node.replicas,
     uptimeMs: rounded(parts.uptimeMs),
     members: node.members().map((member) => memberStatus(parts, member)),
-    partitions: { count: node.table.partitionCount, ...parts.reach, strays: node.moves().strays },
+    partitions: { count: node.table.partitionCount, ...parts.reach, strays: node.rebalanceStats().strays },
     storage: storageStatus(parts),
     ...changeStatus(node),
     ...(hints === undefined ? {} : { hints }),
     ...(repair === undefined ? {} : { repair }),
     ...horizonView(parts),
-    ...pastStatus(parts),
+    ...rebuildStatus(parts),
     ...siblingsStatus(parts),
     ...(policies === undefined ? {} : { policies }),
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
@@ -82,8 +82,8 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const reasons = reasonsOf(findings, parts);
   // A table that still names a departed member needs another topology change, which the nodes start by
   // themselves.
-  const isAddressed = parts.node.topology.ghosts.length === 0;
-  const settled = isSettled(findings) && isAddressed && !parts.hasOpenRecords;
+  const hasNoDepartedReplicas = parts.node.topology.ghosts.length === 0;
+  const settled = isSettled(findings) && hasNoDepartedReplicas && !parts.hasOpenRecords;
   return { ...findings, verdict: verdictOf(reasons), reasons, settled };
 }
 
@@ -92,10 +92,10 @@ function changeStatus(node: NodeApi): { change?: ChangeStatus } {
   if (phase === 'steady' || change === undefined) return {};
   const { kind, nodes, gone, isCancelled, beganAt } = change;
   const busy = node.members().filter(({ settledEpoch }) => settledEpoch < epoch);
-  const moves = node.moves();
+  const moves = node.rebalanceStats();
   // The rebalancing statistics may still describe the previous epoch.
   const { partitions, partitionsDone, bytes, bytesLeft, bytesPerSecond } =
-    moves.epoch === epoch ? moves : NO_MOVES;
+    moves.epoch === epoch ? moves : NO_REBALANCING;
   return {
     change: {
       kind,
@@ -125,11 +125,11 @@ function horizonView({ horizon, horizonAlarmMs }: StatusParts): { horizon?: Hori
 function siblingsStatus({ siblings }: StatusParts): { siblings?: SiblingsStatus } {
   if (siblings === undefined) return {};
   const { writes, refused, readsByValues } = siblings;
-  const isMet = writes + refused > 0 || readsByValues.some((count) => count > 0);
-  return isMet ? { siblings } : {};
+  const wasUsed = writes + refused > 0 || readsByValues.some((count) => count > 0);
+  return wasUsed ? { siblings } : {};
 }
 
-function pastStatus({ node, past }: StatusParts): { past?: PastStatus } {
+function rebuildStatus({ node, past }: StatusParts): { past?: RebuildStatus } {
   if (past === undefined) return {};
   const {
     state,
@@ -188,16 +188,16 @@ function memberStatus(parts: StatusParts, member: MemberView): MemberStatus {
 }
 
 function storageStatus({ node, storage, failure }: StatusParts): StorageStatus {
-  const figures = node.figures();
-  const { files } = figures.storage;
+  const stats = node.figures();
+  const { files } = stats.storage;
   return {
     engine: storage.engine,
     durable: storage.durable,
-    state: failure !== undefined ? 'failed' : figures.storage.full === true ? 'full' : 'ok',
+    state: failure !== undefined ? 'failed' : stats.storage.full === true ? 'full' : 'ok',
     failure: failure?.message ?? '',
-    bytesMemory: figures.storage.bytesMemory,
-    bytesDisk: figures.storage.bytesDisk,
-    rowsDamaged: figures.rowsDamaged,
+    bytesMemory: stats.storage.bytesMemory,
+    bytesDisk: stats.storage.bytesDisk,
+    rowsDamaged: stats.rowsDamaged,
     ...(files === undefined ? {} : { files }),
   };
 }

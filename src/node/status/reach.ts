@@ -3,7 +3,7 @@
  * write. The health check, the metrics and CLUSTER INFO all report this result.
  */
 
-import { isLinearizable, type Policy, quorumOf } from '../../coordinator/policy.ts';
+import { hasStrictQuorumOverlap, type Policy, quorumOf } from '../../coordinator/policy.ts';
 import type { NodeApi } from '../api/api.ts';
 
 /**
@@ -13,7 +13,7 @@ import type { NodeApi } from '../api/api.ts';
  * A replica that lost its disk accepts writes but serves no reads of partitions that it has not rebuilt. A
  * node knows which those are for itself; of its peers it knows only whether they are rebuilding.
  */
-export interface Reach {
+export interface Availability {
   /** Requests fail: too few nodes are reachable, even with the fallback nodes that the policy allows. */
   readonly withoutQuorum: number;
   /** Requests reach a quorum only with fallback nodes. */
@@ -22,46 +22,46 @@ export interface Reach {
   readonly onRebuilding: number;
 }
 
-export function reachOf(node: NodeApi): Reach {
-  const around = new Surroundings(node);
+export function availabilityOf(node: NodeApi): Availability {
+  const checker = new AvailabilityChecker(node);
   let withoutQuorum = 0;
-  let onStandIns = 0;
+  let onFallbacks = 0;
   let onRebuilding = 0;
   for (let partition = 0; partition < node.table.partitionCount; partition++) {
-    const state = around.look(partition);
+    const state = checker.classify(partition);
     if (state === 'lost') withoutQuorum++;
     else if (state === 'rebuilding') onRebuilding++;
-    else if (state === 'stand-ins') onStandIns++;
+    else if (state === 'stand-ins') onFallbacks++;
   }
-  return { withoutQuorum, onStandIns, onRebuilding };
+  return { withoutQuorum, onStandIns: onFallbacks, onRebuilding };
 }
 
 /** Classifies partitions by the live members and the default policy. */
-class Surroundings {
+class AvailabilityChecker {
   readonly #node: NodeApi;
   readonly #policy: Policy;
   readonly #isLinearizable: boolean;
   readonly #live: Set<string> = new Set();
   readonly #rebuilding: Set<string> = new Set();
   /** Candidate fallback nodes: the live members that hold replicas and are not leaving. */
-  readonly #standIns: readonly string[];
+  readonly #fallbacks: readonly string[];
 
   constructor(node: NodeApi) {
     const { topology } = node;
     this.#node = node;
     this.#policy = node.policyOf('');
-    this.#isLinearizable = isLinearizable(this.#policy, node.table.listLength);
+    this.#isLinearizable = hasStrictQuorumOverlap(this.#policy, node.table.listLength);
     for (const { id, live, rebuildingSince } of node.members()) {
       if (!live) continue;
       this.#live.add(id);
       if (rebuildingSince > 0 && id !== node.id) this.#rebuilding.add(id);
     }
     const owners = topology.read.members.map(({ id }) => id);
-    this.#standIns = owners.filter((id) => this.#live.has(id) && topology.next.has(id));
+    this.#fallbacks = owners.filter((id) => this.#live.has(id) && topology.next.has(id));
   }
 
   /** Returns a partition's availability. */
-  look(partition: number): 'well' | 'stand-ins' | 'rebuilding' | 'lost' {
+  classify(partition: number): 'well' | 'stand-ins' | 'rebuilding' | 'lost' {
     const { topology } = this.#node;
     const list = topology.read.preferenceListOfPartition(partition);
     const second = topology.isMoving(partition)
@@ -69,42 +69,42 @@ class Surroundings {
       : undefined;
     const r = quorumOf(this.#policy.r, list.length);
     const quorum = Math.max(r, quorumOf(this.#policy.w, list.length));
-    const { reachable, answering, doubtful } = this.#count(partition, list);
+    const { reachable, answering, rebuilding } = this.#count(partition, list);
     // During rebalancing, a write also needs W replicas of the second set.
     const needed = second === undefined ? 0 : quorumOf(this.#policy.w, second.length);
     const reached = second?.filter((id) => this.#live.has(id)).length ?? 0;
-    if (reachable >= quorum && answering - doubtful >= r && reached >= needed) return 'well';
-    const standIns = this.#policy.strict ? 0 : this.#standInsOf(list, second);
-    if (reachable + standIns < quorum || answering + standIns < r || reached + standIns < needed)
+    if (reachable >= quorum && answering - rebuilding >= r && reached >= needed) return 'well';
+    const fallbacks = this.#policy.strict ? 0 : this.#fallbacksOf(list, second);
+    if (reachable + fallbacks < quorum || answering + fallbacks < r || reached + fallbacks < needed)
       return 'lost';
-    return answering - doubtful + standIns < r ? 'rebuilding' : 'stand-ins';
+    return answering - rebuilding + fallbacks < r ? 'rebuilding' : 'stand-ins';
   }
 
   #count(
     partition: number,
     list: readonly string[],
-  ): { reachable: number; answering: number; doubtful: number } {
+  ): { reachable: number; answering: number; rebuilding: number } {
     const node = this.#node;
     let reachable = 0;
     let answering = 0;
-    let doubtful = 0;
+    let rebuilding = 0;
     for (const id of list) {
       if (!this.#live.has(id)) continue;
       reachable++;
-      if (id !== node.id || node.answersFor(partition, this.#isLinearizable)) answering++;
-      if (this.#rebuilding.has(id)) doubtful++;
+      if (id !== node.id || node.isReadyFor(partition, this.#isLinearizable)) answering++;
+      if (this.#rebuilding.has(id)) rebuilding++;
     }
-    return { reachable, answering, doubtful };
+    return { reachable, answering, rebuilding };
   }
 
-  #standInsOf(list: readonly string[], second: readonly string[] | undefined): number {
+  #fallbacksOf(list: readonly string[], second: readonly string[] | undefined): number {
     let count = 0;
-    for (const id of this.#standIns) if (!list.includes(id) && second?.includes(id) !== true) count++;
+    for (const id of this.#fallbacks) if (!list.includes(id) && second?.includes(id) !== true) count++;
     return count;
   }
 }
 
-/** See `Reach.withoutQuorum`. */
+/** See `Availability.withoutQuorum`. */
 export function partitionsWithoutQuorum(node: NodeApi): number {
-  return reachOf(node).withoutQuorum;
+  return availabilityOf(node).withoutQuorum;
 }

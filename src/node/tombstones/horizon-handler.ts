@@ -38,7 +38,7 @@ export interface ComparedPartition {
 }
 
 /** The handler's dependencies. */
-export interface HorizonNeighbours {
+export interface HorizonDeps {
   /** Compares a partition with a peer and exchanges the differences. */
   compare(
     partition: number,
@@ -48,7 +48,7 @@ export interface HorizonNeighbours {
   /** Returns a member's hint watermark; 0 if unknown. */
   hintsClosedUpToOf(member: NodeId): number;
   /** Returns true if this node holds every write to the partition that it acknowledged. */
-  isWhole(partition: number): boolean;
+  isReady(partition: number): boolean;
   /** Returns true if most other members' clocks currently agree with ours. */
   isClockConfirmed(): boolean;
 }
@@ -72,14 +72,14 @@ export interface HorizonStatus {
 
 /** Maximum concurrent rounds, and rounds started together. */
 const roundsMax = 8;
-const handfulMax = 4;
+const groupMax = 4;
 /** Timeout for one step of a round, in milliseconds. */
 const stepTimeoutMs = 10_000;
 /** The minimum advance that justifies a round, as a share of the margin. */
-const worthShare = 0.25;
-const movesReason = 'the partition is being rebalanced';
+const advanceShareMin = 0.25;
+const rebalancingReason = 'the partition is being rebalanced';
 
-interface Underway {
+interface ActiveRound {
   readonly id: number;
   readonly round: HorizonRound;
   stepDeadline: number;
@@ -97,12 +97,12 @@ interface Fenced {
 export class HorizonHandler implements FamilyHandler {
   readonly family: number = FAMILY_HORIZON;
   readonly #context: NodeContext;
-  readonly #neighbours: HorizonNeighbours;
+  readonly #deps: HorizonDeps;
   /** The partitions that this node leads, and the monotonic time at which each horizon last rose. */
-  #led: readonly number[] = [];
+  #ledPartitions: readonly number[] = [];
   readonly #risenAt: Float64Array;
-  readonly #holders: Map<number, { readonly heldBy: NodeId; readonly reason: string }> = new Map();
-  readonly #underway: Map<number, Underway> = new Map();
+  readonly #blockers: Map<number, { readonly heldBy: NodeId; readonly reason: string }> = new Map();
+  readonly #activeRounds: Map<number, ActiveRound> = new Map();
   readonly #fenced: Map<number, Fenced> = new Map();
   #next = 0;
   #nextAt = 0;
@@ -111,20 +111,20 @@ export class HorizonHandler implements FamilyHandler {
   #raised = 0;
   #abandoned = 0;
 
-  constructor(context: NodeContext, neighbours: HorizonNeighbours) {
+  constructor(context: NodeContext, deps: HorizonDeps) {
     this.#context = context;
     const { read: table } = context.topology;
-    this.#neighbours = neighbours;
+    this.#deps = deps;
     this.#risenAt = new Float64Array(table.partitionCount).fill(context.now());
-    this.#lead(table);
+    this.#updateLedPartitions(table);
   }
 
-  #lead(table: Table): void {
+  #updateLedPartitions(table: Table): void {
     const led: number[] = [];
     for (let partition = 0; partition < table.partitionCount; partition++) {
       if (table.preferenceListOfPartition(partition)[0] === this.#context.self) led.push(partition);
     }
-    this.#led = led;
+    this.#ledPartitions = led;
   }
 
   /**
@@ -133,17 +133,17 @@ export class HorizonHandler implements FamilyHandler {
    */
   topologyChanged(before: Topology, topology: Topology): void {
     const { self, now } = this.#context;
-    const led = new Set(this.#led);
-    this.#lead(topology.read);
-    for (const partition of this.#led) if (!led.has(partition)) this.#risenAt[partition] = now();
-    const isSettled = (partition: number): boolean =>
+    const led = new Set(this.#ledPartitions);
+    this.#updateLedPartitions(topology.read);
+    for (const partition of this.#ledPartitions) if (!led.has(partition)) this.#risenAt[partition] = now();
+    const isStable = (partition: number): boolean =>
       !topology.isMoving(partition) && haveSameOwners(before.read, topology.read, partition);
-    for (const underway of [...this.#underway.values()]) {
-      const { partition } = underway.round;
-      if (!isSettled(partition)) this.#abandon(underway, self, movesReason);
+    for (const active of [...this.#activeRounds.values()]) {
+      const { partition } = active.round;
+      if (!isStable(partition)) this.#abandon(active, self, rebalancingReason);
     }
-    for (const partition of this.#fenced.keys()) if (!isSettled(partition)) this.#fenced.delete(partition);
-    for (const partition of this.#holders.keys()) if (!isSettled(partition)) this.#holders.delete(partition);
+    for (const partition of this.#fenced.keys()) if (!isStable(partition)) this.#fenced.delete(partition);
+    for (const partition of this.#blockers.keys()) if (!isStable(partition)) this.#blockers.delete(partition);
   }
 
   get #table(): Table {
@@ -155,175 +155,176 @@ export class HorizonHandler implements FamilyHandler {
     const { horizonAlarmMs } = this.#context.limits;
     let held = 0;
     let oldest = -1;
-    for (const partition of this.#led) {
+    for (const partition of this.#ledPartitions) {
       if (now - this.#risenAt[partition]! > horizonAlarmMs) held++;
       if (oldest < 0 || this.#risenAt[partition]! < this.#risenAt[oldest]!) oldest = partition;
     }
-    const holder = this.#holders.get(oldest);
+    const blocker = this.#blockers.get(oldest);
     return {
       ageMs: oldest < 0 ? 0 : now - this.#risenAt[oldest]!,
       held,
-      heldBy: holder?.heldBy ?? '',
-      reason: holder?.reason ?? '',
+      heldBy: blocker?.heldBy ?? '',
+      reason: blocker?.reason ?? '',
       raised: this.#raised,
       abandoned: this.#abandoned,
     };
   }
 
   tick(now: number): void {
-    for (const underway of this.#underway.values()) {
-      if (now < underway.stepDeadline) continue;
-      const [peer] = underway.round.missing;
-      this.#abandon(underway, peer ?? this.#context.self, 'it did not answer in time');
+    for (const active of this.#activeRounds.values()) {
+      if (now < active.stepDeadline) continue;
+      const [peer] = active.round.missing;
+      this.#abandon(active, peer ?? this.#context.self, 'it did not answer in time');
     }
-    if (this.#led.length === 0 || now < this.#nextAt) return;
+    if (this.#ledPartitions.length === 0 || now < this.#nextAt) return;
     // Rounds are spread over the interval in small groups, which share frames and write batches.
-    const handful = Math.min(handfulMax, this.#led.length);
-    this.#nextAt = now + (this.#context.limits.horizonIntervalMs * handful) / this.#led.length;
-    for (let i = 0; i < handful && this.#underway.size < roundsMax; i++) {
-      this.#begin(this.#led[this.#next++ % this.#led.length]!);
+    const groupSize = Math.min(groupMax, this.#ledPartitions.length);
+    this.#nextAt = now + (this.#context.limits.horizonIntervalMs * groupSize) / this.#ledPartitions.length;
+    for (let i = 0; i < groupSize && this.#activeRounds.size < roundsMax; i++) {
+      this.#begin(this.#ledPartitions[this.#next++ % this.#ledPartitions.length]!);
     }
     this.#alarm(now);
   }
 
   /** Starts a round for a partition, if all replicas are available and the horizon would advance enough. */
   #begin(partition: number): void {
-    for (const { round } of this.#underway.values()) if (round.partition === partition) return;
+    for (const { round } of this.#activeRounds.values()) if (round.partition === partition) return;
     const { self, replica, limits, topology } = this.#context;
     if (topology.isMoving(partition)) {
-      this.#held(partition, self, movesReason);
+      this.#recordBlocker(partition, self, rebalancingReason);
       return;
     }
     const peers = this.#table.preferenceListOfPartition(partition).filter((id) => id !== self);
-    const hindrance = this.#hindrance(partition, peers);
-    if (hindrance !== undefined) {
-      this.#held(partition, hindrance.heldBy, hindrance.reason);
+    const obstacle = this.#obstacle(partition, peers);
+    if (obstacle !== undefined) {
+      this.#recordBlocker(partition, obstacle.heldBy, obstacle.reason);
       return;
     }
-    const { time, holder } = this.#timeReachable();
-    if (time - replica.horizons.horizonOf(partition) < worthShare * limits.horizonMarginMs) {
-      if (holder !== '') this.#held(partition, holder, 'it holds hints, or has not reported recently');
+    const { time, blocker } = this.#targetTime();
+    if (time - replica.horizons.horizonOf(partition) < advanceShareMin * limits.horizonMarginMs) {
+      if (blocker !== '')
+        this.#recordBlocker(partition, blocker, 'it holds hints, or has not reported recently');
       return;
     }
     this.#id = (this.#id + 1) >>> 0;
     const round = new HorizonRound(partition, time, peers);
-    const underway: Underway = { id: this.#id, round, stepDeadline: 0, changesBehind: undefined };
-    this.#underway.set(this.#id, underway);
-    this.#enter(underway);
+    const active: ActiveRound = { id: this.#id, round, stepDeadline: 0, changesBehind: undefined };
+    this.#activeRounds.set(this.#id, active);
+    this.#runStep(active);
   }
 
   /** Returns the member and reason that prevent a round, or undefined. */
-  #hindrance(
+  #obstacle(
     partition: number,
     peers: readonly NodeId[],
   ): { readonly heldBy: NodeId; readonly reason: string } | undefined {
     const { self, links, topology } = this.#context;
-    if (!this.#neighbours.isWhole(partition))
+    if (!this.#deps.isReady(partition))
       return { heldBy: self, reason: 'it lost data and is still rebuilding' };
-    if (!this.#neighbours.isClockConfirmed())
+    if (!this.#deps.isClockConfirmed())
       return { heldBy: self, reason: 'its clock disagrees with most other nodes' };
     // A member declared gone is reinstated, with its hints, if the change is cancelled.
     const [lost] = topology.lost;
     if (lost !== undefined)
       return { heldBy: lost.id, reason: 'a membership change that excludes it can still be cancelled' };
-    const away = peers.find((id) => !links.isLive(id));
-    return away === undefined ? undefined : { heldBy: away, reason: 'it is unavailable' };
+    const unavailable = peers.find((id) => !links.isLive(id));
+    return unavailable === undefined ? undefined : { heldBy: unavailable, reason: 'it is unavailable' };
   }
 
   /** Returns the highest possible horizon, and the member whose hint watermark limits it, if any. */
-  #timeReachable(): { readonly time: number; readonly holder: NodeId } {
+  #targetTime(): { readonly time: number; readonly blocker: NodeId } {
     let time = timestampNow(this.#context) - this.#context.limits.horizonMarginMs;
-    let holder: NodeId = '';
+    let blocker: NodeId = '';
     for (const { id: member } of this.#context.topology.members) {
-      const flushedUpTo = this.#neighbours.hintsClosedUpToOf(member);
-      if (flushedUpTo >= time) continue;
-      time = flushedUpTo;
-      holder = member;
+      const watermark = this.#deps.hintsClosedUpToOf(member);
+      if (watermark >= time) continue;
+      time = watermark;
+      blocker = member;
     }
-    return { time: Math.floor(time), holder };
+    return { time: Math.floor(time), blocker };
   }
 
-  #held(partition: number, heldBy: NodeId, reason: string): void {
-    this.#holders.set(partition, { heldBy, reason });
+  #recordBlocker(partition: number, heldBy: NodeId, reason: string): void {
+    this.#blockers.set(partition, { heldBy, reason });
   }
 
-  #abandon(underway: Underway, peer: NodeId, reason: string): void {
-    underway.round.abandon(peer, reason);
+  #abandon(active: ActiveRound, peer: NodeId, reason: string): void {
+    active.round.abandon(peer, reason);
     this.#abandoned++;
-    this.#held(underway.round.partition, peer, reason);
-    this.#underway.delete(underway.id);
+    this.#recordBlocker(active.round.partition, peer, reason);
+    this.#activeRounds.delete(active.id);
   }
 
   /** Executes the round's current step. */
-  #enter(underway: Underway): void {
-    const { round } = underway;
-    underway.stepDeadline = this.#context.now() + stepTimeoutMs;
+  #runStep(active: ActiveRound): void {
+    const { round } = active;
+    active.stepDeadline = this.#context.now() + stepTimeoutMs;
     const changesBehind = this.#context.replica.horizons.changesBehindFence(round.partition);
-    if (round.step === 'prove') underway.changesBehind = changesBehind;
-    else if (round.step === 'commit' && changesBehind !== (underway.changesBehind ?? changesBehind)) {
+    if (round.step === 'prove') active.changesBehind = changesBehind;
+    else if (round.step === 'commit' && changesBehind !== (active.changesBehind ?? changesBehind)) {
       // Replicas are compared one after another, so a row that arrived in between was checked against the
       // later replicas only.
-      this.#abandon(underway, this.#context.self, 'a row was exchanged during verification');
+      this.#abandon(active, this.#context.self, 'a row was exchanged during verification');
       return;
     }
-    if (round.step === 'settle' || round.step === 'prove') this.#compareAll(underway);
-    else if (round.step === 'fence') this.#fenceAll(underway);
-    else if (round.step === 'commit') this.#commit(underway);
+    if (round.step === 'settle' || round.step === 'prove') this.#compareAll(active);
+    else if (round.step === 'fence') this.#fenceAll(active);
+    else if (round.step === 'commit') this.#commit(active);
   }
 
-  #compareAll(underway: Underway): void {
-    const { round } = underway;
+  #compareAll(active: ActiveRound): void {
+    const { round } = active;
     const { step } = round;
     for (const peer of round.peers) {
-      this.#neighbours.compare(round.partition, peer, (error, compared) => {
-        if (!this.#isIn(underway, step)) return;
+      this.#deps.compare(round.partition, peer, (error, compared) => {
+        if (!this.#isInStep(active, step)) return;
         if (error !== undefined || compared === undefined) {
-          this.#abandon(underway, peer, `anti-entropy with it failed (${error?.code ?? 'no answer'})`);
+          this.#abandon(active, peer, `anti-entropy with it failed (${error?.code ?? 'no answer'})`);
           return;
         }
         const complete = round.compared(peer, compared.oldestDifferenceTime);
-        if (round.isOver) this.#abandon(underway, peer, round.reason);
-        else if (complete) this.#enter(underway);
+        if (round.isOver) this.#abandon(active, peer, round.reason);
+        else if (complete) this.#runStep(active);
       });
-      if (!this.#isIn(underway, step)) return;
+      if (!this.#isInStep(active, step)) return;
     }
   }
 
   /** Returns true if the round is still active and in this step. Replies to earlier steps are ignored. */
-  #isIn(underway: Underway, step: HorizonRound['step']): boolean {
-    return this.#underway.has(underway.id) && underway.round.step === step;
+  #isInStep(active: ActiveRound, step: HorizonRound['step']): boolean {
+    return this.#activeRounds.has(active.id) && active.round.step === step;
   }
 
-  #fenceAll(underway: Underway): void {
-    const { round, id } = underway;
+  #fenceAll(active: ActiveRound): void {
+    const { round, id } = active;
     const context = this.#context;
-    if (this.#isOpenBehind(round.partition, round.time)) {
-      this.#abandon(underway, context.self, FENCE_REFUSALS[4]!);
+    if (this.#hasPendingRecordBelow(round.partition, round.time)) {
+      this.#abandon(active, context.self, FENCE_REFUSALS[4]!);
       return;
     }
     for (const peer of round.peers) {
       const writer = context.links.writerTo(peer);
       if (writer === undefined) {
-        this.#abandon(underway, peer, 'it is unavailable');
+        this.#abandon(active, peer, 'it is unavailable');
         return;
       }
       writeFence(writer, id, round.partition, round.time);
     }
     context.replica.raiseFence(round.partition, round.time, {
       stored: (error) => {
-        if (!this.#isIn(underway, 'fence')) return;
-        if (error !== undefined) this.#abandon(underway, context.self, 'its storage rejected the write');
-        else this.#fencedBy(underway, '');
+        if (!this.#isInStep(active, 'fence')) return;
+        if (error !== undefined) this.#abandon(active, context.self, 'its storage rejected the write');
+        else this.#fencedBy(active, '');
       },
     });
   }
 
-  #fencedBy(underway: Underway, peer: NodeId): void {
-    if (underway.round.fenced(peer)) this.#enter(underway);
+  #fencedBy(active: ActiveRound, peer: NodeId): void {
+    if (active.round.fenced(peer)) this.#runStep(active);
   }
 
-  #commit(underway: Underway): void {
-    const { round, id } = underway;
+  #commit(active: ActiveRound): void {
+    const { round, id } = active;
     const context = this.#context;
     this.#raiseHorizon(round.partition, round.time);
     for (const peer of round.peers) {
@@ -332,10 +333,10 @@ export class HorizonHandler implements FamilyHandler {
       if (writer !== undefined) writeHorizon(writer, id, round.partition, round.time);
     }
     round.committed();
-    this.#underway.delete(id);
+    this.#activeRounds.delete(id);
     this.#raised++;
     this.#risenAt[round.partition] = context.now();
-    this.#holders.delete(round.partition);
+    this.#blockers.delete(round.partition);
   }
 
   #raiseHorizon(partition: number, time: number): void {
@@ -344,36 +345,36 @@ export class HorizonHandler implements FamilyHandler {
   }
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
-    const underway = this.#underway.get(id);
+    const active = this.#activeRounds.get(id);
     const peer = link.member.id;
     switch (type) {
       case FENCE:
-        this.#fence(link, id, reader.u16(), reader.u48());
+        this.#onFence(link, id, reader.u16(), reader.u48());
         return;
       case FENCED:
-        if (underway?.round.missing.includes(peer)) this.#fencedBy(underway, peer);
+        if (active?.round.missing.includes(peer)) this.#fencedBy(active, peer);
         return;
       case FENCE_REFUSED: {
         const reason = FENCE_REFUSALS[reader.u8()] ?? 'it refused';
-        if (underway?.round.step === 'fence') this.#abandon(underway, peer, reason);
+        if (active?.round.step === 'fence') this.#abandon(active, peer, reason);
         return;
       }
       case HORIZON:
-        this.#horizon(link, id, reader.u16(), reader.u48());
+        this.#onHorizon(link, id, reader.u16(), reader.u48());
         return;
       default:
         throw new Coded('protocol', 'none', `message of unknown type ${type}`);
     }
   }
 
-  #fence(link: Link, id: number, partition: number, time: number): void {
+  #onFence(link: Link, id: number, partition: number, time: number): void {
     const context = this.#context;
     if (partition >= this.#table.partitionCount)
       throw new Coded('protocol', 'none', 'a FENCE for an invalid partition');
-    const refusal = this.#fenceRefusal(partition, time);
+    const rejection = this.#fenceRejection(partition, time);
     const writer = context.links.writer(link);
-    if (refusal !== undefined) {
-      if (writer !== undefined) writeFenceRefused(writer, id, refusal);
+    if (rejection !== undefined) {
+      if (writer !== undefined) writeFenceRefused(writer, id, rejection);
       return;
     }
     const { generation } = link;
@@ -389,12 +390,12 @@ export class HorizonHandler implements FamilyHandler {
   }
 
   /** Returns the reason for rejecting a fence, as an index into `FENCE_REFUSALS`, or undefined. */
-  #fenceRefusal(partition: number, time: number): number | undefined {
+  #fenceRejection(partition: number, time: number): number | undefined {
     const { self, limits, topology } = this.#context;
     const isReplica = this.#table.preferenceListOfPartition(partition).includes(self);
     if (!isReplica || topology.isMoving(partition)) return 2;
-    if (!this.#neighbours.isWhole(partition)) return 1;
-    if (this.#isOpenBehind(partition, time)) return 4;
+    if (!this.#deps.isReady(partition)) return 1;
+    if (this.#hasPendingRecordBelow(partition, time)) return 4;
     return time > timestampNow(this.#context) - limits.horizonMarginMs / 2 ? 0 : undefined;
   }
 
@@ -402,17 +403,17 @@ export class HorizonHandler implements FamilyHandler {
    * Returns true if a pending consensus record holds a row at or below `time`, which no replica may have
    * applied yet.
    */
-  #isOpenBehind(partition: number, time: number): boolean {
+  #hasPendingRecordBelow(partition: number, time: number): boolean {
     const { records, replica } = this.#context;
     const { slotFirst, slotEnd } = replica.horizons.slotsOf(partition);
-    return records.oldestOpenTime(slotFirst, slotEnd) <= time;
+    return records.oldestPendingTime(slotFirst, slotEnd) <= time;
   }
 
   /**
    * Handles a commit. It is accepted only for the round for which this run raised its fence, since a node
    * that restarted from an older disk image was not part of the proof.
    */
-  #horizon(link: Link, id: number, partition: number, time: number): void {
+  #onHorizon(link: Link, id: number, partition: number, time: number): void {
     const fenced = this.#fenced.get(partition);
     const isOurs = fenced?.leader === link.member.id && fenced.id === id && fenced.time === time;
     if (isOurs) this.#raiseHorizon(partition, time);

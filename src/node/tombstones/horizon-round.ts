@@ -28,7 +28,7 @@ export class HorizonRound {
   /** Why the round was aborted, and the member responsible. */
   reason = '';
   heldBy: NodeId = '';
-  readonly #heard: Set<NodeId> = new Set();
+  readonly #replied: Set<NodeId> = new Set();
 
   constructor(partition: number, time: number, peers: readonly NodeId[]) {
     this.partition = partition;
@@ -43,7 +43,7 @@ export class HorizonRound {
 
   /** Peers that have not replied in this step. */
   get missing(): NodeId[] {
-    return this.peers.filter((peer) => !this.#heard.has(peer));
+    return this.peers.filter((peer) => !this.#replied.has(peer));
   }
 
   /**
@@ -59,7 +59,7 @@ export class HorizonRound {
       this.abandon(peer, 'a row differed');
       return false;
     }
-    return this.#hear(peer);
+    return this.#countReply(peer);
   }
 
   /**
@@ -67,17 +67,17 @@ export class HorizonRound {
    */
   fenced(peer: NodeId): boolean {
     if (this.step !== 'fence') return false;
-    return this.#hear(peer);
+    return this.#countReply(peer);
   }
 
   /**
    * Counts a reply and advances the step once all have arrived. The fence step also waits for the local
    * fence.
    */
-  #hear(peer: NodeId): boolean {
-    this.#heard.add(peer);
-    if (this.missing.length > 0 || (this.step === 'fence' && !this.#heard.has(''))) return false;
-    this.#heard.clear();
+  #countReply(peer: NodeId): boolean {
+    this.#replied.add(peer);
+    if (this.missing.length > 0 || (this.step === 'fence' && !this.#replied.has(''))) return false;
+    this.#replied.clear();
     this.step = this.#next();
     return true;
   }

@@ -10,20 +10,20 @@
 import type { Topology } from '../../topology/topology.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { TopologyWatch } from './topology-watch.ts';
+import type { EpochTracker } from './topology-watch.ts';
 
 /**
  * How long departing members have to confirm the epoch, and how long they then wait for the remaining
  * members. Milliseconds.
  */
-const goodbyeMs = 2000;
+const leaveTimeoutMs = 2000;
 /** Interval for resending the epoch to departing members, in milliseconds. */
-const goodbyeAgainMs = 300;
+const resendMs = 300;
 /** How long a departing node lets its requests finish, in milliseconds. Less than `leaveTimeoutMs`. */
-const finishMs = 1200;
+const drainMs = 1200;
 
 /** A later epoch that is not yet installed. */
-export interface Coming {
+export interface PendingEpoch {
   readonly topology: Topology;
   readonly value: Uint8Array;
   isStored: boolean;
@@ -34,58 +34,58 @@ export interface Coming {
 
 export class GracefulLeave {
   readonly #context: NodeContext;
-  readonly #watch: TopologyWatch;
+  readonly #tracker: EpochTracker;
   readonly #isBusy: () => boolean;
   /** The epoch last sent to departing members, and when to resend it. */
-  #told: Coming | undefined = undefined;
-  #tellAt = 0;
+  #sent: PendingEpoch | undefined = undefined;
+  #resendAt = 0;
   /** Monotonic time at which this node, if departing, announced the new epoch number. */
-  #shownAt: number | undefined = undefined;
+  #announcedAt: number | undefined = undefined;
 
   /** @param isBusy returns true while client requests are in flight */
-  constructor(context: NodeContext, watch: TopologyWatch, isBusy: () => boolean) {
+  constructor(context: NodeContext, tracker: EpochTracker, isBusy: () => boolean) {
     this.#context = context;
-    this.#watch = watch;
+    this.#tracker = tracker;
     this.#isBusy = isBusy;
   }
 
   /** True once this node has announced its departure. That is irreversible, and it starts no new work. */
-  get isGoing(): boolean {
-    return this.#shownAt !== undefined;
+  get isDeparting(): boolean {
+    return this.#announcedAt !== undefined;
   }
 
   /** Returns true if a stored epoch may be installed, as far as departing members are concerned. */
-  isOver(coming: Coming, now: number): boolean {
-    const { topology, storedAt, value } = coming;
-    if (!topology.has(this.#context.self)) return this.#mayGo(coming, now);
-    const going = this.#unaware(topology, false);
-    if (going.length === 0 || now - storedAt >= goodbyeMs) return true;
-    if (coming !== this.#told || now >= this.#tellAt) {
-      this.#told = coming;
-      this.#tellAt = now + goodbyeAgainMs;
-      for (const link of going) this.#watch.tell(link, now, value);
+  mayInstall(pending: PendingEpoch, now: number): boolean {
+    const { topology, storedAt, value } = pending;
+    if (!topology.has(this.#context.self)) return this.#mayDepart(pending, now);
+    const departing = this.#unconfirmed(topology, false);
+    if (departing.length === 0 || now - storedAt >= leaveTimeoutMs) return true;
+    if (pending !== this.#sent || now >= this.#resendAt) {
+      this.#sent = pending;
+      this.#resendAt = now + resendMs;
+      for (const link of departing) this.#tracker.sendEpoch(link, now, value);
     }
     return false;
   }
 
-  #mayGo({ topology, storedAt }: Coming, now: number): boolean {
-    if (this.#shownAt === undefined) {
-      if (this.#isBusy() && now - storedAt < finishMs) return false;
-      this.#shownAt = now;
-      const { flights, links } = this.#context;
-      flights.expireAll();
+  #mayDepart({ topology, storedAt }: PendingEpoch, now: number): boolean {
+    if (this.#announcedAt === undefined) {
+      if (this.#isBusy() && now - storedAt < drainMs) return false;
+      this.#announcedAt = now;
+      const { inFlight, links } = this.#context;
+      inFlight.expireAll();
       links.epoch = topology.epoch;
       links.announce();
     }
-    return now - this.#shownAt >= goodbyeMs || this.#unaware(topology, true).length === 0;
+    return now - this.#announcedAt >= leaveTimeoutMs || this.#unconfirmed(topology, true).length === 0;
   }
 
   /** Returns the connected members, either remaining or departing, that have not reported the epoch yet. */
-  #unaware(topology: Topology, staying: boolean): Link[] {
+  #unconfirmed(topology: Topology, staying: boolean): Link[] {
     const { epoch } = topology;
     return [...this.#context.links.all()].filter((link) => {
-      const isMeant = topology.has(link.member.id) === staying && link.up;
-      return isMeant && this.#watch.epochOf(link) < epoch;
+      const isSelected = topology.has(link.member.id) === staying && link.up;
+      return isSelected && this.#tracker.epochOf(link) < epoch;
     });
   }
 }

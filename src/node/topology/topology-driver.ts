@@ -17,12 +17,12 @@ import type { Ballot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import {
-  advanced,
-  begun,
-  cleared,
-  isInVain,
+  advanceEpoch,
+  applyRequest,
   mayFollowSwitch,
-  renewed,
+  mustRollBack,
+  removeGhosts,
+  renewEpoch,
   type Transition,
 } from '../../topology/changes.ts';
 import { decodeTopology, encodeTopology } from '../../topology/codec.ts';
@@ -35,11 +35,11 @@ import { doAllKnowEpoch, knowsEpoch } from '../shared/known-epoch.ts';
 import { TopologyProposal } from './topology-proposal.ts';
 
 /** Request timeout, in milliseconds. */
-const askMaxMs = 10_000;
+const requestTimeoutMs = 10_000;
 /** How long a request waits for members to confirm the current epoch, in milliseconds. */
-const patienceMs = 3000;
+const confirmWaitMs = 3000;
 /** Maximum queued requests. They are processed one at a time. */
-const askedMax = 16;
+const requestsMax = 16;
 /** The first live member proposes immediately, and each further one this many milliseconds later. */
 const rankDelayMs = 500;
 /** Timeout for proposing the next epoch, and the delay before a retry, in milliseconds. */
@@ -58,9 +58,9 @@ export interface DriverActions {
   /** Returns the latest epoch that this node has durably settled. */
   settledEpoch(): number;
   /** Returns the reason why this node rejects requests, or undefined. */
-  refusal(): string | undefined;
+  rejectionReason(): string | undefined;
   /** Returns true while a later epoch awaits installation. Nothing is proposed meanwhile. */
-  isComing(): boolean;
+  hasPendingEpoch(): boolean;
   /** Returns true if this node abstains from voting until later epochs exist. */
   mustRenew(): boolean;
   /** Returns the value that this node accepted for the next epoch, if any. */
@@ -73,13 +73,13 @@ interface Draft {
   readonly transition: Transition;
 }
 
-interface Asked {
+interface QueuedChange {
   readonly request: TopologyRequest;
   readonly done: TopologyDone;
   readonly changeId: number;
   readonly wall: number;
   readonly deadline: number;
-  readonly patienceUntil: number;
+  readonly confirmUntil: number;
   warnings: readonly string[];
   /** The cached transition, and the topology from which it was computed. */
   draft: Draft | undefined;
@@ -93,15 +93,15 @@ export class TopologyDriver {
   readonly #context: NodeContext;
   readonly #random: Random;
   readonly #actions: DriverActions;
-  readonly #asked: Asked[] = [];
+  readonly #queue: QueuedChange[] = [];
   #proposal: TopologyProposal | undefined = undefined;
   /** The request behind the proposal; undefined for an automatic next epoch. */
-  #proposer: Asked | undefined = undefined;
+  #proposedFor: QueuedChange | undefined = undefined;
   /** Since when the next epoch has been due. It is not proposed before `#nextAt`. */
   #dueSince: number | undefined = undefined;
   #nextAt = 0;
   /** Cached result of `isInVain` for the topology checked last. */
-  #judged: { readonly of: Topology; readonly isInVain: boolean } | undefined = undefined;
+  #checked: { readonly of: Topology; readonly isInVain: boolean } | undefined = undefined;
 
   constructor(context: NodeContext, random: Random, actions: DriverActions) {
     this.#context = context;
@@ -110,53 +110,53 @@ export class TopologyDriver {
   }
 
   /** See `NodeApi.changeTopology`. */
-  ask(request: TopologyRequest, done: TopologyDone): void {
-    const refusal = this.#actions.refusal();
-    if (refusal !== undefined || this.#asked.length >= askedMax) {
-      const code = refusal === undefined ? 'overloaded' : 'unavailable';
-      const why = refusal ?? `${askedMax} membership changes are already queued on this node`;
+  request(request: TopologyRequest, done: TopologyDone): void {
+    const rejection = this.#actions.rejectionReason();
+    if (rejection !== undefined || this.#queue.length >= requestsMax) {
+      const code = rejection === undefined ? 'overloaded' : 'unavailable';
+      const why = rejection ?? `${requestsMax} membership changes are already queued on this node`;
       done(new CodedError(code, 'fail', `${why}; nothing was changed`), undefined);
       return;
     }
     const { now, wall } = this.#context;
-    const asked: Asked = {
+    const queued: QueuedChange = {
       request,
       done,
-      changeId: this.#drawId(),
+      changeId: this.#randomId(),
       wall: wall(),
-      deadline: now() + askMaxMs,
-      patienceUntil: now() + patienceMs,
+      deadline: now() + requestTimeoutMs,
+      confirmUntil: now() + confirmWaitMs,
       warnings: [],
       draft: undefined,
       isUncertain: false,
       waitsFor: [],
     };
-    this.#asked.push(asked);
+    this.#queue.push(queued);
     // Abandon the current proposal, which a lost majority would never answer.
     if (request.kind === 'force') this.#endProposal();
-    if (this.#proposal === undefined && !this.#actions.isComing()) this.#consider(asked, now());
+    if (this.#proposal === undefined && !this.#actions.hasPendingEpoch()) this.#process(queued, now());
   }
 
   /** True if there is no request, proposal or change in progress. */
   get isQuiet(): boolean {
     return (
-      this.#asked.length === 0 && this.#proposal === undefined && this.#context.topology.phase === 'steady'
+      this.#queue.length === 0 && this.#proposal === undefined && this.#context.topology.phase === 'steady'
     );
   }
 
   /** Fails all queued requests, because the node is stopping or has left. */
   stop(): void {
     this.#proposal = undefined;
-    this.#proposer = undefined;
-    for (const asked of this.#asked.splice(0)) this.#fail(asked, 'unavailable', 'this node is stopping');
+    this.#proposedFor = undefined;
+    for (const queued of this.#queue.splice(0)) this.#fail(queued, 'unavailable', 'this node is stopping');
   }
 
   tick(now: number): void {
-    this.#bringForward(now);
-    for (const asked of [...this.#asked]) if (now >= asked.deadline) this.#expire(asked);
-    if (this.#proposal !== undefined || this.#actions.isComing()) return;
-    const [first] = this.#asked;
-    if (first !== undefined) this.#consider(first, now);
+    this.#driveProposal(now);
+    for (const queued of [...this.#queue]) if (now >= queued.deadline) this.#expire(queued);
+    if (this.#proposal !== undefined || this.#actions.hasPendingEpoch()) return;
+    const [first] = this.#queue;
+    if (first !== undefined) this.#process(first, now);
     if (this.#proposal === undefined) this.#proposeNext(now);
   }
 
@@ -166,7 +166,7 @@ export class TopologyDriver {
     if (this.#proposal !== undefined && this.#proposal.epoch <= epoch) this.#endProposal();
     this.#dueSince = undefined;
     this.#nextAt = 0;
-    for (const asked of [...this.#asked]) if (this.#proposal === undefined) this.#consider(asked, now);
+    for (const queued of [...this.#queue]) if (this.#proposal === undefined) this.#process(queued, now);
   }
 
   /** Handles an acceptor's reply. */
@@ -177,22 +177,23 @@ export class TopologyDriver {
     this.#takeChosen();
   }
 
-  #bringForward(now: number): void {
+  #driveProposal(now: number): void {
     const proposal = this.#proposal;
     if (proposal === undefined) return;
     proposal.tick(now);
     this.#takeChosen();
     if (this.#proposal === undefined || now < proposal.deadline) return;
-    const asked = this.#proposer;
-    if (asked !== undefined) asked.waitsFor = proposal.awaited;
+    const queued = this.#proposedFor;
+    if (queued !== undefined) queued.waitsFor = proposal.awaited;
     this.#endProposal();
     this.#nextAt = now + proposeAgainMs;
   }
 
   #endProposal(): void {
-    if (this.#proposer !== undefined && this.#proposal?.hasAskedForVotes) this.#proposer.isUncertain = true;
+    if (this.#proposedFor !== undefined && this.#proposal?.hasSentAccept)
+      this.#proposedFor.isUncertain = true;
     this.#proposal = undefined;
-    this.#proposer = undefined;
+    this.#proposedFor = undefined;
   }
 
   #takeChosen(): void {
@@ -210,78 +211,78 @@ export class TopologyDriver {
   // Requested changes.
 
   /** Answers a request, proposes it, or leaves it queued. */
-  #consider(asked: Asked, now: number): void {
+  #process(queued: QueuedChange, now: number): void {
     const { topology } = this.#context;
     try {
-      if (asked.draft?.of !== topology) {
-        const transition = begun(topology, asked.request, asked.changeId, asked.wall);
-        asked.draft = { of: topology, transition };
+      if (queued.draft?.of !== topology) {
+        const transition = applyRequest(topology, queued.request, queued.changeId, queued.wall);
+        queued.draft = { of: topology, transition };
       }
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       // The change in progress may be this request's own.
-      if (topology.change?.id === asked.changeId) this.#succeed(asked);
-      else this.#answer(asked, error);
+      if (topology.change?.id === queued.changeId) this.#succeed(queued);
+      else this.#answer(queued, error);
       return;
     }
-    const { topology: next } = asked.draft.transition;
-    if (next === topology || topology.change?.id === asked.changeId) {
-      this.#succeed(asked);
+    const { topology: next } = queued.draft.transition;
+    if (next === topology || topology.change?.id === queued.changeId) {
+      this.#succeed(queued);
       return;
     }
-    asked.warnings = asked.draft.transition.warnings;
-    if (this.#context.replica.evicts && asked.request.kind !== 'force' && movesData(topology, next)) {
+    queued.warnings = queued.draft.transition.warnings;
+    if (this.#context.replica.evicts && queued.request.kind !== 'force' && movesData(topology, next)) {
       const message =
         'this cluster evicts rows (storage.evictionPolicy), so new replicas could never prove that they ' +
         'hold them all, and the change would never complete. To resize a cache, create a new cluster';
-      this.#fail(asked, 'invalid', message);
+      this.#fail(queued, 'invalid', message);
       return;
     }
-    if (!this.#areLost(asked, next, now)) return;
-    if (asked.request.kind === 'force') this.#force(asked, next);
-    else if (this.#mayBegin(asked, next, now)) this.#propose(next, asked.deadline, asked);
+    if (!this.#areGoneMembersDown(queued, next, now)) return;
+    if (queued.request.kind === 'force') this.#force(queued, next);
+    else if (this.#mayBegin(queued, next, now)) this.#propose(next, queued.deadline, queued);
   }
 
   /**
    * Returns true if all members that take part know the current epoch. Otherwise the request waits or fails.
    */
-  #mayBegin(asked: Asked, next: Topology, now: number): boolean {
+  #mayBegin(queued: QueuedChange, next: Topology, now: number): boolean {
     const { topology } = this.#context;
-    const { request } = asked;
+    const { request } = queued;
     // A return to the former replica sets is also compatible with the previous epoch, so members may skip the
     // current one.
     if (request.kind === 'cancel' && next.phase === 'steady' && !mayFollowSwitch(topology)) return true;
     // Replica sets do not change in `enrol`, so a joining node, which may never start, need not know the
     // epoch.
-    const expected = topology.phase === 'enrol' ? topology.newcomers : [];
+    const expected = topology.phase === 'enrol' ? topology.joiningNodes : [];
     const lost = request.kind === 'remove' ? request.ids : request.kind === 'replace' ? [request.id] : [];
-    asked.waitsFor = topology.members
+    queued.waitsFor = topology.members
       .filter(
         (member) =>
           !lost.includes(member.id) && !expected.includes(member) && !knowsEpoch(this.#context, member.id),
       )
       .map(({ id }) => id);
-    if (asked.waitsFor.length === 0) return true;
-    if (now >= asked.patienceUntil) {
-      const names = asked.waitsFor.join(', ');
+    if (queued.waitsFor.length === 0) return true;
+    if (now >= queued.confirmUntil) {
+      const names = queued.waitsFor.join(', ');
       const message =
         `a change starts only when every member knows epoch ${topology.epoch}, which is not confirmed for ` +
         `${names}: wait for it, or remove it if it will not come back`;
-      this.#fail(asked, 'quorum-unreachable', message);
+      this.#fail(queued, 'quorum-unreachable', message);
     }
     return false;
   }
 
   /** Returns true if no member declared gone is live. Otherwise the request waits or fails. */
-  #areLost(asked: Asked, next: Topology, now: number): boolean {
+  #areGoneMembersDown(queued: QueuedChange, next: Topology, now: number): boolean {
     const { topology, links } = this.#context;
     const gone = next.change?.gone ?? [];
     const live = topology.members.filter(({ id }) => gone.includes(id) && links.isLive(id));
     if (live.length === 0) return true;
-    if (now < asked.patienceUntil) return false;
+    if (now < queued.confirmUntil) return false;
     const names = live.map(({ id }) => id).join(', ');
     this.#fail(
-      asked,
+      queued,
       'invalid',
       `${names} is reachable from this node and so not lost: stop its process first`,
     );
@@ -296,48 +297,48 @@ export class TopologyDriver {
   }
 
   /** Writes the epoch without a vote. Other members are either lost or will be sent it. */
-  #force(asked: Asked, next: Topology): void {
+  #force(queued: QueuedChange, next: Topology): void {
     this.#context.log.write('alarm', 'topology-forced', {
       epoch: next.epoch,
       gone: next.change?.gone.join(',') ?? '',
     });
-    asked.isUncertain = true;
+    queued.isUncertain = true;
     this.#actions.chosen(next, encodeTopology(next));
   }
 
-  #succeed(asked: Asked): void {
-    this.#take(asked);
-    asked.done(undefined, this.#context.topology, asked.warnings);
+  #succeed(queued: QueuedChange): void {
+    this.#dequeue(queued);
+    queued.done(undefined, this.#context.topology, queued.warnings);
   }
 
-  #fail(asked: Asked, code: CodedError['code'], message: string): void {
-    const isUncertain = asked.isUncertain || (this.#proposer === asked && this.#proposal!.hasAskedForVotes);
+  #fail(queued: QueuedChange, code: CodedError['code'], message: string): void {
+    const isUncertain = queued.isUncertain || (this.#proposedFor === queued && this.#proposal!.hasSentAccept);
     const end = isUncertain
       ? 'the change may have started anyway: check the topology'
       : 'nothing was changed';
-    this.#answer(asked, new CodedError(code, isUncertain ? 'unknown' : 'fail', `${message}; ${end}`));
+    this.#answer(queued, new CodedError(code, isUncertain ? 'unknown' : 'fail', `${message}; ${end}`));
   }
 
-  #answer(asked: Asked, error: CodedError): void {
-    this.#take(asked);
-    asked.done(error, undefined, []);
+  #answer(queued: QueuedChange, error: CodedError): void {
+    this.#dequeue(queued);
+    queued.done(error, undefined, []);
   }
 
-  #take(asked: Asked): void {
-    const at = this.#asked.indexOf(asked);
-    if (at >= 0) this.#asked.splice(at, 1);
+  #dequeue(queued: QueuedChange): void {
+    const at = this.#queue.indexOf(queued);
+    if (at >= 0) this.#queue.splice(at, 1);
   }
 
-  #expire(asked: Asked): void {
+  #expire(queued: QueuedChange): void {
     const { topology } = this.#context;
-    const proposal = this.#proposer === asked ? this.#proposal : undefined;
-    const awaited = proposal?.awaited ?? asked.waitsFor;
+    const proposal = this.#proposedFor === queued ? this.#proposal : undefined;
+    const awaited = proposal?.awaited ?? queued.waitsFor;
     const silent = awaited.length === 0 ? '' : `, and no answer came from ${awaited.join(', ')}`;
     const { length } = topology.voters;
     const majority = Math.floor(length / 2) + 1;
     const message = `a change needs the votes of ${majority} of ${length} members${silent}`;
-    if (asked.request.kind !== 'force') this.#fail(asked, 'quorum-unreachable', message);
-    else this.#fail(asked, 'deadline-exceeded', 'storage did not persist the forced epoch in time');
+    if (queued.request.kind !== 'force') this.#fail(queued, 'quorum-unreachable', message);
+    else this.#fail(queued, 'deadline-exceeded', 'storage did not persist the forced epoch in time');
     if (proposal !== undefined) this.#endProposal();
   }
 
@@ -347,13 +348,15 @@ export class TopologyDriver {
   get #isNextDue(): boolean {
     const { topology } = this.#context;
     const { phase, change } = topology;
-    const isWhole = change === undefined || topology.ghosts.length === 0;
-    if (phase === 'steady' && isWhole && !this.#actions.mustRenew()) return false;
+    const hasNoDepartedReplicas = change === undefined || topology.ghosts.length === 0;
+    if (phase === 'steady' && hasNoDepartedReplicas && !this.#actions.mustRenew()) return false;
     if (this.#areSettled) return true;
     // Do not wait for members to settle if the change cannot finish, or if this node must regain its vote
     // while the others still have theirs.
     const isUrgent =
-      phase === 'steady' || this.#actions.mustRenew() || (!isWhole && this.#isInVain(topology));
+      phase === 'steady' ||
+      this.#actions.mustRenew() ||
+      (!hasNoDepartedReplicas && this.#cannotFinish(topology));
     return isUrgent && doAllKnowEpoch(this.#context);
   }
 
@@ -382,27 +385,27 @@ export class TopologyDriver {
   }
 
   /** Returns true if the change cannot finish. Cached per epoch, since it examines all partitions. */
-  #isInVain(topology: Topology): boolean {
-    if (this.#judged?.of !== topology) this.#judged = { of: topology, isInVain: isInVain(topology) };
-    return this.#judged.isInVain;
+  #cannotFinish(topology: Topology): boolean {
+    if (this.#checked?.of !== topology) this.#checked = { of: topology, isInVain: mustRollBack(topology) };
+    return this.#checked.isInVain;
   }
 
   #nextEpoch(): Topology | undefined {
     const { topology, wall } = this.#context;
-    if (topology.phase !== 'steady' && (this.#areSettled || this.#isInVain(topology))) {
-      return advanced(topology);
+    if (topology.phase !== 'steady' && (this.#areSettled || this.#cannotFinish(topology))) {
+      return advanceEpoch(topology);
     }
-    const next = cleared(topology, this.#drawId(), wall());
-    return next ?? (this.#actions.mustRenew() ? renewed(topology) : undefined);
+    const next = removeGhosts(topology, this.#randomId(), wall());
+    return next ?? (this.#actions.mustRenew() ? renewEpoch(topology) : undefined);
   }
 
   /** Returns 48 random bits. */
-  #drawId(): number {
+  #randomId(): number {
     return (this.#random.u32() & 0xffff) * 0x1_0000_0000 + this.#random.u32();
   }
 
   #proposeNext(now: number): void {
-    if (now < this.#nextAt || this.#actions.refusal() !== undefined) return;
+    if (now < this.#nextAt || this.#actions.rejectionReason() !== undefined) return;
     if (!this.#isNextDue) {
       this.#dueSince = undefined;
       return;
@@ -435,23 +438,23 @@ export class TopologyDriver {
 
   // Proposals.
 
-  #propose(next: Topology, deadline: number, asked: Asked | undefined): void {
+  #propose(next: Topology, deadline: number, queued: QueuedChange | undefined): void {
     const { topology, self, now } = this.#context;
     const value = encodeTopology(next);
     if (value.length > VALUE_BYTES_MAX) {
       const fault = `the topology would be ${value.length} bytes long`;
-      if (asked === undefined) this.#cannotPropose(fault, now());
-      else this.#fail(asked, 'invalid', fault);
+      if (queued === undefined) this.#cannotPropose(fault, now());
+      else this.#fail(queued, 'invalid', fault);
       return;
     }
     const { epoch } = next;
     const acceptors = topology.voters.map(({ id }) => id);
     const options = { self, acceptors, epoch, value, random: this.#random, deadline };
-    this.#proposer = asked;
+    this.#proposedFor = queued;
     this.#proposal = new TopologyProposal(options, {
       prepare: (to, ballot) => this.#actions.prepare(to, epoch, ballot),
       accept: (to, ballot, chosen) => this.#actions.accept(to, epoch, ballot, chosen),
     });
-    this.#bringForward(now());
+    this.#driveProposal(now());
   }
 }

@@ -48,11 +48,11 @@ import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import { DISK_RECORD_WAIT_MS } from '../recovery/disk-loss-detector.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { type Coming, GracefulLeave } from './graceful-leave.ts';
+import { GracefulLeave, type PendingEpoch } from './graceful-leave.ts';
 import { TopologyDriver } from './topology-driver.ts';
-import { storedTopology, topologyKey, topologyNote } from './topology-note.ts';
+import { encodeTopologyRecord, storedTopology, topologyKey } from './topology-note.ts';
 import { TopologyVotes } from './topology-votes.ts';
-import { TopologyWatch } from './topology-watch.ts';
+import { EpochTracker } from './topology-watch.ts';
 
 export { knownTopology } from './topology-note.ts';
 
@@ -61,9 +61,9 @@ const tickMs = 20;
 const storeAgainMs = 500;
 
 /** The handler's interface to its node. */
-export interface TopologyNeighbours {
+export interface TopologyDeps {
   /** Called before an epoch is stored, so that related state can join the same write batch. */
-  coming(topology: Topology): void;
+  beforeStore(topology: Topology): void;
   /** Installs an epoch, which may not include this node. */
   adopt(topology: Topology): void;
   /** Returns true if this node has durably completed its part of the current epoch. */
@@ -73,7 +73,7 @@ export interface TopologyNeighbours {
   /** Returns true while client requests are in flight. */
   isBusy(): boolean;
   /** Called when this node's gossiped state changes. */
-  factsChanged(): void;
+  gossipChanged(): void;
   /** Called when `rejectionReason` changes. */
   servingChanged(): void;
   /** Schedules the end of the event-loop iteration. */
@@ -84,32 +84,32 @@ export class TopologyHandler implements FamilyHandler {
   readonly family: number = FAMILY_TOPOLOGY;
   readonly #context: NodeContext;
   readonly #storage: Storage;
-  readonly #neighbours: TopologyNeighbours;
+  readonly #deps: TopologyDeps;
   readonly #votes: TopologyVotes;
-  readonly #watch: TopologyWatch;
+  readonly #tracker: EpochTracker;
   readonly #driver: TopologyDriver;
   readonly #gracefulLeave: GracefulLeave;
-  #coming: Coming | undefined = undefined;
+  #pending: PendingEpoch | undefined = undefined;
   /** The current epoch's encoding, computed on first use. */
   #value: Uint8Array | undefined = undefined;
   #epoch = 0;
   #settledEpoch = 0;
-  #refusal: string | undefined = undefined;
+  #rejectionReason: string | undefined = undefined;
   #hasLeft = false;
   /** The stored topology was damaged. */
   #isDamaged = false;
   #isStarted = false;
   #startedAt = 0;
   #tickAt = 0;
-  #started: ((error?: CodedError) => void) | undefined = undefined;
+  #onStarted: ((error?: CodedError) => void) | undefined = undefined;
 
-  constructor(context: NodeContext, storage: Storage, random: Random, neighbours: TopologyNeighbours) {
+  constructor(context: NodeContext, storage: Storage, random: Random, deps: TopologyDeps) {
     this.#context = context;
     this.#storage = storage;
-    this.#neighbours = neighbours;
-    this.#watch = new TopologyWatch(context);
-    this.#votes = new TopologyVotes(context, () => neighbours.unheard());
-    this.#gracefulLeave = new GracefulLeave(context, this.#watch, () => neighbours.isBusy());
+    this.#deps = deps;
+    this.#tracker = new EpochTracker(context);
+    this.#votes = new TopologyVotes(context, () => deps.unheard());
+    this.#gracefulLeave = new GracefulLeave(context, this.#tracker, () => deps.isBusy());
     this.#driver = new TopologyDriver(context, random, {
       prepare: (to, epoch, ballot) => {
         const writer = this.#writerTo(to);
@@ -123,8 +123,8 @@ export class TopologyHandler implements FamilyHandler {
       },
       chosen: (topology, value) => this.#chosen(topology, value),
       settledEpoch: () => this.#settledEpoch,
-      refusal: () => this.#refusal,
-      isComing: () => this.#coming !== undefined,
+      rejectionReason: () => this.#rejectionReason,
+      hasPendingEpoch: () => this.#pending !== undefined,
       mustRenew: () => this.#votes.mustRenew,
       voted: () => this.#votes.voted,
     });
@@ -143,27 +143,27 @@ export class TopologyHandler implements FamilyHandler {
   }
 
   /** The reason why this node rejects requests, or undefined if it accepts them. */
-  get refusal(): string | undefined {
-    return this.#refusal;
+  get rejectionReason(): string | undefined {
+    return this.#rejectionReason;
   }
 
   /** True if this node has announced its departure or has left. It then starts no new work. */
-  get isGoing(): boolean {
-    return this.#hasLeft || this.#gracefulLeave.isGoing;
+  get isDeparting(): boolean {
+    return this.#hasLeft || this.#gracefulLeave.isDeparting;
   }
 
   /** True if no work depends on ticks. */
   get isQuiet(): boolean {
-    return this.#coming === undefined && this.#driver.isQuiet;
+    return this.#pending === undefined && this.#driver.isQuiet;
   }
 
   /** See `NodeApi.changeTopology`. */
   request(request: TopologyRequest, done: TopologyDone): void {
-    if (this.#started !== undefined || !this.#isStarted) {
+    if (this.#onStarted !== undefined || !this.#isStarted) {
       done(new CodedError('unavailable', 'fail', 'this node is starting; nothing was changed'), undefined);
       return;
     }
-    this.#driver.ask(request, done);
+    this.#driver.request(request, done);
   }
 
   // Start and stop.
@@ -181,22 +181,22 @@ export class TopologyHandler implements FamilyHandler {
     }
     this.#isStarted = true;
     this.#startedAt = now();
-    this.#started = done;
+    this.#onStarted = done;
     // Epoch 1 is derived from the configuration at each start, and need not be stored.
     if (topology.epoch <= (known?.epoch ?? 1)) {
-      this.#inForce();
+      this.#announceEpoch();
       this.#learnOwnChoice();
-      this.#open(this.#startedAt);
+      this.#tryFinishStart(this.#startedAt);
       return;
     }
     const stored = (error: CodedError | undefined): void => {
       if (error !== undefined) this.#finish(error);
       else if (this.#context.topology === topology) {
-        this.#inForce();
-        this.#open(this.#context.now());
+        this.#announceEpoch();
+        this.#tryFinishStart(this.#context.now());
       }
     };
-    this.#context.replica.note(topologyKey, topologyNote(this.#bytes()), { stored }, true);
+    this.#context.replica.writeMetadata(topologyKey, encodeTopologyRecord(this.#bytes()), { stored }, true);
   }
 
   /**
@@ -221,11 +221,11 @@ export class TopologyHandler implements FamilyHandler {
   }
 
   /** Completes startup once the connected members have been heard and none has a later epoch. */
-  #open(now: number): void {
-    if (this.#started === undefined || this.#epoch === 0) return;
+  #tryFinishStart(now: number): void {
+    if (this.#onStarted === undefined || this.#epoch === 0) return;
     const waitedMs = now - this.#startedAt;
     if (!this.#isAllHeard(waitedMs)) return;
-    const ahead = this.#watch.epochMax - this.#epoch;
+    const ahead = this.#tracker.epochMax - this.#epoch;
     // Being one epoch behind is safe, but catching up is quick, so wait briefly.
     if (ahead <= 0 || (ahead === 1 && waitedMs >= 3 * DISK_RECORD_WAIT_MS)) this.#finish(undefined);
   }
@@ -234,18 +234,18 @@ export class TopologyHandler implements FamilyHandler {
     let all = true;
     let connected = true;
     for (const link of this.#context.links.all()) {
-      if (this.#watch.isHeard(link)) continue;
+      if (this.#tracker.isHeard(link)) continue;
       all = false;
       if (link.up) connected = false;
     }
     // If the stored topology was damaged, the configured one may be years old, so wait for at least one peer.
-    if (this.#isDamaged && !all && !this.#watch.isAnyHeard) return false;
+    if (this.#isDamaged && !all && !this.#tracker.isAnyHeard) return false;
     return all || (connected && waitedMs >= DISK_RECORD_WAIT_MS) || waitedMs >= 3 * DISK_RECORD_WAIT_MS;
   }
 
   #finish(error: CodedError | undefined): void {
-    const started = this.#started;
-    this.#started = undefined;
+    const started = this.#onStarted;
+    this.#onStarted = undefined;
     started?.(error);
   }
 
@@ -254,63 +254,63 @@ export class TopologyHandler implements FamilyHandler {
   tick(now: number): void {
     if (now < this.#tickAt || !this.#isStarted) return;
     this.#tickAt = now + tickMs;
-    this.#bringIntoForce(now);
-    if (this.isGoing) return;
+    this.#installPending(now);
+    if (this.isDeparting) return;
     this.#settle();
     this.#votes.tick(this.#isCaughtUp);
-    this.#watch.tick(now, this.#known, this.#epoch, () => this.#bytes());
+    this.#tracker.tick(now, this.#latestEpoch, this.#epoch, () => this.#bytes());
     this.#driver.tick(now);
-    this.#judge();
-    this.#open(now);
+    this.#updateAdmission();
+    this.#tryFinishStart(now);
   }
 
-  endTurn(): void {
-    if (this.#coming !== undefined) this.#bringIntoForce(this.#context.now());
+  endIteration(): void {
+    if (this.#pending !== undefined) this.#installPending(this.#context.now());
   }
 
   topologyChanged(): void {
-    this.#watch.linksChanged();
+    this.#tracker.linksChanged();
   }
 
   /** Records the epoch in a member's frame header; 0 if it has none. */
-  heardEpoch(link: Link, epoch: number): void {
-    if (!this.#watch.heard(link, epoch) || !this.#isStarted) return;
-    this.#judge();
-    this.#open(this.#context.now());
+  onPeerEpoch(link: Link, epoch: number): void {
+    if (!this.#tracker.recordEpoch(link, epoch) || !this.#isStarted) return;
+    this.#updateAdmission();
+    this.#tryFinishStart(this.#context.now());
     // A pending epoch may be waiting for this member's confirmation.
-    if (this.#coming !== undefined) this.#neighbours.wake();
+    if (this.#pending !== undefined) this.#deps.wake();
   }
 
   #settle(): void {
-    if (this.#settledEpoch >= this.#epoch || !this.#neighbours.isSettled()) return;
+    if (this.#settledEpoch >= this.#epoch || !this.#deps.isSettled()) return;
     this.#settledEpoch = this.#epoch;
-    this.#neighbours.factsChanged();
+    this.#deps.gossipChanged();
   }
 
   /**
    * Updates whether requests are accepted. A node that is departing or more than one epoch behind rejects
    * them.
    */
-  #judge(): void {
-    const refusal = this.#refusalNow;
-    if (refusal === this.#refusal) return;
-    const [before, { log }] = [this.#refusal, this.#context];
-    this.#refusal = refusal;
-    if (before === undefined && refusal !== undefined)
-      log.write('warn', 'requests-refused', { why: refusal });
-    else if (refusal === undefined) log.write('info', 'requests-resumed', { epoch: this.#epoch });
-    this.#neighbours.servingChanged();
+  #updateAdmission(): void {
+    const rejection = this.#currentRejection;
+    if (rejection === this.#rejectionReason) return;
+    const [before, { log }] = [this.#rejectionReason, this.#context];
+    this.#rejectionReason = rejection;
+    if (before === undefined && rejection !== undefined)
+      log.write('warn', 'requests-refused', { why: rejection });
+    else if (rejection === undefined) log.write('info', 'requests-resumed', { epoch: this.#epoch });
+    this.#deps.servingChanged();
   }
 
-  get #refusalNow(): string | undefined {
+  get #currentRejection(): string | undefined {
     const { self, topology } = this.#context;
     if (!topology.has(self))
       return `this node left the cluster with epoch ${topology.epoch}: ask another node`;
-    const coming = this.#coming;
-    if (coming?.isStored && !coming.topology.has(self)) {
-      return `this node leaves the cluster with epoch ${coming.topology.epoch}: ask another node`;
+    const pending = this.#pending;
+    if (pending?.isStored && !pending.topology.has(self)) {
+      return `this node leaves the cluster with epoch ${pending.topology.epoch}: ask another node`;
     }
-    const ahead = this.#watch.epochMax;
+    const ahead = this.#tracker.epochMax;
     if (ahead <= topology.epoch + 1) return undefined;
     return `this node is at topology epoch ${topology.epoch} and is fetching epoch ${ahead} from its peers: try again`;
   }
@@ -318,13 +318,13 @@ export class TopologyHandler implements FamilyHandler {
   // Learning and installing epochs.
 
   /** The latest epoch, installed or pending. */
-  get #known(): number {
-    return this.#coming?.topology.epoch ?? this.#context.topology.epoch;
+  get #latestEpoch(): number {
+    return this.#pending?.topology.epoch ?? this.#context.topology.epoch;
   }
 
   /** The encoding of that epoch. */
-  get #latest(): Uint8Array {
-    return this.#coming?.value ?? this.#bytes();
+  get #latestBytes(): Uint8Array {
+    return this.#pending?.value ?? this.#bytes();
   }
 
   /** Returns the encoding of the current epoch. */
@@ -339,7 +339,7 @@ export class TopologyHandler implements FamilyHandler {
    * @throws CodedError `protocol` for a topology of another cluster
    */
   learn(topology: Topology): void {
-    if (this.#isStarted && !this.isGoing) this.#learn(topology, encodeTopology(topology));
+    if (this.#isStarted && !this.isDeparting) this.#learn(topology, encodeTopology(topology));
   }
 
   /**
@@ -347,73 +347,75 @@ export class TopologyHandler implements FamilyHandler {
    */
   #chosen(topology: Topology, value: Uint8Array): void {
     const { links, now } = this.#context;
-    if (topology.epoch <= this.#known) return;
-    for (const link of links.all()) this.#watch.tell(link, now(), value);
+    if (topology.epoch <= this.#latestEpoch) return;
+    for (const link of links.all()) this.#tracker.sendEpoch(link, now(), value);
     this.#learn(topology, value);
   }
 
   /** Stores a chosen or forced epoch as the pending one. */
   #learn(topology: Topology, value: Uint8Array): void {
     const { topology: before, log } = this.#context;
-    if (topology.epoch <= this.#known) return;
+    if (topology.epoch <= this.#latestEpoch) return;
     if (topology.partitionCount !== before.partitionCount) {
       const [ours, theirs] = [before.partitionCount, topology.partitionCount];
       throw new CodedError('protocol', 'none', `a topology of ${theirs} partitions where there are ${ours}`);
     }
     const { epoch, phase } = topology;
     log.write('info', 'topology-learned', { epoch, phase, before: before.epoch });
-    this.#coming = { topology, value, isStored: false, storedAt: 0, storeAgainAt: Infinity };
-    this.#store(this.#coming);
+    this.#pending = { topology, value, isStored: false, storedAt: 0, storeAgainAt: Infinity };
+    this.#store(this.#pending);
   }
 
-  #store(coming: Coming): void {
-    coming.storeAgainAt = Infinity;
+  #store(pending: PendingEpoch): void {
+    pending.storeAgainAt = Infinity;
     const stored = (error: CodedError | undefined): void => {
-      if (coming !== this.#coming) return;
+      if (pending !== this.#pending) return;
       const now = this.#context.now();
       if (error === undefined) {
-        coming.isStored = true;
-        coming.storedAt = now;
-        this.#judge();
-      } else coming.storeAgainAt = now + storeAgainMs;
-      this.#neighbours.wake();
+        pending.isStored = true;
+        pending.storedAt = now;
+        this.#updateAdmission();
+      } else pending.storeAgainAt = now + storeAgainMs;
+      this.#deps.wake();
     };
-    this.#neighbours.coming(coming.topology);
-    this.#context.replica.note(topologyKey, topologyNote(coming.value), { stored }, true);
+    this.#deps.beforeStore(pending.topology);
+    this.#context.replica.writeMetadata(topologyKey, encodeTopologyRecord(pending.value), { stored }, true);
   }
 
   /** Installs the pending epoch once it is durable and departing members have been waited for. */
-  #bringIntoForce(now: number): void {
-    const coming = this.#coming;
-    if (coming === undefined) return;
-    if (now >= coming.storeAgainAt) this.#store(coming);
-    if (!coming.isStored || !this.#gracefulLeave.isOver(coming, now)) return;
-    this.#coming = undefined;
-    this.#value = coming.value;
+  #installPending(now: number): void {
+    const pending = this.#pending;
+    if (pending === undefined) return;
+    if (now >= pending.storeAgainAt) this.#store(pending);
+    if (!pending.isStored || !this.#gracefulLeave.mayInstall(pending, now)) return;
+    this.#pending = undefined;
+    this.#value = pending.value;
     this.#isDamaged = false;
-    const { topology } = coming;
-    this.#neighbours.adopt(topology);
-    this.#votes.turnTo(topology.epoch);
-    this.#inForce();
-    this.#judge();
+    const { topology } = pending;
+    this.#deps.adopt(topology);
+    this.#votes.advanceTo(topology.epoch);
+    this.#announceEpoch();
+    this.#updateAdmission();
     if (topology.has(this.#context.self)) this.#driver.topologyChanged(now);
     else this.#leave(topology);
   }
 
   /** Announces that the current epoch is durable. */
-  #inForce(): void {
+  #announceEpoch(): void {
     this.#epoch = this.#context.topology.epoch;
-    if (this.#neighbours.isSettled()) this.#settledEpoch = this.#epoch;
-    this.#neighbours.factsChanged();
+    if (this.#deps.isSettled()) this.#settledEpoch = this.#epoch;
+    this.#deps.gossipChanged();
   }
 
   #leave(topology: Topology): void {
     this.#hasLeft = true;
     this.#driver.stop();
-    this.#finish(new CodedError('unavailable', 'none', this.#refusal ?? 'this node left the cluster'));
+    this.#finish(
+      new CodedError('unavailable', 'none', this.#rejectionReason ?? 'this node left the cluster'),
+    );
     const { change } = topology;
-    const wasAsked = change?.kind === 'leave' && change.nodes.includes(this.#context.self);
-    this.#context.log.write(wasAsked ? 'info' : 'alarm', 'left-cluster', {
+    const wasRequested = change?.kind === 'leave' && change.nodes.includes(this.#context.self);
+    this.#context.log.write(wasRequested ? 'info' : 'alarm', 'left-cluster', {
       epoch: topology.epoch,
       meaning: 'this node is no longer a member: its process can be stopped, and its data deleted',
     });
@@ -438,11 +440,11 @@ export class TopologyHandler implements FamilyHandler {
     } else if (type === TOPOLOGY_TOPOLOGY) {
       const value = readTopology(reader);
       const epoch = encodedEpoch(value);
-      const isNews = epoch === 0 || epoch > this.#known;
-      if (isNews && this.#isStarted && !this.isGoing) this.#learn(decodeTopology(value), value);
+      const isNewer = epoch === 0 || epoch > this.#latestEpoch;
+      if (isNewer && this.#isStarted && !this.isDeparting) this.#learn(decodeTopology(value), value);
     } else if (type === TOPOLOGY_ASK) {
       const epoch = readAsk(reader);
-      if (this.#known > epoch) this.#watch.tell(link, this.#context.now(), this.#latest);
+      if (this.#latestEpoch > epoch) this.#tracker.sendEpoch(link, this.#context.now(), this.#latestBytes);
     } else throw new CodedError('protocol', 'none', `topology message of unknown type ${type}`);
   }
 
@@ -453,12 +455,12 @@ export class TopologyHandler implements FamilyHandler {
   #mayVote(link: Link, epoch: number): boolean {
     const now = this.#context.now();
     if (!this.#isStarted || this.#hasLeft) return false;
-    if (epoch <= this.#known) {
-      this.#watch.tell(link, now, this.#latest);
+    if (epoch <= this.#latestEpoch) {
+      this.#tracker.sendEpoch(link, now, this.#latestBytes);
       return false;
     }
-    if (epoch > this.#known + 1) {
-      this.#watch.ask(link, this.#known);
+    if (epoch > this.#latestEpoch + 1) {
+      this.#tracker.requestEpoch(link, this.#latestEpoch);
       return false;
     }
     return this.#canVote(epoch);
@@ -471,8 +473,8 @@ export class TopologyHandler implements FamilyHandler {
 
   /** True if no reachable member knows a later epoch. */
   get #isCaughtUp(): boolean {
-    if (this.#coming !== undefined || this.#started !== undefined) return false;
-    return this.#watch.epochMax <= this.#epoch;
+    if (this.#pending !== undefined || this.#onStarted !== undefined) return false;
+    return this.#tracker.epochMax <= this.#epoch;
   }
 
   /** Casts this node's vote on its own proposal. */

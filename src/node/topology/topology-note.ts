@@ -6,7 +6,7 @@
 
 import { ByteReader, type ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { sealed, unsealedBody } from '../../base/sealed-note.ts';
+import { verifiedBody, withChecksum } from '../../base/sealed-note.ts';
 import type { AcceptorState } from '../../paxos/acceptor.ts';
 import { decodeAcceptor, encodeAcceptor } from '../../paxos/acceptor.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -19,17 +19,17 @@ export const topologyKey: ByteString = `${META_PREFIX}topology`;
 export const votesKey: ByteString = `${META_PREFIX}votes`;
 
 /** The result of loading the stored topology. */
-export interface TopologyFound {
+export interface StoredTopology {
   /** Undefined if there is none, or it is damaged. */
   readonly topology: Topology | undefined;
   readonly isDamaged: boolean;
 }
 
 /** @throws CodedError if the storage read fails for a reason other than damage. */
-export function storedTopology(storage: Pick<Storage, 'get'>): TopologyFound {
-  const note = noteOf(storage, topologyKey);
-  if (note === undefined) return { topology: undefined, isDamaged: false };
-  const body = note === 'damaged' ? undefined : unsealedBody(note);
+export function storedTopology(storage: Pick<Storage, 'get'>): StoredTopology {
+  const record = readRecord(storage, topologyKey);
+  if (record === undefined) return { topology: undefined, isDamaged: false };
+  const body = record === 'damaged' ? undefined : verifiedBody(record);
   if (body === undefined) return { topology: undefined, isDamaged: true };
   try {
     return { topology: decodeTopology(body), isDamaged: false };
@@ -40,11 +40,11 @@ export function storedTopology(storage: Pick<Storage, 'get'>): TopologyFound {
 }
 
 /** Builds the metadata record for an encoded epoch. */
-export function topologyNote(value: Uint8Array): Uint8Array {
-  return sealed(value);
+export function encodeTopologyRecord(value: Uint8Array): Uint8Array {
+  return withChecksum(value);
 }
 
-function noteOf(storage: Pick<Storage, 'get'>, key: ByteString): Uint8Array | 'damaged' | undefined {
+function readRecord(storage: Pick<Storage, 'get'>, key: ByteString): Uint8Array | 'damaged' | undefined {
   try {
     return storage.get(key);
   } catch (error) {
@@ -59,9 +59,9 @@ function noteOf(storage: Pick<Storage, 'get'>, key: ByteString): Uint8Array | 'd
  * @throws CodedError if the storage read fails, or `unavailable` if this node is not a member of that epoch.
  */
 export function knownTopology(options: NodeOptions, storage: Storage): Topology {
-  const told = options.topology ?? Topology.founding(options.members, options.table);
+  const configured = options.topology ?? Topology.bootstrap(options.members, options.table);
   const { topology } = storedTopology(storage);
-  const known = topology !== undefined && topology.epoch >= told.epoch ? topology : told;
+  const known = topology !== undefined && topology.epoch >= configured.epoch ? topology : configured;
   if (known.has(options.id)) return known;
   throw new CodedError(
     'unavailable',
@@ -72,7 +72,7 @@ export function knownTopology(options: NodeOptions, storage: Storage): Topology 
 }
 
 /** A voter's stored state. */
-export interface VotesNote {
+export interface VotesRecord {
   /** The epoch voted on. */
   readonly epoch: number;
   /**
@@ -91,23 +91,23 @@ const votesFormat = 1;
  */
 export const ABSTAINS_ALWAYS = 0xffff_ffff;
 
-export function encodeVotes({ epoch, abstainsAt, state }: VotesNote): Uint8Array {
+export function encodeVotes({ epoch, abstainsAt, state }: VotesRecord): Uint8Array {
   const writer = new ByteWriter(256 + (state.vote?.value.length ?? 0));
   writer.u8(votesFormat);
   writer.u32(epoch);
   writer.u32(abstainsAt);
   writer.blob(encodeAcceptor(state));
-  return sealed(writer.view());
+  return withChecksum(writer.view());
 }
 
 /**
  * Returns the stored voter state, or undefined if there is none.
  * @throws CodedError `corrupt` if it is damaged, or the storage error.
  */
-export function storedVotes(storage: Storage): VotesNote | undefined {
-  const note = storage.get(votesKey);
-  if (note === undefined) return undefined;
-  const body = unsealedBody(note);
+export function storedVotes(storage: Storage): VotesRecord | undefined {
+  const record = storage.get(votesKey);
+  if (record === undefined) return undefined;
+  const body = verifiedBody(record);
   if (body === undefined || body[0] !== votesFormat) throw votesDamaged();
   try {
     const reader = new ByteReader(body, 1);

@@ -12,15 +12,15 @@ import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 
 /** Interval for resending unanswered requests, in milliseconds. */
-const askAgainMs = 250;
+const resendMs = 250;
 /** Timeout of an attempt, in milliseconds. */
 const attemptMaxMs = 1500;
 /** Base and limit of the random backoff, which doubles with each attempt. Milliseconds. */
-const pauseMs = 100;
-const pauseMaxMs = 1600;
+const backoffMs = 100;
+const backoffMaxMs = 1600;
 
 /** Sends a proposal's Paxos requests. */
-export interface Questions {
+export interface ProposalSender {
   prepare(to: NodeId, ballot: Ballot): void;
   accept(to: NodeId, ballot: Ballot, value: Uint8Array): void;
 }
@@ -42,23 +42,23 @@ export class TopologyProposal {
   readonly epoch: number;
   readonly deadline: number;
   readonly #proposer: Proposer;
-  readonly #questions: Questions;
+  readonly #sender: ProposalSender;
   readonly #random: Random;
   #attempts = 0;
   /** When the next attempt starts, or the current one times out. */
   #attemptAt = Number.NEGATIVE_INFINITY;
-  #askAt = 0;
+  #resendAt = 0;
   /** No attempt is in progress. */
-  #isPausing = true;
+  #isBackingOff = true;
   /** ACCEPT was sent with this proposal's own value, so a later proposer may still get it chosen. */
-  hasAskedForVotes = false;
+  hasSentAccept = false;
 
-  constructor(options: ProposalOptions, questions: Questions) {
+  constructor(options: ProposalOptions, sender: ProposalSender) {
     const { self, acceptors, value } = options;
     this.epoch = options.epoch;
     this.deadline = options.deadline;
     this.#random = options.random;
-    this.#questions = questions;
+    this.#sender = sender;
     this.#proposer = new Proposer({ node: self, acceptors, value });
   }
 
@@ -69,43 +69,43 @@ export class TopologyProposal {
 
   /** The acceptors that have not replied in the current attempt. */
   get awaited(): readonly NodeId[] {
-    return this.#isPausing ? [] : this.#proposer.awaited;
+    return this.#isBackingOff ? [] : this.#proposer.awaited;
   }
 
   tick(now: number): void {
     if (this.#proposer.phase === 'chosen') return;
     if (now >= this.#attemptAt) {
-      if (this.#isPausing) this.#attempt(now);
-      else this.#pause(now);
-    } else if (!this.#isPausing && now >= this.#askAt) this.#ask(now);
+      if (this.#isBackingOff) this.#attempt(now);
+      else this.#backOff(now);
+    } else if (!this.#isBackingOff && now >= this.#resendAt) this.#sendRequests(now);
   }
 
   #attempt(now: number): void {
     this.#attempts++;
-    this.#isPausing = false;
+    this.#isBackingOff = false;
     this.#attemptAt = now + attemptMaxMs;
     this.#proposer.attempt(this.#random.u32());
-    this.#ask(now);
+    this.#sendRequests(now);
   }
 
   /** Abandons the attempt and schedules the next after a random backoff. */
-  #pause(now: number): void {
-    const most = Math.min(pauseMaxMs, pauseMs * 2 ** Math.min(this.#attempts, 10));
-    this.#isPausing = true;
+  #backOff(now: number): void {
+    const most = Math.min(backoffMaxMs, backoffMs * 2 ** Math.min(this.#attempts, 10));
+    this.#isBackingOff = true;
     this.#attemptAt = now + (this.#random.u32() % most);
   }
 
   /** Sends the current phase's request to the acceptors that have not replied. */
-  #ask(now: number): void {
-    this.#askAt = now + askAgainMs;
+  #sendRequests(now: number): void {
+    this.#resendAt = now + resendMs;
     const proposer = this.#proposer;
     const { phase, ballot, value } = proposer;
-    if (phase === 'accept' && proposer.isOwn) this.hasAskedForVotes = true;
+    if (phase === 'accept' && proposer.isOwn) this.hasSentAccept = true;
     for (const id of proposer.awaited) {
       // A synchronous reply may have advanced the phase.
       if (proposer.phase !== phase) return;
-      if (phase === 'prepare') this.#questions.prepare(id, ballot);
-      else this.#questions.accept(id, ballot, value);
+      if (phase === 'prepare') this.#sender.prepare(id, ballot);
+      else this.#sender.accept(id, ballot, value);
     }
   }
 
@@ -113,14 +113,14 @@ export class TopologyProposal {
   answered(from: NodeId, answer: AcceptorAnswer, now: number): void {
     const proposer = this.#proposer;
     const { kind, ballot } = answer;
-    if (this.#isPausing) {
+    if (this.#isBackingOff) {
       // The next attempt must use a ballot above all known promises.
       if (kind === 'refused') proposer.refused(from, ballot, answer.promised);
       return;
     }
     if (kind === 'promised') {
-      if (proposer.promised(from, ballot, answer.vote)) this.#ask(now);
+      if (proposer.promised(from, ballot, answer.vote)) this.#sendRequests(now);
     } else if (kind === 'accepted') proposer.accepted(from, ballot);
-    else if (proposer.refused(from, ballot, answer.promised)) this.#pause(now);
+    else if (proposer.refused(from, ballot, answer.promised)) this.#backOff(now);
   }
 }

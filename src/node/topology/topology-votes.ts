@@ -13,7 +13,7 @@ import { ACCEPTOR_NEW, Acceptor, type AcceptorAnswer, type AcceptorReply } from 
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { VotesNote } from './topology-note.ts';
+import type { VotesRecord } from './topology-note.ts';
 import { ABSTAINS_ALWAYS, encodeVotes, storedVotes, votesKey } from './topology-note.ts';
 
 export type AnswerDone = (answer: AcceptorAnswer) => void;
@@ -26,11 +26,11 @@ export class TopologyVotes {
   #epoch = 0;
   #acceptor: Acceptor;
   /** The state loaded at startup. */
-  #found: VotesNote | undefined = undefined;
+  #loaded: VotesRecord | undefined = undefined;
   /** See `VotesRecord.abstainsAt`. */
   #abstainsAt = 0;
   /** A majority of the members, counting this node, has answered the disk check in this run. */
-  #isTold = false;
+  #isDiskChecked = false;
 
   constructor(context: NodeContext, unheard: () => number) {
     this.#context = context;
@@ -43,8 +43,8 @@ export class TopologyVotes {
     this.#epoch = this.#context.topology.epoch + 1;
     if (this.#abstainsAt === ABSTAINS_ALWAYS) return;
     try {
-      this.#found = storedVotes(storage);
-      this.#abstainsAt = this.#found?.abstainsAt ?? 0;
+      this.#loaded = storedVotes(storage);
+      this.#abstainsAt = this.#loaded?.abstainsAt ?? 0;
       this.#acceptor = this.#acceptorOf(this.#epoch);
     } catch (error) {
       if (!(error instanceof CodedError && error.code === 'corrupt')) throw error;
@@ -55,7 +55,7 @@ export class TopologyVotes {
 
   /** Creates the acceptor for an epoch, with its stored state if there is any. */
   #acceptorOf(epoch: number): Acceptor {
-    const state = this.#found?.epoch === epoch ? this.#found.state : ACCEPTOR_NEW;
+    const state = this.#loaded?.epoch === epoch ? this.#loaded.state : ACCEPTOR_NEW;
     return new Acceptor(state);
   }
 
@@ -65,13 +65,13 @@ export class TopologyVotes {
    */
   forget(): void {
     this.#abstainsAt = ABSTAINS_ALWAYS;
-    this.#found = undefined;
+    this.#loaded = undefined;
     this.#acceptor = new Acceptor(ACCEPTOR_NEW);
     this.#store(() => {});
   }
 
   /** Moves on to voting on the epoch after the installed one. */
-  turnTo(epoch: number): void {
+  advanceTo(epoch: number): void {
     if (epoch + 1 <= this.#epoch) return;
     this.#epoch = epoch + 1;
     this.#acceptor = this.#acceptorOf(this.#epoch);
@@ -79,7 +79,7 @@ export class TopologyVotes {
 
   /** True if this node may vote on the next epoch, provided that it is caught up. */
   get mayVote(): boolean {
-    return this.#isTold && this.#context.topology.epoch > this.#lastSilent;
+    return this.#isDiskChecked && this.#context.topology.epoch > this.#abstainsUntil;
   }
 
   /** The value that it accepted for the next epoch, if any. */
@@ -89,11 +89,11 @@ export class TopologyVotes {
 
   /** True if it abstains until later epochs exist. */
   get mustRenew(): boolean {
-    return this.#abstainsAt !== ABSTAINS_ALWAYS && this.#context.topology.epoch <= this.#lastSilent;
+    return this.#abstainsAt !== ABSTAINS_ALWAYS && this.#context.topology.epoch <= this.#abstainsUntil;
   }
 
   /** It abstains as long as the current epoch is at most this. */
-  get #lastSilent(): number {
+  get #abstainsUntil(): number {
     return this.#abstainsAt === 0 ? 0 : this.#abstainsAt + 1;
   }
 
@@ -104,11 +104,11 @@ export class TopologyVotes {
    */
   tick(isCaughtUp: boolean): void {
     const { identity, topology, log } = this.#context;
-    if (!this.#isTold && identity.isSettled) {
+    if (!this.#isDiskChecked && identity.isSettled) {
       const { length } = topology.members;
-      this.#isTold = (length - this.#unheard()) * 2 > length;
+      this.#isDiskChecked = (length - this.#unheard()) * 2 > length;
     }
-    if (this.#abstainsAt !== ABSTAINS_ALWAYS || !this.#isTold || !isCaughtUp) return;
+    if (this.#abstainsAt !== ABSTAINS_ALWAYS || !this.#isDiskChecked || !isCaughtUp) return;
     this.#abstainsAt = topology.epoch;
     log.write('info', 'vote-withheld', { epoch: topology.epoch + 1 });
     this.#store(() => {});
@@ -139,7 +139,7 @@ export class TopologyVotes {
 
   #store(stored: (error: CodedError | undefined) => void): void {
     const [epoch, abstainsAt] = [this.#epoch, this.#abstainsAt];
-    const note = encodeVotes({ epoch, abstainsAt, state: this.#acceptor.state });
-    this.#context.replica.note(votesKey, note, { stored }, true);
+    const record = encodeVotes({ epoch, abstainsAt, state: this.#acceptor.state });
+    this.#context.replica.writeMetadata(votesKey, record, { stored }, true);
   }
 }

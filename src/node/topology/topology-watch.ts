@@ -9,31 +9,31 @@ import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 
 /** Interval between requests to a member that is ahead, in milliseconds. */
-const askEveryMs = 200;
+const requestEveryMs = 200;
 /** Interval between sends to a member that is behind, in milliseconds. */
-const tellEveryMs = 500;
+const sendEveryMs = 500;
 
 /**
  * Delay before a newly installed epoch is passed on, in milliseconds. Its proposer has already sent it to all
  * members; without the delay, a hundred members would exchange ten thousand messages.
  */
-const tellAfterMs = 200;
+const sendAfterMs = 200;
 /** Maximum sends per tick, since an epoch may be a megabyte in size. */
-const tellMax = 4;
+const sendsMax = 4;
 
 /** A member's last known epoch. */
 interface Peer {
   readonly link: Link;
   /** The epoch in the header of its last frame; 0 if the header had none. */
   epoch: number;
-  askedAt: number;
-  toldAt: number;
+  requestedAt: number;
+  sentAt: number;
 }
 
-export class TopologyWatch {
+export class EpochTracker {
   readonly #context: NodeContext;
   readonly #peers: Map<string, Peer> = new Map();
-  #askAt = 0;
+  #requestAt = 0;
   /** The epoch that is sent to members that are behind, and when it was installed. */
   #epoch = 0;
   #epochAt = 0;
@@ -51,7 +51,7 @@ export class TopologyWatch {
   }
 
   /** Records the epoch of a member's frame. @returns true if it changed. */
-  heard(link: Link, epoch: number): boolean {
+  recordEpoch(link: Link, epoch: number): boolean {
     const known = this.#peers.get(link.member.id);
     if (known?.link === link) {
       if (known.epoch === epoch) return false;
@@ -59,7 +59,7 @@ export class TopologyWatch {
       return true;
     }
     const never = Number.NEGATIVE_INFINITY;
-    this.#peers.set(link.member.id, { link, epoch, askedAt: never, toldAt: never });
+    this.#peers.set(link.member.id, { link, epoch, requestedAt: never, sentAt: never });
     return true;
   }
 
@@ -95,37 +95,37 @@ export class TopologyWatch {
       this.#epoch = epoch;
       this.#epochAt = now;
     }
-    let left = now - this.#epochAt < tellAfterMs ? 0 : tellMax;
+    let left = now - this.#epochAt < sendAfterMs ? 0 : sendsMax;
     let best: Peer | undefined;
     for (const peer of this.#peers.values()) {
       if (!peer.link.up) continue;
       if (peer.epoch > known) best = better(best, peer);
-      else if (peer.epoch < epoch && left > 0 && this.#tell(peer, now, bytesOf)) left--;
+      else if (peer.epoch < epoch && left > 0 && this.#sendIfDue(peer, now, bytesOf)) left--;
     }
-    if (best === undefined || now < this.#askAt) return;
-    this.#askAt = now + askEveryMs;
-    best.askedAt = now;
-    this.ask(best.link, known);
+    if (best === undefined || now < this.#requestAt) return;
+    this.#requestAt = now + requestEveryMs;
+    best.requestedAt = now;
+    this.requestEpoch(best.link, known);
   }
 
   /** Requests a member's topology. @param known this node's latest epoch, installed or pending */
-  ask(link: Link, known: number): void {
+  requestEpoch(link: Link, known: number): void {
     const writer = this.#context.links.writer(link);
     if (writer !== undefined) writeAsk(writer, known);
   }
 
   /** @returns true if the epoch was sent */
-  #tell(peer: Peer, now: number, bytesOf: () => Uint8Array): boolean {
-    if (now - peer.toldAt < tellEveryMs) return false;
-    peer.toldAt = now;
+  #sendIfDue(peer: Peer, now: number, bytesOf: () => Uint8Array): boolean {
+    if (now - peer.sentAt < sendEveryMs) return false;
+    peer.sentAt = now;
     this.#send(peer.link, bytesOf());
     return true;
   }
 
   /** Sends an epoch to a member regardless of the rate limit, and restarts that limit's interval. */
-  tell(link: Link, now: number, value: Uint8Array): void {
+  sendEpoch(link: Link, now: number, value: Uint8Array): void {
     const peer = this.#peers.get(link.member.id);
-    if (peer?.link === link) peer.toldAt = now;
+    if (peer?.link === link) peer.sentAt = now;
     this.#send(link, value);
   }
 
@@ -138,5 +138,5 @@ export class TopologyWatch {
 /** Returns the peer with the later epoch or, on a tie, the one asked less recently. */
 function better(best: Peer | undefined, other: Peer): Peer {
   if (best === undefined || other.epoch > best.epoch) return other;
-  return other.epoch === best.epoch && other.askedAt < best.askedAt ? other : best;
+  return other.epoch === best.epoch && other.requestedAt < best.requestedAt ? other : best;
 }

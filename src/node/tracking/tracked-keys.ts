@@ -14,7 +14,7 @@ export interface Holder {
 interface TrackedKey {
   holders: Holder | Set<Holder>;
   /** The time bucket in which its value expires; 0 for never. */
-  span: number;
+  bucket: number;
 }
 
 /** Estimated memory per key and per additional holder, excluding the name. */
@@ -22,7 +22,7 @@ const keyBytes = 160;
 const holderBytes = 40;
 
 /** Width of an expiry bucket. */
-const spanMs = 100;
+const bucketMs = 100;
 
 export class TrackedKeys {
   readonly #keys: Map<ByteString, TrackedKey> = new Map();
@@ -31,7 +31,7 @@ export class TrackedKeys {
   /** Keys with an expiry, by bucket. */
   readonly #expiring: Map<number, Set<ByteString>> = new Map();
   /** All buckets before this one have been processed. */
-  #span = 0;
+  #bucket = 0;
   /** Total number of holders over all keys. */
   items = 0;
   /** Estimated memory use. */
@@ -44,7 +44,7 @@ export class TrackedKeys {
   add(key: ByteString, holder: Holder): void {
     const known = this.#keys.get(key);
     if (known === undefined) {
-      this.#keys.set(key, { holders: holder, span: 0 });
+      this.#keys.set(key, { holders: holder, bucket: 0 });
       this.bytes += key.length + keyBytes;
     } else {
       const { holders } = known;
@@ -60,9 +60,9 @@ export class TrackedKeys {
   take(key: ByteString): Iterable<Holder> {
     const known = this.#keys.get(key);
     if (known === undefined) return [];
-    const { holders, span } = known;
+    const { holders, bucket } = known;
     this.#keys.delete(key);
-    this.#lasts(key, span);
+    this.#clearExpiry(key, bucket);
     const count = holders instanceof Set ? holders.size : 1;
     this.items -= count;
     this.bytes -= key.length + keyBytes + (count - 1) * holderBytes;
@@ -82,33 +82,33 @@ export class TrackedKeys {
   /** Records that the value read for a key expires at `at`, in wall-clock milliseconds. */
   expires(key: ByteString, at: number): void {
     const known = this.#keys.get(key);
-    const span = Math.max(Math.floor(at / spanMs), this.#span);
-    if (known === undefined || known.span === span) return;
-    this.#lasts(key, known.span);
-    known.span = span;
-    const keys = this.#expiring.get(span);
-    if (keys === undefined) this.#expiring.set(span, new Set([key]));
+    const bucket = Math.max(Math.floor(at / bucketMs), this.#bucket);
+    if (known === undefined || known.bucket === bucket) return;
+    this.#clearExpiry(key, known.bucket);
+    known.bucket = bucket;
+    const keys = this.#expiring.get(bucket);
+    if (keys === undefined) this.#expiring.set(bucket, new Set([key]));
     else keys.add(key);
   }
 
-  #lasts(key: ByteString, span: number): void {
-    const keys = span === 0 ? undefined : this.#expiring.get(span);
-    if (keys?.delete(key) === true && keys.size === 0) this.#expiring.delete(span);
+  #clearExpiry(key: ByteString, bucket: number): void {
+    const keys = bucket === 0 ? undefined : this.#expiring.get(bucket);
+    if (keys?.delete(key) === true && keys.size === 0) this.#expiring.delete(bucket);
   }
 
   /** Returns the keys that have expired by `wall`, which the caller must remove. */
   expired(wall: number): readonly ByteString[] {
-    const end = Math.floor(wall / spanMs);
-    const begin = this.#span;
-    this.#span = end;
+    const end = Math.floor(wall / bucketMs);
+    const begin = this.#bucket;
+    this.#bucket = end;
     if (end <= begin || this.#expiring.size === 0) return [];
     const keys: ByteString[] = [];
     if (end - begin <= this.#expiring.size) {
-      for (let span = begin; span < end; span++)
-        for (const key of this.#expiring.get(span) ?? []) keys.push(key);
+      for (let bucket = begin; bucket < end; bucket++)
+        for (const key of this.#expiring.get(bucket) ?? []) keys.push(key);
     } else {
-      for (const [span, expiring] of this.#expiring)
-        if (span < end) for (const key of expiring) keys.push(key);
+      for (const [bucket, expiring] of this.#expiring)
+        if (bucket < end) for (const key of expiring) keys.push(key);
     }
     return keys;
   }

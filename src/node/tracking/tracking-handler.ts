@@ -27,7 +27,7 @@ import {
 } from '../../wire/tracking-messages.ts';
 import type { ReadDone, VersionsDone } from '../api/api.ts';
 import { type Subscriber, TOPIC_NODES } from '../api/pubsub.ts';
-import type { CachingClient, TrackingApi, TrackingFigures } from '../api/tracking.ts';
+import type { CachingClient, TrackingApi, TrackingStats } from '../api/tracking.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
 import type { PubSubHandler } from '../pubsub/pubsub-handler.ts';
@@ -62,7 +62,7 @@ class CachingHolder implements Holder, Subscriber {
 }
 
 /** A placeholder holder, used to track a key's expiry for clients that track its prefix. */
-const nobody: Holder = { client: undefined };
+const placeholder: Holder = { client: undefined };
 
 export class TrackingHandler implements FamilyHandler, TrackingApi {
   readonly family: number = FAMILY_TRACKING;
@@ -78,7 +78,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   /** The clients that track each prefix. */
   readonly #prefixes: Map<ByteString, Set<Holder>> = new Map();
   /** The peers that are notified of every change, each with the generation of its connection. */
-  #told: ReadonlyMap<Link, number> = new Map();
+  #notified: ReadonlyMap<Link, number> = new Map();
   #flushes = 0;
   #readiness = 0;
   #readinessAt = 0;
@@ -90,10 +90,10 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     this.#wake = wake;
     this.#pubsub = pubsub;
     this.#flushes = context.replica.flushes.changes;
-    pubsub.onInterest = () => this.#look();
+    pubsub.onInterest = () => this.#refreshPeers();
   }
 
-  get figures(): TrackingFigures {
+  get figures(): TrackingStats {
     return {
       clients: this.#clients.size,
       keys: this.#keys.size,
@@ -119,7 +119,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
       if (holders === undefined) this.#prefixes.set(prefix, new Set([holder]));
       else holders.add(holder);
     }
-    this.#look();
+    this.#refreshPeers();
     if (known !== undefined) {
       done(undefined);
       return;
@@ -144,7 +144,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     }
     this.#pubsub.unsubscribe(TOPIC_NODES, [topic], holder);
     if (this.#clients.size === 0) this.#keys.clear();
-    this.#look();
+    this.#refreshPeers();
   }
 
   track(client: CachingClient, key: ByteString): void {
@@ -171,14 +171,14 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
    * Wraps a read's callback to record the value's expiry. Expiry writes nothing, so it would otherwise cause
    * no invalidation.
    */
-  seen(key: ByteString, done: ReadDone): ReadDone {
+  wrapRead(key: ByteString, done: ReadDone): ReadDone {
     return (error, row) => {
       if (row !== undefined) this.#expires(key, rowExpireAt(row));
       done(error, row);
     };
   }
 
-  seenVersions(key: ByteString, done: VersionsDone): VersionsDone {
+  wrapVersionsRead(key: ByteString, done: VersionsDone): VersionsDone {
     return (error, read) => {
       for (const { expireAt } of read?.versions ?? []) this.#expires(key, expireAt);
       done(error, read);
@@ -190,14 +190,15 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     if (at === 0) return;
     if (this.#prefixes.size > 0) {
       const name = keyInDatabase(key);
-      if ([...this.#prefixes.keys()].some((prefix) => name.startsWith(prefix))) this.#remember(key, nobody);
+      if ([...this.#prefixes.keys()].some((prefix) => name.startsWith(prefix)))
+        this.#remember(key, placeholder);
     }
     this.#keys.expires(key, at);
   }
 
   // Invalidations for local clients.
 
-  #tell(holder: Holder, key: ByteString | undefined): void {
+  #invalidate(holder: Holder, key: ByteString | undefined): void {
     if (holder.client === undefined) return;
     this.#invalidations++;
     holder.client.invalidate(key);
@@ -205,19 +206,19 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
 
   /** Invalidates a key for all its holders. A client must read it again to be notified again. */
   #changed(key: ByteString): void {
-    for (const holder of this.#keys.take(key)) this.#tell(holder, key);
+    for (const holder of this.#keys.take(key)) this.#invalidate(holder, key);
     if (this.#prefixes.size === 0) return;
     const name = keyInDatabase(key);
     for (const [prefix, holders] of this.#prefixes) {
-      if (name.startsWith(prefix)) for (const holder of holders) this.#tell(holder, key);
+      if (name.startsWith(prefix)) for (const holder of holders) this.#invalidate(holder, key);
     }
   }
 
   /** Invalidates all cached keys, because a change may have been missed. */
-  #anyChanged(): void {
+  #invalidateAll(): void {
     if (this.#clients.size === 0) return;
     this.#keys.clear();
-    for (const holder of this.#clients.values()) this.#tell(holder, undefined);
+    for (const holder of this.#clients.values()) this.#invalidate(holder, undefined);
   }
 
   // Notifications between nodes.
@@ -231,7 +232,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   rowChanged(rowKey: RowKey, isDeleted: boolean): void {
     if (isDeleted && this.#context.replica.isDead(rowKey)) return;
     const key = rowKeyUserKey(rowKey);
-    for (const link of this.#told.keys()) {
+    for (const link of this.#notified.keys()) {
       const writer = this.#context.links.writer(link);
       if (writer !== undefined) writeChanged(writer, key);
     }
@@ -248,38 +249,38 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   }
 
   /** Invalidates everything, locally and on peers, because any row of this replica may have changed. */
-  #tellAny(): void {
-    this.#told = new Map();
-    this.#look();
-    this.#anyChanged();
+  #invalidateEverywhere(): void {
+    this.#notified = new Map();
+    this.#refreshPeers();
+    this.#invalidateAll();
   }
 
   /**
    * Updates the set of peers to notify. A new peer or connection may have missed changes, so it gets a full
    * invalidation.
    */
-  #look(): void {
-    const told = new Map<Link, number>();
-    for (const link of this.#pubsub.nodesWanting(topic)) {
+  #refreshPeers(): void {
+    const notified = new Map<Link, number>();
+    for (const link of this.#pubsub.peersInterestedIn(topic)) {
       if (!link.up) continue;
-      told.set(link, link.generation);
-      if (this.#told.get(link) === link.generation) continue;
+      notified.set(link, link.generation);
+      if (this.#notified.get(link) === link.generation) continue;
       const writer = this.#context.links.writer(link);
       if (writer !== undefined) writeAnyChanged(writer);
     }
-    this.#told = told;
-    this.isWanted = told.size > 0 || this.#clients.size > 0;
+    this.#notified = notified;
+    this.isWanted = notified.size > 0 || this.#clients.size > 0;
   }
 
   message(_link: Link, type: number, _id: number, reader: ByteReader): void {
     if (type === TRACKING_CHANGED) this.#changed(reader.text());
-    else if (type === TRACKING_ANY) this.#anyChanged();
+    else if (type === TRACKING_ANY) this.#invalidateAll();
     else throw new CodedError('protocol', 'none', `tracking message of unknown type ${type}`);
   }
 
   framesLost(): void {
-    this.#look();
-    this.#anyChanged();
+    this.#refreshPeers();
+    this.#invalidateAll();
   }
 
   /**
@@ -287,12 +288,12 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
    * nothing is written when that replica returns.
    */
   livenessChanged(): void {
-    this.#tellAny();
+    this.#invalidateEverywhere();
   }
 
   /** A former replica of a key no longer reports its changes. */
   topologyChanged(): void {
-    this.#tellAny();
+    this.#invalidateEverywhere();
   }
 
   tick(now: number): void {
@@ -301,18 +302,18 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
       this.#readiness = changes;
       this.#readinessAt = now + readinessPauseMs;
       // Other nodes served this replica's reads meanwhile, possibly with older data.
-      this.#tellAny();
+      this.#invalidateEverywhere();
     }
     if (this.#clients.size === 0) return;
     for (const key of this.#keys.expired(this.#context.wall())) this.#changed(key);
   }
 
-  endTurn(): void {
+  endIteration(): void {
     if (this.#evicted.length > 0)
       for (const rowKey of this.#evicted.splice(0)) this.rowChanged(rowKey, false);
     const { changes } = this.#context.replica.flushes;
     if (changes === this.#flushes) return;
     this.#flushes = changes;
-    this.#tellAny();
+    this.#invalidateEverywhere();
   }
 }

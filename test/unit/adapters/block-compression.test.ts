@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { createZstdCompress, createZstdDecompress } from 'node:zlib';
 import { blockCompression, blockCompressionWith } from '../../../src/adapters/storage/block-compression.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { type Compression, unpacked } from '../../../src/engine/value-file.ts';
+import { type Compression, decodeValueBlock } from '../../../src/engine/value-file.ts';
 
 const blocks = [5000, 1, 16_384, 300_000].map((length) =>
   Uint8Array.from({ length }, (_, i) => (i % 100 < 50 ? 7 : (i * i) >>> 5)),
@@ -15,16 +15,16 @@ blocks.push(Uint8Array.from({ length: 20_000 }, (_, i) => Math.imul(i + 1, 0x9e3
 
 function comeBack(compression: Compression): void {
   for (const block of blocks) {
-    const payload = compression.pack(block);
-    assert.deepEqual(unpacked({ payload, number: block.length }, compression), block);
+    const payload = compression.compress(block);
+    assert.deepEqual(decodeValueBlock({ payload, number: block.length }, compression), block);
     const part = payload.subarray(0, payload.length >> 1);
-    assert.equal(unpacked({ payload: part, number: block.length }, compression), undefined);
+    assert.equal(decodeValueBlock({ payload: part, number: block.length }, compression), undefined);
     for (const number of [block.length - 1, block.length + 1]) {
-      if (number > 0) assert.equal(unpacked({ payload, number }, compression), undefined);
+      if (number > 0) assert.equal(decodeValueBlock({ payload, number }, compression), undefined);
     }
     const other = payload.slice();
     other.fill(0x55, 1, 12);
-    assert.equal(unpacked({ payload: other, number: block.length }, compression), undefined);
+    assert.equal(decodeValueBlock({ payload: other, number: block.length }, compression), undefined);
   }
 }
 
@@ -40,11 +40,11 @@ test('blocks come back as they were, and damaged ones not at all, with one strea
       return createZstdDecompress();
     },
   );
-  const payload = compression.pack(blocks[0]!);
+  const payload = compression.compress(blocks[0]!);
   assert.ok(payload.length < 3500);
   for (let i = 0; i < 10; i++) {
-    assert.deepEqual(compression.pack(blocks[0]!), payload);
-    assert.deepEqual(unpacked({ payload, number: 5000 }, compression), blocks[0]);
+    assert.deepEqual(compression.compress(blocks[0]!), payload);
+    assert.deepEqual(decodeValueBlock({ payload, number: 5000 }, compression), blocks[0]);
   }
   // One for the sample.
   assert.deepEqual(streams, { pack: 2, unpack: 2 });
@@ -64,10 +64,13 @@ test('the same if streams are not as we know them', () => {
 });
 
 test('a way of packing that is missing here is told, not taken for damage', () => {
-  const unpack = (): never => {
+  const decompress = (): never => {
     throw new CodedError('unsupported', 'none', 'start it with a later Node.js');
   };
-  assert.throws(() => unpacked({ payload: blocks[0]!, number: 5000 }, { ...blockCompression, unpack }), {
-    code: 'unsupported',
-  });
+  assert.throws(
+    () => decodeValueBlock({ payload: blocks[0]!, number: 5000 }, { ...blockCompression, decompress }),
+    {
+      code: 'unsupported',
+    },
+  );
 });

@@ -10,9 +10,9 @@ describe('NodeDriver', () => {
   it('ends one turn for many wakes, then flushes the servers', async () => {
     const order: string[] = [];
     const driver = new NodeDriver({ clock });
-    driver.onTurnEnd(() => order.push('flush 1'));
-    driver.onTurnEnd(() => order.push('flush 2'));
-    driver.start({ endTurn: () => order.push('turn'), tick: () => {}, isQuiet: false });
+    driver.onIterationEnd(() => order.push('flush 1'));
+    driver.onIterationEnd(() => order.push('flush 2'));
+    driver.start({ endIteration: () => order.push('turn'), tick: () => {}, isQuiet: false });
     await delay(5);
     order.length = 0;
     for (let i = 0; i < 100; i++) driver.wake();
@@ -25,11 +25,11 @@ describe('NodeDriver', () => {
   it('ends another turn for a wake from within a turn or a flush', async () => {
     let turns = 0;
     const driver = new NodeDriver({ clock });
-    driver.onTurnEnd(() => {
+    driver.onIterationEnd(() => {
       if (turns === 3) driver.wake();
     });
     driver.start({
-      endTurn: () => {
+      endIteration: () => {
         turns += 1;
         if (turns < 3) driver.wake();
       },
@@ -50,7 +50,7 @@ describe('NodeDriver', () => {
       ticks += 1;
       lateMaxMs = Math.max(lateMaxMs, driver.lateMs);
     };
-    driver.start({ endTurn: () => {}, tick, isQuiet: false });
+    driver.start({ endIteration: () => {}, tick, isQuiet: false });
     await until(() => ticks >= 3, 'ticks come');
     lateMaxMs = 0;
     const end = performance.now() + 60;
@@ -71,7 +71,7 @@ describe('NodeDriver', () => {
       ticks += 1;
       lateMaxMs = Math.max(lateMaxMs, driver.lateMs);
     };
-    const node = { endTurn: () => {}, tick, isQuiet: true };
+    const node = { endIteration: () => {}, tick, isQuiet: true };
     driver.start(node);
     await until(() => ticks >= 4, 'quiet ticks');
     ticks = 0;
@@ -99,7 +99,7 @@ describe('NodeDriver', () => {
     const driver = new NodeDriver({ clock: stopped, tickMs: 2, quietTickMs: 600_000 });
     const told: number[] = [];
     driver.onLate = (milliseconds) => told.push(milliseconds);
-    const node = { endTurn: () => {}, tick: () => (ticks += 1), isQuiet: true };
+    const node = { endIteration: () => {}, tick: () => (ticks += 1), isQuiet: true };
     driver.start(node);
     await until(() => ticks >= 4, 'quiet ticks');
     stoodMs = 700_000;
@@ -113,7 +113,7 @@ describe('NodeDriver', () => {
   it('runs the turn that was asked for when it stops, and none after', async () => {
     let turns = 0;
     const driver = new NodeDriver({ clock });
-    driver.start({ endTurn: () => (turns += 1), tick: () => {}, isQuiet: false });
+    driver.start({ endIteration: () => (turns += 1), tick: () => {}, isQuiet: false });
     driver.stop();
     assert.equal(turns, 1);
     driver.wake();

@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { FOLD_MS, FoldedLog } from '../../../src/adapters/deduplicating-log.ts';
+import { DEDUPLICATION_WINDOW_MS, DeduplicatingLog } from '../../../src/adapters/deduplicating-log.ts';
 import type { LogFields, LogLevel } from '../../../src/ports/log.ts';
 
 class Bench {
   now = 1000;
   readonly lines: string[] = [];
-  readonly log: FoldedLog = new FoldedLog(
+  readonly log: DeduplicatingLog = new DeduplicatingLog(
     {
       write: (level: LogLevel, event: string, fields: LogFields = {}): void => {
         const said = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
@@ -42,7 +42,7 @@ describe('alarms of one cause', () => {
   it('the same over again is counted, and told when its minute is over; then it is an alarm again', () => {
     const bench = new Bench();
     for (let i = 0; i < 1000; i++) bench.log.write('alarm', 'row-refused-clock', { peer: 'n2' });
-    bench.now += FOLD_MS - 1;
+    bench.now += DEDUPLICATION_WINDOW_MS - 1;
     bench.log.write('alarm', 'row-refused-clock', { peer: 'n2' });
     bench.log.write('info', 'peer-up');
     bench.now += 1;

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { FoldedLog } from '../../../src/adapters/deduplicating-log.ts';
+import { DeduplicatingLog } from '../../../src/adapters/deduplicating-log.ts';
 import { FORMER_EVENT_NAMES, withFormerEventNames } from '../../../src/adapters/former-event-names.ts';
 
 function recorded() {
@@ -28,7 +28,7 @@ describe('former event names', () => {
 
   it('raises a repeated alarm once under each name, and counts the repetitions once', () => {
     const { log, lines } = recorded();
-    const deduplicated = new FoldedLog(log, { monotonic: () => 0 });
+    const deduplicated = new DeduplicatingLog(log, { monotonic: () => 0 });
     const alarm = 'topology-change-stalled';
     for (let i = 0; i < 3; i++) deduplicated.write('alarm', alarm, { epoch: 4 });
     deduplicated.flush();

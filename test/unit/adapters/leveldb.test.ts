@@ -53,7 +53,7 @@ async function converted(dataDir: string, options: Partial<ConvertOptions> = {})
       random: new SecureRandom(),
       log: LOG_SILENT,
       isCounted: () => true,
-      mayLack: false,
+      acceptLoss: false,
       ...options,
     });
   } finally {
@@ -162,7 +162,7 @@ describe('a database of an earlier release', () => {
     );
     await assert.rejects(converted(directory), { code: 'corrupt' });
     assert.equal(readLoss(directory), undefined);
-    await converted(directory, { mayLack: true });
+    await converted(directory, { acceptLoss: true });
     const { rows: left, loss } = await contentOf(directory);
     assert.match(loss ?? '', /damaged/);
     assert.ok(left.length > 1000 && left.length < rows.length, `${left.length} rows`);

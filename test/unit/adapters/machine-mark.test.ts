@@ -5,14 +5,14 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { bootTime, MachineMark } from '../../../src/adapters/storage/boot-marker.ts';
+import { BootMarker, bootTime } from '../../../src/adapters/storage/boot-marker.ts';
 
 it('tells a later boot from a killed process by the time of the boot', (test) => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-mark-'));
   test.after(() => rmSync(directory, { recursive: true }));
   const boot = bootTime();
-  const lossAfter = (seconds: number) => new MachineMark(directory, String(Number(boot) + seconds)).loss;
-  const mark = new MachineMark(directory, boot);
+  const lossAfter = (seconds: number) => new BootMarker(directory, String(Number(boot) + seconds)).loss;
+  const mark = new BootMarker(directory, boot);
   mark.set(true);
   assert.deepEqual([lossAfter(-1), lossAfter(0), lossAfter(1)], [undefined, undefined, undefined]);
   assert.match(lossAfter(30) ?? '', /the machine went down/);

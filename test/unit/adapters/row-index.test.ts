@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { ROW_WORDS, RowTable } from '../../../src/adapters/storage/row-table.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
-import { KeyWords } from '../../../src/base/key-words.ts';
+import { PackedKey } from '../../../src/base/key-words.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { RowIndex } from '../../../src/base/row-index.ts';
 
@@ -119,7 +119,7 @@ describe('row table', () => {
 
 describe('key words', () => {
   it('packs a key of any chars and length, whatever was read before', () => {
-    const key = new KeyWords(1, 2);
+    const key = new PackedKey(1, 2);
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 600 }), { minLength: 1, maxLength: 4 }), (keys) => {
         for (const bytes of keys) {
@@ -137,7 +137,7 @@ describe('key words', () => {
   it('spreads keys that are alike, differently under another seed', () => {
     const count = 1 << 16;
     const load = (seed: number): Set<number> => {
-      const key = new KeyWords(seed, ~seed);
+      const key = new PackedKey(seed, ~seed);
       const all = new Set<number>();
       const low = new Uint16Array(count);
       for (let i = 0; i < count; i++) {
@@ -156,7 +156,7 @@ describe('key words', () => {
   });
 
   it('tells apart keys that differ in length only', () => {
-    const key = new KeyWords(3, 4);
+    const key = new PackedKey(3, 4);
     const seen = new Set<number>();
     for (let length = 0; length <= 64; length++) {
       key.read(byteString(bytesOf('\x00'.repeat(length))));

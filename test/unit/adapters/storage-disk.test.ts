@@ -118,7 +118,7 @@ describe('a loss that somebody else wrote down', () => {
       await close(storage);
       assert.equal(readLoss(directory), undefined);
     }
-    writeLoss(directory, { isCertain: false, words: 'perhaps' });
-    assert.deepEqual(readLoss(directory), { isCertain: false, words: 'perhaps' });
+    writeLoss(directory, { isCertain: false, description: 'perhaps' });
+    assert.deepEqual(readLoss(directory), { isCertain: false, description: 'perhaps' });
   });
 });

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { Worker } from 'node:worker_threads';
-import { engineParts } from '../../../src/adapters/storage/engine-dependencies.ts';
+import { engineDependencies } from '../../../src/adapters/storage/engine-dependencies.ts';
 import {
   startThread,
   ThreadWorker,
@@ -18,7 +18,7 @@ import type { ByteString } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { EngineStorage } from '../../../src/engine/storage.ts';
-import type { Report, Task } from '../../../src/engine/worker-port.ts';
+import type { Task, WorkerReport } from '../../../src/engine/worker-port.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { seed } from '../../support/seed.ts';
@@ -54,7 +54,7 @@ class Store {
     const log: Log = { write: (_level, event) => void this.events.push(event) };
     const start = (): Worker => this.#watched(startThread(directory));
     const worker = new ThreadWorker({ directory, log, storeBytesMin: 0, start, ...options });
-    const parts = { ...engineParts(directory), random: this.#prng, log, worker };
+    const parts = { ...engineDependencies(directory), random: this.#prng, log, worker };
     this.engine = new EngineStorage({ ...parts, logBytes: 32 * 1024, largeBytes });
     this.#closed = undefined;
   }
@@ -107,7 +107,7 @@ class Store {
       this.given.push(task.work.kind);
       this.onTask(task);
     };
-    thread.on('message', ({ kind }: Report) => {
+    thread.on('message', ({ kind }: WorkerReport) => {
       if (kind === 'done') this.done.add(this.given.at(-1)!);
       if (kind === 'log-damaged') this.done.add(kind);
     });

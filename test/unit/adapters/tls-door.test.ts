@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
 import { Certificates } from '../../../src/adapters/net/certificates.ts';
-import { TlsDoor } from '../../../src/adapters/net/tls-listener.ts';
+import { TlsListener } from '../../../src/adapters/net/tls-listener.ts';
 import { LOG_SILENT, type Log } from '../../../src/ports/log.ts';
 import { Authority, type Signed, writeSigned } from '../../support/certificates.ts';
 import { until } from '../../support/wait.ts';
@@ -45,7 +45,7 @@ describe('a port for TLS and plain text', () => {
     const log: Log = { write: (_level, event) => void own.push(event) };
     const names = { certificateFile: paths.cert, keyFile: paths.key, clientAuthorityFile };
     const certificates = await Certificates.open(names, log, 20);
-    const { accept } = new TlsDoor({ certificates, isRequired, log }, (socket) => {
+    const { accept } = new TlsListener({ certificates, isRequired, log }, (socket) => {
       socket.on('error', () => {});
       socket.on('end', () => socket.end());
       socket.on('data', (chunk: Buffer) => socket.write(chunk.toString().toUpperCase()));

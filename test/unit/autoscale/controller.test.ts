@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Controller } from '../../../src/autoscale/controller.ts';
 import { DecisionLog } from '../../../src/autoscale/decision-log.ts';
-import { leaverOf, type NodeLoad, type Observation } from '../../../src/autoscale/load.ts';
+import { chooseNodeToRemove, type NodeLoad, type Observation } from '../../../src/autoscale/load.ts';
 import {
   AUTOSCALE_DEFAULTS,
   type AutoscaleSettings,
@@ -192,7 +192,8 @@ describe('the controller', () => {
     const zones = ['a', 'b', 'a', 'b', 'a', 'c'];
     const nodes = zones.map((zone, i) => load(`n${i + 1}`, 0, { zone }));
     const observation = { ...seen(6, 0), nodes };
-    const of = (...removable: string[]): string | undefined => leaverOf({ ...observation, removable });
+    const of = (...removable: string[]): string | undefined =>
+      chooseNodeToRemove({ ...observation, removable });
     assert.equal(of('n1', 'n2', 'n3', 'n4', 'n5', 'n6'), 'n5');
     assert.equal(of('n1', 'n2', 'n4', 'n6'), 'n1');
     assert.equal(of('n6'), 'n6');

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import {
   type Bucket,
-  Meters,
+  LoadSampler,
   quantileBetween,
   type Reading,
   readMetrics,
@@ -66,7 +66,7 @@ describe('samples', () => {
   });
 
   test('the load is the difference of two readings', () => {
-    const meters = new Meters();
+    const meters = new LoadSampler();
     const first = meters.read(members, new Map([['n1', reading({})]]));
     const unknown = { operations: undefined, cpu: undefined, p99Ms: undefined, diskBytes: undefined };
     assert.deepEqual(first, [
@@ -90,7 +90,7 @@ describe('samples', () => {
   });
 
   test('a process that was started again, or was not read in between, says nothing yet', () => {
-    const meters = new Meters();
+    const meters = new LoadSampler();
     meters.read(members, new Map([['n1', reading({ uptimeSeconds: 100 })]]));
     const [anew] = meters.read(members, new Map([['n1', reading({ uptimeSeconds: 1, operations: 500 })]]));
     assert.equal(anew!.operations, undefined);

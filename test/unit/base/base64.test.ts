@@ -2,19 +2,19 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { base64UrlOf, bytesOfBase64Url } from '../../../src/base/base64.ts';
+import { decodeBase64Url, encodeBase64Url } from '../../../src/base/base64.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
 test('bytes of any length and content go there and back, as Node.js writes them', () => {
   const random = new Prng(7);
   for (let length = 0; length < 70; length++) {
     const bytes = Uint8Array.from({ length }, () => random.u32() & 0xff);
-    const text = base64UrlOf(bytes);
+    const text = encodeBase64Url(bytes);
     assert.equal(text, Buffer.from(bytes).toString('base64url'));
-    assert.deepEqual(bytesOfBase64Url(text), bytes);
+    assert.deepEqual(decodeBase64Url(text), bytes);
   }
   const all = Uint8Array.from({ length: 256 }, (_, i) => i);
-  assert.deepEqual(bytesOfBase64Url(base64UrlOf(all)), all);
+  assert.deepEqual(decodeBase64Url(encodeBase64Url(all)), all);
 });
 
 test('what it does not write it does not read', () => {
@@ -33,6 +33,6 @@ test('what it does not write it does not read', () => {
     '\x00AAA',
     '"AAA',
   ]) {
-    assert.equal(bytesOfBase64Url(text), undefined, JSON.stringify(text));
+    assert.equal(decodeBase64Url(text), undefined, JSON.stringify(text));
   }
 });

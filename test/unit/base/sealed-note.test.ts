@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
-import { sealed, unsealed, unsealedBody } from '../../../src/base/sealed-note.ts';
+import { verifiedBody, verifiedFixedBody, withChecksum } from '../../../src/base/sealed-note.ts';
 import { Identity, identityKey } from '../../../src/node/shared/identity.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 
@@ -14,21 +14,21 @@ const hexOf = (note: Uint8Array | undefined): string | undefined =>
 describe('a sealed note', () => {
   it('is its body and the CRC-32 of it', () => {
     // The check value of CRC-32: https://reveng.sourceforge.io/crc-catalogue/all.htm
-    assert.equal(hexOf(sealed(new TextEncoder().encode('123456789'))), '313233343536373839cbf43926');
+    assert.equal(hexOf(withChecksum(new TextEncoder().encode('123456789'))), '313233343536373839cbf43926');
   });
 
   it('says nothing when any bit of it flips, or bytes are missing', () => {
-    const note = sealed(bytes('0102030405'));
-    assert.equal(hexOf(unsealedBody(note)), '0102030405');
-    assert.equal(hexOf(unsealed(note, 5)), '0102030405');
+    const note = withChecksum(bytes('0102030405'));
+    assert.equal(hexOf(verifiedBody(note)), '0102030405');
+    assert.equal(hexOf(verifiedFixedBody(note, 5)), '0102030405');
     for (let bit = 0; bit < note.length * 8; bit++) {
       const damaged = note.slice();
       damaged[bit >> 3]! ^= 1 << (bit & 7);
-      assert.equal(unsealedBody(damaged), undefined, `bit ${bit}`);
-      assert.equal(unsealed(damaged, 5), undefined, `bit ${bit}`);
+      assert.equal(verifiedBody(damaged), undefined, `bit ${bit}`);
+      assert.equal(verifiedFixedBody(damaged, 5), undefined, `bit ${bit}`);
     }
     for (let length = 0; length < note.length; length++) {
-      assert.equal(unsealedBody(note.subarray(0, length)), undefined);
+      assert.equal(verifiedBody(note.subarray(0, length)), undefined);
     }
   });
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { bytesWords, countWords, durationWords, plural } from '../../../src/base/words.ts';
+import { formatBytes, formatCount, formatDuration, plural } from '../../../src/base/words.ts';
 
 test('counts with their thousands apart', () => {
   for (const [count, words] of [
@@ -10,7 +10,7 @@ test('counts with their thousands apart', () => {
     [12_345_678, '12,345,678'],
     [-1234, '-1,234'],
   ] as const) {
-    assert.equal(countWords(count), words);
+    assert.equal(formatCount(count), words);
   }
 });
 
@@ -31,7 +31,7 @@ test('bytes in binary units, three digits at most', () => {
     [1023.99 * 1024 * 1024, '1.0 GiB'],
     [2 ** 40, '1.0 TiB'],
   ] as const) {
-    assert.equal(bytesWords(bytes), words);
+    assert.equal(formatBytes(bytes), words);
   }
 });
 
@@ -52,6 +52,6 @@ test('durations in their two greatest units', () => {
     [86_399_000, '1d'],
     [12.2 * 86_400_000, '12d 5h'],
   ] as const) {
-    assert.equal(durationWords(ms), words, `${ms} ms`);
+    assert.equal(formatDuration(ms), words, `${ms} ms`);
   }
 });

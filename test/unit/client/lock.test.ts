@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { CallOptions } from '../../../client/call.ts';
 import { DureError } from '../../../client/errors.ts';
 import { acquireLock } from '../../../client/lock.ts';
-import type { Prefix, RawStep, RawTransacted } from '../../../client/operations.ts';
+import type { ConsistencyArgs, RawStep, RawTransactionResult } from '../../../client/operations.ts';
 import { LocalStore } from '../../../embed/local-store.ts';
 import { rowExpireAt } from '../../../src/rows/row.ts';
 import { withBothDoors } from '../../support/both-doors.ts';
@@ -30,11 +30,11 @@ class TroubledStore extends LocalStore {
   }
 
   override async transact(
-    prefix: Prefix,
+    prefix: ConsistencyArgs,
     steps: readonly RawStep[],
     isRepeatable: boolean,
     options: CallOptions | undefined,
-  ): Promise<RawTransacted> {
+  ): Promise<RawTransactionResult> {
     this.calls += 1;
     const { what } = this;
     if (what === 'refuse') throw new DureError('TRYAGAIN', 'fail', true, 'made for a test');

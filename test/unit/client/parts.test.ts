@@ -60,9 +60,9 @@ test('a node that refuses cools down, longer each time, and is forgotten when it
   let time = 0;
   const lengths: number[] = [];
   for (let i = 0; i < 8; i++) {
-    cooldowns.refused('a', time);
+    cooldowns.recordRejection('a', time);
     // Sent before: of the same bad moment.
-    cooldowns.refused('a', time + 5);
+    cooldowns.recordRejection('a', time + 5);
     const ms = restOf(time);
     lengths.push(ms);
     time += ms + 10;
@@ -71,14 +71,14 @@ test('a node that refuses cools down, longer each time, and is forgotten when it
   assert.ok(!cooldowns.isCooling('b', time));
   time += 4000;
   assert.ok(!cooldowns.isCooling('a', time) && cooldowns.isEmpty, 'forgotten');
-  cooldowns.refused('a', time);
+  cooldowns.recordRejection('a', time);
   assert.equal(restOf(time), 100, 'from the beginning');
   // Nodes that are gone are not kept.
   for (let i = 0; i < 100; i++) {
     time += 1000;
-    cooldowns.refused(`gone-${i}`, time);
+    cooldowns.recordRejection(`gone-${i}`, time);
   }
-  cooldowns.refused('b', time);
+  cooldowns.recordRejection('b', time);
   assert.ok(cooldowns.isCooling('b', time) && !cooldowns.isEmpty);
   assert.ok(!cooldowns.isCooling('b', time + 1000));
   assert.ok(!cooldowns.isCooling('gone-99', time + 1000) && cooldowns.isEmpty);

@@ -1,28 +1,28 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withoutUrls } from '../../../client/url.ts';
+import { expandUrls } from '../../../client/url.ts';
 
 test('a URL says user, password, TLS and database; options count more', () => {
-  assert.deepEqual(withoutUrls({ nodes: ['redis://shop:s%40cret@kv:6371/3', 'kv2:6371'] }), {
+  assert.deepEqual(expandUrls({ nodes: ['redis://shop:s%40cret@kv:6371/3', 'kv2:6371'] }), {
     nodes: ['kv:6371', 'kv2:6371'],
     user: 'shop',
     password: 's@cret',
     database: 3,
   });
   const given = { nodes: ['rediss://:secret@[::1]:6371'], password: 'other', user: undefined };
-  assert.deepEqual(withoutUrls(given), {
+  assert.deepEqual(expandUrls(given), {
     nodes: ['[::1]:6371'],
     user: undefined,
     password: 'other',
     tls: true,
   });
-  assert.deepEqual(withoutUrls({ nodes: ['kv:6371'] }), { nodes: ['kv:6371'] });
+  assert.deepEqual(expandUrls({ nodes: ['kv:6371'] }), { nodes: ['kv:6371'] });
 });
 
 test('an error about a URL shows no password', () => {
   for (const node of ['redis://shop:se@cret@kv:1', 'redis://shop:%zz@kv:1']) {
     assert.throws(
-      () => withoutUrls({ nodes: [node] }),
+      () => expandUrls({ nodes: [node] }),
       ({ code, message }: Error & { code: string }) =>
         code === 'invalid' && !/se@|cret|%zz/.test(message) && message.includes('kv:1'),
     );

@@ -11,12 +11,12 @@ describe('activity of clients', () => {
   test('finds the key that is asked for most among thousands, and how often', () => {
     const activity = new Activity(0);
     const random = new Prng(7);
-    activity.look(0, 50_000);
+    activity.refresh(0, 50_000);
     // 50,000 a second for four seconds: a tenth of them for one key, a twentieth writes of another.
     for (let i = 0; i < 200_000; i++) {
-      if (random.chance(0.1)) activity.noteKey(key('hot'), false);
-      else if (random.chance(0.05)) activity.noteKey(key('written'), true);
-      else activity.noteKey(key(`cold:${random.below(20_000)}`), false);
+      if (random.chance(0.1)) activity.recordKey(key('hot'), false);
+      else if (random.chance(0.05)) activity.recordKey(key('written'), true);
+      else activity.recordKey(key(`cold:${random.below(20_000)}`), false);
     }
     const [first, second] = activity.hotKeys(4000);
     assert.equal(first?.key, 'hot');
@@ -27,28 +27,28 @@ describe('activity of clients', () => {
 
   test('every key counts while there is little to do, and is forgotten after two windows', () => {
     const activity = new Activity(0);
-    for (let i = 0; i < 30; i++) activity.noteKey(key(i % 3 === 0 ? 'a' : 'b'), false);
+    for (let i = 0; i < 30; i++) activity.recordKey(key(i % 3 === 0 ? 'a' : 'b'), false);
     assert.deepEqual(activity.hotKeys(10_000), [
       { key: 'b', reads: 2, writes: 0 },
       { key: 'a', reads: 1, writes: 0 },
     ]);
-    activity.look(10_000, 3);
+    activity.refresh(10_000, 3);
     assert.equal(activity.hotKeys(20_000).length, 2);
-    activity.look(20_000, 3);
+    activity.refresh(20_000, 3);
     assert.deepEqual(activity.hotKeys(20_000), []);
   });
 
   test('latency is that of the last whole window', () => {
     const activity = new Activity(0);
-    for (let i = 0; i < 98; i++) activity.noteTime(4, 1);
-    for (let i = 0; i < 2; i++) activity.noteTime(4, 100);
-    activity.look(1000, 0);
+    for (let i = 0; i < 98; i++) activity.recordLatency(4, 1);
+    for (let i = 0; i < 2; i++) activity.recordLatency(4, 100);
+    activity.refresh(1000, 0);
     assert.equal(activity.latencyOf(4), undefined);
-    activity.look(2000, 0);
+    activity.refresh(2000, 0);
     const { p50Ms, p99Ms } = activity.latencyOf(4)!;
     assert.ok(p50Ms >= 1 && p50Ms < 1.2, `${p50Ms}`);
     assert.ok(p99Ms >= 99 && p99Ms <= 100, `${p99Ms}`);
-    activity.look(4000, 0);
+    activity.refresh(4000, 0);
     assert.equal(activity.latencyOf(4), undefined);
   });
 

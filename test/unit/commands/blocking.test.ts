@@ -26,7 +26,7 @@ class World {
 
   ask(line: string): string {
     const reply = this.#server.client.ask(line);
-    this.node.pubsub.endTurn();
+    this.node.pubsub.endIteration();
     return reply;
   }
 
@@ -75,7 +75,7 @@ describe('a blocking pop', () => {
     const turns = (): number[] => {
       const counts: number[] = [];
       for (;;) {
-        world.node.pubsub.endTurn();
+        world.node.pubsub.endIteration();
         const { length } = world.node.held;
         if (length === 0) return counts;
         counts.push(length);

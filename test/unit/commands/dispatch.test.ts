@@ -151,7 +151,7 @@ describe('the dispatcher', () => {
     const node = new FakeNode();
     const { client, dispatcher } = fakeServer(node);
     let refused = 0;
-    Object.assign(client.session.link, { overfull: true, noteRefused: () => refused++ });
+    Object.assign(client.session.link, { overfull: true, countRejected: () => refused++ });
     assert.match(client.ask('set a 1'), /^-TRYAGAIN .*nothing was done; try again later/);
     assert.match(client.ask('get a'), /^-TRYAGAIN/);
     assert.equal(client.ask('client reply skip'), 'silence');

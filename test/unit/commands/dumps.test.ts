@@ -37,7 +37,7 @@ function contentOf(client: FakeClient, key: string): string[] {
 function sealed(content: Uint8Array): Uint8Array {
   const writer = new RdbWriter(content.length);
   writer.raw(content);
-  return writer.sealed(10);
+  return writer.finish(10);
 }
 
 describe('RESTORE', () => {
@@ -102,7 +102,7 @@ describe('RESTORE', () => {
     }
     const writer = new RdbWriter(10);
     writer.raw(dump.subarray(0, -10));
-    assert.equal(client.askArgs(['restore', 'k', '0', writer.sealed(15)]), wrong, 'a later version');
+    assert.equal(client.askArgs(['restore', 'k', '0', writer.finish(15)]), wrong, 'a later version');
     assert.equal(node.rows.size, 0);
   });
 

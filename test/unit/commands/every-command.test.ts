@@ -9,7 +9,7 @@ import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import type { Command } from '../../../src/commands/core/command.ts';
-import { hasKeys, keyUsesOf } from '../../../src/users/key-access.ts';
+import { hasKeys, keyAccessOf } from '../../../src/users/key-access.ts';
 import { ACCESS_WRITE } from '../../../src/users/selector.ts';
 import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -146,7 +146,7 @@ describe('every command', () => {
       // Without more words BITFIELD does nothing.
       const more = fullName === 'bitfield' ? ['SET', 'u8', '0', '1'] : [];
       const args = [...callOf(command, foreign, slot), ...more].map(bytesOf);
-      const isWritten = keyUsesOf(command, args).some((access) => (access & ACCESS_WRITE) !== 0);
+      const isWritten = keyAccessOf(command, args).some((access) => (access & ACCESS_WRITE) !== 0);
       if (isWritten !== flags.has('write')) odd.push(fullName);
     }
     // As Redis has them.

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { type Footprint, type KeyMode, Lane } from '../../../src/commands/core/pipeline-order.ts';
+import { type Footprint, type KeyMode, PipelineOrder } from '../../../src/commands/core/pipeline-order.ts';
 
 class Car implements Footprint {
   started = false;
@@ -27,13 +27,13 @@ class Car implements Footprint {
   }
 }
 
-function leave(lane: Lane, car: Car): void {
+function leave(lane: PipelineOrder, car: Car): void {
   car.left = true;
   lane.leave(car);
 }
 
-function entered(...cars: Car[]): { lane: Lane; started: () => string } {
-  const lane = new Lane();
+function entered(...cars: Car[]): { lane: PipelineOrder; started: () => string } {
+  const lane = new PipelineOrder();
   for (const car of cars) lane.enter(car);
   return {
     lane,
@@ -98,7 +98,7 @@ describe('a lane', () => {
   });
 
   it('does not grow the stack when many commands complete at once', () => {
-    const lane = new Lane();
+    const lane = new PipelineOrder();
     const first = new Car('first', 'update', ['a']);
     lane.enter(first);
     let count = 0;
@@ -134,7 +134,7 @@ describe('a lane', () => {
         fc.array(fc.nat(), { maxLength: 60 }),
         (specs, choices) => {
           const cars = specs.map((s, i) => new Car(String(i), s.mode, s.keys, s.barrier, s.overlaps));
-          const lane = new Lane();
+          const lane = new PipelineOrder();
           for (const entering of cars) lane.enter(entering);
           const running = (): Car[] => cars.filter((one) => one.started && !one.left);
           for (let step = 0; running().length > 0; step++) {

@@ -5,7 +5,7 @@ import { it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import { changeIn, emptySet } from '../../../src/causality/version-set.ts';
 import { encodeReplies } from '../../../src/commands/transactions/codec.ts';
-import { outcomeOfAll } from '../../../src/node/requests/batches/commit-path.ts';
+import { combineOutcomes } from '../../../src/node/requests/batches/commit-path.ts';
 import { TrackedKeys } from '../../../src/node/tracking/tracked-keys.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -66,7 +66,7 @@ it('one write has 200,000 values in a row, and as many rows', () => {
     error: undefined,
     progress: { acknowledgements: at === 7 ? 2 : 3, settled: true },
   }));
-  assert.equal(outcomeOfAll(ended).progress?.acknowledgements, 2);
+  assert.equal(combineOutcomes(ended).progress?.acknowledgements, 2);
 });
 
 it('200,000 keys that clients keep expire at once', () => {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import { EVENTS_NOTE } from '../../../src/node/api/events.ts';
+import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { type Answer, showReply } from '../../support/fake-facts.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
@@ -68,7 +68,7 @@ describe('a message to the own connection', () => {
   it('follows the reply to the write that it is an event of', () => {
     const { cluster, output } = scene();
     const channel = '__keyspace@0__:k';
-    cluster.node('n1').setNotes(new Map([[EVENTS_NOTE, bytesOf('KA')]]), assert.ifError);
+    cluster.node('n1').setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('KA')]]), assert.ifError);
     output(`subscribe ${channel}`);
     assert.equal(output('rpush k a'), `:1|${message(channel, 'rpush')}`);
     assert.equal(output('set k v'), `+OK|${message(channel, 'set')}`);

@@ -22,7 +22,7 @@ describe('monitoring', () => {
     assert.match(client.ask('latency doctor'), /Nothing took 10 ms/);
     assert.equal(client.ask('latency latest'), '*0|');
     for (const took of [20, 300, 9, 400]) slowly(node, client, took, 'get', 'a');
-    dispatcher.statistics.latencyEvents.note('event-loop', 50, node.now);
+    dispatcher.statistics.latencyEvents.record('event-loop', 50, node.now);
     assert.equal(
       client.ask('latency latest'),
       '*2|*4|$7|command|:1700000000|:400|:400|*4|$10|event-loop|:1700000000|:50|:50|',

@@ -7,7 +7,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../../sim/mutants/load.ts';
+import { loadMutant } from '../../../sim/mutants/load.ts';
 import type { CommandSpec } from '../../../src/commands/core/command.ts';
 import type { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import { COMMANDS } from '../../../src/commands/metadata.ts';
@@ -102,7 +102,7 @@ function namesSeveralKeys({ keys }: CommandSpec): boolean {
 
 async function dispatcherWith(bug: string): Promise<typeof Dispatcher> {
   type Module = typeof import('../../../src/commands/dispatcher.ts');
-  return (await loadWithBug<Module>(bug, 'src/commands/dispatcher.ts')).Dispatcher;
+  return (await loadMutant<Module>(bug, 'src/commands/dispatcher.ts')).Dispatcher;
 }
 
 describe('commands of several keys in one slot', () => {

@@ -28,7 +28,7 @@ function namedFor(node: FakeNode): string {
 function left(node: FakeNode): void {
   const members = node.topology.members.filter(({ id }) => id !== 'n1');
   const table = place(undefined, members, { partitionCount: 1024, replicaCount: 2 });
-  node.topology = new Topology({ ...Topology.founding(members, table), epoch: 4 });
+  node.topology = new Topology({ ...Topology.bootstrap(members, table), epoch: 4 });
 }
 
 describe('a node that drains', () => {

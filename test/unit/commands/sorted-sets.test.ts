@@ -11,7 +11,7 @@ import {
 } from '../../../src/commands/sorted-sets/score-order.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { KIND_SORTED_SET } from '../../../src/rows/names.ts';
-import { STAMP_NONE } from '../../../src/rows/row.ts';
+import { TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -46,7 +46,7 @@ it('a script sees pairs in a row', () => {
 
 it('the order by score follows every change, and what is taken back', () => {
   const random = new Prng(1);
-  const set = new Collection(versionsOfRow(undefined), 0, STAMP_NONE);
+  const set = new Collection(versionsOfRow(undefined), 0, TIMESTAMP_NONE);
   set.kindNew = KIND_SORTED_SET;
   let saved = 0;
   for (let i = 0; i < 5000; i++) {

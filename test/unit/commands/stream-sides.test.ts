@@ -9,7 +9,7 @@ import { Collection } from '../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { mergeRows } from '../../../src/rows/merge.ts';
 import { KIND_STREAM } from '../../../src/rows/names.ts';
-import { type Row, STAMP_NONE } from '../../../src/rows/row.ts';
+import { type Row, TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { seed } from '../../support/seed.ts';
 
@@ -32,7 +32,7 @@ class Side {
 
   #change<T>(run: (stream: Stream, values: Collection) => T): T {
     const versions = versionsOfRow(this.row);
-    const values = new Collection(versions, 0, STAMP_NONE);
+    const values = new Collection(versions, 0, TIMESTAMP_NONE);
     values.kindNew = KIND_STREAM;
     values.mark = () => ({ time: 100 + this.#counter, logical: 0, actor: this.#actor });
     Object.defineProperty(values, 'hasParts', { value: this.isLarge });
@@ -71,8 +71,8 @@ class Side {
   /** As XSETID with the id that is the last one anyway. */
   setId(): void {
     this.#change((stream) => {
-      const { facts } = stream;
-      stream.facts = facts;
+      const { metadata } = stream;
+      stream.metadata = metadata;
     });
   }
 
@@ -99,7 +99,7 @@ class Side {
   }
 
   get added(): number {
-    return this.#change((stream) => stream.facts.entriesAdded);
+    return this.#change((stream) => stream.metadata.entriesAdded);
   }
 
   get length(): number {

@@ -5,8 +5,8 @@ import { commandsDocument } from '../../../scripts/commands-document.ts';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
 import type { CommandSpec } from '../../../src/commands/core/command.ts';
 import { CommandTable } from '../../../src/commands/core/command-lookup.ts';
-import { parseSyntax, syntaxForPeople } from '../../../src/commands/core/syntax.ts';
-import { HANDLERS, INSTANTS } from '../../../src/commands/handlers.ts';
+import { formatSyntax, parseSyntax } from '../../../src/commands/core/syntax.ts';
+import { FAST_PATHS, HANDLERS } from '../../../src/commands/handlers.ts';
 import { COMMANDS } from '../../../src/commands/metadata.ts';
 
 /** The commands that must be there. */
@@ -28,7 +28,7 @@ function eachSpec(visit: (spec: CommandSpec, fullName: string) => void): void {
 }
 
 describe('the command table', () => {
-  const table = new CommandTable(COMMANDS, HANDLERS, INSTANTS);
+  const table = new CommandTable(COMMANDS, HANDLERS, FAST_PATHS);
 
   it('has a handler for every entry, and an entry for every handler', () => {
     const names = new Set<string>();
@@ -109,6 +109,6 @@ describe('syntax', () => {
   });
 
   it('is shown to people without the names of groups', () => {
-    assert.equal(syntaxForPeople('key:key [condition=NX|XX] (p=a b:double)...'), 'key [NX | XX] (a b) ...');
+    assert.equal(formatSyntax('key:key [condition=NX|XX] (p=a b:double)...'), 'key [NX | XX] (a b) ...');
   });
 });

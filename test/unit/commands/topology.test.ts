@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { advanced, begun } from '../../../src/topology/changes.ts';
+import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
@@ -28,11 +28,11 @@ test('tells a change under way, and where a key lives before and after', () => {
   const node = new FakeNode(3);
   const { client } = fakeServer(node);
   const before = node.table.preferenceList(4440);
-  const enrol = begun(node.topology, { kind: 'join', member: newcomer }, 7, 1000).topology;
+  const enrol = applyRequest(node.topology, { kind: 'join', member: newcomer }, 7, 1000).topology;
   node.topology = enrol;
   const waiting = client.ask('dure.topology');
   assert.match(waiting, /:2\|\$5\|phase\|\$5\|enrol\|\$6\|change\|\$4\|join\|/);
-  node.topology = advanced(enrol);
+  node.topology = advanceEpoch(enrol);
   assert.match(
     client.ask('dure.topology'),
     /:3\|\$5\|phase\|\$4\|copy\|\$6\|change\|\$4\|join\|\$5\|nodes\|\*1\|\$2\|n4\|/,

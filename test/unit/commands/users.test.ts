@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../../sim/mutants/load.ts';
+import { loadMutant } from '../../../sim/mutants/load.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
@@ -86,7 +86,7 @@ describe('a user with keys of one prefix', () => {
   for (const bug of [undefined, 'pipeline-asked-once']) {
     it(`is asked for each command that is carried out together with others${bug === undefined ? '' : ', which a bug shows'}`, async () => {
       const broken =
-        bug && (await loadWithBug<typeof import('../../../src/commands/dispatcher.ts')>(bug, file));
+        bug && (await loadMutant<typeof import('../../../src/commands/dispatcher.ts')>(bug, file));
       const { node, bob, admin } = scene(broken ? broken.Dispatcher : undefined);
       node.holds = true;
       const [first, ...others] = [
@@ -165,7 +165,7 @@ describe('a user whose rules cannot be read', () => {
   it('may do nothing, and does no harm to others', () => {
     const { admin, bob, node } = scene();
     const change = (): Uint8Array => new Uint8Array([9, 9, 9]);
-    node.changeVersions(new Map([['+user bob', change]]), () => {});
+    node.updateMetadataVersions(new Map([['+user bob', change]]), () => {});
     assert.match(bob.ask('get app:1'), /^-NOPERM/);
     assert.match(admin.ask('acl list'), /user bob off/);
     assert.equal(admin.ask('acl setuser bob on +get ~app:*'), '+OK|');

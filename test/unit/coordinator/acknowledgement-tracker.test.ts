@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { AcknowledgementTracker } from '../../../src/coordinator/acknowledgement-tracker.ts';
-import { type Plan, PlanBook } from '../../../src/coordinator/plan.ts';
+import { type Plan, PlanCache } from '../../../src/coordinator/plan.ts';
 import { holdersNeeded, type Policy, quorumOf } from '../../../src/coordinator/policy.ts';
 import type { NodeId } from '../../../src/ports/transport.ts';
 import { epochsOf, type Owners } from '../../support/two-lists.ts';
@@ -39,7 +39,7 @@ function subsets(ids: readonly NodeId[]): NodeId[][] {
 function plansOf(owners: Owners): Plan[] {
   const liveness = { isLive: () => true, zoneOf: () => 'z' };
   // Seen from nobody who takes part: all owners are others.
-  return epochsOf(owners).map((topology) => new PlanBook('n9', topology, liveness).of(0));
+  return epochsOf(owners).map((topology) => new PlanCache('n9', topology, liveness).of(0));
 }
 
 /** What acknowledgements of these nodes come to. */
@@ -51,7 +51,7 @@ function isAcknowledged(plan: Plan, { w }: Policy, by: readonly NodeId[]): boole
   );
   for (const id of plan.targets) roll.sent(id);
   for (const id of by) {
-    assert.equal(roll.heard(id), true);
+    assert.equal(roll.stopWaitingFor(id), true);
     roll.storedBy(id);
   }
   return roll.state === 'reached';
@@ -124,26 +124,26 @@ describe('the acknowledgements of a write', () => {
     const before = new AcknowledgementTracker(steady!, 2, 0);
     before.sent('n1');
     before.sent('n2');
-    before.heard('n1');
+    before.stopWaitingFor('n1');
     before.storedBy('n1');
-    before.standsIn('n5', 'n3');
+    before.assignFallback('n5', 'n3');
     before.sent('n5');
-    assert.equal(before.isConfusedBy(copy!), false);
+    assert.equal(before.isAmbiguousUnder(copy!), false);
     const after = new AcknowledgementTracker(copy!, 2, 2);
-    const unknown = copy!.targets.filter((id) => !after.takeOver(id, before, false));
+    const unknown = copy!.targets.filter((id) => !after.inherit(id, before, false));
     assert.deepEqual(unknown, ['n4']);
     after.sent('n4');
     assert.deepEqual([...after.waiting].sort(), ['n2', 'n4', 'n5']);
     assert.equal(after.holds('n1'), true);
     assert.equal(after.acknowledgementsLeast, 0);
-    after.heard('n5');
+    after.stopWaitingFor('n5');
     assert.equal(after.storedBy('n5'), 'waiting', 'for n3, who is on both lists: two, and one');
-    after.heard('n2');
+    after.stopWaitingFor('n2');
     assert.equal(after.storedBy('n2'), 'reached');
-    assert.equal(after.reborn('n2'), true);
+    assert.equal(after.onRestart('n2'), true);
     assert.equal(after.state, 'waiting');
     assert.equal(after.settled, false);
-    after.heard('n4');
+    after.stopWaitingFor('n4');
     assert.equal(after.storedBy('n4'), 'reached');
   });
 });

@@ -10,10 +10,10 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { HedgeBudget, hedgeDelayMs, ReplyTime } from '../../../src/coordinator/hedge.ts';
-import { PlanBook } from '../../../src/coordinator/plan.ts';
+import { PlanCache } from '../../../src/coordinator/plan.ts';
 import {
   checkPolicy,
-  isLinearizable,
+  hasStrictQuorumOverlap,
   POLICY_PRESETS,
   PolicyTable,
   policyFor,
@@ -22,13 +22,19 @@ import { ReadCore } from '../../../src/coordinator/read-core.ts';
 import { WriteCore } from '../../../src/coordinator/write-core.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { mergeRows } from '../../../src/rows/merge.ts';
-import type { Row, Stamp } from '../../../src/rows/row.ts';
-import { compareStamps, encodeStamp, KIND_STRING, rowStamp, STAMP_NONE } from '../../../src/rows/row.ts';
+import type { Row, Timestamp } from '../../../src/rows/row.ts';
+import {
+  compareTimestamps,
+  encodeTimestamp,
+  KIND_STRING,
+  rowTimestamp,
+  TIMESTAMP_NONE,
+} from '../../../src/rows/row.ts';
 import { rowOfVersions } from '../../../src/rows/siblings.ts';
 import { Topology } from '../../../src/topology/topology.ts';
 
-function stamp(time: number): Stamp {
-  return time === 0 ? STAMP_NONE : encodeStamp({ time, logical: 0, actor: 1, counter: 1 });
+function stamp(time: number): Timestamp {
+  return time === 0 ? TIMESTAMP_NONE : encodeTimestamp({ time, logical: 0, actor: 1, counter: 1 });
 }
 
 const momentMs = 1000;
@@ -60,17 +66,17 @@ describe('ReadCore', () => {
         for (const order of [given, shuffled]) {
           const core = new ReadCore(given.length, 'k');
           for (const [i, { from, time }] of order.entries()) {
-            assert.equal(core.isEnough, i >= given.length);
+            assert.equal(core.hasQuorum, i >= given.length);
             core.add(`n${from}`, stamp(time), time === 0 ? undefined : rows.get(time));
           }
-          assert.equal(core.isEnough, true);
-          assert.equal(compareStamps(core.stamp, stamp(max)), 0);
+          assert.equal(core.hasQuorum, true);
+          assert.equal(compareTimestamps(core.timestamp, stamp(max)), 0);
           assert.equal(core.row?.[0], max === 0 ? undefined : max);
           const behind = given.filter((answer) => answer.time < max).map((answer) => `n${answer.from}`);
-          assert.deepEqual(core.behind().sort(), behind.sort());
+          assert.deepEqual(core.staleReplicas().sort(), behind.sort());
           assert.equal(core.holders(), given.length - behind.length);
           for (const from of behind) core.repaired(from);
-          assert.deepEqual(core.behind(), []);
+          assert.deepEqual(core.staleReplicas(), []);
           assert.equal(core.holders(), given.length);
           core.repaired('someone else');
           core.repaired('someone else');
@@ -85,15 +91,15 @@ describe('ReadCore', () => {
     core.add('n1', stamp(5), new Uint8Array([5]) as Row);
     core.add('n2', stamp(5), undefined);
     assert.equal(core.holders(), 2);
-    assert.equal(core.reborn('n2'), true);
-    assert.equal(core.reborn('n2'), false, 'it is known already');
-    assert.equal(core.reborn('n3'), false, 'it said nothing');
-    assert.equal(core.isEnough, true);
+    assert.equal(core.onRestart('n2'), true);
+    assert.equal(core.onRestart('n2'), false, 'it is known already');
+    assert.equal(core.onRestart('n3'), false, 'it said nothing');
+    assert.equal(core.hasQuorum, true);
     assert.equal(core.holders(), 1);
-    assert.deepEqual(core.behind(), ['n2']);
+    assert.deepEqual(core.staleReplicas(), ['n2']);
     core.repaired('n2');
     assert.equal(core.holders(), 2);
-    assert.deepEqual(core.behind(), []);
+    assert.deepEqual(core.staleReplicas(), []);
   });
 
   test('of siblings any order of answers gives all that was told, whoever says only that they hold the same', () => {
@@ -116,13 +122,13 @@ describe('ReadCore', () => {
         const core = new ReadCore(2 * rows.length, 'k');
         const told: Row[] = [];
         for (const [i, row] of rows.entries()) {
-          core.add(`n${i}`, rowStamp(row), row);
+          core.add(`n${i}`, rowTimestamp(row), row);
           told.push(row);
           const same = told[picks[i]! % told.length]!;
-          core.add(`same${i}`, rowStamp(same), undefined);
+          core.add(`same${i}`, rowTimestamp(same), undefined);
         }
         assert.deepEqual(core.row, all);
-        assert.equal(compareStamps(core.stamp, rowStamp(all)), 0);
+        assert.equal(compareTimestamps(core.timestamp, rowTimestamp(all)), 0);
       }),
     );
   });
@@ -135,9 +141,9 @@ describe('ReadCore', () => {
     ] as const) {
       for (const rowFirst of [true, false]) {
         const core = new ReadCore(2, 'k');
-        if (rowFirst) core.add('a', rowStamp(row), row);
+        if (rowFirst) core.add('a', rowTimestamp(row), row);
         core.add('b', stamp(time), undefined);
-        if (!rowFirst) core.add('a', rowStamp(row), row);
+        if (!rowFirst) core.add('a', rowTimestamp(row), row);
         assert.equal(core.row === undefined, isWinner);
       }
     }
@@ -199,8 +205,8 @@ describe('PlanBook', () => {
   const addresses = { host: '127.0.0.1', respPort: 6371, peerPort: 7371, httpPort: 0 };
   const addressed = members.map((member) => ({ ...member, ...addresses }));
 
-  function book(self: string, dead: Set<string>): PlanBook {
-    return new PlanBook(self, Topology.founding(addressed, table), {
+  function book(self: string, dead: Set<string>): PlanCache {
+    return new PlanCache(self, Topology.bootstrap(addressed, table), {
       isLive: (id) => id === self || !dead.has(id),
       zoneOf: (id) => members.find((member) => member.id === id)!.zone,
     });
@@ -298,10 +304,10 @@ describe('policies', () => {
       for (const preset of ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC'] as const) {
         checkPolicy(policyFor(preset, n), n);
       }
-      assert.equal(isLinearizable(policyFor('PC/EC', n), n), true);
-      assert.equal(isLinearizable(policyFor('PA/EC', n), n), false);
+      assert.equal(hasStrictQuorumOverlap(policyFor('PC/EC', n), n), true);
+      assert.equal(hasStrictQuorumOverlap(policyFor('PA/EC', n), n), false);
     }
-    assert.equal(isLinearizable(policyFor('PC/EL', 3), 3), false);
+    assert.equal(hasStrictQuorumOverlap(policyFor('PC/EL', 3), 3), false);
   });
 });
 

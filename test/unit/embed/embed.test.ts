@@ -15,7 +15,7 @@ import {
   type GetOptions,
   textCodec,
 } from '../../../embed/index.ts';
-import type { TopologyAnswer } from '../../../src/http/api/topology-json.ts';
+import type { TopologyResponse } from '../../../src/http/api/topology-json.ts';
 import { failure } from '../../support/failure.ts';
 import { freePortBase } from '../../support/ports.ts';
 import { until } from '../../support/wait.ts';
@@ -331,7 +331,7 @@ test('a node joins the one that is there, shares its keys, and closes when it ha
     throw error;
   });
   const asked = async (path: string, method = 'GET') =>
-    (await (await fetch(`http://127.0.0.1:${base + 2000}${path}`, { method })).json()) as TopologyAnswer;
+    (await (await fetch(`http://127.0.0.1:${base + 2000}${path}`, { method })).json()) as TopologyResponse;
   try {
     let reason = '';
     second.on('closed', (event) => {

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { createNode, DureError, type EmbeddedNode, type NodeOptions } from '../../../embed/index.ts';
 import { createNodeWith } from '../../../embed/node.ts';
-import { planOf } from '../../../embed/options.ts';
+import { resolveOptions } from '../../../embed/options.ts';
 import { SystemClock } from '../../../src/adapters/clock.ts';
 import { SecureRandom } from '../../../src/adapters/random.ts';
 import { MemoryStorage } from '../../../src/adapters/storage/memory-storage.ts';
@@ -69,7 +69,7 @@ test('storage fails: an event, rejected calls, a goodbye to the others; the proc
   const options = (nodeId: string): NodeOptions<unknown> => ({ nodeId, members, memory: true });
   let breakIt = (): void => {};
   const [one, ...others] = await Promise.all([
-    createNodeWith(planOf(options('m1')), {
+    createNodeWith(resolveOptions(options('m1')), {
       openStorage: async (onFail) => {
         const disk = breakable(onFail);
         breakIt = disk.break;

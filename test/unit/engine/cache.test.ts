@@ -3,20 +3,20 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { KeyWords } from '../../../src/base/key-words.ts';
-import { AskedLately } from '../../../src/engine/cache.ts';
+import { PackedKey } from '../../../src/base/key-words.ts';
+import { AdmissionFilter } from '../../../src/engine/cache.ts';
 import { RowCache } from '../../../src/engine/row-cache.ts';
 import { EngineWorld } from './engine-world.ts';
 
 test('what is asked for again soon is known, and what was asked for long ago is not', () => {
-  const asked = new AskedLately(64);
+  const asked = new AdmissionFilter(64);
   const hashes = Array.from({ length: 1000 }, (_, i) => Math.imul(i + 1, 0x9e3779b1) >>> 0);
   assert.deepEqual(
-    hashes.slice(0, 20).map((hash) => [asked.isAgain(hash), asked.isAgain(hash)]),
+    hashes.slice(0, 20).map((hash) => [asked.isRepeat(hash), asked.isRepeat(hash)]),
     Array.from({ length: 20 }, () => [false, true]),
   );
-  for (const hash of hashes) asked.isAgain(hash);
-  assert.equal(asked.isAgain(hashes[0]!), false);
+  for (const hash of hashes) asked.isRepeat(hash);
+  assert.equal(asked.isRepeat(hashes[0]!), false);
 });
 
 test('a row is read from files until it was asked for twice', () => {
@@ -38,7 +38,7 @@ test('a row is read from files until it was asked for twice', () => {
 });
 
 test('a row that is read only to be written is never kept', () => {
-  const cache = new RowCache(2 ** 20, new KeyWords(1, 2));
+  const cache = new RowCache(2 ** 20, new PackedKey(1, 2));
   for (let round = 0; round < 5; round++) {
     assert.equal(cache.offer('counter', Uint8Array.of(round)), undefined);
     cache.delete('counter');
@@ -52,7 +52,7 @@ test('the cache gives the last value of a key or none, within its bytes, and wha
   let hits = 0;
   fc.assert(
     fc.property(fc.boolean(), fc.array(step, { minLength: 200, maxLength: 600 }), (collides, steps) => {
-      const keys = new KeyWords(1, 2);
+      const keys = new PackedKey(1, 2);
       if (collides) keys.hashOf = (key) => key.length;
       const cache = new RowCache(bytesMax, keys);
       const stored = new Map();

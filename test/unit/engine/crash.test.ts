@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { SimVolume } from '../../../sim/disk-volume.ts';
-import { loadWithBug } from '../../../sim/mutants/load.ts';
+import { loadMutant } from '../../../sim/mutants/load.ts';
 import { seed } from '../../support/seed.ts';
 import { everyStep, lives } from './crash-lives.ts';
 
@@ -54,7 +54,7 @@ describe('engine and crashes', () => {
   });
 
   it('would not pass if a commit counted of which only a part is there', async () => {
-    const broken = await loadWithBug<typeof import('./crash-lives.ts')>(
+    const broken = await loadMutant<typeof import('./crash-lives.ts')>(
       'commit-unchecked',
       'test/unit/engine/crash-lives.ts',
     );

@@ -1,6 +1,6 @@
 /** A storage engine on a simulated volume, with virtual time: what tests of the engine share. */
 
-import { SimVolume, VOLUME_PROFILE_CALM, type VolumeProfile } from '../../../sim/disk-volume.ts';
+import { SimVolume, VOLUME_PROFILE_IDLE, type VolumeProfile } from '../../../sim/disk-volume.ts';
 import { Schedule } from '../../../sim/schedule.ts';
 import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
@@ -26,7 +26,7 @@ export class EngineWorld {
   /** @param options small files unless they say otherwise, so that flushes, merges and cleaning happen */
   constructor(seed: number, options: Partial<EngineOptions> = {}, profile: Partial<VolumeProfile> = {}) {
     this.prng = new Prng(seed);
-    this.volume = new SimVolume(this.schedule, this.prng.fork(), { ...VOLUME_PROFILE_CALM, ...profile });
+    this.volume = new SimVolume(this.schedule, this.prng.fork(), { ...VOLUME_PROFILE_IDLE, ...profile });
     this.#options = {
       logBytes: 16 * 1024,
       blockCacheBytes: 256 * 1024,

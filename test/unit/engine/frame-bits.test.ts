@@ -2,14 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { FRAME_KIND, frameOf, openFrame } from '../../../src/engine/frame.ts';
+import { FRAME_KIND, frameOf, parseFrame } from '../../../src/engine/frame.ts';
 
 it('a frame with one flipped bit is no frame, be it the highest of its length', () => {
   const frame = frameOf(Uint8Array.of(1, 2, 3, 4), { salt: 7, at: 0, kind: FRAME_KIND.commit, number: 1 });
-  assert.deepEqual(openFrame(frame, 0, frame.length, 7, 0)?.payload, Uint8Array.of(1, 2, 3, 4));
+  assert.deepEqual(parseFrame(frame, 0, frame.length, 7, 0)?.payload, Uint8Array.of(1, 2, 3, 4));
   for (let bit = 0; bit < 8 * frame.length; bit++) {
     const damaged = frame.slice();
     damaged[bit >> 3]! ^= 1 << (bit & 7);
-    assert.equal(openFrame(damaged, 0, damaged.length, 7, 0), undefined, `bit ${bit}`);
+    assert.equal(parseFrame(damaged, 0, damaged.length, 7, 0), undefined, `bit ${bit}`);
   }
 });

@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { type Job, JobRunner } from '../../../src/engine/job.ts';
-import { load } from '../../../src/engine/load.ts';
+import { bulkLoad } from '../../../src/engine/load.ts';
 import type { StorageEntry } from '../../../src/ports/storage.ts';
 import { EngineWorld } from './engine-world.ts';
 
@@ -26,13 +26,13 @@ function rowsOf(prng: Prng, count: number): StorageEntry[] {
 function fill(world: EngineWorld, rows: readonly StorageEntry[], patience: number): boolean {
   let pages = 0;
   let error: unknown;
-  const job = load({
+  const job = bulkLoad({
     disk: world.volume.open(),
     random: world.prng,
     compression: blockCompression,
     isCounted: (key) => key < '\xff',
-    pieceBytes: 50_000,
-    onPiece: () => {},
+    chunkBytes: 50_000,
+    onChunk: () => {},
     read: (from, done) => {
       if (++pages > patience) return;
       const first = rows.findIndex(({ key }) => key >= from);

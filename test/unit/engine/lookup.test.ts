@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
 import { openStore } from '../../../src/engine/recovery.ts';
-import { finderOf } from '../../../src/engine/run.ts';
+import { sequentialFinder } from '../../../src/engine/run.ts';
 import { EngineWorld } from './engine-world.ts';
 
 test('keys asked for in order cost a read a block', () => {
@@ -18,10 +18,10 @@ test('keys asked for in order cost a read a block', () => {
   const { tree } = openStore(world.volume.open(), world.prng, options);
   const { runs } = tree.state;
   const blocks = runs.flatMap(({ tables }) => tables).reduce((sum, { blockCount }) => sum + blockCount, 0);
-  const count = finderOf(runs, tree.store);
+  const count = sequentialFinder(runs, tree.store);
   for (const key of keys.toSorted()) count(key);
   const reads = tree.fileReads;
-  const find = finderOf(runs, tree.store);
+  const find = sequentialFinder(runs, tree.store);
   let found = 0;
   for (const key of keys.toSorted()) {
     const row = find(key);
@@ -29,7 +29,7 @@ test('keys asked for in order cost a read a block', () => {
     found++;
     assert.equal(row.key, key);
     assert.equal(row.valueLength, 300);
-    assert.deepEqual(row.place, tree.find(key)?.place);
+    assert.deepEqual(row.pointer, tree.find(key)?.pointer);
   }
   // The last ones written are in a log still.
   assert.ok(found > 1800, `${found}`);

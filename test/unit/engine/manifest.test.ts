@@ -17,16 +17,16 @@ function manifestOf(version: number, slots: number): Manifest {
   return {
     store: 7,
     version,
-    logFlushed: 0,
-    commitFlushed: version,
+    lastFlushedWal: 0,
+    lastFlushedCommit: version,
     runs: [],
-    valueFiles: [],
+    valueLogFiles: [],
     liveBytes: 0,
     liveTableBytes: 0,
     counts,
     damaged: [],
-    gone: [0, 0],
-    areCountsDoubtful: version === 2,
+    lostCommits: [0, 0],
+    isAccountingUnreliable: version === 2,
     loss: undefined,
   };
 }

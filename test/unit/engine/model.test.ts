@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../../sim/mutants/load.ts';
+import { loadMutant } from '../../../sim/mutants/load.ts';
 import { type ByteString, byteString } from '../../../src/base/bytes.ts';
 import type { Prng } from '../../../src/base/prng.ts';
 import { VALUE_HEAD_BYTES } from '../../../src/ports/storage.ts';
@@ -98,7 +98,7 @@ describe('engine against a Map', () => {
   }
 
   it('would take more if values that were replaced went on counting', async () => {
-    const broken = await loadWithBug<typeof import('./space-taken.ts')>(
+    const broken = await loadMutant<typeof import('./space-taken.ts')>(
       'dead-values-uncounted',
       'test/unit/engine/space-taken.ts',
     );

@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type MergeRun, nextMerge, runsMax } from '../../../src/engine/compaction-policy.ts';
+import { type CompactionRun, pickCompaction, runsMax } from '../../../src/engine/compaction-policy.ts';
 
 /** Does `work` bytes of merging, a piece at a time, as `merge` does: what is merged of the runs lies behind them. */
-function merge(runs: MergeRun[], work: number): void {
+function merge(runs: CompactionRun[], work: number): void {
   for (let left = work; left > 0; left--) {
-    const window = nextMerge(runs);
+    const window = pickCompaction(runs);
     if (window === undefined) return;
     const { first, count } = window;
     const inputs = runs.slice(first, first + count);
@@ -21,7 +21,7 @@ function merge(runs: MergeRun[], work: number): void {
 }
 
 test('runs stay few while large ones are merged', () => {
-  const runs: MergeRun[] = [];
+  const runs: CompactionRun[] = [];
   let most = 0;
   for (let flushes = 1; flushes <= 2000; flushes++) {
     runs.unshift({ bytes: 1, from: '' });

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { loadWithBug } from '../../../sim/mutants/load.ts';
+import { loadMutant } from '../../../sim/mutants/load.ts';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { runsMax } from '../../../src/engine/compaction-policy.ts';
 import { LocalWorker } from '../../../src/engine/worker.ts';
@@ -32,7 +32,7 @@ test('damage that only the worker meets is told, and noted in the manifest', asy
   assert.match(loss ?? '', /rows in SSTable \d+ are damaged/);
   assert.ok(told > 0);
   assert.equal(noted, loss);
-  const broken = await loadWithBug<typeof import('./worker-damage.ts')>(
+  const broken = await loadMutant<typeof import('./worker-damage.ts')>(
     'worker-damage-untold',
     'test/unit/engine/worker-damage.ts',
   );
@@ -62,7 +62,7 @@ test('a worker that dies anywhere in its tasks loses nothing, and leaves no file
   const world = new EngineWorld(seed);
   let deathsWithFiles = 0;
   world.workerOf = (options) => {
-    let worker = new LocalWorker({ ...options, turnCost: 50 });
+    let worker = new LocalWorker({ ...options, iterationCost: 50 });
     return {
       // Messages are copied as they are between threads.
       run: (task, tell) => {
@@ -74,7 +74,7 @@ test('a worker that dies anywhere in its tasks loses nothing, and leaves no file
           if (!world.prng.chance(0.02)) return;
           if (bytes > 0) deathsWithFiles++;
           worker.close(() => tell({ kind: 'abandoned' }));
-          worker = new LocalWorker({ ...options, turnCost: 50 });
+          worker = new LocalWorker({ ...options, iterationCost: 50 });
         });
       },
       close: (done) => worker.close(done),
@@ -103,7 +103,7 @@ function outrun(
   const { schedule } = world;
   let runsMost = 0;
   world.workerOf = (options) => {
-    const worker = new LocalWorker({ ...options, turnCost: 50 });
+    const worker = new LocalWorker({ ...options, iterationCost: 50 });
     return {
       run: (task, tell) => {
         runsMost = Math.max(runsMost, task.tree.runs.length);

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { loadWithBug } from '../../../sim/mutants/load.ts';
+import { loadMutant } from '../../../sim/mutants/load.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { Forwarding } from '../../../src/node/handoff/forwarding.ts';
+import { HintForwarder } from '../../../src/node/handoff/forwarding.ts';
 import { type Delivery, Handoff } from '../../../src/node/handoff/handoff.ts';
 import { HINTS_FIRST, hintKey, hintRowKey } from '../../../src/node/handoff/hint-keys.ts';
 import { Budget } from '../../../src/node/shared/throttle.ts';
@@ -20,7 +20,7 @@ const T = HOUSE_TIME;
 /** A house `me` whose neighbours move. */
 class Street {
   readonly house: HintHouse;
-  readonly forwarding: Forwarding;
+  readonly forwarding: HintForwarder;
   /** Who owns everything. */
   owners: readonly string[];
   /** Who owns everything still, and will not when the change is over. */
@@ -32,18 +32,18 @@ class Street {
   constructor(
     house: HintHouse,
     owners: readonly string[],
-    forwardingClass = Forwarding,
+    forwardingClass = HintForwarder,
     ownersOf: (slot: number) => readonly string[] = () => this.owners,
   ) {
     this.house = house;
     this.owners = owners;
-    house.book.claimOf = (id, slot) => {
+    house.book.targetRoleOf = (id, slot) => {
       if (ownersOf(slot).includes(id)) return 'stays';
       return this.going.includes(id) ? 'goes' : 'none';
     };
     this.forwarding = new forwardingClass({
       self: 'me',
-      book: house.book,
+      registry: house.book,
       storage: house.storage,
       log: LOG_SILENT,
       owners: ownersOf,
@@ -56,7 +56,7 @@ class Street {
 
   move(...owners: readonly string[]): void {
     this.owners = owners;
-    this.forwarding.addressesChanged();
+    this.forwarding.topologyChanged();
   }
 
   /** A few turns. */
@@ -71,7 +71,7 @@ class Street {
   /** Rows kept for a member, by user key: the stamp time, 0 for a reference. */
   keptFor(id: string, ...keys: readonly string[]): (number | undefined)[] {
     return keys.map((key) => {
-      const parcel = this.house.book.forwarded(id, rowKeyOf(key));
+      const parcel = this.house.book.rowToForward(id, rowKeyOf(key));
       return parcel === undefined ? undefined : parcel === null ? 0 : rowTime(parcel);
     });
   }
@@ -144,7 +144,7 @@ describe('only rows that move are addressed anew', () => {
   test('by their slot', () => {
     const isOdd = (slot: number): boolean => slot % 2 === 1;
     let hasMoved = false;
-    const street = new Street(new HintHouse(), [], Forwarding, (slot) =>
+    const street = new Street(new HintHouse(), [], HintForwarder, (slot) =>
       hasMoved && isOdd(slot) ? ['y'] : ['x'],
     );
     const keys = Array.from({ length: 40 }, (_, i) => `plum-${i}`);
@@ -192,7 +192,7 @@ describe('a label is torn off only when the others are safe', () => {
     street.tick(400);
     const sum = book.target('x')!.rows + book.target('y')!.rows;
     assert.ok(sum >= 2 * kept && book.target('x')!.rows > 0, 'nothing was lost, and not all had room');
-    for (let i = 0; i < 5; i++) book.forget('y', rowKeyOf(`fig-${i}`));
+    for (let i = 0; i < 5; i++) book.delete('y', rowKeyOf(`fig-${i}`));
     street.tick(400);
     assert.equal(book.target('x')!.rows, 0);
     assert.equal(book.target('y')!.rows, kept);
@@ -233,13 +233,13 @@ describe('a label is torn off only when the others are safe', () => {
 describe('handing over', () => {
   test('passes over what is astray, and what was on its way when the owners changed stays', () => {
     const street = new Street(new HintHouse(), ['x']);
-    const { book, storage, replica } = street.house;
+    const { book: registry, storage, replica } = street.house;
     const sent: Delivery[] = [];
     const handoff = new Handoff({
       target: 'x',
-      book,
+      registry,
       storage,
-      budget: new Budget({ perMs: 1000, savedMax: 100_000, shareMin: 1 }),
+      budget: new Budget({ perMs: 1000, burstMax: 100_000, shareMin: 1 }),
       log: LOG_SILENT,
       send: (_handoff, delivery) => sent.push(delivery) > 0,
       wake: () => {},
@@ -252,7 +252,7 @@ describe('handing over', () => {
     hand();
     assert.equal(sent.length, 1);
     street.move('y');
-    handoff.addressesChanged();
+    handoff.topologyChanged();
     handoff.stored(sent[0]!);
     replica.commit();
     assert.deepEqual(street.keptFor('x', 'plum'), [T + 5], 'the one who took it may go with it');
@@ -298,7 +298,7 @@ function keptAnywhere(storage: ManualStorage, key: string): number {
 }
 
 /** Owners come and go, storage refuses, the node crashes: the seed of a run in which a row was lost, or -1. */
-function seedOfLoss(seeds: number, forwardingClass = Forwarding): number {
+function seedOfLoss(seeds: number, forwardingClass = HintForwarder): number {
   const people = ['me', 'x', 'y', 'z'];
   for (let seed = 0; seed < seeds; seed++) {
     const prng = new Prng(seed);
@@ -343,9 +343,9 @@ function seedOfLoss(seeds: number, forwardingClass = Forwarding): number {
 test('no acknowledged row is lost, whatever happens in between', async () => {
   assert.equal(seedOfLoss(100), -1);
   const file = 'src/node/handoff/forwarding.ts';
-  const broken = await loadWithBug<typeof import('../../../src/node/handoff/forwarding.ts')>(
+  const broken = await loadMutant<typeof import('../../../src/node/handoff/forwarding.ts')>(
     'hint-of-gone-dropped',
     file,
   );
-  assert.notEqual(seedOfLoss(100, broken.Forwarding), -1);
+  assert.notEqual(seedOfLoss(100, broken.HintForwarder), -1);
 });

@@ -27,10 +27,10 @@ class Mover {
   constructor(house: HintHouse, bytesPerSecond = 100_000_000) {
     this.house = house;
     const perMs = bytesPerSecond / 1000;
-    this.budget = new Budget({ perMs, savedMax: 100 * perMs, shareMin: 1 });
+    this.budget = new Budget({ perMs, burstMax: 100 * perMs, shareMin: 1 });
     this.handoff = new Handoff({
       target: 'x',
-      book: house.book,
+      registry: house.book,
       storage: house.storage,
       budget: this.budget,
       log: LOG_SILENT,
@@ -140,7 +140,7 @@ describe('a handoff', () => {
   test('a straggler is dead elsewhere: the hint goes, and is counted', () => {
     const mover = new Mover(filled(1));
     mover.tick();
-    mover.answer((delivery) => mover.handoff.refused(delivery, 'straggler', mover.now));
+    mover.answer((delivery) => mover.handoff.rejected(delivery, 'straggler', mover.now));
     assert.equal(mover.rows, 0);
     assert.equal(mover.handoff.stragglers, 1);
     assert.equal(mover.handoff.rowsDelivered, 0);
@@ -154,7 +154,7 @@ describe('a handoff', () => {
       while (mover.sent.length === 0) mover.tick(10);
       if (round > 0) pauses.push(mover.now - since);
       while (mover.sent.length > 0) {
-        mover.answer((delivery) => mover.handoff.refused(delivery, 'storage-full', mover.now));
+        mover.answer((delivery) => mover.handoff.rejected(delivery, 'storage-full', mover.now));
       }
     }
     assert.equal(mover.rows, 100);

@@ -5,10 +5,10 @@ import { describe, test } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { hintKey } from '../../../src/node/handoff/hint-keys.ts';
-import { hintsClosedKey } from '../../../src/node/handoff/hints-closed.ts';
+import { hintWatermarkKey } from '../../../src/node/handoff/hints-closed.ts';
 import { OldestTime } from '../../../src/node/handoff/oldest-time.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { encodeStamp, KIND_STRING, type Row } from '../../../src/rows/row.ts';
+import { encodeTimestamp, KIND_STRING, type Row } from '../../../src/rows/row.ts';
 import { rowOfVersions } from '../../../src/rows/siblings.ts';
 import { HintHouse, HOUSE_TIME } from './hint-house.ts';
 
@@ -33,7 +33,7 @@ describe('taking', () => {
     const kept = house.answers.filter((answer) => answer === 'ok').length;
     assert.ok(kept >= 5 && kept < 10);
     assert.ok(house.answers.slice(kept).every((answer) => answer === 'overloaded'));
-    assert.equal(house.book.refused, 20 - kept);
+    assert.equal(house.book.rejected, 20 - kept);
     for (let i = 0; i < 20; i++) assert.equal(house.read(`plum-${i}`), i < kept ? T + i : 0, `plum-${i}`);
     house.accept('x', 'plum-0', house.row('plum-0', T + 100));
     assert.equal(house.answers.at(-1), 'ok');
@@ -139,15 +139,15 @@ describe('taking', () => {
     assert.equal(house.book.totals().rows, 3);
     assert.equal(house.book.target('y')?.full.oldest(), T + 7 - ((T + 7) % 4096));
     house.accept('x', 'pear', house.row('pear', T + 9));
-    for (const key of ['plum', 'pear']) assert.ok(house.book.forget('x', rowKeyOf(key)));
-    assert.ok(house.book.forget('y', rowKeyOf('fig')));
+    for (const key of ['plum', 'pear']) assert.ok(house.book.delete('x', rowKeyOf(key)));
+    assert.ok(house.book.delete('y', rowKeyOf('fig')));
     assert.deepEqual(house.book.totals(), { rows: 0, bytes: 0, unreadable: 0 });
   });
 
   test('what a flush declared dead is not kept, and not served', () => {
     const house = new HintHouse();
     house.accept('x', 'plum', house.row('plum', T + 5));
-    house.replica.flushUpTo(encodeStamp({ time: T + 50, logical: 0, actor: 0, counter: 0 }), undefined);
+    house.replica.flushUpTo(encodeTimestamp({ time: T + 50, logical: 0, actor: 0, counter: 0 }), undefined);
     house.replica.commit();
     assert.equal(house.read('plum'), T + 50, 'the floor answers');
     house.accept('x', 'pear', house.row('pear', T + 6));
@@ -170,7 +170,7 @@ describe('the floor', () => {
       held < T + 45_000 && held >= T + 45_000 - 4097,
       `a hint holds it, a reference does not: ${held - T}`,
     );
-    house.book.forget('x', rowKeyOf('plum'));
+    house.book.delete('x', rowKeyOf('plum'));
     house.replica.commit();
     assert.equal(house.raise(T + 500_000), T + 490_000);
   });
@@ -198,7 +198,7 @@ describe('the floor of a former life', () => {
 
   test('is announced when its note is durable, and refused from the moment it is laid down', () => {
     const house = new HintHouse();
-    house.book.closeHintsUpTo(T + 50_000);
+    house.book.raiseWatermark(T + 50_000);
     assert.equal(house.book.hintsClosedUpTo, 0);
     house.accept('x', 'plum', house.row('plum', T + 40_000));
     assert.deepEqual(house.answers, ['straggler']);
@@ -215,7 +215,7 @@ describe('the floor of a former life', () => {
     house.storage.automatic = false;
     // A newer row takes the hint's place, and the floor follows; then the first of the two batches is refused.
     house.accept('x', 'plum', house.row('plum', T + 80_000));
-    house.book.closeHintsUpTo(T + 60_000);
+    house.book.raiseWatermark(T + 60_000);
     house.storage.complete(new CodedError('storage-full', 'fail', 'full'));
     house.replica.commit();
     house.storage.complete();
@@ -224,7 +224,7 @@ describe('the floor of a former life', () => {
     assert.ok(house.book.hintsClosedUpTo < T + 10_000, 'the old hint is there');
     const next = house.restart();
     assert.ok(next.book.hintsClosedUpTo < T + 10_000, 'also for the next life');
-    assert.ok(next.book.forget('x', rowKeyOf('plum')));
+    assert.ok(next.book.delete('x', rowKeyOf('plum')));
     next.replica.commit();
     assert.equal(next.book.hintsClosedUpTo, T + 50_000);
   });
@@ -232,7 +232,7 @@ describe('the floor of a former life', () => {
   test('a note that is damaged says nothing, and that is said', () => {
     const house = new HintHouse();
     house.raise(T + 50_000);
-    house.storage.entries.get(hintsClosedKey)![2]! ^= 1;
+    house.storage.entries.get(hintWatermarkKey)![2]! ^= 1;
     const next = house.restart();
     assert.deepEqual(next.events, ['hint-cutoff-damaged']);
     assert.equal(next.book.hintsClosedUpTo, 0);

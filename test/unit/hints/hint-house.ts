@@ -1,6 +1,6 @@
 /** A book of hints on a real replica, on a storage that completes at once. */
 
-import { HintBook } from '../../../src/node/handoff/hint-registry.ts';
+import { HintRegistry } from '../../../src/node/handoff/hint-registry.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
@@ -12,7 +12,7 @@ export const HOUSE_TIME = 1_700_000_000_000;
 export class HintHouse {
   readonly storage: ManualStorage;
   readonly replica: Replica;
-  readonly book: HintBook;
+  readonly book: HintRegistry;
   /** Codes of what was answered, in order; `ok` for a hint that is durable. */
   readonly answers: string[] = [];
   #counter = 0;
@@ -27,10 +27,10 @@ export class HintHouse {
       durability: 'always',
       log: LOG_SILENT,
       wake: () => {},
-      noteOfCommit: () => undefined,
+      commitMetadata: () => undefined,
     });
     this.replica.start();
-    this.book = new HintBook({
+    this.book = new HintRegistry({
       storage: this.storage,
       store: this.replica,
       log: { write: (_level, event) => void this.events.push(event) },
@@ -64,7 +64,7 @@ export class HintHouse {
 
   /** Raises the floor as far as it can be; what is announced when that is durable. */
   raise(wall: number): number {
-    this.book.closeHintsUpTo(wall);
+    this.book.raiseWatermark(wall);
     this.replica.commit();
     return this.book.hintsClosedUpTo;
   }

@@ -286,8 +286,8 @@ test('what 2 MiB of hostile JSON costs is bounded: it is refused within a fracti
 test('a frame keeps what is not a value, and values their text', () => {
   const text =
     '{"value":{"a":1},"operations":[{"value": [1, {"x":"}"}] ,"key":"value"},{"a":"value","value":2}]}';
-  const { frame, values } = splitBatch(text.replace('"value":{"a":1},', ''), 128);
-  assert.deepEqual(frame, {
+  const { envelope, values } = splitBatch(text.replace('"value":{"a":1},', ''), 128);
+  assert.deepEqual(envelope, {
     operations: [
       { value: 0, key: 'value' },
       { a: 'value', value: 1 },

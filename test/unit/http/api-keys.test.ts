@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { type ByteString, byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { cursorText, positionOf } from '../../../src/http/api/cursor.ts';
+import { decodeCursor, encodeCursor } from '../../../src/http/api/cursor.ts';
 import { bytesOfBase64, keyJson, keyOfJson, keyOfUrl, rewriteKeyUrl } from '../../../src/http/api/key.ts';
 import { Problem } from '../../../src/http/api/problem.ts';
 import { KIND_STRING } from '../../../src/rows/row.ts';
@@ -253,12 +253,12 @@ test('a cursor is read back, and no changed letter passes', () => {
       fc.nat({ max: 19 }),
       fc.nat({ max: 63 }),
       (at, key, i, by) => {
-        const text = cursorText(at, key);
-        assert.equal(positionOf(text, key), at);
+        const text = encodeCursor(at, key);
+        assert.equal(decodeCursor(text, key), at);
         const letters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
         const other = letters[(letters.indexOf(text[i]!) + by) % 64]!;
         if (other !== text[i]) {
-          assert.throws(() => positionOf(text.slice(0, i) + other + text.slice(i + 1), key), Problem);
+          assert.throws(() => decodeCursor(text.slice(0, i) + other + text.slice(i + 1), key), Problem);
         }
       },
     ),
@@ -269,7 +269,7 @@ test('a forged cursor beyond the end lists nothing and harms nothing', () =>
   withHttpApi(async (api) => {
     fill(api, many);
     for (const at of [2 ** 46, 2 ** 48 - 1]) {
-      const page = (await (await api.ask(`/v1/keys?cursor=${cursorText(at, '')}`)).json()) as Page;
+      const page = (await (await api.ask(`/v1/keys?cursor=${encodeCursor(at, '')}`)).json()) as Page;
       assert.deepEqual(page, { keys: [], cursor: null });
     }
   }));

@@ -99,7 +99,7 @@ describe('messages over HTTP', () => {
         for (const { data } of streams) await until(() => data.length === 1, 'each gets it');
         for (const { close } of streams) close();
       },
-      { limits: { requestsMax: 1, answerMsMax: 50 } },
+      { limits: { requestsMax: 1, responseMsMax: 50 } },
     ));
 
   it('end for a reader that does not read', () =>

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import type { TopologyAnswer } from '../../../src/http/api/topology-json.ts';
+import type { TopologyResponse } from '../../../src/http/api/topology-json.ts';
 import type { TopologyPlan } from '../../../src/http/api/topology-plan.ts';
 import type { MemberView, TopologyDone, TopologyRequest } from '../../../src/node/api/api.ts';
 import { place } from '../../../src/ring/placement.ts';
@@ -43,10 +43,10 @@ function changing(phase: 'copy' | 'switch', gone: readonly string[]): Topology {
   });
 }
 
-async function shown(api: HttpApi, query = ''): Promise<TopologyAnswer> {
+async function shown(api: HttpApi, query = ''): Promise<TopologyResponse> {
   const answer = await api.ask(`/v1/topology${query}`);
   assert.equal(answer.status, 200);
-  return (await answer.json()) as TopologyAnswer;
+  return (await answer.json()) as TopologyResponse;
 }
 
 function send(api: HttpApi, path: string, body?: unknown, method = 'POST'): Promise<Response> {
@@ -66,7 +66,7 @@ describe('GET /v1/topology', () => {
         phase: 'steady',
         partitions: 1024,
         replicas: 3,
-        moves: api.node.moves(),
+        moves: api.node.rebalanceStats(),
       });
       assert.deepEqual(
         members.map(({ id, state, replicas, live, next }) => [id, state, replicas, live, next]),
@@ -205,7 +205,7 @@ describe('changes of the topology', () => {
           const answer = await send(api, path, body, path.endsWith('weight') ? 'PUT' : 'POST');
           assert.equal(answer.status, 200, path);
           assert.deepEqual(node.wishes.splice(0), [wish]);
-          const { epoch, warnings } = (await answer.json()) as TopologyAnswer;
+          const { epoch, warnings } = (await answer.json()) as TopologyResponse;
           const expected = wish.kind === 'force' ? ['Two partitions are lost.'] : undefined;
           assert.deepEqual([epoch, warnings], [1, expected]);
         }
@@ -292,7 +292,7 @@ describe('changes of the topology', () => {
   it('take nobody in beside a node that has no port for others', () =>
     withHttpApi(async (api) => {
       const { members, read } = api.node.topology;
-      api.node.topology = Topology.founding([{ ...members[0]!, peerPort: 0 }, ...members.slice(1)], read);
+      api.node.topology = Topology.bootstrap([{ ...members[0]!, peerPort: 0 }, ...members.slice(1)], read);
       const answer = await send(api, '/v1/nodes', { id: 'n4', host: 'four', peerPort: 2 });
       assert.equal(answer.status, 400);
       assert.match(((await answer.json()) as { detail: string }).detail, /n1 has no peer port/);

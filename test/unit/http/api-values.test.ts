@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import { jsonOf } from '../../../src/base/json.ts';
+import { jsonTextOf } from '../../../src/base/json.ts';
 import { pairError } from '../../../src/node/requests/size-limit.ts';
 import { KIND_STRING, rowValue } from '../../../src/rows/row.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -196,10 +196,10 @@ test('the reader says as what a value is shown: by ?as= or by Accept', () =>
 
 test('bytes are told to be JSON by what they are, blanks included', () => {
   for (const text of ['{}', '[1]', '"a"', '-1', '0', 'true', 'false', 'null', ' 1', '\t1', '\r\n[]\n']) {
-    assert.equal(jsonOf(bytesOf(text)), text);
+    assert.equal(jsonTextOf(bytesOf(text)), text);
   }
   for (const text of ['', ' ', 'tru', 'nul', 'Infinity', 'word', '{', '\u00ff', '\v1', "'a'", '+1', '.5']) {
-    assert.equal(jsonOf(bytesOf(text)), undefined, text);
+    assert.equal(jsonTextOf(bytesOf(text)), undefined, text);
   }
 });
 

@@ -323,7 +323,7 @@ describe('too many', () => {
         api.node.holds = false;
         await stillServes(api);
       },
-      { limits: { requestsMax: 1, answerMsMax: 200 } },
+      { limits: { requestsMax: 1, responseMsMax: 200 } },
     ));
 });
 
@@ -393,7 +393,7 @@ describe('a client that goes away', () => {
           return status === 404;
         }, 'the slow reader was cut off');
       },
-      { limits: { requestsMax: 1, answerMsMax: 300 } },
+      { limits: { requestsMax: 1, responseMsMax: 300 } },
       node,
     );
   });

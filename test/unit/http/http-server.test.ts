@@ -108,7 +108,7 @@ interface Setup {
 async function withServer(run: (setup: Setup) => Promise<void>): Promise<void> {
   const node = new NodeStub();
   const latency = new Histogram();
-  const door: RespServerView = {
+  const respServer: RespServerView = {
     connectionCount: 3,
     bufferedBytes: 44,
     statistics: {
@@ -124,13 +124,13 @@ async function withServer(run: (setup: Setup) => Promise<void>): Promise<void> {
       latency,
     },
   };
-  const sources = { node, door, version: '1.2.3', fault: () => setup.fault, drain: async () => 0 };
+  const sources = { node, respServer, version: '1.2.3', fault: () => setup.fault, drain: async () => 0 };
   const server = new HttpServer({ port: 0 }, sources, LOG_SILENT);
   const port = await server.listen();
   const setup: Setup = {
     node,
     latency,
-    statistics: door.statistics,
+    statistics: respServer.statistics,
     port,
     fault: undefined,
     get: (path) => fetch(`http://127.0.0.1:${port}${path}`),

@@ -16,27 +16,27 @@ describe('routes of the page', () => {
   const shown: (string | undefined)[] = [];
   const treated: string[] = [];
   const asked: (readonly unknown[])[] = [];
-  const treat = {
-    isPossible: true,
-    hand: (id: string, treatment: string): void => void treated.push(`${treatment} ${id}`),
-    ask: async (...request: readonly unknown[]) => {
+  const faultInjector = {
+    isAvailable: true,
+    inject: (id: string, treatment: string): void => void treated.push(`${treatment} ${id}`),
+    proxy: async (...request: readonly unknown[]) => {
       asked.push(request);
       return { status: 200, text: '{"results":[]}' };
     },
   };
 
   before(async () => {
-    const look = async (authorization: string | undefined): Promise<object> => {
+    const overview = async (authorization: string | undefined): Promise<object> => {
       shown.push(authorization);
       return { node: 'a' };
     };
     const sources = {
       node: new FakeNode(),
-      door: quietServer(),
+      respServer: quietServer(),
       version: '1',
       fault: () => undefined,
-      look,
-      treat,
+      overview,
+      faultInjector,
     };
     server = new HttpServer({ port: 0 }, { ...sources, drain: async () => 0 }, LOG_SILENT);
     port = await server.listen();
@@ -130,9 +130,9 @@ describe('routes of the page', () => {
       assert.equal((await send(path)).status, 404, path);
     }
     assert.equal((await send(`${id}/batch`, { origin: 'https://evil.example' })).status, 403);
-    treat.isPossible = false;
+    faultInjector.isAvailable = false;
     assert.equal((await send(`${id}/batch`)).status, 404);
-    treat.isPossible = true;
+    faultInjector.isAvailable = true;
     assert.equal(asked.length, 1);
   });
 
@@ -149,7 +149,7 @@ describe('routes of the page', () => {
     assert.equal(await send({ ...kill, id: 'nobody' }), 400);
     assert.equal(await send({ ...kill, treatment: 'SIGKILL' }), 400);
     assert.equal(await send({ treatment: 'add' }), 204);
-    treat.isPossible = false;
+    faultInjector.isAvailable = false;
     assert.equal(await send(kill), 404);
     assert.deepEqual(treated, [`kill ${kill.id}`, 'add ']);
   });

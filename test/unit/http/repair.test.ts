@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { HttpServer } from '../../../src/http/http-server.ts';
 import type { RespServerView } from '../../../src/http/metrics.ts';
 import type { RepairLine } from '../../../src/http/repair.ts';
-import type { RepairDemand, RepairDone, RepairProgress } from '../../../src/node/api/repair-demand.ts';
+import type { RepairDone, RepairProgress, RepairRequest } from '../../../src/node/api/repair-demand.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
@@ -25,11 +25,11 @@ const nothing: RepairProgress = {
 
 /** Repairs when the test says so. */
 class RepairingNode extends FakeNode {
-  readonly runs: { demand: RepairDemand; progress: (progress: RepairProgress) => void; done: RepairDone }[] =
+  readonly runs: { demand: RepairRequest; progress: (progress: RepairProgress) => void; done: RepairDone }[] =
     [];
 
   override repair(
-    demand: RepairDemand,
+    demand: RepairRequest,
     progress: (progress: RepairProgress) => void,
     done: RepairDone,
   ): void {
@@ -40,12 +40,12 @@ class RepairingNode extends FakeNode {
 
 async function served(use: (node: RepairingNode, url: string) => Promise<void>): Promise<void> {
   const node = new RepairingNode();
-  const door = {
+  const respServer = {
     statistics: { latency: { total: 0, sum: 0, countUpTo: () => 0 } },
   } as unknown as RespServerView;
   const server = new HttpServer(
     { port: 0 },
-    { node, door, version: '0', fault: () => undefined, drain: async () => 0 },
+    { node, respServer, version: '0', fault: () => undefined, drain: async () => 0 },
     LOG_SILENT,
   );
   const port = await server.listen();

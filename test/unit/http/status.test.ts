@@ -6,13 +6,13 @@ import { test } from 'node:test';
 import { Histogram } from '../../../src/base/histogram.ts';
 import { HttpServer } from '../../../src/http/http-server.ts';
 import type { RespServerView } from '../../../src/http/metrics.ts';
-import { STATUS_SCHEMA, type StatusAnswer } from '../../../src/http/status.ts';
+import { STATUS_SCHEMA, type StatusResponse } from '../../../src/http/status.ts';
 import type { NodeStatus } from '../../../src/node/api/status.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { Statuses } from '../../support/statuses.ts';
 
-const door: RespServerView = {
+const respServer: RespServerView = {
   connectionCount: 0,
   bufferedBytes: 0,
   statistics: {
@@ -33,17 +33,17 @@ const door: RespServerView = {
 async function answersOf(
   status: NodeStatus,
   fault?: string,
-): Promise<{ status: StatusAnswer; page: string }> {
+): Promise<{ status: StatusResponse; page: string }> {
   const node = new FakeNode();
   node.status = () => status;
-  const sources = { node, door, version: '1.2.3', fault: () => fault, drain: async () => 0 };
+  const sources = { node, respServer, version: '1.2.3', fault: () => fault, drain: async () => 0 };
   const server = new HttpServer({ port: 0 }, sources, LOG_SILENT);
   const url = `http://127.0.0.1:${await server.listen()}`;
   try {
     const answer = await fetch(`${url}/status`);
     assert.equal(answer.status, 200);
     return {
-      status: (await answer.json()) as StatusAnswer,
+      status: (await answer.json()) as StatusResponse,
       page: await (await fetch(`${url}/metrics`)).text(),
     };
   } finally {

@@ -10,11 +10,11 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { TLSSocket } from 'node:tls';
 import { Certificates } from '../../../src/adapters/net/certificates.ts';
-import { TlsDoor } from '../../../src/adapters/net/tls-listener.ts';
+import { TlsListener } from '../../../src/adapters/net/tls-listener.ts';
 import { HttpServer } from '../../../src/http/http-server.ts';
 import { loginOf } from '../../../src/main/cli/cluster-seeds.ts';
 import { type CallTls, secureConnection } from '../../../src/main/common/call-tls.ts';
-import { httpCall, problemWords, wasNotSent, wholeText } from '../../../src/main/common/http-call.ts';
+import { describeCallError, httpCall, readBodyText, wasNotSent } from '../../../src/main/common/http-call.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Authority, writeSigned } from '../../support/certificates.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
@@ -48,7 +48,7 @@ describe('a call that carries a secret', () => {
     const certificates = await Certificates.open({ ...own, clientAuthorityFile }, LOG_SILENT);
     certificates.close();
     const door = { certificates, isRequired: false, log: LOG_SILENT };
-    return { tlsRequired, tls: (serve) => new TlsDoor(door, serve).accept };
+    return { tlsRequired, tls: (serve) => new TlsListener(door, serve).accept };
   }
 
   /** Asks for a token through a relay. @returns the status or the error, and the secrets that the relay could read */
@@ -58,8 +58,8 @@ describe('a call that carries a secret', () => {
       const relay = await startRelay(port);
       const call = { method: 'POST', login: { password: options.password, tls }, isSecret: true } as const;
       const outcome = await httpCall(relay.address, '/v1/nodes/token', call).then(
-        (answer) => wholeText(answer).then(() => String(answer.status)),
-        (error: unknown) => `${wasNotSent(error) ? 'not sent' : 'unknown'}: ${problemWords(error)}`,
+        (answer) => readBodyText(answer).then(() => String(answer.status)),
+        (error: unknown) => `${wasNotSent(error) ? 'not sent' : 'unknown'}: ${describeCallError(error)}`,
       );
       relay.close();
       result = [outcome, [password, 'dure-join-'].filter((secret) => relay.wire().includes(secret))];
@@ -192,9 +192,15 @@ describe('a node that requires TLS, asked in plain text from another machine', (
     const node = new FakeNode();
     const { dispatcher, facts } = fakeServer(node);
     facts.password = password;
-    const sources = { node, door: quietServer(), version: '1', fault: () => undefined, drain: async () => 0 };
+    const sources = {
+      node,
+      respServer: quietServer(),
+      version: '1',
+      fault: () => undefined,
+      drain: async () => 0,
+    };
     const options = { ...far, port: 0, commands: dispatcher.context };
-    const server = new HttpServer(options, { ...sources, look: async () => ({}) }, LOG_SILENT);
+    const server = new HttpServer(options, { ...sources, overview: async () => ({}) }, LOG_SILENT);
     const address = `127.0.0.1:${await server.listen()}`;
     const response = await fetch(`http://${address}/`, { redirect: 'manual' }).finally(() => server.close());
     assert.deepEqual([response.status, response.headers.get('location')], [307, `https://${address}/`]);

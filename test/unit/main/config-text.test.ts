@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { type Loaded, loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
+import { type LoadedConfig, loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-text-'));
 after(() => rmSync(directory, { recursive: true }));
@@ -20,15 +20,15 @@ function file(content: string | Uint8Array): string {
   return path;
 }
 
-const load = (content: string | Uint8Array): Loaded => loadConfig({ file: file(content) });
+const load = (content: string | Uint8Array): LoadedConfig => loadConfig({ file: file(content) });
 
-function good({ config, problems }: Loaded): NodeConfig {
+function good({ config, problems }: LoadedConfig): NodeConfig {
   assert.deepEqual(problems, []);
   return config!;
 }
 
 /** The problems as lines, without the directory. */
-function bad({ config, problems }: Loaded): string {
+function bad({ config, problems }: LoadedConfig): string {
   assert.equal(config, undefined);
   return problems
     .map(({ where, message }) => `${where}: ${message}`.replaceAll(/\S*\/\d+(?=\.yaml)/g, ''))

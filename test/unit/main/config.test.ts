@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { loadConfig, type NodeConfig, problemLines } from '../../../src/main/config/config.ts';
+import { formatProblems, loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import { SETTINGS } from '../../../src/main/config/schema.ts';
 import type { Sources } from '../../../src/main/config/sources.ts';
 
@@ -423,7 +423,7 @@ limits: {silenceMaxMs: 210, outputBytesSoft: 64MiB, horizonMarginMs: 1s, horizon
   it('writes problems as lines, with their number', () => {
     const { problems } = loadConfig({ flags: new Map([['replicas', '0']]) });
     assert.match(
-      problemLines(problems),
+      formatProblems(problems),
       /^1 problem in the configuration; nothing was started:\n {2}--replicas/,
     );
     assert.ok(dirname(directory).length > 0);

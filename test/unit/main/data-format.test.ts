@@ -8,7 +8,7 @@ import { after, test } from 'node:test';
 import { EXIT } from '../../../src/main/common/exit-codes.ts';
 import { StartError } from '../../../src/main/common/start-error.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
-import { DATA_FORMAT, dataFormat, markIdentity } from '../../../src/main/process/identity-file.ts';
+import { DATA_FORMAT, dataFormat, ensureIdentity } from '../../../src/main/process/identity-file.ts';
 import { checkIdentity } from '../../../src/main/process/known-topology.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dure-format-'));
@@ -24,7 +24,7 @@ function withFormat(format: unknown): void {
 test('a new directory has none until it is marked, and then that of this release', () => {
   assert.equal(dataFormat(config), undefined);
   checkIdentity(config);
-  markIdentity(config, undefined);
+  ensureIdentity(config, undefined);
   assert.equal(dataFormat(config), DATA_FORMAT);
   checkIdentity(config);
 });

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Resize, type ResizeOptions } from '../../../src/main/dev/resize.ts';
-import { seatOf } from '../../../src/main/dev/running-nodes.ts';
-import type { Crew, Hand } from '../../../src/main/dev/supervisor.ts';
+import { nodeSpecOf } from '../../../src/main/dev/running-nodes.ts';
+import type { Child, Supervisor } from '../../../src/main/dev/supervisor.ts';
 import type { TopologyDone, TopologyRequest } from '../../../src/node/api/api.ts';
-import { advanced, begun, cancelled } from '../../../src/topology/changes.ts';
+import { advanceEpoch, applyRequest, cancelChange } from '../../../src/topology/changes.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { withHttpApi } from '../../support/http-api.ts';
@@ -24,7 +24,7 @@ class Host extends FakeNode {
   }
 
   override changeTopology(request: TopologyRequest, done: TopologyDone): void {
-    this.topology = begun(this.topology, request, 7, 1000).topology;
+    this.topology = applyRequest(this.topology, request, 7, 1000).topology;
     this.#turnLater();
     done(undefined, this.topology);
   }
@@ -39,13 +39,13 @@ class Host extends FakeNode {
   }
 }
 
-function handOf(number: number, httpPort: number): Hand {
-  const { member, joined } = seatOf(number, 6371, false);
-  const seat = { member: { ...member, httpPort }, joined };
-  const node = { ...member, httpPort, argv: [], config: '' } as unknown as Hand['node'];
+function handOf(number: number, httpPort: number): Child {
+  const { member, joined } = nodeSpecOf(number, 6371, false);
+  const spec = { member: { ...member, httpPort }, joined };
+  const node = { ...member, httpPort, argv: [], config: '' } as unknown as Child['node'];
   const over = Promise.resolve();
-  const is = { pid: 1, isReady: true, isGone: false, departed: undefined };
-  return { seat, node, ...is, settled: over, ended: over };
+  const is = { pid: 1, isReady: true, hasExited: false, departed: undefined };
+  return { spec, node, ...is, settled: over, ended: over };
 }
 
 /** Makes a crew of three one of two. @returns whether it came to that, and what was written */
@@ -56,16 +56,16 @@ async function shrink(turns: ((topology: Topology) => Topology)[]): Promise<{ do
   await withHttpApi(
     async ({ port }) => {
       const hands = [1, 2, 3].map((number) => handOf(number, port));
-      const crew: ResizeOptions['crew'] = {
-        get hands(): readonly Hand[] {
+      const supervisor: ResizeOptions['supervisor'] = {
+        get children(): readonly Child[] {
           return host.topology.members.length === 3 ? hands : hands.slice(0, 2);
         },
         isStopping: false,
-        hire: (): ReturnType<Crew['hire']> => assert.fail('nobody is to come'),
-        settledIn: () => {},
+        addNode: (): ReturnType<Supervisor['addNode']> => assert.fail('nobody is to come'),
+        markJoined: () => {},
       };
       const out = { write: (text: string) => written.push(text) };
-      done = await new Resize({ crew, login: undefined, out }).to(2);
+      done = await new Resize({ supervisor, login: undefined, out }).to(2);
     },
     {},
     host,
@@ -75,13 +75,13 @@ async function shrink(turns: ((topology: Topology) => Topology)[]): Promise<{ do
 
 describe('dure dev that becomes smaller', () => {
   it('is done when the node is a member no more', async () => {
-    const { done, text } = await shrink([advanced, advanced]);
+    const { done, text } = await shrink([advanceEpoch, advanceEpoch]);
     assert.match(text, /n3 leaves, and transfers its data to the other nodes\.\n.*leave of n3: done after /s);
     assert.equal(done, true);
   });
 
   it('says that the node stays when somebody cancels its leaving', async () => {
-    const { done, text } = await shrink([(topology) => cancelled(topology).topology]);
+    const { done, text } = await shrink([(topology) => cancelChange(topology).topology]);
     assert.match(
       text,
       /n3 stays: its decommissioning was cancelled\. To decommission it again: dure node leave n3\n$/,

@@ -23,8 +23,14 @@ import {
   writeClusterFile,
   writeNodeFile,
 } from '../../../src/main/dev/files.ts';
-import { answerRequest, takeRequest } from '../../../src/main/dev/restart.ts';
-import { earlierSeats, nodeOf, portOf, seatOf, writeSeat } from '../../../src/main/dev/running-nodes.ts';
+import { claimRestartRequest, finishRestartRequest } from '../../../src/main/dev/restart.ts';
+import {
+  earlierSpecs,
+  nodeOf,
+  nodeSpecOf,
+  portOf,
+  writeNodeConfig,
+} from '../../../src/main/dev/running-nodes.ts';
 
 describe('the files of dure dev', () => {
   const root = mkdtempSync(join(tmpdir(), 'dure-files-'));
@@ -34,9 +40,9 @@ describe('the files of dure dev', () => {
   /** A cluster of three founders and one that joined, at port 7001. */
   function cluster(): { directory: string; file: ClusterFile } {
     const directory = join(root, String(folders++));
-    const seats = [1, 2, 3, 4].map((number) => seatOf(number, 7001, number === 4));
+    const seats = [1, 2, 3, 4].map((number) => nodeSpecOf(number, 7001, number === 4));
     const nodes = seats.map((seat) => {
-      return { ...nodeOf(seat, writeSeat(directory, seat, seats, {}), []), pid: 0 };
+      return { ...nodeOf(seat, writeNodeConfig(directory, seat, seats, {}), []), pid: 0 };
     });
     writeClusterFile(directory, { nodes });
     return { directory, file: readClusterFile(directory)! };
@@ -62,8 +68,8 @@ describe('the files of dure dev', () => {
     assert.deepEqual(readClusterFile(directory), file);
     // One configuration is left; then only what the nodes noted of each other; then nothing.
     for (const id of ['n1', 'n2', 'n4']) writeFileSync(join(directory, id, 'node.yaml'), '\0\0\0');
-    const seats = earlierSeats(readClusterFile(directory)!, 7001);
-    assert.deepEqual(seats.slice(0, 3), earlierSeats(file, 7001).slice(0, 3));
+    const seats = earlierSpecs(readClusterFile(directory)!, 7001);
+    assert.deepEqual(seats.slice(0, 3), earlierSpecs(file, 7001).slice(0, 3));
     assert.equal(portOf(readClusterFile(directory)!), 7001);
     writeFileSync(join(directory, 'n3', 'node.yaml'), '');
     assert.equal(portOf(readClusterFile(directory)!), undefined);
@@ -113,12 +119,12 @@ describe('the files of dure dev', () => {
 
   it('a request for a restart is taken once', () => {
     const { directory } = cluster();
-    assert.equal(takeRequest(directory, 'n1'), false);
+    assert.equal(claimRestartRequest(directory, 'n1'), false);
     writeFileSync(join(directory, 'n1', 'restart'), '');
-    assert.equal(takeRequest(directory, 'n1'), true);
-    assert.equal(takeRequest(directory, 'n1'), false);
+    assert.equal(claimRestartRequest(directory, 'n1'), true);
+    assert.equal(claimRestartRequest(directory, 'n1'), false);
     assert.ok(existsSync(join(directory, 'n1', 'restarting')), 'who asked waits');
-    answerRequest(directory, 'n1');
+    finishRestartRequest(directory, 'n1');
     assert.equal(existsSync(join(directory, 'n1', 'restarting')), false);
   });
 });

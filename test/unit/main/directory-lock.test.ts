@@ -17,7 +17,7 @@ import { after, afterEach, describe, it } from 'node:test';
 import {
   LockedError,
   lockDirectory,
-  lockDirectoryPatiently,
+  lockDirectoryWithRetry,
   lockOwner,
 } from '../../../src/main/process/directory-lock.ts';
 import { Started } from '../../support/process.ts';
@@ -153,7 +153,7 @@ describe('lockDirectory', () => {
     assert.deepEqual(await outcomes([contender(directory, unshare)]), ['refused']);
     assert.throws(() => lockDirectory(directory), /possibly in another container/);
     await kill(first);
-    (await lockDirectoryPatiently(directory))();
+    (await lockDirectoryWithRetry(directory))();
   });
 
   it('goes to exactly one of several processes that find it stale together', async () => {

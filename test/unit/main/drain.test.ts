@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Drain, type Drained } from '../../../src/main/process/drain.ts';
+import { Drain, type Drainable } from '../../../src/main/process/drain.ts';
 
 /** A house that notes what is done to it. */
-class NotedHouse implements Drained {
+class NotedHouse implements Drainable {
   readonly steps: string[] = [];
   readonly #from = performance.now();
   refusedAfterMs = Number.NaN;
@@ -14,20 +14,20 @@ class NotedHouse implements Drained {
   sendUntil = 0;
   #sent = 0;
 
-  say(fault: string): void {
+  setNotReady(fault: string): void {
     this.steps.push(`say ${fault}`);
   }
-  shut(): void {
+  stopAccepting(): void {
     this.steps.push('shut');
   }
-  refuse(): void {
+  rejectRequests(): void {
     this.steps.push('refuse');
     this.refusedAfterMs = performance.now() - this.#from;
   }
-  waiting(): number {
+  inFlightCount(): number {
     return this.requests;
   }
-  commands(): number {
+  commandCount(): number {
     return performance.now() < this.sendUntil ? ++this.#sent : this.#sent;
   }
 }

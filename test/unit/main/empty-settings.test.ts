@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { type NodeOptions, planOf } from '../../../embed/options.ts';
+import { type NodeOptions, resolveOptions } from '../../../embed/options.ts';
 import { loadConfig } from '../../../src/main/config/config.ts';
 import { SETTINGS } from '../../../src/main/config/schema.ts';
 import type { Sources } from '../../../src/main/config/sources.ts';
@@ -61,7 +61,7 @@ describe('empty security settings', () => {
 
   it('in the options of an embedded node name the option', () => {
     const plan = (options: object) => () =>
-      planOf({ nodeId: 'n1', memory: true, ...options } as NodeOptions<unknown>);
+      resolveOptions({ nodeId: 'n1', memory: true, ...options } as NodeOptions<unknown>);
     for (const password of ['', '\n', null])
       assert.throws(plan({ password }), /password: .*must not be empty/);
     assert.throws(plan({ peers: { authorityFile: null } }), /peers\.authorityFile: .*must not be empty/);

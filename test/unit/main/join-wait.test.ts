@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { JoinWait } from '../../../src/main/process/join-wait.ts';
 import type { MemberView } from '../../../src/node/api/api.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
-import { advanced, begun } from '../../../src/topology/changes.ts';
+import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { pumpedMember } from '../../support/pumped-cluster.ts';
 
@@ -18,7 +18,7 @@ class Growing {
 
   constructor(id: string) {
     const member = pumpedMember('n4');
-    this.node.topology = begun(this.node.topology, { kind: 'join', member }, 7, 1000).topology;
+    this.node.topology = applyRequest(this.node.topology, { kind: 'join', member }, 7, 1000).topology;
     this.wait = new JoinWait(id, {
       write: (level, event, fields) => {
         assert.deepEqual([level, event], ['warn', 'join-blocked']);
@@ -35,7 +35,7 @@ class Growing {
       return { id, live: !isDown, settledEpoch: isDown ? topology.epoch - 1 : topology.epoch } as MemberView;
     });
     for (let at = from * 1000; at < to * 1000; at += 100) {
-      this.wait.look({ topology, members: () => members }, at);
+      this.wait.check({ topology, members: () => members }, at);
     }
   }
 }
@@ -74,11 +74,11 @@ describe('a newcomer whose join waits', () => {
     host.look(0, 10);
     assert.equal(growing.lines.length + host.lines.length, 0);
     // In the last page but one it can be cancelled no more.
-    growing.node.topology = advanced(advanced(growing.node.topology));
+    growing.node.topology = advanceEpoch(advanceEpoch(growing.node.topology));
     growing.down = ['n3'];
     growing.look(10, 16);
     assert.doesNotMatch(String(growing.lines[0]!.action), /cancel/);
-    growing.node.topology = advanced(growing.node.topology);
+    growing.node.topology = advanceEpoch(growing.node.topology);
     growing.look(16, 100);
     assert.equal(growing.lines.length, 1);
   });

@@ -7,9 +7,9 @@ import { EXIT } from '../../../src/main/common/exit-codes.ts';
 import { StartError } from '../../../src/main/common/start-error.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import {
-  askForNews,
   checkAddress,
   joinCluster,
+  queryTopology,
   topologyWarnings,
 } from '../../../src/main/process/joining.ts';
 import type { TopologyDone, TopologyRequest } from '../../../src/node/api/api.ts';
@@ -20,9 +20,9 @@ import { FakeNode } from '../../support/fake-node.ts';
 import { withHttpApi } from '../../support/http-api.ts';
 import { freePortBase } from '../../support/ports.ts';
 
-const quick = { pauseMsMost: 50 };
+const quick = { pauseMsMax: 50 };
 /** For where nobody will take it in. */
-const brief = { ...quick, nobodyMsMax: 1500 };
+const brief = { ...quick, noResponseMsMax: 1500 };
 /** A busy machine answers late, milliseconds. */
 const patienceMs = 60_000;
 /** A port at which nothing listens. */
@@ -143,7 +143,7 @@ describe('a node that is to join', () => {
         other.failures.push(failing());
         // It names the one that takes in among its members.
         const { members, read } = other.topology;
-        other.topology = Topology.founding([{ ...members[0]!, httpPort: port }, ...members.slice(1)], read);
+        other.topology = Topology.bootstrap([{ ...members[0]!, httpPort: port }, ...members.slice(1)], read);
         await withHttpApi(
           async (second) => {
             const joined = await joinCluster(
@@ -237,19 +237,19 @@ describe('a node that was away', () => {
       async ({ port }) => {
         const addresses = [`127.0.0.1:${nowhere}`, `127.0.0.1:${port}`];
         const config = newcomer({});
-        assert.deepEqual(await askForNews(config, addresses, 1, patienceMs), {
+        assert.deepEqual(await queryTopology(config, addresses, 1, patienceMs), {
           latest: undefined,
           answers: 1,
           silent: 0,
         });
         node.admit(config.self);
-        assert.equal((await askForNews(config, addresses, 1, patienceMs)).latest!.epoch, 2);
-        assert.equal((await askForNews(config, addresses, 2, patienceMs)).latest, undefined);
-        const stranger = await askForNews(newcomer({ clusterName: 'other' }), addresses, 1, patienceMs);
+        assert.equal((await queryTopology(config, addresses, 1, patienceMs)).latest!.epoch, 2);
+        assert.equal((await queryTopology(config, addresses, 2, patienceMs)).latest, undefined);
+        const stranger = await queryTopology(newcomer({ clusterName: 'other' }), addresses, 1, patienceMs);
         assert.deepEqual(stranger, { latest: undefined, answers: 0, silent: 1 });
-        assert.equal((await askForNews(config, [], 1, patienceMs)).latest, undefined);
+        assert.equal((await queryTopology(config, [], 1, patienceMs)).latest, undefined);
         const self = newcomer({ ports: { http: port } });
-        const itself = await askForNews(self, [`127.0.0.1:${port}`], 1, patienceMs);
+        const itself = await queryTopology(self, [`127.0.0.1:${port}`], 1, patienceMs);
         assert.equal(itself.answers, 0, 'it does not ask itself');
       },
       {},

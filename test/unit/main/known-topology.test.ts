@@ -8,11 +8,11 @@ import { after, describe, it } from 'node:test';
 import { EXIT } from '../../../src/main/common/exit-codes.ts';
 import { StartError } from '../../../src/main/common/start-error.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
-import { departureOf, followTopology } from '../../../src/main/process/departure.ts';
-import { notedMembers } from '../../../src/main/process/identity-file.ts';
-import { checkIdentity, findTopology, replicasBefore } from '../../../src/main/process/known-topology.ts';
+import { departureOf, watchTopology } from '../../../src/main/process/departure.ts';
+import { readMembersFile } from '../../../src/main/process/identity-file.ts';
+import { checkIdentity, findTopology, replicasBeforeOpen } from '../../../src/main/process/known-topology.ts';
 import { identityKey } from '../../../src/node/shared/identity.ts';
-import { topologyKey, topologyNote } from '../../../src/node/topology/topology-note.ts';
+import { encodeTopologyRecord, topologyKey } from '../../../src/node/topology/topology-note.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { place } from '../../../src/ring/placement.ts';
@@ -64,7 +64,8 @@ function epochOf(epoch: number, numbers: readonly number[], kind: ChangeKind = '
 }
 
 function storageWith(topology?: Topology): Storage {
-  const note = topology === undefined ? [] : [[topologyKey, topologyNote(encodeTopology(topology))] as const];
+  const note =
+    topology === undefined ? [] : [[topologyKey, encodeTopologyRecord(encodeTopology(topology))] as const];
   return new ManualStorage(true, new Map(note));
 }
 
@@ -81,7 +82,7 @@ function find(config: NodeConfig, storage: Storage, lines: string[] = []): Promi
     storage,
     log,
     hasDirectory: true,
-    times: { nobodyMsMax: 300, pauseMsMost: 50 },
+    times: { noResponseMsMax: 300, pauseMsMax: 50 },
   });
 }
 
@@ -104,7 +105,7 @@ describe('a node that starts', () => {
     const stored = epochOf(4, [1, 2, 3, 4]);
     const known = await find(config, storageWith(stored));
     assert.equal(known!.epoch, 4);
-    assert.deepEqual(notedMembers(config)!.members.at(-1), {
+    assert.deepEqual(readMembersFile(config)!.members.at(-1), {
       id: 'n4',
       http: `127.0.0.1:${quietBase + 2004}`,
     });
@@ -219,7 +220,7 @@ describe('a node that starts', () => {
     const whole = readFileSync(path, 'utf8');
     for (const damaged of ['', whole.slice(0, 60), '\0'.repeat(whole.length), 'null', '{"members":[null]}']) {
       writeFileSync(path, damaged);
-      assert.equal(notedMembers(config), undefined);
+      assert.equal(readMembersFile(config), undefined);
       await find(config, storageWith(epochOf(4, [1, 2, 3])));
       assert.equal(readFileSync(path, 'utf8'), whole);
     }
@@ -301,7 +302,7 @@ describe('a node that starts', () => {
       async ({ port }) => {
         const self = { nodeId: 'n4', members: [memberOf(4)], partitions: 1024, join: [`127.0.0.1:${port}`] };
         const config = configOf(self);
-        assert.equal(replicasBefore(config, true), 3, 'its data can be made anew from others');
+        assert.equal(replicasBeforeOpen(config, true), 3, 'its data can be made anew from others');
         assert.equal((await find(config, storageWith()))!.epoch, 6);
         const identity = JSON.parse(readFileSync(join(config.dataDir, 'identity.json'), 'utf8'));
         assert.equal(identity.partitions, 64, 'as the cluster has them');
@@ -314,7 +315,7 @@ describe('a node that starts', () => {
     );
     const alone = configOf({ nodeId: 'n4', members: [memberOf(4)], join: [`127.0.0.1:${quietBase}`] });
     assert.equal((await find(alone, storageWith(epochOf(6, [1, 4]))))!.epoch, 6, 'nobody is up');
-    assert.equal(replicasBefore(alone, true), 2);
+    assert.equal(replicasBeforeOpen(alone, true), 2);
   });
 });
 
@@ -334,7 +335,7 @@ describe('a node that runs', () => {
         const node = new FollowedNode();
         node.topology = epochOf(4, [1, 2, 3]);
         other.topology = epochOf(7, [2, 3], 'remove', 'n1');
-        const following = followTopology(config, node, { write: () => {} }, false, 50);
+        const following = watchTopology(config, node, { write: () => {} }, false, 50);
         node.dead.add('n2');
         await delay(300);
         assert.equal(node.topology.epoch, 4, 'n3 still talks to it');
@@ -364,7 +365,7 @@ describe('a node that runs', () => {
           change,
         });
         other.topology = epochOf(1004, [2], 'remove', 'n1');
-        const following = followTopology(config, node, { write: () => {} }, false, 50);
+        const following = watchTopology(config, node, { write: () => {} }, false, 50);
         await delay(500);
         assert.equal(node.topology.epoch, 4, 'all are heard');
         node.dead.add('n2');
@@ -380,11 +381,11 @@ describe('a node that runs', () => {
     const config = configOf();
     const node = new FollowedNode();
     node.topology = epochOf(4, [1, 2, 3]);
-    const following = followTopology(config, node, { write: () => {} }, true);
-    assert.equal(notedMembers(config)!.epoch, 4);
+    const following = watchTopology(config, node, { write: () => {} }, true);
+    assert.equal(readMembersFile(config)!.epoch, 4);
     node.topology = epochOf(7, [1, 2, 3, 4]);
-    await until(() => notedMembers(config)!.epoch === 7, 'it is noted');
-    assert.equal(notedMembers(config)!.members.length, 4);
+    await until(() => readMembersFile(config)!.epoch === 7, 'it is noted');
+    assert.equal(readMembersFile(config)!.members.length, 4);
     node.topology = epochOf(10, [2, 3], 'leave', 'n1');
     assert.deepEqual(await following.departed, { kind: 'left', epoch: 10 });
     following.stop();

@@ -9,13 +9,13 @@ import { join } from 'node:path';
 import { after, before, describe, it, mock } from 'node:test';
 import { makeAuthority, signNode } from '../../../src/adapters/net/certificate-authority.ts';
 import { Certificates } from '../../../src/adapters/net/certificates.ts';
-import { NEWCOMER_PROTOCOL, PeerTls } from '../../../src/adapters/net/peer-tls.ts';
+import { JOINING_NODE_PROTOCOL, PeerTls } from '../../../src/adapters/net/peer-tls.ts';
 import { loadConfig } from '../../../src/main/config/config.ts';
-import { Newcomers } from '../../../src/main/pki/enrollment.ts';
+import { Enrollment } from '../../../src/main/pki/enrollment.ts';
 import { readToken } from '../../../src/main/pki/join-token.ts';
-import { ownFilesOf, publicKeyOf, stateOf } from '../../../src/main/pki/peer-files.ts';
+import { certificateStateOf, peerFilePathsOf, publicKeyOf } from '../../../src/main/pki/peer-files.ts';
 import { securePeers } from '../../../src/main/pki/peer-security.ts';
-import { askByToken, askToSign, type SignAnswer } from '../../../src/main/pki/signing.ts';
+import { requestSigning, requestWithToken, type SignAnswer } from '../../../src/main/pki/signing.ts';
 import { LOG_SILENT, type LogFields } from '../../../src/ports/log.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
 import { peerTlsOf, writePeerFiles } from '../../support/peer-certificates.ts';
@@ -27,7 +27,7 @@ describe('newcomers', () => {
   const reasons: string[] = [];
   const server = createServer();
   let certificates: Certificates;
-  let newcomers: Newcomers;
+  let newcomers: Enrollment;
   let publicKey: string;
   let topology: Topology;
   let port = 0;
@@ -47,8 +47,8 @@ describe('newcomers', () => {
     const member = { ...config!.self, id: 'n2' };
     const security = { tls, certificates, authority };
     topology = foundingOf([config!.self, member], 16);
-    newcomers = new Newcomers({ config: config!, security, topology: () => topology, log });
-    publicKey = await publicKeyOf(ownFilesOf({ dataDir: join(folder, 'n4'), peers: undefined }));
+    newcomers = new Enrollment({ config: config!, security, topology: () => topology, log });
+    publicKey = await publicKeyOf(peerFilePathsOf({ dataDir: join(folder, 'n4'), peers: undefined }));
   });
   after(() => {
     server.close();
@@ -56,8 +56,9 @@ describe('newcomers', () => {
     rmSync(folder, { recursive: true });
   });
 
-  const askWith = (token: string, nodeId = 'n4') => askByToken(readToken(token)!, { nodeId, publicKey });
-  const problemOf = async (asked: ReturnType<typeof askByToken>): Promise<string> => {
+  const askWith = (token: string, nodeId = 'n4') =>
+    requestWithToken(readToken(token)!, { nodeId, publicKey });
+  const problemOf = async (asked: ReturnType<typeof requestWithToken>): Promise<string> => {
     const answer = await asked;
     assert.ok('problem' in answer, 'it is refused');
     return answer.problem;
@@ -88,13 +89,13 @@ describe('newcomers', () => {
     const problem = await problemOf(askWith(token)).finally(() => late.mock.restore());
     assert.match(problem, /the token has expired/);
     const invented = { ...readToken(token)!, secret: 'guessed' };
-    assert.match(await problemOf(askByToken(invented, { nodeId: 'n4', publicKey })), /unknown token/);
+    assert.match(await problemOf(requestWithToken(invented, { nodeId: 'n4', publicKey })), /unknown token/);
   });
 
   it('does not tell the secret to anybody but who made the token', async () => {
     const { token } = newcomers.makeToken();
     const elsewhere = { ...readToken(token)!, signerKey: 'another' };
-    const asked = askByToken(elsewhere, { nodeId: 'n4', publicKey });
+    const asked = requestWithToken(elsewhere, { nodeId: 'n4', publicKey });
     assert.match(await problemOf(asked), /not the node that issued the token/);
     assert.ok('certificate' in (await askWith(token)), 'it is good still');
   });
@@ -127,25 +128,25 @@ describe('newcomers', () => {
 
   it('are asked by a node that runs for its next certificate, in time', async () => {
     const dataDir = join(folder, 'late');
-    const files = ownFilesOf({ dataDir, peers: undefined });
+    const files = peerFilePathsOf({ dataDir, peers: undefined });
     const own = await publicKeyOf(files);
     writeFileSync(files.authorityFile, authority.cert);
     // It lasts for a quarter of an hour more.
     writeFileSync(files.certificateFile, signNode(authority, 'n2', own, 0.01));
-    assert.equal(stateOf(files), 'due');
+    assert.equal(certificateStateOf(files), 'due');
     const { config } = loadConfig({ values: { nodeId: 'n2', clusterName: 'shop', dataDir } });
     const parts = { config: config!, log: LOG_SILENT, hasDirectory: true, isEmbedded: false };
     const security = (await securePeers(parts))!;
     await security.renew(topology.members);
-    assert.equal(stateOf(files), 'good');
+    assert.equal(certificateStateOf(files), 'good');
     security.close();
   });
 
   it('renews the certificate of a member that shows the one of before, and of nobody else', async () => {
     const ask = (own: string, nodeId: string, by = authority) => {
       const tls = peerTlsOf(writePeerFiles(mkdtempSync(join(folder, 'n')), own, by, { trusts: authority }));
-      const socket = tls.dial('127.0.0.1', port, NEWCOMER_PROTOCOL);
-      return askToSign(socket, () => tls.faultOf(socket, 'n1'), { nodeId, publicKey });
+      const socket = tls.dial('127.0.0.1', port, JOINING_NODE_PROTOCOL);
+      return requestSigning(socket, () => tls.faultOf(socket, 'n1'), { nodeId, publicKey });
     };
     assert.ok('certificate' in (await ask('n2', 'n2')));
     assert.match(await problemOf(ask('n2', 'n1')), /"n1" presents the certificate of "n2"/);

@@ -2,18 +2,18 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { listsJson, type TopologyAnswer, topologyAnswer } from '../../../src/http/api/topology-json.ts';
+import { listsJson, type TopologyResponse, topologyResponse } from '../../../src/http/api/topology-json.ts';
 import {
-  changeEnd,
   changeLine,
   changeName,
-  endWords,
+  changeOutcome,
+  formatOutcome,
   membersTable,
   waitAdvice,
 } from '../../../src/main/cli/node-view.ts';
-import { placeOf, renderRing } from '../../../src/main/cli/ring.ts';
-import { type MoveSum, moveSumOf } from '../../../src/main/cli/topology-fetch.ts';
-import { advanced, begun } from '../../../src/topology/changes.ts';
+import { locateKey, renderRing } from '../../../src/main/cli/ring.ts';
+import { type RebalanceProgress, rebalanceProgressOf } from '../../../src/main/cli/topology-fetch.ts';
+import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
 const newcomer = {
@@ -28,12 +28,12 @@ const newcomer = {
 
 function growing(phase: 'enrol' | 'copy' = 'copy'): FakeNode {
   const node = new FakeNode(3);
-  const { topology } = begun(node.topology, { kind: 'join', member: newcomer }, 7, 1000);
-  node.topology = phase === 'enrol' ? topology : advanced(topology);
+  const { topology } = applyRequest(node.topology, { kind: 'join', member: newcomer }, 7, 1000);
+  node.topology = phase === 'enrol' ? topology : advanceEpoch(topology);
   return node;
 }
 
-function sum(part: Partial<MoveSum> = {}): MoveSum {
+function sum(part: Partial<RebalanceProgress> = {}): RebalanceProgress {
   return {
     partitions: 500,
     partitionsDone: 210,
@@ -49,7 +49,7 @@ function sum(part: Partial<MoveSum> = {}): MoveSum {
 
 describe('a change as dure node shows it', () => {
   test('draws how far it is', () => {
-    const answer = topologyAnswer(growing());
+    const answer = topologyResponse(growing());
     assert.match(
       changeLine(answer, sum()),
       /^join of n4 \[█{10}─{14}\] 42 % · 210 of 500 partitions · 12\.0 MiB · 4\.0 MiB\/s · 5\.0s left$/,
@@ -65,7 +65,7 @@ describe('a change as dure node shows it', () => {
   });
 
   test('says whom it waits for, and what to do', () => {
-    const answer = topologyAnswer(growing());
+    const answer = topologyResponse(growing());
     const waiting = sum({ waitsFor: ['n2'] });
     assert.match(changeLine(answer, waiting), / · waits for n2$/);
     const advice = waitAdvice(waiting, answer);
@@ -75,7 +75,7 @@ describe('a change as dure node shows it', () => {
   });
 
   test('tells that a newcomer is waited for', () => {
-    const answer = topologyAnswer(growing('enrol'));
+    const answer = topologyResponse(growing('enrol'));
     const none = { partitions: 0, partitionsDone: 0 };
     assert.match(changeLine(answer, sum(none)), /^join of n4 \[─{24}\] · registering n4$/);
     const away = sum({ ...none, waitsFor: ['n4'] });
@@ -88,7 +88,7 @@ describe('a change as dure node shows it', () => {
   });
 
   test('adds up what the nodes tell that know the latest epoch', () => {
-    const answer = topologyAnswer(growing());
+    const answer = topologyResponse(growing());
     const members = answer.members.map((member) => ({ ...member, live: true }));
     const moves = {
       ...answer.moves,
@@ -98,12 +98,12 @@ describe('a change as dure node shows it', () => {
       bytes: 100,
       waitsFor: ['n3'],
     };
-    const answers: TopologyAnswer[] = [
+    const answers: TopologyResponse[] = [
       { ...answer, node: 'n4', moves, members },
       { ...answer, node: 'n1', moves: { ...moves, partitions: 0, partitionsDone: 0, waitsFor: [] }, members },
       { ...answer, node: 'n2', epoch: 2, moves: { ...moves, partitions: 99 }, members },
     ];
-    const all = moveSumOf(answers);
+    const all = rebalanceProgressOf(answers);
     assert.equal(all.partitions, 10);
     assert.equal(all.partitionsDone, 4);
     assert.deepEqual(all.fetching, [{ node: 'n4', partitions: 10, done: 4 }]);
@@ -112,26 +112,26 @@ describe('a change as dure node shows it', () => {
 
   test('names changes, their end and the members', () => {
     assert.equal(changeName({ kind: 'replace', nodes: ['n5'], gone: ['n2'] }), 'replacement of n2 by n5');
-    const answer = topologyAnswer(growing());
+    const answer = topologyResponse(growing());
     assert.match(
-      endWords(answer.change, answer, 1024, 2000),
+      formatOutcome(answer.change, answer, 1024, 2000),
       /^join of n4: done after 2.*s, 1\.0 KiB fetched\. Epoch 3, 4 members in 1 zone\.$/,
     );
     // Given up is not done, and what follows is not what was looked at.
     const change = answer.change!;
     const givenUp = { ...answer, change: { ...change, cancelled: true } } as const;
-    assert.equal(changeEnd(change, givenUp), 'cancelled');
-    assert.match(endWords(change, givenUp, 1024, 2000), /^join of n4: cancelled; .* Epoch 3, 4 members/);
+    assert.equal(changeOutcome(change, givenUp), 'cancelled');
+    assert.match(formatOutcome(change, givenUp, 1024, 2000), /^join of n4: cancelled; .* Epoch 3, 4 members/);
     const members = (state: 'owning' | 'joining') =>
       answer.members.map((member) => (member.id === 'n4' ? { ...member, state } : member));
     const other = { ...change, id: change.id + 1, nodes: ['n9'] };
     const joined = { ...answer, change: other, members: members('owning') };
-    assert.equal(changeEnd(change, joined), 'done');
-    assert.match(endWords(change, joined, 0, 2000), /^join of n4: done after /);
-    assert.equal(changeEnd(change, { ...joined, members: members('joining') }), 'cancelled');
-    assert.equal(changeEnd({ ...change, kind: 'leave' }, joined), 'cancelled');
-    assert.equal(changeEnd({ ...change, kind: 'weight' }, joined), 'unknown');
-    assert.match(endWords({ ...change, kind: 'weight' }, joined, 0, 2000), /another change followed/);
+    assert.equal(changeOutcome(change, joined), 'done');
+    assert.match(formatOutcome(change, joined, 0, 2000), /^join of n4: done after /);
+    assert.equal(changeOutcome(change, { ...joined, members: members('joining') }), 'cancelled');
+    assert.equal(changeOutcome({ ...change, kind: 'leave' }, joined), 'cancelled');
+    assert.equal(changeOutcome({ ...change, kind: 'weight' }, joined), 'unknown');
+    assert.match(formatOutcome({ ...change, kind: 'weight' }, joined, 0, 2000), /another change followed/);
     const table = membersTable(answer);
     assert.match(table, /^n4 +joining +z2 +1 +0 → \d+ +0 → \d+ +\[::1\]:6374, HTTP 8374/m);
     assert.match(table, /^n1 +owning +z +1 +\d+ → \d+ +1024 → \d+/m);
@@ -141,9 +141,9 @@ describe('a change as dure node shows it', () => {
 describe('dure ring', () => {
   test('draws every partition, and marks where a key lives', () => {
     const node = new FakeNode(3);
-    const answer = topologyAnswer(node);
+    const answer = topologyResponse(node);
     const lists = listsJson(node.topology);
-    const place = placeOf(answer, lists, '{user:17}:cart');
+    const place = locateKey(answer, lists, '{user:17}:cart');
     assert.equal(place.slot, 4440);
     assert.equal(place.hashed, 'user:17');
     assert.deepEqual(place.owners, node.table.preferenceList(4440));
@@ -160,9 +160,9 @@ describe('dure ring', () => {
 
   test('shows both owners while a partition moves', () => {
     const node = growing();
-    const answer = topologyAnswer(node);
+    const answer = topologyResponse(node);
     const lists = listsJson(node.topology);
-    const places = Array.from({ length: 200 }, (_, i) => placeOf(answer, lists, `key:${i}`));
+    const places = Array.from({ length: 200 }, (_, i) => locateKey(answer, lists, `key:${i}`));
     const moving = places.find(({ ownersNext }) => ownersNext?.includes('n4'));
     assert.ok(moving !== undefined);
     const text = renderRing(answer, lists, moving, { width: 80, color: false });
@@ -172,7 +172,7 @@ describe('dure ring', () => {
   test('colours by owner, and says the same without', () => {
     const node = new FakeNode(3);
     const render = (color: boolean): string =>
-      renderRing(topologyAnswer(node), listsJson(node.topology), undefined, { width: 100, color });
+      renderRing(topologyResponse(node), listsJson(node.topology), undefined, { width: 100, color });
     const sequence = new RegExp(`${String.fromCharCode(27)}\\[[0-9;]*m`, 'g');
     assert.notEqual(render(true), render(false));
     assert.equal(render(true).replace(sequence, ''), render(false));

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { after, afterEach, describe, it } from 'node:test';
 import { makeAuthority, signNode } from '../../../src/adapters/net/certificate-authority.ts';
 import { loadConfig } from '../../../src/main/config/config.ts';
-import { ownFilesOf, publicKeyOf, stateOf } from '../../../src/main/pki/peer-files.ts';
+import { certificateStateOf, peerFilePathsOf, publicKeyOf } from '../../../src/main/pki/peer-files.ts';
 import { type PeerSecurityParts, securePeers } from '../../../src/main/pki/peer-security.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
 import { freePortBase } from '../../support/ports.ts';
@@ -37,7 +37,7 @@ describe('how a node speaks with others', () => {
     const found = await securePeers(parts);
     if (found === undefined) return 'plain';
     ends.push(() => found.close());
-    return found.speaks!;
+    return found.tlsMode!;
   }
 
   const outside = { bind: '0.0.0.0' };
@@ -120,18 +120,18 @@ describe('how a node speaks with others', () => {
   it('makes a new certificate in time, and where another authority signs now', async () => {
     const dataDir = mkdtempSync(join(folder, 'n'));
     await speaks({ dataDir, insecure: false });
-    const files = ownFilesOf({ dataDir, peers: undefined });
-    assert.equal(stateOf(files), 'good');
+    const files = peerFilePathsOf({ dataDir, peers: undefined });
+    assert.equal(certificateStateOf(files), 'good');
     const authority = makeAuthority('dure');
     writeFileSync(files.authorityFile, authority.cert);
     writeFileSync(files.authorityKeyFile, authority.key);
-    assert.equal(stateOf(files), 'useless');
+    assert.equal(certificateStateOf(files), 'useless');
     await speaks({ dataDir });
-    assert.equal(stateOf(files), 'good');
+    assert.equal(certificateStateOf(files), 'good');
     writeFileSync(files.certificateFile, signNode(authority, 'n1', await publicKeyOf(files), -1));
-    assert.equal(stateOf(files), 'useless');
+    assert.equal(certificateStateOf(files), 'useless');
     await speaks({ dataDir });
-    assert.equal(stateOf(files), 'good');
+    assert.equal(certificateStateOf(files), 'good');
   });
 
   it('replaces an authority in steps, and never signs with the key of another', async () => {
@@ -142,12 +142,12 @@ describe('how a node speaks with others', () => {
       writeFileSync(peers.authorityKeyFile, key);
     };
     const dataDir = mkdtempSync(join(folder, 'n'));
-    const files = ownFilesOf({ dataDir, peers: { ...peers, own: undefined } });
+    const files = peerFilePathsOf({ dataDir, peers: { ...peers, own: undefined } });
     const shown = (): Buffer => readFileSync(files.certificateFile);
     write(old.key, old.cert, next.cert);
     await speaks({ dataDir, peers });
     const first = shown();
-    assert.equal(stateOf(files), 'good');
+    assert.equal(certificateStateOf(files), 'good');
     write(next.key, next.cert, old.cert);
     await speaks({ dataDir, peers });
     assert.notDeepEqual(shown(), first);

@@ -5,14 +5,14 @@ import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, it } from 'node:test';
 import type { Outcome } from '../../../src/base/errors.ts';
-import type { PoliciesAnswer, PolicyJson } from '../../../src/http/api/policies.ts';
+import type { PoliciesResponse, PolicyJson } from '../../../src/http/api/policies.ts';
 import { type ProblemCode, problemBody } from '../../../src/http/api/problem.ts';
 import { runPolicyChange, runPolicyList } from '../../../src/main/cli/policy.ts';
 import {
   differencesOf,
+  formatPrefix,
   groupPolicies,
   renderPolicies,
-  shownPrefix,
 } from '../../../src/main/cli/policy-view.ts';
 import { clusterView } from '../../../src/main/cli/status-view.ts';
 import type { PoliciesStatus } from '../../../src/node/api/status.ts';
@@ -113,8 +113,8 @@ const options = (node: string, { json = false, environment = {} }: Given = {}) =
   json,
 });
 
-function change(node: string, prefix: string, words: string | undefined, given?: Given): Promise<Ran> {
-  const wish = { ...options(node, given), database: given?.database ?? 0, prefix, words };
+function change(node: string, prefix: string, policyText: string | undefined, given?: Given): Promise<Ran> {
+  const wish = { ...options(node, given), database: given?.database ?? 0, prefix, policyText };
   return ran((out, complain) => runPolicyChange(wish, out, complain));
 }
 
@@ -145,7 +145,7 @@ const known: PoliciesStatus = {
 const told = (id: string, policies: readonly PolicyJson[], of: PoliciesStatus = known) => ({
   id,
   address: `${id}:8371`,
-  answer: { node: id, replicas: 3, policies, known: of } satisfies PoliciesAnswer,
+  answer: { node: id, replicas: 3, policies, known: of } satisfies PoliciesResponse,
   problem: '',
 });
 
@@ -336,11 +336,11 @@ describe('dure policy list', () => {
   });
 
   it('shows any prefix on one line', () => {
-    assert.equal(shownPrefix({ prefix: '' }), '(default)');
-    assert.equal(shownPrefix({ prefix: 'straße:' }), 'straße:');
-    assert.equal(shownPrefix({ prefix: 'a\n\x1b[2J"' }), '"a\\x0a\\x1b[2J\\x22"');
-    assert.equal(shownPrefix({ prefixBase64: 'AP8=' }), '"\\x00\\xff"');
-    assert.equal(shownPrefix({ prefix: '\u202eabc' }), '"\\xe2\\x80\\xaeabc"');
+    assert.equal(formatPrefix({ prefix: '' }), '(default)');
+    assert.equal(formatPrefix({ prefix: 'straße:' }), 'straße:');
+    assert.equal(formatPrefix({ prefix: 'a\n\x1b[2J"' }), '"a\\x0a\\x1b[2J\\x22"');
+    assert.equal(formatPrefix({ prefixBase64: 'AP8=' }), '"\\x00\\xff"');
+    assert.equal(formatPrefix({ prefix: '\u202eabc' }), '"\\xe2\\x80\\xaeabc"');
   });
 });
 

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { adviceInKorean, figuresInKorean } from '../../../page/reasons.ts';
-import type { ClusterLook } from '../../../src/main/cli/status-fetch.ts';
+import { adviceInKorean, detailsInKorean } from '../../../page/reasons.ts';
+import type { ClusterReport } from '../../../src/main/cli/status-fetch.ts';
 import { renderCluster } from '../../../src/main/cli/status-render.ts';
 import { clusterView } from '../../../src/main/cli/status-view.ts';
 import { Statuses } from '../../support/statuses.ts';
@@ -11,12 +11,12 @@ import { Statuses } from '../../support/statuses.ts';
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
 
-function picture(look: ClusterLook, width: number = Number.POSITIVE_INFINITY, color = false): string {
+function picture(look: ClusterReport, width: number = Number.POSITIVE_INFINITY, color = false): string {
   return renderCluster(clusterView(look), { width, color });
 }
 
 /** The picture without the legend, which is the same everywhere. */
-function body(look: ClusterLook, width?: number): string {
+function body(look: ClusterReport, width?: number): string {
   const text = picture(look, width);
   const at = text.indexOf('\nhints held: ');
   assert.ok(at > 0, 'there is a legend');
@@ -153,7 +153,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
 `,
     );
     const [isDown] = clusterView(cluster.look()).reasons;
-    assert.equal(figuresInKorean(isDown!), '3m 20s 동안 응답 없음, 기다리는 행 2,004개');
+    assert.equal(detailsInKorean(isDown!), '3m 20s 동안 응답 없음, 기다리는 행 2,004개');
   });
 
   it('columns that matter least go first where the terminal is narrow, and that is said', () => {

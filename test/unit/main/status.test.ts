@@ -7,9 +7,9 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
-import type { StatusAnswer } from '../../../src/http/status.ts';
+import type { StatusResponse } from '../../../src/http/status.ts';
 import { runStatus, type StatusOptions } from '../../../src/main/cli/status.ts';
-import { lookAtCluster } from '../../../src/main/cli/status-fetch.ts';
+import { fetchClusterStatus } from '../../../src/main/cli/status-fetch.ts';
 import { Statuses } from '../../support/statuses.ts';
 
 const ends: (() => unknown)[] = [];
@@ -149,7 +149,7 @@ describe('dure status, asking', () => {
       [mute, /no answer within 0\.2 s/],
       [gone, /./],
     ] as const) {
-      const { nodes, problems } = await lookAtCluster([`127.0.0.1:${port}`], 200);
+      const { nodes, problems } = await fetchClusterStatus([`127.0.0.1:${port}`], 200);
       assert.deepEqual(nodes, []);
       assert.match(problems[0]!, why);
     }
@@ -168,7 +168,7 @@ describe('dure status, asking', () => {
     assert.notEqual(found, 0);
     await assert.rejects(fetch(`http://127.0.0.1:${found}/status`), 'fetch does refuse it');
     cluster.of('n1').members[0]!.httpPort = found;
-    const { nodes } = await lookAtCluster([`127.0.0.1:${found}`], 1000);
+    const { nodes } = await fetchClusterStatus([`127.0.0.1:${found}`], 1000);
     assert.deepEqual(
       nodes.map(({ id, problem }) => [id, problem]),
       [['n1', '']],
@@ -177,7 +177,7 @@ describe('dure status, asking', () => {
 
   it('gives up at its time an answer that begins and does not end', async () => {
     const port = await served((_, response) => void response.write('{"node":'));
-    const { problems } = await lookAtCluster([`127.0.0.1:${port}`], 200);
+    const { problems } = await fetchClusterStatus([`127.0.0.1:${port}`], 200);
     assert.match(problems[0]!, /no answer within 0\.2 s/);
   });
 
@@ -185,7 +185,7 @@ describe('dure status, asking', () => {
     const cluster = new Statuses();
     const { ports } = await world(cluster);
     for (const { members } of cluster.answers) members[2]!.httpPort = ports[1]!;
-    const { nodes } = await lookAtCluster([`127.0.0.1:${ports[0]}`], 1000);
+    const { nodes } = await fetchClusterStatus([`127.0.0.1:${ports[0]}`], 1000);
     assert.deepEqual(
       nodes.map(({ id, answer, problem }) => [id, answer?.node, problem]),
       [
@@ -206,7 +206,7 @@ describe('dure status, asking', () => {
     assert.equal((await ran({ node, check: true })).code, 2);
     const told = JSON.parse((await ran({ node, json: true })).out) as {
       verdict: string;
-      nodes: { id: string; answers: boolean; status: StatusAnswer }[];
+      nodes: { id: string; answers: boolean; status: StatusResponse }[];
     };
     assert.equal(told.verdict, 'critical');
     assert.deepEqual(

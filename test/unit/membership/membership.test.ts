@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { VirtualNetwork } from '../../../scripts/membership/network.ts';
-import { loadWithBug } from '../../../sim/mutants/load.ts';
+import { loadMutant } from '../../../sim/mutants/load.ts';
 import { Membership, type PeerView } from '../../../src/membership/membership.ts';
 import { membershipTimes } from '../../../src/membership/times.ts';
 
@@ -12,7 +12,7 @@ const calm = { loss: 0, freezeEveryMs: 0 };
 /** A network of nodes with a planted bug. */
 async function networkWith(bug: string): Promise<typeof VirtualNetwork> {
   const file = 'scripts/membership/network.ts';
-  return (await loadWithBug<typeof import('../../../scripts/membership/network.ts')>(bug, file))
+  return (await loadMutant<typeof import('../../../scripts/membership/network.ts')>(bug, file))
     .VirtualNetwork;
 }
 
@@ -113,7 +113,7 @@ test('a member to which something was sent is asked out of turn, whatever the si
     network.run(20_000);
     network.cut.add(0 * 65536 + 1);
     network.cut.add(1 * 65536 + 0);
-    if (wanted) network.nodes[0]!.core.wanted(1, network.now);
+    if (wanted) network.nodes[0]!.core.expectReply(1, network.now);
     return after(network, 15_000, () => seen(network, 0, 1).avoided);
   };
   const ms = noticed(true);
@@ -200,14 +200,14 @@ test('who says goodbye has left, at once, and is not suspected', () => {
 test('facts spread, newest last', () => {
   const network = new VirtualNetwork({ size: 30, seed: 11, ...calm });
   network.run(10_000);
-  network.nodes[3]!.core.setFacts({
+  network.nodes[3]!.core.setReportedState({
     epoch: 5,
     settledEpoch: 5,
     rebuildingSince: 1_600_000_000_000,
     hintsClosedUpTo: 1_700_000_000_000,
   });
   network.run(5000);
-  network.nodes[3]!.core.setFacts({
+  network.nodes[3]!.core.setReportedState({
     epoch: 6,
     settledEpoch: 5,
     rebuildingSince: 0,

@@ -74,7 +74,7 @@ test('a burst of signs ends the silence and says nothing about the rhythm', () =
 
 test('a pause of our own is not their silence, nor part of the rhythm', () => {
   const { phi, at } = regular(200, 50);
-  phi.excuse(5000, at + 5000);
+  phi.creditPause(5000, at + 5000);
   assert.equal(phi.phi(at + 5100), 0);
   phi.heard(at + 5150);
   assert.ok(phi.meanMs < 210);

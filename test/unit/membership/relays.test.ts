@@ -12,9 +12,9 @@ test('whoever asked is told once, and only within two seconds', () => {
   relays.asked(3, 8, 30);
   assert.deepEqual(relays.answered(9, 100), [1, 2]);
   assert.deepEqual(relays.answered(9, 100), []);
-  assert.ok(relays.waits, 'somebody waits for 8');
+  assert.ok(relays.hasPending, 'somebody waits for 8');
   assert.deepEqual(relays.answered(8, 2031), []);
-  assert.ok(!relays.waits);
+  assert.ok(!relays.hasPending);
 });
 
 test('the oldest are forgotten beyond the bound, and all when members are numbered anew', () => {

@@ -4,9 +4,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import { UPDATES } from '../../../src/commands/strings/updates.ts';
-import { ViewData } from '../../../src/commands/transactions/view-data.ts';
+import { TransactionKeys } from '../../../src/commands/transactions/view-data.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
-import type { Program, UpdateReply } from '../../../src/node/api/api.ts';
+import type { TransactionFunction, UpdateReply } from '../../../src/node/api/api.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { isRowLive } from '../../../src/rows/row.ts';
@@ -14,13 +14,19 @@ import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 /** DEL as a transaction or a script runs it. */
-const delInTransaction: Program = {
+const delInTransaction: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key]) {
     let answer: UpdateReply = null;
-    new ViewData(view, UPDATES, new Map(), 0, []).update(byteString(key!), 'del', [], {}, (_, reply) => {
-      answer = reply;
-    });
+    new TransactionKeys(view, UPDATES, new Map(), 0, []).update(
+      byteString(key!),
+      'del',
+      [],
+      {},
+      (_, reply) => {
+        answer = reply;
+      },
+    );
     return answer;
   },
 };

@@ -28,7 +28,7 @@ describe('clean-up of expired rows', () => {
     for (let i = 0; i < 5; i++) {
       cluster.seat('n1').clock.monotonicMs += 300;
       cluster.node('n1').tick();
-      cluster.endTurn('n1');
+      cluster.endIteration('n1');
     }
     cluster.pump();
     cluster.advance(70_000, 100);
@@ -52,7 +52,7 @@ describe('clean-up of expired rows', () => {
       clock.monotonicMs += 100;
       clock.wallMs += 100;
       node.tick();
-      cluster.endTurn('n1');
+      cluster.endIteration('n1');
     }
     cluster.releaseAll();
     cluster.pump();

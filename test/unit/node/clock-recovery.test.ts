@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import { policyFor } from '../../../src/coordinator/policy.ts';
 import { readinessOf } from '../../../src/http/health.ts';
-import type { Program } from '../../../src/node/api/api.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';
@@ -15,7 +15,7 @@ const dayMs = 86_400_000;
 const limits = { horizonMarginMs: 2000, horizonIntervalMs: 1000 };
 
 /** Gives a collection a time to live, in milliseconds. */
-const expire: Program = {
+const expire: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ms]) {
     view.collection(byteString(key!)).expireAt = view.wall + Number(byteString(ms!));

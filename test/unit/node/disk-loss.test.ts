@@ -6,18 +6,18 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { byteString, bytesOf, readU48 } from '../../../src/base/bytes.ts';
-import type { Program, UpdateFunction } from '../../../src/node/api/api.ts';
+import type { TransactionFunction, UpdateFunction } from '../../../src/node/api/api.ts';
 import type { NodeStatus } from '../../../src/node/api/status.ts';
 import { expectedRecordsKey } from '../../../src/node/recovery/expected-records.ts';
 import { identityKey } from '../../../src/node/shared/identity.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { Horizons } from '../../../src/replica/horizons.ts';
 import { PartitionReadiness, readinessKey } from '../../../src/replica/partition-readiness.ts';
-import { REDO_PREFIX } from '../../../src/replica/redo-records.ts';
+import { CONSENSUS_RECORD_PREFIX } from '../../../src/replica/redo-records.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
-import { compareRowStamps, rowActor, rowKind } from '../../../src/rows/row.ts';
+import { compareRowTimestamps, rowActor, rowKind } from '../../../src/rows/row.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf, updatesForTests } from '../../support/pumped-cluster.ts';
 
@@ -85,7 +85,7 @@ class Disks extends PumpedCluster {
 }
 
 /** Sets a field of a hash. */
-const setField: Program = {
+const setField: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, field]): null {
     const hash = view.collection(byteString(key!));
@@ -97,7 +97,10 @@ const setField: Program = {
 
 describe('a power failure', () => {
   test('that takes a round which the others have is no lost disk', () => {
-    const updates = new Map<string, UpdateFunction | Program>([...updatesForTests, ['set-field', setField]]);
+    const updates = new Map<string, UpdateFunction | TransactionFunction>([
+      ...updatesForTests,
+      ['set-field', setField],
+    ]);
     const cluster = new Disks({ updates, policy: strict.policy });
     const key = cluster.keyOf('n1');
     const set = (field: string): void => {
@@ -241,7 +244,7 @@ describe('an empty disk', () => {
     for (let i = 0; i < 40; i++) {
       const held = cluster.stored('n1', `k${i}`);
       assert.ok(held !== undefined, `k${i}`);
-      assert.equal(compareRowStamps(held, cluster.stored('n2', `k${i}`)!), 0);
+      assert.equal(compareRowTimestamps(held, cluster.stored('n2', `k${i}`)!), 0);
     }
     assert.equal(cluster.mustRead('n1', 'k7', one), undefined);
     cluster.finish();
@@ -320,9 +323,9 @@ describe('an empty disk', () => {
     assert.ok(gone.length > 0);
     // The epoch was stored, and the note of what is to be won back was not yet.
     const readiness = new PartitionReadiness(16);
-    readiness.lose('lost', gone, 1);
+    readiness.markUnready('lost', gone, 1);
     cluster.kill('n1');
-    cluster.seat('n1').storage.entries.set(readinessKey, readiness.note()!);
+    cluster.seat('n1').storage.entries.set(readinessKey, readiness.encode()!);
     cluster.restart('n1');
     cluster.untilWhole('n1');
     cluster.advance(waitMs);
@@ -472,7 +475,7 @@ describe('a disk that knows of its loss', () => {
     const horizons = new Horizons(cluster.table.partitionCount);
     horizons.raiseFence(partition, cluster.seat('n1').clock.wallMs);
     horizons.raiseHorizon(partition, cluster.seat('n1').clock.wallMs);
-    entries.set(horizons.noteKey(partition), horizons.noteOf(partition));
+    entries.set(horizons.metadataKey(partition), horizons.encode(partition));
     entries.delete(rowKeyOf('k'));
     cluster.advance(20);
     cluster.restart('n1', 'the log has a hole');
@@ -495,7 +498,7 @@ describe('a disk that knows of its loss', () => {
     ['floor', '\xfffloor', 24],
     ['flushes', '\xffflushes', 324],
     ['horizon', '\xffhorizon\x00\x05', 16],
-    ['redo record', `${REDO_PREFIX}\x00\x05`, 40],
+    ['redo record', `${CONSENSUS_RECORD_PREFIX}\x00\x05`, 40],
   ] as const) {
     test(`a damaged ${name} note is a loss, once`, () => {
       const cluster = new Disks();
@@ -575,7 +578,7 @@ describe('a row that fails its checksum', () => {
     assert.notEqual(call.error, undefined);
     cluster.advance(300);
     assert.equal(cluster.mustRead('n1', 'k', all), 'value');
-    assert.equal(compareRowStamps(cluster.stored('n3', 'k')!, cluster.stored('n1', 'k')!), 0);
+    assert.equal(compareRowTimestamps(cluster.stored('n3', 'k')!, cluster.stored('n1', 'k')!), 0);
     assert.equal(cluster.mustRead('n3', 'k', one), 'value');
     cluster.finish();
   });

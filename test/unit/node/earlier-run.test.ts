@@ -109,7 +109,7 @@ describe('a member that is started anew', () => {
     const cluster = clusterOf({ nodes: 4, limits: { repairIntervalMs: 3_600_000 } });
     const slot = slotOf('plum');
     const [a, b, c] = cluster.table.preferenceList(slot) as [string, string, string];
-    const standIn = cluster.table.standIns(slot)[0]!;
+    const standIn = cluster.table.fallbacks(slot)[0]!;
     cluster.kill(c);
     cluster.pump();
     cluster.seat(a).storage.writeError = new CodedError('storage-full', 'fail', 'full');

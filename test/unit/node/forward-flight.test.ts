@@ -2,16 +2,16 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { ForwardFlight } from '../../../src/node/requests/forwarded-request.ts';
+import { ForwardedRequest } from '../../../src/node/requests/forwarded-request.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
 import { FORWARD_WRITE } from '../../../src/wire/messages.ts';
 
 function messageOf(remotesLive: readonly string[]): string | undefined {
-  const plan = { replicas: ['n1', 'n2', 'n3'], remotesLive, standIns: [], selfIsReplica: true };
+  const plan = { replicas: ['n1', 'n2', 'n3'], remotesLive, fallbacks: [], selfIsReplica: true };
   const context = {
     n: 3,
-    tally: { forwards: 0, failuresQuorum: 0 },
-    flights: { add: () => {}, remove: () => {} },
+    counters: { forwards: 0, failuresQuorum: 0 },
+    inFlight: { add: () => {}, remove: () => {} },
     links: { isLive: () => false },
     plans: { of: () => plan },
   };
@@ -22,10 +22,10 @@ function messageOf(remotesLive: readonly string[]): string | undefined {
     key: 'k',
     policy,
     targets: ['n2'],
-    repeatable: false,
+    idempotent: false,
     body: () => {},
   };
-  new ForwardFlight(context as unknown as NodeContext, request, 1000, (error) => {
+  new ForwardedRequest(context as unknown as NodeContext, request, 1000, (error) => {
     message = error?.message;
   }).start();
   return message;

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
-import { type Program, REQUEST_DEFAULTS, type UpdateReply } from '../../../src/node/api/api.ts';
+import { REQUEST_DEFAULTS, type TransactionFunction, type UpdateReply } from '../../../src/node/api/api.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { textBody } from '../../support/pumped-values.ts';
 
@@ -11,7 +11,7 @@ const sha = 'a'.repeat(40);
 const text = '-- a long script\n'.repeat(1000);
 
 /** Counts its runs under a key, and says what it was given. */
-const count: Program = {
+const count: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...others]) {
     const runs = (view.get(byteString(key!))?.value.length ?? 0) + 1;
@@ -37,10 +37,10 @@ function begin() {
     });
     let bytes = 0;
     for (let trip = 0; trip < 2; trip++) {
-      cluster.endTurn('n2');
+      cluster.endIteration('n2');
       for (const frame of cluster.waiting('n2', 'n1')) bytes += frame.length;
       cluster.deliver('n2', 'n1');
-      cluster.endTurn('n1');
+      cluster.endIteration('n1');
       cluster.deliver('n1', 'n2');
     }
     cluster.pump();

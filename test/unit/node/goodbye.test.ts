@@ -14,10 +14,10 @@ it('knows when its goodbye was heard, and answers what was sent before it', () =
   const node = cluster.node('n1');
   node.stop();
   cluster.pump();
-  assert.equal(node.isGoodbyeHeard, false, 'a request of n2 is still on its way');
+  assert.equal(node.isShutdownAcknowledged, false, 'a request of n2 is still on its way');
   cluster.releaseAll();
   cluster.pump();
-  assert.equal(node.isGoodbyeHeard, true);
+  assert.equal(node.isShutdownAcknowledged, true);
   cluster.advance(100);
   assert.notEqual(call.error?.outcome, 'unknown');
   cluster.kill('n1');

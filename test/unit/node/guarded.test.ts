@@ -61,7 +61,7 @@ describe('an update', () => {
       const key = cluster.keyOf('n1', 'n2');
       behindItsBack(cluster, key, '41');
       const call = cluster.update('n1', key, 'incr');
-      cluster.endTurn('n1');
+      cluster.endIteration('n1');
       cluster.releaseAll();
       // What was written before arrives last.
       cluster.pump();

@@ -8,7 +8,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow } from '../../../src/rows/row.ts';
 import { HINT, readHint, writeHint } from '../../../src/wire/hint-messages.ts';
-import { decodeMessages, type MessageHandler, writeFamilyHead } from '../../../src/wire/messages.ts';
+import { decodeMessages, type MessageHandler, writeFamilyHeader } from '../../../src/wire/messages.ts';
 import { PumpedCluster, textBody } from '../../support/pumped-cluster.ts';
 
 const rowKey = rowKeyOf('plum');
@@ -23,7 +23,7 @@ function answerTo(cluster: PumpedCluster, write: (writer: ByteWriter) => void): 
   cluster.hold('n1', 'n2');
   const resets = seat.resets.length;
   seat.node.frame('n2', cluster.forge('n2', 'n1', write));
-  for (let i = 0; i < 5; i++) cluster.endTurn('n1');
+  for (let i = 0; i < 5; i++) cluster.endIteration('n1');
   if (seat.resets.length > resets) return 'reset';
   let answer = 'nothing';
   const handler = new Proxy({} as MessageHandler<undefined>, {
@@ -83,7 +83,7 @@ describe('a HINT', () => {
     );
     cluster.pump();
     assert.equal(
-      answerTo(cluster, (writer) => writeFamilyHead(writer, HINT + 9, 77)),
+      answerTo(cluster, (writer) => writeFamilyHeader(writer, HINT + 9, 77)),
       'reset',
     );
     assert.equal(cluster.node('n1').figures().hints, 0);

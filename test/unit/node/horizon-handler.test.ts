@@ -47,18 +47,18 @@ class Leader {
       durability: 'always',
       log: LOG_SILENT,
       wake: () => {},
-      noteOfCommit: () => undefined,
+      commitMetadata: () => undefined,
       partitionCount: 64,
     });
     this.replica.start({ time: 0, logical: 0 });
-    this.topology = Topology.founding(
+    this.topology = Topology.bootstrap(
       members.map((member) => ({ ...member, host: '', respPort: 1, peerPort: 2, httpPort: 0 })),
       table,
     );
     const topology = (): Topology => this.topology;
     const context = {
       self,
-      records: { oldestOpenTime: () => Number.POSITIVE_INFINITY },
+      records: { oldestPendingTime: () => Number.POSITIVE_INFINITY },
       get topology(): Topology {
         return topology();
       },
@@ -76,7 +76,7 @@ class Leader {
         else this.asked.push({ peer, equal: () => done(undefined, equal) });
       },
       hintsClosedUpToOf: () => wall,
-      isWhole: () => true,
+      isReady: () => true,
       isClockConfirmed: () => true,
     });
     for (let now = 1000; this.asked.length < 2; now += 1) {

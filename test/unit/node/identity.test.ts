@@ -19,10 +19,10 @@ class NoteDisk {
   readonly #slips: { readonly key: string; readonly value: Uint8Array; readonly stored: Stored }[] = [];
 
   get replica(): Replica {
-    const note = (key: string, value: Uint8Array, { stored }: { readonly stored: Stored }): void => {
+    const writeMetadata = (key: string, value: Uint8Array, { stored }: { readonly stored: Stored }): void => {
       this.#slips.push({ key, value: value.slice(), stored });
     };
-    return { note } as unknown as Replica;
+    return { writeMetadata } as unknown as Replica;
   }
 
   get storage(): Storage {
@@ -61,7 +61,7 @@ describe('counters of an actor', () => {
     // A loss is found: a new actor, whose first block is on its way when the identity is noted once more.
     first.renew(random);
     first.start(disk.replica, () => {});
-    first.note(disk.replica, () => {});
+    first.persist(disk.replica, () => {});
     disk.dry();
     const issued = first.next(1000, disk.replica);
     disk.dry();
@@ -83,7 +83,7 @@ describe('counters of an actor', () => {
     let last = first.next(1000, disk.replica);
     // Half of a block used: the next is handed in, and behind it goes a note.
     while (disk.waiting === 0) last = first.next(1000, disk.replica);
-    first.note(disk.replica, () => {});
+    first.persist(disk.replica, () => {});
     disk.dry();
     disk.dry();
     // The next block is durable, and used until the one after it is handed in.
@@ -110,7 +110,7 @@ describe('what others may remember of an identity', () => {
     disk.dry();
     assert.deepEqual([identity.isReserved, identity.isDurable], [true, true]);
     identity.generation = 5;
-    identity.note(disk.replica, () => {});
+    identity.persist(disk.replica, () => {});
     assert.deepEqual([identity.isReserved, identity.isDurable], [true, false]);
     disk.dry();
     assert.equal(identity.isDurable, true);

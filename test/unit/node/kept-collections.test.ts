@@ -2,20 +2,20 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Kept, KeptTable } from '../../../src/node/collections/collection-cache.ts';
+import { CachedCollection, CollectionCache } from '../../../src/node/collections/collection-cache.ts';
 import type { Collection } from '../../../src/rows/collection.ts';
 import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
-function keptOf(rowKey: string, size: number, bytes: number): Kept {
-  const kept = new Kept(rowKey, { size, bytes } as Collection, 0);
+function keptOf(rowKey: string, size: number, bytes: number): CachedCollection {
+  const kept = new CachedCollection(rowKey, { size, bytes } as Collection, 0);
   kept.waiting = undefined;
   return kept;
 }
 
 describe('the table of collections', () => {
   it('keeps the 4,000 hashes of 10 KB that were used last, and a board beside them', () => {
-    const table = new KeptTable();
+    const table = new CollectionCache();
     const board = keptOf('board', 1_000_000, 50_000_000);
     const often = keptOf('often', 10, 10_000);
     table.set(board);
@@ -33,7 +33,7 @@ describe('the table of collections', () => {
   });
 
   it('keeps four million values of the largest, and one that has more by itself', () => {
-    const table = new KeptTable();
+    const table = new CollectionCache();
     const boards = ['a', 'b', 'c', 'd', 'e'].map((name) => keptOf(name, 1_000_000, 50_000_000));
     for (const board of boards) table.set(board);
     assert.deepEqual([...table.slow], boards.slice(1));
@@ -46,7 +46,7 @@ describe('the table of collections', () => {
   });
 
   it('does not let go of one that is being read', () => {
-    const table = new KeptTable({ headBytes: 1, partBytes: 1, standbyBytes: 1000, valuesKept: 1 });
+    const table = new CollectionCache({ headBytes: 1, partBytes: 1, standbyBytes: 1000, cachedValuesMax: 1 });
     const [first, second] = [keptOf('first', 0, 0), keptOf('second', 0, 0)];
     first.waiting = [];
     table.set(first);
@@ -62,7 +62,7 @@ const fields = Array.from({ length: 20 }, (_, at) => `f${String(at).padStart(2, 
 
 for (const strict of [false, true]) {
   it(`collections that do not fit in mind together are read in turn${strict ? ', linearizable' : ''}`, (t) => {
-    const parts = { headBytes: 150, partBytes: 200, standbyBytes: 100_000, valuesKept: 2000 };
+    const parts = { headBytes: 150, partBytes: 200, standbyBytes: 100_000, cachedValuesMax: 2000 };
     const cluster = new PumpedCluster({ updates, policy: { r: 2, w: 2, strict }, limits: { parts } });
     const keys = ['a', 'b', 'c'].map((name) => `{${cluster.keyOf('n1')}}${name}`);
     const change = (key: string, ...steps: string[]): unknown => {

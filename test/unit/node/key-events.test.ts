@@ -7,9 +7,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
-import { EVENTS_NOTE, eventClassesOf, eventClassesText } from '../../../src/node/api/events.ts';
+import { EVENTS_METADATA_KEY, eventClassesOf, formatEventClasses } from '../../../src/node/api/events.ts';
 import { type Message, TOPIC_PATTERN } from '../../../src/node/api/pubsub.ts';
-import { ExpiryWatch } from '../../../src/node/events/expiry-watch.ts';
+import { ExpiryWatcher } from '../../../src/node/events/expiry-watch.ts';
 import type { Reads } from '../../../src/node/requests/reads.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
@@ -32,7 +32,9 @@ function hearer(cluster: PumpedCluster, id: string): string[] {
 function ask(cluster: PumpedCluster, id: string, classes: string): void {
   cluster
     .node(id)
-    .setNotes(new Map([[EVENTS_NOTE, bytesOf(classes)]]), (error) => assert.equal(error, undefined));
+    .setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf(classes)]]), (error) =>
+      assert.equal(error, undefined),
+    );
   cluster.pump();
 }
 
@@ -58,7 +60,7 @@ describe('classes of events', () => {
       ['KxEg$', 'g$xKE'],
       ['', ''],
     ] as const) {
-      assert.equal(eventClassesText(eventClassesOf(given)!), shown);
+      assert.equal(formatEventClasses(eventClassesOf(given)!), shown);
     }
     assert.equal(eventClassesOf('K@'), undefined);
   });
@@ -136,7 +138,7 @@ function watched(
     done(undefined, { versions: [], context: encodeContext(rowKey, versionsOfRow(rows.get(rowKey))) });
   };
   const start = now;
-  const watch = new ExpiryWatch(
+  const watch = new ExpiryWatcher(
     context,
     storage,
     { readVersions },

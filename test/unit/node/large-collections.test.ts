@@ -11,7 +11,7 @@ import type { NodeContext } from '../../../src/node/shared/context.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_HASH, KIND_LIST } from '../../../src/rows/names.ts';
-import { isTombstone, type Row, STAMP_NONE } from '../../../src/rows/row.ts';
+import { isTombstone, type Row, TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
@@ -292,8 +292,8 @@ it('a linearizable collection that is damaged at two of three is mended, though 
 it('an object of 10 KB is one row, unlike a list of that size and a hash of many fields', () => {
   const rowsOf = (kind: number, values: number, bytes: number): number => {
     const none = versionsOfRow(undefined);
-    const collection = new Collection(none, 1000, STAMP_NONE);
-    collection.mayPart = true;
+    const collection = new Collection(none, 1000, TIMESTAMP_NONE);
+    collection.maySplit = true;
     collection.kindNew = kind;
     for (const name of names(values)) collection.set(name, new Uint8Array(bytes));
     const event = { time: 1000, logical: 0, actor: 1, counter: 1 };
@@ -306,8 +306,8 @@ it('an object of 10 KB is one row, unlike a list of that size and a hash of many
 
 it('programs see with the parts what the head knows by then, so that they delete all that they saw', () => {
   const rowKey = rowKeyOf('key');
-  const collection = new Collection(versionsOfRow(undefined), 1000, STAMP_NONE, limits.parts);
-  collection.mayPart = true;
+  const collection = new Collection(versionsOfRow(undefined), 1000, TIMESTAMP_NONE, limits.parts);
+  collection.maySplit = true;
   collection.kindNew = KIND_HASH;
   let head: Row | undefined;
   const write = (counter: number, fields: readonly string[]): Row => {
@@ -320,8 +320,8 @@ it('programs see with the parts what the head knows by then, so that they delete
   // A quorum was asked before the second write came.
   const state = new KeyState('key', rowKey, policies.available!);
   state.row = write(1, names(20));
-  const replica = { held: () => head, flushes: { of: () => STAMP_NONE } };
-  const context = { replica, limits, collections: { take: () => undefined } };
+  const replica = { held: () => head, flushes: { of: () => TIMESTAMP_NONE } };
+  const context = { replica, limits, collections: { getIfLoaded: () => undefined } };
   write(2, ['another']);
   state.collection(context as unknown as NodeContext, 1000);
   assert.equal(state.versions.vector[0]!.counter, 2);

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { before, it } from 'node:test';
-import { Ordered } from '../../../src/base/ordered.ts';
+import { SortedList } from '../../../src/base/ordered.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { type FakeClient, type FakeFacts, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
@@ -68,7 +68,7 @@ const replies: Readonly<Record<string, string | RegExp>> = {
 for (const [line, expected] of Object.entries(replies)) {
   it(line, (t) => {
     const gets = t.mock.method(Collection.prototype, 'get');
-    const slices = t.mock.method(Ordered.prototype, 'slice');
+    const slices = t.mock.method(SortedList.prototype, 'slice');
     const reply = ask(line.split(' '));
     if (typeof expected === 'string') assert.equal(reply, expected);
     else assert.match(reply, expected);
@@ -90,7 +90,7 @@ it('a consumer that waits for entries does not wake itself', () => {
   for (let ms = 0; ms < 500; ms++) {
     // Time passes between any two steps.
     for (const id of cluster.ids) cluster.seat(id).clock.wallMs++;
-    for (const id of cluster.ids) cluster.endTurn(id);
+    for (const id of cluster.ids) cluster.endIteration(id);
     for (const from of cluster.ids)
       for (const to of cluster.ids)
         if (from !== to && cluster.waiting(from, to).length > 0) cluster.deliver(from, to);

@@ -4,15 +4,15 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
-import type { StrictSlots } from '../../../src/node/consensus/slot-consensus.ts';
-import { type QueuedProgram, Rounds } from '../../../src/node/requests/batches/update-batches.ts';
+import type { SlotConsensus } from '../../../src/node/consensus/slot-consensus.ts';
+import { type QueuedTransaction, UpdateBatches } from '../../../src/node/requests/batches/update-batches.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
 
 it('a client that reads as soon as its write failed hears of both once', () => {
-  const context = { now: () => 10, tally: {}, flights: { closed: false } } as unknown as NodeContext;
-  const rounds = new Rounds(context, {} as StrictSlots, () => {});
+  const context = { now: () => 10, counters: {}, inFlight: { closed: false } } as unknown as NodeContext;
+  const rounds = new UpdateBatches(context, {} as SlotConsensus, () => {});
   const heard: string[] = [];
-  const program = (name: string, then: () => void, isLook: boolean): QueuedProgram => ({
+  const program = (name: string, then: () => void, isReadOnly: boolean): QueuedTransaction => ({
     keys: [name],
     policyOf: () => POLICY_PRESETS['PC/EC'],
     run: () => null,
@@ -21,7 +21,7 @@ it('a client that reads as soon as its write failed hears of both once', () => {
       heard.push(`${name} ${error?.code}`);
       then();
     },
-    isLook,
+    isReadOnly,
   });
   const read = program('read', () => {}, true);
   for (const name of ['a', 'b']) {
@@ -31,7 +31,7 @@ it('a client that reads as soon as its write failed hears of both once', () => {
       program(name, () => rounds.enqueue(7, true, read), false),
     );
   }
-  rounds.turnEnded();
+  rounds.iterationEnded();
   assert.deepEqual(
     heard.sort(),
     ['a', 'b', 'read', 'read'].map((name) => `${name} deadline-exceeded`),

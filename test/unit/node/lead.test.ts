@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import { KnownRows, Lead } from '../../../src/node/consensus/leadership.ts';
-import type { RedoRecord } from '../../../src/replica/redo-records.ts';
+import { LatestVersions, Leadership } from '../../../src/node/consensus/leadership.ts';
+import type { ConsensusRecord } from '../../../src/replica/redo-records.ts';
 import { databasePrefix, databaseSlot } from '../../../src/ring/databases.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { encodeRow, encodeStamp, KIND_STRING } from '../../../src/rows/row.ts';
+import { encodeRow, encodeTimestamp, KIND_STRING } from '../../../src/rows/row.ts';
 
 /** Keys of two databases in one slot. */
 const keys = { 0: rowKeyOf('{db07}count'), 7: rowKeyOf(`${databasePrefix(7)}count`) };
@@ -16,19 +16,26 @@ const ballotOf = (round: number) => ({ round, node: 'n1', draw: 0 });
 const at = (time: number) => ({ time, logical: 0, actor: 1, counter: 1 });
 const body = { kind: KIND_STRING, value: bytesOf('6'), expireAt: 0 };
 
-function recordOf(databases: readonly (0 | 7)[]): RedoRecord {
+function recordOf(databases: readonly (0 | 7)[]): ConsensusRecord {
   const rows = new Map(databases.map((one) => [keys[one], encodeRow(keys[one], body, at(20))]));
   return { ballot: ballotOf(2), number: 3, ancestors: [], flushes: [], rows };
 }
 
 /** The keys that the first record of a lead carries, and the fate of `own` once that is decided. */
-function decided(found: RedoRecord, own: RedoRecord, flushed: number | undefined) {
-  const won = { ballot: ballotOf(9), epoch: 1, wonAt: 0, isAbove: true, isContested: false, leads: [] };
-  const lead = new Lead({ ...won, found: new Map([[slot, found]]) }, slot, new KnownRows());
-  if (flushed !== undefined) lead.goBy([{ database: flushed, stamp: encodeStamp(at(10)) }]);
-  const record = lead.next(new Map(), 0);
-  lead.wasDecided(record);
-  return [[...record.rows.keys()], lead.fateOf(own)];
+function decided(found: ConsensusRecord, own: ConsensusRecord, flushed: number | undefined) {
+  const won = {
+    ballot: ballotOf(9),
+    epoch: 1,
+    wonAt: 0,
+    allowsBlindWrites: true,
+    isContested: false,
+    leaderships: [],
+  };
+  const lead = new Leadership({ ...won, recovered: new Map([[slot, found]]) }, slot, new LatestVersions());
+  if (flushed !== undefined) lead.adoptFlushes([{ database: flushed, timestamp: encodeTimestamp(at(10)) }]);
+  const record = lead.nextRecord(new Map(), 0);
+  lead.onCommitted(record);
+  return [[...record.rows.keys()], lead.outcomeOf(own)];
 }
 
 describe('a lead that finds the record of its own node', () => {

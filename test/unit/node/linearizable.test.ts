@@ -136,7 +136,7 @@ describe('repair', () => {
     cluster.pump();
     assert.equal(read.isDone, false);
     cluster.deliver('n2', 'n1');
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     assert.equal(textOf(cluster.stored('n1', key)), 'new', 'the write arrived first');
     cluster.release('n2', 'n1');
     cluster.pump();
@@ -161,7 +161,7 @@ describe('repair', () => {
     cluster.advance(5);
     cluster.seat('n1').storage.automatic = false;
     const write = cluster.write('n1', key, 'new', { policy: { r: 1, w: 3, strict: false } });
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     for (const other of ['n2', 'n3']) cluster.drop('n1', other);
     // The read asks n2; the hedge asks n3; both answer before n1's own disk does.
     cluster.hold('n2', 'n1');

@@ -20,7 +20,7 @@ const membersOf = (...ids: readonly string[]): Member[] => ids.map((id) => pumpe
 function gossipOf(id: string, incarnation: number, ...ids: readonly string[]): ByteReader {
   const limits = { entriesMax: 8, entriesUsual: 3 };
   const list = new GossipList(id, ids, incarnation, limits);
-  list.raiseOwn({ epoch: 7, settledEpoch: 6, rebuildingSince: 0, hintsClosedUpTo: 5 });
+  list.advanceOwn({ epoch: 7, settledEpoch: 6, rebuildingSince: 0, hintsClosedUpTo: 5 });
   const writer = new ByteWriter();
   list.write(writer, 0);
   return new ByteReader(writer.take());
@@ -75,7 +75,7 @@ class Surroundings {
   answer(id: string, offsetMs = 0): void {
     const link = this.links.get(id)!;
     const gossip = gossipOf(id, 0x3_0000, 'a', 'b', 'c', 'd');
-    this.links.heard(link, this.now);
+    this.links.frameReceived(link, this.now);
     this.links.pong(link, link.pingSequence, this.wall + offsetMs, gossip, this.now, this.wall);
   }
 }
@@ -142,7 +142,7 @@ describe('links to members that change', () => {
     around.sent.length = 0;
     links.pinged(link, 1, gossipOf('a', 0x9_0000, 'a', 'b', 'c'), around.now, around.wall);
     links.pong(link, 1, around.wall, gossipOf('a', 0x9_0000, 'a', 'b', 'c'), around.now, around.wall);
-    links.probeAsked(link, links.get('c'), around.now);
+    links.probeRequested(link, links.get('c'), around.now);
     links.flush();
     assert.ok(around.sent.every(({ peer }) => peer !== 'a'));
     assert.equal(links.view(links.get('c')!, around.now).incarnation, 0x3_0000);
@@ -247,7 +247,7 @@ describe('a message that nobody waits for', () => {
     s.up('a');
     s.pass(5);
     const link = s.links.get('a')!;
-    const late = (): void => s.links.writerLate(link)!.raw(new Uint8Array([1, 1, 1]));
+    const late = (): void => s.links.deferredWriter(link)!.raw(new Uint8Array([1, 1, 1]));
     const sentSince = (act: () => void): readonly Uint8Array[] => {
       const from = s.sent.length;
       act();
@@ -280,7 +280,7 @@ describe('a message that nobody waits for', () => {
     s.up('a');
     s.pass(5);
     const link = s.links.get('a')!;
-    s.links.writerLate(link)!.raw(new Uint8Array([1]));
+    s.links.deferredWriter(link)!.raw(new Uint8Array([1]));
     s.links.peerDown('a', 'reset', s.now);
     s.up('a');
     s.links.flush();

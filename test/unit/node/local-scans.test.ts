@@ -8,7 +8,7 @@ import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { SLOT_COUNT } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { encodeRow, encodeStamp, KIND_STRING } from '../../../src/rows/row.ts';
+import { encodeRow, encodeTimestamp, KIND_STRING } from '../../../src/rows/row.ts';
 import { ManualStorage } from '../../support/manual-storage.ts';
 
 function startedOn(storage: ManualStorage): Replica {
@@ -17,7 +17,7 @@ function startedOn(storage: ManualStorage): Replica {
     durability: 'always',
     log: LOG_SILENT,
     wake: () => {},
-    noteOfCommit: () => undefined,
+    commitMetadata: () => undefined,
     partitionCount: 64,
   });
   replica.start({ time: 0, logical: 0 });
@@ -37,7 +37,7 @@ test('a flush that met a full disk is stored when there is space, though nobody 
   );
   const codes: (string | undefined)[] = [];
   storage.writeError = new CodedError('storage-full', 'fail', 'no space');
-  const stamp = encodeStamp({ time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 });
+  const stamp = encodeTimestamp({ time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 });
   replica.flushUpTo(stamp, { stored: (error) => codes.push(error?.code) });
   replica.commit();
   assert.deepEqual(codes, ['storage-full']);
@@ -73,7 +73,7 @@ test('a slot with more keys than are kept is gone through whole', () => {
     startedOn(storage),
     () => stamp.time,
     () => true,
-    () => turns.push(() => scans.turn()),
+    () => turns.push(() => scans.runIteration()),
     () => {},
   );
   const met: string[] = [];

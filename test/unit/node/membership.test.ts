@@ -87,7 +87,7 @@ describe('incarnations', () => {
     const refusal = new CodedError('storage-failed', 'fail', 'no');
     const answers: (CodedError | undefined)[] = [];
     const replica = {
-      note: (_key: string, _note: Uint8Array, waiter: { stored(error: CodedError): void }) =>
+      writeMetadata: (_key: string, _note: Uint8Array, waiter: { stored(error: CodedError): void }) =>
         waiter.stored(refusal),
     };
     const storage = { get: () => undefined };

@@ -7,17 +7,17 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import { MoveHandler } from '../../../src/node/rebalancing/move-handler.ts';
+import { RebalanceHandler } from '../../../src/node/rebalancing/move-handler.ts';
 import { movesTo } from '../../../src/node/recovery/move-plan.ts';
 import { COMPARISONS_MAX, Rebuild } from '../../../src/node/recovery/rebuild.ts';
 import { OrphanMarks } from '../../../src/node/repair/orphan-marks.ts';
-import type { CompareDone, CompareHow } from '../../../src/node/repair/repair-work.ts';
+import type { CompareDone, CompareMode } from '../../../src/node/repair/repair-work.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { PartitionReadiness } from '../../../src/replica/partition-readiness.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { place } from '../../../src/ring/placement.ts';
-import { advanced, begun } from '../../../src/topology/changes.ts';
+import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { Topology, type TopologyMember } from '../../../src/topology/topology.ts';
 import { ManualStorage } from '../../support/manual-storage.ts';
 
@@ -29,19 +29,24 @@ function member(id: string, zone = 'z'): TopologyMember {
 
 function founded(ids: readonly string[], replicaCount = 3): Topology {
   const members = ids.map((id) => member(id));
-  return Topology.founding(members, place(undefined, members, { partitionCount, replicaCount }));
+  return Topology.bootstrap(members, place(undefined, members, { partitionCount, replicaCount }));
 }
 
 /** The page of a change on which data are copied. */
 function copied(begin: Topology): Topology {
-  return begin.phase === 'copy' ? begin : advanced(begin);
+  return begin.phase === 'copy' ? begin : advanceEpoch(begin);
 }
 
 const joining = copied(
-  begun(founded(['a', 'b', 'c', 'd']), { kind: 'join', member: member('e') }, 1, 0).topology,
+  applyRequest(founded(['a', 'b', 'c', 'd']), { kind: 'join', member: member('e') }, 1, 0).topology,
 );
-const leaving = begun(founded(['a', 'b', 'c']), { kind: 'leave', id: 'c' }, 1, 0).topology;
-const removing = begun(founded(['a', 'b', 'c', 'd', 'e']), { kind: 'remove', ids: ['e'] }, 1, 0).topology;
+const leaving = applyRequest(founded(['a', 'b', 'c']), { kind: 'leave', id: 'c' }, 1, 0).topology;
+const removing = applyRequest(
+  founded(['a', 'b', 'c', 'd', 'e']),
+  { kind: 'remove', ids: ['e'] },
+  1,
+  0,
+).topology;
 
 function zoneless(): string {
   return '';
@@ -64,7 +69,7 @@ class Mover {
   readonly dead: Set<string> = new Set();
   readonly asked: Asked[] = [];
   readonly rebuild: Rebuild;
-  readonly handler: MoveHandler;
+  readonly handler: RebalanceHandler;
   hintRows = 0;
   nowMs = 1000;
   /** The start is over. */
@@ -78,7 +83,7 @@ class Mover {
       durability: 'always',
       log: LOG_SILENT,
       wake: () => {},
-      noteOfCommit: () => undefined,
+      commitMetadata: () => undefined,
       partitionCount,
     });
     this.replica.start({ time: 0, logical: 0 });
@@ -111,13 +116,13 @@ class Mover {
       get open(): boolean {
         return isOpen();
       },
-      compare: (partition: number, peer: string, done: CompareDone, { moves }: CompareHow): void => {
+      compare: (partition: number, peer: string, done: CompareDone, { moves }: CompareMode): void => {
         this.asked.push({ partition, peer, done, moves });
       },
-      give: () => assert.fail('nothing is given away while data move'),
+      pushTo: () => assert.fail('nothing is given away while data move'),
     };
     this.rebuild = new Rebuild(context, repair);
-    this.handler = new MoveHandler(context, this.storage, {
+    this.handler = new RebalanceHandler(context, this.storage, {
       rebuild: this.rebuild,
       repair,
       orphans: new OrphanMarks(partitionCount),
@@ -214,8 +219,8 @@ describe('the plan of what moves', () => {
       assert.equal(peers.includes('e'), false);
       assert.equal(peers.length, 2);
     }
-    assert.deepEqual(movesTo('e', advanced(joining), zoneless), []);
-    assert.deepEqual(movesTo('e', advanced(advanced(joining)), zoneless), []);
+    assert.deepEqual(movesTo('e', advanceEpoch(joining), zoneless), []);
+    assert.deepEqual(movesTo('e', advanceEpoch(advanceEpoch(joining)), zoneless), []);
   });
 });
 
@@ -232,7 +237,7 @@ describe('a node that gains partitions', () => {
     }
     assert.deepEqual(pairs.toSorted(), pairsOf(joining, 'e').toSorted());
     assert.equal(mover.handler.isSettled, true);
-    const figures = mover.handler.figures();
+    const figures = mover.handler.stats();
     assert.equal(figures.partitionsDone, figures.partitions);
     assert.equal(figures.rows, pairs.length);
     assert.equal(figures.bytes, pairs.length * 100);
@@ -269,13 +274,13 @@ describe('a node that gains partitions', () => {
     const mover = new Mover('e', joining);
     mover.answerAll();
     assert.equal(mover.handler.isSettled, true);
-    mover.readiness.lose('lost', mover.rebuild.partitions, 0);
+    mover.readiness.markUnready('lost', mover.rebuild.partitions, 0);
     mover.rebuild.restart();
     assert.equal(mover.handler.isSettled, false);
     const pairs = pairsOf(joining, 'e');
     assert.deepEqual(mover.answerAll().toSorted(), pairs.toSorted(), 'one comparison serves both');
     assert.equal(mover.handler.isSettled, false, 'writes may have counted on the disk that is lost');
-    for (const { id } of joining.members) mover.rebuild.told(id);
+    for (const { id } of joining.members) mover.rebuild.peerAnswered(id);
     assert.deepEqual(mover.answerAll().toSorted(), pairs.toSorted());
     assert.equal(mover.handler.isSettled, true);
     assert.equal(mover.readiness.isFull, true);
@@ -286,7 +291,7 @@ describe('a node that gains partitions', () => {
     mover.tick();
     assert.equal(mover.asked.length, COMPARISONS_MAX);
     for (let losses = 0; losses < 3; losses++) {
-      mover.readiness.lose('lost', mover.rebuild.partitions, 0);
+      mover.readiness.markUnready('lost', mover.rebuild.partitions, 0);
       mover.rebuild.restart();
       mover.tick();
       assert.equal(mover.asked.length, COMPARISONS_MAX);
@@ -305,9 +310,9 @@ describe('a node that gains partitions', () => {
     );
     mover.tick(1000);
     assert.equal(mover.handler.isSettled, false);
-    assert.deepEqual(mover.handler.figures().waitsFor, ['b']);
+    assert.deepEqual(mover.handler.stats().waitsFor, ['b']);
     mover.dead.clear();
-    assert.deepEqual(mover.handler.figures().waitsFor, []);
+    assert.deepEqual(mover.handler.stats().waitsFor, []);
     assert.deepEqual(
       mover.answerAll().toSorted(),
       pairsOf(joining, 'e')
@@ -347,7 +352,7 @@ describe('a node that gains partitions', () => {
   it('is settled when the change goes on', () => {
     const mover = new Mover('e', joining);
     mover.tick();
-    mover.change(advanced(joining));
+    mover.change(advanceEpoch(joining));
     assert.equal(mover.handler.isSettled, true);
   });
 });
@@ -357,13 +362,13 @@ describe('a node that gains nothing', () => {
     const mover = new Mover('c', leaving);
     assert.equal(mover.handler.isSettled, true);
     mover.hintRows = 1;
-    mover.change(advanced(leaving));
+    mover.change(advanceEpoch(leaving));
     assert.equal(mover.handler.isSettled, false);
     mover.hintRows = 0;
     assert.equal(mover.handler.isSettled, true);
     const staying = new Mover('a', leaving);
     staying.hintRows = 1;
-    staying.change(advanced(leaving));
+    staying.change(advanceEpoch(leaving));
     assert.equal(staying.handler.isSettled, true);
   });
 });

@@ -50,7 +50,7 @@ function join(cluster: PumpedCluster, each: () => void = () => undefined): Topol
 }
 
 function strays(cluster: PumpedCluster): number {
-  return [...cluster.seats.values()].reduce((sum, { node }) => sum + node.moves().strays, 0);
+  return [...cluster.seats.values()].reduce((sum, { node }) => sum + node.rebalanceStats().strays, 0);
 }
 
 /** Lets time pass until the change is over and nothing lies where it does not belong. */
@@ -91,11 +91,11 @@ describe('a join', () => {
     settle(cluster);
     assertPlaced(cluster);
     const moved = names.filter((name) => cluster.stored('n5', name) !== undefined);
-    const { rowsTotal, partitionsDone, partitions } = cluster.node('n5').moves();
+    const { rowsTotal, partitionsDone, partitions } = cluster.node('n5').rebalanceStats();
     assert.equal(rowsTotal, moved.length, 'each row came once');
     assert.equal(partitionsDone, partitions);
     let cleaned = 0;
-    for (const { node } of cluster.seats.values()) cleaned += node.moves().partitionsCleaned;
+    for (const { node } of cluster.seats.values()) cleaned += node.rebalanceStats().partitionsCleaned;
     const lost = before.read.partitionCount * 3 - countKept(before, cluster.node('n1').topology);
     assert.ok(cleaned > 0 && cleaned <= lost, `${cleaned} of ${lost}`);
     for (const name of names) assert.equal(cluster.mustRead('n5', name), `value of ${name}`);
@@ -129,7 +129,7 @@ describe('a join', () => {
   it('of a node whose disk is lost on the way begins anew', () => {
     const cluster = filled();
     join(cluster);
-    for (let i = 0; cluster.node('n5').moves().partitionsDone < 5; i++) {
+    for (let i = 0; cluster.node('n5').rebalanceStats().partitionsDone < 5; i++) {
       assert.ok(i < 2000);
       cluster.advance(10);
     }
@@ -146,18 +146,18 @@ describe('a join', () => {
   it('of a node that is started again on the way goes on', () => {
     const cluster = filled();
     join(cluster);
-    for (let i = 0; cluster.node('n5').moves().partitionsDone < 10; i++) {
+    for (let i = 0; cluster.node('n5').rebalanceStats().partitionsDone < 10; i++) {
       assert.ok(i < 2000);
       cluster.advance(10);
     }
-    const before = cluster.node('n5').moves().rows;
+    const before = cluster.node('n5').rebalanceStats().rows;
     cluster.advance(1100);
     cluster.kill('n5');
     cluster.advance(500);
     cluster.restart('n5');
     settle(cluster);
     assertPlaced(cluster);
-    const { rowsTotal } = cluster.node('n5').moves();
+    const { rowsTotal } = cluster.node('n5').rebalanceStats();
     const moved = names.filter((name) => cluster.stored('n5', name) !== undefined);
     assert.ok(before + rowsTotal <= moved.length * 1.3, `${before} + ${rowsTotal} of ${moved.length}`);
     cluster.finish();
@@ -166,7 +166,7 @@ describe('a join', () => {
   it('that is given up leaves nothing behind', () => {
     const cluster = filled();
     join(cluster);
-    for (let i = 0; cluster.node('n5').moves().partitionsDone < 5; i++) {
+    for (let i = 0; cluster.node('n5').rebalanceStats().partitionsDone < 5; i++) {
       assert.ok(i < 2000);
       cluster.advance(10);
     }
@@ -183,11 +183,11 @@ describe('a join', () => {
     cluster.advance(3000);
     cluster.add('n5', change(cluster, { kind: 'join', member: pumpedMember('n5') }));
     cluster.advance(5000);
-    assert.deepEqual(cluster.node('n5').moves().waitsFor, ['n3']);
+    assert.deepEqual(cluster.node('n5').rebalanceStats().waitsFor, ['n3']);
     assert.equal(cluster.node('n1').topology.read.has('n5'), false);
     cluster.restart('n3');
     settle(cluster);
-    assert.deepEqual(cluster.node('n5').moves().waitsFor, []);
+    assert.deepEqual(cluster.node('n5').rebalanceStats().waitsFor, []);
     assertPlaced(cluster);
     cluster.finish();
   });
@@ -233,7 +233,7 @@ describe('a member that is removed', () => {
       const { topology } = cluster.node('n4');
       return topology.read
         .partitionsOf('n4')
-        .filter((partition) => !cluster.node('n4').answersFor(partition, true)).length;
+        .filter((partition) => !cluster.node('n4').isReadyFor(partition, true)).length;
     };
     assert.ok(unsure() > 10, 'what it shares with n3 may be with n3 alone');
     change(cluster, { kind: 'remove', ids: ['n3'] });

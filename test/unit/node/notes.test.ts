@@ -22,7 +22,7 @@ function set(
     note === undefined ? undefined : bytesOf(note),
   ]);
   const answers: (CodedError | undefined)[] = [];
-  cluster.node(id).setNotes(new Map(lines), (error) => answers.push(error));
+  cluster.node(id).setMetadata(new Map(lines), (error) => answers.push(error));
   cluster.pump();
   assert.equal(answers.length, 1);
   return answers[0];
@@ -30,7 +30,7 @@ function set(
 
 function everywhere(cluster: PumpedCluster, expected: readonly string[]): void {
   for (const id of ids) {
-    const notes = [...cluster.node(id).notes].map(([name, note]) => `${name} ${byteString(note)}`);
+    const notes = [...cluster.node(id).metadata].map(([name, note]) => `${name} ${byteString(note)}`);
     assert.deepEqual(notes, expected, id);
   }
 }
@@ -43,7 +43,7 @@ describe('notes for all nodes', () => {
     cluster.isolate('n3');
     cluster.advance(2000, 100);
     set(cluster, 'n1', { a: undefined, c: '3' });
-    assert.equal(cluster.node('n3').notes.size, 2);
+    assert.equal(cluster.node('n3').metadata.size, 2);
     cluster.healAll();
     cluster.advance(5000, 100);
     everywhere(cluster, ['b 1', 'c 3']);

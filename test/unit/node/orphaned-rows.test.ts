@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { HashForest } from '../../../src/merkle/hash-forest.ts';
+import { MerkleForest } from '../../../src/merkle/hash-forest.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import { OrphanedRows } from '../../../src/node/rebalancing/orphaned-rows.ts';
 import { OrphanMarks } from '../../../src/node/repair/orphan-marks.ts';
@@ -21,7 +21,7 @@ import { place } from '../../../src/ring/placement.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, KIND_STRING } from '../../../src/rows/row.ts';
-import { advanced, begun } from '../../../src/topology/changes.ts';
+import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { Topology } from '../../../src/topology/topology.ts';
 import { ManualStorage } from '../../support/manual-storage.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
@@ -38,16 +38,16 @@ const members = ids.map((id) => ({
   peerPort: 2,
   httpPort: 0,
 }));
-const founding = Topology.founding(members, place(undefined, members, { partitionCount, replicaCount: 3 }));
-const begin = begun(
+const founding = Topology.bootstrap(members, place(undefined, members, { partitionCount, replicaCount: 3 }));
+const begin = applyRequest(
   founding,
   { kind: 'join', member: { ...members[0]!, id: 'f', host: 'f' } },
   1,
   0,
 ).topology;
 /** The page on which data are copied. */
-const copying = begin.phase === 'copy' ? begin : advanced(begin);
-const settled = advanced(advanced(copying));
+const copying = begin.phase === 'copy' ? begin : advanceEpoch(begin);
+const settled = advanceEpoch(advanceEpoch(copying));
 
 interface Given {
   readonly partition: number;
@@ -75,9 +75,9 @@ class Cellar {
       durability: 'always',
       log: LOG_SILENT,
       wake: () => {},
-      noteOfCommit: () => undefined,
+      commitMetadata: () => undefined,
       partitionCount,
-      watcher: new RepairMarks(new HashForest(), this.marks),
+      watcher: new RepairMarks(new MerkleForest(), this.marks),
     });
     this.replica.start({ time: 0, logical: 0 });
     const of = (): Topology => this.topology;
@@ -92,7 +92,7 @@ class Cellar {
       throttle: this.throttle,
     } as unknown as NodeContext;
     this.strays = new OrphanedRows(context, this.storage, this.marks, {
-      give: (partition, owner, done) => this.given.push({ partition, owner, done }),
+      pushTo: (partition, owner, done) => this.given.push({ partition, owner, done }),
     });
   }
 
@@ -269,7 +269,7 @@ describe('rows of others', () => {
   it('of a partition that is lost by a change are dropped when it is over, and not while it lasts', () => {
     const cellar = new Cellar();
     for (const name of lost.names) cellar.put(name);
-    for (const topology of [copying, advanced(copying)]) {
+    for (const topology of [copying, advanceEpoch(copying)]) {
       cellar.change(topology);
       cellar.ticks(20, 1000);
       assert.equal(cellar.given.length, 0);
@@ -297,7 +297,7 @@ describe('rows of others', () => {
       founding.isHolder(partition, 'a') && !settled.isHolder(partition, 'a');
     const mostly = partitions.filter(isLost).length;
     assert.ok(mostly > 4, 'more than are looked after at a time');
-    const cellar = new Cellar(advanced(copying));
+    const cellar = new Cellar(advanceEpoch(copying));
     cellar.ticks(20);
     assert.equal(cellar.strays.count, 0, 'what is not held at the start is no news');
     for (const name of lost.names) cellar.put(name);
@@ -340,7 +340,7 @@ describe('rows of others', () => {
   it('are left where they are by a node that is no member any more', () => {
     const others = members.filter(({ id }) => id !== 'a');
     const read = place(undefined, others, { partitionCount, replicaCount: 3 });
-    const cellar = new Cellar(Topology.founding(others, read));
+    const cellar = new Cellar(Topology.bootstrap(others, read));
     cellar.put(own.names[0]!);
     cellar.ticks(20, 1000);
     assert.equal(cellar.given.length, 0);
@@ -360,7 +360,7 @@ describe('rows of others', () => {
     for (let i = 0; i < 3; i++) cellar.given.shift()!.done(undefined);
     cellar.replica.commit();
     const [batch] = cellar.storage.pending;
-    assert.ok(batch!.batch.some(({ key }) => key === horizons.noteKey(foreign.partition)));
+    assert.ok(batch!.batch.some(({ key }) => key === horizons.metadataKey(foreign.partition)));
     assert.equal(
       batch!.batch.some(({ key }) => key === rowKeyOf(foreign.names[0]!)),
       false,

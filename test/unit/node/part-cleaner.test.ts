@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
-import type { Program } from '../../../src/node/api/api.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { isTombstone } from '../../../src/rows/row.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
@@ -15,7 +15,7 @@ const parts = { headBytes: 150, partBytes: 200, standbyBytes: 1000 };
 const quickHorizons = { horizonIntervalMs: 2000, horizonMarginMs: 5000 };
 
 /** Sets the time to live of a collection, milliseconds. */
-const expire: Program = {
+const expire: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ms]) {
     view.collection(byteString(key!)).expireAt = view.wall + Number(byteString(ms!));

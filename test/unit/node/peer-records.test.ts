@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ByteWriter } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { sealed } from '../../../src/base/sealed-note.ts';
+import { withChecksum } from '../../../src/base/sealed-note.ts';
 import { Link } from '../../../src/node/peers/link.ts';
 import { expectedRecordsKey } from '../../../src/node/recovery/expected-records.ts';
 import { type PeerAnswer, PeerAnswers } from '../../../src/node/recovery/peer-answers.ts';
@@ -23,13 +23,13 @@ class Notes {
   #waiting: StoredWaiter[] = [];
 
   get replica(): Replica {
-    const note: Replica['note'] = (key, value, waiter) => {
+    const writeMetadata: Replica['writeMetadata'] = (key, value, waiter) => {
       this.#waiting.push(waiter);
       if (this.fails) return;
       if (value === undefined) this.entries.delete(key);
       else this.entries.set(key, value);
     };
-    return { note } as unknown as Replica;
+    return { writeMetadata } as unknown as Replica;
   }
 
   commit(): void {
@@ -52,44 +52,44 @@ describe('cards of members that come and go', () => {
   it('those who go are forgotten, durably; those who stay are not', () => {
     const memory = new PeerRecords(['a', 'b']);
     const notes = new Notes();
-    memory.marked('a', past);
-    memory.marked('b', past);
+    memory.onMark('a', past);
+    memory.onMark('b', past);
     assert.deepEqual(stored(memory, notes), ['a', 'b']);
     memory.setMembers(['b', 'c']);
     assert.deepEqual(stored(memory, notes), ['b']);
     assert.equal(memory.of('a'), undefined);
-    memory.met('a');
-    assert.equal(memory.told('a'), undefined);
+    memory.onFirstContact('a');
+    assert.equal(memory.snapshotOf('a'), undefined);
     assert.equal(memory.of('b')?.actor, 7);
-    memory.marked('c', past);
-    memory.marked('a', past);
+    memory.onMark('c', past);
+    memory.onMark('a', past);
     assert.deepEqual(stored(memory, notes), ['b', 'c']);
   });
 
   it('one that comes back was never met', () => {
     const memory = new PeerRecords(['a']);
-    memory.marked('a', past);
+    memory.onMark('a', past);
     memory.setMembers([]);
     memory.setMembers(['a']);
-    memory.met('a');
-    assert.equal(memory.told('a'), undefined);
-    memory.marked('a', { ...past, generation: 0, actor: 9 });
-    memory.met('a');
-    assert.equal(memory.told('a')?.actor, 9);
+    memory.onFirstContact('a');
+    assert.equal(memory.snapshotOf('a'), undefined);
+    memory.onMark('a', { ...past, generation: 0, actor: 9 });
+    memory.onFirstContact('a');
+    assert.equal(memory.snapshotOf('a')?.actor, 9);
   });
 
   it('a card that could not be thrown away is thrown away later, but not that of one who came back', () => {
     const memory = new PeerRecords(['a', 'b']);
     const notes = new Notes();
-    memory.marked('a', past);
-    memory.marked('b', past);
+    memory.onMark('a', past);
+    memory.onMark('b', past);
     stored(memory, notes);
     memory.setMembers([]);
     notes.fails = true;
     assert.deepEqual(stored(memory, notes), ['a', 'b']);
     memory.setMembers(['b']);
     notes.fails = false;
-    memory.marked('b', { ...past, actor: 9 });
+    memory.onMark('b', { ...past, actor: 9 });
     assert.deepEqual(stored(memory, notes), ['b']);
     const read = new PeerRecords(['a', 'b']);
     const storage = new ManualStorage(true, notes.entries);
@@ -104,22 +104,22 @@ describe('what a member that asks is told', () => {
 
   it('is what was known when its process was met, however late and often it asks', () => {
     const memory = new PeerRecords(['a']);
-    memory.marked('a', past);
-    memory.met('a');
+    memory.onMark('a', past);
+    memory.onFirstContact('a');
     memory.acknowledged('a', time + 20, 0);
     memory.acknowledged('a', time + 10, 0);
-    assert.deepEqual([memory.told('a'), memory.told('a')], [past, past]);
-    memory.met('a');
-    assert.deepEqual(memory.told('a'), { ...past, time: time + 20, logical: 0 });
+    assert.deepEqual([memory.snapshotOf('a'), memory.snapshotOf('a')], [past, past]);
+    memory.onFirstContact('a');
+    assert.deepEqual(memory.snapshotOf('a'), { ...past, time: time + 20, logical: 0 });
   });
 
   it('is nothing if it was never met, and to its next process what it acknowledged, without an actor', () => {
     const memory = new PeerRecords(['a']);
-    memory.met('a');
+    memory.onFirstContact('a');
     memory.acknowledged('a', time, 1);
-    assert.equal(memory.told('a'), undefined);
-    memory.met('a');
-    assert.deepEqual(memory.told('a'), { generation: 0, actor: 0, reserved: 0, time, logical: 1 });
+    assert.equal(memory.snapshotOf('a'), undefined);
+    memory.onFirstContact('a');
+    assert.deepEqual(memory.snapshotOf('a'), { generation: 0, actor: 0, reserved: 0, time, logical: 1 });
   });
 
   it('is stored at once if nothing was known, and read back', () => {
@@ -131,8 +131,8 @@ describe('what a member that asks is told', () => {
     notes.commit();
     const read = new PeerRecords(['a']);
     read.load(new ManualStorage(true, notes.entries));
-    read.met('a');
-    assert.equal(read.told('a')?.time, time);
+    read.onFirstContact('a');
+    assert.equal(read.snapshotOf('a')?.time, time);
   });
 
   it('is read back from the longer notes of the first release', () => {
@@ -144,9 +144,9 @@ describe('what a member that asks is told', () => {
     writer.u8(3);
     writeDiskRecord(writer, { ...past, time: 1 });
     const memory = new PeerRecords(['a']);
-    memory.load(new ManualStorage(true, new Map([['\xffpeera', sealed(writer.view())]])));
-    memory.met('a');
-    assert.deepEqual(memory.told('a'), past);
+    memory.load(new ManualStorage(true, new Map([['\xffpeera', withChecksum(writer.view())]])));
+    memory.onFirstContact('a');
+    assert.deepEqual(memory.snapshotOf('a'), past);
   });
 });
 
@@ -159,42 +159,42 @@ describe('members that are asked what they remember', () => {
     const answers = new PeerAnswers([a, b]);
     answers.get('a')!.expected = undefined;
     assert.equal(answers.unheard, 1);
-    const { came, isChanged } = answers.follow([a, c]);
-    assert.deepEqual([idsOf(came), isChanged], [['c'], true]);
+    const { added, isChanged } = answers.setMembers([a, c]);
+    assert.deepEqual([idsOf(added), isChanged], [['c'], true]);
     assert.deepEqual(idsOf([...answers.all()]), ['a', 'c']);
-    assert.deepEqual([idsOf(answers.heard()), answers.unheard], [['a'], 1]);
-    assert.ok(answers.follow([a]).isChanged);
+    assert.deepEqual([idsOf(answers.answered()), answers.unheard], [['a'], 1]);
+    assert.ok(answers.setMembers([a]).isChanged);
     assert.equal(answers.unheard, 0);
-    assert.equal(answers.follow([a]).isChanged, false);
+    assert.equal(answers.setMembers([a]).isChanged, false);
   });
 
   it('one that went and came back has another link; it has told if it did before', () => {
     const answers = new PeerAnswers([link('a'), link('b')]);
     answers.get('a')!.expected = undefined;
-    assert.deepEqual(idsOf(answers.follow([link('a')]).came), ['a']);
-    assert.equal(answers.get('a')!.told, true);
-    answers.follow([]);
-    answers.follow([link('a'), link('b')]);
-    assert.deepEqual([answers.get('a')!.told, answers.get('b')!.told], [true, false]);
+    assert.deepEqual(idsOf(answers.setMembers([link('a')]).added), ['a']);
+    assert.equal(answers.get('a')!.hasAnswered, true);
+    answers.setMembers([]);
+    answers.setMembers([link('a'), link('b')]);
+    assert.deepEqual([answers.get('a')!.hasAnswered, answers.get('b')!.hasAnswered], [true, false]);
   });
 
   it('only those whose word is durable are told how far the disk has come, the longest waiting first', () => {
     const links = ['a', 'b', 'c', 'd', 'e'].map(link);
     for (const one of links) one.up = true;
     const answers = new PeerAnswers(links);
-    assert.equal(answers.dueForMark(past, 1000).length, 0);
+    assert.equal(answers.dueForReport(past, 1000).length, 0);
     for (const [i, answer] of [...answers.all()].entries()) {
-      answer.noted();
-      answer.markedAt = 100 - i;
+      answer.releaseAcknowledgements();
+      answer.reportedAt = 100 - i;
     }
-    assert.deepEqual(idsOf(answers.dueForMark(past, 1000)), ['e', 'd', 'c']);
+    assert.deepEqual(idsOf(answers.dueForReport(past, 1000)), ['e', 'd', 'c']);
     for (const answer of answers.all()) {
-      answer.marked = past;
-      answer.markedAt = 1000;
+      answer.reported = past;
+      answer.reportedAt = 1000;
     }
-    assert.equal(answers.dueForMark(past, 2000).length, 0);
-    assert.equal(answers.dueForMark({ ...past, time: 51 }, 2000).length, 3);
-    assert.equal(answers.dueForMark(past, 11_000).length, 3);
+    assert.equal(answers.dueForReport(past, 2000).length, 0);
+    assert.equal(answers.dueForReport({ ...past, time: 51 }, 2000).length, 3);
+    assert.equal(answers.dueForReport(past, 11_000).length, 3);
   });
 
   it('a newcomer is compared with the first word of the disk, also after a restart; who was heard with nothing', () => {
@@ -211,7 +211,7 @@ describe('members that are asked what they remember', () => {
     answers.get('a')!.expected = undefined;
     assert.equal(stored(), false);
     assert.equal(answers.get('a')!.link.withheld === undefined, true);
-    answers.follow([link('a'), link('b')]);
+    answers.setMembers([link('a'), link('b')]);
     assert.deepEqual(answers.get('b')!.expected, opened);
     assert.ok(stored());
 
@@ -220,8 +220,8 @@ describe('members that are asked what they remember', () => {
     assert.deepEqual([next.get('a')!.expected?.time, next.get('b')!.expected?.time], [99, 10]);
 
     const renewed = { ...past, generation: 2, reserved: 0, time: 0 };
-    answers.expectNothing(renewed);
-    answers.follow([link('b'), link('c')]);
+    answers.resetExpected(renewed);
+    answers.setMembers([link('b'), link('c')]);
     assert.deepEqual([answers.get('b')!.expected, answers.get('c')!.expected], [renewed, renewed]);
   });
 
@@ -234,7 +234,7 @@ describe('members that are asked what they remember', () => {
     notes.commit();
     assert.equal(answers.get('a')!.link.withheld === undefined, false);
     notes.fails = false;
-    answers.storeAgain(notes.replica);
+    answers.retryStore(notes.replica);
     notes.commit();
     assert.equal(answers.get('a')!.link.withheld === undefined, true);
   });

@@ -5,15 +5,15 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { compareStamps, encodeStamp, STAMP_NONE } from '../../../src/rows/row.ts';
+import { compareTimestamps, encodeTimestamp, TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import {
   decodeMessages,
   type MessageHandler,
   writeCount,
   writeFlushedUpTo,
-  writeForwardReplyHead,
+  writeForwardReplyHeader,
   writeReadFlushedUpTo,
-  writeReadStamp,
+  writeReadTimestamp,
   writeScan,
 } from '../../../src/wire/messages.ts';
 import { messageNames, PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
@@ -37,7 +37,7 @@ function lastFrame(cluster: PumpedCluster, from: string, to: string): Uint8Array
   return cluster.waiting(from, to).at(-1)!;
 }
 
-const farAhead = encodeStamp({ time: 2_000_000_000_000, logical: 0, actor: 9, counter: 9 });
+const farAhead = encodeTimestamp({ time: 2_000_000_000_000, logical: 0, actor: 9, counter: 9 });
 
 describe('a peer that lies', () => {
   test('a READ_FLUSHED_UP_TO far ahead of our clock does not kill our data', () => {
@@ -45,7 +45,7 @@ describe('a peer that lies', () => {
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
     const read = cluster.read('n1', key);
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     const id = idOf(lastFrame(cluster, 'n1', 'n2'), 'read');
     cluster.node('n1').frame(
       'n2',
@@ -65,9 +65,9 @@ describe('a peer that lies', () => {
     // The last word about the write goes with a tick.
     cluster.advance(5);
     const { wallMs } = cluster.seat('n1').clock;
-    const made = encodeStamp({ time: wallMs + 100, logical: 0, actor: 0x8000_0000_0009, counter: 9 });
+    const made = encodeTimestamp({ time: wallMs + 100, logical: 0, actor: 0x8000_0000_0009, counter: 9 });
     const read = cluster.read('n1', key);
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     const id = idOf(lastFrame(cluster, 'n1', 'n2'), 'read');
     for (const write of [writeReadFlushedUpTo, writeFlushedUpTo]) {
       const frame = cluster.forge('n2', 'n1', (writer) => write(writer, id, made));
@@ -88,19 +88,19 @@ describe('a peer that lies', () => {
     cluster.mustWrite('n1', 'another key', 'w');
     // The last word about the write goes with a tick.
     cluster.advance(5);
-    const stamp = encodeStamp({
+    const stamp = encodeTimestamp({
       time: cluster.seat('n1').clock.wallMs + 100,
       logical: 0,
       actor: 9,
       counter: 9,
     });
     const read = cluster.read('n1', key);
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     const id = idOf(lastFrame(cluster, 'n1', 'n2'), 'read');
     const before = cluster.node('n1').figures().framesDamaged;
     cluster.node('n1').frame(
       'n2',
-      cluster.forge('n2', 'n1', (writer) => writeReadStamp(writer, id, stamp)),
+      cluster.forge('n2', 'n1', (writer) => writeReadTimestamp(writer, id, stamp)),
     );
     cluster.pump();
     assert.equal(cluster.node('n1').figures().framesDamaged, before + 1);
@@ -114,11 +114,11 @@ describe('a peer that lies', () => {
     const key = cluster.keyNotAt('n1');
     cluster.mustWrite('n1', key, 'v');
     const read = cluster.read('n1', key);
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     const target = cluster.ids.find((id) => id !== 'n1' && cluster.waiting('n1', id).length > 0)!;
     const id = idOf(lastFrame(cluster, 'n1', target), 'forward');
     const reply = cluster.forge(target, 'n1', (writer) => {
-      const at = writeForwardReplyHead(writer, id, 1);
+      const at = writeForwardReplyHeader(writer, id, 1);
       writer.blob(new Uint8Array(3));
       writer.blobEnd(at);
     });
@@ -151,7 +151,7 @@ describe('a peer that lies', () => {
       }
     });
     cluster.node('n1').frame('n2', flood);
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     const refused = cluster
       .waiting('n1', 'n2')
       .flatMap(messageNames)
@@ -243,7 +243,7 @@ describe('liveness', () => {
     cluster.mustWrite('n1', 'plum', 'v');
     cluster.advance(500);
     assert.equal(cluster.mustRead('n2', 'plum'), 'v');
-    assert.ok(compareStamps(STAMP_NONE, farAhead) < 0);
+    assert.ok(compareTimestamps(TIMESTAMP_NONE, farAhead) < 0);
     cluster.finish();
   });
 });

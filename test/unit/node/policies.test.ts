@@ -292,16 +292,16 @@ describe('policies set at run time', () => {
 
   test('the document keeps its order of lines and tells damage from truth', () => {
     const rule = { prefix: 'a', policy: strict, time: 5, logical: 0, node: 'n1' };
-    const note = PolicyDocument.EMPTY.with([rule, { ...rule, prefix: 'b', policy: undefined }]).note();
+    const note = PolicyDocument.EMPTY.with([rule, { ...rule, prefix: 'b', policy: undefined }]).encode();
     assert.deepEqual(
-      PolicyDocument.ofNote(note)
+      PolicyDocument.decode(note)
         ?.rules()
         .map(({ prefix }) => prefix),
       ['a', 'b'],
     );
     const flipped = note.slice();
     writeU32(flipped, 0, readU32(note, 0) ^ 0x100);
-    assert.equal(PolicyDocument.ofNote(flipped), undefined);
+    assert.equal(PolicyDocument.decode(flipped), undefined);
   });
 });
 

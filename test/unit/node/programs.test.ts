@@ -3,7 +3,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
-import { type KeysView, KeyUnknown, type Program, type UpdateFunction } from '../../../src/node/api/api.ts';
+import {
+  KeyNotLoaded,
+  type KeysView,
+  type TransactionFunction,
+  type UpdateFunction,
+} from '../../../src/node/api/api.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster, textBody, updatesForTests } from '../../support/pumped-cluster.ts';
 
@@ -14,7 +19,7 @@ function numberAt(view: KeysView, key: string): number {
 }
 
 /** Takes one from the first key and gives it to the second: their sum stays as it is. */
-const move: Program = {
+const move: TransactionFunction = {
   keysOf: (args) => args.slice(0, 2).map((arg) => byteString(arg)),
   run(view, args): string {
     const [from, to] = args.map((arg) => byteString(arg));
@@ -26,7 +31,7 @@ const move: Program = {
 };
 
 /** Adds up keys that nobody named. */
-const total: Program = {
+const total: TransactionFunction = {
   keysOf: () => [],
   run(view, [tag, count]): string {
     runs.total++;
@@ -37,7 +42,7 @@ const total: Program = {
 const runs = { total: 0 };
 
 /** Follows a key to the one it names, which nobody was told of. */
-const follow: Program = {
+const follow: TransactionFunction = {
   keysOf: () => [],
   run(view, args): string {
     const next = view.get(byteString(args[0]!));
@@ -47,7 +52,7 @@ const follow: Program = {
 };
 
 /** Goes on after it met a key of which nothing was heard yet, as scripts do to find out which others they need. */
-const insist: Program = {
+const insist: TransactionFunction = {
   keysOf: () => [],
   run(view, args): string {
     let unknown: unknown;
@@ -56,7 +61,7 @@ const insist: Program = {
       try {
         if (view.collection(byteString(key)).kind !== 0) found++;
       } catch (error) {
-        if (!(error instanceof KeyUnknown)) throw error;
+        if (!(error instanceof KeyNotLoaded)) throw error;
         unknown = error;
       }
     }
@@ -66,7 +71,7 @@ const insist: Program = {
 };
 
 /** Writes a hash. */
-const storeHash: Program = {
+const storeHash: TransactionFunction = {
   keysOf: (args) => args.map((arg) => byteString(arg)),
   run(view, [key]): string {
     const hash = view.collection(byteString(key!));
@@ -76,7 +81,7 @@ const storeHash: Program = {
   },
 };
 
-const updates = new Map<string, UpdateFunction | Program>([
+const updates = new Map<string, UpdateFunction | TransactionFunction>([
   ...updatesForTests,
   ['move', move],
   ['follow', follow],
@@ -146,7 +151,7 @@ describe('a program', () => {
     cluster.watch = (from, _to, frame) => {
       if (from === 'n1' && frame.length > 100_000) frames.push(frame.length);
     };
-    const fill: Program = {
+    const fill: TransactionFunction = {
       keysOf: () => keys,
       run(view): null {
         for (const key of keys) view.put(key, textBody('x'.repeat(1_000_000)), true);

@@ -15,7 +15,7 @@ import {
   type TopicKind,
   topicOfKey,
 } from '../../../src/node/api/pubsub.ts';
-import { begun } from '../../../src/topology/changes.ts';
+import { applyRequest } from '../../../src/topology/changes.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions, pumpedMember } from '../../support/pumped-cluster.ts';
 
@@ -231,7 +231,12 @@ describe('publish and subscribe', () => {
   it('includes a node that joins', () => {
     const cluster = new PumpedCluster();
     const ear = subscribe(cluster, 'n1', 'news');
-    const joining = begun(cluster.node('n1').topology, { kind: 'join', member: pumpedMember('n4') }, 1, 1000);
+    const joining = applyRequest(
+      cluster.node('n1').topology,
+      { kind: 'join', member: pumpedMember('n4') },
+      1,
+      1000,
+    );
     for (const id of cluster.ids) cluster.node(id).learnTopology(joining.topology);
     cluster.add('n4', joining.topology);
     cluster.advance(1000);

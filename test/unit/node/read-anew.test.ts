@@ -31,7 +31,7 @@ test('what was written back before a read began anew says nothing of what it fin
     'n1',
     cluster.forge('n1', 'n2', (writer) => writeTopology(writer, topology)),
   );
-  cluster.endTurn('n2');
+  cluster.endIteration('n2');
   assert.equal(storage.pending.length, 1, 'the epoch is being stored');
   for (const other of ['n1', 'n4']) cluster.hold('n2', other);
   const read = cluster.read('n2', key);
@@ -44,7 +44,7 @@ test('what was written back before a read began anew says nothing of what it fin
   writeAlone('n4', 'second');
   cluster.hold('n3', 'n2');
   storage.complete();
-  cluster.endTurn('n2');
+  cluster.endIteration('n2');
   assert.equal(node.topology.epoch, 4);
   cluster.pump();
   // Its own copy is not durable yet, and the other is slow: a third is asked.

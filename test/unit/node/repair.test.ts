@@ -6,7 +6,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import type { RepairProgress } from '../../../src/node/api/repair-demand.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { writeFamilyHead } from '../../../src/wire/messages.ts';
+import { writeFamilyHeader } from '../../../src/wire/messages.ts';
 import {
   REPAIR_ENTRIES,
   REPAIR_NODES,
@@ -237,7 +237,7 @@ describe('nonsense from a peer', () => {
       for (const fill of [0, 1, 0x7f, 0xff]) {
         for (const length of [0, 3, 8, 9, 40]) {
           const frame = cluster.forge('n2', 'n1', (writer) => {
-            writeFamilyHead(writer, type, 99);
+            writeFamilyHeader(writer, type, 99);
             writer.blob(new Uint8Array(length).fill(fill));
           });
           cluster.node('n1').frame('n2', frame);

@@ -178,7 +178,7 @@ describe('updates', () => {
     const primary = 'n1';
     const key = cluster.keyOf(primary);
     const first = cluster.update(primary, key, 'look');
-    cluster.endTurn(primary);
+    cluster.endIteration(primary);
     const asked = cluster.waiting(primary, 'n2').length > 0 ? 'n2' : 'n3';
     const writer = asked === 'n2' ? 'n3' : 'n2';
     // The answer to the round's question lies in the box; the write passes the primary by.

@@ -8,7 +8,7 @@ import { describe, test } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import { UPDATES } from '../../../src/commands/strings/updates.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
-import type { Program, UpdateFunction } from '../../../src/node/api/api.ts';
+import type { TransactionFunction, UpdateFunction } from '../../../src/node/api/api.ts';
 import { rowExpireAt } from '../../../src/rows/row.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
@@ -178,7 +178,7 @@ describe('the default expiry of a policy', () => {
 
 describe('a transaction on keys of which some are linearizable', () => {
   const strict: Policy = { r: 2, w: 2, strict: true };
-  const two: Program = {
+  const two: TransactionFunction = {
     keysOf: (args) => args.slice(0, 1).map((arg) => byteString(arg)),
     run: (view, args) => {
       // The second key is not among those it is known to touch, as in a script.
@@ -188,7 +188,7 @@ describe('a transaction on keys of which some are linearizable', () => {
   };
 
   test('is refused, whichever comes first, also where that shows only when it runs', () => {
-    const updates = new Map<string, UpdateFunction | Program>([...UPDATES, ['two', two]]);
+    const updates = new Map<string, UpdateFunction | TransactionFunction>([...UPDATES, ['two', two]]);
     const cluster = new PumpedCluster({
       updates,
       policy: lasting,
@@ -214,8 +214,8 @@ describe('a transaction on keys of which some are linearizable', () => {
   });
 
   test('runs as it began, though a policy is set while it waits', () => {
-    const both: Program = { ...two, keysOf: (args) => args.map((arg) => byteString(arg)) };
-    const updates = new Map<string, UpdateFunction | Program>([...UPDATES, ['both', both]]);
+    const both: TransactionFunction = { ...two, keysOf: (args) => args.map((arg) => byteString(arg)) };
+    const updates = new Map<string, UpdateFunction | TransactionFunction>([...UPDATES, ['both', both]]);
     const cluster = new PumpedCluster({ updates, policy: lasting });
     const [first, second] = ['{t}a', '{t}b'];
     cluster.hold('n2', 'n1');

@@ -21,7 +21,7 @@ import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { decodeContext, encodeContext } from '../../../src/rows/context.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { mergeRows } from '../../../src/rows/merge.ts';
-import { KIND_STRING, type Row, STAMP_NONE } from '../../../src/rows/row.ts';
+import { KIND_STRING, type Row, TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { PumpedCluster, textBody } from '../../support/pumped-cluster.ts';
 
@@ -42,14 +42,14 @@ class OneRow {
     this.#random = { u32: () => prng.u32() };
     this.#composer = new SiblingComposer(this.#random);
     this.#actor = drawActor(this.#random);
-    const replica = { held: () => this.row, flushes: { of: () => STAMP_NONE }, rowsReplaced: 0 };
+    const replica = { held: () => this.row, flushes: { of: () => TIMESTAMP_NONE }, rowsReplaced: 0 };
     this.#context = {
       self: id,
       limits: NODE_LIMITS_DEFAULT,
       log: LOG_SILENT,
       replica,
-      identity: { hlc: this.#hlc, isContinued: true },
-      tally: new NodeCounters(),
+      identity: { hlc: this.#hlc, hasCompleteHistory: true },
+      counters: new NodeCounters(),
       now: () => 0,
       wall: () => wall,
     } as unknown as ComposerContext;
@@ -187,9 +187,9 @@ describe('contexts a step behind', () => {
 
 test('a node that loses rows twice in one run gives no dot twice, though its counters begin anew', () => {
   const composer = new SiblingComposer(new Prng(1));
-  const identity = { actor: 1, isContinued: false };
-  const replica = { held: () => undefined, flushes: { of: () => STAMP_NONE }, rowsReplaced: 0 };
-  const own = { self: 'n1', limits: NODE_LIMITS_DEFAULT, tally: new NodeCounters(), identity, replica };
+  const identity = { actor: 1, hasCompleteHistory: false };
+  const replica = { held: () => undefined, flushes: { of: () => TIMESTAMP_NONE }, rowsReplaced: 0 };
+  const own = { self: 'n1', limits: NODE_LIMITS_DEFAULT, counters: new NodeCounters(), identity, replica };
   const context = { ...own, now: () => 0, wall: () => wall } as unknown as ComposerContext;
   const writerOf = (counter: number): number => {
     const stamp = { time: wall, logical: 0, actor: identity.actor, counter };

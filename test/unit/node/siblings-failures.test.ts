@@ -70,11 +70,11 @@ describe('siblings on a full disk', () => {
     const { storage } = cluster.seat('n1');
     storage.automatic = false;
     const first = begin(cluster, 'n1', 'first');
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     // The first is on its way to the disk; the second is made of what lies there.
     const second = begin(cluster, 'n1', 'second');
     storage.complete(full());
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     storage.complete();
     storage.automatic = true;
     cluster.pump();
@@ -89,7 +89,7 @@ describe('siblings on a full disk', () => {
     const { storage } = cluster.seat('n1');
     storage.automatic = false;
     const first = begin(cluster, 'n1', 'first');
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     storage.complete(full());
     storage.automatic = true;
     cluster.pump();

@@ -20,7 +20,7 @@ function placeOf(cluster: PumpedCluster, key: string): { replicas: string[]; sta
   const slot = slotOf(key);
   return {
     replicas: [...cluster.table.preferenceList(slot)],
-    standIns: [...cluster.table.standIns(slot)],
+    standIns: [...cluster.table.fallbacks(slot)],
   };
 }
 

@@ -3,14 +3,14 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import type { Program, UpdateFunction } from '../../../src/node/api/api.ts';
+import type { TransactionFunction, UpdateFunction } from '../../../src/node/api/api.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster, updatesForTests } from '../../support/pumped-cluster.ts';
 
 const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 10_000 } };
 
 /** Sets fields of a hash, and replies how many there are. */
-const fill: Program = {
+const fill: TransactionFunction = {
   keysOf: ([key]) => [String.fromCharCode(...key!)],
   run(view, [key, ...fields]): number {
     const hash = view.collection(String.fromCharCode(...key!));
@@ -21,7 +21,7 @@ const fill: Program = {
 };
 
 /** The hash expires half a second from now. */
-const expire: Program = {
+const expire: TransactionFunction = {
   keysOf: ([key]) => [String.fromCharCode(...key!)],
   run(view, [key]): number {
     view.collection(String.fromCharCode(...key!)).expireAt = view.wall + 500;
@@ -29,7 +29,7 @@ const expire: Program = {
   },
 };
 
-const updates = new Map<string, UpdateFunction | Program>([
+const updates = new Map<string, UpdateFunction | TransactionFunction>([
   ...updatesForTests,
   ['fill', fill],
   ['expire', expire],

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../src/coordinator/policy.ts';
 import { Node } from '../../../src/node/node.ts';
-import { REDO_PREFIX, rowsOfNote } from '../../../src/replica/redo-records.ts';
+import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../../../src/replica/redo-records.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
@@ -18,7 +18,7 @@ import { carryOut } from '../../support/topologies.ts';
 function until(cluster: PumpedCluster, isDone: () => boolean): void {
   for (let round = 0; round < 200 && !isDone(); round++) {
     for (const id of cluster.ids) {
-      cluster.endTurn(id);
+      cluster.endIteration(id);
       for (const to of cluster.ids.toReversed()) {
         if (id === to || isDone() || cluster.isHeld(id, to)) continue;
         if (cluster.waiting(id, to).length > 0) cluster.deliver(id, to);
@@ -35,7 +35,7 @@ function keyThat(isSuch: (slot: number) => boolean): string {
 /** Whether a note of a record on the disk of a node holds rows. */
 function keepsRows(cluster: PumpedCluster, id: string): boolean {
   return [...cluster.seat(id).storage.entries].some(
-    ([name, note]) => name.startsWith(REDO_PREFIX) && rowsOfNote(note).size > 0,
+    ([name, note]) => name.startsWith(CONSENSUS_RECORD_PREFIX) && rowsOfStoredRecord(note).size > 0,
   );
 }
 
@@ -247,7 +247,7 @@ describe('a strict write', () => {
     assert.ok(areSettled());
     const write = cluster.write('n1', key, 'value');
     until(cluster, () => write.isDone);
-    cluster.endTurn('n1');
+    cluster.endIteration('n1');
     // The others are told to merge it, and their disks do not have it yet.
     for (const id of ['n2', 'n3']) while (cluster.waiting('n1', id).length > 0) cluster.deliver('n1', id);
     assert.deepEqual(
@@ -310,7 +310,9 @@ describe('a strict write', () => {
     cluster.advance(1000, 50);
     for (const id of cluster.ids) {
       assert.equal(textOf(cluster.stored(id, key)), 'one');
-      const notes = [...cluster.seat(id).storage.entries].filter(([name]) => name.startsWith(REDO_PREFIX));
+      const notes = [...cluster.seat(id).storage.entries].filter(([name]) =>
+        name.startsWith(CONSENSUS_RECORD_PREFIX),
+      );
       assert.equal(notes.length, 1);
       assert.ok(notes[0]![1].length < 80, 'no row is kept in it');
     }

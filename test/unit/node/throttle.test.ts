@@ -122,11 +122,11 @@ describe('who waits', () => {
     const throttle = new Throttle(limits);
     const order: string[] = [];
     throttle.tick(0, 0, 0);
-    throttle.patient.spend(11);
-    throttle.patient.whenOpen(() => order.push('first'));
+    throttle.routine.spend(11);
+    throttle.routine.whenOpen(() => order.push('first'));
     // There is enough again, but nobody was let on yet.
     throttle.tick(1000, 0, 0);
-    throttle.patient.whenOpen(() => order.push('second'));
+    throttle.routine.whenOpen(() => order.push('second'));
     assert.deepEqual(order, []);
     throttle.release();
     assert.deepEqual(order, ['first', 'second']);

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
-import { begun } from '../../../src/topology/changes.ts';
+import { applyRequest } from '../../../src/topology/changes.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCache } from '../../support/caching-clients.ts';
 import { PumpedCluster, type PumpedOptions, pumpedMember, textBody } from '../../support/pumped-cluster.ts';
@@ -132,7 +132,7 @@ describe('tracking', () => {
     drops(() => cluster.restart('n3'));
     drops(() => {
       const member = pumpedMember('n4');
-      const { topology } = begun(cluster.node('n1').topology, { kind: 'join', member }, 1, 1000);
+      const { topology } = applyRequest(cluster.node('n1').topology, { kind: 'join', member }, 1, 1000);
       cluster.node('n2').learnTopology(topology);
     });
   });

@@ -10,7 +10,7 @@ import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { RequestOptions, ScanPage } from '../../../src/node/api/api.ts';
 import type { NodeId } from '../../../src/ports/transport.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { STAMP_NONE } from '../../../src/rows/row.ts';
+import { TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { writeRead } from '../../../src/wire/messages.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { textOf } from '../../support/pumped-cluster.ts';
@@ -391,7 +391,7 @@ describe('reads while a partition moves', () => {
     cluster.learn(4, 'n1');
     const answers: string[] = [];
     const frame = cluster.forge('n2', 'n1', (writer) =>
-      writeRead(writer, 77, 1000, false, rowKeyOf(key), STAMP_NONE, true),
+      writeRead(writer, 77, 1000, false, rowKeyOf(key), TIMESTAMP_NONE, true),
     );
     cluster.trace = [];
     cluster.node('n1').frame('n2', frame);

@@ -6,8 +6,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type ByteString, bytesOf } from '../../../src/base/bytes.ts';
-import { askedBy } from '../../../src/commands/acl/permission.ts';
-import { UserBook } from '../../../src/commands/acl/user-registry.ts';
+import { accessRequestsOf } from '../../../src/commands/acl/permission.ts';
+import { UserRegistry } from '../../../src/commands/acl/user-registry.ts';
 import { CommandTable } from '../../../src/commands/core/command-lookup.ts';
 import { HANDLERS } from '../../../src/commands/handlers.ts';
 import { COMMANDS } from '../../../src/commands/metadata.ts';
@@ -20,8 +20,8 @@ import { PumpedCluster } from '../../support/pumped-cluster.ts';
 const ids = ['n1', 'n2', 'n3'];
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 
-function bookAt(cluster: PumpedCluster, id: string): UserBook {
-  return new UserBook({ node: cluster.node(id), table, facts: new FakeFacts() });
+function bookAt(cluster: PumpedCluster, id: string): UserRegistry {
+  return new UserRegistry({ node: cluster.node(id), table, facts: new FakeFacts() });
 }
 
 function set(
@@ -42,8 +42,8 @@ function set(
 function mayGive(cluster: PumpedCluster, id: string, name: ByteString, line: string): boolean | undefined {
   const account = bookAt(cluster, id).find(name);
   if (account === undefined) return undefined;
-  const [asked] = askedBy(table, line.split(' ').map(bytesOf));
-  return account.rights?.denialOf(asked!) === undefined;
+  const [asked] = accessRequestsOf(table, line.split(' ').map(bytesOf));
+  return account.permissions?.denialOf(asked!) === undefined;
 }
 
 function everywhere(
@@ -141,7 +141,7 @@ describe('users of a cluster', () => {
       for (const id of ['n1', 'n2']) cluster.hold(id, 'n3');
       cluster.restart('n3');
       let known: boolean | undefined;
-      cluster.node('n3').learn(() => {
+      cluster.node('n3').syncPolicies(() => {
         known = mayGive(cluster, 'n3', 'bob', 'GET a');
       });
       cluster.pump();
@@ -153,7 +153,7 @@ describe('users of a cluster', () => {
       cluster.kill('n3');
       cluster.restart('n3');
       let isDone = false;
-      cluster.node('n3').learn(() => {
+      cluster.node('n3').syncPolicies(() => {
         isDone = true;
       });
       cluster.advance(1500, 100);
@@ -165,17 +165,17 @@ describe('users of a cluster', () => {
   test('may be thousands, and leave no room taken when they are gone', () => {
     const cluster = new PumpedCluster();
     set(cluster, 'n1', 'bob', 'on');
-    const [content] = versionsOf(cluster.node('n1').notes.get('+user bob'));
+    const [content] = versionsOf(cluster.node('n1').metadata.get('+user bob'));
     for (let round = 0; round < 3; round++) {
       for (const version of [content!, new Uint8Array(0)]) {
         const names = Array.from({ length: 1500 }, (_, at) => `+user u${round}-${at}`);
         const changes = new Map(names.map((name) => [name, () => version]));
-        cluster.node('n1').changeVersions(changes, (error) => assert.equal(error, undefined));
+        cluster.node('n1').updateMetadataVersions(changes, (error) => assert.equal(error, undefined));
         cluster.pump();
         assert.equal(bookAt(cluster, 'n3').all().length, version === content ? 1502 : 2);
       }
     }
-    assert.equal(cluster.node('n3').notes.size, 1001);
+    assert.equal(cluster.node('n3').metadata.size, 1001);
     cluster.finish();
   });
 });

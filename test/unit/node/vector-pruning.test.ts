@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
-import type { Program } from '../../../src/node/api/api.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { isTombstone } from '../../../src/rows/row.ts';
@@ -12,7 +12,7 @@ import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 
 /** Sets fields of a hash, and replies which there are. */
-const set: Program = {
+const set: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...names]) {
     const hash = view.collection(byteString(key!));

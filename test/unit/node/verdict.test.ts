@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { figuresInKorean } from '../../../page/reasons.ts';
+import { detailsInKorean } from '../../../page/reasons.ts';
 import type { ChangeStatus, StatusReason } from '../../../src/node/api/status.ts';
 import {
   CHANGE_QUIET_MS,
@@ -30,7 +30,7 @@ function checkWords({ what, meaning, action }: StatusReason): void {
     assert.ok(words.length > 10 && !words.endsWith('.') && !/undefined|NaN|null/.test(words), words);
   }
   // The page says the same in Korean: a text that is worded otherwise must be known to it.
-  const korean = figuresInKorean({ what, meaning });
+  const korean = detailsInKorean({ what, meaning });
   for (const [figure] of `${what}; ${meaning}`.matchAll(/(?<![\w=])\d[\d.,]*(?<=\d)/g)) {
     assert.ok(korean.includes(figure), `${figure} of "${what}; ${meaning}" in "${korean}"`);
   }

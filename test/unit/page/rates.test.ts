@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ratesBetween } from '../../../page/rates.ts';
-import type { ActivityAnswer } from '../../../src/http/api/activity.ts';
-import type { PageLook } from '../../../src/main/process/cluster-overview.ts';
+import type { ActivityResponse } from '../../../src/http/api/activity.ts';
+import type { ClusterOverview } from '../../../src/main/process/cluster-overview.ts';
 
-const quiet: Omit<ActivityAnswer, 'node' | 'clockMs'> = {
+const quiet: Omit<ActivityResponse, 'node' | 'clockMs'> = {
   reads: 0,
   writes: 0,
   failures: 0,
@@ -17,10 +17,10 @@ const quiet: Omit<ActivityAnswer, 'node' | 'clockMs'> = {
 };
 
 function look(
-  ...activities: readonly (Partial<ActivityAnswer> & { node: string; clockMs: number })[]
-): PageLook {
+  ...activities: readonly (Partial<ActivityResponse> & { node: string; clockMs: number })[]
+): ClusterOverview {
   const nodes = activities.map((activity) => ({ id: activity.node, activity: { ...quiet, ...activity } }));
-  return { nodes } as unknown as PageLook;
+  return { nodes } as unknown as ClusterOverview;
 }
 
 const get = { name: 'get', failed: 0, p50Ms: 1, p99Ms: 2 };

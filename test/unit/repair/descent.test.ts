@@ -13,7 +13,7 @@ describe('the way down a hash tree', () => {
       for (let i = 0; i < 100; i++) for (const side of [pair.a, pair.b]) side.put(`key ${i}`, i);
       pair.a.put('only here', 500);
       const descents = new Descents(partitionCount);
-      for (const outcome of pair.compare(pair.a).outcomes) descents.note('b', outcome, 1000);
+      for (const outcome of pair.compare(pair.a).outcomes) descents.record('b', outcome, 1000);
       const [descent, ...others] = descents.status(1200);
       assert.equal(others.length, 0);
       const { levels, ...rest } = descent!;
@@ -37,8 +37,8 @@ describe('the way down a hash tree', () => {
     const descents = new Descents(64);
     for (let round = 0; round < 6; round++) {
       pair.b.put(`key ${round}`, round);
-      for (const outcome of pair.compare(pair.a).outcomes) descents.note('b', outcome, round);
-      for (const outcome of pair.compare(pair.a).outcomes) descents.note('b', outcome, round);
+      for (const outcome of pair.compare(pair.a).outcomes) descents.record('b', outcome, round);
+      for (const outcome of pair.compare(pair.a).outcomes) descents.record('b', outcome, round);
     }
     assert.deepEqual(
       descents.status(6).map(({ ageMs, rowsTaken }) => [ageMs, rowsTaken]),

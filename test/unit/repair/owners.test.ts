@@ -19,7 +19,7 @@ const gives = { wide: true, gives: true };
 function disown(side: Side): void {
   const members = ['x', 'y'].map((id) => ({ id, weight: 1, zone: 'z' }));
   const { partitionCount } = side.table;
-  side.topology = Topology.founding([], place(undefined, members, { partitionCount, replicaCount: 2 }));
+  side.topology = Topology.bootstrap([], place(undefined, members, { partitionCount, replicaCount: 2 }));
 }
 
 function damage(side: Side, key: string): void {

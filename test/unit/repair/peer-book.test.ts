@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { PartitionOutcome } from '../../../src/node/repair/outcome.ts';
-import { PeerBook } from '../../../src/node/repair/peer-state.ts';
+import { PeerRepairState } from '../../../src/node/repair/peer-state.ts';
 import { place } from '../../../src/ring/placement.ts';
 
 const members = ['a', 'b', 'c', 'd'].map((id) => ({ id, weight: 1, zone: 'z' }));
@@ -37,88 +37,87 @@ describe('a peer book', () => {
     let walked = 0;
     for (const { id } of members) {
       for (const { id: peer } of members) {
-        if (peer !== id) walked += new PeerBook(id, peer, table, intervalMs, 0).walked.length;
+        if (peer !== id) walked += new PeerRepairState(id, peer, table, intervalMs, 0).initiated.length;
       }
     }
     assert.equal(walked, 1024 * 3);
   });
 
   it('spreads a round over the interval, and begins the next one after it', () => {
-    const book = new PeerBook('a', 'b', table, intervalMs, 1000);
-    book.fitStretch(true);
+    const book = new PeerRepairState('a', 'b', table, intervalMs, 1000);
+    book.adjustRangeLength(true);
     const met = new Map<number, number>();
     const times: number[] = [];
     for (let now = 0; now < 1000 + 2 * intervalMs - 1; now += 1000) {
-      const stretch = book.takeStretch(now);
+      const stretch = book.takeRange(now);
       if (stretch.length === 0) continue;
       times.push(now);
-      assert.deepEqual(book.takeStretch(now), [], 'one stretch at a time');
+      assert.deepEqual(book.takeRange(now), [], 'one stretch at a time');
       for (const partition of stretch) met.set(partition, (met.get(partition) ?? 0) + 1);
-      book.stretchDone(true, now);
+      book.rangeDone(true, now);
     }
-    assert.deepEqual(new Set(met.keys()), new Set(book.walked));
+    assert.deepEqual(new Set(met.keys()), new Set(book.initiated));
     assert.deepEqual(new Set(met.values()), new Set([2]));
     assert.equal(book.rounds, 2);
     for (let i = 1; i < times.length; i++) assert.ok(times[i]! - times[i - 1]! >= 60_000, `${times}`);
   });
 
   it('does not count a round in which something was not compared', () => {
-    const book = new PeerBook('a', 'b', table, 1000, 0);
+    const book = new PeerRepairState('a', 'b', table, 1000, 0);
     for (let now = 0, stretches = 0; now < 1000; now += 10) {
-      if (book.takeStretch(now).length > 0) book.stretchDone(stretches++ > 0, now);
+      if (book.takeRange(now).length > 0) book.rangeDone(stretches++ > 0, now);
     }
     assert.equal(book.rounds, 0);
     assert.equal(book.roundBeganAt, Number.NEGATIVE_INFINITY);
-    for (let now = 1000; now < 2000; now += 10)
-      if (book.takeStretch(now).length > 0) book.stretchDone(true, now);
+    for (let now = 1000; now < 2000; now += 10) if (book.takeRange(now).length > 0) book.rangeDone(true, now);
     assert.equal(book.rounds, 1);
     assert.ok(book.roundBeganAt >= 1000);
   });
 
   it('looks again once where something differed, and everywhere when the member is back', () => {
-    const book = new PeerBook('a', 'b', table, intervalMs, 1e9);
-    const [first, second] = book.walked;
+    const book = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
+    const [first, second] = book.initiated;
     book.record(outcome(first!, { equal: false, differing: 1 }), false, 0, 0);
     book.record(outcome(second!), false, 0, 0);
-    assert.deepEqual(book.takeSoon(book.againMs - 1), []);
-    assert.deepEqual(book.takeSoon(book.againMs), [first]);
+    assert.deepEqual(book.takeSoon(book.recheckMs - 1), []);
+    assert.deepEqual(book.takeSoon(book.recheckMs), [first]);
     book.record(outcome(first!, { equal: false, differing: 1 }), false, 6000, 6000);
     assert.deepEqual(book.takeSoon(1e6), [], 'a third time only when there is time');
     assert.deepEqual(book.takeLater(1e6), [first]);
     assert.deepEqual(book.takeLater(2e6), []);
-    book.walkSoon(2e6);
+    book.compareAllSoon(2e6);
     assert.deepEqual(book.takeSoon(2e6 - 1), []);
     const soon: number[] = [];
     for (let taken = book.takeSoon(2e6); taken.length > 0; taken = book.takeSoon(2e6)) soon.push(...taken);
     assert.deepEqual(
       soon.toSorted((a, b) => a - b),
-      [...book.walked],
+      [...book.initiated],
     );
   });
 
   it('holds a partition for unknown from when a row was handed over, and looks when no more come', () => {
-    const book = new PeerBook('a', 'b', table, intervalMs, 1e9);
-    const notWalked = book.shared.find((partition) => !book.walked.includes(partition))!;
-    for (const partition of book.shared) book.heard(partition, true, 0);
+    const book = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
+    const notWalked = book.shared.find((partition) => !book.initiated.includes(partition))!;
+    for (const partition of book.shared) book.comparedByPeer(partition, true, 0);
     assert.equal(book.counts().unknown, 0);
-    book.handedOver(notWalked, 1000);
+    book.hintDelivered(notWalked, 1000);
     assert.equal(book.counts().unknown, 1);
-    book.handedOver(notWalked, 2000);
+    book.hintDelivered(notWalked, 2000);
     book.record(outcome(notWalked), false, 900, 2000);
     assert.equal(book.counts().unknown, 1, 'the comparison began before');
-    assert.deepEqual(book.takeSoon(1999 + book.againMs), []);
-    assert.deepEqual(book.takeSoon(2000 + book.againMs), [notWalked]);
-    book.record(outcome(notWalked), false, 2000 + book.againMs, 9000);
+    assert.deepEqual(book.takeSoon(1999 + book.recheckMs), []);
+    assert.deepEqual(book.takeSoon(2000 + book.recheckMs), [notWalked]);
+    book.record(outcome(notWalked), false, 2000 + book.recheckMs, 9000);
     assert.equal(book.counts().unknown, 0);
   });
 
   it('knows what is equal, differing, unknown and lacking', () => {
-    const book = new PeerBook('a', 'b', table, intervalMs, 0);
+    const book = new PeerRepairState('a', 'b', table, intervalMs, 0);
     const [x, y, z] = book.shared;
     assert.deepEqual(book.counts(), { equal: 0, differing: 0, unknown: book.shared.length });
     book.record(outcome(x!), false, 10, 20);
     book.record(outcome(y!, { equal: false, differing: 2, oldestLackingTime: 77 }), true, 10, 20);
-    book.heard(z!, true, 30);
+    book.comparedByPeer(z!, true, 30);
     assert.deepEqual(book.counts(), { equal: 2, differing: 1, unknown: book.shared.length - 3 });
     assert.equal(book.oldestLackingTime(), 77);
     assert.equal(book.completedAt(x!), 10);
@@ -143,7 +142,7 @@ describe('a peer book when owners change', () => {
       tables.some((one) => ['a', 'b'].every((id) => one.preferenceListOfPartition(partition).includes(id)));
 
   it('keeps what is known of pairs that stay, and forgets the others', () => {
-    const book = new PeerBook('a', 'b', table, intervalMs, 1e9);
+    const book = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
     for (const partition of book.shared) book.record(outcome(partition), false, 10, 20);
     const before = book.shared;
     const next = without('d');
@@ -162,7 +161,7 @@ describe('a peer book when owners change', () => {
   });
 
   it('keeps what is known of pairs that another table in force names', () => {
-    const book = new PeerBook('a', 'b', table, intervalMs, 1e9);
+    const book = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
     const next = without('d');
     const gained = next.partitionsOf('a').find((partition) => !book.shared.includes(partition))!;
     book.setTable(table, pairOf(table, next), 100);
@@ -175,29 +174,29 @@ describe('a peer book when owners change', () => {
   });
 
   it('walks soon what was not walked before, and begins a round under way anew', () => {
-    const book = new PeerBook('a', 'b', table, intervalMs, 0);
-    book.fitStretch(true);
-    const first = book.takeStretch(0);
-    assert.ok(first.length > 0 && first.length < book.walked.length);
-    const walked = new Set(book.walked);
+    const book = new PeerRepairState('a', 'b', table, intervalMs, 0);
+    book.adjustRangeLength(true);
+    const first = book.takeRange(0);
+    assert.ok(first.length > 0 && first.length < book.initiated.length);
+    const walked = new Set(book.initiated);
     const next = without('d');
     book.setTable(next, pairOf(next), 1000);
-    book.stretchDone(true, 1001);
+    book.rangeDone(true, 1001);
     assert.equal(book.rounds, 0);
     const soon = new Set<number>();
-    for (let now = 1000 + book.againMs, left = 100; left > 0; now += 100, left--) {
+    for (let now = 1000 + book.recheckMs, left = 100; left > 0; now += 100, left--) {
       for (const partition of book.takeSoon(now)) soon.add(partition);
     }
-    assert.deepEqual(soon, new Set(book.walked.filter((partition) => !walked.has(partition))));
-    assert.deepEqual(book.takeStretch(2000), book.walked.slice(0, 64), 'from the first');
+    assert.deepEqual(soon, new Set(book.initiated.filter((partition) => !walked.has(partition))));
+    assert.deepEqual(book.takeRange(2000), book.initiated.slice(0, 64), 'from the first');
   });
 
   it('counts no round whose last stretch was out when nothing is left to walk', () => {
-    const book = new PeerBook('a', 'b', table, intervalMs, 0);
-    assert.ok(book.takeStretch(0).length > 0);
+    const book = new PeerRepairState('a', 'b', table, intervalMs, 0);
+    assert.ok(book.takeRange(0).length > 0);
     book.setTable(without('b'), pairOf(), 10);
-    book.stretchDone(true, 20);
+    book.rangeDone(true, 20);
     assert.equal(book.rounds, 0);
-    assert.deepEqual(book.takeStretch(1e9), []);
+    assert.deepEqual(book.takeRange(1e9), []);
   });
 });

@@ -5,8 +5,8 @@ import { describe, it } from 'node:test';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import type { Need } from '../../../src/node/repair/ports.ts';
-import type { RangeQuery, StorageEntry, StorageFigures } from '../../../src/ports/storage.ts';
+import type { ScanOptions } from '../../../src/node/repair/ports.ts';
+import type { RangeQuery, StorageEntry, StorageStats } from '../../../src/ports/storage.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { ManualStorage } from '../../support/manual-storage.ts';
@@ -33,7 +33,7 @@ class HeldStorage extends ManualStorage {
     });
   }
 
-  override figures(): StorageFigures {
+  override figures(): StorageStats {
     return { ...super.figures(), evictions: this.evictions };
   }
 }
@@ -44,12 +44,12 @@ function pairOn(storage: HeldStorage): Pair {
 
 const slot = slotOf('key');
 
-function needOf(side: Side, more: Partial<Need> = {}): Need {
+function needOf(side: Side, more: Partial<ScanOptions> = {}): ScanOptions {
   return { since: side.nowMs, rescan: false, whole: true, urgent: true, until: side.nowMs + 1000, ...more };
 }
 
 /** Weighs the slot of the key and gives its hash. */
-function weigh(side: Side, more: Partial<Need> = {}): string {
+function weigh(side: Side, more: Partial<ScanOptions> = {}): string {
   let told: CodedError | 'done' | undefined;
   side.rows.refresh([{ first: slot, end: slot + 1 }], needOf(side, more), (error) => {
     told = error ?? 'done';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { loadWithBug } from '../../../sim/mutants/load.ts';
+import { loadMutant } from '../../../sim/mutants/load.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import type { RowKey } from '../../../src/rows/key.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
@@ -168,7 +168,7 @@ function keyInFront(): string {
 
 /** A third member hands over a row that was deleted long ago. */
 function takeFromThird(side: Side, rowKey: RowKey, pair: Pair): void {
-  side.rows.take('c', rowKey, rowOf(rowKey, 10, 'deleted long ago'), 'sync', () => undefined);
+  side.rows.merge('c', rowKey, rowOf(rowKey, 10, 'deleted long ago'), 'sync', () => undefined);
   pair.pump();
 }
 
@@ -208,7 +208,7 @@ describe('horizons in a session', () => {
         between: (both) => {
           if (++asked !== 3) return;
           const rowKey = rowKeyOf('from c');
-          both.b.rows.take('c', rowKey, rowOf(rowKey, 10, 'deleted long ago'), 'sync', () => undefined);
+          both.b.rows.merge('c', rowKey, rowOf(rowKey, 10, 'deleted long ago'), 'sync', () => undefined);
           both.pump();
         },
       });
@@ -322,7 +322,7 @@ describe('horizons in a session', () => {
 describe('planted bugs', () => {
   const pairWith = async (bug: string, partitionCount?: number): Promise<Pair> => {
     const file = 'test/support/repair-pair.ts';
-    const broken = await loadWithBug<typeof import('../../support/repair-pair.ts')>(bug, file);
+    const broken = await loadMutant<typeof import('../../support/repair-pair.ts')>(bug, file);
     return new broken.Pair(partitionCount === undefined ? {} : { partitionCount });
   };
 

@@ -5,12 +5,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { loadWithBug } from '../../../sim/mutants/load.ts';
+import { loadMutant } from '../../../sim/mutants/load.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import type { WriteEvent } from '../../../src/causality/version-set.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
-import { horizonOfRow, mergeHanded } from '../../../src/replica/read-repair-write.ts';
+import { horizonOfRow, mergeReadRepair } from '../../../src/replica/read-repair-write.ts';
 import { type MergeSource, Replica } from '../../../src/replica/replica.ts';
 import { rowKeyOf, rowKeySlot } from '../../../src/rows/key.ts';
 import {
@@ -20,8 +20,8 @@ import {
   KIND_TOMBSTONE,
   type Row,
   rowDeathTime,
-  rowStamp,
   rowTime,
+  rowTimestamp,
   tombstoneOf,
 } from '../../../src/rows/row.ts';
 import { rowOfVersions, versionsOfRow } from '../../../src/rows/siblings.ts';
@@ -41,7 +41,7 @@ function replicaOn(storage: ManualStorage, replicaClass = Replica): Replica {
     durability: 'always',
     log: LOG_SILENT,
     wake: () => {},
-    noteOfCommit: () => undefined,
+    commitMetadata: () => undefined,
   });
   replica.start({ time: 0, logical: 0 });
   return replica;
@@ -51,7 +51,7 @@ function replicaOn(storage: ManualStorage, replicaClass = Replica): Replica {
 async function replicasWith(bug: string | undefined): Promise<typeof Replica> {
   if (bug === undefined) return Replica;
   const file = 'src/replica/replica.ts';
-  return (await loadWithBug<typeof import('../../../src/replica/replica.ts')>(bug, file)).Replica;
+  return (await loadMutant<typeof import('../../../src/replica/replica.ts')>(bug, file)).Replica;
 }
 
 /** Merges and commits; the code of the refusal, or 'ok'. */
@@ -92,10 +92,10 @@ describe('horizons', () => {
       replica.raiseFence(partition, 100, ignored);
       replica.commit();
       let answer = 'nothing';
-      mergeHanded(replica, key, body, theirs, { stored: (error) => (answer = error?.code ?? 'ok') });
+      mergeReadRepair(replica, key, body, theirs, { stored: (error) => (answer = error?.code ?? 'ok') });
       replica.commit();
       const held = storage.get(key) === undefined ? 'not held' : 'held';
-      return `${answer}, ${held}, ${replica.horizons.handedBehindFence(partition)}`;
+      return `${answer}, ${held}, ${replica.horizons.readRepairsBehindFence(partition)}`;
     };
     assert.equal(handed(80, 80), 'ok, held, 1');
     assert.equal(handed(80, 90), 'ok, held, 1');
@@ -113,7 +113,7 @@ describe('horizons', () => {
     replica.raiseHorizon(partition, 80, ignored);
     replica.commit();
     assert.equal(horizonOfRow(replica, key), 80);
-    assert.equal(replica.dropRows([{ key, stamp: rowStamp(held) }], undefined), 1);
+    assert.equal(replica.dropRows([{ key, timestamp: rowTimestamp(held) }], undefined), 1);
     assert.equal(horizonOfRow(replica, key), 0);
   });
 
@@ -187,10 +187,10 @@ describe('horizons', () => {
     const storage = new ManualStorage(true);
     const replica = replicaOn(storage);
     taken(replica, row(50));
-    const stamp = row(50).slice(2, 22);
+    const timestamp = row(50).slice(2, 22);
     taken(replica, row(60));
-    assert.equal(replica.dropRows([{ key, stamp }], undefined), 0);
-    assert.equal(replica.dropRows([{ key, stamp: row(60).slice(2, 22) }], undefined), 1);
+    assert.equal(replica.dropRows([{ key, timestamp }], undefined), 0);
+    assert.equal(replica.dropRows([{ key, timestamp: row(60).slice(2, 22) }], undefined), 1);
     replica.commit();
     assert.equal(storage.get(key), undefined);
   });
@@ -203,12 +203,12 @@ describe('horizons', () => {
       durability: 'always',
       log: LOG_SILENT,
       wake: () => {},
-      noteOfCommit: () => ({ key: '\xffclock', value: new Uint8Array(8) }),
+      commitMetadata: () => ({ key: '\xffclock', value: new Uint8Array(8) }),
       watcher: { rowChanged: (rowKey) => changed.push(rowKey) },
     });
     replica.start({ time: 0, logical: 0 });
     taken(replica, row(50));
-    replica.dropRows([{ key, stamp: row(50).slice(2, 22) }], undefined);
+    replica.dropRows([{ key, timestamp: row(50).slice(2, 22) }], undefined);
     replica.commit();
     assert.deepEqual(changed, [key, key]);
   });

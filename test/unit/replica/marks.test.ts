@@ -12,7 +12,7 @@ import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import {
-  compareRowStamps,
+  compareRowTimestamps,
   encodeRow,
   KIND_STRING,
   type Row,
@@ -36,7 +36,7 @@ function replicaOn(storage: ManualStorage, mark: HlcReading | undefined): Replic
     durability: 'always',
     log: LOG_SILENT,
     wake: () => {},
-    noteOfCommit: () => undefined,
+    commitMetadata: () => undefined,
   });
   replica.start(mark);
   return replica;
@@ -61,7 +61,7 @@ describe('slot marks', () => {
       const replica = replicaOn(storage, { time: 0, logical: 0 });
       const order = rows.map((_, index) => rows[(index * 5 + round) % rows.length]!);
       for (const merged of order) take(replica, merged);
-      assert.equal(compareRowStamps(stored(storage), row(5, 1, 9)), 0);
+      assert.equal(compareRowTimestamps(stored(storage), row(5, 1, 9)), 0);
     }
   });
 
@@ -70,7 +70,7 @@ describe('slot marks', () => {
       const storage = new ManualStorage(true);
       take(replicaOn(storage, { time: 0, logical: 0 }), row(9, 2));
       take(replicaOn(storage, mark), row(9, 1));
-      assert.equal(compareRowStamps(stored(storage), row(9, 2)), 0);
+      assert.equal(compareRowTimestamps(stored(storage), row(9, 2)), 0);
     }
   });
 
@@ -78,7 +78,7 @@ describe('slot marks', () => {
     const storage = new ManualStorage(true);
     take(replicaOn(storage, { time: 0, logical: 0 }), row(9, 2));
     take(replicaOn(storage, { time: 0, logical: 0 }), row(9, 1));
-    assert.equal(compareRowStamps(stored(storage), row(9, 1)), 0);
+    assert.equal(compareRowTimestamps(stored(storage), row(9, 1)), 0);
   });
 
   test('the note stored with a batch is never below a row in storage, on any node', () => {

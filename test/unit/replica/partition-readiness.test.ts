@@ -14,7 +14,7 @@ import { ManualStorage } from '../../support/manual-storage.ts';
 /** Sixteen partitions of 1024 slots, of a node that has heard the others. */
 function sure(): PartitionReadiness {
   const readiness = new PartitionReadiness(16);
-  readiness.setUnsure(false, false);
+  readiness.setUnverified(false, false);
   return readiness;
 }
 
@@ -22,22 +22,22 @@ describe('partition readiness', () => {
   test('answers nothing before the others were heard, and everything after', () => {
     const readiness = new PartitionReadiness(16);
     assert.deepEqual(
-      [readiness.isWhole, readiness.mayAnswer(5, false), readiness.mayList(0, 16_384)],
+      [readiness.servesAllReads, readiness.mayServeRead(5, false), readiness.mayList(0, 16_384)],
       [false, false, false],
     );
-    readiness.setUnsure(false, true);
-    assert.deepEqual([readiness.mayAnswer(5, false), readiness.mayAnswer(5, true)], [true, false]);
-    readiness.setUnsure(false, false);
-    assert.deepEqual([readiness.isWhole, readiness.mayAnswer(5, true)], [true, true]);
+    readiness.setUnverified(false, true);
+    assert.deepEqual([readiness.mayServeRead(5, false), readiness.mayServeRead(5, true)], [true, false]);
+    readiness.setUnverified(false, false);
+    assert.deepEqual([readiness.servesAllReads, readiness.mayServeRead(5, true)], [true, true]);
   });
 
   test('is won back a partition at a time: first loosely, then for linearizable reads', () => {
     const readiness = sure();
-    readiness.lose('lost', [2, 3], 77);
-    assert.equal(readiness.isWhole, false);
+    readiness.markUnready('lost', [2, 3], 77);
+    assert.equal(readiness.servesAllReads, false);
     const levels = (slot: number): boolean[] => [
-      readiness.mayAnswer(slot, false),
-      readiness.mayAnswer(slot, true),
+      readiness.mayServeRead(slot, false),
+      readiness.mayServeRead(slot, true),
     ];
     assert.deepEqual(levels(1024), [true, true]);
     assert.deepEqual(levels(2048), [false, false]);
@@ -53,20 +53,23 @@ describe('partition readiness', () => {
     readiness.raise(2, READY_FULL);
     assert.equal(readiness.isFull, false);
     readiness.raise(3, READY_FULL);
-    assert.deepEqual([readiness.isWhole, readiness.reason, readiness.note()], [true, undefined, undefined]);
+    assert.deepEqual(
+      [readiness.servesAllReads, readiness.reason, readiness.encode()],
+      [true, undefined, undefined],
+    );
   });
 
   test('a new disk answers loosely from the start', () => {
     const readiness = sure();
-    readiness.lose('new', [0], 1);
-    assert.deepEqual([readiness.mayAnswer(0, false), readiness.mayAnswer(0, true)], [true, false]);
+    readiness.markUnready('new', [0], 1);
+    assert.deepEqual([readiness.mayServeRead(0, false), readiness.mayServeRead(0, true)], [true, false]);
   });
 
   test('the note keeps levels, reason and time, and one that is damaged is not believed', () => {
     const readiness = sure();
-    readiness.lose('lost', [1, 7, 15], 1234);
+    readiness.markUnready('lost', [1, 7, 15], 1234);
     readiness.raise(7, READY_LOOSE);
-    const note = readiness.note();
+    const note = readiness.encode();
     assert.ok(note !== undefined);
     for (let at = -1; at < note.length; at++) {
       const bytes = new Uint8Array(note);

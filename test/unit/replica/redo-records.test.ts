@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { Ballot } from '../../../src/paxos/ballot.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
-import { type RedoRecord, RedoRecords } from '../../../src/replica/redo-records.ts';
+import { ConsensusLog, type ConsensusRecord } from '../../../src/replica/redo-records.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import type { StoredWaiter } from '../../../src/replica/write-batch.ts';
 import { rowKeyOf, rowKeySlot } from '../../../src/rows/key.ts';
@@ -20,7 +20,7 @@ const row = encodeRow(
   { time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 },
 );
 const ballotOf = (round: number): Ballot => ({ round, node: 'n1', draw: 5 });
-const recordOf = (number: number): RedoRecord => ({
+const recordOf = (number: number): ConsensusRecord => ({
   ballot: ballotOf(1),
   number,
   ancestors: [],
@@ -31,7 +31,7 @@ const full = new CodedError('storage-full', 'fail', 'refused');
 
 interface House {
   readonly storage: ManualStorage;
-  readonly records: RedoRecords;
+  readonly records: ConsensusLog;
   /** Codes, in order; `ok` for what became durable. */
   readonly answers: string[];
   readonly waiter: StoredWaiter;
@@ -47,7 +47,7 @@ function house(storage: ManualStorage = new ManualStorage(false)): House {
     durability: 'always',
     log: LOG_SILENT,
     wake: () => {},
-    noteOfCommit: () => undefined,
+    commitMetadata: () => undefined,
   });
   replica.start();
   const answers: string[] = [];
@@ -57,16 +57,16 @@ function house(storage: ManualStorage = new ManualStorage(false)): House {
   };
   const waiter: StoredWaiter = { stored: (error) => void answers.push(error?.code ?? 'ok') };
   let now = 0;
-  const records = new RedoRecords(replica, () => now);
+  const records = new ConsensusLog(replica, () => now);
   const pass = (ms: number): void => {
     now += ms;
-    records.renewNotes();
+    records.trimStaleRecords();
   };
   return { storage, records, answers, waiter, pass, settle };
 }
 
 /** A restart on what is on disk. */
-function restarted({ storage }: House): RedoRecords {
+function restarted({ storage }: House): ConsensusLog {
   const next = house(new ManualStorage(true, storage.entries));
   next.records.load(next.storage, (areRead, damaged) => assert.deepEqual([areRead, damaged], [true, []]));
   return next.records;
@@ -76,9 +76,9 @@ describe('redo records', () => {
   test('what several writes in a row did not store is not believed', () => {
     const one = house();
     one.records.promise(slot, ballotOf(1), one.waiter);
-    assert.equal(one.records.take(slot, recordOf(1), undefined, one.waiter), 'accepted');
+    assert.equal(one.records.accept(slot, recordOf(1), undefined, one.waiter), 'accepted');
     one.settle();
-    for (const number of [2, 3]) one.records.take(slot, recordOf(number), undefined, one.waiter);
+    for (const number of [2, 3]) one.records.accept(slot, recordOf(number), undefined, one.waiter);
     one.records.promise(slot, ballotOf(2), one.waiter);
     one.settle(full);
     assert.deepEqual(one.answers, ['ok', 'ok', 'storage-full', 'storage-full', 'storage-full']);
@@ -100,15 +100,18 @@ describe('redo records', () => {
       flushes: [],
       rows: new Map([[rowKey, row]]),
     };
-    assert.equal(one.records.take(slot, { ...record, ballot: ballotOf(2) }, undefined, one.waiter), 'outbid');
-    assert.equal(one.records.take(slot, record, undefined, one.waiter), 'accepted');
+    assert.equal(
+      one.records.accept(slot, { ...record, ballot: ballotOf(2) }, undefined, one.waiter),
+      'outbid',
+    );
+    assert.equal(one.records.accept(slot, record, undefined, one.waiter), 'accepted');
     one.settle();
     for (const records of [one.records, restarted(one)]) {
       assert.deepEqual(records.promised(slot), ballotOf(5));
       assert.deepEqual(records.promised(next), ballotOf(3));
       assert.equal(records.promised(far), undefined);
       assert.deepEqual(records.highestPromised(next), ballotOf(5));
-      assert.deepEqual([...records.recordsWith(next).keys()], [slot]);
+      assert.deepEqual([...records.recordsOfGroup(next).keys()], [slot]);
       assert.equal(records.promise(next, ballotOf(4), one.waiter), false);
     }
   });
@@ -125,29 +128,29 @@ describe('redo records', () => {
 describe('a record whose rows lie among those of a majority', () => {
   function cleared(): House {
     const one = house();
-    one.records.take(slot, recordOf(1), undefined, one.waiter);
+    one.records.accept(slot, recordOf(1), undefined, one.waiter);
     one.settle();
-    one.records.clear(slot, recordOf(1));
+    one.records.truncate(slot, recordOf(1));
     one.settle();
-    assert.equal(one.records.keepsRows(slot), false);
+    assert.equal(one.records.hasPendingRows(slot), false);
     return one;
   }
-  const oldestOf = ({ records }: House): number => records.oldestOpenTime(slot, slot + 1);
+  const oldestOf = ({ records }: House): number => records.oldestPendingTime(slot, slot + 1);
 
   test('keeps them until they are durable here too', () => {
     const one = house();
-    one.records.take(slot, recordOf(1), undefined, one.waiter);
+    one.records.accept(slot, recordOf(1), undefined, one.waiter);
     one.settle();
-    one.records.clear(slot, recordOf(1));
+    one.records.truncate(slot, recordOf(1));
     one.settle(full);
-    assert.deepEqual([one.records.keepsRows(slot), one.records.isOpen(rowKey)], [true, true]);
+    assert.deepEqual([one.records.hasPendingRows(slot), one.records.hasUnappliedWrite(rowKey)], [true, true]);
   });
 
   test('is not believed if it was not stored itself', () => {
     const one = house();
     one.storage.entries.set(rowKey, row);
-    one.records.take(slot, recordOf(1), undefined, one.waiter);
-    one.records.clear(slot, recordOf(1));
+    one.records.accept(slot, recordOf(1), undefined, one.waiter);
+    one.records.truncate(slot, recordOf(1));
     one.settle(full);
     assert.equal(one.records.record(slot), undefined);
   });
@@ -155,11 +158,11 @@ describe('a record whose rows lie among those of a majority', () => {
   test('still outbids, and tells what was decided', () => {
     const { records, waiter } = cleared();
     const lower = { ...recordOf(2), ballot: { ...ballotOf(1), draw: 4 } };
-    assert.equal(records.take(slot, lower, undefined, waiter), 'outbid');
-    assert.equal(records.fateOf(slot, recordOf(1)), 'committed');
-    records.take(slot, { ...recordOf(2), rows: new Map() }, undefined, waiter);
+    assert.equal(records.accept(slot, lower, undefined, waiter), 'outbid');
+    assert.equal(records.outcomeOf(slot, recordOf(1)), 'committed');
+    records.accept(slot, { ...recordOf(2), rows: new Map() }, undefined, waiter);
     assert.deepEqual(
-      [1, 2].map((number) => records.fateOf(slot, recordOf(number))),
+      [1, 2].map((number) => records.outcomeOf(slot, recordOf(number))),
       ['committed', undefined],
     );
   });
@@ -172,13 +175,13 @@ describe('a record whose rows lie among those of a majority', () => {
     ] as const) {
       one.pass(ms);
       one.settle(error);
-      assert.deepEqual([oldestOf(one), restarted(one).keepsRows(slot)], [rowTime(row), true]);
+      assert.deepEqual([oldestOf(one), restarted(one).hasPendingRows(slot)], [rowTime(row), true]);
     }
     one.pass(1000);
     one.settle();
     const after = restarted(one);
     assert.deepEqual(
-      [oldestOf(one), after.keepsRows(slot), after.record(slot)?.number],
+      [oldestOf(one), after.hasPendingRows(slot), after.record(slot)?.number],
       [Infinity, false, 1],
     );
   });
@@ -186,19 +189,22 @@ describe('a record whose rows lie among those of a majority', () => {
   for (const error of [undefined, full]) {
     test(`is ${error ? 'noted without them if the next one is lost' : 'not noted over the next one'}`, () => {
       const one = cleared();
-      one.records.take(slot, recordOf(2), undefined, one.waiter);
+      one.records.accept(slot, recordOf(2), undefined, one.waiter);
       one.pass(1000);
       one.settle(error);
       one.pass(1000);
       one.settle();
       const after = restarted(one);
-      assert.deepEqual([after.record(slot)?.number, after.keepsRows(slot)], error ? [1, false] : [2, true]);
+      assert.deepEqual(
+        [after.record(slot)?.number, after.hasPendingRows(slot)],
+        error ? [1, false] : [2, true],
+      );
     });
   }
 
   test('is gone with its slot', () => {
     const one = cleared();
-    one.records.keepOnly(() => false);
+    one.records.retainOwned(() => false);
     one.pass(1000);
     one.settle();
     assert.deepEqual([oldestOf(one), restarted(one).record(slot)], [Infinity, undefined]);

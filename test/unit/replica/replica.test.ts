@@ -11,16 +11,16 @@ import { LOG_SILENT } from '../../../src/ports/log.ts';
 import type { ReadWaiter, StoredWaiter } from '../../../src/replica/replica.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import type { Row, RowBody, Stamp } from '../../../src/rows/row.ts';
+import type { Row, RowBody, Timestamp } from '../../../src/rows/row.ts';
 import {
-  compareStamps,
+  compareTimestamps,
   encodeRow,
-  encodeStamp,
+  encodeTimestamp,
   KIND_STRING,
   KIND_TOMBSTONE,
   rowKind,
-  rowStamp,
-  STAMP_NONE,
+  rowTimestamp,
+  TIMESTAMP_NONE,
 } from '../../../src/rows/row.ts';
 import { ManualStorage } from '../../support/manual-storage.ts';
 
@@ -32,8 +32,8 @@ function row(time: number, text = `at ${time}`, key = rowKey, expireAt = 0): Row
   return encodeRow(key, body, { time, logical: 0, actor: 7, counter: time });
 }
 
-function stamp(time: number): Stamp {
-  return encodeStamp({ time, logical: 0, actor: 7, counter: 0 });
+function stamp(time: number): Timestamp {
+  return encodeTimestamp({ time, logical: 0, actor: 7, counter: 0 });
 }
 
 class Stored implements StoredWaiter {
@@ -53,9 +53,9 @@ class Stored implements StoredWaiter {
 class Read implements ReadWaiter {
   times = 0;
   error: CodedError | undefined = undefined;
-  stamp: Stamp = STAMP_NONE;
+  stamp: Timestamp = TIMESTAMP_NONE;
   row: Row | undefined = undefined;
-  local(error: CodedError | undefined, stampHeld: Stamp, rowHeld: Row | undefined): void {
+  local(error: CodedError | undefined, stampHeld: Timestamp, rowHeld: Row | undefined): void {
     this.times++;
     assert.equal(this.times, 1, 'told once');
     this.error = error;
@@ -82,7 +82,7 @@ function handler(storage: ManualStorage = new ManualStorage(false)): FamilyHandl
       wake: () => {
         made.wakes++;
       },
-      noteOfCommit: () => undefined,
+      commitMetadata: () => undefined,
     }),
     storage,
     wakes: 0,
@@ -288,7 +288,7 @@ describe('the floor', () => {
     for (const key of [rowKey, otherKey]) {
       const reader = read(key);
       assert.equal(reader.row, undefined);
-      assert.equal(compareStamps(reader.stamp, stamp(5)), 0);
+      assert.equal(compareTimestamps(reader.stamp, stamp(5)), 0);
       assert.equal(replica.peek(key), undefined);
     }
     assert.equal(merge(row(4, 'late')).state, 'stored', 'a late row is acknowledged: the floor answers');
@@ -306,11 +306,11 @@ describe('the floor', () => {
     replica.commit();
     storage.complete();
     assert.equal(raise(3).state, 'stored');
-    assert.equal(compareStamps(replica.flushes.least, stamp(5)), 0);
+    assert.equal(compareTimestamps(replica.flushes.least, stamp(5)), 0);
     const later = handler(new ManualStorage(false, storage.entries));
-    assert.equal(compareStamps(later.replica.flushes.least, stamp(5)), 0);
+    assert.equal(compareTimestamps(later.replica.flushes.least, stamp(5)), 0);
     assert.equal(later.read().row, undefined);
-    assert.equal(compareStamps(later.read().stamp, stamp(5)), 0);
+    assert.equal(compareTimestamps(later.read().stamp, stamp(5)), 0);
   });
 
   test('nothing that rests on it is told before it is durable', () => {
@@ -326,7 +326,7 @@ describe('the floor', () => {
     assert.equal(read().times, 0, 'under way is not durable');
     storage.complete();
     assert.deepEqual([flush.state, dead.times, missing.times, late.state], ['stored', 1, 1, 'stored']);
-    assert.equal(compareStamps(dead.stamp, stamp(5)), 0);
+    assert.equal(compareTimestamps(dead.stamp, stamp(5)), 0);
   });
 
   test('a floor that could not be stored is stored again before anybody is told of it', () => {
@@ -343,7 +343,7 @@ describe('the floor', () => {
     storage.complete();
     assert.deepEqual([second.state, reader.times], ['stored', 1]);
     assert.equal(
-      compareStamps(handler(new ManualStorage(false, storage.entries)).replica.flushes.least, stamp(5)),
+      compareTimestamps(handler(new ManualStorage(false, storage.entries)).replica.flushes.least, stamp(5)),
       0,
     );
   });
@@ -360,7 +360,7 @@ describe('the floor', () => {
     storage.complete();
     assert.equal(seven.state, 'stored');
     assert.equal(
-      compareStamps(handler(new ManualStorage(false, storage.entries)).replica.flushes.least, stamp(7)),
+      compareTimestamps(handler(new ManualStorage(false, storage.entries)).replica.flushes.least, stamp(7)),
       0,
     );
   });
@@ -376,7 +376,7 @@ describe('the floor', () => {
     replica.commit();
     storage.complete();
     assert.equal(reader.row, undefined);
-    assert.equal(compareStamps(reader.stamp, stamp(5)), 0);
+    assert.equal(compareTimestamps(reader.stamp, stamp(5)), 0);
   });
 });
 
@@ -397,8 +397,8 @@ describe('clean-up', () => {
     assert.equal(storage.entries.has(rowKey), false);
     const left = storage.entries.get(otherKey)!;
     assert.equal(rowKind(left), KIND_TOMBSTONE);
-    assert.equal(compareStamps(rowStamp(left), rowStamp(expired)), 0);
-    assert.equal(compareStamps(read().stamp, stamp(5)), 0);
+    assert.equal(compareTimestamps(rowTimestamp(left), rowTimestamp(expired)), 0);
+    assert.equal(compareTimestamps(read().stamp, stamp(5)), 0);
   });
 
   test('never replaces a newer row: in the batch, under way, or stored since the page was read', () => {

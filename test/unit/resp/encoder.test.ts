@@ -5,8 +5,8 @@ import { test } from 'node:test';
 import { AssertionError } from '../../../src/base/assert.ts';
 import { ByteWriter, byteString, bytesOf } from '../../../src/base/bytes.ts';
 import {
+  cacheEncoding,
   encodeReply,
-  keepEncoded,
   type Protocol,
   writeArrayHeader,
   writeBulk,
@@ -114,7 +114,7 @@ test('a reply whose bytes are kept is the same each time, in either protocol, wh
   const protocols: readonly Protocol[] = [2, 3];
   const plain = protocols.map((protocol) => bytesOfReply(long, protocol));
   assert.notEqual(plain[0], plain[1]);
-  const kept = keepEncoded([...long]);
+  const kept = cacheEncoding([...long]);
   for (let round = 0; round < 3; round++) {
     assert.deepEqual(
       protocols.map((protocol) => bytesOfReply(kept, protocol)),

@@ -41,8 +41,8 @@ test('stand-ins are all other nodes, in the order the ring meets them', () => {
   const table = place(undefined, members(6));
   for (let partition = 0; partition < table.partitionCount; partition++) {
     const slot = table.firstSlotOf(partition);
-    const standIns = table.standIns(slot);
-    assert.equal(table.standIns(slot), standIns);
+    const standIns = table.fallbacks(slot);
+    assert.equal(table.fallbacks(slot), standIns);
     assert.equal(new Set([...table.preferenceList(slot), ...standIns]).size, 6);
     const walk: string[] = [];
     for (let step = 1; walk.length < standIns.length; step++) {

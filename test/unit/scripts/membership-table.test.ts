@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { detectionOf, falseDownsOf, trafficOf } from '../../../scripts/membership/network.ts';
-import { loadWithBug } from '../../../sim/mutants/load.ts';
+import { loadMutant } from '../../../sim/mutants/load.ts';
 
 test('bytes a node a second are bounded, and the same from 5 to 100 nodes', () => {
   const [three, five, thirty, hundred] = [3, 5, 30, 100].map((size) => trafficOf(size, 1)) as [
@@ -43,7 +43,7 @@ test('no false down: idle, and with 5 % loss and freezes of 2 s', () => {
 
 test('the sample can fail: a node that calls down without probing is noticed', async () => {
   const file = 'scripts/membership/network.ts';
-  const broken = await loadWithBug<typeof import('../../../scripts/membership/network.ts')>(
+  const broken = await loadMutant<typeof import('../../../scripts/membership/network.ts')>(
     'down-without-probe',
     file,
   );

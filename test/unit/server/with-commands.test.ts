@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
 import { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
-import { ProcessFacts } from '../../../src/server/facts.ts';
+import { ProcessContext } from '../../../src/server/facts.ts';
 import { SERVER_LIMITS_DEFAULT, type ServerLimits } from '../../../src/server/limits.ts';
 import { RespServer } from '../../../src/server/resp-server.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -27,7 +27,7 @@ async function withServer(
   limits: Partial<ServerLimits> = {},
 ): Promise<void> {
   const node = new FakeNode();
-  const facts = new ProcessFacts({
+  const facts = new ProcessContext({
     version: '1.2.3',
     configFile: '',
     random: new Prng(7),

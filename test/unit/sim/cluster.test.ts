@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Cluster, type SimulatedNode } from '../../../sim/cluster.ts';
-import { DISK_PROFILE_CALM } from '../../../sim/disk.ts';
+import { DISK_PROFILE_IDLE } from '../../../sim/disk.ts';
 import { drawPlan } from '../../../sim/plan.ts';
 import { simMembers, simOptions } from '../../../sim/run.ts';
 import { Schedule } from '../../../sim/schedule.ts';
@@ -23,16 +23,16 @@ function benchOf(): Bench {
   const schedule = new Schedule();
   const plan = { ...drawPlan(1), nodes: 1, n: 1, r: 1, w: 1 };
   const handled: number[] = [];
-  const idle = { start: (done: () => void) => done(), tick: () => {}, endTurn: () => {} };
+  const idle = { start: (done: () => void) => done(), tick: () => {}, endIteration: () => {} };
   const config = {
     seed: 1,
     ids: simMembers(1).map((member) => member.id),
     clocks: [{ skewMs: 0, driftPpm: 0 }],
     network: plan.network,
-    disk: { ...DISK_PROFILE_CALM, tickUs: 1_000_000_000 },
+    disk: { ...DISK_PROFILE_IDLE, tickUs: 1_000_000_000 },
     optionsOf: (index: number) => simOptions(plan, index),
     tickUs: 1_000_000_000,
-    turnUs: 0,
+    iterationUs: 0,
   };
   const cluster = new Cluster(schedule, new Trace(), config, () => idle as unknown as SimulatedNode);
   cluster.start(0);
@@ -104,10 +104,10 @@ describe('a stopped machine', () => {
       ids: simMembers(1).map((member) => member.id),
       clocks: [{ skewMs: 0, driftPpm: 0 }],
       network: plan.network,
-      disk: DISK_PROFILE_CALM,
+      disk: DISK_PROFILE_IDLE,
       optionsOf: (index: number) => simOptions(plan, index),
       tickUs: 1_000_000_000,
-      turnUs: 0,
+      iterationUs: 0,
     };
     const cluster = new Cluster(schedule, new Trace(), config, (_options, ports) => {
       write = (place) => {
@@ -120,9 +120,9 @@ describe('a stopped machine', () => {
         drain: () => {},
         figures: () => ({ requestsInFlight: 0 }),
         stop: () => {},
-        isGoodbyeHeard: true,
+        isShutdownAcknowledged: true,
         tick: () => {},
-        endTurn: () => write(++turns),
+        endIteration: () => write(++turns),
       };
       return node as unknown as SimulatedNode;
     });
@@ -133,7 +133,7 @@ describe('a stopped machine', () => {
     cluster.slowCpu(0, 1000);
     cluster.stop(0);
     cluster.stop(0);
-    while (machine.turning && schedule.now < 500_000) schedule.runUntil(schedule.now + 10);
+    while (machine.isLoopRunning && schedule.now < 500_000) schedule.runUntil(schedule.now + 10);
     const upToLast = [...written];
     assert.ok(upToLast.length > 0);
     cluster.slowCpu(0, 0);

@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { type Deed, type Family, TRIMMED_TO } from '../../../sim/collection-plan.ts';
+import { type CollectionOperation, type Family, TRIM_LENGTH } from '../../../sim/collection-plan.ts';
 import { COLLECTION, type CollectionAction } from '../../../sim/linearizability/collections.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT, search } from '../../../sim/linearizability/search.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
 interface Step {
-  readonly deed: Deed;
+  readonly deed: CollectionOperation;
   readonly name?: string;
   readonly target?: number;
   /** What was there before, what was taken, and the number it was told. */
@@ -28,10 +28,10 @@ function operationsOf(family: Family, steps: readonly Step[]): Operation<Collect
     const { deed, name = '', target = 0, before, given, count, at = i, isLost = false } = step;
     const told = {
       before: before === undefined ? undefined : elements(before),
-      given: elements(given),
+      popped: elements(given),
       count,
     };
-    const action = { family, deed, name, id: i + 1, target, told: isLost ? undefined : told };
+    const action = { family, deed, name, id: i + 1, target, result: isLost ? undefined : told };
     return { invoke: 10 * at, return: isLost ? Number.POSITIVE_INFINITY : 10 * at + 5, action };
   });
 }
@@ -45,13 +45,23 @@ function verdictOf(family: Family, steps: readonly Step[]): string {
 function streamSteps(prng: Prng): Step[] {
   let entries: readonly number[] = [];
   const steps = Array.from({ length: 12 }, (_, i): Step => {
-    const deed = prng.pick<Deed>(['add', 'add', 'add', 'add', 'add', 'read', 'read', 'remove', 'clear']);
+    const deed = prng.pick<CollectionOperation>([
+      'add',
+      'add',
+      'add',
+      'add',
+      'add',
+      'read',
+      'read',
+      'remove',
+      'clear',
+    ]);
     const before = entries;
     const isLost = prng.chance(0.2);
     const step = { deed, at: i >> 2, isLost, ...(deed === 'read' || prng.chance(0.3) ? { before } : {}) };
     if (isLost && prng.chance(0.5)) return step;
     if (deed === 'add') entries = [...before, i + 1];
-    if (deed === 'remove') entries = before.slice(-TRIMMED_TO);
+    if (deed === 'remove') entries = before.slice(-TRIM_LENGTH);
     if (deed === 'clear') entries = [];
     return { ...step, count: deed === 'remove' ? before.length - entries.length : before.length };
   });

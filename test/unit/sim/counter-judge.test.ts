@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { OpRecord } from '../../../sim/history.ts';
-import { counterFault } from '../../../sim/oracles/linearizable.ts';
+import { counterViolation } from '../../../sim/oracles/linearizable.ts';
 
 /** Begins, ends and answers of increments; an end of `undefined` for one that never returned. */
 function ops(...told: readonly (readonly [number, number | undefined, number?])[]): OpRecord[] {
@@ -31,7 +31,7 @@ describe('increments of one counter', () => {
     ['one of which was lost and counts later', ops([1, undefined], [2, 3, 1], [4, 5, 3])],
     ['of which none counts', ops([1, undefined], [2, undefined])],
   ] as const) {
-    it(`${what}: are in order`, () => assert.equal(counterFault(history), undefined));
+    it(`${what}: are in order`, () => assert.equal(counterViolation(history), undefined));
   }
   for (const [what, history] of [
     ['two answered the same', ops([1, 4, 1], [2, 3, 1])],
@@ -40,6 +40,6 @@ describe('increments of one counter', () => {
     ['a sum by one who asked later', ops([1, 2, 2], [3, undefined])],
     ['one lost increment counted twice', ops([1, undefined], [2, 3, 2], [4, 5, 4])],
   ] as const) {
-    it(`${what}: are not`, () => assert.notEqual(counterFault(history), undefined));
+    it(`${what}: are not`, () => assert.notEqual(counterViolation(history), undefined));
   }
 });

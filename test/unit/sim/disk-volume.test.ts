@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { SimVolume, VOLUME_PROFILE_CALM } from '../../../sim/disk-volume.ts';
+import { SimVolume, VOLUME_PROFILE_IDLE } from '../../../sim/disk-volume.ts';
 import { Schedule } from '../../../sim/schedule.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
@@ -14,7 +14,7 @@ for (const writeLaterShare of [0, 0.5, 1]) {
   diskConformance(
     `simulated volume, ${writeLaterShare * 100} % of writes wait`,
     async () => {
-      const volume = new SimVolume(schedule, prng.fork(), { ...VOLUME_PROFILE_CALM, writeLaterShare });
+      const volume = new SimVolume(schedule, prng.fork(), { ...VOLUME_PROFILE_IDLE, writeLaterShare });
       return { disk: volume.open(), reopen: () => volume.open(), close: async () => {} };
     },
     () => void schedule.step(Number.POSITIVE_INFINITY),
@@ -26,7 +26,7 @@ function seen(run: (volume: SimVolume, wait: () => void) => string): Set<string>
   const words = new Set<string>();
   for (let seed = 0; seed < 200; seed++) {
     const schedule = new Schedule();
-    const volume = new SimVolume(schedule, new Prng(seed), { ...VOLUME_PROFILE_CALM, writeLaterShare: 0 });
+    const volume = new SimVolume(schedule, new Prng(seed), { ...VOLUME_PROFILE_IDLE, writeLaterShare: 0 });
     words.add(run(volume, () => schedule.runUntil(schedule.now + 1e9)));
   }
   return words;
@@ -146,7 +146,7 @@ describe('simulated volume', () => {
   });
 
   it('stores a part of what does not fit, flips bits, and cannot read broken sectors', () => {
-    const volume = new SimVolume(new Schedule(), new Prng(1), { ...VOLUME_PROFILE_CALM, writeLaterShare: 0 });
+    const volume = new SimVolume(new Schedule(), new Prng(1), { ...VOLUME_PROFILE_IDLE, writeLaterShare: 0 });
     const file = volume.open().create('a');
     volume.bytesMax = 3;
     let code: string | undefined;

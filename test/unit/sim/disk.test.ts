@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { DISK_PROFILE_CALM, type DiskProfile, SimDisk, type SimStorage } from '../../../sim/disk.ts';
+import { DISK_PROFILE_IDLE, type DiskProfile, SimDisk, type SimStorage } from '../../../sim/disk.ts';
 import { Schedule } from '../../../sim/schedule.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
@@ -20,7 +20,7 @@ class World {
 
   constructor(seed: number, profile: Partial<DiskProfile> = {}) {
     this.prng = new Prng(seed);
-    this.disk = new SimDisk(this.schedule, this.prng.fork(), { ...DISK_PROFILE_CALM, ...profile });
+    this.disk = new SimDisk(this.schedule, this.prng.fork(), { ...DISK_PROFILE_IDLE, ...profile });
     this.disk.onEntry = (key) => this.told.add(key);
     this.storage = this.open();
   }
@@ -65,10 +65,10 @@ describe('disk of a simulated machine', () => {
         if (prng.chance(0.3)) world.pass(prng.pick([0.1, 1, 20]));
         if (prng.chance(0.02)) {
           disk.crash();
-          assert.deepEqual(new Map(disk.entries()), disk.look());
+          assert.deepEqual(new Map(disk.entries()), disk.readFromCopy());
           world.open();
         }
-        if (i % 10 === 0) assert.deepEqual(new Map(disk.entries()), disk.look());
+        if (i % 10 === 0) assert.deepEqual(new Map(disk.entries()), disk.readFromCopy());
       }
       assert.ok(world.held.length > 20);
     }

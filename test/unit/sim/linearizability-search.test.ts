@@ -6,9 +6,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { judgeKey, judgeKeys } from '../../../sim/linearizability/checker.ts';
+import { checkKey, checkKeys } from '../../../sim/linearizability/checker.ts';
 import {
-  type Held,
+  type KeyValue,
   type Model,
   REGISTER,
   type RegisterAction,
@@ -16,13 +16,13 @@ import {
   type UpdateAction,
 } from '../../../sim/linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT, search } from '../../../sim/linearizability/search.ts';
-import { type RegisterOp, registerFault } from '../../../sim/oracles/linearizable.ts';
+import { type RegisterOp, registerViolation } from '../../../sim/oracles/linearizable.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
 /** Tries every order of every choice of lost operations that respects real time. */
-function byForce<A>(model: Model<Held, A>, operations: readonly Operation<A>[]): boolean {
+function byForce<A>(model: Model<KeyValue, A>, operations: readonly Operation<A>[]): boolean {
   const left = new Set(operations);
-  const go = (state: Held): boolean => {
+  const go = (state: KeyValue): boolean => {
     if ([...left].every((operation) => operation.return === Infinity)) return true;
     for (const operation of [...left]) {
       if ([...left].some((other) => other.return < operation.invoke)) continue;
@@ -39,13 +39,17 @@ function byForce<A>(model: Model<Held, A>, operations: readonly Operation<A>[]):
 }
 
 /** An order must hold every operation that returned, once, respect real time, and fit the model. */
-function checkOrder<A>(model: Model<Held, A>, operations: readonly Operation<A>[], order: readonly number[]) {
+function checkOrder<A>(
+  model: Model<KeyValue, A>,
+  operations: readonly Operation<A>[],
+  order: readonly number[],
+) {
   assert.equal(new Set(order).size, order.length);
   const taken = new Set(order);
   operations.forEach(({ return: end }, i) => {
     if (end !== Infinity) assert.ok(taken.has(i), `operation ${i} is missing`);
   });
-  let state: Held = model.initial;
+  let state: KeyValue = model.initial;
   let latestInvoke = Number.NEGATIVE_INFINITY;
   for (const index of order) {
     const { action, invoke, return: end } = operations[index]!;
@@ -62,7 +66,7 @@ interface Counts {
   no: number;
 }
 
-function compare<A>(model: Model<Held, A>, operations: readonly Operation<A>[], counts: Counts): void {
+function compare<A>(model: Model<KeyValue, A>, operations: readonly Operation<A>[], counts: Counts): void {
   const { verdict, order } = search(model, operations);
   const expected = byForce(model, operations);
   if (verdict !== (expected ? 'linearizable' : 'violated')) {
@@ -100,7 +104,7 @@ function* overlaps(count: number): Generator<readonly (readonly [number, number]
 
 /** Every history of `count` operations, each one of `actions`, those that are not reads lost or not. */
 function* histories<A>(
-  model: Model<Held, A>,
+  model: Model<KeyValue, A>,
   actions: readonly A[],
   count: number,
   lost: boolean,
@@ -131,8 +135,8 @@ function* histories<A>(
   }
 }
 
-const read = (value: Held): RegisterAction => ({ kind: 'read', value });
-const write = (value: Held): RegisterAction => ({ kind: 'write', value });
+const read = (value: KeyValue): RegisterAction => ({ kind: 'read', value });
+const write = (value: KeyValue): RegisterAction => ({ kind: 'write', value });
 const remove: RegisterAction = { kind: 'delete' };
 
 function toOperation(op: RegisterOp): Operation<RegisterAction> {
@@ -180,7 +184,7 @@ describe('the search for a linearization of a register', () => {
     const counts = { yes: 0, no: 0 };
     for (let round = 0; round < 6000; round++) {
       const ops = likelyRegisterHistory(prng, prng.between(4, 60));
-      const zones = registerFault(ops);
+      const zones = registerViolation(ops);
       const operations = ops.map(toOperation);
       const { verdict, order } = search(REGISTER, operations);
       if ((zones === undefined) !== (verdict === 'linearizable')) {
@@ -348,7 +352,7 @@ describe('verdicts', () => {
   ];
 
   it('explain a read that went backwards', () => {
-    const { verdict, text } = judgeKey('k', REGISTER, backwards);
+    const { verdict, text } = checkKey('k', REGISTER, backwards);
     assert.equal(verdict, 'violated');
     assert.match(text, /3 of 4 operations can be linearized/);
     assert.match(text, /leaves the value 2\. No linearization can include\n {4}read 1 \(5 to 6\)$/);
@@ -362,20 +366,20 @@ describe('verdicts', () => {
       { invoke: 3, return: 4, action: read(2) },
       { invoke: 5, return: 6, action: read(1) },
     ];
-    assert.match(judgeKey('k', REGISTER, history).text, /can include\n {4}read 1 \(5 to 6\)/);
+    assert.match(checkKey('k', REGISTER, history).text, /can include\n {4}read 1 \(5 to 6\)/);
   });
 
   it('name what was under way and does not help, and not what came later', () => {
     const history = [...backwards, { invoke: 5, return: Infinity, action: write(7) }];
     history.push({ invoke: 20, return: 21, action: read(7) });
-    const { text } = judgeKey('k', REGISTER, history);
+    const { text } = checkKey('k', REGISTER, history);
     assert.match(text, /3 of 6 operations/);
     assert.match(text, /concurrent operations:\n {4}write 7 \(5 to never answered\)$/);
   });
 
   it('are given key by key', () => {
     const good = backwards.slice(0, 3);
-    const verdicts = judgeKeys(
+    const verdicts = checkKeys(
       REGISTER,
       new Map([
         ['a', good],
@@ -399,7 +403,7 @@ describe('verdicts', () => {
     }
     history.push({ invoke: 200, return: 201, action: { kind: 'read', value: 99 } });
     const tight = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 500 };
-    const { verdict, text } = judgeKey('k', UPDATES, history, tight);
+    const { verdict, text } = checkKey('k', UPDATES, history, tight);
     assert.equal(verdict, 'unknown');
     assert.match(text, /not passed/);
     assert.equal(search(UPDATES, history).verdict, 'violated');

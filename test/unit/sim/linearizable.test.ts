@@ -7,14 +7,14 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import {
   type RegisterOp,
-  type RegisterTry,
-  registerFault,
-  triesFault,
+  registerViolation,
+  type SetnxOp,
+  setnxViolation,
 } from '../../../sim/oracles/linearizable.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
 /** Tries every order that respects real time. Writes that never returned may be left out. */
-function isLinearizableByForce(ops: readonly (RegisterOp & Partial<RegisterTry>)[]): boolean {
+function isLinearizableByForce(ops: readonly (RegisterOp & Partial<SetnxOp>)[]): boolean {
   const left = new Set(ops);
   const search = (value: number): boolean => {
     let open = false;
@@ -76,7 +76,7 @@ function* roles(count: number): Generator<{ write: boolean; value: number }[]> {
 }
 
 function compare(ops: readonly RegisterOp[]): boolean {
-  const fault = registerFault(ops);
+  const fault = registerViolation(ops);
   const expected = isLinearizableByForce(ops);
   if ((fault === undefined) !== expected) {
     assert.fail(`checker: ${fault ?? 'linearizable'}, brute force: ${expected}, on ${JSON.stringify(ops)}`);
@@ -154,9 +154,9 @@ describe('linearizability of a register', () => {
       { write: false, value: 2, invoke: 4, return: 5 },
       { write: false, value: 1, invoke: 6, return: 7 },
     ];
-    assert.match(registerFault(ops) ?? '', /values 1 and 2/);
+    assert.match(registerViolation(ops) ?? '', /values 1 and 2/);
     assert.match(
-      registerFault([{ write: false, value: 9, invoke: 0, return: 1 }]) ?? '',
+      registerViolation([{ write: false, value: 9, invoke: 0, return: 1 }]) ?? '',
       /9 .*never written/,
     );
   });
@@ -168,7 +168,7 @@ describe('linearizability of a register that some set if nothing is there', () =
     const counts = { yes: 0, no: 0 };
     for (let round = 0; round < 20_000; round++) {
       const ops: RegisterOp[] = [];
-      const tries: RegisterTry[] = [];
+      const tries: SetnxOp[] = [];
       // Times are places among all invocations and returns, as in a run.
       const places = Array.from({ length: 12 }, (_, i) => i);
       const place = (): number => places.splice(prng.below(places.length), 1)[0]!;
@@ -184,7 +184,7 @@ describe('linearizability of a register that some set if nothing is there', () =
       }
       const written = [0, ...[...tries, ...ops].flatMap((op) => (op.write ? [op.value] : []))];
       const known = ops.filter(({ value }) => written.includes(value));
-      const fault = triesFault(known, tries);
+      const fault = setnxViolation(known, tries);
       const expected = isLinearizableByForce([...known, ...tries]);
       assert.equal(fault === undefined, expected, `${fault}, on ${JSON.stringify([...known, ...tries])}`);
       if (expected) counts.yes++;

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { type LinkTrouble, type NetworkProfile, SimNetwork } from '../../../sim/network.ts';
+import { type LinkFaults, type NetworkProfile, SimNetwork } from '../../../sim/network.ts';
 import { Schedule } from '../../../sim/schedule.ts';
 import { Trace } from '../../../sim/trace.ts';
 import { Prng } from '../../../src/base/prng.ts';
@@ -79,7 +79,7 @@ function harnessOf(ids: readonly NodeId[]): TransportHarness {
     },
     queueBytesMax: PROFILE.queueFramesMax * 100_000,
     stall(from, to) {
-      network.cut(ids.indexOf(from), ids.indexOf(to));
+      network.block(ids.indexOf(from), ids.indexOf(to));
     },
     async close() {},
   };
@@ -104,12 +104,12 @@ describe('simulated network', () => {
 
   it('holds frames back while a link is cut, and delivers them in order when it heals', () => {
     const { schedule, network, a, b, transport } = up(1);
-    network.cut(0, 1);
+    network.block(0, 1);
     for (let i = 0; i < 10; i++) transport.send('b', sampleFrame(20, i));
     schedule.runUntil(schedule.now + 5_000_000);
     assert.deepEqual(received(b), []);
     assert.deepEqual(a.events, ['up b'], 'a cut is silent');
-    network.mend(0, 1);
+    network.unblock(0, 1);
     schedule.runUntil(schedule.now + 5_000_000);
     assert.deepEqual(received(b), [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
   });
@@ -119,7 +119,7 @@ describe('simulated network', () => {
     for (let seed = 1; seed <= 40; seed++) {
       const { schedule, network, a, b, transport } = up(seed);
       for (let i = 0; i < 10; i++) transport.send('b', sampleFrame(20, i));
-      network.breakPipe(0, 1);
+      network.breakConnection(0, 1);
       schedule.runUntil(schedule.now + 5_000_000);
       const frames = received(b);
       assert.deepEqual(
@@ -146,9 +146,9 @@ describe('simulated network', () => {
       return frames.filter((taken) => taken).length;
     };
     assert.equal(sent(12), 8);
-    network.isRoomy = true;
+    network.ignoresQueueLimit = true;
     assert.equal(sent(4), 4);
-    network.isRoomy = false;
+    network.ignoresQueueLimit = false;
     assert.equal(sent(1), 0);
     schedule.runUntil(schedule.now + 1_000_000);
     assert.equal(b.frames.length, 12);
@@ -169,9 +169,9 @@ describe('simulated network', () => {
 
   it('loses, doubles and reorders single frames on demand, and stops when healed', () => {
     const frames = Array.from({ length: 200 }, (_, i) => i);
-    const through = (trouble: Partial<LinkTrouble>): number[] => {
+    const through = (trouble: Partial<LinkFaults>): number[] => {
       const { schedule, network, a, b, transport } = up(5);
-      network.trouble(0, 1, trouble);
+      network.setLinkFaults(0, 1, trouble);
       for (const i of frames) {
         transport.send('b', sampleFrame(20, i));
         schedule.runUntil(schedule.now + 1000);
@@ -200,7 +200,7 @@ describe('simulated network', () => {
   it('delays each frame of a direction on demand, and only of that one', () => {
     const { schedule, network, handlers, a, b, transport } = up(1);
     assert.ok(handlers[1]);
-    network.trouble(0, 1, { delayUs: 250_000 });
+    network.setLinkFaults(0, 1, { delayUs: 250_000 });
     const back = network.attach(1, ['a', 'b']);
     schedule.runUntil(schedule.now + 5_000_000);
     transport.send('b', sampleFrame(20, 1));

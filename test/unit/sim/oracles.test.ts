@@ -5,11 +5,11 @@ import { describe, it } from 'node:test';
 import { EPOCH_MS } from '../../../sim/clock.ts';
 import { Coverage } from '../../../sim/coverage.ts';
 import type { OpRecord } from '../../../sim/history.ts';
-import { judgeCounters } from '../../../sim/oracles/counters.ts';
-import { judgeLinearizable } from '../../../sim/oracles/linearizable.ts';
+import { checkCounters } from '../../../sim/oracles/counters.ts';
+import { checkLinearizable } from '../../../sim/oracles/linearizable.ts';
 import type { Oracle, RunRecord } from '../../../sim/oracles/oracle.ts';
-import { judgeSessions } from '../../../sim/oracles/sessions.ts';
-import { judgeSnapshots } from '../../../sim/oracles/snapshots.ts';
+import { checkSessions } from '../../../sim/oracles/sessions.ts';
+import { checkSnapshots } from '../../../sim/oracles/snapshots.ts';
 
 type Step = Partial<OpRecord> & Pick<OpRecord, 'kind'>;
 
@@ -34,12 +34,12 @@ describe('a counter', () => {
     { kind: 'incr', outcome: 'fail' },
   ];
   const withSum = (strict: boolean, reply: number): string =>
-    judged(judgeCounters, strict, [...increments, { kind: 'sum', phase: 'repair', reply }]).text;
+    judged(checkCounters, strict, [...increments, { kind: 'sum', phase: 'repair', reply }]).text;
 
   it('never exceeds the acknowledged and unknown increments', () => {
     assert.equal(withSum(false, 2), '');
     assert.match(withSum(false, 3), /returned 3, and only 2 increments/);
-    assert.match(judged(judgeCounters, false, [{ kind: 'incr', reply: 2 }, ...increments]).text, /only 1 /);
+    assert.match(judged(checkCounters, false, [{ kind: 'incr', reply: 2 }, ...increments]).text, /only 1 /);
   });
 
   it('may lose increments unless it is linearizable', () => {
@@ -51,8 +51,8 @@ describe('a counter', () => {
 describe('a read of two keys', () => {
   it('must be a snapshot, except after a flush of unknown outcome, which skips the keys', () => {
     const torn: Step = { kind: 'read', isTorn: true };
-    assert.match(judged(judgeSnapshots, true, [torn]).text, /half of an atomic write/);
-    assert.deepEqual(judged(judgeSnapshots, true, [{ kind: 'flush', outcome: 'unknown' }, torn]), {
+    assert.match(judged(checkSnapshots, true, [torn]).text, /half of an atomic write/);
+    assert.deepEqual(judged(checkSnapshots, true, [{ kind: 'flush', outcome: 'unknown' }, torn]), {
       text: '',
       counts: { snapshots: { checked: 0, skipped: 1 } },
     });
@@ -63,7 +63,7 @@ describe('a linearizable key', () => {
   const expiring: Step = { kind: 'expire', expireAt: EPOCH_MS + 2000 };
   const [found, missing]: Step[] = [{ kind: 'read', seen: 1 }, { kind: 'read' }];
   const text = (...steps: (Step | undefined)[]): string =>
-    judged(judgeLinearizable, true, steps as Step[]).text;
+    judged(checkLinearizable, true, steps as Step[]).text;
 
   it('with a time to live is there before its time, and gone after it', () => {
     assert.equal(text(expiring, found, found, missing), '');
@@ -86,7 +86,7 @@ describe('a linearizable key', () => {
 
   it('is counted as skipped if too many conditional writes have an unknown outcome', () => {
     const lost = Array.from({ length: 9 }, (): Step => ({ kind: 'setnx', outcome: 'unknown' }));
-    const { counts } = judged(judgeLinearizable, true, [...lost, { kind: 'del' }, { kind: 'write', key: 1 }]);
+    const { counts } = judged(checkLinearizable, true, [...lost, { kind: 'del' }, { kind: 'write', key: 1 }]);
     assert.deepEqual(counts, { linearizable: { checked: 1, skipped: 1 } });
   });
 });
@@ -95,7 +95,7 @@ describe('a session', () => {
   const open: Step = { kind: 'open', expireAt: EPOCH_MS + 1200 };
   const text = (renewal: Partial<Step>, reply: number, more = {}): string =>
     judged(
-      judgeSessions,
+      checkSessions,
       false,
       [open, { kind: 'renew', ...renewal }, { kind: 'check', phase: 'repair', reply }],
       more,

@@ -4,15 +4,15 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { Witness } from '../../../sim/history.ts';
 import type { RunRecord } from '../../../sim/oracles/oracle.ts';
-import { judgeOrder } from '../../../sim/oracles/order.ts';
-import { encodeStamp } from '../../../src/rows/row.ts';
+import { checkOrder } from '../../../sim/oracles/order.ts';
+import { encodeTimestamp } from '../../../src/rows/row.ts';
 
 /** Findings where the second of two writes has the lower stamp. @param isMerged it was seen among rows, and not only in a redo record */
 function findings(outcome: string, isMerged: boolean): number {
   const witness = new Witness();
   const history = ['ok', outcome].map((each, at) => {
     const id = at + 1;
-    witness.stamps.set(id, encodeStamp({ time: 1000 - at, logical: 0, actor: 7, counter: id }));
+    witness.timestamps.set(id, encodeTimestamp({ time: 1000 - at, logical: 0, actor: 7, counter: id }));
     if (at === 0 || isMerged) witness.merged.add(id);
     return {
       id,
@@ -26,7 +26,7 @@ function findings(outcome: string, isMerged: boolean): number {
     };
   });
   const plan = { strict: true, n: 3, r: 2, w: 2, nodes: 3, faults: [] };
-  return judgeOrder({ plan, history, witness } as unknown as RunRecord).length;
+  return checkOrder({ plan, history, witness } as unknown as RunRecord).length;
 }
 
 it('a lower stamp is found of a write that was acknowledged or took effect, and not of a record that came to nothing', () => {

@@ -36,13 +36,13 @@ function recoveryAfter(workload: { pending: number; answeredAt: number }): Recov
 
 describe('nodes that say they are settled', () => {
   it('lie if their replicas differ although they compared them since the last write', () => {
-    const lies = recoveryAfter({ pending: 0, answeredAt: 8_500_000 }).lies(5_000_000);
+    const lies = recoveryAfter({ pending: 0, answeredAt: 8_500_000 }).statusMismatches(5_000_000);
     assert.equal(lies.length, 1);
     assert.match(lies[0]!, /every node reports settled, but the replicas differ for key0/);
   });
 
   it('do not if a request wrote later, or may write yet', () => {
-    assert.deepEqual(recoveryAfter({ pending: 0, answeredAt: 9_500_000 }).lies(5_000_000), []);
-    assert.deepEqual(recoveryAfter({ pending: 1, answeredAt: 8_500_000 }).lies(5_000_000), []);
+    assert.deepEqual(recoveryAfter({ pending: 0, answeredAt: 9_500_000 }).statusMismatches(5_000_000), []);
+    assert.deepEqual(recoveryAfter({ pending: 1, answeredAt: 8_500_000 }).statusMismatches(5_000_000), []);
   });
 });

@@ -2,14 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { collectionKey, type Deed } from '../../../sim/collection-plan.ts';
+import { type CollectionOperation, collectionKey } from '../../../sim/collection-plan.ts';
 import { Coverage } from '../../../sim/coverage.ts';
 import type { Element } from '../../../sim/history.ts';
-import { judgeCollections } from '../../../sim/oracles/collections.ts';
+import { checkCollections } from '../../../sim/oracles/collections.ts';
 import type { RunRecord } from '../../../sim/oracles/oracle.ts';
 
 interface Step {
-  readonly deed: Deed;
+  readonly deed: CollectionOperation;
   readonly name?: string;
   /** Members and their scores, as in `a1 b2`. */
   readonly before?: string;
@@ -26,16 +26,16 @@ function findings(steps: readonly Step[], atRest: string, isSerial = false): str
   const all: Step[] = [...steps, { deed: 'read', before: atRest }];
   const history = all.map(({ deed, name = '', before, given = '', outcome = 'ok' }, at) => {
     const found = before === undefined ? undefined : elementsOf(before);
-    const told = { before: found, given: elementsOf(given), count: found?.length };
+    const told = { before: found, popped: elementsOf(given), count: found?.length };
     return {
       ...{ id: at + 1, kind: 'collection', key: collectionKey('sorted'), collection: { deed, name } },
       ...{ node: 0, invokedAt: 0, invokeOrder: 2 * at, returnOrder: 2 * at + 1 },
       ...{ phase: at === steps.length ? 'repair' : 'work', outcome },
-      told: outcome === 'ok' ? told : undefined,
+      result: outcome === 'ok' ? told : undefined,
     };
   });
   const plan = { strict: isSerial, n: 3, r: 2, w: 2, nodes: 3, faults: [{ kind: 'cut' }] };
-  return judgeCollections({ plan, history, coverage: new Coverage() } as unknown as RunRecord)
+  return checkCollections({ plan, history, coverage: new Coverage() } as unknown as RunRecord)
     .map(({ text }) => text)
     .join('\n');
 }

@@ -5,13 +5,13 @@ import { describe, test } from 'node:test';
 import { CodedError, type ErrorCode } from '../../../src/base/errors.ts';
 import { difference } from '../../../src/ring/difference.ts';
 import {
-  advanced,
-  begun,
-  cancelled,
-  cleared,
+  advanceEpoch,
+  applyRequest,
+  cancelChange,
   FORCED_EPOCHS,
-  forced,
-  isInVain,
+  forceRemove,
+  mustRollBack,
+  removeGhosts,
 } from '../../../src/topology/changes.ts';
 import { checkTopology } from '../../../src/topology/checks.ts';
 import { memberState } from '../../../src/topology/member-state.ts';
@@ -31,7 +31,7 @@ const three = foundingOfCount(3);
 
 function refuses(topology: Topology, request: TopologyRequest, code: ErrorCode, words: RegExp): void {
   assert.throws(
-    () => begun(topology, request, 7, 61_000),
+    () => applyRequest(topology, request, 7, 61_000),
     (error) => {
       assert.ok(error instanceof CodedError);
       assert.equal(error.code, code);
@@ -44,7 +44,7 @@ function refuses(topology: Topology, request: TopologyRequest, code: ErrorCode, 
 
 /** Asked again, nothing happens. */
 function isSo(topology: Topology, request: TopologyRequest): void {
-  assert.equal(begun(topology, request, 8, 2_000).topology, topology);
+  assert.equal(applyRequest(topology, request, 8, 2_000).topology, topology);
 }
 
 const ids = (topology: Topology): string[] => topology.members.map(({ id }) => id);
@@ -59,23 +59,23 @@ describe('a join', () => {
       [enrol.read, enrol.other, enrol.old, enrol.next],
       [three.read, undefined, undefined, three.read],
     );
-    assert.deepEqual([enrol.newcomers.map(({ id }) => id), enrol.voters.length], [['n4'], 3]);
+    assert.deepEqual([enrol.joiningNodes.map(({ id }) => id), enrol.voters.length], [['n4'], 3]);
     assert.deepEqual(
       ['n1', 'n4', 'n5'].map((id) => memberState(enrol, id)),
       ['owning', 'joining', 'gone'],
     );
     assert.equal(enrol.isMoving(0), false);
-    const copy = advanced(enrol);
+    const copy = advanceEpoch(enrol);
     assert.deepEqual([copy.epoch, copy.phase, ids(copy)], [3, 'copy', ['n1', 'n2', 'n3', 'n4']]);
     assert.equal(copy.read, three.read);
     assert.ok(copy.other!.has('n4'));
     const change = { kind: 'join', id: 42, nodes: ['n4'], gone: [], epoch: 2, beganAt: 1000 };
     assert.deepEqual(copy.change, change);
-    const turned = advanced(copy);
+    const turned = advanceEpoch(copy);
     assert.deepEqual([turned.epoch, turned.phase], [4, 'switch']);
     assert.equal(turned.read, copy.other);
     assert.equal(turned.other, copy.read);
-    const steady = advanced(turned);
+    const steady = advanceEpoch(turned);
     assert.deepEqual([steady.epoch, steady.phase, steady.other], [5, 'steady', undefined]);
     assert.equal(steady.read, copy.other);
     assert.deepEqual(steady.change, change);
@@ -108,7 +108,7 @@ describe('a join', () => {
       'invalid',
       /another host \(10/,
     );
-    const copy = advanced(enrol);
+    const copy = advanceEpoch(enrol);
     refuses(
       copy,
       { kind: 'join', member: { ...member, weight: 2 } },
@@ -145,9 +145,9 @@ describe('a leave', () => {
     const four = foundingOfCount(4);
     const copy = begin(four, { kind: 'leave', id: 'n2' });
     assert.ok(copy.has('n2') && copy.read.has('n2') && !copy.other!.has('n2'));
-    const turned = advanced(copy);
+    const turned = advanceEpoch(copy);
     assert.ok(turned.has('n2'));
-    const steady = advanced(turned);
+    const steady = advanceEpoch(turned);
     assert.deepEqual(ids(steady), ['n1', 'n3', 'n4']);
     for (const topology of [copy, turned, steady]) isSo(topology, { kind: 'leave', id: 'n2' });
     refuses(
@@ -159,10 +159,10 @@ describe('a leave', () => {
   });
 
   test('below N is allowed and said', () => {
-    const { topology, warnings } = begun(three, { kind: 'leave', id: 'n2' }, 1, 0);
+    const { topology, warnings } = applyRequest(three, { kind: 'leave', id: 'n2' }, 1, 0);
     assert.equal(topology.next.listLength, 2);
     assert.match(warnings.join(), /Only 2 members will be left: keys have 2 replicas instead of 3/);
-    assert.deepEqual(begun(foundingOfCount(4), { kind: 'leave', id: 'n2' }, 1, 0).warnings, []);
+    assert.deepEqual(applyRequest(foundingOfCount(4), { kind: 'leave', id: 'n2' }, 1, 0).warnings, []);
   });
 
   test('is refused to the last', () => {
@@ -174,7 +174,7 @@ describe('a leave', () => {
 
 describe('a change under way', () => {
   const enrol = begin(three, { kind: 'join', member: memberOf(4) }, 99);
-  const copy = advanced(enrol);
+  const copy = advanceEpoch(enrol);
 
   test('is named to whoever asks for another', () => {
     const words = /join n4 \(change 99, phase copy, started 1m ago\); wait for it, or cancel it/;
@@ -182,7 +182,7 @@ describe('a change under way', () => {
     refuses(copy, { kind: 'leave', id: 'n1' }, 'unavailable', words);
     refuses(copy, { kind: 'weight', id: 'n1', weight: 2 }, 'unavailable', words);
     refuses(copy, { kind: 'replace', id: 'n1', member: memberOf(5) }, 'unavailable', words);
-    refuses(advanced(copy), { kind: 'leave', id: 'n1' }, 'unavailable', /phase switch.*; wait for it;/);
+    refuses(advanceEpoch(copy), { kind: 'leave', id: 'n1' }, 'unavailable', /phase switch.*; wait for it;/);
     const enrolling = /phase enrol, started 1m ago\); wait for it, or cancel it/;
     refuses(enrol, { kind: 'weight', id: 'n4', weight: 2 }, 'unavailable', enrolling);
     refuses(enrol, { kind: 'leave', id: 'n4' }, 'unavailable', enrolling);
@@ -190,15 +190,15 @@ describe('a change under way', () => {
 
   test('is cancelled back to the very table and members, and only before the switch', () => {
     for (const during of [enrol, copy]) {
-      const back = cancelled(during).topology;
+      const back = cancelChange(during).topology;
       assert.deepEqual([back.epoch, back.phase, ids(back)], [during.epoch + 1, 'steady', ['n1', 'n2', 'n3']]);
       assert.equal(back.read, three.read);
       assert.equal(back.change!.isCancelled, true);
       checkTopology(back);
       isSo(back, { kind: 'cancel' });
     }
-    const back = cancelled(copy).topology;
-    refuses(advanced(copy), { kind: 'cancel' }, 'unavailable', /can no longer be cancelled/);
+    const back = cancelChange(copy).topology;
+    refuses(advanceEpoch(copy), { kind: 'cancel' }, 'unavailable', /can no longer be cancelled/);
     refuses(three, { kind: 'cancel' }, 'invalid', /no change in progress/);
     const again = beginCopy(back, { kind: 'join', member: memberOf(4) });
     assert.equal(again.epoch, 6);
@@ -210,14 +210,14 @@ describe('a change under way', () => {
   test('that is cancelled gives back weights, and members that were taken for gone', () => {
     const weighed = begin(three, { kind: 'weight', id: 'n1', weight: 3 });
     assert.equal(weighed.member('n1')!.weight, 3);
-    assert.deepEqual(cancelled(weighed).topology.members, three.members);
+    assert.deepEqual(cancelChange(weighed).topology.members, three.members);
     const four = foundingOfCount(4);
     const removing = begin(four, { kind: 'remove', ids: ['n3'] });
-    assert.deepEqual(cancelled(removing).topology.members, four.members);
+    assert.deepEqual(cancelChange(removing).topology.members, four.members);
     const replacing = begin(four, { kind: 'replace', id: 'n3', member: memberOf(5) });
     assert.equal(replacing.phase, 'enrol');
-    for (const during of [replacing, advanced(replacing)])
-      assert.deepEqual(cancelled(during).topology.members, four.members);
+    for (const during of [replacing, advanceEpoch(replacing)])
+      assert.deepEqual(cancelChange(during).topology.members, four.members);
   });
 });
 
@@ -229,9 +229,9 @@ describe('members that are gone', () => {
     assert.ok(!copy.has('n2') && copy.read.has('n2') && !copy.other!.has('n2'));
     assert.deepEqual(copy.change!.gone, ['n2']);
     assert.deepEqual(copy.ghosts, ['n2']);
-    const steady = advanced(advanced(copy));
+    const steady = advanceEpoch(advanceEpoch(copy));
     assert.deepEqual(steady.ghosts, []);
-    for (const topology of [copy, advanced(copy), steady]) {
+    for (const topology of [copy, advanceEpoch(copy), steady]) {
       checkTopology(topology);
       isSo(topology, { kind: 'remove', ids: ['n2'] });
     }
@@ -253,7 +253,7 @@ describe('members that are gone', () => {
 
   test('in the middle of a change are asked nothing more, and taken out afterwards', () => {
     const copy = beginCopy(five, { kind: 'join', member: memberOf(6) });
-    for (const during of [copy, advanced(copy)]) {
+    for (const during of [copy, advanceEpoch(copy)]) {
       const without = begin(during, { kind: 'remove', ids: ['n2'] });
       assert.equal(without.epoch, during.epoch + 1);
       assert.equal(without.phase, during.phase);
@@ -263,18 +263,18 @@ describe('members that are gone', () => {
       assert.deepEqual(without.change!.nodes, ['n6']);
       checkTopology(without);
       isSo(without, { kind: 'remove', ids: ['n2'] });
-      const turned = without.phase === 'copy' ? advanced(without) : without;
-      const steady = advanced(turned);
+      const turned = without.phase === 'copy' ? advanceEpoch(without) : without;
+      const steady = advanceEpoch(turned);
       assert.deepEqual(steady.ghosts, ['n2']);
       checkTopology(steady);
       refuses(steady, { kind: 'join', member: memberOf(2) }, 'unavailable', /n2 is being removed/);
-      const clean = cleared(steady, 5, 0)!;
+      const clean = removeGhosts(steady, 5, 0)!;
       assert.deepEqual([clean.phase, clean.change!.kind, clean.change!.gone], ['copy', 'remove', ['n2']]);
-      const end = advanced(advanced(clean));
+      const end = advanceEpoch(advanceEpoch(clean));
       assert.deepEqual([end.ghosts, ids(end)], [[], ['n1', 'n3', 'n4', 'n5', 'n6']]);
-      assert.equal(cleared(end, 5, 0), undefined);
+      assert.equal(removeGhosts(end, 5, 0), undefined);
     }
-    assert.equal(cleared(copy, 5, 0), undefined);
+    assert.equal(removeGhosts(copy, 5, 0), undefined);
   });
 
   test('before anything is placed own nothing by what is placed', () => {
@@ -282,9 +282,9 @@ describe('members that are gone', () => {
       const enrol = begin(five, { kind, id: 'n1', member: memberOf(6) });
       const without = begin(enrol, { kind: 'remove', ids: ['n2'] });
       assert.deepEqual([without.phase, without.epoch, without.has('n2')], ['enrol', 3, false]);
-      const copy = advanced(without);
+      const copy = advanceEpoch(without);
       assert.deepEqual([copy.phase, copy.other!.has('n2'), copy.other!.has('n6')], ['copy', false, true]);
-      const steady = advanced(advanced(copy));
+      const steady = advanceEpoch(advanceEpoch(copy));
       const left = kind === 'join' ? ['n1', 'n3', 'n4', 'n5', 'n6'] : ['n3', 'n4', 'n5', 'n6'];
       assert.deepEqual([ids(steady), steady.ghosts], [left, []]);
       for (const topology of [without, copy, steady]) checkTopology(topology);
@@ -293,17 +293,17 @@ describe('members that are gone', () => {
 
   test('that a change was for end it', () => {
     const enrol = begin(five, { kind: 'join', member: memberOf(6) });
-    const copy = advanced(enrol);
+    const copy = advanceEpoch(enrol);
     for (const during of [enrol, copy]) {
       const back = begin(during, { kind: 'remove', ids: ['n6'] });
       assert.deepEqual([back.phase, back.change!.isCancelled, ids(back)], ['steady', true, ids(five)]);
       assert.equal(back.read, five.read);
       isSo(back, { kind: 'remove', ids: ['n6'] });
     }
-    const turned = begin(advanced(copy), { kind: 'remove', ids: ['n6'] });
+    const turned = begin(advanceEpoch(copy), { kind: 'remove', ids: ['n6'] });
     assert.deepEqual([turned.phase, turned.ghosts], ['switch', ['n6']]);
     const replacing = begin(five, { kind: 'replace', id: 'n1', member: memberOf(6) });
-    for (const during of [replacing, advanced(replacing)]) {
+    for (const during of [replacing, advanceEpoch(replacing)]) {
       const both = begin(during, { kind: 'remove', ids: ['n6', 'n2'] });
       assert.deepEqual([both.phase, ids(both)], ['steady', ['n1', 'n3', 'n4', 'n5']]);
       assert.deepEqual([both.ghosts, both.change!.gone], [['n2'], ['n2']]);
@@ -316,12 +316,12 @@ describe('members that are gone', () => {
       kind: 'remove',
       ids: ['n2'],
     });
-    const steady = advanced(advanced(copy));
+    const steady = advanceEpoch(advanceEpoch(copy));
     const next = begin(steady, { kind: 'weight', id: 'n1', weight: 2 });
     assert.deepEqual(next.change!.gone, ['n2']);
     assert.ok(!next.other!.has('n2'));
     checkTopology(next);
-    assert.deepEqual(cancelled(next).topology.ghosts, ['n2']);
+    assert.deepEqual(cancelChange(next).topology.ghosts, ['n2']);
   });
 });
 
@@ -332,14 +332,14 @@ describe('a replace', () => {
     const zoned = { ...member, zone: five.member('n3')!.zone };
     const request: TopologyRequest = { kind: 'replace', id: 'n3', member: zoned };
     const enrol = begin(five, request);
-    const copy = advanced(enrol);
+    const copy = advanceEpoch(enrol);
     for (const topology of [enrol, copy]) checkTopology(topology);
     assert.deepEqual([enrol.ghosts, enrol.lost, copy.lost], [['n3'], [five.member('n3')], enrol.lost]);
     const { nodes, replicasMoved } = difference(copy.read, copy.other!);
     assert.deepEqual(nodes.map(({ id }) => id).sort(), ['n3', 'new']);
     assert.equal(replicasMoved, five.read.partitionsOf('n3').length);
-    const steady = advanced(advanced(copy));
-    for (const topology of [enrol, copy, advanced(copy), steady]) isSo(topology, request);
+    const steady = advanceEpoch(advanceEpoch(copy));
+    for (const topology of [enrol, copy, advanceEpoch(copy), steady]) isSo(topology, request);
     const renamed = listsOf(five).map((list) => list.map((id) => (id === 'n3' ? 'new' : id)));
     assert.deepEqual(listsOf(steady), renamed);
   });
@@ -369,7 +369,7 @@ describe('a weight', () => {
 describe('force', () => {
   test('goes on a thousand epochs later, without those that are lost', () => {
     const five = foundingOfCount(5);
-    const { topology, warnings } = forced(five, ['n1', 'n2', 'n3'], 3, 0);
+    const { topology, warnings } = forceRemove(five, ['n1', 'n2', 'n3'], 3, 0);
     assert.equal(topology.epoch, 1 + FORCED_EPOCHS);
     assert.deepEqual([topology.phase, ids(topology)], ['copy', ['n4', 'n5']]);
     assert.match(
@@ -384,8 +384,8 @@ describe('force', () => {
 
   test('in the middle of a change leaves its tables as they are', () => {
     const enrol = begin(foundingOfCount(5), { kind: 'join', member: memberOf(6) });
-    for (const during of [enrol, advanced(enrol), advanced(advanced(enrol))]) {
-      const { topology } = forced(during, ['n1', 'n2', 'n3'], 3, 0);
+    for (const during of [enrol, advanceEpoch(enrol), advanceEpoch(advanceEpoch(enrol))]) {
+      const { topology } = forceRemove(during, ['n1', 'n2', 'n3'], 3, 0);
       assert.equal(topology.epoch, during.epoch + FORCED_EPOCHS);
       assert.deepEqual(
         [topology.phase, topology.read, topology.other],
@@ -398,22 +398,22 @@ describe('force', () => {
 
 test('a change that would leave a partition to nobody goes back, epoch by epoch', () => {
   const copy = begin(foundingOfCount(4), { kind: 'leave', id: 'n4' });
-  for (const during of [copy, advanced(copy)]) {
-    let { topology } = forced(during, ['n1', 'n2', 'n3'], 3, 0);
-    assert.equal(isInVain(topology), true);
+  for (const during of [copy, advanceEpoch(copy)]) {
+    let { topology } = forceRemove(during, ['n1', 'n2', 'n3'], 3, 0);
+    assert.equal(mustRollBack(topology), true);
     const epochs: string[] = [];
     for (let i = 0; i < 3 && topology.phase !== 'steady'; i++) {
-      topology = advanced(topology);
+      topology = advanceEpoch(topology);
       checkTopology(topology);
       assert.equal(topology.old ?? topology.read, copy.read);
       epochs.push(topology.phase);
     }
     assert.deepEqual(epochs, during.phase === 'copy' ? ['steady'] : ['copy', 'steady']);
     assert.deepEqual([ids(topology), topology.ghosts], [['n4'], ['n1', 'n2', 'n3']]);
-    const end = advanced(advanced(cleared(topology, 4, 0)!));
+    const end = advanceEpoch(advanceEpoch(removeGhosts(topology, 4, 0)!));
     assert.deepEqual([ids(end), end.read.partitionsOf('n4').length], [['n4'], 64]);
   }
-  assert.equal(isInVain(copy), false);
+  assert.equal(mustRollBack(copy), false);
   // Two members, of which one leaves and the other is lost: nothing is asked of a majority that could refuse.
   const leaving = begin(foundingOfCount(2), { kind: 'leave', id: 'n2' });
   const back = begin(leaving, { kind: 'remove', ids: ['n1'] });
@@ -422,11 +422,11 @@ test('a change that would leave a partition to nobody goes back, epoch by epoch'
 
 test('a newcomer that is lost by force is not waited for', () => {
   const enrol = begin(foundingOfCount(3), { kind: 'join', member: memberOf(4) });
-  for (const during of [enrol, advanced(enrol)]) {
-    assert.equal(isInVain(during), false);
-    const { topology } = forced(during, ['n4'], 3, 0);
-    assert.deepEqual([topology.phase, isInVain(topology)], [during.phase, true]);
-    const back = advanced(topology);
+  for (const during of [enrol, advanceEpoch(enrol)]) {
+    assert.equal(mustRollBack(during), false);
+    const { topology } = forceRemove(during, ['n4'], 3, 0);
+    assert.deepEqual([topology.phase, mustRollBack(topology)], [during.phase, true]);
+    const back = advanceEpoch(topology);
     assert.deepEqual([back.phase, ids(back), back.ghosts], ['steady', ['n1', 'n2', 'n3'], []]);
     assert.equal(back.change!.isCancelled, true);
   }
@@ -434,10 +434,10 @@ test('a newcomer that is lost by force is not waited for', () => {
 
 test('a newcomer goes on alone when all the others are lost by force', () => {
   const enrol = begin(foundingOfCount(2), { kind: 'join', member: memberOf(3) });
-  let { topology } = forced(enrol, ['n1', 'n2'], 3, 0);
-  assert.deepEqual([topology.voters.map(({ id }) => id), isInVain(topology)], [['n3'], false]);
+  let { topology } = forceRemove(enrol, ['n1', 'n2'], 3, 0);
+  assert.deepEqual([topology.voters.map(({ id }) => id), mustRollBack(topology)], [['n3'], false]);
   for (const phase of ['copy', 'switch', 'steady']) {
-    topology = advanced(topology);
+    topology = advanceEpoch(topology);
     checkTopology(topology);
     assert.equal(topology.phase, phase);
   }
@@ -446,7 +446,7 @@ test('a newcomer goes on alone when all the others are lost by force', () => {
 
 test('a change is not cancelled when nobody of before is left to go back to', () => {
   const copy = begin(foundingOfCount(1), { kind: 'join', member: memberOf(2) });
-  const { topology } = forced(copy, ['n1'], 3, 0);
+  const { topology } = forceRemove(copy, ['n1'], 3, 0);
   refuses(topology, { kind: 'cancel' }, 'invalid', /none of the members from before/);
 });
 

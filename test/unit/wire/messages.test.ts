@@ -19,7 +19,7 @@ import {
   type MessageHandler,
   readError,
   writeError,
-  writePongHead,
+  writePongHeader,
   writeRead,
   writeStored,
 } from '../../../src/wire/messages.ts';
@@ -57,7 +57,7 @@ describe('frames', () => {
     assert.equal(writer.length, 0);
     const copy = new Uint8Array(frame);
     openFrame(writer);
-    writer.blobEnd(writePongHead(writer, 1, 2));
+    writer.blobEnd(writePongHeader(writer, 1, 2));
     assert.deepEqual(frame, copy, 'a frame that was handed out is never written again');
     checkFrame(frame);
     checkFrame(sealFrame(writer, 1, 2));
@@ -104,8 +104,8 @@ function order(frames: readonly (readonly [number, number])[]): string[] {
   return frames.map(([bootId, sequence]) => {
     const writer = new ByteWriter();
     openFrame(writer);
-    if (!order.take(sealFrame(writer, bootId, sequence))) return 'late';
-    if (order.isFirst) return order.isReborn ? 'reborn' : 'first';
+    if (!order.accept(sealFrame(writer, bootId, sequence))) return 'late';
+    if (order.isFirst) return order.hasRestarted ? 'reborn' : 'first';
     return order.hasGap ? 'gap' : 'next';
   });
 }
@@ -143,7 +143,7 @@ describe('messages', () => {
     const frame = sealed((writer) => {
       writeRead(writer, 9, 100, false, 'some row key', new Uint8Array(20));
       writeStored(writer, 3);
-      writer.blobEnd(writePongHead(writer, 4, 5));
+      writer.blobEnd(writePongHeader(writer, 4, 5));
     });
     for (let length = FRAME_HEADER_BYTES; length < frame.length; length++) {
       const { calls, handler } = noting();

@@ -11,9 +11,9 @@ import { ByteWriter, bytesOf } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/crc32.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { writeReply, writeUpdateCall, writeWriteCall } from '../../../src/node/requests/forward-codec.ts';
-import { ScriptBook } from '../../../src/node/shared/script-registry.ts';
+import { ScriptRegistry } from '../../../src/node/shared/script-registry.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { encodeRow, encodeStamp, KIND_STRING, rowStamp } from '../../../src/rows/row.ts';
+import { encodeRow, encodeTimestamp, KIND_STRING, rowTimestamp } from '../../../src/rows/row.ts';
 import { rowOfVersions } from '../../../src/rows/siblings.ts';
 import { PROTOCOL_VERSION } from '../../../src/wire/frame.ts';
 import { writeHint } from '../../../src/wire/hint-messages.ts';
@@ -32,25 +32,25 @@ function sample(): Uint8Array {
   const register = { event: { ...event, time: 1, actor: 2 }, expireAt: 0, value: undefined };
   const set = { vector: [event], register, siblings: [{ event, value: body }] };
   const siblings = rowOfVersions(rowKey, set)!;
-  messages.writeRead(writer, 1, 500, false, rowKey, rowStamp(plain), true);
+  messages.writeRead(writer, 1, 500, false, rowKey, rowTimestamp(plain), true);
   messages.writeReadRow(writer, 2, siblings, 7);
   messages.writeWrite(writer, 3, rowKey, plain);
-  messages.writeHand(writer, 4, rowKey, siblings, 8);
-  messages.writeFlushedUpTo(writer, 5, encodeStamp(event));
+  messages.writeReadRepair(writer, 4, rowKey, siblings, 8);
+  messages.writeFlushedUpTo(writer, 5, encodeTimestamp(event));
   const head = { id: 6, timeoutMs: 900, r: 2, w: 3, strict: true, siblings: true, siblingsError: true };
   for (const kind of [messages.FORWARD_READ, messages.FORWARD_WRITE, messages.FORWARD_UPDATE]) {
-    const at = messages.writeForwardHead(writer, { ...head, ttlMs: 5000, kind, key: 'cart' });
+    const at = messages.writeForwardHeader(writer, { ...head, ttlMs: 5000, kind, key: 'cart' });
     if (kind === messages.FORWARD_WRITE) writeWriteCall(writer, body, bytesOf('context'));
     if (kind === messages.FORWARD_UPDATE)
       writeUpdateCall(
         writer,
         { operation: 'set', args: [bytesOf('x'), bytesOf('N')] },
-        new ScriptBook(),
+        new ScriptRegistry(),
         false,
       );
     writer.blobEnd(at);
   }
-  const at = messages.writeForwardReplyHead(writer, 7, 3);
+  const at = messages.writeForwardReplyHeader(writer, 7, 3);
   writeReply(writer, ['text', 1, 2n, null, bytesOf('x')]);
   writer.blobEnd(at);
   messages.writeError(writer, new CodedError('siblings', 'none', 'two'));

@@ -10,10 +10,10 @@ import { crc32Short } from '../../../base/crc32.ts';
 const magic = 0x4453_5131; // 'DSQ1'
 const recordBytes = 16;
 const crcOffset = 12;
-const placeDistance = 4096;
+const copyOffset = 4096;
 
 /** Returns the commit number, `absent` or `unreadable`. */
-export function readPromise(path: string): 'absent' | 'unreadable' | number {
+export function readDurableSequence(path: string): 'absent' | 'unreadable' | number {
   let bytes: Uint8Array;
   try {
     bytes = readFileSync(path);
@@ -21,10 +21,10 @@ export function readPromise(path: string): 'absent' | 'unreadable' | number {
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     return 'absent';
   }
-  const found = [0, placeDistance].flatMap((at) => {
+  const found = [0, copyOffset].flatMap((at) => {
     const record = bytes.subarray(at, at + recordBytes);
-    const isWhole = record.length === recordBytes && readU32(record, 0) === magic;
-    return isWhole && readU32(record, crcOffset) === crc32Short(record, 0, crcOffset, 0)
+    const isComplete = record.length === recordBytes && readU32(record, 0) === magic;
+    return isComplete && readU32(record, crcOffset) === crc32Short(record, 0, crcOffset, 0)
       ? [readU48(record, 4)]
       : [];
   });

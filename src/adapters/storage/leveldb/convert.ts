@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { CodedError } from '../../../base/errors.ts';
 import type { IsCounted } from '../../../engine/flush.ts';
 import type { Job } from '../../../engine/job.ts';
-import { load } from '../../../engine/load.ts';
+import { bulkLoad } from '../../../engine/load.ts';
 import type { Log } from '../../../ports/log.ts';
 import type { Random } from '../../../ports/random.ts';
 import { blockCompression } from '../block-compression.ts';
@@ -30,15 +30,15 @@ export interface ConvertOptions {
   readonly log: Log;
   readonly isCounted: IsCounted;
   /** Skip unreadable data and record the loss, instead of failing. */
-  readonly mayLack: boolean;
+  readonly acceptLoss: boolean;
 }
 
-const draftBeginning = 'store-of-commit-';
-const pieceBytes = 32 * 1024 * 1024;
+const draftPrefix = 'store-of-commit-';
+const chunkBytes = 32 * 1024 * 1024;
 /** Milliseconds between progress log lines. */
-const tellEveryMs = 5000;
+const progressIntervalMs = 5000;
 /** Milliseconds of work before yielding to signals and timers. */
-const stretchMs = 20;
+const sliceMs = 20;
 
 /**
  * Runs the conversion.
@@ -46,75 +46,74 @@ const stretchMs = 20;
  *   unreadable and `acceptLoss` is not set
  */
 export async function convert(options: ConvertOptions): Promise<void> {
-  const { dataDir, database, random, log, isCounted, mayLack } = options;
+  const { dataDir, database, random, log, isCounted, acceptLoss } = options;
   const rows = levelDbDirectory(dataDir);
-  const draftName = `${draftBeginning}${database.commit}`;
+  const draftName = `${draftPrefix}${database.commit}`;
   const draft = join(dataDir, draftName);
   for (const name of readdirSync(dataDir)) {
-    if (name.startsWith(draftBeginning) && name !== draftName)
-      rmSync(join(dataDir, name), { recursive: true });
+    if (name.startsWith(draftPrefix) && name !== draftName) rmSync(join(dataDir, name), { recursive: true });
   }
   const bytes = bytesOf(rows);
   const bytesFree = (): number => {
     const { bavail, bsize } = statfsSync(dataDir);
     return bavail * bsize;
   };
-  const isBegun = existsSync(draft);
+  const isResumed = existsSync(draft);
   makePrivateDirectory(draft);
   if (bytesFree() + bytesOf(draft) < bytes) throw noSpace(rows, bytes, draft);
   const began = performance.now();
-  let toldAt = began;
-  let shown = 0;
-  const kept = `the files of the earlier release stay in ${rows} and ${LEVELDB_FILES[0]}`;
+  let reportedAt = began;
+  let percent = 0;
+  const originalsNotice = `the files of the earlier release stay in ${rows} and ${LEVELDB_FILES[0]}`;
   log.write('info', 'storage-conversion-began', {
     megabytes: megabytes(bytes),
-    meaning: `this release uses a new data format; ${kept}`,
+    meaning: `this release uses a new data format; ${originalsNotice}`,
   });
-  const job = load({
+  const job = bulkLoad({
     disk: new DirectoryDisk(draft),
     random,
     compression: blockCompression,
     isCounted,
-    pieceBytes,
+    chunkBytes,
     read: (from, done) => {
       database.read(from).then(
         (entries) => done(undefined, entries),
         (error: unknown) => done(error as CodedError, []),
       );
     },
-    onPiece: (last) => {
-      if (performance.now() - toldAt < tellEveryMs) return;
-      toldAt = performance.now();
+    onChunk: (last) => {
+      if (performance.now() - reportedAt < progressIntervalMs) return;
+      reportedAt = performance.now();
       database.bytesBelow(last).then(
         (below) => {
-          shown = Math.max(shown, Math.min(99, Math.floor((100 * below) / Math.max(1, bytes))));
-          log.write('info', 'storage-conversion', { percent: shown });
+          percent = Math.max(percent, Math.min(99, Math.floor((100 * below) / Math.max(1, bytes))));
+          log.write('info', 'storage-conversion', { percent });
         },
         () => {},
       );
     },
   });
   try {
-    await finished(job);
+    await runToCompletion(job);
   } catch (error) {
     if (!(error instanceof CodedError) || error.code !== 'storage-full') throw error;
     throw noSpace(rows, bytes, draft);
   }
-  if (isBegun) await database.check();
-  if (database.damage !== undefined && !mayLack) {
+  if (isResumed) await database.check();
+  if (database.damage !== undefined && !acceptLoss) {
     // The database will be quarantined or accepted as it is; in neither case is this copy used.
     rmSync(draft, { recursive: true });
     throw new CodedError('corrupt', 'none', database.damage);
   }
   const loss = database.loss ?? database.damage;
-  if (loss !== undefined) writeLoss(dataDir, { isCertain: true, words: loss });
+  if (loss !== undefined) writeLoss(dataDir, { isCertain: true, description: loss });
   renameSync(draft, storeDirectory(dataDir));
   syncPath(dataDir);
   log.write('info', 'storage-converted', {
     seconds: Math.round((performance.now() - began) / 1000),
     megabytes: megabytes(bytesOf(storeDirectory(dataDir))),
     meaning:
-      `${kept}: delete them when you are sure that you will not roll back; a node that is rolled back ` +
+      `${originalsNotice}: delete them when you are sure that you will not roll back; a node that is rolled back ` +
       'has only the data written before this conversion, plus what it receives from other replicas',
   });
 }
@@ -141,9 +140,9 @@ function bytesOf(directory: string): number {
 }
 
 /** Runs a job to completion. @throws the job's error */
-async function finished(job: Job): Promise<void> {
+async function runToCompletion(job: Job): Promise<void> {
   let failure: unknown;
-  let until = performance.now() + stretchMs;
+  let until = performance.now() + sliceMs;
   for (;;) {
     const { done, value } = failure === undefined ? job.next() : job.throw(failure);
     failure = undefined;
@@ -157,7 +156,7 @@ async function finished(job: Job): Promise<void> {
       );
     } else if (performance.now() > until) {
       await new Promise((resolve) => setImmediate(resolve));
-      until = performance.now() + stretchMs;
+      until = performance.now() + sliceMs;
     }
   }
 }

@@ -12,7 +12,7 @@ import type { ClassicLevel, Iterator } from 'classic-level';
 import { type ByteString, byteString, readU48 } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { StorageEntry } from '../../../ports/storage.ts';
-import { readPromise } from './commit-promise.ts';
+import { readDurableSequence } from './commit-promise.ts';
 import { scanLogs } from './log-scan.ts';
 
 type Database = ClassicLevel<Uint8Array, Uint8Array>;
@@ -30,12 +30,12 @@ export function levelDbDirectory(dataDir: string): string {
 /** The other files of data format 1 in the data directory. */
 export const LEVELDB_FILES: readonly string[] = ['durable-sequence', 'trial'];
 
-function promisePath(dataDir: string): string {
+function durableSequencePath(dataDir: string): string {
   return join(dataDir, 'durable-sequence');
 }
 
 export function hasLevelDb(dataDir: string): boolean {
-  return existsSync(levelDbDirectory(dataDir)) || existsSync(promisePath(dataDir));
+  return existsSync(levelDbDirectory(dataDir)) || existsSync(durableSequencePath(dataDir));
 }
 
 export class LevelDbReader {
@@ -76,12 +76,12 @@ export class LevelDbReader {
       const commit = value === undefined || value.length < 6 ? 0 : readU48(value, 0);
       const loss =
         hole === undefined
-          ? missing(commit, promisePath(dataDir))
+          ? describeMissingCommits(commit, durableSequencePath(dataDir))
           : `the write-ahead log has a hole: ${hole}`;
       return new LevelDbReader(database, commit, loss);
     } catch (error) {
       await database.close().catch(() => {});
-      throw coded(directory, error);
+      throw toCodedError(directory, error);
     }
   }
 
@@ -90,7 +90,7 @@ export class LevelDbReader {
     try {
       return this.#database.getSync(byteText(key));
     } catch (error) {
-      throw coded(this.#database.location, error);
+      throw toCodedError(this.#database.location, error);
     }
   }
 
@@ -106,8 +106,8 @@ export class LevelDbReader {
     const last = rows.at(-1);
     if (last === undefined) return rows;
     this.#next = `${last.key}\x00`;
-    const shown = rows.filter(({ key }) => key !== commitKey);
-    return shown.length > 0 ? shown : this.read(this.#next);
+    const userRows = rows.filter(({ key }) => key !== commitKey);
+    return userRows.length > 0 ? userRows : this.read(this.#next);
   }
 
   async #readFrom(from: ByteString): Promise<void> {
@@ -121,7 +121,7 @@ export class LevelDbReader {
     try {
       return await this.#iterator!.nextv(this.#pageEntries);
     } catch (error) {
-      const failure = coded(this.#database.location, error);
+      const failure = toCodedError(this.#database.location, error);
       if (failure.code !== 'corrupt') throw failure;
       this.damage = failure.message;
       if (this.#pageEntries === 1) return [];
@@ -152,13 +152,13 @@ function byteText(text: ByteString): Uint8Array {
 }
 
 /** Describes the durable commits that are missing, if any. */
-function missing(commit: number, path: string): string | undefined {
-  const promise = readPromise(path);
-  if (typeof promise === 'number') {
-    return commit < promise ? `commits ${commit + 1} to ${promise} were durable and are gone` : undefined;
+function describeMissingCommits(commit: number, path: string): string | undefined {
+  const durable = readDurableSequence(path);
+  if (typeof durable === 'number') {
+    return commit < durable ? `commits ${commit + 1} to ${durable} were durable and are gone` : undefined;
   }
   if (commit === 0) return undefined;
-  return `the file durable-sequence is ${promise}, so commits after ${commit} may be lost`;
+  return `the file durable-sequence is ${durable}, so commits after ${commit} may be lost`;
 }
 
 async function loadLibrary(directory: string): Promise<typeof import('classic-level')> {
@@ -189,7 +189,7 @@ function damaged(directory: string, text: string): CodedError {
 }
 
 /** Classifies an error by its message, since LevelDB has no error codes. */
-function coded(directory: string, error: unknown): CodedError {
+function toCodedError(directory: string, error: unknown): CodedError {
   if (error instanceof CodedError) return error;
   const text = textOf(error);
   if (/corrupt|missing files|does not exist|no such file/i.test(text)) return damaged(directory, text);

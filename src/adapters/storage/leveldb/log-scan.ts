@@ -49,7 +49,7 @@ export interface LogScan {
 }
 
 /** Parses the logs in order, and checks that the intact batches have consecutive sequence numbers. */
-class LogWalk {
+class LogScanner {
   batches = 0;
   hole: string | undefined = undefined;
   #expected: number | undefined = undefined;
@@ -132,16 +132,16 @@ class LogWalk {
  */
 export async function scanLogs(directory: string): Promise<LogScan> {
   const names = (await logNames(directory)).sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10));
-  const walk = new LogWalk();
+  const scanner = new LogScanner();
   const chunk = new Uint8Array(chunkBytes);
   for (const name of names) {
-    walk.file(name);
+    scanner.file(name);
     const handle = await open(join(directory, name), 'r');
     try {
       for (let offset = 0; ; offset += chunkBytes) {
         const { bytesRead } = await handle.read(chunk, 0, chunkBytes, offset);
         for (let at = 0; at < bytesRead; at += blockBytes) {
-          walk.block(chunk.subarray(at, Math.min(at + blockBytes, bytesRead)), offset + at);
+          scanner.block(chunk.subarray(at, Math.min(at + blockBytes, bytesRead)), offset + at);
         }
         if (bytesRead < chunkBytes) break;
       }
@@ -149,7 +149,7 @@ export async function scanLogs(directory: string): Promise<LogScan> {
       await handle.close();
     }
   }
-  return { batches: walk.batches, hole: walk.hole };
+  return { batches: scanner.batches, hole: scanner.hole };
 }
 
 /** Returns the names of the log files in a LevelDB directory, or none if it is absent. */

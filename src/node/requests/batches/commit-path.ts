@@ -16,44 +16,44 @@ import { KeyState, type Outcome } from './transaction-view.ts';
 /**
  * Called once each key has its `outcome`, or with `again` if nothing was written and the batch must restart.
  */
-export type WrittenDone = (again?: 'again') => void;
+export type CommitDone = (again?: 'again') => void;
 
-export function endAll(states: readonly KeyState[], outcome: Outcome, done: WrittenDone): void {
+export function finishAll(states: readonly KeyState[], outcome: Outcome, done: CommitDone): void {
   for (const state of states) state.outcome = outcome;
   done();
 }
 
-export interface RoundPath {
+export interface CommitPath {
   /** Monotonic milliseconds. */
   readonly deadline: number;
   begin(done: (error: CodedError | undefined) => void): void;
   /** Returns true if the key may be written without being read. */
-  takesBlind(state: KeyState): boolean;
+  allowsBlindWrite(state: KeyState): boolean;
   /**
-   * Loads the key's row into `state`. It may be the local row, which `confirm` or `write` validates later.
+   * Loads the key's row into `state`. It may be the local row, which `validateReads` or `write` validates later.
    */
   read(state: KeyState, done: (error: CodedError | undefined) => void): void;
   /** Like `read`, but returns a row that needs no later validation. */
-  ask(state: KeyState, done: (error: CodedError | undefined) => void): void;
+  readQuorum(state: KeyState, done: (error: CodedError | undefined) => void): void;
   /**
    * Validates the reads of a batch that wrote nothing. `again` means that they may be stale.
-   * @param forceRecord also supersede the slot's unfinished records (`StrictSlots.finish`)
+   * @param forceRecord also supersede the slot's unfinished records (`SlotConsensus.finishRecord`)
    */
-  confirm(finishes: boolean, done: (failure: CodedError | 'again' | undefined) => void): void;
-  write(states: readonly KeyState[], done: WrittenDone): void;
+  validateReads(forceRecord: boolean, done: (failure: CodedError | 'again' | undefined) => void): void;
+  commit(states: readonly KeyState[], done: CommitDone): void;
 }
 
 /** Loads all parts of a large collection, so that transactions can run on it. */
 export function openParts(
   context: NodeContext,
-  path: RoundPath,
+  path: CommitPath,
   state: KeyState,
   done: (error: CodedError | undefined) => void,
 ): void {
   const { key, policy } = state;
-  const read: PartReader['read'] = (rowKey, heard) => {
+  const read: PartReader['read'] = (rowKey, onRead) => {
     const part = new KeyState(key, rowKey, policy);
-    path.ask(part, (error) => heard(error, part.row));
+    path.readQuorum(part, (error) => onRead(error, part.row));
   };
   const reader = { policy, deadline: path.deadline, read };
   context.collections.open(state, state.pending, reader, done);
@@ -64,13 +64,13 @@ export function openParts(
  * unknown outcome.
  * @param hasWritten false if the caller only read the rows, which other transactions wrote
  */
-export function outcomeOfAll(ended: readonly Outcome[], isOwn = true): Outcome {
-  if (ended.length === 1) return ended[0]!;
-  const failures = ended.flatMap(({ error }) => error ?? []);
+export function combineOutcomes(outcomes: readonly Outcome[], hasWritten = true): Outcome {
+  if (outcomes.length === 1) return outcomes[0]!;
+  const failures = outcomes.flatMap(({ error }) => error ?? []);
   const error = failures.find(({ outcome }) => outcome === 'unknown') ?? failures[0];
-  const isPartial = isOwn && error !== undefined && failures.length < ended.length;
+  const isPartial = hasWritten && error !== undefined && failures.length < outcomes.length;
   if (isPartial) return { error: new CodedError(error.code, 'unknown', error.message), progress: undefined };
-  const all = ended.flatMap(({ progress }) => progress ?? []);
+  const all = outcomes.flatMap(({ progress }) => progress ?? []);
   if (error !== undefined || all.length < 2) return { error, progress: all[0] };
   const progress: WriteProgress = {
     get acknowledgements() {

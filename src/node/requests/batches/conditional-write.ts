@@ -1,7 +1,7 @@
 /**
  * The coordinator's side of a conditional write. See "Update batches" in docs/internals/requests.md.
  *
- * GUARDED sends a batch's new rows and the timestamps it read to one other replica, which stores the rows
+ * CONDITIONAL_WRITE sends a batch's new rows and the timestamps it read to one other replica, which stores the rows
  * only if it holds nothing newer. One acknowledgement both completes the read quorum and confirms the second
  * copy, so a read-modify-write takes one round trip.
  *
@@ -14,25 +14,25 @@ import type { CodedError, ErrorCode } from '../../../base/errors.ts';
 import { hedgeDelayMs } from '../../../coordinator/hedge.ts';
 import type { Plan } from '../../../coordinator/plan.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { type GuardedKey, writeGuarded } from '../../../wire/guard-messages.ts';
+import { type ConditionalKey, writeConditionalWrite } from '../../../wire/guard-messages.ts';
 import type { Link } from '../../peers/links.ts';
 import { deadlineError, type NodeContext, quorumError } from '../../shared/context.ts';
-import { Flight } from '../../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 
 /**
  * Receives the replica that acknowledged, or `again` if nothing was stored because of a conflict or a
  * refusal. The batch must then rerun on a quorum read (invariant 2).
  */
-export type GuardedDone = (outcome: { readonly by: NodeId } | 'again' | CodedError) => void;
+export type ConditionalWriteDone = (outcome: { readonly by: NodeId } | 'again' | CodedError) => void;
 
-export class GuardedFlight extends Flight {
+export class ConditionalWrite extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #plan: Plan;
-  readonly #keys: readonly GuardedKey[];
-  readonly #done: GuardedDone;
+  readonly #keys: readonly ConditionalKey[];
+  readonly #done: ConditionalWriteDone;
   #next = 0;
   #waiting: NodeId[] = [];
-  #askedAt = 0;
+  #sentAt = 0;
   #hedgeAt = Number.POSITIVE_INFINITY;
   /** True if a replica may have stored the rows without acknowledging them. */
   #isUncertain = false;
@@ -40,9 +40,9 @@ export class GuardedFlight extends Flight {
   constructor(
     context: NodeContext,
     plan: Plan,
-    keys: readonly GuardedKey[],
+    keys: readonly ConditionalKey[],
     deadline: number,
-    done: GuardedDone,
+    done: ConditionalWriteDone,
   ) {
     super(deadline);
     this.#context = context;
@@ -52,13 +52,13 @@ export class GuardedFlight extends Flight {
   }
 
   start(): void {
-    this.#context.flights.add(this);
+    this.#context.inFlight.add(this);
     this.#context.hedgeBudget.earn();
-    this.#goOn();
+    this.#advance();
   }
 
   /** Sends the write to the next live replica. Returns false if none is left. */
-  #askNext(): boolean {
+  #sendToNext(): boolean {
     const { links, now } = this.#context;
     const { remotesLive } = this.#plan;
     while (this.#next < remotesLive.length) {
@@ -66,37 +66,37 @@ export class GuardedFlight extends Flight {
       const writer = link?.live ? links.writer(link) : undefined;
       if (link === undefined || writer === undefined) continue;
       this.#waiting.push(link.member.id);
-      this.#askedAt = now();
-      this.#hedgeAt = this.#askedAt + hedgeDelayMs(link.takeTime.p95Ms);
-      writeGuarded(writer, this.id, this.#keys);
+      this.#sentAt = now();
+      this.#hedgeAt = this.#sentAt + hedgeDelayMs(link.acceptTime.p95Ms);
+      writeConditionalWrite(writer, this.id, this.#keys);
       return true;
     }
     return false;
   }
 
   /** Tries the next replica or finishes, once no reply is outstanding. */
-  #goOn(): void {
+  #advance(): void {
     if (this.#waiting.length > 0) return;
     if (this.#isUncertain || this.#next === 0) {
-      if (this.#askNext()) return;
+      if (this.#sendToNext()) return;
     }
     this.#end(this.#isUncertain ? quorumError(this.#context, 'write', 1, 2, 'unknown') : 'again');
   }
 
-  #end(outcome: Parameters<GuardedDone>[0]): void {
-    this.#context.flights.remove(this);
+  #end(outcome: Parameters<ConditionalWriteDone>[0]): void {
+    this.#context.inFlight.remove(this);
     this.#done(outcome);
   }
 
-  #heard(peer: NodeId): boolean {
+  #stopWaitingFor(peer: NodeId): boolean {
     const at = this.#waiting.indexOf(peer);
     if (at >= 0) this.#waiting.splice(at, 1);
     return at >= 0;
   }
 
   override storedBy(peer: NodeId): void {
-    if (!this.#heard(peer)) return;
-    this.#context.links.get(peer)?.takeTime.sample(this.#context.now() - this.#askedAt);
+    if (!this.#stopWaitingFor(peer)) return;
+    this.#context.links.get(peer)?.acceptTime.sample(this.#context.now() - this.#sentAt);
     this.#end({ by: peer });
   }
 
@@ -105,33 +105,33 @@ export class GuardedFlight extends Flight {
   }
 
   /** Handles a conflict: the replica holds a newer row. */
-  override readStamp(link: Link): void {
-    if (this.#heard(link.member.id)) this.#goOn();
+  override readTimestamp(link: Link): void {
+    if (this.#stopWaitingFor(link.member.id)) this.#advance();
   }
 
   override refusedBy(peer: NodeId, code: ErrorCode): void {
-    if (!this.#heard(peer)) return;
+    if (!this.#stopWaitingFor(peer)) return;
     // These two codes are sent before anything is stored. After any other, some of the rows may have been
     // stored.
     if (code !== 'unavailable' && code !== 'clock-offset') this.#isUncertain = true;
-    this.#goOn();
+    this.#advance();
   }
 
   override peerLost(peer: NodeId): void {
-    if (!this.#heard(peer)) return;
+    if (!this.#stopWaitingFor(peer)) return;
     this.#isUncertain ||= this.#keys.some(({ row }) => row !== undefined);
-    this.#goOn();
+    this.#advance();
   }
 
-  override peerReborn(peer: NodeId): void {
+  override peerRestarted(peer: NodeId): void {
     this.peerLost(peer);
   }
 
   override tick(now: number): void {
     if (now < this.#hedgeAt) return;
     this.#hedgeAt = Number.POSITIVE_INFINITY;
-    if (this.#next < this.#plan.remotesLive.length && this.#context.hedgeBudget.spend() && this.#askNext())
-      this.#context.tally.hedges++;
+    if (this.#next < this.#plan.remotesLive.length && this.#context.hedgeBudget.spend() && this.#sendToNext())
+      this.#context.counters.hedges++;
   }
 
   override expire(): void {

@@ -15,16 +15,16 @@ import type { Policy } from '../../../coordinator/policy.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import {
   BODY_TOMBSTONE,
-  compareRowStamp,
+  compareRowTimestamp,
   encodeRow,
-  encodeStamp,
+  encodeTimestamp,
   isTombstone,
   rowTime,
-  type StampParts,
+  type TimestampParts,
 } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
 import { type NodeContext, timestampNow } from '../../shared/context.ts';
-import { nextStamp, WriteFlight } from '../quorum/quorum-write.ts';
+import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 
 const bytesMax = 16 * 1024 * 1024;
 /** The overhead of an entry in addition to its key, in bytes. */
@@ -36,7 +36,7 @@ const policy: Policy = { r: 1, w: 1, strict: false };
 export class DeferredDeletes {
   readonly #context: NodeContext;
   /** Oldest first. */
-  readonly #stamps: Map<RowKey, StampParts> = new Map();
+  readonly #timestamps: Map<RowKey, TimestampParts> = new Map();
   #bytes = 0;
   readonly #arrived: Set<RowKey> = new Set();
 
@@ -48,7 +48,7 @@ export class DeferredDeletes {
   add(rowKey: RowKey): void {
     this.#remove(rowKey);
     try {
-      this.#stamps.set(rowKey, nextStamp(this.#context, 'takes no writes', 'written'));
+      this.#timestamps.set(rowKey, nextTimestamp(this.#context, 'takes no writes', 'written'));
       this.#bytes += rowKey.length + entryBytes;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -56,16 +56,16 @@ export class DeferredDeletes {
   }
 
   #remove(rowKey: RowKey): void {
-    if (this.#stamps.delete(rowKey)) this.#bytes -= rowKey.length + entryBytes;
+    if (this.#timestamps.delete(rowKey)) this.#bytes -= rowKey.length + entryBytes;
   }
 
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
-    if (this.#stamps.size > 0 && this.#stamps.has(rowKey)) this.#arrived.add(rowKey);
+    if (this.#timestamps.size > 0 && this.#timestamps.has(rowKey)) this.#arrived.add(rowKey);
   }
 
   tick(): void {
-    if (this.#stamps.size === 0) return;
+    if (this.#timestamps.size === 0) return;
     for (const rowKey of this.#arrived) {
       this.#arrived.delete(rowKey);
       try {
@@ -76,7 +76,7 @@ export class DeferredDeletes {
       }
     }
     const { horizons } = this.#context.replica;
-    for (const [rowKey, { time }] of this.#stamps) {
+    for (const [rowKey, { time }] of this.#timestamps) {
       // No replica accepts a tombstone that is behind the fence.
       if (this.#bytes <= bytesMax && time > horizons.fence(rowKeySlot(rowKey))) break;
       this.#remove(rowKey);
@@ -85,20 +85,20 @@ export class DeferredDeletes {
 
   #apply(rowKey: RowKey): void {
     const context = this.#context;
-    const stamp = this.#stamps.get(rowKey);
+    const timestamp = this.#timestamps.get(rowKey);
     const held = context.replica.held(rowKey);
-    if (stamp === undefined || held === undefined || isTombstone(held) || isSiblingsRow(held)) return;
+    if (timestamp === undefined || held === undefined || isTombstone(held) || isSiblingsRow(held)) return;
     this.#remove(rowKey);
-    if (compareRowStamp(held, encodeStamp(stamp)) > 0) return;
+    if (compareRowTimestamp(held, encodeTimestamp(timestamp)) > 0) return;
     // No other node has seen the delete's timestamp, so a node with a slower clock can give a later write a
     // lower one. Such a write is recent by both clocks and arrives promptly, so keep it.
     const { clockOffsetMaxMs, requestTimeoutMs } = context.limits;
-    const isRecent = rowTime(held) >= stamp.time - clockOffsetMaxMs;
-    if (isRecent && timestampNow(context) < stamp.time + clockOffsetMaxMs) return;
-    const row = encodeRow(rowKey, BODY_TOMBSTONE, stamp);
+    const isRecent = rowTime(held) >= timestamp.time - clockOffsetMaxMs;
+    if (isRecent && timestampNow(context) < timestamp.time + clockOffsetMaxMs) return;
+    const row = encodeRow(rowKey, BODY_TOMBSTONE, timestamp);
     const plan = context.plans.of(rowKeySlot(rowKey));
     const deadline = context.now() + requestTimeoutMs;
     const request = { rowKey, body: BODY_TOMBSTONE, row, plan, policy, deadline, seen: undefined };
-    new WriteFlight(context, request, () => {}).start(true);
+    new QuorumWrite(context, request, () => {}).start(true);
   }
 }

@@ -7,38 +7,38 @@ import type { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { ReadWaiter } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
-import { type Row, STAMP_NONE, type Stamp } from '../../../rows/row.ts';
+import { type Row, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
 import { deadlineError, type NodeContext } from '../../shared/context.ts';
-import { Flight } from '../../shared/in-flight-requests.ts';
-import type { ReadFlightDone } from '../quorum/quorum-read.ts';
+import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+import type { QuorumReadDone } from '../quorum/quorum-read.ts';
 
 /** Any error other than `deadline-exceeded` means that the local row is unusable. */
-export class OwnRead extends Flight implements ReadWaiter {
+export class LocalRead extends InFlightRequest implements ReadWaiter {
   readonly #context: NodeContext;
-  #done: ReadFlightDone | undefined;
+  #done: QuorumReadDone | undefined;
 
-  constructor(context: NodeContext, deadline: number, done: ReadFlightDone) {
+  constructor(context: NodeContext, deadline: number, done: QuorumReadDone) {
     super(deadline);
     this.#context = context;
     this.#done = done;
   }
 
   start(rowKey: RowKey): void {
-    const { flights, replica } = this.#context;
-    if (replica.isPending(rowKey)) flights.add(this);
+    const { inFlight, replica } = this.#context;
+    if (replica.isPending(rowKey)) inFlight.add(this);
     replica.read(rowKey, this);
   }
 
-  local(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void {
+  local(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void {
     const done = this.#done;
     if (done === undefined) return;
     this.#done = undefined;
-    if (this.id !== 0) this.#context.flights.remove(this);
-    done(error, row, stamp);
+    if (this.id !== 0) this.#context.inFlight.remove(this);
+    done(error, row, timestamp);
   }
 
   override expire(): void {
-    this.local(deadlineError(this.#context, 'read', 'none'), STAMP_NONE, undefined);
+    this.local(deadlineError(this.#context, 'read', 'none'), TIMESTAMP_NONE, undefined);
   }
 
   override peerLost(_peer: NodeId): void {}

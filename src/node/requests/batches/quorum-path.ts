@@ -9,22 +9,29 @@ import { type Plan, reachableNodes, reachableOthers } from '../../../coordinator
 import { type Policy, quorumOf } from '../../../coordinator/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Collection } from '../../../rows/collection.ts';
-import { BODY_TOMBSTONE, encodeRow, type Row, rowStamp, STAMP_NONE, type Stamp } from '../../../rows/row.ts';
+import {
+  BODY_TOMBSTONE,
+  encodeRow,
+  type Row,
+  rowTimestamp,
+  TIMESTAMP_NONE,
+  type Timestamp,
+} from '../../../rows/row.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import type { ChangedRows } from '../../shared/sibling-composer.ts';
-import { ReadFlight } from '../quorum/quorum-read.ts';
-import { nextStamp, WriteFlight } from '../quorum/quorum-write.ts';
+import { QuorumRead } from '../quorum/quorum-read.ts';
+import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
-import { endAll, outcomeOfAll, type RoundPath, type WrittenDone } from './commit-path.ts';
-import { type GuardedDone, GuardedFlight } from './conditional-write.ts';
-import { OwnRead } from './local-read.ts';
+import { type CommitDone, type CommitPath, combineOutcomes, finishAll } from './commit-path.ts';
+import { ConditionalWrite, type ConditionalWriteDone } from './conditional-write.ts';
+import { LocalRead } from './local-read.ts';
 import type { KeyState, Outcome } from './transaction-view.ts';
 
 /** A new row that the batch computed for a key. */
-interface Made {
+interface NewRow {
   readonly row: Row;
   /** Set for a collection. See `WriteRequest.over`. */
-  readonly over: Stamp | undefined;
+  readonly over: Timestamp | undefined;
 }
 
 /**
@@ -32,13 +39,13 @@ interface Made {
  * one round trip (`conditional-write.ts`). With a larger or strict quorum, or after a conflict, the batch
  * starts with a quorum read.
  */
-export class QuorumPath implements RoundPath {
+export class QuorumPath implements CommitPath {
   readonly #context: NodeContext;
   readonly #slot: number;
   readonly #deadline: number;
   /** Keys that were read only locally and may be stale. */
-  #unchecked: KeyState[] = [];
-  #asksFirst = false;
+  #unvalidated: KeyState[] = [];
+  #readsQuorumFirst = false;
 
   constructor(context: NodeContext, slot: number, deadline: number) {
     this.#context = context;
@@ -55,11 +62,11 @@ export class QuorumPath implements RoundPath {
   }
 
   begin(done: (error: CodedError | undefined) => void): void {
-    this.#unchecked = [];
+    this.#unvalidated = [];
     done(undefined);
   }
 
-  takesBlind(): boolean {
+  allowsBlindWrite(): boolean {
     return false;
   }
 
@@ -67,47 +74,47 @@ export class QuorumPath implements RoundPath {
     const context = this.#context;
     const { rowKey, policy } = state;
     const plan = this.#plan;
-    const mayLookHere = this.#mayLookHere(policy, plan);
-    if (mayLookHere && this.#lookNow(state)) {
-      if (quorumOf(policy.r, plan.replicas.length) > 1) this.#unchecked.push(state);
+    const mayReadLocally = this.#mayReadLocally(policy, plan);
+    if (mayReadLocally && this.#tryReadLocal(state)) {
+      if (quorumOf(policy.r, plan.replicas.length) > 1) this.#unvalidated.push(state);
       done(undefined);
       return;
     }
-    if (!mayLookHere) {
-      this.ask(state, done);
+    if (!mayReadLocally) {
+      this.readQuorum(state, done);
       return;
     }
-    new OwnRead(context, this.#deadline, (error, row, stamp) => {
-      if (error !== undefined && error.code !== 'deadline-exceeded') this.ask(state, done);
+    new LocalRead(context, this.#deadline, (error, row, timestamp) => {
+      if (error !== undefined && error.code !== 'deadline-exceeded') this.readQuorum(state, done);
       else {
-        if (quorumOf(policy.r, plan.replicas.length) > 1) this.#unchecked.push(state);
+        if (quorumOf(policy.r, plan.replicas.length) > 1) this.#unvalidated.push(state);
         state.row = row;
-        state.stamp = stamp;
+        state.timestamp = timestamp;
         done(error);
       }
     }).start(rowKey);
   }
 
-  ask(state: KeyState, done: (error: CodedError | undefined) => void): void {
+  readQuorum(state: KeyState, done: (error: CodedError | undefined) => void): void {
     const { rowKey, policy } = state;
     const plan = this.#plan;
     const request = { rowKey, plan, policy, deadline: this.#deadline };
-    new ReadFlight(this.#context, request, (error, row, stamp) => {
+    new QuorumRead(this.#context, request, (error, row, timestamp) => {
       state.row = row;
-      state.stamp = stamp;
+      state.timestamp = timestamp;
       done(error);
     }).start();
   }
 
   /** Loads the local row into `state`. Returns false if the row is corrupt or not durable yet. */
-  #lookNow(state: KeyState): boolean {
+  #tryReadLocal(state: KeyState): boolean {
     const { replica } = this.#context;
     const { rowKey } = state;
     if (replica.isPending(rowKey)) return false;
     try {
       const row = replica.peek(rowKey);
       state.row = row;
-      state.stamp = row === undefined ? replica.flushes.of(rowKey) : rowStamp(row);
+      state.timestamp = row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row);
       return true;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -116,49 +123,50 @@ export class QuorumPath implements RoundPath {
   }
 
   /** Returns true if the local row is a read quorum by itself, or together with one other replica. */
-  #mayLookHere({ r, strict }: Policy, plan: Plan): boolean {
+  #mayReadLocally({ r, strict }: Policy, plan: Plan): boolean {
     const context = this.#context;
     const needed = quorumOf(r, plan.replicas.length);
     if (strict || needed > 2 || !plan.selfIsReplica) return false;
-    if (!context.readiness.isWhole && !context.readiness.mayAnswer(this.#slot, false)) return false;
-    return needed === 1 || (!this.#asksFirst && plan.remotesLive.length > 0);
+    if (!context.readiness.servesAllReads && !context.readiness.mayServeRead(this.#slot, false)) return false;
+    return needed === 1 || (!this.#readsQuorumFirst && plan.remotesLive.length > 0);
   }
 
-  confirm(_finishes: boolean, done: (failure: CodedError | 'again' | undefined) => void): void {
-    if (this.#unchecked.length === 0) done(undefined);
+  validateReads(_forceRecord: boolean, done: (failure: CodedError | 'again' | undefined) => void): void {
+    if (this.#unvalidated.length === 0) done(undefined);
     else {
-      this.#guard(this.#unchecked, undefined, (outcome) => {
+      this.#writeConditionally(this.#unvalidated, undefined, (outcome) => {
         if (outcome instanceof CodedError || outcome === 'again') done(outcome);
         else done(undefined);
       });
     }
   }
 
-  write(states: readonly KeyState[], done: WrittenDone): void {
-    if (this.#unchecked.length === 0) {
-      this.#write(states, undefined, undefined, done);
+  commit(states: readonly KeyState[], done: CommitDone): void {
+    if (this.#unvalidated.length === 0) {
+      this.#writeKeys(states, undefined, undefined, done);
       return;
     }
     const failed = (error: CodedError): void => {
       // Validation failed, so commands that only read these keys fail too (invariant 4).
-      const unsure = { error: new CodedError(error.code, 'fail', error.message), progress: undefined };
-      for (const state of this.#unchecked) state.outcome = unsure;
-      endAll(states, { error, progress: undefined }, done);
+      const readFailure = { error: new CodedError(error.code, 'fail', error.message), progress: undefined };
+      for (const state of this.#unvalidated) state.outcome = readFailure;
+      finishAll(states, { error, progress: undefined }, done);
     };
-    let made: readonly Made[] | undefined;
+    let newRows: readonly NewRow[] | undefined;
     try {
-      if (this.#mayGoFirst(states)) made = states.map((state) => this.#make(state));
+      if (this.#maySendRows(states)) newRows = states.map((state) => this.#buildRow(state));
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       failed(new CodedError(error.code, 'fail', error.message));
       return;
     }
-    this.#guard(states, made, (outcome) => {
+    this.#writeConditionally(states, newRows, (outcome) => {
       if (outcome === 'again') done('again');
       else if (outcome instanceof CodedError) {
-        if (made !== undefined && states.some(isOfCollection)) this.#context.siblings.guardedMissed();
+        if (newRows !== undefined && states.some(isCollectionWrite))
+          this.#context.siblings.retireConditionalActor();
         failed(outcome);
-      } else this.#write(states, made, outcome.by, done);
+      } else this.#writeKeys(states, newRows, outcome.by, done);
     });
   }
 
@@ -171,7 +179,7 @@ export class QuorumPath implements RoundPath {
    * - no write quorum is reachable, in which case nothing may be stored;
    * - acknowledgements wait for fsync, since two sequential fsyncs take longer than another round trip.
    */
-  #mayGoFirst(states: readonly KeyState[]): boolean {
+  #maySendRows(states: readonly KeyState[]): boolean {
     const context = this.#context;
     if (context.replica.waitsForDisk) return false;
     const plan = this.#plan;
@@ -185,21 +193,21 @@ export class QuorumPath implements RoundPath {
       return (
         plan.selfIsReplica &&
         collection.staysSmall(versions) &&
-        context.siblings.mayGuard(context, versions.vector)
+        context.siblings.mayWriteConditionally(context, versions.vector)
       );
     });
   }
 
   /** @throws CodedError */
-  #make(state: KeyState): Made {
+  #buildRow(state: KeyState): NewRow {
     const { rowKey } = state;
     const { body, collection } = state.written!;
     if (collection === undefined) {
-      const stamp = nextStamp(this.#context, 'takes no writes', 'written');
-      return { row: encodeRow(rowKey, body!, stamp), over: undefined };
+      const timestamp = nextTimestamp(this.#context, 'takes no writes', 'written');
+      return { row: encodeRow(rowKey, body!, timestamp), over: undefined };
     }
     // It may have been a large collection before this change.
-    this.#context.collections.forget(rowKey);
+    this.#context.collections.evict(rowKey);
     const { rows, bases } = this.#rowsOfChange(state, collection, true);
     return { row: rows.get(rowKey)!, over: bases.get(rowKey) };
   }
@@ -208,32 +216,36 @@ export class QuorumPath implements RoundPath {
   #rowsOfChange(
     { rowKey, row, versions }: KeyState,
     collection: Collection,
-    isGuarded: boolean,
+    isConditional: boolean,
   ): ChangedRows {
     const context = this.#context;
-    const stamp = nextStamp(context, 'takes no writes', 'written');
-    const change = { collection, row, seen: versions, prune: vectorPruner(context), isGuarded };
-    return context.siblings.composeChange(context, rowKey, change, stamp, this.#plan.replicas);
+    const timestamp = nextTimestamp(context, 'takes no writes', 'written');
+    const change = { collection, row, seen: versions, prune: vectorPruner(context), isConditional };
+    return context.siblings.composeChange(context, rowKey, change, timestamp, this.#plan.replicas);
   }
 
   /**
    * Sends the conditional write, with a precondition for every key that is written or unvalidated.
    * @param newRows the rows to store, if they are sent along
    */
-  #guard(states: readonly KeyState[], made: readonly Made[] | undefined, done: GuardedDone): void {
-    const keys = states.map(({ rowKey, stamp = STAMP_NONE }, at) => ({
+  #writeConditionally(
+    states: readonly KeyState[],
+    newRows: readonly NewRow[] | undefined,
+    done: ConditionalWriteDone,
+  ): void {
+    const keys = states.map(({ rowKey, timestamp = TIMESTAMP_NONE }, at) => ({
       rowKey,
-      base: stamp,
-      row: made?.[at]?.row,
+      base: timestamp,
+      row: newRows?.[at]?.row,
     }));
-    const named = states.length > 1 ? new Set(states) : undefined;
-    for (const state of this.#unchecked) {
-      if (named?.has(state) ?? state === states[0]) continue;
-      keys.push({ rowKey: state.rowKey, base: state.stamp ?? STAMP_NONE, row: undefined });
+    const included = states.length > 1 ? new Set(states) : undefined;
+    for (const state of this.#unvalidated) {
+      if (included?.has(state) ?? state === states[0]) continue;
+      keys.push({ rowKey: state.rowKey, base: state.timestamp ?? TIMESTAMP_NONE, row: undefined });
     }
     const plan = this.#plan;
-    new GuardedFlight(this.#context, plan, keys, this.#deadline, (outcome) => {
-      this.#asksFirst ||= outcome === 'again';
+    new ConditionalWrite(this.#context, plan, keys, this.#deadline, (outcome) => {
+      this.#readsQuorumFirst ||= outcome === 'again';
       done(outcome);
     }).start();
   }
@@ -242,28 +254,28 @@ export class QuorumPath implements RoundPath {
    * Writes each key with its own quorum, in one frame per peer.
    * @param by the replica that has already stored `newRows`
    */
-  #write(
+  #writeKeys(
     states: readonly KeyState[],
-    made: readonly Made[] | undefined,
+    newRows: readonly NewRow[] | undefined,
     by: NodeId | undefined,
-    done: WrittenDone,
+    done: CommitDone,
   ): void {
     const context = this.#context;
     let left = states.length;
-    const heard: Heard = (state, outcome) => {
+    const onKeyDone: KeyDone = (state, outcome) => {
       state.outcome = outcome;
       if (--left === 0) done();
     };
-    context.links.together(() => {
+    context.links.inOneFrame(() => {
       for (let at = 0; at < states.length; at++) {
         const state = states[at]!;
         const { body = BODY_TOMBSTONE, collection } = state.written!;
-        if (made !== undefined) this.#writeTaken(state, made[at]!, by!, heard);
-        else if (collection !== undefined) this.#writeCollection(state, collection, heard);
+        if (newRows !== undefined) this.#writeAccepted(state, newRows[at]!, by!, onKeyDone);
+        else if (collection !== undefined) this.#writeCollection(state, collection, onKeyDone);
         else {
           const { rowKey, policy, seen } = state;
           const request = { rowKey, body, plan: this.#plan, policy, deadline: this.#deadline, seen };
-          new WriteFlight(context, request, (error, progress) => heard(state, { error, progress })).start(
+          new QuorumWrite(context, request, (error, progress) => onKeyDone(state, { error, progress })).start(
             true,
           );
         }
@@ -272,24 +284,26 @@ export class QuorumPath implements RoundPath {
   }
 
   /** Writes a row that one replica has accepted to this node and the remaining replicas. */
-  #writeTaken(state: KeyState, { row, over }: Made, by: NodeId, heard: Heard): void {
+  #writeAccepted(state: KeyState, { row, over }: NewRow, by: NodeId, onKeyDone: KeyDone): void {
     const context = this.#context;
     const { rowKey, policy } = state;
-    const missed = isOfCollection(state) ? (): void => context.siblings.guardedMissed() : undefined;
-    const taken = { row, by, missed };
+    const missed = isCollectionWrite(state)
+      ? (): void => context.siblings.retireConditionalActor()
+      : undefined;
+    const accepted = { row, by, missed };
     const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
-    new WriteFlight(
+    new QuorumWrite(
       context,
-      { rowKey, body, plan, policy, deadline, seen: undefined, over, taken },
+      { rowKey, body, plan, policy, deadline, seen: undefined, over, accepted },
       (error, progress) => {
         if (error !== undefined) missed?.();
-        heard(state, { error, progress });
+        onKeyDone(state, { error, progress });
       },
     ).start(true);
   }
 
   /** Writes the changed rows of a collection individually, each to this node first. */
-  #writeCollection(state: KeyState, collection: Collection, heard: Heard): void {
+  #writeCollection(state: KeyState, collection: Collection, onKeyDone: KeyDone): void {
     const context = this.#context;
     const { rowKey, policy } = state;
     let changed: ChangedRows;
@@ -297,31 +311,31 @@ export class QuorumPath implements RoundPath {
       changed = this.#rowsOfChange(state, collection, false);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      context.collections.forget(rowKey);
-      heard(state, { error: new CodedError(error.code, 'fail', error.message), progress: undefined });
+      context.collections.evict(rowKey);
+      onKeyDone(state, { error: new CodedError(error.code, 'fail', error.message), progress: undefined });
       return;
     }
     const { rows, bases } = changed;
     context.collections.wrote(rowKey, collection, rows.get(rowKey)!);
     const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
     const seen = contextOf(state.versions);
-    const ended: Outcome[] = [];
-    for (const [own, row] of rows) {
-      new WriteFlight(
+    const outcomes: Outcome[] = [];
+    for (const [changedKey, row] of rows) {
+      new QuorumWrite(
         context,
-        { rowKey: own, body, plan, policy, deadline, seen, row, over: bases.get(own) },
+        { rowKey: changedKey, body, plan, policy, deadline, seen, row, over: bases.get(changedKey) },
         (error, progress) => {
-          if (error !== undefined) context.collections.forget(rowKey);
-          ended.push({ error, progress });
-          if (ended.length === rows.size) heard(state, outcomeOfAll(ended));
+          if (error !== undefined) context.collections.evict(rowKey);
+          outcomes.push({ error, progress });
+          if (outcomes.length === rows.size) onKeyDone(state, combineOutcomes(outcomes));
         },
       ).start(true);
     }
   }
 }
 
-type Heard = (state: KeyState, outcome: Outcome) => void;
+type KeyDone = (state: KeyState, outcome: Outcome) => void;
 
-function isOfCollection({ written }: KeyState): boolean {
+function isCollectionWrite({ written }: KeyState): boolean {
   return written!.collection !== undefined;
 }

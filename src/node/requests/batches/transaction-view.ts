@@ -9,7 +9,7 @@
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { type CausalContext, contextOf } from '../../../causality/version-set.ts';
-import { isSerial, type Policy } from '../../../coordinator/policy.ts';
+import { isLinearizablePolicy, type Policy } from '../../../coordinator/policy.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { Collection, type WriterMark } from '../../../rows/collection.ts';
 import { encodeContext } from '../../../rows/context.ts';
@@ -19,26 +19,26 @@ import { isCollectionKind } from '../../../rows/names.ts';
 import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
-  compareRowStamps,
+  compareRowTimestamps,
   KIND_TOMBSTONE,
   liveBody,
   type Row,
   type RowBody,
-  rowStamp,
-  type Stamp,
+  rowTimestamp,
+  type Timestamp,
 } from '../../../rows/row.ts';
 import { type RowVersions, versionsOfBody, versionsOfRow } from '../../../rows/siblings.ts';
-import { type KeysView, KeyUnknown, type Versions, type WriteProgress } from '../../api/api.ts';
-import { newestOf, type Pending } from '../../shared/collections.ts';
+import { KeyNotLoaded, type KeysView, type Versions, type WriteProgress } from '../../api/api.ts';
+import { newestOf, type PendingRows } from '../../shared/collections.ts';
 import { isTooFarAhead, type NodeContext } from '../../shared/context.ts';
 import { pairError } from '../size-limit.ts';
-import { isSiblingsPolicy, shownRow, versionsShown, withDefaultExpiry } from '../visible-value.ts';
+import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
 
 /** The most bytes that one transaction may write, since its writes travel in one frame. */
 const writtenBytesMax = 16 * 1024 * 1024;
 
 /** A transaction's write to a key. */
-interface Written {
+interface KeyWrite {
   /** Absent for a collection. */
   readonly body?: RowBody;
   readonly collection?: Collection;
@@ -47,16 +47,16 @@ interface Written {
 }
 
 /** A collection that a transaction has opened. */
-interface Opened {
+interface OpenedCollection {
   readonly collection: Collection;
   /** The collection's change count when it was opened: the rollback point. */
   readonly changes: number;
 }
 
 const noBytes = new Uint8Array(0);
-const noneOpened: ReadonlyMap<KeyState, Opened> = new Map();
+const noneOpened: ReadonlyMap<KeyState, OpenedCollection> = new Map();
 
-function isChanged({ collection, changes }: Opened): boolean {
+function isChanged({ collection, changes }: OpenedCollection): boolean {
   return collection.changes > changes;
 }
 
@@ -91,23 +91,23 @@ export class KeyState {
   /** Why the read failed. */
   error: CodedError | undefined = undefined;
   row: Row | undefined = undefined;
-  stamp: Stamp | undefined = undefined;
+  timestamp: Timestamp | undefined = undefined;
   /** True if the key was not read, because the batch only writes it. */
   isBlind = false;
   /** True while the row is being read. Transactions must not access the key. */
-  isAwaited = false;
+  isReading = false;
   /** True while the batch waits for the row or for the parts of its collection. */
   isPending = false;
   /** The result of the batch's writes so far. */
-  written: Written | undefined = undefined;
+  written: KeyWrite | undefined = undefined;
   /** True if a transaction deleted the key and found it absent. */
   isDeletedUnseen = false;
   /** How many replicas did not answer a read of all replicas; undefined if only a quorum was read. */
-  ownersUnheard: number | undefined = undefined;
+  silentReplicas: number | undefined = undefined;
   /** Set when the write has succeeded or failed. */
   outcome: Outcome | undefined = undefined;
   /** The slot's pending rows: written, but not yet applied on this replica. */
-  pending: Pending | undefined = undefined;
+  pending: PendingRows | undefined = undefined;
   #versions: RowVersions | undefined = undefined;
   #collection: Collection | undefined = undefined;
 
@@ -129,8 +129,8 @@ export class KeyState {
     this.#collection ??= read();
     // The collection may have been loaded into memory since, or may have expired.
     if (this.#collection.isClosed && this.#collection.changes === 0) {
-      this.#catchUp(replica);
-      this.#collection = collections.take(this, this.pending) ?? read();
+      this.#refreshHead(replica);
+      this.#collection = collections.getIfLoaded(this, this.pending) ?? read();
     }
     return this.#collection;
   }
@@ -139,17 +139,17 @@ export class KeyState {
    * Refreshes the head row. Parts are read at their current version, so the head row must be current too: a
    * delete removes what the head row covers, which must include everything that the transaction observed.
    */
-  #catchUp(replica: Replica): void {
-    let own: Row | undefined;
+  #refreshHead(replica: Replica): void {
+    let local: Row | undefined;
     try {
-      own = newestOf(replica, this.rowKey, this.pending?.().get(this.rowKey));
+      local = newestOf(replica, this.rowKey, this.pending?.().get(this.rowKey));
     } catch (error) {
       // The local row is corrupt. Keep the one from the quorum read.
       if (!(error instanceof CodedError)) throw error;
     }
-    if (own === undefined || this.row === undefined || compareRowStamps(own, this.row) === 0) return;
-    this.row = mergeRows(this.rowKey, this.row, own);
-    this.stamp = rowStamp(this.row);
+    if (local === undefined || this.row === undefined || compareRowTimestamps(local, this.row) === 0) return;
+    this.row = mergeRows(this.rowKey, this.row, local);
+    this.timestamp = rowTimestamp(this.row);
     this.#versions = undefined;
   }
 
@@ -165,12 +165,12 @@ export class KeyState {
    * Applies the result of reading all replicas. Returns true if the row differs from the one that the
    * transactions ran on.
    */
-  heardFromOwners(row: Row | undefined, unheard: number): boolean {
-    this.ownersUnheard = unheard;
+  applyReplicaRead(row: Row | undefined, silent: number): boolean {
+    this.silentReplicas = silent;
     if (row === undefined || row === this.row) return false;
     this.reset();
     this.row = row;
-    this.stamp = rowStamp(row);
+    this.timestamp = rowTimestamp(row);
     this.#versions = this.#collection = undefined;
     return true;
   }
@@ -186,24 +186,24 @@ export class KeyState {
 }
 
 /** The state that all views of one batch share. */
-export interface RoundKeys {
+export interface BatchKeys {
   readonly slot: number;
   readonly wall: number;
   /** By row key. */
   readonly states: ReadonlyMap<RowKey, KeyState>;
   /** Reads an undeclared key. Returns undefined if the read does not complete synchronously. */
-  readonly look: (key: ByteString, policy: Policy) => KeyState | undefined;
+  readonly read: (key: ByteString, policy: Policy) => KeyState | undefined;
   /** Starts loading all parts of a large collection, for the next run of the transactions. */
   readonly open: (state: KeyState) => void;
 }
 
-export class ProgramView implements KeysView {
+export class TransactionView implements KeysView {
   readonly #context: NodeContext;
-  readonly #keys: RoundKeys;
+  readonly #keys: BatchKeys;
   readonly #policyOf: (key: ByteString) => Policy;
   /** Both maps are created lazily: most transactions need only one. */
-  #written: Map<KeyState, Written> | undefined = undefined;
-  #opened: Map<KeyState, Opened> | undefined = undefined;
+  #written: Map<KeyState, KeyWrite> | undefined = undefined;
+  #opened: Map<KeyState, OpenedCollection> | undefined = undefined;
   /** Keys that the transaction deleted and found absent. */
   deletedUnseen: KeyState[] | undefined = undefined;
   /** Keys that the transaction read or wrote. */
@@ -213,7 +213,7 @@ export class ProgramView implements KeysView {
   /** Valid after `commit`. */
   hasWritten = false;
 
-  constructor(context: NodeContext, keys: RoundKeys, policyOf: (key: ByteString) => Policy) {
+  constructor(context: NodeContext, keys: BatchKeys, policyOf: (key: ByteString) => Policy) {
     this.#context = context;
     this.#keys = keys;
     this.#policyOf = policyOf;
@@ -235,16 +235,16 @@ export class ProgramView implements KeysView {
       throw new CodedError('invalid', 'fail', message);
     }
     let state = this.#keys.states.get(rowKey);
-    if (state?.isAwaited === true) throw new KeyUnknown();
+    if (state?.isReading === true) throw new KeyNotLoaded();
     const isUnread = state?.isBlind === true && !isWrite && this.#writtenOf(state) === undefined;
-    if (state === undefined || isUnread) state = this.#keys.look(key, this.#policyOf(key));
-    if (state === undefined) throw new KeyUnknown();
+    if (state === undefined || isUnread) state = this.#keys.read(key, this.#policyOf(key));
+    if (state === undefined) throw new KeyNotLoaded();
     this.touched.add(state);
     if (state.error !== undefined) throw state.error;
     return state;
   }
 
-  #writtenOf(state: KeyState): Written | undefined {
+  #writtenOf(state: KeyState): KeyWrite | undefined {
     const opened = this.#opened?.get(state);
     if (opened !== undefined && isChanged(opened)) {
       return { collection: opened.collection, context: opened.collection.state };
@@ -257,7 +257,7 @@ export class ProgramView implements KeysView {
     const collection = this.#collection(key);
     if (!collection.isClosed) return collection;
     this.#keys.open(this.#state(key));
-    throw new KeyUnknown();
+    throw new KeyNotLoaded();
   }
 
   /** Opens a collection. For a large one, only the head row may be loaded. */
@@ -273,18 +273,18 @@ export class ProgramView implements KeysView {
         ? state.collection(this.#context, this.wall)
         : (written.collection ??
           new Collection(versionsOfBody(written.body!), this.wall, flushedUpTo, limits.parts));
-    collection.mayPart = collections.mayPart(state.rowKey);
+    collection.maySplit = collections.maySplit(state.rowKey);
     // Assigned through a local: V8 would allocate a directly assigned closure in the old generation, where it
     // would retain the whole batch.
     const onLost = (): never => {
       this.#keys.open(state);
-      throw new KeyUnknown();
+      throw new KeyNotLoaded();
     };
     collection.onLost = onLost;
     collection.mark = marksOf(this.#context);
     const policy = this.#policyOf(key);
     // Even with a single replica, a fallback node may change the collection concurrently.
-    collection.mayReaffirm = topology.members.length > 1 && !isSerial(policy, n);
+    collection.mayReaffirm = topology.members.length > 1 && !isLinearizablePolicy(policy, n);
     const { ttlMs = 0 } = policy;
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
     this.#opened ??= new Map();
@@ -297,16 +297,16 @@ export class ProgramView implements KeysView {
     const written = this.#writtenOf(state);
     if (written?.collection !== undefined) return bodyOf(written.collection);
     if (written?.body !== undefined) return written.body.kind === KIND_TOMBSTONE ? undefined : written.body;
-    const shown = shownRow(this.#context, state.rowKey, state.row, this.#policyOf(key));
-    if (shown instanceof CodedError) throw new CodedError(shown.code, 'fail', shown.message);
-    return liveBody(shown, this.wall);
+    const visible = visibleRow(this.#context, state.rowKey, state.row, this.#policyOf(key));
+    if (visible instanceof CodedError) throw new CodedError(visible.code, 'fail', visible.message);
+    return liveBody(visible, this.wall);
   }
 
   versions(key: ByteString): Versions {
     const state = this.#state(key);
     const written = this.#writtenOf(state);
     if (written === undefined || written.collection?.differsSince(0) === false)
-      return versionsShown(this.#context, state.rowKey, state.row, state.policy);
+      return visibleVersions(this.#context, state.rowKey, state.row, state.policy);
     const { context } = written;
     const body = this.get(key);
     return { versions: body === undefined ? [] : [{ ...body, time: this.wall }], context };
@@ -326,29 +326,29 @@ export class ProgramView implements KeysView {
     return this.#writtenOf(state)?.context ?? encodeContext(state.rowKey, state.versions);
   }
 
-  put(key: ByteString, given: RowBody, isNew: boolean): void {
+  put(key: ByteString, newBody: RowBody, isNew: boolean): void {
     const context = this.#context;
     const state = this.#state(key, true);
-    if (given === BODY_DELETE_UNSEEN) {
+    if (newBody === BODY_DELETE_UNSEEN) {
       this.deletedUnseen ??= [];
       this.deletedUnseen.push(state);
       return;
     }
-    const tooLarge = pairError(key, given, context.limits.pairBytesMax);
+    const tooLarge = pairError(key, newBody, context.limits.pairBytesMax);
     if (tooLarge !== undefined) throw tooLarge;
-    if (state.stamp !== undefined && isTooFarAhead(context, state.stamp)) {
+    if (state.timestamp !== undefined && isTooFarAhead(context, state.timestamp)) {
       // The new row would have a lower timestamp than the stored one, and would never be visible.
       const message = 'the newest row of this key has a timestamp too far ahead; nothing was written';
       throw new CodedError('clock-offset', 'fail', message);
     }
-    this.bytesWritten += key.length + given.value.length;
+    this.bytesWritten += key.length + newBody.value.length;
     if (this.bytesWritten > writtenBytesMax) {
       const message = `a transaction or script may write ${writtenBytesMax} bytes; nothing of it was written`;
       throw new CodedError('invalid', 'fail', message);
     }
-    if (this.#putCollection(key, given)) return;
+    if (this.#putCollection(key, newBody)) return;
     const isFresh = isNew || this.get(key) === undefined;
-    const body = isFresh ? withDefaultExpiry(given, this.#policyOf(key), this.wall) : given;
+    const body = isFresh ? withDefaultExpiry(newBody, this.#policyOf(key), this.wall) : newBody;
     this.#close(state);
     this.#written ??= new Map();
     this.#written.set(state, { body, context: new Uint8Array(0) });
@@ -396,7 +396,7 @@ export class ProgramView implements KeysView {
   }
 
   /** Rolls back a failed transaction. */
-  abandon(): void {
+  rollBack(): void {
     for (const state of [...(this.#opened ?? noneOpened).keys()]) this.#close(state);
   }
 }

@@ -9,20 +9,20 @@
  * delete (`deferred-deletes.ts`).
  */
 
-import { isSerial, quorumOf } from '../../../coordinator/policy.ts';
+import { isLinearizablePolicy, quorumOf } from '../../../coordinator/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
-import { isRowIntact, isRowLive, type Row, rowStamp, STAMP_NONE } from '../../../rows/row.ts';
+import { isRowIntact, isRowLive, type Row, rowTimestamp, TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { writeRead } from '../../../wire/messages.ts';
 import type { Link } from '../../peers/links.ts';
-import { type NodeContext, observeStamp } from '../../shared/context.ts';
-import { Flight } from '../../shared/in-flight-requests.ts';
+import { type NodeContext, observeTimestamp } from '../../shared/context.ts';
+import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 import { isSiblingsPolicy } from '../visible-value.ts';
 import type { KeyState } from './transaction-view.ts';
 
 /** A slow replica may delay a batch by its remaining time divided by this. */
-const patienceShare = 10;
+const waitDivisor = 10;
 
 /** Returns true if an acknowledged write of the key may be stored only on nodes outside the read quorum. */
 function mayBeUnseen({ n, replica, topology }: NodeContext, { policy }: KeyState): boolean {
@@ -35,10 +35,11 @@ function mayBeUnseen({ n, replica, topology }: NodeContext, { policy }: KeyState
  * Returns true if the batch must read the key from all replicas before it writes. Call this after its
  * transactions have run.
  */
-export function needsAllOwners(context: NodeContext, state: KeyState): boolean {
+export function needsAllReplicas(context: NodeContext, state: KeyState): boolean {
   const { evicts } = context.replica;
-  if (state.ownersUnheard !== undefined || !(evicts || state.isDeletedUnseen)) return false;
-  if (state.isBlind || state.error !== undefined || isSerial(state.policy, context.n)) return false;
+  if (state.silentReplicas !== undefined || !(evicts || state.isDeletedUnseen)) return false;
+  if (state.isBlind || state.error !== undefined || isLinearizablePolicy(state.policy, context.n))
+    return false;
   // Eviction makes misses routine, so then every update reads all replicas: HDEL and EXPIRE must not be lost
   // either.
   return !isRowLive(state.row, context.wall()) && mayBeUnseen(context, state);
@@ -48,8 +49,8 @@ export function needsAllOwners(context: NodeContext, state: KeyState): boolean {
 export function needsTombstone(context: NodeContext, state: KeyState): boolean {
   if (!state.isDeletedUnseen || state.written !== undefined || !context.replica.evicts) return false;
   // The leader of a linearizable key reads no further replicas.
-  if (isSerial(state.policy, context.n)) return mayBeUnseen(context, state);
-  return (state.ownersUnheard ?? 0) > 0 && !isSiblingsPolicy(state.policy);
+  if (isLinearizablePolicy(state.policy, context.n)) return mayBeUnseen(context, state);
+  return (state.silentReplicas ?? 0) > 0 && !isSiblingsPolicy(state.policy);
 }
 
 /**
@@ -58,25 +59,25 @@ export function needsTombstone(context: NodeContext, state: KeyState): boolean {
  */
 export function needsDeferral(context: NodeContext, state: KeyState): boolean {
   const { n, topology, links, plans, self } = context;
-  const { policy, ownersUnheard } = state;
-  if (ownersUnheard === undefined || state.written !== undefined || isSiblingsPolicy(policy)) return false;
+  const { policy, silentReplicas } = state;
+  if (silentReplicas === undefined || state.written !== undefined || isSiblingsPolicy(policy)) return false;
   const { replicas } = plans.of(rowKeySlot(state.rowKey));
   const mayHoldHint = (id: NodeId): boolean => id !== self && !replicas.includes(id) && !links.isLive(id);
   const fallbacks = policy.strict ? 0 : topology.members.filter(({ id }) => mayHoldHint(id)).length;
-  return ownersUnheard + fallbacks >= quorumOf(policy.w, n);
+  return silentReplicas + fallbacks >= quorumOf(policy.w, n);
 }
 
 /**
  * Reads a row from all other live replicas. It never fails: a replica that is slow or refuses counts as
  * silent.
  */
-export class OwnersFlight extends Flight {
+export class AllReplicasRead extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #state: KeyState;
-  readonly #done: (row: Row | undefined, unheard: number) => void;
+  readonly #done: (row: Row | undefined, silent: number) => void;
   readonly #waiting: Set<NodeId> = new Set();
   #row: Row | undefined;
-  #unheard = 0;
+  #silent = 0;
 
   /**
    * @param deadline the batch's deadline, in monotonic milliseconds
@@ -86,9 +87,9 @@ export class OwnersFlight extends Flight {
     context: NodeContext,
     state: KeyState,
     deadline: number,
-    done: (row: Row | undefined, unheard: number) => void,
+    done: (row: Row | undefined, silent: number) => void,
   ) {
-    super(context.now() + (deadline - context.now()) / patienceShare);
+    super(context.now() + (deadline - context.now()) / waitDivisor);
     this.#context = context;
     this.#state = state;
     this.#done = done;
@@ -96,25 +97,26 @@ export class OwnersFlight extends Flight {
   }
 
   start(): void {
-    const { flights, links, plans, readiness, now } = this.#context;
-    const { rowKey, stamp = STAMP_NONE } = this.#state;
+    const { inFlight, links, plans, readiness, now } = this.#context;
+    const { rowKey, timestamp = TIMESTAMP_NONE } = this.#state;
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
-    const isOwnRead = plan.selfIsReplica && (readiness.isWhole || readiness.mayAnswer(slot, false));
-    this.#unheard = plan.replicas.length - (isOwnRead ? 1 : 0);
-    flights.add(this);
+    const wasReadLocally =
+      plan.selfIsReplica && (readiness.servesAllReads || readiness.mayServeRead(slot, false));
+    this.#silent = plan.replicas.length - (wasReadLocally ? 1 : 0);
+    inFlight.add(this);
     for (const peer of plan.remotesLive) {
       const writer = links.writerTo(peer);
       if (writer === undefined) continue;
       this.#waiting.add(peer);
-      writeRead(writer, this.id, this.deadline - now(), false, rowKey, stamp, false, false, true);
+      writeRead(writer, this.id, this.deadline - now(), false, rowKey, timestamp, false, false, true);
     }
     if (this.#waiting.size === 0) this.expire();
   }
 
-  #heard(peer: NodeId, hasAnswered: boolean): void {
+  #onReply(peer: NodeId, hasAnswered: boolean): void {
     if (!this.#waiting.delete(peer)) return;
-    if (hasAnswered) this.#unheard--;
+    if (hasAnswered) this.#silent--;
     if (this.#waiting.size === 0) this.expire();
   }
 
@@ -122,35 +124,35 @@ export class OwnersFlight extends Flight {
     const { rowKey } = this.#state;
     const isIntact = isRowIntact(rowKey, row);
     if (isIntact && !this.#context.replica.isFlushed(rowKey, row)) {
-      observeStamp(this.#context, rowStamp(row));
+      observeTimestamp(this.#context, rowTimestamp(row));
       this.#row = this.#row === undefined ? row : mergeRows(rowKey, this.#row, row);
     }
-    this.#heard(link.member.id, isIntact);
+    this.#onReply(link.member.id, isIntact);
   }
 
   override readEqual(link: Link): void {
-    this.#heard(link.member.id, true);
+    this.#onReply(link.member.id, true);
   }
 
-  override readStamp(link: Link): void {
-    this.#heard(link.member.id, true);
+  override readTimestamp(link: Link): void {
+    this.#onReply(link.member.id, true);
   }
 
   override readFlushedUpTo(link: Link): void {
-    this.#heard(link.member.id, true);
+    this.#onReply(link.member.id, true);
   }
 
   override refusedBy(peer: NodeId): void {
-    this.#heard(peer, false);
+    this.#onReply(peer, false);
   }
 
   override peerLost(peer: NodeId): void {
-    this.#heard(peer, false);
+    this.#onReply(peer, false);
   }
 
   override expire(): void {
     this.#waiting.clear();
-    this.#context.flights.remove(this);
-    this.#done(this.#row, this.#unheard);
+    this.#context.inFlight.remove(this);
+    this.#done(this.#row, this.#silent);
   }
 }

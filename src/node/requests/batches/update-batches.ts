@@ -22,20 +22,20 @@ import type { Policy } from '../../../coordinator/policy.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { type RowKey, rowKeyOf } from '../../../rows/key.ts';
-import { KeyUnknown, type UpdateDone, type UpdateReply, type WriteProgress } from '../../api/api.ts';
-import type { StrictSlots } from '../../consensus/slot-consensus.ts';
+import { KeyNotLoaded, type UpdateDone, type UpdateReply, type WriteProgress } from '../../api/api.ts';
+import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { deadlineError } from '../../shared/context.ts';
 import { ServedByOther } from '../../shared/served-by-other.ts';
-import { openParts, outcomeOfAll, type RoundPath } from './commit-path.ts';
+import { type CommitPath, combineOutcomes, openParts } from './commit-path.ts';
 import { DeferredDeletes } from './deferred-deletes.ts';
-import { LedPath } from './leader-path.ts';
+import { LeaderPath } from './leader-path.ts';
 import { QuorumPath } from './quorum-path.ts';
-import { KeyState, type Outcome, ProgramView } from './transaction-view.ts';
-import { needsAllOwners, needsDeferral, needsTombstone, OwnersFlight } from './unseen-rows.ts';
+import { KeyState, type Outcome, TransactionView } from './transaction-view.ts';
+import { AllReplicasRead, needsAllReplicas, needsDeferral, needsTombstone } from './unseen-rows.ts';
 
 /** A transaction that waits for its batch. */
-export interface QueuedProgram {
+export interface QueuedTransaction {
   /** The declared keys. The transaction may access others. */
   readonly keys: readonly ByteString[];
   /** Returns the policy under which the transaction reads and writes a key. */
@@ -44,35 +44,35 @@ export interface QueuedProgram {
    * Executes the transaction. If it throws a `CodedError`, that is its reply and none of its writes take
    * effect.
    */
-  run(view: ProgramView): UpdateReply;
+  run(view: TransactionView): UpdateReply;
   readonly deadline: number;
   readonly done: UpdateDone;
   /** `isReadOnly`: it writes nothing. `isBlind`: it does not read the keys that it writes. */
-  readonly isLook?: boolean;
+  readonly isReadOnly?: boolean;
   readonly isBlind?: boolean;
 }
 
 interface SlotQueue {
   readonly slot: number;
   /** True for the queue of the slot's linearizable keys. Its other keys have a separate queue. */
-  readonly isLed: boolean;
-  waiting: QueuedProgram[];
+  readonly usesConsensus: boolean;
+  waiting: QueuedTransaction[];
   /** True if a batch is running or scheduled. */
   isBusy: boolean;
-  round: Round | undefined;
+  batch: UpdateBatch | undefined;
 }
 
 /** The most transactions that may queue for one slot. Further ones are rejected. */
 const queueMax = 10_000;
 
 /** Once a batch has written this many bytes, its remaining transactions wait for the next batch. */
-const roundBytesMax = 4 * 1024 * 1024;
+const batchBytesMax = 4 * 1024 * 1024;
 /** Likewise once it has run for this many milliseconds, as scripts may. */
-const roundMsMax = 20;
+const batchMsMax = 20;
 
-export class Rounds {
+export class UpdateBatches {
   readonly #context: NodeContext;
-  readonly #strict: StrictSlots;
+  readonly #consensus: SlotConsensus;
   readonly #wake: () => void;
   /** Keyed by slot, plus `SLOT_COUNT` for queues that use consensus. */
   #queues: Map<number, SlotQueue> = new Map();
@@ -83,35 +83,35 @@ export class Rounds {
   readonly deferred: DeferredDeletes;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
-  constructor(context: NodeContext, strict: StrictSlots, wake: () => void) {
+  constructor(context: NodeContext, consensus: SlotConsensus, wake: () => void) {
     this.#context = context;
-    this.#strict = strict;
+    this.#consensus = consensus;
     this.#wake = wake;
     this.deferred = new DeferredDeletes(context);
   }
 
-  enqueue(slot: number, isLed: boolean, program: QueuedProgram): void {
-    const place = isLed ? slot + SLOT_COUNT : slot;
-    let queue = this.#queues.get(place);
+  enqueue(slot: number, usesConsensus: boolean, transaction: QueuedTransaction): void {
+    const queueKey = usesConsensus ? slot + SLOT_COUNT : slot;
+    let queue = this.#queues.get(queueKey);
     if (queue === undefined) {
-      queue = { slot, isLed, waiting: [], isBusy: false, round: undefined };
-      this.#queues.set(place, queue);
+      queue = { slot, usesConsensus, waiting: [], isBusy: false, batch: undefined };
+      this.#queues.set(queueKey, queue);
     }
     if (queue.waiting.length >= queueMax) {
-      this.#context.tally.failuresOverload++;
+      this.#context.counters.failuresOverload++;
       const message = `${queueMax} updates of keys in this slot are waiting already; nothing was written; try again later`;
-      program.done(new CodedError('overloaded', 'fail', message), null, undefined);
+      transaction.done(new CodedError('overloaded', 'fail', message), null, undefined);
       return;
     }
     this.waiting++;
     // Read-only transactions go first, so that they do not see or depend on the batch's uncommitted writes.
-    if (queue.waiting.length === 0) queue.waiting = [program];
-    else if (program.isLook) queue.waiting.unshift(program);
-    else queue.waiting.push(program);
-    if (!queue.isBusy) this.#prepare(queue);
+    if (queue.waiting.length === 0) queue.waiting = [transaction];
+    else if (transaction.isReadOnly) queue.waiting.unshift(transaction);
+    else queue.waiting.push(transaction);
+    if (!queue.isBusy) this.#schedule(queue);
   }
 
-  #prepare(queue: SlotQueue): void {
+  #schedule(queue: SlotQueue): void {
     queue.isBusy = true;
     this.#ready.push(queue);
     this.#wake();
@@ -121,9 +121,10 @@ export class Rounds {
    * Starts the scheduled batches. Transactions that arrive later must wait for the next batch, since they may
    * have begun after a write that this batch's reads do not reflect.
    */
-  turnEnded(): void {
+  iterationEnded(): void {
     // A batch that completes synchronously may schedule its queue again.
-    for (let queue = this.#ready.pop(); queue !== undefined; queue = this.#ready.pop()) this.#begin(queue);
+    for (let queue = this.#ready.pop(); queue !== undefined; queue = this.#ready.pop())
+      this.#startBatch(queue);
   }
 
   /** Times out each transaction at its own deadline, whether it is queued or in a running batch. */
@@ -131,54 +132,54 @@ export class Rounds {
     this.deferred.tick();
     this.#queues = youngCopy(this.#queues);
     for (const queue of this.#queues.values()) {
-      queue.round?.expire(now);
+      queue.batch?.expire(now);
       if (!queue.waiting.some(({ deadline }) => deadline <= now)) continue;
-      const late = queue.waiting.filter(({ deadline }) => deadline <= now);
+      const overdue = queue.waiting.filter(({ deadline }) => deadline <= now);
       queue.waiting = queue.waiting.filter(({ deadline }) => deadline > now);
-      for (const program of late) this.#expire(program);
+      for (const transaction of overdue) this.#expire(transaction);
     }
   }
 
-  #expire(program: QueuedProgram): void {
+  #expire(transaction: QueuedTransaction): void {
     this.waiting--;
-    program.done(deadlineError(this.#context, 'update', 'fail'), null, undefined);
+    transaction.done(deadlineError(this.#context, 'update', 'fail'), null, undefined);
   }
 
-  #begin(queue: SlotQueue): void {
-    const programs = this.#take(queue);
-    const ended = (unserved: readonly QueuedProgram[]): void => {
+  #startBatch(queue: SlotQueue): void {
+    const transactions = this.#dequeue(queue);
+    const ended = (unserved: readonly QueuedTransaction[]): void => {
       if (unserved.length > 0) queue.waiting = [...unserved, ...queue.waiting];
       queue.isBusy = false;
-      queue.round = undefined;
-      if (queue.waiting.length > 0) this.#prepare(queue);
-      else this.#queues.delete(queue.isLed ? queue.slot + SLOT_COUNT : queue.slot);
+      queue.batch = undefined;
+      if (queue.waiting.length > 0) this.#schedule(queue);
+      else this.#queues.delete(queue.usesConsensus ? queue.slot + SLOT_COUNT : queue.slot);
     };
-    if (programs.length === 0) {
+    if (transactions.length === 0) {
       ended([]);
       return;
     }
-    const answer: UpdateAnswer = (program, error, reply, progress, deletedUnseen) => {
+    const answer: UpdateAnswer = (transaction, error, reply, progress, deletedUnseen) => {
       this.waiting--;
       if (deletedUnseen !== undefined) {
         for (const state of deletedUnseen)
           if (needsDeferral(this.#context, state)) this.deferred.add(state.rowKey);
       }
-      program.done(error, reply, progress);
+      transaction.done(error, reply, progress);
     };
     let deadline = 0;
-    for (const program of programs) deadline = Math.max(deadline, program.deadline);
-    const { slot, isLed } = queue;
-    const path = isLed
-      ? new LedPath(this.#context, this.#strict, slot, deadline)
+    for (const transaction of transactions) deadline = Math.max(deadline, transaction.deadline);
+    const { slot, usesConsensus } = queue;
+    const path = usesConsensus
+      ? new LeaderPath(this.#context, this.#consensus, slot, deadline)
       : new QuorumPath(this.#context, slot, deadline);
-    queue.round = new Round(this.#context, path, slot, programs, answer, ended);
-    queue.round.start();
+    queue.batch = new UpdateBatch(this.#context, path, slot, transactions, answer, ended);
+    queue.batch.start();
   }
 
   /**
    * Dequeues the longest prefix that can share a batch: its transactions must agree on each key's quorums.
    */
-  #take(queue: SlotQueue): QueuedProgram[] {
+  #dequeue(queue: SlotQueue): QueuedTransaction[] {
     const { waiting } = queue;
     const now = this.#context.now();
     if (waiting.length === 1 && waiting[0]!.deadline > now) {
@@ -186,26 +187,26 @@ export class Rounds {
       return waiting;
     }
     const policies: Map<ByteString, Policy> = new Map();
-    const taken: QueuedProgram[] = [];
-    const isFitting = (program: QueuedProgram): boolean =>
-      program.keys.every((key) => {
-        const policy = program.policyOf(key);
+    const dequeued: QueuedTransaction[] = [];
+    const isCompatible = (transaction: QueuedTransaction): boolean =>
+      transaction.keys.every((key) => {
+        const policy = transaction.policyOf(key);
         const known = policies.get(key);
         if (known === undefined) policies.set(key, policy);
         return known === undefined || isSameQuorum(known, policy);
       });
-    const late: QueuedProgram[] = [];
+    const overdue: QueuedTransaction[] = [];
     let at = 0;
     for (; at < waiting.length; at++) {
-      const program = waiting[at]!;
-      if (program.deadline <= now) late.push(program);
-      else if (isFitting(program)) taken.push(program);
+      const transaction = waiting[at]!;
+      if (transaction.deadline <= now) overdue.push(transaction);
+      else if (isCompatible(transaction)) dequeued.push(transaction);
       else break;
     }
     queue.waiting = at === waiting.length ? [] : waiting.slice(at);
     // Do this last, because a reply callback may enqueue another transaction.
-    for (const program of late) this.#expire(program);
-    return taken;
+    for (const transaction of overdue) this.#expire(transaction);
+    return dequeued;
   }
 }
 
@@ -218,7 +219,7 @@ function isSameQuorum(a: Policy, b: Policy): boolean {
 }
 
 type UpdateAnswer = (
-  program: QueuedProgram,
+  transaction: QueuedTransaction,
   error: CodedError | undefined,
   reply: UpdateReply,
   progress?: WriteProgress,
@@ -227,20 +228,20 @@ type UpdateAnswer = (
 ) => void;
 
 /** A transaction that has run, and waits for the keys it touched to be committed. */
-interface Ran {
-  readonly program: QueuedProgram;
+interface Executed {
+  readonly transaction: QueuedTransaction;
   readonly reply: UpdateReply;
-  readonly view: ProgramView;
+  readonly view: TransactionView;
 }
 
 /** One batch: reads the keys, runs the transactions in order, commits through a `CommitPath`, and replies. */
-class Round {
+class UpdateBatch {
   readonly #context: NodeContext;
-  readonly #path: RoundPath;
+  readonly #path: CommitPath;
   readonly #slot: number;
-  #programs: readonly QueuedProgram[];
+  #transactions: readonly QueuedTransaction[];
   readonly #answer: UpdateAnswer;
-  readonly #ended: (unserved: readonly QueuedProgram[]) => void;
+  readonly #ended: (unserved: readonly QueuedTransaction[]) => void;
   #states: Map<RowKey, KeyState> = new Map();
   /** The number of keys that are `isPending`. */
   #pending = 0;
@@ -250,27 +251,27 @@ class Round {
    * True while reads are being issued or transactions are running. A read that completes synchronously must
    * not advance the batch then.
    */
-  #isHeld = false;
+  #isAdvanceSuspended = false;
   /** True once other nodes may hold the batch's writes. */
   #isWriting = false;
   /** Transactions that timed out, and were answered before the batch ended. */
-  #expired: Set<QueuedProgram> | undefined = undefined;
+  #expired: Set<QueuedTransaction> | undefined = undefined;
   /** Transactions left for the next batch, because this one reached its size or time limit. */
-  #unserved: readonly QueuedProgram[] = [];
+  #unserved: readonly QueuedTransaction[] = [];
 
   /** @param ended receives the transactions that are left for the next batch */
   constructor(
     context: NodeContext,
-    path: RoundPath,
+    path: CommitPath,
     slot: number,
-    programs: readonly QueuedProgram[],
+    transactions: readonly QueuedTransaction[],
     answer: UpdateAnswer,
-    ended: (unserved: readonly QueuedProgram[]) => void,
+    ended: (unserved: readonly QueuedTransaction[]) => void,
   ) {
     this.#context = context;
     this.#path = path;
     this.#slot = slot;
-    this.#programs = programs;
+    this.#transactions = transactions;
     this.#answer = answer;
     this.#ended = ended;
   }
@@ -278,9 +279,9 @@ class Round {
   start(): void {
     this.#path.begin((error) => {
       this.#flushes = this.#context.replica.flushes.ofSlot(this.#slot);
-      if (error === undefined) this.#askAll();
+      if (error === undefined) this.#readDeclaredKeys();
       else {
-        for (const program of this.#programs) this.#answerOne(program, error, null);
+        for (const transaction of this.#transactions) this.#answerOne(transaction, error, null);
         this.#ended([]);
       }
     });
@@ -291,56 +292,58 @@ class Round {
    * unknown.
    */
   expire(now: number): void {
-    for (const program of this.#programs) {
-      if (program.deadline > now || this.#expired?.has(program)) continue;
-      const isSent = this.#isWriting && !this.#unserved.includes(program);
-      this.#answerOne(program, deadlineError(this.#context, 'update', isSent ? 'unknown' : 'fail'), null);
+    for (const transaction of this.#transactions) {
+      if (transaction.deadline > now || this.#expired?.has(transaction)) continue;
+      const isSent = this.#isWriting && !this.#unserved.includes(transaction);
+      this.#answerOne(transaction, deadlineError(this.#context, 'update', isSent ? 'unknown' : 'fail'), null);
       this.#expired ??= new Set();
-      this.#expired.add(program);
+      this.#expired.add(transaction);
     }
   }
 
   #answerOne(
-    program: QueuedProgram,
+    transaction: QueuedTransaction,
     error: CodedError | undefined,
     reply: UpdateReply,
     progress?: WriteProgress,
     deletedUnseen?: readonly KeyState[],
   ): void {
-    if (!this.#expired?.has(program)) this.#answer(program, error, reply, progress, deletedUnseen);
+    if (!this.#expired?.has(transaction)) this.#answer(transaction, error, reply, progress, deletedUnseen);
   }
 
-  #left(programs: readonly QueuedProgram[]): readonly QueuedProgram[] {
+  #withoutExpired(transactions: readonly QueuedTransaction[]): readonly QueuedTransaction[] {
     const expired = this.#expired;
-    return expired === undefined ? programs : programs.filter((program) => !expired.has(program));
+    return expired === undefined
+      ? transactions
+      : transactions.filter((transaction) => !expired.has(transaction));
   }
 
   /** Restarts the batch. Nothing was written, and its reads may be stale. */
-  #again(): void {
+  #restart(): void {
     this.#isWriting = false;
     this.#unserved = [];
     this.#states = new Map();
     this.expire(this.#context.now());
-    this.#programs = this.#left(this.#programs);
-    if (this.#programs.length === 0) this.#ended([]);
+    this.#transactions = this.#withoutExpired(this.#transactions);
+    if (this.#transactions.length === 0) this.#ended([]);
     else this.start();
   }
 
   /** Reads all declared keys in parallel, except those that are only written blindly. */
-  #askAll(): void {
-    for (const { keys, isBlind = false, policyOf } of this.#programs) {
+  #readDeclaredKeys(): void {
+    for (const { keys, isBlind = false, policyOf } of this.#transactions) {
       for (const key of keys) {
         const state = this.#stateOf(key, policyOf(key));
         state.isBlind &&= isBlind;
       }
     }
-    this.#isHeld = true;
+    this.#isAdvanceSuspended = true;
     for (const state of this.#states.values()) {
-      state.isBlind &&= this.#path.takesBlind(state);
+      state.isBlind &&= this.#path.allowsBlindWrite(state);
       if (!state.isBlind) this.#read(state);
     }
-    this.#isHeld = false;
-    this.#goOn();
+    this.#isAdvanceSuspended = false;
+    this.#advance();
   }
 
   /** Returns the state of a key, creating it if necessary. A new key is blind until it is read. */
@@ -356,36 +359,36 @@ class Round {
   }
 
   #read(state: KeyState): void {
-    this.#await(state);
-    state.isAwaited = true;
-    this.#path.read(state, (error) => this.#heard(state, error));
+    this.#markPending(state);
+    state.isReading = true;
+    this.#path.read(state, (error) => this.#onRead(state, error));
   }
 
-  #await(state: KeyState): void {
+  #markPending(state: KeyState): void {
     if (!state.isPending) this.#pending++;
     state.isPending = true;
   }
 
-  #heard(state: KeyState, error: CodedError | undefined): void {
-    state.isAwaited = false;
+  #onRead(state: KeyState, error: CodedError | undefined): void {
+    state.isReading = false;
     if (error instanceof ServedByOther) state.error = error;
     else if (error !== undefined) state.error = new CodedError(error.code, 'fail', error.message);
     if (state.isPending) this.#pending--;
     state.isPending = false;
-    if (!this.#isHeld) this.#goOn();
+    if (!this.#isAdvanceSuspended) this.#advance();
   }
 
   /** Loads all parts of a large collection. The transactions run again afterwards. */
   #open(state: KeyState): void {
     if (state.isPending) return;
-    this.#await(state);
-    openParts(this.#context, this.#path, state, (error) => this.#heard(state, error));
+    this.#markPending(state);
+    openParts(this.#context, this.#path, state, (error) => this.#onRead(state, error));
   }
 
-  #goOn(): void {
+  #advance(): void {
     if (this.#pending > 0) return;
     // A flush arrived: some keys were read before it, and others possibly after.
-    if (this.#context.replica.flushes.isAbove(this.#slot, this.#flushes)) this.#again();
+    if (this.#context.replica.flushes.isAbove(this.#slot, this.#flushes)) this.#restart();
     else this.#run();
   }
 
@@ -393,7 +396,7 @@ class Round {
    * Reads an undeclared key for a running transaction. If the read completes synchronously, the transaction
    * continues without a rerun.
    */
-  #look(key: ByteString, policy: Policy): KeyState | undefined {
+  #readUndeclared(key: ByteString, policy: Policy): KeyState | undefined {
     const state = this.#stateOf(key, policy);
     if (state.isBlind) {
       state.isBlind = false;
@@ -404,120 +407,125 @@ class Round {
 
   #run(): void {
     const context = this.#context;
-    const look = (key: ByteString, policy: Policy): KeyState | undefined => this.#look(key, policy);
+    const read = (key: ByteString, policy: Policy): KeyState | undefined => this.#readUndeclared(key, policy);
     const open = (state: KeyState): void => this.#open(state);
-    const keys = { slot: this.#slot, wall: context.wall(), states: this.#states, look, open };
+    const keys = { slot: this.#slot, wall: context.wall(), states: this.#states, read, open };
     for (const state of this.#states.values()) state.reset();
-    this.#programs = this.#left(this.#programs);
-    const ran: Ran[] = [];
+    this.#transactions = this.#withoutExpired(this.#transactions);
+    const executed: Executed[] = [];
     const failed: Failed[] = [];
     let bytesWritten = 0;
     let at = 0;
-    let isWhole = true;
-    this.#isHeld = true;
-    const lateAt = this.#programs.length > 1 ? context.now() + roundMsMax : 0;
-    for (; at < this.#programs.length && bytesWritten <= roundBytesMax; at++) {
-      if (at > 0 && context.now() >= lateAt) break;
-      const program = this.#programs[at]!;
-      const view = new ProgramView(context, keys, program.policyOf);
+    let allKeysLoaded = true;
+    this.#isAdvanceSuspended = true;
+    const cutoffAt = this.#transactions.length > 1 ? context.now() + batchMsMax : 0;
+    for (; at < this.#transactions.length && bytesWritten <= batchBytesMax; at++) {
+      if (at > 0 && context.now() >= cutoffAt) break;
+      const transaction = this.#transactions[at]!;
+      const view = new TransactionView(context, keys, transaction.policyOf);
       try {
-        const reply = program.run(view);
+        const reply = transaction.run(view);
         view.commit();
         bytesWritten += view.bytesWritten;
-        ran.push({ program, reply, view });
+        executed.push({ transaction, reply, view });
       } catch (error) {
-        view.abandon();
-        if (error instanceof KeyUnknown) isWhole = false;
-        else if (error instanceof CodedError) failed.push({ program, error });
+        view.rollBack();
+        if (error instanceof KeyNotLoaded) allKeysLoaded = false;
+        else if (error instanceof CodedError) failed.push({ transaction, error });
         else throw error;
       }
     }
-    this.#isHeld = false;
-    if (!isWhole || this.#pending > 0) {
-      this.#goOn();
+    this.#isAdvanceSuspended = false;
+    if (!allKeysLoaded || this.#pending > 0) {
+      this.#advance();
       return;
     }
-    this.#unserved = this.#programs.slice(at);
-    this.#askOwners(ran, failed);
+    this.#unserved = this.#transactions.slice(at);
+    this.#readAllReplicas(executed, failed);
   }
 
   /**
    * Reads absent keys from all replicas if a quorum may have missed them. The transactions run again if one
    * is found.
    */
-  #askOwners(ran: readonly Ran[], failed: readonly Failed[]): void {
+  #readAllReplicas(executed: readonly Executed[], failed: readonly Failed[]): void {
     const context = this.#context;
     let states: KeyState[] | undefined;
     for (const state of this.#states.values()) {
-      if (!needsAllOwners(context, state)) continue;
+      if (!needsAllReplicas(context, state)) continue;
       states ??= [];
       states.push(state);
     }
     if (states === undefined) {
-      this.#write(ran, failed);
+      this.#commit(executed, failed);
       return;
     }
     let left = states.length;
     let isFound = false;
     for (const state of states) {
-      new OwnersFlight(context, state, this.#path.deadline, (row, unheard) => {
-        if (state.heardFromOwners(row, unheard)) isFound = true;
+      new AllReplicasRead(context, state, this.#path.deadline, (row, silent) => {
+        if (state.applyReplicaRead(row, silent)) isFound = true;
         if (--left > 0) return;
-        if (context.flights.closed) {
+        if (context.inFlight.closed) {
           const error = deadlineError(context, 'update', 'fail');
-          for (const program of this.#programs) this.#answerOne(program, error, null);
+          for (const transaction of this.#transactions) this.#answerOne(transaction, error, null);
           this.#ended([]);
           return;
         }
         // A transaction that timed out meanwhile was answered "nothing was written", so rerun without it.
         const isStale =
           this.#expired !== undefined || context.replica.flushes.isAbove(this.#slot, this.#flushes);
-        if (isFound || isStale) this.#goOn();
-        else this.#write(ran, failed);
+        if (isFound || isStale) this.#advance();
+        else this.#commit(executed, failed);
       }).start();
     }
   }
 
   /** Commits the batch's writes, or validates its reads if there are none, and replies. */
-  #write(ran: readonly Ran[], failed: readonly Failed[]): void {
+  #commit(executed: readonly Executed[], failed: readonly Failed[]): void {
     const written: KeyState[] = [];
     for (const state of this.#states.values()) {
       if (needsTombstone(this.#context, state)) state.writeTombstone();
       if (state.written !== undefined) written.push(state);
     }
     if (written.length === 0) {
-      const finishes = this.#programs.some(({ keys }) => keys.length === 0);
-      this.#path.confirm(finishes, (failure) => {
-        if (failure === 'again') this.#again();
-        else if (failure === undefined) this.#tell(ran, failed);
-        else this.#tell([], [...failed, ...ran.map(({ program }) => ({ program, error: failure }))]);
+      const forceRecord = this.#transactions.some(({ keys }) => keys.length === 0);
+      this.#path.validateReads(forceRecord, (failure) => {
+        if (failure === 'again') this.#restart();
+        else if (failure === undefined) this.#reply(executed, failed);
+        else
+          this.#reply(
+            [],
+            [...failed, ...executed.map(({ transaction }) => ({ transaction, error: failure }))],
+          );
       });
       return;
     }
     this.#isWriting = true;
-    this.#path.write(written, (again) => {
-      if (again !== undefined) this.#again();
-      else this.#tell(ran, failed);
+    this.#path.commit(written, (again) => {
+      if (again !== undefined) this.#restart();
+      else this.#reply(executed, failed);
     });
   }
 
-  #tell(ran: readonly Ran[], failed: readonly Failed[]): void {
-    for (const { program, error } of failed) this.#answerOne(program, error, null);
-    for (const { program, reply, view } of ran) {
+  #reply(executed: readonly Executed[], failed: readonly Failed[]): void {
+    for (const { transaction, error } of failed) this.#answerOne(transaction, error, null);
+    for (const { transaction, reply, view } of executed) {
       const { touched, hasWritten } = view;
-      const own: Outcome[] = [];
-      for (const { outcome } of touched) if (outcome !== undefined) own.push(outcome);
-      const { error, progress } = outcomeOfAll(own, hasWritten);
+      const outcomes: Outcome[] = [];
+      for (const { outcome } of touched) if (outcome !== undefined) outcomes.push(outcome);
+      const { error, progress } = combineOutcomes(outcomes, hasWritten);
       // A transaction that read an earlier write of this batch shares that write's outcome.
-      if (error !== undefined) this.#answerOne(program, error, null);
-      else this.#answerOne(program, undefined, reply, hasWritten ? progress : undefined, view.deletedUnseen);
+      if (error !== undefined) this.#answerOne(transaction, error, null);
+      else
+        this.#answerOne(transaction, undefined, reply, hasWritten ? progress : undefined, view.deletedUnseen);
     }
-    this.#ended(this.#left(this.#unserved));
+    this.#ended(this.#withoutExpired(this.#unserved));
   }
 }
 
 /** A transaction that threw, and wrote nothing. */
 interface Failed {
-  readonly program: QueuedProgram;
+  readonly transaction: QueuedTransaction;
   readonly error: CodedError;
 }

@@ -22,17 +22,17 @@ import { CodedError as Coded } from '../../../base/errors.ts';
 import { quorumOf } from '../../../coordinator/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
-import type { Stamp, StampParts } from '../../../rows/row.ts';
-import { encodeStamp, STAMP_NONE } from '../../../rows/row.ts';
+import type { Timestamp, TimestampParts } from '../../../rows/row.ts';
+import { encodeTimestamp, TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { writeFlushedUpTo } from '../../../wire/messages.ts';
 import type { FlushDone } from '../../api/api.ts';
 import type { Link } from '../../peers/links.ts';
 import type { NodeContext } from '../../shared/context.ts';
-import { clockDoubtedError, deadlineError, observeStamp } from '../../shared/context.ts';
-import { Flight } from '../../shared/in-flight-requests.ts';
-import { nextStamp } from '../quorum/quorum-write.ts';
+import { clockDoubtedError, deadlineError, observeTimestamp } from '../../shared/context.ts';
+import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+import { nextTimestamp } from '../quorum/quorum-write.ts';
 
-export class FlushFlight extends Flight implements StoredWaiter {
+export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   readonly #context: NodeContext;
   /** The number of members that must hold the mark. */
   #needed: number;
@@ -43,18 +43,18 @@ export class FlushFlight extends Flight implements StoredWaiter {
    * Members that restarted before storing the mark. They do not count, since they may have lost the record of
    * their votes.
    */
-  readonly #reborn: NodeId[] = [];
+  readonly #restarted: NodeId[] = [];
   /** Undefined until local storage has answered. */
   #storedHere: boolean | undefined = undefined;
   #isOvertakenHere = false;
   /** True once enough members hold the mark that every linearizable read includes one. */
-  #isEnough = false;
+  #hasQuorum = false;
   readonly #wMost: number;
   readonly #wLeast: number;
-  #stamp: Stamp = STAMP_NONE;
+  #timestamp: Timestamp = TIMESTAMP_NONE;
   readonly #database: number | undefined;
   /** True in phase 1. */
-  #learning = true;
+  #isCollectingClocks = true;
   /** The number of clocks collected, including this node's. */
   #clocks = 1;
   /**
@@ -93,11 +93,11 @@ export class FlushFlight extends Flight implements StoredWaiter {
     const { topology } = this.#context;
     const { read, other } = topology;
     const members = topology.members.length;
-    let bearable = Number.POSITIVE_INFINITY;
+    let tolerated = Number.POSITIVE_INFINITY;
     for (const { listLength } of other === undefined ? [read] : [read, other]) {
-      bearable = Math.min(bearable, listLength - quorumOf(this.#wMost, listLength));
+      tolerated = Math.min(tolerated, listLength - quorumOf(this.#wMost, listLength));
     }
-    return Math.max(1, members - bearable);
+    return Math.max(1, members - tolerated);
   }
 
   start(): void {
@@ -113,13 +113,13 @@ export class FlushFlight extends Flight implements StoredWaiter {
       this.#answer(new Coded('quorum-unreachable', 'fail', message));
       return;
     }
-    context.flights.add(this);
+    context.inFlight.add(this);
     context.openFlushes.open(context.self, this.id, context.now());
-    this.#learn();
+    this.#collectClocks();
   }
 
   /** Phase 1: asks the members for their clocks. */
-  #learn(): void {
+  #collectClocks(): void {
     const context = this.#context;
     const live = [...context.links.all()].filter((link) => link.live);
     const least = quorumOf(this.#wLeast, context.n) - 1;
@@ -130,20 +130,20 @@ export class FlushFlight extends Flight implements StoredWaiter {
       const writer = context.links.writer(link);
       if (writer === undefined) continue;
       this.#waiting.push(link.member.id);
-      writeFlushedUpTo(writer, this.id, STAMP_NONE);
+      writeFlushedUpTo(writer, this.id, TIMESTAMP_NONE);
     }
-    this.#advanceLearning();
+    this.#advanceCollection();
   }
 
   /** On a new epoch, includes new members, stops waiting for removed ones, and recomputes the quorum. */
   override topologyChanged(): void {
     const context = this.#context;
     const { links, topology } = context;
-    if (this.#learning) {
+    if (this.#isCollectingClocks) {
       this.#waiting = [];
       this.#clocks = 1;
       this.#needed = this.#neededNow();
-      this.#learn();
+      this.#collectClocks();
       return;
     }
     this.#needed = this.#neededNow();
@@ -153,26 +153,26 @@ export class FlushFlight extends Flight implements StoredWaiter {
     for (const { id } of topology.members) {
       if (id === context.self || this.#storedBy.includes(id)) continue;
       const writer = links.isLive(id) && !waited.includes(id) ? links.writerTo(id) : undefined;
-      if (writer !== undefined) writeFlushedUpTo(writer, this.id, this.#stamp, this.#database);
+      if (writer !== undefined) writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
       if (writer !== undefined || waited.includes(id)) this.#waiting.push(id);
     }
     this.#advance();
   }
 
   /** Handles a member's clock. The mark must exceed every timestamp that the member has seen. */
-  override readStamp(link: Link, stamp: Stamp): void {
-    if (!this.#learning || !this.#heard(link.member.id)) return;
-    observeStamp(this.#context, stamp);
+  override readTimestamp(link: Link, timestamp: Timestamp): void {
+    if (!this.#isCollectingClocks || !this.#stopWaitingFor(link.member.id)) return;
+    observeTimestamp(this.#context, timestamp);
     this.#clocks++;
-    this.#advanceLearning();
+    this.#advanceCollection();
   }
 
-  #advanceLearning(): void {
-    if (!this.#learning) return;
+  #advanceCollection(): void {
+    if (!this.#isCollectingClocks) return;
     if (this.#clocks >= this.#clocksNeeded) {
-      this.#learning = false;
+      this.#isCollectingClocks = false;
       this.#waiting = [];
-      this.#send();
+      this.#sendMark();
     } else if (this.#clocks + this.#waiting.length < this.#clocksNeeded) {
       const message = 'too many nodes were lost while a flush asked for their clocks; nothing was flushed';
       this.#refuse(new Coded('quorum-unreachable', 'fail', message));
@@ -181,32 +181,32 @@ export class FlushFlight extends Flight implements StoredWaiter {
 
   /** Fails the flush before the mark was sent. */
   #refuse(error: CodedError): void {
-    const { flights, openFlushes, self } = this.#context;
+    const { inFlight, openFlushes, self } = this.#context;
     this.#answer(error);
-    flights.remove(this);
+    inFlight.remove(this);
     openFlushes.close(self, this.id);
   }
 
-  #send(): void {
+  #sendMark(): void {
     const context = this.#context;
-    let parts: StampParts;
+    let parts: TimestampParts;
     try {
-      parts = nextStamp(context, 'flushes nothing', 'flushed');
+      parts = nextTimestamp(context, 'flushes nothing', 'flushed');
     } catch (error) {
       if (!(error instanceof Coded)) throw error;
       this.#refuse(error);
       return;
     }
-    const stamp = encodeStamp(parts);
-    this.#stamp = stamp;
+    const timestamp = encodeTimestamp(parts);
+    this.#timestamp = timestamp;
     for (const link of context.links.all()) {
       const writer = link.live ? context.links.writer(link) : undefined;
       if (writer === undefined) continue;
       this.#waiting.push(link.member.id);
-      writeFlushedUpTo(writer, this.id, stamp, this.#database);
+      writeFlushedUpTo(writer, this.id, timestamp, this.#database);
     }
-    this.#isOvertakenHere = context.openFlushes.isOvertaken(stamp);
-    context.replica.flushUpTo(stamp, this, this.#database);
+    this.#isOvertakenHere = context.openFlushes.isOvertaken(timestamp);
+    context.replica.flushUpTo(timestamp, this, this.#database);
     context.openFlushes.close(context.self, this.id);
   }
 
@@ -216,16 +216,16 @@ export class FlushFlight extends Flight implements StoredWaiter {
   }
 
   override storedBy(peer: NodeId): void {
-    if (this.#learning || !this.#heard(peer)) return;
-    if (!this.#reborn.includes(peer)) this.#storedBy.push(peer);
+    if (this.#isCollectingClocks || !this.#stopWaitingFor(peer)) return;
+    if (!this.#restarted.includes(peer)) this.#storedBy.push(peer);
     this.#advance();
   }
 
   /** Resends the mark to a member that acknowledged it and then restarted, as `QuorumWrite` does. */
-  override peerReborn(peer: NodeId): void {
+  override peerRestarted(peer: NodeId): void {
     const at = this.#storedBy.indexOf(peer);
     if (at < 0) {
-      this.#reborn.push(peer);
+      this.#restarted.push(peer);
       return;
     }
     this.#storedBy.splice(at, 1);
@@ -233,11 +233,11 @@ export class FlushFlight extends Flight implements StoredWaiter {
     const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;
     this.#waiting.push(peer);
     if (writer === undefined) this.peerLost(peer);
-    else writeFlushedUpTo(writer, this.id, this.#stamp, this.#database);
+    else writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
   }
 
   override overtakenAt(peer: NodeId): void {
-    if (!this.#learning) this.peerLost(peer);
+    if (!this.#isCollectingClocks) this.peerLost(peer);
   }
 
   override refusedBy(peer: NodeId, _code: ErrorCode): void {
@@ -246,12 +246,12 @@ export class FlushFlight extends Flight implements StoredWaiter {
 
   override peerLost(peer: NodeId): void {
     // `topologyChanged` handles removed members.
-    if (!this.#context.topology.has(peer) || !this.#heard(peer)) return;
-    if (this.#learning) this.#advanceLearning();
+    if (!this.#context.topology.has(peer) || !this.#stopWaitingFor(peer)) return;
+    if (this.#isCollectingClocks) this.#advanceCollection();
     else this.#advance();
   }
 
-  #heard(peer: NodeId): boolean {
+  #stopWaitingFor(peer: NodeId): boolean {
     const at = this.#waiting.indexOf(peer);
     if (at < 0) return false;
     this.#waiting.splice(at, 1);
@@ -261,28 +261,28 @@ export class FlushFlight extends Flight implements StoredWaiter {
   #advance(): void {
     const holders = this.#storedBy.length + (this.#storedHere === true ? 1 : 0);
     const awaited = this.#waiting.length + (this.#storedHere === undefined ? 1 : 0);
-    if (holders >= this.#needed) this.#isEnough = true;
+    if (holders >= this.#needed) this.#hasQuorum = true;
     // Wait for the other live members too: one that lacks the mark may timestamp a write below it, unless the
     // key is linearizable.
-    if (this.#isEnough && this.#waiting.length === 0) this.#answer(undefined);
+    if (this.#hasQuorum && this.#waiting.length === 0) this.#answer(undefined);
     else if (holders + awaited < this.#needed) {
       const message =
         'too many nodes were lost or late during the flush; it may take effect, possibly in part; flush again';
       this.#answer(new Coded('quorum-unreachable', 'unknown', message));
     }
-    if (awaited === 0) this.#context.flights.remove(this);
+    if (awaited === 0) this.#context.inFlight.remove(this);
   }
 
   override expire(): void {
-    const late = deadlineError(this.#context, 'flush', this.#learning ? 'fail' : 'unknown');
-    this.#answer(this.#isEnough ? undefined : late);
-    this.#context.flights.remove(this);
+    const late = deadlineError(this.#context, 'flush', this.#isCollectingClocks ? 'fail' : 'unknown');
+    this.#answer(this.#hasQuorum ? undefined : late);
+    this.#context.inFlight.remove(this);
   }
 
   #answer(error: CodedError | undefined): void {
     const done = this.#done;
     this.#done = undefined;
-    this.#context.flights.noteAnswered(this);
+    this.#context.inFlight.markAnswered(this);
     done?.(error);
   }
 }

@@ -20,14 +20,14 @@ import { mayListAll } from '../../../replica/partition-readiness.ts';
 import { databaseOf, databaseSlot, slotCounted } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { Table } from '../../../ring/table.ts';
-import { compareStamps } from '../../../rows/row.ts';
-import { isMade } from '../../../rows/siblings.ts';
+import { compareTimestamps } from '../../../rows/row.ts';
+import { isDerivedTimestamp } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
 import { writeCount, writeScan } from '../../../wire/messages.ts';
 import type { CountDone, ScanDone, ScanEntry } from '../../api/api.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { deadlineError, quorumError } from '../../shared/context.ts';
-import { Flight } from '../../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 import type { LocalScans } from './local-scans.ts';
 
 const hashSpan = 0x1_0000_0000;
@@ -37,20 +37,20 @@ const runsMax = 64;
 const pageKeyBytesMax = 4 * 1024 * 1024;
 
 /** Returns true if one replica's entry for a key takes precedence over another's. */
-function tellsMore(row: ScanRow, known: ScanRow): boolean {
-  const order = compareStamps(row.stamp, known.stamp);
+function takesPrecedence(row: ScanRow, known: ScanRow): boolean {
+  const order = compareTimestamps(row.timestamp, known.timestamp);
   // Of two replicas with the same row, one may know that it was flushed or has expired.
   if (order === 0) return !row.live;
   // A row with siblings does not supersede one with a lesser timestamp. Their merge may be live, and a live
   // key must be listed.
-  return isMade(order > 0 ? row.stamp : known.stamp) ? row.live : order > 0;
+  return isDerivedTimestamp(order > 0 ? row.timestamp : known.timestamp) ? row.live : order > 0;
 }
 
-export class ScanFlight extends Flight {
+export class ClusterScan extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #local: LocalScans;
   readonly #count: number;
-  readonly #rWished: number;
+  readonly #rRequested: number;
   #r = 1;
   readonly #done: ScanDone;
   /** The database to list; undefined for all. */
@@ -91,12 +91,12 @@ export class ScanFlight extends Flight {
     this.#cursor = slot === undefined ? cursor : Math.max(cursor, slot * hashSpan);
     this.#end = (slot === undefined ? SLOT_COUNT : slot + 1) * hashSpan;
     this.#count = count;
-    this.#rWished = r;
+    this.#rRequested = r;
     this.#done = done;
   }
 
   start(): void {
-    this.#context.flights.add(this);
+    this.#context.inFlight.add(this);
     if (this.#cursor < this.#end) this.#askRun();
     else this.#finishAll();
   }
@@ -106,7 +106,7 @@ export class ScanFlight extends Flight {
     const slot = Math.floor(this.#cursor / hashSpan);
     const replicas = this.#table.preferenceList(slot);
     this.#slotEnd = this.#runEnd(slot, replicas);
-    this.#r = quorumOf(this.#rWished, replicas.length);
+    this.#r = quorumOf(this.#rRequested, replicas.length);
     this.#runsAsked++;
     this.#pages = [];
     this.#asked = [];
@@ -123,7 +123,7 @@ export class ScanFlight extends Flight {
   /** Restarts the current run at the cursor, with the new epoch's replicas. */
   override topologyChanged(): void {
     if (this.#finished) return;
-    this.#context.flights.renumber(this);
+    this.#context.inFlight.renumber(this);
     this.#askRun();
   }
 
@@ -198,7 +198,7 @@ export class ScanFlight extends Flight {
       for (const row of page.rows) {
         if (row.position < this.#cursor || row.position >= reach) continue;
         const known = newest.get(row.key);
-        if (known === undefined || tellsMore(row, known)) newest.set(row.key, row);
+        if (known === undefined || takesPrecedence(row, known)) newest.set(row.key, row);
       }
     }
     for (const row of newest.values()) {
@@ -245,7 +245,7 @@ export class ScanFlight extends Flight {
   #finish(error: CodedError | undefined): void {
     if (this.#finished) return;
     this.#finished = true;
-    this.#context.flights.remove(this);
+    this.#context.inFlight.remove(this);
     if (error !== undefined) this.#done(error, undefined);
     else this.#done(undefined, { cursor: this.#cursor, entries: this.#entries });
   }
@@ -255,11 +255,11 @@ export class ScanFlight extends Flight {
  * Counts the live keys of slots or databases (`slotCounted`). Each partition is counted by its first live
  * replica. If that is lost or refuses, a nested count asks the next.
  */
-export class CountFlight extends Flight {
+export class ClusterCount extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #local: LocalScans;
   #ranges: readonly number[];
-  readonly #passedOver: readonly NodeId[];
+  readonly #excluded: readonly NodeId[];
   readonly #done: CountDone;
   /** The outstanding slot ranges, by the replica that counts them. */
   #shares: Map<NodeId, number[]> = new Map();
@@ -277,7 +277,7 @@ export class CountFlight extends Flight {
     context: NodeContext,
     local: LocalScans,
     ranges: readonly number[],
-    passedOver: readonly NodeId[],
+    excluded: readonly NodeId[],
     deadline: number,
     done: CountDone,
   ) {
@@ -285,12 +285,12 @@ export class CountFlight extends Flight {
     this.#context = context;
     this.#local = local;
     this.#ranges = ranges;
-    this.#passedOver = passedOver;
+    this.#excluded = excluded;
     this.#done = done;
   }
 
   start(): void {
-    this.#context.flights.add(this);
+    this.#context.inFlight.add(this);
     this.#ask();
   }
 
@@ -300,7 +300,7 @@ export class CountFlight extends Flight {
     // Replicas need sorted ranges. The ranges do not overlap, so sorting their bounds preserves the pairs.
     this.#ranges = [...this.#shares.values()].flat().sort((a, b) => a - b);
     this.#shares = new Map();
-    this.#context.flights.renumber(this);
+    this.#context.inFlight.renumber(this);
     this.#ask();
   }
 
@@ -309,7 +309,7 @@ export class CountFlight extends Flight {
     const asked = ++this.#timesAsked;
     if (!this.#divide()) {
       // An excluded node that is still live must have refused.
-      const refusing = this.#passedOver.filter((id) => context.links.isLive(id)).length;
+      const refusing = this.#excluded.filter((id) => context.links.isLive(id)).length;
       this.#finish(quorumError(context, 'read', 0, 1, 'none', refusing));
       return;
     }
@@ -343,7 +343,7 @@ export class CountFlight extends Flight {
         const end = slot < SLOT_COUNT ? Math.min(slotTo, Math.floor(slot / step) * step + step) : slot + 1;
         const counter = read
           .preferenceList(slotCounted(slot))
-          .find((id) => this.#context.links.isLive(id) && !this.#passedOver.includes(id));
+          .find((id) => this.#context.links.isLive(id) && !this.#excluded.includes(id));
         if (counter === undefined) return false;
         let share = this.#shares.get(counter);
         if (share === undefined) {
@@ -375,7 +375,7 @@ export class CountFlight extends Flight {
     if (this.#finished || share === undefined || !this.#context.topology.has(peer)) return;
     this.#shares.delete(peer);
     this.#retries++;
-    const passedOver = [...this.#passedOver, peer];
+    const excluded = [...this.#excluded, peer];
     const counted: CountDone = (error, count) => {
       this.#retries--;
       this.#sum += count;
@@ -383,7 +383,7 @@ export class CountFlight extends Flight {
       else this.#checkDone();
     };
     const { deadline } = this;
-    new CountFlight(this.#context, this.#local, share, passedOver, deadline, counted).start();
+    new ClusterCount(this.#context, this.#local, share, excluded, deadline, counted).start();
   }
 
   #checkDone(): void {
@@ -397,7 +397,7 @@ export class CountFlight extends Flight {
   #finish(error: CodedError | undefined): void {
     if (this.#finished) return;
     this.#finished = true;
-    this.#context.flights.remove(this);
+    this.#context.inFlight.remove(this);
     this.#done(error, this.#sum);
   }
 }

@@ -9,16 +9,16 @@ import type { CountDone, FlushDone, RequestOptions, ScanDone } from '../../api/a
 import type { NodeContext } from '../../shared/context.ts';
 import type { Admission } from '../admission.ts';
 import { flushWOf, type Policies } from '../policies.ts';
-import { FlushFlight } from './cluster-flush.ts';
-import { CountFlight, ScanFlight } from './cluster-scan.ts';
+import { ClusterFlush } from './cluster-flush.ts';
+import { ClusterCount, ClusterScan } from './cluster-scan.ts';
 import type { LocalScans } from './local-scans.ts';
 
 const hashSpan = 0x1_0000_0000;
 
 /** The default timeout of a scan or count, in milliseconds. */
-const walkTimeoutMs = 30_000;
+const scanTimeoutMs = 30_000;
 
-export class WideRequests {
+export class KeyspaceRequests {
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #admission: Admission;
@@ -44,8 +44,8 @@ export class WideRequests {
     }
     const { r } = options.policy ?? this.#policies.fallback;
     const bounded = Math.max(1, Math.min(10_000, count));
-    const deadline = this.#deadline({ timeoutMs: walkTimeoutMs, ...options });
-    new ScanFlight(this.#context, this.#scans, cursor, bounded, r, deadline, done, database).start();
+    const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
+    new ClusterScan(this.#context, this.#scans, cursor, bounded, r, deadline, done, database).start();
   }
 
   /** See `NodeApi.countDatabase`. */
@@ -61,9 +61,9 @@ export class WideRequests {
       done(refusal, 0);
       return;
     }
-    const deadline = this.#deadline({ timeoutMs: walkTimeoutMs, ...options });
+    const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
     const ranges = [slotFrom, slotTo];
-    new CountFlight(this.#context, this.#scans, ranges, [], deadline, done).start();
+    new ClusterCount(this.#context, this.#scans, ranges, [], deadline, done).start();
   }
 
   /** See `NodeApi.flush`. */
@@ -77,7 +77,7 @@ export class WideRequests {
     const { policy } = options;
     const [most, least] =
       policy === undefined ? [flushW, flushWLeast] : [flushWOf(policy, this.#context.n), policy.w];
-    new FlushFlight(this.#context, database, most, least, this.#deadline(options), done).start();
+    new ClusterFlush(this.#context, database, most, least, this.#deadline(options), done).start();
   }
 
   #deadline(options: RequestOptions): number {
@@ -85,10 +85,10 @@ export class WideRequests {
   }
 
   #refusal(): CodedError | undefined {
-    const { open, refusalWords } = this.#admission;
-    if (!open) return new CodedError('unavailable', 'none', `${refusalWords}; nothing was done`);
+    const { open, refusalReason } = this.#admission;
+    if (!open) return new CodedError('unavailable', 'none', `${refusalReason}; nothing was done`);
     if (!this.#admission.isFull) return this.#context.replica.failure;
-    this.#context.tally.failuresOverload++;
+    this.#context.counters.failuresOverload++;
     return new CodedError('overloaded', 'none', 'too many requests are in progress at this node; try again');
   }
 }

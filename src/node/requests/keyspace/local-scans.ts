@@ -18,26 +18,26 @@ import {
   ROW_HEADER_BYTES,
   type Row,
   rowExpireAt,
-  rowStamp,
   rowTime,
-  stampTime,
+  rowTimestamp,
+  timestampTime,
 } from '../../../rows/row.ts';
-import { isSiblingsRow, liveVersions, shownKind } from '../../../rows/siblings.ts';
+import { isSiblingsRow, liveVersions, visibleKind } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
-import { type MetRow, type Pass, positionOf, ROWS_KEPT_MAX, SlotOrder } from './slot-order.ts';
+import { CACHED_ROWS_MAX, type Pass, positionOf, type ScannedRow, SlotOrder } from './slot-order.ts';
 
 const hashSpan = 0x1_0000_0000;
 const pageEntries = 512;
 const countEntries = 2048;
 /** An upper bound on how long a write stays in flight, in milliseconds. */
-const underwayMaxMs = 65_536;
+const inFlightMaxMs = 65_536;
 
 /** Above this many rows, a count uses storage's row counts instead of scanning. */
-const countWalkedMax = 10_000;
+const countScannedMax = 10_000;
 /** A page ends after this many bytes of keys, well below the frame limit. */
 const pageKeyBytesMax = 4 * 1024 * 1024;
 /** The most concurrent scans. Further ones are rejected. */
-const walksMax = 256;
+const scansMax = 256;
 const pageRowsMax = 10_000;
 /** The sweep's pause between pages, in milliseconds. */
 const sweepPauseMs = 250;
@@ -45,10 +45,10 @@ const sweepPauseMs = 250;
  * The longer pause after a page with nothing to clean, so that an idle node stays idle. The next is the pause
  * between full passes.
  */
-const sweepLookMs = 1000;
-const roundPauseMs = 30_000;
+const sweepIdlePauseMs = 1000;
+const sweepPassPauseMs = 30_000;
 /** The retry interval for a flush mark that could not be stored, in milliseconds. */
-const flushAgainMs = 1000;
+const flushRetryMs = 1000;
 /**
  * Expired values are kept for this many milliseconds, so that all clocks agree that they are dead. They are
  * also kept while most peers disagree with this node's clock, because deletion after a clock jump is
@@ -65,13 +65,13 @@ export type LocalScanDone = (
 /** Returns true if the requester still waits for the scan's result. */
 export type Wanted = () => boolean;
 
-interface Walk {
+interface ScanState {
   readonly slotEnd: number;
   readonly cursor: number;
   readonly count: number;
   readonly rows: ScanRow[];
   /** The rows of the current slot, not yet sorted by position. */
-  slotRows: MetRow[];
+  slotRows: ScannedRow[];
   /** The pass over the first slot. Rows that do not fit this page are cached for later pages. */
   pass: Pass | undefined;
   slot: number;
@@ -83,7 +83,7 @@ interface Walk {
 }
 
 /** Returns the count ranges of the databases that are stored within the given slot ranges. */
-function placesOfDatabases(ranges: readonly number[]): readonly number[] {
+function databaseRangesIn(ranges: readonly number[]): readonly number[] {
   const places: number[] = [];
   for (let place = SLOT_COUNT + 1; place < SLOT_COUNT + DATABASE_COUNT; place++) {
     const slot = slotCounted(place);
@@ -102,14 +102,14 @@ export class LocalScans {
   readonly #wake: () => void;
   readonly #rowDamaged: (rowKey: RowKey) => void;
   /** Receives every page of rows that the background sweep reads. */
-  met: (entries: readonly StorageEntry[]) => void = () => {};
+  onSwept: (entries: readonly StorageEntry[]) => void = () => {};
   readonly #order: SlotOrder;
   /** Scans that read their next page in the next event-loop iteration. */
   #ready: (() => void)[] = [];
-  #walks = 0;
+  #activeScans = 0;
   #sweepFrom: RowKey = slotStart(0);
   #sweepAt = 0;
-  #flushNotedAt = 0;
+  #flushRetryAt = 0;
   #sweepFast = false;
   /** The count of flush mark changes at the last check; undefined before the first. */
   #flushesSwept: number | undefined = undefined;
@@ -137,7 +137,7 @@ export class LocalScans {
   }
 
   /** Reads one more page of every scan in progress. Call this once per event-loop iteration. */
-  turn(): void {
+  runIteration(): void {
     if (this.#ready.length === 0) return;
     const ready = this.#ready;
     this.#ready = [];
@@ -154,7 +154,7 @@ export class LocalScans {
     this.#order.rowChanged(rowKey);
   }
 
-  #rowNow(rowKey: RowKey): MetRow | undefined {
+  #rowNow(rowKey: RowKey): ScannedRow | undefined {
     try {
       const value = this.#replica.held(rowKey);
       return value === undefined ? undefined : this.#scanRow({ key: rowKey, value }, rowKeySlot(rowKey));
@@ -166,11 +166,11 @@ export class LocalScans {
   }
 
   /** Admits a scan, or returns an error if too many are in progress. */
-  #beginWalk(): CodedError | undefined {
-    if (this.#walks >= walksMax) {
-      return new CodedError('overloaded', 'none', `${walksMax} scans are already in progress at this node`);
+  #admitScan(): CodedError | undefined {
+    if (this.#activeScans >= scansMax) {
+      return new CodedError('overloaded', 'none', `${scansMax} scans are already in progress at this node`);
     }
-    this.#walks++;
+    this.#activeScans++;
     return undefined;
   }
 
@@ -179,7 +179,7 @@ export class LocalScans {
    * once, unless the result is no longer wanted.
    */
   scan(cursor: number, slotEnd: number, count: number, wanted: Wanted, done: LocalScanDone): void {
-    const refusal = this.#beginWalk();
+    const refusal = this.#admitScan();
     if (refusal !== undefined) {
       done(refusal, cursor, []);
       return;
@@ -187,18 +187,18 @@ export class LocalScans {
     const slot = Math.floor(cursor / hashSpan);
     const rows = Math.max(1, Math.min(pageRowsMax, count));
     const { changes } = this.#replica.flushes;
-    const kept = this.#order.page(cursor, rows, pageKeyBytesMax, changes);
-    if (kept !== undefined) {
-      this.#walks--;
-      done(undefined, kept.cursorNext, kept.rows);
+    const cached = this.#order.page(cursor, rows, pageKeyBytesMax, changes);
+    if (cached !== undefined) {
+      this.#activeScans--;
+      done(undefined, cached.cursorNext, cached.rows);
       return;
     }
     const ended: LocalScanDone = (error, cursorNext, page) => {
-      this.#walks--;
+      this.#activeScans--;
       done(error, cursorNext, page);
     };
     const limit = Math.min(pageEntries, Math.max(16, rows * 2));
-    const walk: Walk = {
+    const state: ScanState = {
       slotEnd,
       cursor,
       count: rows,
@@ -211,34 +211,34 @@ export class LocalScans {
       wanted,
       done: ended,
     };
-    this.#scanPage(walk, slotStart(slot));
+    this.#scanPage(state, slotStart(slot));
   }
 
-  #scanPage(walk: Walk, from: RowKey): void {
-    if (!walk.wanted()) {
-      this.#walks--;
+  #scanPage(state: ScanState, from: RowKey): void {
+    if (!state.wanted()) {
+      this.#activeScans--;
       return;
     }
     // A large slot must be read to its end, so start with a small read and grow.
-    const limit = walk.limit;
-    walk.limit = Math.min(pageEntries, limit * 4);
-    this.#storage.range({ from, to: slotStart(walk.slotEnd), limit, headsOnly: true }, (error, entries) => {
+    const limit = state.limit;
+    state.limit = Math.min(pageEntries, limit * 4);
+    this.#storage.range({ from, to: slotStart(state.slotEnd), limit, headsOnly: true }, (error, entries) => {
       if (error !== undefined) {
-        walk.done(error, walk.cursor, []);
+        state.done(error, state.cursor, []);
         return;
       }
       for (const entry of entries) {
         const slot = rowKeySlot(entry.key);
-        if (slot !== walk.slot && this.#closeSlot(walk)) return;
-        walk.slot = slot;
+        if (slot !== state.slot && this.#closeSlot(state)) return;
+        state.slot = slot;
         const row = this.#scanRow(entry, slot);
-        if (row !== undefined && row.position >= walk.cursor) walk.slotRows.push(row);
+        if (row !== undefined && row.position >= state.cursor) state.slotRows.push(row);
       }
-      this.#trimSlot(walk);
+      this.#trimSlot(state);
       if (entries.length === limit) {
-        this.#later(() => this.#scanPage(walk, `${entries.at(-1)!.key}\x00`));
-      } else if (!this.#closeSlot(walk)) {
-        walk.done(undefined, walk.slotEnd * hashSpan, walk.rows);
+        this.#later(() => this.#scanPage(state, `${entries.at(-1)!.key}\x00`));
+      } else if (!this.#closeSlot(state)) {
+        state.done(undefined, state.slotEnd * hashSpan, state.rows);
       }
     });
   }
@@ -247,41 +247,41 @@ export class LocalScans {
    * Bounds the memory used for a large slot, such as that of a popular hash tag. Keeps only the first rows by
    * position, and one more, where the next page begins.
    */
-  #trimSlot(walk: Walk): void {
-    const enough = walk.pass === undefined ? walk.count - walk.rows.length + 1 : ROWS_KEPT_MAX;
-    if (walk.slotRows.length < 2 * (enough + pageEntries)) return;
+  #trimSlot(state: ScanState): void {
+    const enough = state.pass === undefined ? state.count - state.rows.length + 1 : CACHED_ROWS_MAX;
+    if (state.slotRows.length < 2 * (enough + pageEntries)) return;
     // Sorting numbers is ten times faster than sorting rows.
-    const last = Float64Array.from(walk.slotRows, ({ position }) => position).sort()[enough]!;
-    walk.slotRows = walk.slotRows.filter(({ position }) => position <= last);
+    const last = Float64Array.from(state.slotRows, ({ position }) => position).sort()[enough]!;
+    state.slotRows = state.slotRows.filter(({ position }) => position <= last);
   }
 
   /** Appends a completely read slot to the page, in order. Returns true if that filled and ended the page. */
-  #closeSlot(walk: Walk): boolean {
-    const sorted = walk.slotRows.sort((a, b) => a.position - b.position);
-    walk.slotRows = [];
-    if (walk.pass !== undefined) this.#order.end(walk.pass, walk.cursor, sorted);
-    walk.pass = undefined;
+  #closeSlot(state: ScanState): boolean {
+    const sorted = state.slotRows.sort((a, b) => a.position - b.position);
+    state.slotRows = [];
+    if (state.pass !== undefined) this.#order.end(state.pass, state.cursor, sorted);
+    state.pass = undefined;
     for (const row of sorted) {
       // A page never ends between two keys with the same position.
-      const full = walk.rows.length >= walk.count || walk.keyBytes >= pageKeyBytesMax;
-      if (full && row.position !== walk.rows.at(-1)?.position) {
-        walk.done(undefined, row.position, walk.rows);
+      const full = state.rows.length >= state.count || state.keyBytes >= pageKeyBytesMax;
+      if (full && row.position !== state.rows.at(-1)?.position) {
+        state.done(undefined, row.position, state.rows);
         return true;
       }
-      walk.rows.push(row);
-      walk.keyBytes += row.key.length;
+      state.rows.push(row);
+      state.keyBytes += row.key.length;
     }
-    if (walk.rows.length < walk.count && walk.keyBytes < pageKeyBytesMax) return false;
-    walk.done(undefined, (walk.slot + 1) * hashSpan, walk.rows);
+    if (state.rows.length < state.count && state.keyBytes < pageKeyBytesMax) return false;
+    state.done(undefined, (state.slot + 1) * hashSpan, state.rows);
     return true;
   }
 
-  #scanRow({ key: rowKey, value }: StorageEntry, slot: number): MetRow | undefined {
+  #scanRow({ key: rowKey, value }: StorageEntry, slot: number): ScannedRow | undefined {
     if (rowKeyElement(rowKey) !== '' || value.length < ROW_HEADER_BYTES) return undefined;
     const key = rowKeyUserKey(rowKey);
     const live = this.#isLive(rowKey, value);
-    const [stamp, expireAt] = [rowStamp(value), rowExpireAt(value)];
-    return { position: positionOf(slot, key), key, kind: shownKind(value), live, stamp, expireAt };
+    const [timestamp, expireAt] = [rowTimestamp(value), rowExpireAt(value)];
+    return { position: positionOf(slot, key), key, kind: visibleKind(value), live, timestamp, expireAt };
   }
 
   /**
@@ -295,7 +295,7 @@ export class LocalScans {
     // If values were written concurrently with a flush, all may be dead although the row is not. The next
     // write drops them.
     const flushedUpTo = flushes.of(rowKey);
-    if (rowTime(row) > stampTime(flushedUpTo) + underwayMaxMs) return true;
+    if (rowTime(row) > timestampTime(flushedUpTo) + inFlightMaxMs) return true;
     const held = peekStored(this.#storage, rowKey);
     if (held === undefined || !isRowIntact(rowKey, held)) return true;
     try {
@@ -323,18 +323,18 @@ export class LocalScans {
       return;
     }
     const known = this.#knownRows(ranges);
-    if (known > countWalkedMax) {
-      const places = placesOfDatabases(ranges);
+    if (known > countScannedMax) {
+      const places = databaseRangesIn(ranges);
       this.#countDatabases(places, 0, wanted, (error, others) => done(error, Math.max(0, known - others)));
       return;
     }
-    const refusal = this.#beginWalk();
+    const refusal = this.#admitScan();
     if (refusal !== undefined) {
       done(refusal, 0);
       return;
     }
     this.#countPage(ranges, 0, slotStart(ranges[0] ?? 0), 0, wanted, (error, count) => {
-      this.#walks--;
+      this.#activeScans--;
       done(error, count);
     });
   }
@@ -364,7 +364,7 @@ export class LocalScans {
     const own = from + databasePrefix(place - SLOT_COUNT);
     const ownEnd = `${own.slice(0, -1)}~`;
     const known = this.#knownRows([slot, slot + 1]);
-    const isLarge = known > countWalkedMax;
+    const isLarge = known > countScannedMax;
     const left = place + 1 < end ? [place + 1, end, ...others] : others;
     const counted = (error: CodedError | undefined, found: number): void => {
       if (error !== undefined) done(error, 0);
@@ -412,7 +412,7 @@ export class LocalScans {
     done: (error: CodedError | undefined, count: number) => void,
   ): void {
     if (!wanted()) {
-      this.#walks--;
+      this.#activeScans--;
       return;
     }
     // Scan all ranges in one pass: reading the gaps costs less than an iterator per range.
@@ -440,7 +440,7 @@ export class LocalScans {
   }
 
   /** After a flush, restarts the sweep from the beginning at full speed. */
-  #heedFlushes(): void {
+  #restartSweepAfterFlush(): void {
     const { changes } = this.#replica.flushes;
     this.#flushesSwept ??= changes;
     if (changes === this.#flushesSwept) return;
@@ -450,10 +450,10 @@ export class LocalScans {
   }
 
   /** Retries storing a flush mark that failed on a full disk. No row is dropped until the mark is durable. */
-  #noteFlush(now: number): void {
+  #retryFlushMark(now: number): void {
     const replica = this.#replica;
-    if (replica.isFlushDurable || now < this.#flushNotedAt) return;
-    this.#flushNotedAt = now + flushAgainMs;
+    if (replica.isFlushDurable || now < this.#flushRetryAt) return;
+    this.#flushRetryAt = now + flushRetryMs;
     replica.flushUpTo(replica.flushes.least, undefined);
   }
 
@@ -462,8 +462,8 @@ export class LocalScans {
    * every tick. The sweep cycles through all of storage, slowly unless there was a flush.
    */
   sweep(now: number): void {
-    this.#noteFlush(now);
-    this.#heedFlushes();
+    this.#retryFlushMark(now);
+    this.#restartSweepAfterFlush();
     this.#order.tick();
     if (this.#sweeping || (!this.#sweepFast && now < this.#sweepAt)) return;
     const from = this.#sweepFrom;
@@ -479,14 +479,14 @@ export class LocalScans {
       if (this.#storage.durable) {
         for (const { key, value } of entries) if (!isRowIntact(key, value)) this.#rowDamaged(key);
       }
-      this.met(entries);
+      this.onSwept(entries);
       const cleaned = this.#replica.cleanUp(entries, expiredBefore);
-      if (cleaned === 0) this.#sweepAt = now + sweepLookMs;
+      if (cleaned === 0) this.#sweepAt = now + sweepIdlePauseMs;
       const more = entries.length === pageEntries;
       this.#sweepFrom = more ? `${entries.at(-1)!.key}\x00` : slotStart(0);
       if (!more) {
         this.#sweepFast = false;
-        this.#sweepAt = now + roundPauseMs;
+        this.#sweepAt = now + sweepPassPauseMs;
       }
     });
   }

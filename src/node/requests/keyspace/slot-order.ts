@@ -13,15 +13,15 @@ import type { ScanRow } from '../../../wire/messages.ts';
 
 const hashSpan = 0x1_0000_0000;
 /** Smaller slots are not cached. */
-const rowsLeast = 1000;
+const cachedRowsMin = 1000;
 /** The most cached rows, at about 250 bytes each. A larger slot is read again when they are used up. */
-export const ROWS_KEPT_MAX = 20_000;
+export const CACHED_ROWS_MAX = 20_000;
 const changesMax = 20_000;
 /** The cache is dropped after this long without use, in milliseconds. */
-const keptForMs = 60_000;
+const cachedForMs = 60_000;
 
 /** A scanned key with its expiry. */
-export interface MetRow extends ScanRow {
+export interface ScannedRow extends ScanRow {
   /** Wall-clock milliseconds; 0 for no expiry. */
   readonly expireAt: number;
 }
@@ -35,9 +35,9 @@ export interface Pass {
   readonly changed: Set<RowKey>;
 }
 
-interface Kept extends Pass {
+interface CachedOrder extends Pass {
   /** Sorted by position. */
-  rows: readonly MetRow[];
+  rows: readonly ScannedRow[];
   /** `rows` contains every key with a position in [from, end). */
   readonly from: number;
   readonly end: number;
@@ -54,24 +54,24 @@ export function positionOf(slot: number, key: string): number {
 }
 
 export class SlotOrder {
-  readonly #rowOf: (rowKey: RowKey) => MetRow | undefined;
+  readonly #rowOf: (rowKey: RowKey) => ScannedRow | undefined;
   readonly #wall: () => number;
   #pass: Pass | undefined;
-  #kept: Kept | undefined;
+  #cached: CachedOrder | undefined;
   #usedAt = 0;
 
   /** @param rowOf returns the current row, or undefined if there is none */
-  constructor(rowOf: (rowKey: RowKey) => MetRow | undefined, wall: () => number) {
+  constructor(rowOf: (rowKey: RowKey) => ScannedRow | undefined, wall: () => number) {
     this.#rowOf = rowOf;
     this.#wall = wall;
   }
 
   /** Called for every row that is written. */
   rowChanged(rowKey: RowKey): void {
-    if (this.#pass === undefined && this.#kept === undefined) return;
+    if (this.#pass === undefined && this.#cached === undefined) return;
     const slot = rowKeySlot(rowKey);
-    if (this.#pass?.slot === slot) this.#pass = noted(this.#pass, rowKey);
-    if (this.#kept?.slot === slot) this.#kept = noted(this.#kept, rowKey);
+    if (this.#pass?.slot === slot) this.#pass = withChange(this.#pass, rowKey);
+    if (this.#cached?.slot === slot) this.#cached = withChange(this.#cached, rowKey);
   }
 
   /** Begins a pass over a slot, and starts tracking its changes. */
@@ -84,13 +84,13 @@ export class SlotOrder {
    * Ends a pass, and caches its rows if there are enough.
    * @param rows the sorted rows from position `from`: all of them, or at least the first `CACHED_ROWS_MAX`
    */
-  end(pass: Pass, from: number, rows: readonly MetRow[]): void {
+  end(pass: Pass, from: number, rows: readonly ScannedRow[]): void {
     if (this.#pass !== pass) return;
     this.#pass = undefined;
-    if (rows.length < rowsLeast) return;
+    if (rows.length < cachedRowsMin) return;
     // The last row may share its position with rows that were trimmed.
-    const end = rows.length < ROWS_KEPT_MAX ? (pass.slot + 1) * hashSpan : rows.at(-1)!.position;
-    this.#kept = { ...pass, from, end, rows };
+    const end = rows.length < CACHED_ROWS_MAX ? (pass.slot + 1) * hashSpan : rows.at(-1)!.position;
+    this.#cached = { ...pass, from, end, rows };
     this.#usedAt = this.#wall();
   }
 
@@ -99,13 +99,13 @@ export class SlotOrder {
    * since.
    */
   page(cursor: number, count: number, bytesMax: number, flushes: number): Page | undefined {
-    const kept = this.#kept;
-    if (kept === undefined || kept.flushes !== flushes || cursor < kept.from || cursor >= kept.end)
+    const cached = this.#cached;
+    if (cached === undefined || cached.flushes !== flushes || cursor < cached.from || cursor >= cached.end)
       return undefined;
     this.#usedAt = this.#wall();
-    if (kept.changed.size > 0) this.#renew(kept);
-    const { rows, end } = kept;
-    const first = placeOf(rows, cursor);
+    if (cached.changed.size > 0) this.#applyChanges(cached);
+    const { rows, end } = cached;
+    const first = lowerBound(rows, cursor);
     let [at, bytes] = [first, 0];
     // A page never ends between two keys with the same position.
     const isFull = (): boolean => at - first >= count || bytes >= bytesMax;
@@ -114,38 +114,39 @@ export class SlotOrder {
       bytes += rows[at++]!.key.length;
     }
     const wall = this.#wall();
-    const isOver = ({ expireAt }: MetRow): boolean => expireAt !== 0 && expireAt <= wall;
-    const page = rows.slice(first, at).map((row) => (isOver(row) ? { ...row, live: false } : row));
+    const isExpired = ({ expireAt }: ScannedRow): boolean => expireAt !== 0 && expireAt <= wall;
+    const page = rows.slice(first, at).map((row) => (isExpired(row) ? { ...row, live: false } : row));
     return { cursorNext: Math.min(end, rows[at]?.position ?? end), rows: page };
   }
 
   /** Merges the rows written since the last page into the cache. */
-  #renew(kept: Kept): void {
-    const changed: MetRow[] = [];
-    for (const rowKey of kept.changed) {
+  #applyChanges(cached: CachedOrder): void {
+    const changed: ScannedRow[] = [];
+    for (const rowKey of cached.changed) {
       const row = rowKeyElement(rowKey) === '' ? this.#rowOf(rowKey) : undefined;
-      if (row !== undefined && row.position >= kept.from && row.position < kept.end) changed.push(row);
+      if (row !== undefined && row.position >= cached.from && row.position < cached.end) changed.push(row);
     }
-    const gone = new Set([...kept.changed].map(rowKeyUserKey));
-    kept.changed.clear();
-    const rows = kept.rows.filter(({ key }) => !gone.has(key));
-    kept.rows = [...rows, ...changed].sort((a, b) => a.position - b.position);
+    const gone = new Set([...cached.changed].map(rowKeyUserKey));
+    cached.changed.clear();
+    const rows = cached.rows.filter(({ key }) => !gone.has(key));
+    cached.rows = [...rows, ...changed].sort((a, b) => a.position - b.position);
   }
 
   /** Drops an unused cache. Call this periodically. */
   tick(): void {
-    if (this.#kept !== undefined && Math.abs(this.#wall() - this.#usedAt) > keptForMs) this.#kept = undefined;
+    if (this.#cached !== undefined && Math.abs(this.#wall() - this.#usedAt) > cachedForMs)
+      this.#cached = undefined;
   }
 }
 
 /** Records a change. Returns undefined if there are too many, in which case the slot must be read again. */
-function noted<T extends Pass>(pass: T, rowKey: RowKey): T | undefined {
+function withChange<T extends Pass>(pass: T, rowKey: RowKey): T | undefined {
   pass.changed.add(rowKey);
   return pass.changed.size > changesMax ? undefined : pass;
 }
 
 /** Returns the index of the first row at or after `position`. */
-function placeOf(rows: readonly MetRow[], position: number): number {
+function lowerBound(rows: readonly ScannedRow[], position: number): number {
   let [low, high] = [0, rows.length];
   while (low < high) {
     const middle = (low + high) >>> 1;

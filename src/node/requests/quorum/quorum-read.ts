@@ -18,31 +18,46 @@
 import { assert } from '../../../base/assert.ts';
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import { hedgeDelayMs } from '../../../coordinator/hedge.ts';
-import { hasSameLists, type Plan, reachableNodes, secondListOf } from '../../../coordinator/plan.ts';
-import { holdersNeeded, isLinearizable, type Policy, quorumOf } from '../../../coordinator/policy.ts';
+import {
+  hasSameReplicaSets,
+  type Plan,
+  reachableNodes,
+  secondReplicaSetOf,
+} from '../../../coordinator/plan.ts';
+import { hasStrictQuorumOverlap, holdersNeeded, type Policy, quorumOf } from '../../../coordinator/policy.ts';
 import { ReadCore } from '../../../coordinator/read-core.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { horizonOfRow, mergeHanded } from '../../../replica/read-repair-write.ts';
+import { horizonOfRow, mergeReadRepair } from '../../../replica/read-repair-write.ts';
 import type { ReadWaiter, StoredWaiter } from '../../../replica/replica.ts';
 import { databaseOf } from '../../../ring/databases.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
-import { compareStamps, type Row, rowStamp, STAMP_NONE, type Stamp } from '../../../rows/row.ts';
-import { isMade } from '../../../rows/siblings.ts';
-import { writeFlushedUpTo, writeHand, writeRead, writeWrite } from '../../../wire/messages.ts';
+import {
+  compareTimestamps,
+  type Row,
+  rowTimestamp,
+  TIMESTAMP_NONE,
+  type Timestamp,
+} from '../../../rows/row.ts';
+import { isDerivedTimestamp } from '../../../rows/siblings.ts';
+import { writeFlushedUpTo, writeRead, writeReadRepair, writeWrite } from '../../../wire/messages.ts';
 import type { Link } from '../../peers/links.ts';
 import {
   deadlineError,
   isTooFarAhead,
   type NodeContext,
   observeRow,
-  observeStamp,
+  observeTimestamp,
   quorumError,
   timestampNow,
 } from '../../shared/context.ts';
-import { Flight } from '../../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 
 /** Receives the reconciled row, live or not, and its timestamp. The row is undefined if there is none. */
-export type ReadFlightDone = (error: CodedError | undefined, row: Row | undefined, stamp: Stamp) => void;
+export type QuorumReadDone = (
+  error: CodedError | undefined,
+  row: Row | undefined,
+  timestamp: Timestamp,
+) => void;
 
 export interface ReadRequest {
   readonly rowKey: RowKey;
@@ -51,46 +66,46 @@ export interface ReadRequest {
   /** Monotonic milliseconds. */
   readonly deadline: number;
   /** Fetch only the greatest timestamp: the first phase of an ABD write. */
-  readonly stampOnly?: boolean;
+  readonly timestampOnly?: boolean;
   /**
    * The read repairs a corrupt local row. No client sees the result, so there is no write-back, which with
    * N=2 would need the corrupt replica itself.
    */
-  readonly mending?: boolean;
+  readonly isRepair?: boolean;
   /**
    * The reader is the slot's leader. It knows the pending rows, so replicas answer even if an unapplied
    * record contains the key.
    */
   readonly asLeader?: boolean;
   /** How many other replicas may report a corrupt row, each reducing the quorum by one. */
-  readonly damagedBearable?: number;
+  readonly corruptTolerated?: number;
 }
 
-export class ReadFlight extends Flight implements ReadWaiter {
+export class QuorumRead extends InFlightRequest implements ReadWaiter {
   readonly #context: NodeContext;
   readonly #rowKey: RowKey;
   #plan: Plan;
   /** The second replica set, if enough of it must also hold the result. */
   #second: readonly NodeId[] | undefined = undefined;
   readonly policy: Policy;
-  readonly #mending: boolean;
+  readonly #isRepair: boolean;
   readonly #asLeader: boolean;
-  readonly #damagedBearableMax: number;
-  #damagedBearable = 0;
-  readonly #stampOnly: boolean;
+  readonly #corruptToleratedMax: number;
+  #corruptTolerated = 0;
+  readonly #timestampOnly: boolean;
   #core: ReadCore;
-  #done: ReadFlightDone[];
+  #done: QuorumReadDone[];
   /** The local timestamp that was sent to the peers. */
-  #stampSent: Stamp = STAMP_NONE;
+  #timestampSent: Timestamp = TIMESTAMP_NONE;
   #nextRemote = 0;
-  #nextStandIn = 0;
+  #nextFallback = 0;
   /** Peers whose reply is outstanding. */
   #waiting: NodeId[] = [];
   #localWaiting = false;
   /** The receiver of the local row after a restart of the read. Undefined means this object. */
   #localReader: ReadWaiter | undefined = undefined;
   /** True if this node is a replica but may not answer, so its row does not count. */
-  #localForgetful = false;
+  #localNotReady = false;
   /** The number of reachable replicas that may not answer, including this node. */
   #notReady = 0;
   /** True if the local row fails its checksum. */
@@ -106,16 +121,16 @@ export class ReadFlight extends Flight implements ReadWaiter {
   #horizon = 0;
   #finished = false;
 
-  constructor(context: NodeContext, request: ReadRequest, done: ReadFlightDone) {
+  constructor(context: NodeContext, request: ReadRequest, done: QuorumReadDone) {
     super(request.deadline);
     this.#context = context;
     this.#rowKey = request.rowKey;
     this.#plan = request.plan;
     this.policy = request.policy;
-    this.#stampOnly = request.stampOnly ?? false;
-    this.#mending = request.mending ?? false;
+    this.#timestampOnly = request.timestampOnly ?? false;
+    this.#isRepair = request.isRepair ?? false;
     this.#asLeader = request.asLeader ?? false;
-    this.#damagedBearableMax = request.damagedBearable ?? 0;
+    this.#corruptToleratedMax = request.corruptTolerated ?? 0;
     this.#core = this.#coreOf(request.plan);
     this.#done = [done];
   }
@@ -125,7 +140,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
   }
 
   /** Adds another reader of the same key from the same event-loop iteration. */
-  join(done: ReadFlightDone): void {
+  join(done: QuorumReadDone): void {
     this.#done.push(done);
   }
 
@@ -136,7 +151,7 @@ export class ReadFlight extends Flight implements ReadWaiter {
   start(): void {
     const context = this.#context;
     if (!this.#prepare()) return;
-    context.flights.add(this);
+    context.inFlight.add(this);
     context.hedgeBudget.earn();
     if (this.#localWaiting) context.replica.read(this.#rowKey, this);
     if (this.#finished) return;
@@ -148,17 +163,19 @@ export class ReadFlight extends Flight implements ReadWaiter {
   #prepare(): boolean {
     const context = this.#context;
     // A replica that may have lost data, or has the key in an unapplied record, does not count itself.
-    const strict = isLinearizable(this.policy, context.n);
+    const strict = hasStrictQuorumOverlap(this.policy, context.n);
     const { readiness } = context;
     const { selfIsReplica, otherMask } = this.#plan;
-    const isMissing = strict && !this.#asLeader && context.records.isOpen(this.#rowKey);
-    const ready = !isMissing && (readiness.isWhole || readiness.mayAnswer(rowKeySlot(this.#rowKey), strict));
+    const hasUnappliedWrite = strict && !this.#asLeader && context.records.hasUnappliedWrite(this.#rowKey);
+    const ready =
+      !hasUnappliedWrite &&
+      (readiness.servesAllReads || readiness.mayServeRead(rowKeySlot(this.#rowKey), strict));
     this.#localWaiting = selfIsReplica && ready;
-    this.#localForgetful = selfIsReplica && !ready;
-    this.#notReady = this.#localForgetful ? 1 : 0;
-    this.#damagedBearable = this.#damagedBearableMax;
-    const isJoint = otherMask !== 0 && strict && !this.#stampOnly && !this.#mending;
-    this.#second = isJoint ? secondListOf(this.#plan) : undefined;
+    this.#localNotReady = selfIsReplica && !ready;
+    this.#notReady = this.#localNotReady ? 1 : 0;
+    this.#corruptTolerated = this.#corruptToleratedMax;
+    const isJoint = otherMask !== 0 && strict && !this.#timestampOnly && !this.#isRepair;
+    this.#second = isJoint ? secondReplicaSetOf(this.#plan) : undefined;
     const reachable = reachableNodes(this.#plan, !this.policy.strict, this.#localWaiting);
     if (reachable >= this.#core.needed) return true;
     this.#fail(quorumError(context, 'read', reachable, this.#core.needed, 'none', this.#notReady));
@@ -170,14 +187,14 @@ export class ReadFlight extends Flight implements ReadWaiter {
     const context = this.#context;
     if (this.#finished) return;
     const plan = context.plans.of(rowKeySlot(this.#rowKey));
-    if (hasSameLists(plan, this.#plan)) {
-      for (const peer of [...this.#waiting]) if (!context.topology.has(peer)) this.#lose(peer);
+    if (hasSameReplicaSets(plan, this.#plan)) {
+      for (const peer of [...this.#waiting]) if (!context.topology.has(peer)) this.#stopWaitingFor(peer);
       return;
     }
     this.#plan = plan;
     this.#core = this.#coreOf(plan);
-    this.#stampSent = STAMP_NONE;
-    this.#nextRemote = this.#nextStandIn = 0;
+    this.#timestampSent = TIMESTAMP_NONE;
+    this.#nextRemote = this.#nextFallback = 0;
     this.#waiting = [];
     this.#localDamaged = false;
     this.#askedLast = '';
@@ -185,13 +202,13 @@ export class ReadFlight extends Flight implements ReadWaiter {
     this.#writingBack = false;
     this.#horizon = 0;
     const reader: ReadWaiter = {
-      local: (error, stamp, row) => {
-        if (this.#localReader === reader) this.#heardHere(error, stamp, row);
+      local: (error, timestamp, row) => {
+        if (this.#localReader === reader) this.#onLocalRow(error, timestamp, row);
       },
     };
     this.#localReader = reader;
     if (!this.#prepare()) return;
-    context.flights.renumber(this);
+    context.inFlight.renumber(this);
     if (this.#localWaiting) context.replica.read(this.#rowKey, reader);
     if (!this.#finished) this.#askEnough();
   }
@@ -201,8 +218,8 @@ export class ReadFlight extends Flight implements ReadWaiter {
     while (this.#possible() < this.#core.needed && this.#askNext());
     if (this.#second !== undefined) this.#askSecond(this.#second);
     this.#checkReachable();
-    const isOpen = !this.#finished && !this.#writingBack;
-    if (isOpen) this.#concludeIfEnough();
+    const isReading = !this.#finished && !this.#writingBack;
+    if (isReading) this.#concludeIfEnough();
   }
 
   /** Asks further replicas until those in the second replica set could form its quorum of holders. */
@@ -217,11 +234,15 @@ export class ReadFlight extends Flight implements ReadWaiter {
   }
 
   /** Returns true if an outstanding reply could make the write-back to the second replica set unnecessary. */
-  #mayHearMore(): boolean {
+  #mayAvoidWriteBack(): boolean {
     const second = this.#second;
-    if (second === undefined || this.#writingBack || compareStamps(this.#core.stamp, STAMP_NONE) === 0)
+    if (
+      second === undefined ||
+      this.#writingBack ||
+      compareTimestamps(this.#core.timestamp, TIMESTAMP_NONE) === 0
+    )
       return false;
-    if (this.#isHeldIn(second)) return false;
+    if (this.#isReplicatedIn(second)) return false;
     if (this.#localWaiting && second.includes(this.#context.self)) return true;
     return this.#waiting.some((id) => second.includes(id));
   }
@@ -230,11 +251,11 @@ export class ReadFlight extends Flight implements ReadWaiter {
     return this.#core.answers + (this.#localWaiting ? 1 : 0) + this.#waiting.length;
   }
 
-  local(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void {
-    if (this.#localReader === undefined) this.#heardHere(error, stamp, row);
+  local(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void {
+    if (this.#localReader === undefined) this.#onLocalRow(error, timestamp, row);
   }
 
-  #heardHere(error: CodedError | undefined, stamp: Stamp, row: Row | undefined): void {
+  #onLocalRow(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void {
     this.#localWaiting = false;
     // The reconciled row must not change during the write-back, since the acknowledgements refer to it.
     if (this.#finished || this.#writingBack) return;
@@ -243,13 +264,13 @@ export class ReadFlight extends Flight implements ReadWaiter {
       this.#askEnough();
       return;
     }
-    if (this.#waiting.length === 0) this.#stampSent = stamp;
+    if (this.#waiting.length === 0) this.#timestampSent = timestamp;
     const { replica, self } = this.#context;
     // Only a blocking write-back needs the horizon.
     const isReady = row !== undefined && this.policy.strict && this.#plan.selfIsReplica;
     // For a timestamp-only read, ignore the row, so that the greatest timestamp wins even among siblings.
-    const shown = this.#stampOnly ? undefined : row;
-    this.#answer(self, stamp, shown, isReady ? horizonOfRow(replica, this.#rowKey) : 0);
+    const counted = this.#timestampOnly ? undefined : row;
+    this.#addReply(self, timestamp, counted, isReady ? horizonOfRow(replica, this.#rowKey) : 0);
   }
 
   /** Asks the next replica or fallback node. Returns false if none is left. */
@@ -260,15 +281,15 @@ export class ReadFlight extends Flight implements ReadWaiter {
       const link = context.links.get(peer);
       if (link !== undefined && this.#ask(link)) return true;
     }
-    return !this.policy.strict && this.#askStandIn();
+    return !this.policy.strict && this.#askFallback();
   }
 
   /** Asks the next fallback node, which may be this node. Returns false if none is left. */
-  #askStandIn(): boolean {
+  #askFallback(): boolean {
     const context = this.#context;
-    const { standIns } = this.#plan;
-    while (this.#nextStandIn < standIns.length) {
-      const peer = standIns[this.#nextStandIn++]!;
+    const { fallbacks } = this.#plan;
+    while (this.#nextFallback < fallbacks.length) {
+      const peer = fallbacks[this.#nextFallback++]!;
       if (peer === context.self) {
         this.#localWaiting = true;
         context.hints.read(this.#rowKey, this.#plan.replicas, this.#localReader ?? this);
@@ -294,10 +315,10 @@ export class ReadFlight extends Flight implements ReadWaiter {
       writer,
       this.id,
       this.deadline - this.#askedAt,
-      this.#stampOnly,
+      this.#timestampOnly,
       this.#rowKey,
-      this.#stampSent,
-      isLinearizable(this.policy, context.n),
+      this.#timestampSent,
+      hasStrictQuorumOverlap(this.policy, context.n),
       this.#asLeader,
       // At R=N, every replica reads and verifies its whole row.
       this.policy.r < context.n,
@@ -308,71 +329,75 @@ export class ReadFlight extends Flight implements ReadWaiter {
   override tick(now: number): void {
     if (now < this.#hedgeAt || this.#writingBack || this.#waiting.length === 0) return;
     this.#hedgeAt = Number.POSITIVE_INFINITY;
-    if (this.#core.isEnough) {
+    if (this.#core.hasQuorum) {
       // Only the second replica set is unconfirmed, and the peer that could confirm it is slow.
       this.#conclude();
     } else if (this.#nextRemote < this.#plan.remotesLive.length && this.#context.hedgeBudget.spend()) {
-      if (this.#askNext()) this.#context.tally.hedges++;
+      if (this.#askNext()) this.#context.counters.hedges++;
     }
   }
 
   override readEqual(link: Link): void {
-    this.#heard(link, this.#stampSent, undefined);
+    this.#onReply(link, this.#timestampSent, undefined);
   }
 
-  override readStamp(link: Link, stamp: Stamp): void {
+  override readTimestamp(link: Link, timestamp: Timestamp): void {
     // A greater timestamp without a row would be mistaken for a flush mark.
-    if (!this.#stampOnly && compareStamps(stamp, this.#stampSent) > 0) {
+    if (!this.#timestampOnly && compareTimestamps(timestamp, this.#timestampSent) > 0) {
       throw new CodedError('protocol', 'none', 'a READ_STAMP above the requested timestamp');
     }
-    this.#heard(link, stamp, undefined);
+    this.#onReply(link, timestamp, undefined);
   }
 
   override readRow(link: Link, row: Row, horizon: number): void {
-    this.#heard(link, rowStamp(row), row, horizon);
+    this.#onReply(link, rowTimestamp(row), row, horizon);
   }
 
-  override readFlushedUpTo(link: Link, stamp: Stamp): void {
-    if (!isTooFarAhead(this.#context, stamp)) {
-      this.#context.replica.flushUpTo(stamp, undefined, databaseOf(this.#rowKey, 2));
+  override readFlushedUpTo(link: Link, timestamp: Timestamp): void {
+    if (!isTooFarAhead(this.#context, timestamp)) {
+      this.#context.replica.flushUpTo(timestamp, undefined, databaseOf(this.#rowKey, 2));
     }
-    this.#heard(link, stamp, undefined);
+    this.#onReply(link, timestamp, undefined);
   }
 
-  #heard(link: Link, stamp: Stamp, row: Row | undefined, horizon = 0): void {
+  #onReply(link: Link, timestamp: Timestamp, row: Row | undefined, horizon = 0): void {
     const at = this.#waiting.indexOf(link.member.id);
     if (at < 0 || this.#writingBack) return;
     this.#waiting.splice(at, 1);
     const askedAt = link.member.id === this.#askedLast ? this.#askedAt : this.#askedFirstAt;
     link.replyTime.sample(this.#context.now() - askedAt);
-    observeStamp(this.#context, stamp);
-    this.#answer(link.member.id, stamp, row, horizon);
+    observeTimestamp(this.#context, timestamp);
+    this.#addReply(link.member.id, timestamp, row, horizon);
   }
 
-  #answer(from: NodeId, stamp: Stamp, row: Row | undefined, horizon: number): void {
-    const before = this.#core.stamp;
-    this.#core.add(from, stamp, row);
-    const after = this.#core.stamp;
-    const wasWinner = compareStamps(after, before) === 0;
+  #addReply(from: NodeId, timestamp: Timestamp, row: Row | undefined, horizon: number): void {
+    const before = this.#core.timestamp;
+    this.#core.add(from, timestamp, row);
+    const after = this.#core.timestamp;
+    const isUnchanged = compareTimestamps(after, before) === 0;
     // A row merged from the siblings of two replicas was held by neither, so it has no horizon.
-    if (compareStamps(after, stamp) === 0)
-      this.#horizon = wasWinner ? Math.max(this.#horizon, horizon) : horizon;
-    else if (!wasWinner) this.#horizon = 0;
+    if (compareTimestamps(after, timestamp) === 0)
+      this.#horizon = isUnchanged ? Math.max(this.#horizon, horizon) : horizon;
+    else if (!isUnchanged) this.#horizon = 0;
     this.#concludeIfEnough();
   }
 
   #concludeIfEnough(): void {
-    if (this.#core.isEnough && !this.#mayHearMore()) this.#conclude();
+    if (this.#core.hasQuorum && !this.#mayAvoidWriteBack()) this.#conclude();
   }
 
   #conclude(): void {
     const context = this.#context;
-    if (this.#stampOnly) {
+    if (this.#timestampOnly) {
       this.#succeed();
       return;
     }
-    const linearizable = isLinearizable(this.policy, context.n) && !this.#mending;
-    if (linearizable && !this.#isHeld() && compareStamps(this.#core.stamp, STAMP_NONE) > 0) {
+    const linearizable = hasStrictQuorumOverlap(this.policy, context.n) && !this.#isRepair;
+    if (
+      linearizable &&
+      !this.#isReplicated() &&
+      compareTimestamps(this.#core.timestamp, TIMESTAMP_NONE) > 0
+    ) {
       this.#writeBack();
       return;
     }
@@ -383,27 +408,30 @@ export class ReadFlight extends Flight implements ReadWaiter {
   /**
    * Returns true if enough replicas hold the reconciled row, in each replica set that later reads may use.
    */
-  #isHeld(): boolean {
+  #isReplicated(): boolean {
     const { replicas } = this.#plan;
-    return this.#isHeldIn(replicas) && (this.#second === undefined || this.#isHeldIn(this.#second));
+    return (
+      this.#isReplicatedIn(replicas) && (this.#second === undefined || this.#isReplicatedIn(this.#second))
+    );
   }
 
-  #isHeldIn(list: readonly NodeId[]): boolean {
-    return isWinnerHeld(this.#core, this.policy, list);
+  #isReplicatedIn(list: readonly NodeId[]): boolean {
+    return isReconciledRowReplicated(this.#core, this.policy, list);
   }
 
   #repairAfter(): void {
     // Fallback nodes need no repair.
-    const behind = this.#core.behind().filter((peer) => this.#plan.replicas.includes(peer));
+    const behind = this.#core.staleReplicas().filter((peer) => this.#plan.replicas.includes(peer));
     if (behind.length === 0) return;
-    this.#context.tally.repairsAfter += behind.length;
-    for (const peer of behind) this.#hand(peer, 0);
+    this.#context.counters.repairsAfter += behind.length;
+    for (const peer of behind) this.#repair(peer, 0);
   }
 
   /** Sends the reconciled row to a replica, possibly this node. Returns false if it cannot be delivered. */
-  #hand(peer: NodeId, id: number): boolean {
+  #repair(peer: NodeId, id: number): boolean {
     const context = this.#context;
-    if (peer !== context.self) return handWinner(context, peer, id, this.#rowKey, this.#core, this.#horizon);
+    if (peer !== context.self)
+      return sendReadRepair(context, peer, id, this.#rowKey, this.#core, this.#horizon);
     const core = this.#core;
     const stored = (error?: CodedError): void => {
       // If the read has restarted, this acknowledgement may be for a different row.
@@ -411,33 +439,33 @@ export class ReadFlight extends Flight implements ReadWaiter {
       if (error === undefined) this.storedBy(peer);
       else this.refusedBy(peer, error.code);
     };
-    return handWinnerHere(context, this.#rowKey, core, this.#horizon, id === 0 ? undefined : { stored });
+    return applyReadRepair(context, this.#rowKey, core, this.#horizon, id === 0 ? undefined : { stored });
   }
 
   #writeBack(): void {
     const context = this.#context;
-    if (isTooFarAhead(context, this.#core.stamp)) {
+    if (isTooFarAhead(context, this.#core.timestamp)) {
       const message = 'the newest row of this key has a timestamp too far ahead, so no replica accepts it';
       this.#fail(new CodedError('clock-offset', 'none', message));
       return;
     }
     this.#writingBack = true;
-    context.tally.repairsBlocking++;
+    context.counters.repairsBlocking++;
     // Send the row to every replica not known to hold it: one that has not replied may be needed for the
     // quorum.
-    const behind = this.#core.behind();
+    const behind = this.#core.staleReplicas();
     const unasked = this.#plan.remotesLive.slice(this.#nextRemote);
     const { selfIsReplica, selfIsTarget, othersLive } = this.#plan;
-    if (this.#localWaiting || this.#localForgetful) behind.push(context.self);
-    const handed = [...behind, ...this.#waiting, ...unasked];
+    if (this.#localWaiting || this.#localNotReady) behind.push(context.self);
+    const recipients = [...behind, ...this.#waiting, ...unasked];
     if (this.#second !== undefined) {
-      if (selfIsTarget && !selfIsReplica) handed.push(context.self);
-      handed.push(...othersLive);
+      if (selfIsTarget && !selfIsReplica) recipients.push(context.self);
+      recipients.push(...othersLive);
     }
     // Register all of them first, because the local replica may acknowledge synchronously.
-    this.#waiting = [...handed];
-    for (const peer of handed) {
-      if (!this.#finished && !this.#hand(peer, this.id)) this.#lose(peer);
+    this.#waiting = [...recipients];
+    for (const peer of recipients) {
+      if (!this.#finished && !this.#repair(peer, this.id)) this.#stopWaitingFor(peer);
     }
     this.#checkReachable();
   }
@@ -446,37 +474,37 @@ export class ReadFlight extends Flight implements ReadWaiter {
     const at = this.#waiting.indexOf(peer);
     if (!this.#writingBack || this.#finished || at < 0) return;
     this.#waiting.splice(at, 1);
-    this.#context.peerRecords.acknowledgedStamp(peer, this.#core.stamp);
+    this.#context.peerRecords.acknowledgedTimestamp(peer, this.#core.timestamp);
     this.#core.repaired(peer);
-    if (this.#isHeld()) this.#succeed();
+    if (this.#isReplicated()) this.#succeed();
   }
 
   override refusedBy(peer: NodeId, code: ErrorCode): void {
-    if (code === 'corrupt' && this.#damagedBearable > 0 && this.#waiting.includes(peer)) {
-      this.#damagedBearable--;
+    if (code === 'corrupt' && this.#corruptTolerated > 0 && this.#waiting.includes(peer)) {
+      this.#corruptTolerated--;
       this.#core.needed--;
       this.#waiting.splice(this.#waiting.indexOf(peer), 1);
-      if (this.#core.isEnough) this.#conclude();
+      if (this.#core.hasQuorum) this.#conclude();
       else this.#askEnough();
       return;
     }
     if (code === 'unavailable' && !this.#writingBack && this.#waiting.includes(peer)) this.#notReady++;
-    this.#lose(peer);
+    this.#stopWaitingFor(peer);
   }
 
   override peerLost(peer: NodeId): void {
     // For a removed member, `topologyChanged` follows and restarts the read.
-    if (this.#context.topology.has(peer)) this.#lose(peer);
+    if (this.#context.topology.has(peer)) this.#stopWaitingFor(peer);
   }
 
   /** A restarted holder may have lost the reconciled row, so it gets the write-back too. */
-  override peerReborn(peer: NodeId): void {
-    if (!this.#core.reborn(peer) || !this.#writingBack || this.#finished) return;
+  override peerRestarted(peer: NodeId): void {
+    if (!this.#core.onRestart(peer) || !this.#writingBack || this.#finished) return;
     this.#waiting.push(peer);
-    if (!this.#context.links.isLive(peer) || !this.#hand(peer, this.id)) this.#lose(peer);
+    if (!this.#context.links.isLive(peer) || !this.#repair(peer, this.id)) this.#stopWaitingFor(peer);
   }
 
-  #lose(peer: NodeId): void {
+  #stopWaitingFor(peer: NodeId): void {
     const at = this.#waiting.indexOf(peer);
     if (at < 0) return;
     this.#waiting.splice(at, 1);
@@ -510,26 +538,26 @@ export class ReadFlight extends Flight implements ReadWaiter {
 
   #succeed(): void {
     this.#finish();
-    const { row, stamp } = this.#core;
-    for (const done of this.#done) done(undefined, row, stamp);
-    if (this.#localDamaged && !this.#stampOnly)
-      mendWithWinner(this.#context, this.#rowKey, this.#core, this.policy);
+    const { row, timestamp } = this.#core;
+    for (const done of this.#done) done(undefined, row, timestamp);
+    if (this.#localDamaged && !this.#timestampOnly)
+      replaceCorruptRow(this.#context, this.#rowKey, this.#core, this.policy);
   }
 
   #fail(error: CodedError): void {
     if (this.#finished) return;
     this.#finish();
-    for (const done of this.#done) done(error, undefined, STAMP_NONE);
+    for (const done of this.#done) done(error, undefined, TIMESTAMP_NONE);
   }
 
   #finish(): void {
     this.#finished = true;
-    if (this.id !== 0) this.#context.flights.remove(this);
+    if (this.id !== 0) this.#context.inFlight.remove(this);
   }
 }
 
 /** Returns true if enough replicas of a set hold the reconciled row that every later read includes one. */
-export function isWinnerHeld(core: ReadCore, policy: Policy, list: readonly NodeId[]): boolean {
+export function isReconciledRowReplicated(core: ReadCore, policy: Policy, list: readonly NodeId[]): boolean {
   return core.holders(list) >= holdersNeeded(policy, list.length);
 }
 
@@ -556,60 +584,60 @@ export function holdersError(
  * @param horizon the tombstone horizon of a replica that held the row; 0 if unknown
  * @returns false if the replica is unreachable
  */
-export function handWinner(
+export function sendReadRepair(
   context: NodeContext,
   peer: NodeId,
   id: number,
   rowKey: RowKey,
-  { row, stamp }: ReadCore,
+  { row, timestamp }: ReadCore,
   horizon: number,
 ): boolean {
-  assert(row !== undefined || !isMade(stamp), 'a read repair without a row is a flush mark');
+  assert(row !== undefined || !isDerivedTimestamp(timestamp), 'a read repair without a row is a flush mark');
   const writer = context.links.writerTo(peer);
   if (writer === undefined) return false;
-  if (row === undefined) writeFlushedUpTo(writer, id, stamp, databaseOf(rowKey, 2));
+  if (row === undefined) writeFlushedUpTo(writer, id, timestamp, databaseOf(rowKey, 2));
   else if (horizon === 0) writeWrite(writer, id, rowKey, row);
-  else writeHand(writer, id, rowKey, row, horizon);
+  else writeReadRepair(writer, id, rowKey, row, horizon);
   return true;
 }
 
 /** Applies a read-repair write to the local replica. Returns false if the timestamp is too far ahead. */
-export function handWinnerHere(
+export function applyReadRepair(
   context: NodeContext,
   rowKey: RowKey,
-  { row, stamp }: ReadCore,
+  { row, timestamp }: ReadCore,
   horizon: number,
   waiter: StoredWaiter | undefined,
 ): boolean {
-  assert(row !== undefined || !isMade(stamp), 'a read repair without a row is a flush mark');
-  if (isTooFarAhead(context, stamp)) return false;
+  assert(row !== undefined || !isDerivedTimestamp(timestamp), 'a read repair without a row is a flush mark');
+  if (isTooFarAhead(context, timestamp)) return false;
   // Observe again: a timestamp that was too far ahead on arrival may be acceptable now, and every stored row
   // must advance the HLC.
   if (row === undefined) {
-    observeStamp(context, stamp);
-    context.replica.flushUpTo(stamp, waiter, databaseOf(rowKey, 2));
+    observeTimestamp(context, timestamp);
+    context.replica.flushUpTo(timestamp, waiter, databaseOf(rowKey, 2));
   } else {
     observeRow(context, row);
-    mergeHanded(context.replica, rowKey, row, horizon, waiter);
+    mergeReadRepair(context.replica, rowKey, row, horizon, waiter);
   }
   return true;
 }
 
 /** Replaces a corrupt local row with the row reconciled from the other replicas. */
-export function mendWithWinner(
+export function replaceCorruptRow(
   context: NodeContext,
   rowKey: RowKey,
-  { row, stamp }: ReadCore,
+  { row, timestamp }: ReadCore,
   policy: Policy,
 ): void {
-  if (isTooFarAhead(context, stamp)) return;
-  observeStamp(context, stamp);
-  if (isLinearizable(policy, context.n)) {
-    if (context.replica.replaceDamaged(rowKey, row, timestampNow(context))) context.tally.repairsAfter++;
+  if (isTooFarAhead(context, timestamp)) return;
+  observeTimestamp(context, timestamp);
+  if (hasStrictQuorumOverlap(policy, context.n)) {
+    if (context.replica.replaceDamaged(rowKey, row, timestampNow(context))) context.counters.repairsAfter++;
   } else if (row !== undefined) {
     // A smaller or sloppy quorum may have missed the newest row, so replace the local one only if this is not
     // older.
-    context.tally.repairsAfter++;
+    context.counters.repairsAfter++;
     context.replica.merge(rowKey, row, undefined);
   }
 }

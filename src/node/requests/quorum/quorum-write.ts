@@ -1,5 +1,5 @@
 /**
- * The coordinator's side of a quorum write, followed by helpers for writers such as `nextStamp`. See "Quorum
+ * The coordinator's side of a quorum write, followed by helpers for writers such as `nextTimestamp`. See "Quorum
  * writes" in docs/internals/requests.md.
  *
  * The coordinator timestamps the row, stores it, and sends it to all other replicas in parallel. It replies
@@ -25,15 +25,20 @@ import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import type { CausalContext } from '../../../causality/version-set.ts';
 import { AcknowledgementTracker } from '../../../coordinator/acknowledgement-tracker.ts';
 import type { Plan } from '../../../coordinator/plan.ts';
-import { hasSameLists, reachableNodes, reachableOthers, secondListOf } from '../../../coordinator/plan.ts';
+import {
+  hasSameReplicaSets,
+  reachableNodes,
+  reachableOthers,
+  secondReplicaSetOf,
+} from '../../../coordinator/plan.ts';
 import type { Policy } from '../../../coordinator/policy.ts';
-import { isLinearizable, quorumOf } from '../../../coordinator/policy.ts';
+import { hasStrictQuorumOverlap, quorumOf } from '../../../coordinator/policy.ts';
 import type { WriteState } from '../../../coordinator/write-core.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
-import type { Row, RowBody, Stamp, StampParts } from '../../../rows/row.ts';
+import type { Row, RowBody, Timestamp, TimestampParts } from '../../../rows/row.ts';
 import { encodeRow, rowLogical, rowTime } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
 import { writeOver } from '../../../wire/guard-messages.ts';
@@ -48,14 +53,14 @@ import {
   isTooFarAhead,
   quorumError,
 } from '../../shared/context.ts';
-import { Flight } from '../../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 import { hintMissedRow } from '../../shared/missed-rows.ts';
-import type { ReadFlightDone } from './quorum-read.ts';
-import { ReadFlight } from './quorum-read.ts';
+import type { QuorumReadDone } from './quorum-read.ts';
+import { QuorumRead } from './quorum-read.ts';
 import { vectorPruner } from './vector-pruning.ts';
 
 /** Refusals that guarantee that the replica did not store the row. */
-const definite: ReadonlySet<ErrorCode> = new Set([
+const definiteRefusals: ReadonlySet<ErrorCode> = new Set([
   'storage-full',
   'overloaded',
   'clock-offset',
@@ -63,7 +68,7 @@ const definite: ReadonlySet<ErrorCode> = new Set([
   'unsupported',
 ]);
 
-const noStandIns: readonly NodeId[] = [];
+const noFallbacks: readonly NodeId[] = [];
 
 export interface WriteRequest {
   readonly rowKey: RowKey;
@@ -80,30 +85,30 @@ export interface WriteRequest {
    * The timestamp of the row from which this one was derived. A replica that holds exactly that row can skip
    * the merge.
    */
-  readonly over?: Stamp | undefined;
+  readonly over?: Timestamp | undefined;
   /**
    * Like `row`, for a row that another replica has already accepted
    * (`src/node/requests/batches/conditional-write.ts`).
    */
-  readonly taken?: TakenRow | undefined;
+  readonly accepted?: AcceptedRow | undefined;
 }
 
-export interface TakenRow {
+export interface AcceptedRow {
   readonly row: Row;
   readonly by: NodeId;
   /** Called if the local replica fails to store the row. */
   readonly missed?: (() => void) | undefined;
 }
 
-export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
+export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteProgress {
   readonly #context: NodeContext;
   readonly #rowKey: RowKey;
   readonly #body: RowBody;
   /** See `WriteRequest.seen`. */
   readonly #seen: CausalContext | undefined;
-  readonly #made: Row | undefined;
-  readonly #taken: TakenRow | undefined;
-  readonly #over: Stamp | undefined;
+  readonly #encodedRow: Row | undefined;
+  readonly #accepted: AcceptedRow | undefined;
+  readonly #over: Timestamp | undefined;
   /** True while the row waits to become durable locally before it is sent. */
   #isHeldBack = false;
   readonly #policy: Policy;
@@ -123,14 +128,14 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   #uncertain = false;
 
   constructor(context: NodeContext, request: WriteRequest, done: WriteDone) {
-    const { rowKey, body, plan, policy, deadline, seen, row, taken, over } = request;
+    const { rowKey, body, plan, policy, deadline, seen, row, accepted, over } = request;
     super(deadline);
     this.#context = context;
     this.#rowKey = rowKey;
     this.#body = body;
     this.#seen = seen;
-    this.#made = taken?.row ?? row;
-    this.#taken = taken;
+    this.#encodedRow = accepted?.row ?? row;
+    this.#accepted = accepted;
     this.#over = over;
     this.#policy = policy;
     this.#done = done;
@@ -154,26 +159,27 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   /**
    * @param hasRead true if the caller has just read a quorum, so that the greatest timestamp is already known
    */
-  start(learned: boolean): void {
+  start(hasRead: boolean): void {
     const context = this.#context;
-    if (learned) this.#planAgain();
+    if (hasRead) this.#refreshPlan();
     const { plan } = this.#tracker;
-    if (this.#isShort(reachableNodes(plan, this.#sloppy), reachableOthers(plan, this.#sloppy))) return;
-    const learn = !learned && isLinearizable(this.#policy, context.n);
-    if (!learn) {
-      if (!learned || this.#isReached()) this.#send();
+    if (this.#failIfUnreachable(reachableNodes(plan, this.#sloppy), reachableOthers(plan, this.#sloppy)))
+      return;
+    const needsTimestampRead = !hasRead && hasStrictQuorumOverlap(this.#policy, context.n);
+    if (!needsTimestampRead) {
+      if (!hasRead || this.#checkReachable()) this.#send();
       return;
     }
-    const heard: ReadFlightDone = (error, _row, stamp) => {
+    const onTimestampRead: QuorumReadDone = (error, _row, timestamp) => {
       if (error !== undefined) {
         this.#answer(new CodedError(error.code, 'fail', error.message));
-      } else if (isTooFarAhead(context, stamp)) {
+      } else if (isTooFarAhead(context, timestamp)) {
         const message = 'the newest row of this key has a timestamp too far ahead; nothing was written';
         this.#answer(new CodedError('clock-offset', 'fail', message));
       } else {
-        context.identity.observe(stamp);
-        this.#planAgain();
-        if (this.#isReached()) this.#send();
+        context.identity.observe(timestamp);
+        this.#refreshPlan();
+        if (this.#checkReachable()) this.#send();
       }
     };
     const request = {
@@ -181,21 +187,21 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
       plan,
       policy: this.#policy,
       deadline: this.deadline,
-      stampOnly: true,
+      timestampOnly: true,
     };
-    new ReadFlight(context, request, heard).start();
+    new QuorumRead(context, request, onTimestampRead).start();
   }
 
   /** Refreshes the plan before anything is sent, since the epoch may have changed. */
-  #planAgain(): void {
+  #refreshPlan(): void {
     if (this.#tracker.plan.epoch === this.#context.topology.epoch) return;
     this.#tracker = this.#trackerOf(this.#context.plans.of(rowKeySlot(this.#rowKey)));
   }
 
   /** Fails the write and returns true if too few replicas or fallback nodes are reachable. */
-  #isShort(reachable: number, others: number): boolean {
+  #failIfUnreachable(reachable: number, others: number): boolean {
     const { needed, neededOther } = this.#tracker;
-    const outcome = this.#taken === undefined ? 'fail' : 'unknown';
+    const outcome = this.#accepted === undefined ? 'fail' : 'unknown';
     let error: CodedError;
     if (reachable < needed) error = quorumError(this.#context, 'write', reachable, needed, outcome);
     else if (others >= neededOther) return false;
@@ -208,13 +214,13 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
    * Checks liveness again, since the plan may be stale. Fails the write and returns false if no quorum is
    * reachable.
    */
-  #isReached(): boolean {
+  #checkReachable(): boolean {
     const context = this.#context;
     const { plan } = this.#tracker;
-    const standIns = this.#sloppy ? plan.standIns : noStandIns;
-    const reachable = reachableIn(context, plan.replicas, standIns);
-    const others = plan.otherMask === 0 ? 0 : reachableIn(context, secondListOf(plan), standIns);
-    return !this.#isShort(reachable, others);
+    const fallbacks = this.#sloppy ? plan.fallbacks : noFallbacks;
+    const reachable = reachableIn(context, plan.replicas, fallbacks);
+    const others = plan.otherMask === 0 ? 0 : reachableIn(context, secondReplicaSetOf(plan), fallbacks);
+    return !this.#failIfUnreachable(reachable, others);
   }
 
   #send(): void {
@@ -223,7 +229,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     const row = this.#compose();
     if (row === undefined) return;
     this.#row = row;
-    context.flights.add(this);
+    context.inFlight.add(this);
     if (this.#seen !== undefined && plan.selfIsReplica) {
       this.#localWaiting = true;
       this.#isHeldBack = true;
@@ -231,9 +237,9 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
       return;
     }
     if (plan.selfIsTarget) this.#localWaiting = true;
-    if (this.#taken !== undefined) {
-      context.peerRecords.acknowledged(this.#taken.by, rowTime(row), rowLogical(row));
-      this.#tracker.storedBy(this.#taken.by);
+    if (this.#accepted !== undefined) {
+      context.peerRecords.acknowledged(this.#accepted.by, rowTime(row), rowLogical(row));
+      this.#tracker.storedBy(this.#accepted.by);
     }
     this.#sendToOthers(row);
     if (plan.selfIsTarget) context.replica.merge(this.#rowKey, row, this, 'request', this.#over);
@@ -243,13 +249,21 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   /** Builds the row. On an error, fails the write and returns undefined. */
   #compose(): Row | undefined {
     const context = this.#context;
-    if (this.#made !== undefined) return this.#made;
+    if (this.#encodedRow !== undefined) return this.#encodedRow;
     try {
-      const stamp = nextStamp(context, 'takes no writes', 'written');
-      if (this.#seen === undefined) return encodeRow(this.#rowKey, this.#body, stamp);
+      const timestamp = nextTimestamp(context, 'takes no writes', 'written');
+      if (this.#seen === undefined) return encodeRow(this.#rowKey, this.#body, timestamp);
       const { replicas } = this.#tracker.plan;
       const prune = vectorPruner(context);
-      return context.siblings.compose(context, this.#rowKey, this.#body, this.#seen, stamp, replicas, prune);
+      return context.siblings.compose(
+        context,
+        this.#rowKey,
+        this.#body,
+        this.#seen,
+        timestamp,
+        replicas,
+        prune,
+      );
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       this.#answer(error.outcome === 'fail' ? error : new CodedError(error.code, 'fail', error.message));
@@ -264,7 +278,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
 
   #sendTo(peer: NodeId, row: Row): void {
     const { links } = this.#context;
-    if (this.#taken !== undefined && this.#tracker.holds(peer)) return;
+    if (this.#accepted !== undefined && this.#tracker.holds(peer)) return;
     const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;
     if (writer !== undefined) {
       this.#tracker.sent(peer);
@@ -287,9 +301,9 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
    */
   #missed(target: NodeId): void {
     const tracker = this.#tracker;
-    if (this.#standIn(target)) return;
-    tracker.lacking ??= [];
-    tracker.lacking.push(target);
+    if (this.#sendToFallback(target)) return;
+    tracker.missed ??= [];
+    tracker.missed.push(target);
     tracker.lose(tracker.bitOf(target));
   }
 
@@ -297,20 +311,20 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
    * Sends the row to the next fallback node, as a hint for `target`. Returns false if none is available or
    * needed.
    */
-  #standIn(target: NodeId): boolean {
+  #sendToFallback(target: NodeId): boolean {
     const context = this.#context;
     const tracker = this.#tracker;
     const row = this.#row;
     // A write that has been answered needs no fallback copy.
     if (!this.#sloppy || this.#done === undefined || row === undefined) return false;
-    for (let peer = tracker.nextStandIn(); peer !== undefined; peer = tracker.nextStandIn()) {
+    for (let peer = tracker.nextFallback(); peer !== undefined; peer = tracker.nextFallback()) {
       const here = peer === context.self;
       const writer = here || !context.links.isLive(peer) ? undefined : context.links.writerTo(peer);
       if (!here && writer === undefined) continue;
-      tracker.standsIn(peer, target);
-      context.tally.standIns++;
+      tracker.assignFallback(peer, target);
+      context.counters.standIns++;
       if (writer === undefined) {
-        context.hints.accept(target, this.#rowKey, row, this.#waiterHere());
+        context.hints.accept(target, this.#rowKey, row, this.#newLocalWaiter());
       } else {
         tracker.sent(peer);
         writeHint(writer, this.id, target, this.#rowKey, row);
@@ -324,7 +338,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
    * Handles a node that will not acknowledge. It, or the replica that it substitutes for, has missed the row.
    * @param code why it refused; `straggler` is permanent, so no hint is kept
    */
-  #lose(peer: NodeId, code?: ErrorCode): void {
+  #onTargetFailed(peer: NodeId, code?: ErrorCode): void {
     const target = this.#tracker.targetOf(peer);
     if (code === 'straggler') this.#tracker.lose(this.#tracker.bitOf(target));
     else this.#missed(target);
@@ -336,12 +350,12 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
    * If the local copy is not durable yet, this runs again when it is.
    */
   #end(): void {
-    this.#context.flights.remove(this);
-    const { lacking, plan } = this.#tracker;
-    if (lacking === undefined || !this.#localHolds || !plan.selfIsReplica) return;
-    this.#tracker.lacking = undefined;
+    this.#context.inFlight.remove(this);
+    const { missed, plan } = this.#tracker;
+    if (missed === undefined || !this.#localHolds || !plan.selfIsReplica) return;
+    this.#tracker.missed = undefined;
     const { topology } = this.#context;
-    for (const target of lacking) {
+    for (const target of missed) {
       if (topology.has(target)) hintMissedRow(this.#context, target, this.#rowKey, this.#row!);
     }
   }
@@ -349,13 +363,13 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   // The local copy.
 
   /** Returns the waiter for the local copy. Results of local writes under an earlier plan are ignored. */
-  #waiterHere(): StoredWaiter {
+  #newLocalWaiter(): StoredWaiter {
     const isFirst = !this.#localWaiting && !this.#localHolds && this.#localWaiter === undefined;
     this.#localWaiting = true;
     if (isFirst) return this;
     const waiter: StoredWaiter = {
       stored: (error) => {
-        if (this.#localWaiter === waiter) this.#storedHere(error);
+        if (this.#localWaiter === waiter) this.#onStoredLocally(error);
       },
     };
     this.#localWaiter = waiter;
@@ -364,11 +378,11 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
 
   /** Called when the local copy is durable or has failed. */
   stored(error: CodedError | undefined): void {
-    if (error !== undefined) this.#taken?.missed?.();
-    if (this.#localWaiter === undefined) this.#storedHere(error);
+    if (error !== undefined) this.#accepted?.missed?.();
+    if (this.#localWaiter === undefined) this.#onStoredLocally(error);
   }
 
-  #storedHere(error: CodedError | undefined): void {
+  #onStoredLocally(error: CodedError | undefined): void {
     const context = this.#context;
     if (!this.#localWaiting) return;
     this.#localWaiting = false;
@@ -376,7 +390,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
       this.#isHeldBack = false;
       if (error !== undefined) {
         // No other node was sent the row, but a disk that filled up during the write may hold it.
-        context.flights.remove(this);
+        context.inFlight.remove(this);
         const outcome = error.outcome === 'unknown' || this.#isBuiltUpon(error) ? 'unknown' : 'fail';
         this.#answer(new CodedError(error.code, outcome, error.message));
         return;
@@ -389,7 +403,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
       this.#advance(
         this.#localHolds
           ? tracker.acknowledge(tracker.bitOf(context.self))
-          : tracker.storedByStandIn(context.self),
+          : tracker.storedByFallback(context.self),
       );
       return;
     }
@@ -398,7 +412,8 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     // A disk that filled up during a write batch may hold the row anyway.
     if (error.outcome === 'unknown' || this.#isBuiltUpon(error)) this.#uncertain = true;
     // The failure is irrelevant if this node is no longer a replica or a fallback node.
-    if (tracker.plan.selfIsTarget || tracker.isStandIn(context.self)) this.#lose(context.self, error.code);
+    if (tracker.plan.selfIsTarget || tracker.isFallback(context.self))
+      this.#onTargetFailed(context.self, error.code);
   }
 
   /** Returns true if a later write of the key may contain this value despite the error. */
@@ -410,7 +425,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   // Remote copies.
 
   override storedBy(peer: NodeId): void {
-    if (!this.#tracker.heard(peer)) return;
+    if (!this.#tracker.stopWaitingFor(peer)) return;
     // Track what the peer has acknowledged, so that it can be informed if it restarts with lost data.
     const row = this.#row!;
     this.#context.peerRecords.acknowledged(peer, rowTime(row), rowLogical(row));
@@ -418,32 +433,32 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   }
 
   override refusedBy(peer: NodeId, code: ErrorCode): void {
-    if (!this.#tracker.heard(peer)) return;
+    if (!this.#tracker.stopWaitingFor(peer)) return;
     this.#refusedFor(code);
-    this.#lose(peer, code);
+    this.#onTargetFailed(peer, code);
   }
 
   override peerLost(peer: NodeId): void {
     // For a removed member, `topologyChanged` follows and replans the write.
-    if (!this.#context.topology.has(peer) || !this.#tracker.heard(peer)) return;
+    if (!this.#context.topology.has(peer) || !this.#tracker.stopWaitingFor(peer)) return;
     this.#uncertain = true;
-    this.#lose(peer);
+    this.#onTargetFailed(peer);
   }
 
   /**
    * Resends the row to a member that acknowledged it and then restarted. It may have lost its disk, and be
    * rebuilt from replicas that do not hold the row yet (`docs/internals/lost-disks.md`).
    */
-  override peerReborn(peer: NodeId): void {
-    if (!this.#tracker.reborn(peer)) return;
+  override peerRestarted(peer: NodeId): void {
+    if (!this.#tracker.onRestart(peer)) return;
     // It stored the row once, whatever it replies now.
     this.#uncertain = true;
     // The restart is usually detected before the outgoing connection is back.
-    if (this.#context.links.isLive(peer)) this.peerBack(peer);
+    if (this.#context.links.isLive(peer)) this.peerRecovered(peer);
   }
 
-  override peerBack(peer: NodeId): void {
-    if (!this.#tracker.takeAgain(peer)) return;
+  override peerRecovered(peer: NodeId): void {
+    if (!this.#tracker.takeResend(peer)) return;
     const writer = this.#context.links.writerTo(peer);
     if (writer === undefined) {
       this.peerLost(peer);
@@ -458,42 +473,42 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
   override topologyChanged(): void {
     const context = this.#context;
     const plan = context.plans.of(rowKeySlot(this.#rowKey));
-    const isSame = hasSameLists(plan, this.#tracker.plan);
+    const isSame = hasSameReplicaSets(plan, this.#tracker.plan);
     if (!isSame && this.#done !== undefined) {
       this.#replan(plan);
       return;
     }
     // Keep waiting only for nodes that are still members.
     for (const peer of [...this.#tracker.waiting]) {
-      if (context.topology.has(peer) || !this.#tracker.heard(peer)) continue;
+      if (context.topology.has(peer) || !this.#tracker.stopWaitingFor(peer)) continue;
       this.#uncertain = true;
-      this.#lose(peer);
+      this.#onTargetFailed(peer);
     }
   }
 
   #replan(plan: Plan): void {
-    const { flights, replica, self } = this.#context;
+    const { inFlight, replica, self } = this.#context;
     const before = this.#tracker;
     const tracker = this.#trackerOf(plan);
     this.#tracker = tracker;
     const row = this.#row;
     if (row === undefined || this.#isHeldBack) return;
     if (before.leavesBehind(plan) || (before.plan.selfIsTarget && !plan.selfIsTarget)) this.#uncertain = true;
-    const isAnew = before.isConfusedBy(plan);
-    if (isAnew) flights.renumber(this);
-    const isKept = before.plan.selfIsTarget && plan.selfIsTarget;
-    if (!isKept) this.#localHolds = false;
-    const unknown = plan.targets.filter((id) => id !== self && !tracker.takeOver(id, before, isAnew));
-    for (const target of unknown) this.#sendTo(target, row);
-    if (isKept && this.#localHolds) tracker.acknowledge(tracker.bitOf(self));
-    else if (isKept && !this.#localWaiting) tracker.lose(tracker.bitOf(self));
-    else if (plan.selfIsTarget && !isKept) replica.merge(this.#rowKey, row, this.#waiterHere());
+    const dropOutstanding = before.isAmbiguousUnder(plan);
+    if (dropOutstanding) inFlight.renumber(this);
+    const staysReplica = before.plan.selfIsTarget && plan.selfIsTarget;
+    if (!staysReplica) this.#localHolds = false;
+    const unsent = plan.targets.filter((id) => id !== self && !tracker.inherit(id, before, dropOutstanding));
+    for (const target of unsent) this.#sendTo(target, row);
+    if (staysReplica && this.#localHolds) tracker.acknowledge(tracker.bitOf(self));
+    else if (staysReplica && !this.#localWaiting) tracker.lose(tracker.bitOf(self));
+    else if (plan.selfIsTarget && !staysReplica) replica.merge(this.#rowKey, row, this.#newLocalWaiter());
     this.#advance(tracker.state);
   }
 
   #refusedFor(code: ErrorCode): void {
     this.#refusal ??= code;
-    if (!definite.has(code)) this.#uncertain = true;
+    if (!definiteRefusals.has(code)) this.#uncertain = true;
   }
 
   #advance(state: WriteState): void {
@@ -504,12 +519,12 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
 
   #answerImpossible(): void {
     if (this.#done === undefined) return;
-    const { isNowhere, settled, shortfall } = this.#tracker;
+    const { hasNoAcknowledgements, settled, shortfall } = this.#tracker;
     // The failure is definite only if every replica that was sent the row refuses it, so wait for all
     // replies.
-    const nowhere = this.#refusal !== undefined && isNowhere && !this.#uncertain;
-    if (nowhere && !settled) return;
-    const outcome = nowhere ? 'fail' : 'unknown';
+    const isDefinite = this.#refusal !== undefined && hasNoAcknowledgements && !this.#uncertain;
+    if (isDefinite && !settled) return;
+    const outcome = isDefinite ? 'fail' : 'unknown';
     const error = quorumError(this.#context, 'write', shortfall.have, shortfall.needed, outcome);
     const refusal = this.#refusal;
     if (refusal === undefined) this.#answer(error);
@@ -523,7 +538,8 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     if (this.#done !== undefined) this.#answer(deadlineError(this.#context, 'write', 'unknown'));
     // Stop waiting for the outstanding replies.
     const tracker = this.#tracker;
-    for (const peer of [...tracker.waiting]) if (tracker.heard(peer)) this.#missed(tracker.targetOf(peer));
+    for (const peer of [...tracker.waiting])
+      if (tracker.stopWaitingFor(peer)) this.#missed(tracker.targetOf(peer));
     tracker.close();
     this.#end();
   }
@@ -532,7 +548,7 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
     const done = this.#done;
     if (done === undefined) return;
     this.#done = undefined;
-    if (!this.#tracker.settled) this.#context.flights.noteAnswered(this);
+    if (!this.#tracker.settled) this.#context.inFlight.markAnswered(this);
     done(error, this);
   }
 }
@@ -544,13 +560,13 @@ export class WriteFlight extends Flight implements StoredWaiter, WriteProgress {
  * @throws CodedError `clock-offset` if the clock disagrees with most peers, or was set back and the timestamp
  *   offset has not been raised yet; or the error of `Identity.next` if no counters are reserved
  */
-export function nextStamp(context: NodeContext, doing: string, done: string): StampParts {
+export function nextTimestamp(context: NodeContext, consequence: string, done: string): TimestampParts {
   const wall = context.wall();
   if (context.links.isClockDoubted(context.now(), wall)) throw clockDoubtedError(context, done);
   const now = wall + context.identity.offset.ms;
   const behindMs = clockSetBackMs(context, now);
   if (behindMs > 0) {
-    const message = `the clock of this node went back by about ${behindMs} ms and it ${doing} until the cluster has adjusted its timestamps; nothing was ${done}; try again in a few seconds`;
+    const message = `the clock of this node went back by about ${behindMs} ms and it ${consequence} until the cluster has adjusted its timestamps; nothing was ${done}; try again in a few seconds`;
     throw new CodedError('clock-offset', 'fail', message);
   }
   return context.identity.next(now, context.replica);
@@ -560,13 +576,13 @@ export function nextStamp(context: NodeContext, doing: string, done: string): St
 export function reachableIn(
   context: NodeContext,
   list: readonly NodeId[],
-  standIns: readonly NodeId[],
+  fallbacks: readonly NodeId[],
 ): number {
   const { links } = context;
   let reachable = 0;
   for (const peer of list) if (links.isLive(peer)) reachable++;
   if (reachable === list.length) return reachable;
-  for (const peer of standIns) if (links.isLive(peer)) reachable++;
+  for (const peer of fallbacks) if (links.isLive(peer)) reachable++;
   return Math.min(list.length, reachable);
 }
 

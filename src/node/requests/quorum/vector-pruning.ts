@@ -27,8 +27,8 @@ function horizonFor(context: NodeContext, rowKey: RowKey, { vector }: RowVersion
   const { replica, identity, readiness, plans } = context;
   const slot = rowKeySlot(rowKey);
   const partition = replica.horizons.partitionOf(slot);
-  if (!plans.of(slot).selfIsReplica || !readiness.isWholeIn(partition)) return 0;
-  if (!identity.isContinued || replica.mayHaveForgotten) return 0;
+  if (!plans.of(slot).selfIsReplica || !readiness.isAuthoritativeFor(partition)) return 0;
+  if (!identity.hasCompleteHistory || replica.mayHaveLostData) return 0;
   const horizon = replica.horizons.horizonOf(partition);
   if (!vector.some(({ time }) => time > horizon)) return 0;
   try {

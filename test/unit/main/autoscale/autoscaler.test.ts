@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { Controller } from '../../../../src/autoscale/controller.ts';
 import type { Decision } from '../../../../src/autoscale/decision-log.ts';
 import { AUTOSCALE_DEFAULTS, type AutoscaleSettings } from '../../../../src/autoscale/settings.ts';
-import { Autoscaler, type Deed } from '../../../../src/main/autoscale/autoscaler.ts';
+import { Autoscaler, type ScalingAction } from '../../../../src/main/autoscale/autoscaler.ts';
 import { kubernetesProvisioner } from '../../../../src/main/autoscale/kubernetes.ts';
 import type { Instance, Provisioner } from '../../../../src/main/autoscale/provisioner.ts';
 import { FakeKubernetes } from '../../../support/fake-kubernetes.ts';
@@ -56,7 +56,7 @@ class FakeProvisioner implements Provisioner {
 class Stage {
   readonly topology: FakeTopology;
   readonly decisions: Decision[] = [];
-  readonly deeds: Deed[] = [];
+  readonly deeds: ScalingAction[] = [];
   autoscaler: Autoscaler;
   readonly #provisioner: Provisioner | undefined;
   readonly #dryRun: boolean;
@@ -72,12 +72,12 @@ class Stage {
   #make(): Autoscaler {
     return new Autoscaler({
       controller: new Controller(settings),
-      lookout: this.topology,
+      poller: this.topology,
       provisioner: this.#provisioner,
       dryRun: this.#dryRun,
       intervalMs: stepMs,
       onDecision: (decision) => this.decisions.push(decision),
-      onDeed: (deed) => this.deeds.push(deed),
+      onAction: (deed) => this.deeds.push(deed),
       now: () => this.#now,
     });
   }

@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Command } from 'commander';
-import { CrewProvisioner } from '../../../../src/main/autoscale/local.ts';
+import { ProcessProvisioner } from '../../../../src/main/autoscale/local.ts';
 import { addAutoscaleSettings, localAutoscaleOf } from '../../../../src/main/cli/autoscale-commands.ts';
-import type { Crew, Hand } from '../../../../src/main/dev/supervisor.ts';
+import type { Child, Supervisor } from '../../../../src/main/dev/supervisor.ts';
 
-type FakeHand = { -readonly [K in keyof Hand]: Hand[K] };
+type FakeHand = { -readonly [K in keyof Child]: Child[K] };
 
 /** A crew without processes. */
 class FakeCrew {
@@ -16,19 +16,19 @@ class FakeCrew {
   readonly settledIds: string[] = [];
 
   constructor(count: number) {
-    for (let i = 0; i < count; i++) this.hire().isReady = true;
+    for (let i = 0; i < count; i++) this.addNode().isReady = true;
   }
 
-  get hands(): readonly FakeHand[] {
+  get children(): readonly FakeHand[] {
     return this.#hands.filter(({ departed }) => departed === undefined);
   }
 
-  hire(): FakeHand {
+  addNode(): FakeHand {
     const ended = Promise.withResolvers<void>();
     const hand = {
       node: { id: `n${this.#hands.length + 1}` },
       isReady: false,
-      isGone: false,
+      hasExited: false,
       departed: undefined,
     };
     const whole = { ...hand, ended: ended.promise } as unknown as FakeHand;
@@ -36,16 +36,16 @@ class FakeCrew {
     return whole;
   }
 
-  settledIn({ node }: Hand): void {
+  markJoined({ node }: Child): void {
     this.settledIds.push(node.id);
   }
 }
 
-function provisionerOf(crew: FakeCrew): CrewProvisioner {
-  return new CrewProvisioner(crew as unknown as Crew);
+function provisionerOf(crew: FakeCrew): ProcessProvisioner {
+  return new ProcessProvisioner(crew as unknown as Supervisor);
 }
 
-async function ids(provisioner: CrewProvisioner): Promise<string[]> {
+async function ids(provisioner: ProcessProvisioner): Promise<string[]> {
   return (await provisioner.list()).map(({ id }) => id);
 }
 
@@ -63,7 +63,7 @@ describe('the provisioner of dure dev', () => {
     assert.deepEqual(await ids(provisioner), ['n1', 'n2', 'n3', 'n4']);
     // n4 is started again if it falls over, until it is ready.
     assert.ok(!crew.settledIds.includes('n4'));
-    crew.hands.at(-1)!.isReady = true;
+    crew.children.at(-1)!.isReady = true;
     await provisioner.list();
     assert.ok(crew.settledIds.includes('n4'));
   });
@@ -71,17 +71,17 @@ describe('the provisioner of dure dev', () => {
   test('a newcomer that ended before it was ready is none; a member that ended stays one', async () => {
     const crew = new FakeCrew(3);
     const provisioner = provisionerOf(crew);
-    crew.hire().isGone = true;
-    crew.hands[0]!.isGone = true;
+    crew.addNode().hasExited = true;
+    crew.children[0]!.hasExited = true;
     assert.deepEqual(await ids(provisioner), ['n1', 'n2', 'n3']);
   });
 
   test('one that has left is gone by itself', async () => {
     const crew = new FakeCrew(3);
     const provisioner = provisionerOf(crew);
-    crew.hands[2]!.ended = Promise.resolve();
+    crew.children[2]!.ended = Promise.resolve();
     await provisioner.remove('n3');
-    crew.hands[2]!.departed = 'left';
+    crew.children[2]!.departed = 'left';
     assert.deepEqual(await ids(provisioner), ['n1', 'n2']);
     await provisioner.remove('n3');
   });

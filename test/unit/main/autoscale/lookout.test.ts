@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, test } from 'node:test';
-import { Lookout } from '../../../../src/main/autoscale/metrics-poller.ts';
-import { NO_MOVES } from '../../../../src/node/api/move-figures.ts';
+import { MetricsPoller } from '../../../../src/main/autoscale/metrics-poller.ts';
+import { NO_REBALANCING } from '../../../../src/node/api/move-figures.ts';
 import { withHttpApi } from '../../../support/http-api.ts';
 
 const metrics =
@@ -61,7 +61,7 @@ class Door {
       httpPort: port,
       live: true,
     }));
-    return { node: this.id, epoch: this.epoch, phase: 'steady', members, moves: NO_MOVES };
+    return { node: this.id, epoch: this.epoch, phase: 'steady', members, moves: NO_REBALANCING };
   }
 }
 
@@ -80,15 +80,15 @@ describe('the lookout', () => {
   /** How long an answer is waited for. */
   const options = { timeoutMs: 60_000 };
 
-  function lookoutAt(port: number, password?: string): Lookout {
-    return new Lookout(Object.assign(options, { seeds: [`127.0.0.1:${port}`], login: password }));
+  function lookoutAt(port: number, password?: string): MetricsPoller {
+    return new MetricsPoller(Object.assign(options, { seeds: [`127.0.0.1:${port}`], login: password }));
   }
 
   test('asks everybody, and believes the highest epoch', async () => {
     const [one, two, three] = (await open('a', 'b', 'c')) as [Door, Door, Door];
     two.epoch = 4;
     const lookout = lookoutAt(one.port);
-    const sight = await lookout.look();
+    const sight = await lookout.poll();
     assert.equal(sight.topology!.node, 'b');
     assert.deepEqual([...sight.readings.keys()].sort(), ['a', 'b', 'c']);
     assert.equal(sight.readings.get('c')!.operations, 4);
@@ -99,16 +99,16 @@ describe('the lookout', () => {
   test('goes on when the one it began with is gone, and says who does not answer', async () => {
     const [one, two] = (await open('a', 'b')) as [Door, Door];
     const lookout = lookoutAt(one.port);
-    await lookout.look();
+    await lookout.poll();
     await one.close();
     two.silent = true;
     options.timeoutMs = 300;
-    const none = await lookout.look();
+    const none = await lookout.poll();
     options.timeoutMs = 60_000;
     assert.equal(none.topology, undefined);
     assert.match(none.problems.join('\n'), /nothing listens there\n.*no answer within 0\.3 s/);
     two.silent = false;
-    const sight = await lookout.look();
+    const sight = await lookout.poll();
     assert.equal(sight.topology!.node, 'b');
     assert.deepEqual([...sight.readings.keys()], ['b']);
   });
@@ -116,7 +116,7 @@ describe('the lookout', () => {
   test('what is no node is not believed', async () => {
     const nonsense = createServer((_, response) => response.end('<html>'));
     await new Promise<void>((done) => nonsense.listen(0, '127.0.0.1', done));
-    const sight = await lookoutAt((nonsense.address() as AddressInfo).port).look();
+    const sight = await lookoutAt((nonsense.address() as AddressInfo).port).poll();
     assert.equal(sight.topology, undefined);
     assert.match(sight.problems[0]!, /its answer is not JSON/);
     nonsense.closeAllConnections();
@@ -126,7 +126,7 @@ describe('the lookout', () => {
   test('asks one that stays to let another go, with the password', async () => {
     const [one, two, three] = (await open('a', 'b', 'c')) as [Door, Door, Door];
     const lookout = lookoutAt(two.port, 'secret');
-    await lookout.look();
+    await lookout.poll();
     await one.close();
     for (const door of [two, three]) door.asked.length = 0;
     await lookout.leave('b');
@@ -138,7 +138,7 @@ describe('the lookout', () => {
 
   test('reads what a node of ours says', async () => {
     await withHttpApi(async ({ port, node }) => {
-      const sight = await lookoutAt(port).look();
+      const sight = await lookoutAt(port).poll();
       assert.equal(sight.topology!.node, node.id);
       assert.equal(sight.readings.get(node.id)!.operations, 0);
       assert.ok(sight.readings.get(node.id)!.cpuSeconds! > 0);

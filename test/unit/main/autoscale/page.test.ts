@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Controller } from '../../../../src/autoscale/controller.ts';
 import { AUTOSCALE_DEFAULTS } from '../../../../src/autoscale/settings.ts';
-import { AutoscalePage, listenAddressOf } from '../../../../src/main/autoscale/page.ts';
+import { AutoscaleEndpoints, listenAddressOf } from '../../../../src/main/autoscale/page.ts';
 import { busyThree } from '../../../support/observation.ts';
 
 describe('the page of the autoscaler', () => {
@@ -12,12 +12,12 @@ describe('the page of the autoscaler', () => {
     silenceMsMax: number,
     run: (
       ask: (path: string) => Promise<Response>,
-      page: AutoscalePage,
+      page: AutoscaleEndpoints,
       controller: Controller,
     ) => Promise<void>,
   ): Promise<void> {
     const controller = new Controller({ ...AUTOSCALE_DEFAULTS, growAfterMs: 0 });
-    const page = new AutoscalePage({ log: controller.log, silenceMsMax });
+    const page = new AutoscaleEndpoints({ log: controller.log, silenceMsMax });
     const port = await page.listen({ host: '127.0.0.1', port: 0 });
     try {
       await run((path) => fetch(`http://127.0.0.1:${port}${path}`), page, controller);
@@ -28,15 +28,15 @@ describe('the page of the autoscaler', () => {
 
   test('shows figures and decisions', async () => {
     await withPage(60_000, async (ask, page, controller) => {
-      page.looked(controller.observe(0, busyThree));
-      page.done({ action: 'add', node: 'n4', error: '' });
+      page.recordPoll(controller.observe(0, busyThree));
+      page.recordAction({ action: 'add', node: 'n4', error: '' });
       const text = await (await ask('/metrics')).text();
       assert.match(text, /^dure_autoscale_nodes 3$/m);
       assert.match(text, /^dure_autoscale_measure\{measure="cpu",of="value"\} 0\.9$/m);
       assert.match(text, /^dure_autoscale_decisions_total\{action="grow"\} 1$/m);
       assert.match(text, /^dure_autoscale_deeds_total\{action="add",outcome="ok"\} 1$/m);
       // When nobody tells, there is no figure.
-      page.looked(
+      page.recordPoll(
         controller.observe(1, { ...busyThree, nodes: [{ ...busyThree.nodes[0]!, cpu: undefined }] }),
       );
       assert.doesNotMatch(await (await ask('/metrics')).text(), /of="value"/);

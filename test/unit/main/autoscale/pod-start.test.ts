@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { createNode, type EmbeddedNode } from '../../../../embed/index.ts';
 import { emptyIfLeft } from '../../../../src/main/autoscale/pod-start.ts';
-import { httpCall, wholeText } from '../../../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../../../src/main/common/http-call.ts';
 import { freePortBase } from '../../../support/ports.ts';
 import { until } from '../../../support/wait.ts';
 
@@ -44,7 +44,7 @@ describe('a new pod', () => {
       await until(async () => {
         // A change that is under way is waited for.
         const answer = await httpCall(address, '/v1/nodes/shop-1/leave', { method: 'POST', timeoutMs: 2000 });
-        await wholeText(answer);
+        await readBodyText(answer);
         return answer.status < 300;
       }, members);
       await until(() => members() === 'shop-0', members);

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Sight } from '../../../../src/main/autoscale/metrics-poller.ts';
-import { leaveIfExtra } from '../../../../src/main/autoscale/pod-stop.ts';
+import type { ClusterSnapshot } from '../../../../src/main/autoscale/metrics-poller.ts';
+import { leaveIfSurplus } from '../../../../src/main/autoscale/pod-stop.ts';
 import { FakeTopology } from '../../../support/fake-topology.ts';
 
 const pods = (count: number) => ({
@@ -13,9 +13,9 @@ const pods = (count: number) => ({
 
 /** A cluster that goes one epoch further at each look. */
 class Hurrying extends FakeTopology {
-  override look(): Promise<Sight> {
+  override poll(): Promise<ClusterSnapshot> {
     this.advance();
-    return super.look();
+    return super.poll();
   }
 }
 
@@ -24,7 +24,7 @@ describe('a pod that ends', () => {
 
   test('stays a member if another one takes its place', async () => {
     const cluster = new Hurrying(four);
-    assert.equal(await leaveIfExtra('dure-3', pods(4), cluster, () => {}), false);
+    assert.equal(await leaveIfSurplus('dure-3', pods(4), cluster, () => {}), false);
     assert.deepEqual(cluster.leaves, []);
   });
 
@@ -32,7 +32,7 @@ describe('a pod that ends', () => {
     const cluster = new Hurrying(four);
     cluster.begin('weight', ['dure-0']);
     const told: string[] = [];
-    assert.equal(await leaveIfExtra('dure-3', pods(3), cluster, (line) => told.push(line), 1), true);
+    assert.equal(await leaveIfSurplus('dure-3', pods(3), cluster, (line) => told.push(line), 1), true);
     assert.deepEqual(cluster.leaves, ['dure-3']);
     assert.deepEqual(told, [
       'weight of dure-0 is in progress',
@@ -47,11 +47,11 @@ describe('a pod that ends', () => {
     cluster.begin('leave', ['dure-3']);
     let asked = 0;
     const restored = { list: () => pods(asked++ === 0 ? 2 : 4).list() };
-    assert.equal(await leaveIfExtra('dure-2', restored, cluster, () => {}, 1), false);
+    assert.equal(await leaveIfSurplus('dure-2', restored, cluster, () => {}, 1), false);
     assert.deepEqual(cluster.leaves, []);
     asked = 0;
     const steady = new Hurrying(four);
-    assert.equal(await leaveIfExtra('dure-2', restored, steady, () => {}, 1), true);
+    assert.equal(await leaveIfSurplus('dure-2', restored, steady, () => {}, 1), true);
     assert.deepEqual(steady.leaves, ['dure-2']);
   });
 
@@ -63,14 +63,14 @@ describe('a pod that ends', () => {
     const leave = cluster.leave.bind(cluster);
     cluster.leave = (id) => (looks < 6 ? Promise.reject(new Error('too busy')) : leave(id));
     const lookout = {
-      look: () => {
+      poll: () => {
         looks++;
         cluster.dark = looks < 4;
-        return cluster.look();
+        return cluster.poll();
       },
       leave: (id: string) => cluster.leave(id),
     };
-    assert.equal(await leaveIfExtra('dure-3', pods(0), lookout, (line) => told.push(line), 1), true);
+    assert.equal(await leaveIfSurplus('dure-3', pods(0), lookout, (line) => told.push(line), 1), true);
     assert.deepEqual(told.slice(0, 3), ['no member answers', 'too busy', 'dure-3 leaves']);
   });
 
@@ -78,7 +78,7 @@ describe('a pod that ends', () => {
     const cluster = new Hurrying(four);
     cluster.dark = true;
     await assert.rejects(
-      leaveIfExtra('dure-3', pods(3), cluster, () => {}, 1),
+      leaveIfSurplus('dure-3', pods(3), cluster, () => {}, 1),
       /no member answers: 127/,
     );
   });
@@ -87,7 +87,7 @@ describe('a pod that ends', () => {
     const cluster = new Hurrying(four);
     const broken = { list: () => Promise.reject(new Error('404')) };
     await assert.rejects(
-      leaveIfExtra('dure-3', broken, cluster, () => {}),
+      leaveIfSurplus('dure-3', broken, cluster, () => {}),
       /404/,
     );
     assert.deepEqual(cluster.leaves, []);

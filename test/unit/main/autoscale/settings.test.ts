@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { Controller } from '../../../../src/autoscale/controller.ts';
 import { AUTOSCALE_DEFAULTS } from '../../../../src/autoscale/settings.ts';
-import { decisionLine, deedLine } from '../../../../src/main/autoscale/decision-lines.ts';
+import { actionLine, decisionLine } from '../../../../src/main/autoscale/decision-lines.ts';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../../../../src/main/autoscale/settings.ts';
 import { busyThree } from '../../../support/observation.ts';
 
@@ -73,7 +73,7 @@ describe('settings of the autoscaler', () => {
     assert.equal(new Set(AUTOSCALE_SETTINGS.map(({ flag }) => flag)).size, AUTOSCALE_SETTINGS.length);
     const cool = AUTOSCALE_SETTINGS.find(({ name }) => name === 'coolDownMs')!;
     assert.deepEqual(
-      [cool.flag, cool.variable, cool.fallback],
+      [cool.flag, cool.variable, cool.defaultText],
       ['cool-down', 'DURE_AUTOSCALE_COOL_DOWN', '5m'],
     );
   });
@@ -88,8 +88,8 @@ describe('lines of the autoscaler', () => {
       decisionLine(decision, { json: false, dryRun: true, at }),
       '2026-11-21T12:00:00.000Z grow (dry run): 0.90 cores per node on 3 nodes, above the target of 0.70 cores for 0ms [0.90 cores (129 %)]\n',
     );
-    const line = (deed: Parameters<typeof deedLine>[0]): string =>
-      deedLine(deed, { json: false, dryRun: false, at }).slice(25);
+    const line = (deed: Parameters<typeof actionLine>[0]): string =>
+      actionLine(deed, { json: false, dryRun: false, at }).slice(25);
     assert.equal(line({ action: 'add', node: 'n4', error: '' }), 'n4 was requested\n');
     assert.equal(line({ action: 'add', node: '', error: 'no' }), 'add failed: no\n');
     assert.equal(line({ action: 'leave', node: 'n4', error: 'no' }), 'leave n4 failed: no\n');
@@ -112,7 +112,7 @@ describe('lines of the autoscaler', () => {
       measures: { cpu: { value: 0.9, target: 0.7, told: 3, ratio: 1.285714, ratioOneLess: 1.928571 } },
     });
     assert.deepEqual(
-      JSON.parse(deedLine({ action: 'remove', node: 'n4', error: '' }, { json: true, dryRun: false, at })),
+      JSON.parse(actionLine({ action: 'remove', node: 'n4', error: '' }, { json: true, dryRun: false, at })),
       {
         time: '2026-11-21T12:00:00.000Z',
         event: 'autoscale-deed',
