@@ -1,6 +1,6 @@
 /**
  * The `Client` class and `connect`. A client is the `Space` of all keys, plus publish/subscribe, scripts,
- * events and metrics. Routing and retries are in `engine.ts`, node discovery in `directory.ts`, and key
+ * events and metrics. Routing and retries are in `dispatcher.ts`, node discovery in `directory.ts`, and key
  * operations in `space.ts`.
  */
 
@@ -9,13 +9,14 @@ import type { RespValue } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
 import { type Codec, jsonCodec } from './codec.ts';
 import { type Consistency, consistencyArgs } from './consistency.ts';
-import { Dispatcher, type NodeWatcher } from './engine.ts';
+import { sharedDeadline } from './deadlines.ts';
+import { Dispatcher, type NodeWatcher } from './dispatcher.ts';
 import { DureError } from './errors.ts';
 import type { ClientEvents, Listener } from './events.ts';
 import type { ClientMetrics } from './metrics.ts';
-import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES, SPACE_NAMES } from './names.ts';
 import { NearCache } from './near-cache.ts';
 import { publishOperation, scriptOperation } from './operations.ts';
+import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES, SPACE_NAMES } from './option-names.ts';
 import { type ConnectOptions, checkNearCache, dispatcherOptionsOf } from './options.ts';
 import { RemoteStore } from './remote-store.ts';
 import { argumentsOf, type Keys, type RunOptions, type Script, type ScriptArgument } from './script.ts';
@@ -28,9 +29,8 @@ import {
   Subscription,
   type Topics,
 } from './subscription.ts';
-import { SubscriptionManager } from './subscriptions.ts';
+import { SubscriptionManager } from './subscription-manager.ts';
 import { expandUrls } from './url.ts';
-import { sharedDeadline } from './within.ts';
 
 /** Options of `publish`. */
 export interface PublishOptions<M> extends CallOptions {

@@ -10,11 +10,11 @@ import type { Codec } from './codec.ts';
 import type { Argument } from './connection.ts';
 import type { Consistency } from './consistency.ts';
 import { DureError, invalid } from './errors.ts';
-import { CALL_NAMES, checkOptionNames } from './names.ts';
 import type { NearCache } from './near-cache.ts';
 import { type BlockingCommand, checkTtl } from './operations.ts';
+import { CALL_NAMES, checkOptionNames } from './option-names.ts';
+import type { RequestPolicy } from './request-policy.ts';
 import type { Store } from './store.ts';
-import type { RequestPolicy } from './terms.ts';
 
 /** Options of `list`, `hash`, `set`, `sortedSet` and `stream`. */
 export interface CollectionOptions<V> {

@@ -8,12 +8,12 @@ import type { CollectionBinding, CollectionOptions } from './collection.ts';
 import { invalid } from './errors.ts';
 import { type FieldOf, Hash } from './hash.ts';
 import { List } from './list.ts';
-import { COLLECTION_NAMES, checkOptionNames } from './names.ts';
 import type { NearCache } from './near-cache.ts';
+import { COLLECTION_NAMES, checkOptionNames } from './option-names.ts';
+import type { RequestPolicy } from './request-policy.ts';
 import { SortedSet } from './sorted-set.ts';
 import type { Store } from './store.ts';
 import { Stream } from './stream.ts';
-import type { RequestPolicy } from './terms.ts';
 import { ValueSet } from './value-set.ts';
 
 export class Collections {

@@ -5,7 +5,7 @@
  */
 
 import { invalid } from './errors.ts';
-import { CONSISTENCY_NAMES, checkOptionNames } from './names.ts';
+import { CONSISTENCY_NAMES, checkOptionNames } from './option-names.ts';
 
 /**
  * A PACELC preset. `PA` or `PC` chooses availability or consistency during a network partition, and `EL` or

@@ -16,7 +16,7 @@ import {
 } from './collection.ts';
 import type { Argument } from './connection.ts';
 import { invalid } from './errors.ts';
-import { checkOptionNames, MOVE_NAMES, TAKE_NAMES } from './names.ts';
+import { checkOptionNames, MOVE_NAMES, TAKE_NAMES } from './option-names.ts';
 
 /** An end of a list: `start` is the head (LEFT in Redis), `end` the tail (RIGHT). */
 export type ListEnd = 'start' | 'end';

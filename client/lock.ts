@@ -17,12 +17,12 @@
 
 import { utf8Text } from '../src/base/bytes.ts';
 import { fullJitterMs } from './backoff.ts';
+import { deadlineMsMax } from './deadlines.ts';
 import { DureError, invalid } from './errors.ts';
-import { checkOptionNames, LOCK_NAMES } from './names.ts';
 import type { ConsistencyArgs, RawStep } from './operations.ts';
+import { checkOptionNames, LOCK_NAMES } from './option-names.ts';
 import type { Store } from './store.ts';
 import { slotOfText } from './topology.ts';
-import { deadlineMsMax } from './within.ts';
 
 /** Options of `lock`. */
 export interface LockOptions {

@@ -9,14 +9,14 @@ import type { RetryBudgetOptions } from './backoff.ts';
 import type { Codec } from './codec.ts';
 import type { Argument, Handshake } from './connection.ts';
 import { type Consistency, consistencyArgs } from './consistency.ts';
-import type { DispatcherOptions } from './engine.ts';
+import { deadlineMsMax } from './deadlines.ts';
+import type { DispatcherOptions } from './dispatcher.ts';
 import { invalid } from './errors.ts';
-import { BUDGET_NAMES, CONNECT_NAMES, checkOptionNames, NEAR_CACHE_NAMES } from './names.ts';
 import type { NearCacheOptions } from './near-cache.ts';
+import { BUDGET_NAMES, CONNECT_NAMES, checkOptionNames, NEAR_CACHE_NAMES } from './option-names.ts';
 import type { Resolver } from './resolver.ts';
 import { type Dial, dialTcp, dialTls, type TlsOptions } from './socket.ts';
 import { splitAddress } from './topology.ts';
-import { deadlineMsMax } from './within.ts';
 
 /** Options of `connect`. */
 export interface ConnectOptions<T> {

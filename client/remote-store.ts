@@ -2,7 +2,8 @@
 
 import type { RespValue } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
-import type { Dispatcher } from './engine.ts';
+import { sharedDeadline } from './deadlines.ts';
+import type { Dispatcher } from './dispatcher.ts';
 import { DureError } from './errors.ts';
 import type { ClientCounters } from './metrics.ts';
 import {
@@ -24,7 +25,6 @@ import {
   type WriteParams,
 } from './operations.ts';
 import type { Store } from './store.ts';
-import { sharedDeadline } from './within.ts';
 
 export class RemoteStore implements Store {
   readonly #dispatcher: Dispatcher;

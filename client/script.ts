@@ -19,7 +19,7 @@ import {
 import type { CallOptions } from './call.ts';
 import type { Consistency } from './consistency.ts';
 import { DureError, invalid } from './errors.ts';
-import { checkOptionNames, SCRIPT_NAMES } from './names.ts';
+import { checkOptionNames, SCRIPT_NAMES } from './option-names.ts';
 
 /** The reply of a script. Strings are decoded as UTF-8. */
 export type ScriptReply = null | boolean | number | string | readonly ScriptReply[];

@@ -15,7 +15,7 @@ import {
 } from './collection.ts';
 import type { Argument } from './connection.ts';
 import { invalid } from './errors.ts';
-import { checkOptionNames, RANGE_NAMES, TAKE_RANKED_NAMES } from './names.ts';
+import { checkOptionNames, RANGE_NAMES, TAKE_RANKED_NAMES } from './option-names.ts';
 
 /** A member and its score, in the same shape as in the HTTP API. */
 export interface Scored<T> {

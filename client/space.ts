@@ -7,9 +7,9 @@ import type { CallOptions } from './call.ts';
 import type { Codec } from './codec.ts';
 import { Collections } from './collections.ts';
 import type { Consistency } from './consistency.ts';
+import { CallerLimitError, sharedDeadline, withDeadline } from './deadlines.ts';
 import { DureError, invalid } from './errors.ts';
 import { acquireLock, type Lock, type LockOptions } from './lock.ts';
-import { BATCH_OPERATION_NAMES, CALL_NAMES, checkOptionNames, SCAN_NAMES } from './names.ts';
 import type { NearCache } from './near-cache.ts';
 import {
   type ConsistencyArgs,
@@ -18,9 +18,10 @@ import {
   type RawStep,
   type RawVersions,
 } from './operations.ts';
+import { BATCH_OPERATION_NAMES, CALL_NAMES, checkOptionNames, SCAN_NAMES } from './option-names.ts';
+import { RequestPolicy } from './request-policy.ts';
 import type { Resolver } from './resolver.ts';
 import type { Store } from './store.ts';
-import { RequestPolicy } from './terms.ts';
 import {
   type Transaction,
   type TransactionHost,
@@ -30,7 +31,6 @@ import {
   transactFunction,
   transactList,
 } from './transaction.ts';
-import { CallerLimitError, sharedDeadline, withDeadline } from './within.ts';
 
 /** How a space encodes, merges and replicates its values. */
 export interface SpaceOptions<T> {

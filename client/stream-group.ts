@@ -9,8 +9,8 @@ import { listOf, numberOf } from './collection.ts';
 import type { Argument } from './connection.ts';
 import type { Consistency } from './consistency.ts';
 import { DureError, invalid } from './errors.ts';
-import { CONSUME_NAMES, checkOptionNames } from './names.ts';
 import type { BlockingCommand } from './operations.ts';
+import { CONSUME_NAMES, checkOptionNames } from './option-names.ts';
 
 /** An entry of a stream. */
 export interface StreamEntry<F> {

@@ -18,7 +18,7 @@ import {
 import type { Argument } from './connection.ts';
 import { invalid } from './errors.ts';
 import type { FieldOf } from './hash.ts';
-import { ADD_NAMES, checkOptionNames, FOLLOW_NAMES, RANGE_NAMES } from './names.ts';
+import { ADD_NAMES, checkOptionNames, FOLLOW_NAMES, RANGE_NAMES } from './option-names.ts';
 import { type StreamEntry, StreamGroup } from './stream-group.ts';
 
 export interface AddOptions extends ChangeOptions {

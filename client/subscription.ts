@@ -1,12 +1,12 @@
 /**
  * A pub/sub subscription, consumed by async iteration or by a listener. Its creator feeds it messages:
- * `subscriptions.ts` for a client, `local-messages.ts` for an embedded node.
+ * `subscription-manager.ts` for a client, `local-messages.ts` for an embedded node.
  */
 
 import { utf8Bytes, utf8Text } from '../src/base/bytes.ts';
 import type { Codec } from './codec.ts';
 import { DureError, invalid } from './errors.ts';
-import { checkOptionNames, SUBSCRIBE_NAMES, TOPICS_NAMES } from './names.ts';
+import { checkOptionNames, SUBSCRIBE_NAMES, TOPICS_NAMES } from './option-names.ts';
 
 /** A message received by a subscription. */
 export interface Message<M> {

@@ -7,12 +7,12 @@
  */
 
 import { utf8Bytes } from '../src/base/bytes.ts';
-import { packArguments } from '../src/base/packed-words.ts';
+import { packArguments } from '../src/base/packed-arguments.ts';
 import { fullJitterMs } from './backoff.ts';
 import type { CallOptions } from './call.ts';
 import type { Consistency } from './consistency.ts';
+import { sharedDeadline } from './deadlines.ts';
 import { DureError, invalid } from './errors.ts';
-import { checkOptionNames, STEP_NAMES } from './names.ts';
 import {
   type Context,
   checkTtl,
@@ -20,9 +20,9 @@ import {
   type RawTransactionResult,
   type RawVersions,
 } from './operations.ts';
+import { checkOptionNames, STEP_NAMES } from './option-names.ts';
 import type { Resolver } from './resolver.ts';
 import { slotOfText } from './topology.ts';
-import { sharedDeadline } from './within.ts';
 
 /**
  * An operation on one element of a hash (`set`, `unset`), a list (`push`, `shift`) or a set (`add`,

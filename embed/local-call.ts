@@ -2,7 +2,7 @@
  * A call on the embedded node, from the application's request until its promise settles.
  *
  * The node answers every attempt within its own request timeout, so this class only decides whether to retry.
- * The rules are the client's (`client/engine.ts`): an attempt that was certainly not executed is retried with
+ * The rules are the client's (`client/dispatcher.ts`): an attempt that was certainly not executed is retried with
  * backoff, within the retry budget. One with an unknown outcome is retried only if the operation is
  * repeatable.
  */

@@ -4,9 +4,9 @@
  */
 
 import { RETRYABLE_CODES } from '../client/backoff.ts';
+import type { WaitHandle } from '../client/blocking-commands.ts';
 import type { Argument } from '../client/connection.ts';
 import { DureError } from '../client/errors.ts';
-import type { WaitHandle } from '../client/waits.ts';
 import { unreachable } from '../src/base/assert.ts';
 import { utf8Bytes } from '../src/base/bytes.ts';
 import { CodedError, type Outcome } from '../src/base/errors.ts';

@@ -8,7 +8,9 @@
 
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { RetryBudget, type RetryBudgetOptions } from '../client/backoff.ts';
+import { BlockingCommands } from '../client/blocking-commands.ts';
 import type { CallOptions } from '../client/call.ts';
+import { deadlineMsMax } from '../client/deadlines.ts';
 import { DureError, invalid } from '../client/errors.ts';
 import type {
   BlockingCommand,
@@ -22,11 +24,9 @@ import type {
 } from '../client/operations.ts';
 import type { Script, ScriptArgument } from '../client/script.ts';
 import type { SpaceCounters, Store } from '../client/store.ts';
-import { BlockingCommands } from '../client/waits.ts';
-import { deadlineMsMax } from '../client/within.ts';
 import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
-import { readVersionsAsJson } from '../src/commands/core/collection-json.ts';
+import { readVersionsAsJson } from '../src/commands/collection-json.ts';
 import type { ScriptsContext } from '../src/commands/core/scripts-context.ts';
 import { SCRIPT_TRANSACTION } from '../src/commands/scripting/codec.ts';
 import { transact } from '../src/commands/transactions/conditional-batch.ts';
@@ -39,7 +39,7 @@ import type { LocalCache } from './local-cache.ts';
 import { type Attempt, type CallHost, LocalCall } from './local-call.ts';
 import { LocalCommands } from './local-commands.ts';
 import { runLocally } from './local-scripts.ts';
-import { RequestOptionsCache } from './local-terms.ts';
+import { RequestOptionsCache } from './request-options-cache.ts';
 
 /**
  * Metrics of the application's calls on an embedded node. Counters are cumulative since the node was created.

@@ -9,9 +9,10 @@
 import type { CloseOptions, PublishOptions } from '../client/client.ts';
 import { jsonCodec } from '../client/codec.ts';
 import { consistencyArgs } from '../client/consistency.ts';
+import { withDeadline } from '../client/deadlines.ts';
 import { DureError } from '../client/errors.ts';
 import { Emitter, type Listener } from '../client/events.ts';
-import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES, SPACE_NAMES } from '../client/names.ts';
+import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES, SPACE_NAMES } from '../client/option-names.ts';
 import type { Keys, RunOptions, Script, ScriptArgument } from '../client/script.ts';
 import type { SpaceOptions } from '../client/space.ts';
 import {
@@ -21,7 +22,6 @@ import {
   Subscription,
   type Topics,
 } from '../client/subscription.ts';
-import { withDeadline } from '../client/within.ts';
 import { SystemClock } from '../src/adapters/clock.ts';
 import { DeduplicatingLog } from '../src/adapters/deduplicating-log.ts';
 import { withFormerEventNames } from '../src/adapters/former-event-names.ts';

@@ -7,12 +7,12 @@
 import type { RetryBudgetOptions } from '../client/backoff.ts';
 import { type Codec, jsonCodec } from '../client/codec.ts';
 import type { Consistency } from '../client/consistency.ts';
+import { deadlineMsMax } from '../client/deadlines.ts';
 import { invalid } from '../client/errors.ts';
 import type { NearCacheOptions } from '../client/near-cache.ts';
 import { checkNearCache, retryBudgetOf } from '../client/options.ts';
 import type { Resolver } from '../client/resolver.ts';
 import type { SpaceOptions } from '../client/space.ts';
-import { deadlineMsMax } from '../client/within.ts';
 import { loadConfig, type NodeConfig } from '../src/main/config/config.ts';
 import type { HttpConfig, LimitsConfig, StorageConfig } from '../src/main/config/schema.ts';
 import type { PeersConfig } from '../src/main/config/tls.ts';

@@ -3,12 +3,12 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { describeError, type KeyName, type KeysPage, listKeys, nameOfText } from './key-store.ts';
+import { describeError, type KeyName, type KeysPage, listKeys, nameOfText } from './key-api.ts';
 import { KeyView } from './key-view.ts';
+import type { Say } from './messages.ts';
 import type { ViewProps } from './overview.ts';
 import { unavailableNodes, useTopology } from './ring.ts';
 import type { Route } from './route.ts';
-import type { Say } from './words.ts';
 
 const databases = Array.from({ length: 16 }, (_, index) => index);
 

@@ -3,7 +3,7 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { formatBytes, formatDuration } from '../src/base/words.ts';
+import { formatBytes, formatDuration } from '../src/base/format.ts';
 import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import {
   deleteKey,
@@ -14,10 +14,10 @@ import {
   type Precondition,
   readKey,
   writeKey,
-} from './key-store.ts';
+} from './key-api.ts';
+import type { Say } from './messages.ts';
 import { locateKey } from './ring.ts';
 import { hrefOf } from './route.ts';
-import type { Say } from './words.ts';
 
 interface KeyProps {
   readonly name: KeyName;

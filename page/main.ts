@@ -6,16 +6,16 @@
 import { html, render } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { formatDuration } from '../src/base/words.ts';
+import { formatDuration } from '../src/base/format.ts';
 import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
-import { credentials, logIn, logOut, useClusterOverview } from './asking.ts';
 import { Data } from './data.ts';
+import { FaultInjection } from './fault-injection.ts';
 import { Manage } from './manage.ts';
+import { initialLanguage, type Say, savePreference, translatorFor } from './messages.ts';
 import { Overview } from './overview.ts';
+import { credentials, logIn, logOut, useClusterOverview } from './polling.ts';
 import { Ring } from './ring.ts';
 import { hrefOf, useRoute, VIEWS } from './route.ts';
-import { FaultInjection } from './trial.ts';
-import { initialLanguage, type Say, savePreference, translatorFor } from './words.ts';
 
 const views = { overview: Overview, ring: Ring, data: Data, manage: Manage, trial: FaultInjection } as const;
 

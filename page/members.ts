@@ -3,14 +3,14 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { formatBytes, formatDuration } from '../src/base/words.ts';
+import { formatBytes, formatDuration } from '../src/base/format.ts';
 import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import type { TopologyPlan } from '../src/http/api/topology-plan.ts';
-import { describeError } from './key-store.ts';
+import { ChangePreview, type ChangeRequest, Field, send } from './change-preview.ts';
+import { describeError } from './key-api.ts';
+import type { MessageId, Say } from './messages.ts';
 import { Change, type ViewProps } from './overview.ts';
-import { ChangePreview, type ChangeRequest, Field, send } from './planned.ts';
 import { useTopology } from './ring.ts';
-import type { MessageId, Say } from './words.ts';
 
 /** A membership change that is being edited and has not been submitted. */
 interface ChangeDraft {

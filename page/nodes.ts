@@ -2,10 +2,10 @@
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
-import { formatBytes, formatCount, formatDuration } from '../src/base/words.ts';
+import { formatBytes, formatCount, formatDuration } from '../src/base/format.ts';
 import type { ClusterOverview, PageNode } from '../src/main/process/cluster-overview.ts';
+import type { Say } from './messages.ts';
 import type { Rates } from './rates.ts';
-import type { Say } from './words.ts';
 
 interface NodesProps {
   readonly look: ClusterOverview;

@@ -2,14 +2,14 @@
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
-import { formatBytes, formatCount, formatDuration } from '../src/base/words.ts';
+import { formatBytes, formatCount, formatDuration } from '../src/base/format.ts';
 import type { ClusterOverview, PageNode } from '../src/main/process/cluster-overview.ts';
 import { Chart, type Line } from './chart.ts';
+import type { Language, Say } from './messages.ts';
 import { Nodes } from './nodes.ts';
 import type { Rates } from './rates.ts';
 import { adviceInKorean, detailsInKorean, REASONS_IN_KOREAN } from './reasons.ts';
 import { hrefOf } from './route.ts';
-import type { Language, Say } from './words.ts';
 
 export interface ViewProps {
   readonly look: ClusterOverview;

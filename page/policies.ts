@@ -10,10 +10,10 @@ import type {
   PolicyJson,
   PolicyPlan,
 } from '../src/http/api/policies.ts';
-import { fetchFromNode } from './asking.ts';
-import { checkResponse, describeError } from './key-store.ts';
-import { ChangePreview, type ChangeRequest, Field, send } from './planned.ts';
-import type { Say } from './words.ts';
+import { ChangePreview, type ChangeRequest, Field, send } from './change-preview.ts';
+import { checkResponse, describeError } from './key-api.ts';
+import type { Say } from './messages.ts';
+import { fetchFromNode } from './polling.ts';
 
 /** A policy change that is being edited and has not been submitted. */
 interface Draft {

@@ -9,10 +9,10 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { byteString, utf8Bytes } from '../src/base/bytes.ts';
 import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import { SLOT_COUNT, slotOf } from '../src/ring/slots.ts';
-import { fetchFromNode } from './asking.ts';
+import type { Say } from './messages.ts';
 import type { ViewProps } from './overview.ts';
+import { fetchFromNode } from './polling.ts';
 import type { Route } from './route.ts';
-import type { Say } from './words.ts';
 
 /** Loads the topology when the epoch changes, and on every poll while a membership change is in progress. */
 export function useTopology({

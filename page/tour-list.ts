@@ -4,9 +4,9 @@
  * event.
  */
 
-import { formatDuration } from '../src/base/words.ts';
+import { formatDuration } from '../src/base/format.ts';
 import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
-import type { Fault, TourCluster } from './stage.ts';
+import type { Fault, TourCluster } from './tour-cluster.ts';
 
 /** One action of a step. @returns the output to display; empty for none */
 type Action = (cluster: TourCluster) => Promise<string>;

@@ -7,9 +7,9 @@ import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
-import { type InjectFault, TourCluster } from './stage.ts';
+import type { Language, Say } from './messages.ts';
+import { type InjectFault, TourCluster } from './tour-cluster.ts';
 import { type Step, TOURS, type Tour } from './tour-list.ts';
-import type { Language, Say } from './words.ts';
 
 /** A majority must remain when one node is unavailable. */
 const nodesMin = 3;

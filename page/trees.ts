@@ -6,9 +6,9 @@
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
-import { formatCount, formatDuration } from '../src/base/words.ts';
+import { formatCount, formatDuration } from '../src/base/format.ts';
 import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
-import type { Say } from './words.ts';
+import type { Say } from './messages.ts';
 
 const treesShown = 2;
 /** The status reports at most this many differing nodes per level; there may be more. */

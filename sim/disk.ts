@@ -11,7 +11,7 @@ import { type ByteString, equalBytes } from '../src/base/bytes.ts';
 import { CodedError } from '../src/base/errors.ts';
 import type { Prng } from '../src/base/prng.ts';
 import { type EngineOptions, EngineStorage } from '../src/engine/storage.ts';
-import type { Compression } from '../src/engine/value-file.ts';
+import type { Compression } from '../src/engine/value-log-file.ts';
 import { LOG_SILENT, type Log } from '../src/ports/log.ts';
 import type { Durability, StorageWrite } from '../src/ports/storage.ts';
 import { type Complete, SimVolume, VOLUME_PROFILE_IDLE, type VolumeProfile } from './disk-volume.ts';

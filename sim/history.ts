@@ -9,7 +9,7 @@
 import { type ByteString, byteString, bytesOf } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import type { Sibling, WriteEvent } from '../src/causality/version-set.ts';
-import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../src/replica/redo-records.ts';
+import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../src/replica/consensus-log.ts';
 import { META_PREFIX, type RowKey, rowKeyUserKey } from '../src/rows/key.ts';
 import {
   compareTimestamps,

@@ -2,7 +2,7 @@
 
 import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
 import { Identity } from '../src/node/shared/identity.ts';
-import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../src/replica/redo-records.ts';
+import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../src/replica/consensus-log.ts';
 import type { Table } from '../src/ring/table.ts';
 import { isRowKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../src/rows/key.ts';
 import { mergeRows } from '../src/rows/merge.ts';

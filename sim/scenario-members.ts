@@ -13,7 +13,7 @@ import type { Table } from '../src/ring/table.ts';
 import type { TopologyMember } from '../src/topology/topology.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { unsettledTopology } from './inspection.ts';
-import { answerOnce, ScenarioError, type ScenarioRequest, takeAfter } from './scenario-words.ts';
+import { answerOnce, ScenarioError, type ScenarioRequest, takeAfter } from './scenario-syntax.ts';
 import type { Schedule } from './schedule.ts';
 
 /** Poll interval, in microseconds. */

@@ -69,11 +69,11 @@ import {
   ScenarioError,
   type ScenarioRequest,
   takeAfter,
-} from './scenario-words.ts';
+} from './scenario-syntax.ts';
 import { Schedule } from './schedule.ts';
 import { Trace, type TraceSink } from './trace.ts';
 
-export { ScenarioError } from './scenario-words.ts';
+export { ScenarioError } from './scenario-syntax.ts';
 
 /**
  * Runs a scenario.

@@ -11,7 +11,7 @@ import { SecureRandom } from '../../src/adapters/random.ts';
 import { MemoryStorage } from '../../src/adapters/storage/memory-storage.ts';
 import { bytesOf } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
-import { MerkleForest } from '../../src/merkle/hash-forest.ts';
+import { MerkleForest } from '../../src/merkle/merkle-forest.ts';
 import { RepairMarks } from '../../src/node/repair/repair-marks.ts';
 import { Replica } from '../../src/replica/replica.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';

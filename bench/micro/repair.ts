@@ -4,7 +4,7 @@
  */
 
 import { bytesOf } from '../../src/base/bytes.ts';
-import { MerkleForest } from '../../src/merkle/hash-forest.ts';
+import { MerkleForest } from '../../src/merkle/merkle-forest.ts';
 import { RowHash } from '../../src/merkle/row-hash.ts';
 import { RepairMarks } from '../../src/node/repair/repair-marks.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';

@@ -6,7 +6,7 @@
 
 import { join } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
-import type { ConsensusLog } from '../../src/replica/redo-records.ts';
+import type { ConsensusLog } from '../../src/replica/consensus-log.ts';
 
 if (isMainThread) {
   const root = new URL(import.meta.url).searchParams.get('package')!;

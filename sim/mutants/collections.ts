@@ -64,7 +64,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     description: 'a sorted set loaded from its rows is assumed to be in score order',
     patches: [
       {
-        file: 'src/rows/entries.ts',
+        file: 'src/rows/entry-index.ts',
         original: 'numbers[a]! < numbers[b]! ? -1 : numbers[a] === numbers[b] ? a - b : 1,',
         mutated: 'a - b,',
       },
@@ -156,7 +156,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     description: 'the node that reports an expiry deletes the key, by its own clock and with a new timestamp',
     patches: [
       {
-        file: 'src/node/events/expiry-watch.ts',
+        file: 'src/node/events/expiry-watcher.ts',
         original: 'return links.isClockDoubted(now(), wall());',
         mutated: 'return false;',
       },

@@ -1,8 +1,8 @@
-/** Mutants of multi-key commands (`src/commands/core/multi-key.ts`). */
+/** Mutants of multi-key commands (`src/commands/multi-key.ts`). */
 
 import type { Mutant } from './mutant.ts';
 
-const file = 'src/commands/core/multi-key.ts';
+const file = 'src/commands/multi-key.ts';
 
 export const COMMAND_MUTANTS: readonly Mutant[] = [
   {

@@ -41,7 +41,7 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     description: 'overwritten values still count as live, so their value log files are never collected',
     patches: [
       {
-        file: 'src/engine/balance.ts',
+        file: 'src/engine/live-accounting.ts',
         original: 'if (row.isSeparated) this.#add(row.pointer.file, -bytes);',
         mutated: '',
       },

@@ -48,7 +48,7 @@ export const HINT_MUTANTS: readonly Mutant[] = [
       'after a restart, a node accepts hints older than the time up to which it reported having none',
     patches: [
       {
-        file: 'src/node/handoff/hints-closed.ts',
+        file: 'src/node/handoff/hint-watermark.ts',
         original: 'if (note === undefined) return true;',
         mutated: 'return true;',
       },
@@ -59,7 +59,7 @@ export const HINT_MUTANTS: readonly Mutant[] = [
     description:
       'hints for a member that will not own their rows are dropped instead of forwarded to the new replicas',
     patches: [
-      { file: 'src/node/handoff/forwarding.ts', original: 'if (row === null) {', mutated: 'if (true) {' },
+      { file: 'src/node/handoff/hint-forwarder.ts', original: 'if (row === null) {', mutated: 'if (true) {' },
     ],
   },
 ];

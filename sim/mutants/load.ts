@@ -13,16 +13,16 @@ import { CLIENT_MUTANTS } from './client.ts';
 import { CLOCK_MUTANTS } from './clocks.ts';
 import { COLLECTION_MUTANTS } from './collections.ts';
 import { COMMAND_MUTANTS } from './commands.ts';
+import { CONSENSUS_MUTANTS } from './consensus.ts';
 import { ENGINE_MUTANTS } from './engine.ts';
 import { HINT_MUTANTS } from './hints.ts';
-import { TOPOLOGY_MUTANTS } from './members.ts';
 import type { Mutant } from './mutant.ts';
 import { PUBSUB_MUTANTS } from './pubsub.ts';
 import { REPAIR_MUTANTS } from './repair.ts';
 import { REPLICA_MUTANTS } from './replica.ts';
 import { REQUEST_MUTANTS } from './requests.ts';
 import { SIBLING_MUTANTS } from './siblings.ts';
-import { CONSENSUS_MUTANTS } from './strict.ts';
+import { TOPOLOGY_MUTANTS } from './topology.ts';
 import { TRACKING_MUTANTS } from './tracking.ts';
 import { USER_MUTANTS } from './users.ts';
 

@@ -39,7 +39,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     description: 'every replica publishes the expiry of a key',
     patches: [
       {
-        file: 'src/node/events/expiry-watch.ts',
+        file: 'src/node/events/expiry-watcher.ts',
         original: '.primary !== context.self',
         mutated: '.primary === undefined',
       },

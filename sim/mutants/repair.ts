@@ -30,7 +30,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
         mutated: 'return;',
       },
       {
-        file: 'src/node/repair/asked.ts',
+        file: 'src/node/repair/decoded-requests.ts',
         original:
           'if (isBehindPeerHorizon) bucket.drops.push({ key: rowKey, timestamp: rowTimestamp(row).slice() });',
         mutated: 'if (isBehindPeerHorizon) return;',

@@ -6,7 +6,7 @@
 
 import type { OpRecord } from '../history.ts';
 import type { Plan } from '../plan.ts';
-import { isFaultFree } from './calm.ts';
+import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 /**

@@ -23,7 +23,7 @@ import { familyOf, TRIM_LENGTH } from '../collection-plan.ts';
 import { mustConverge } from '../faults.ts';
 import { type Element, formatElements, type OpRecord } from '../history.ts';
 import { isLinearizablePlan } from '../plan.ts';
-import { isFaultFree } from './calm.ts';
+import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 /** Upper bound on clock differences, in milliseconds. */

@@ -8,7 +8,7 @@ import { hasLargeClockJumps } from '../faults.ts';
 import type { OpRecord } from '../history.ts';
 import { keyOf } from '../keys.ts';
 import { RENEWAL_GAP_MS } from '../session-plan.ts';
-import { isFaultFree } from './calm.ts';
+import { isFaultFree } from './fault-free.ts';
 import {
   CLOCK_UNCERTAINTY_MS,
   describeOp,

@@ -1,5 +1,5 @@
 /**
- * The production driver: ticks a node and ends its event-loop iterations (`src/ports/turn.ts`).
+ * The production driver: ticks a node and ends its event-loop iterations (`src/ports/event-loop.ts`).
  *
  * A component with buffered output calls `wake`. `setImmediate` lets all pending input (readable sockets,
  * storage completions) be handled first; then the node ends the iteration, and the servers write out their
@@ -11,7 +11,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { EventLoop } from '../ports/turn.ts';
+import type { EventLoop } from '../ports/event-loop.ts';
 
 /** The part of a node that the driver calls. */
 export interface Driven {

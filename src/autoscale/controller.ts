@@ -16,7 +16,7 @@
  * full cooldown apart, counted from the end of the first. Unknown load is never treated as low load.
  */
 
-import { formatDuration, plural } from '../base/words.ts';
+import { formatDuration, plural } from '../base/format.ts';
 import { type Action, type Decision, type DecisionCode, DecisionLog } from './decision-log.ts';
 import {
   chooseNodeToRemove,

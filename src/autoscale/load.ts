@@ -5,7 +5,7 @@
  * remaining ones. Latency cannot be projected and is used unchanged.
  */
 
-import { formatBytes, formatCount } from '../base/words.ts';
+import { formatBytes, formatCount } from '../base/format.ts';
 import type { AutoscaleSettings } from './settings.ts';
 
 /** A node's load since the previous sample. Unknown values are undefined. */

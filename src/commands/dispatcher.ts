@@ -19,7 +19,7 @@ import { ErrorReply, type RespValue, SimpleString } from '../resp/value.ts';
 import { databaseOf, databasePrefix } from '../ring/databases.ts';
 import { slotOf } from '../ring/slots.ts';
 import { AUDIT_OFF, type Audit } from './acl/audit.ts';
-import { isPermitted, permissionError } from './acl/permission.ts';
+import { isPermitted, permissionError } from './acl/authorization.ts';
 import { UserRegistry } from './acl/user-registry.ts';
 import { BlockedClients } from './core/blocked-clients.ts';
 import {
@@ -33,7 +33,6 @@ import {
 import { CommandTable } from './core/command-lookup.ts';
 import { CommandError, ERROR_NO_AUTH, errorReply, replyOfError } from './core/error-replies.ts';
 import { keysOf, parseDatabase, storedKeysOf, validateKey } from './core/key-specs.ts';
-import { mayShareTransaction, VALUE_GROUPS } from './core/multi-key.ts';
 import type { Footprint } from './core/pipeline-order.ts';
 import { PolicyPrefix, prefixArgumentsMin } from './core/policy-prefix.ts';
 import { TRANSACTION_BYTES_MAX } from './core/queued-commands.ts';
@@ -46,6 +45,7 @@ import { COMMANDS } from './metadata.ts';
 import type { Activity } from './monitoring/activity.ts';
 import { CallRecorder } from './monitoring/call-recorder.ts';
 import { Statistics } from './monitoring/statistics.ts';
+import { mayShareTransaction, VALUE_GROUPS } from './multi-key.ts';
 import { holdMessagesBehind, subscribedModeError } from './pubsub/commands.ts';
 import { executeBatch, NOT_QUEUED } from './transactions/commands.ts';
 

@@ -21,11 +21,11 @@ import type { Random } from '../ports/random.ts';
 import type { ScriptEngine } from '../ports/scripts.ts';
 import type { RespValue } from '../resp/value.ts';
 import { databasePrefix } from '../ring/databases.ts';
-import { isSameChange } from '../rows/context.ts';
+import { isSameChange } from '../rows/causal-context.ts';
 import { Account, OWNER } from '../users/account.ts';
 import { Permissions } from '../users/permissions.ts';
+import { isPermittedInScript, permissionErrorInScript } from './acl/authorization.ts';
 import { DenialLog } from './acl/denial-log.ts';
-import { isPermittedInScript, permissionErrorInScript } from './acl/permission.ts';
 import type { UserRegistry } from './acl/user-registry.ts';
 import {
   Call,
@@ -66,7 +66,7 @@ import {
   type CommandRunner,
   conditionalBatchTransaction,
 } from './transactions/conditional-batch.ts';
-import { TransactionKeys } from './transactions/view-data.ts';
+import { TransactionKeys } from './transactions/transaction-keys.ts';
 
 /** The transaction functions that individual commands use, also inside MULTI/EXEC or a script. */
 const commandTransactions: ReadonlyMap<string, TransactionFunction> = new Map([

@@ -5,8 +5,8 @@
  */
 
 import type { NodeId } from '../ports/transport.ts';
-import { bitOf } from './owner-bits.ts';
 import type { Plan } from './plan.ts';
+import { bitOf } from './replica-bits.ts';
 import type { WriteState } from './write-core.ts';
 import { WriteCore } from './write-core.ts';
 

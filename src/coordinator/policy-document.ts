@@ -7,17 +7,17 @@
  * survive, and for one prefix the later change wins.
  *
  * The document also carries cluster metadata, such as function libraries, under reserved prefixes. Entries
- * whose names begin with `+` keep concurrent changes: see `joined-note.ts`.
+ * whose names begin with `+` keep concurrent changes: see `multi-value-register.ts`.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 import { ByteReader, ByteWriter, byteString, equalBytes } from '../base/bytes.ts';
+import { verifiedBody, withChecksum } from '../base/checksummed-record.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import { verifiedBody, withChecksum } from '../base/sealed-note.ts';
 import type { PolicyDigest } from '../wire/policy-messages.ts';
 import { readRules, writeRules } from '../wire/policy-messages.ts';
-import { mergeRegisters, versionsOf } from './joined-note.ts';
+import { mergeRegisters, versionsOf } from './multi-value-register.ts';
 import type { Policy } from './policy.ts';
 
 /** An entry of the document. `policy` is undefined if it was unset. */
@@ -44,7 +44,7 @@ const POLICY_RULES_HARD_MAX = 2000;
 /** The prefix of metadata entries. No policy can be set under it. */
 export const METADATA_ENTRY_PREFIX: ByteString = '\xff{note}';
 
-/** The prefix of multi-value entries (`joined-note.ts`), which hold the users. */
+/** The prefix of multi-value entries (`multi-value-register.ts`), which hold the users. */
 const multiValuePrefix = `${METADATA_ENTRY_PREFIX}+`;
 
 /** The most multi-value entries, including deleted ones. */

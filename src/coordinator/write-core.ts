@@ -7,8 +7,8 @@
  * needs no acknowledgements.
  */
 
-import { countOf, leastOf } from './owner-bits.ts';
 import type { JointMasks } from './plan.ts';
+import { countOf, leastOf } from './replica-bits.ts';
 
 export type WriteState = 'waiting' | 'reached' | 'impossible';
 

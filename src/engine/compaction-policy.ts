@@ -10,8 +10,8 @@
 
 import type { CompactionWindow } from './compaction.ts';
 import type { LsmTree, TreeState } from './lsm-tree.ts';
-import type { SortedRun } from './run.ts';
-import type { ValueLogFile } from './value-file.ts';
+import type { SortedRun } from './sorted-run.ts';
+import type { ValueLogFile } from './value-log-file.ts';
 import type { JobSpec } from './worker-port.ts';
 
 /** The properties of a run that the compaction picker needs. */

@@ -5,10 +5,10 @@
 
 import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
-import { walRowsOf } from './full-log.ts';
 import type { Job } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import type { UnflushedWal } from './recovery.ts';
+import { walRowsOf } from './wal-reader.ts';
 import type { JobSpec, JobWorker, Task, TaskResult } from './worker-port.ts';
 
 export interface DispatcherOptions {

@@ -6,15 +6,15 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { crc32 } from '../base/crc32.ts';
-import { LiveAccounting } from './balance.ts';
-import { ValueLogWriter } from './cold-writer.ts';
 import { type Job, READ_COST } from './job.ts';
 import type { JobContext } from './job-context.ts';
-import { INLINE_VALUE_BYTES_MAX, type WalEnd } from './log-format.ts';
+import { LiveAccounting } from './live-accounting.ts';
 import type { TreeInfo } from './manifest.ts';
 import type { Memtable } from './memtable.ts';
-import { sequentialFinder } from './run.ts';
 import { RunWriter } from './run-writer.ts';
+import { sequentialFinder } from './sorted-run.ts';
+import { ValueLogWriter } from './value-log-writer.ts';
+import { INLINE_VALUE_BYTES_MAX, type WalEnd } from './wal-format.ts';
 
 export type IsCounted = (key: ByteString, value: Uint8Array) => boolean;
 

@@ -4,9 +4,9 @@
 
 import type { OutputFiles } from './file-output.ts';
 import type { TreeInfo } from './manifest.ts';
-import type { TableCache } from './open-tables.ts';
 import type { SSTableHost } from './sstable.ts';
-import type { Compression } from './value-file.ts';
+import type { TableCache } from './table-cache.ts';
+import type { Compression } from './value-log-file.ts';
 
 export interface JobContext {
   readonly tree: TreeInfo;

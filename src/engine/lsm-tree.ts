@@ -21,13 +21,13 @@ import {
   type ValueLogFileInfo,
   valueLogFileName,
 } from './manifest.ts';
-import { runOf, TableCache } from './open-tables.ts';
-import { ScratchBlock } from './passing-block.ts';
 import { PrefixCounts } from './prefix.ts';
-import type { SortedRun } from './run.ts';
+import { ScratchBlock } from './scratch-block.ts';
+import type { SortedRun } from './sorted-run.ts';
 import type { SSTable, SSTableHost } from './sstable.ts';
 import { SSTABLE_BLOCK_BYTES, type SSTableRow } from './sstable-row.ts';
-import { type Compression, ValueLogFile } from './value-file.ts';
+import { runOf, TableCache } from './table-cache.ts';
+import { type Compression, ValueLogFile } from './value-log-file.ts';
 
 export interface TreeState {
   readonly lastFlushedWal: number;

@@ -7,7 +7,7 @@
  */
 
 import { type ByteString, byteString, isTextAt } from '../base/bytes.ts';
-import type { PackedKey } from '../base/key-words.ts';
+import type { PackedKey } from '../base/packed-key.ts';
 import { RowIndex } from '../base/row-index.ts';
 import type { Cursor, Direction } from './cursor.ts';
 import { type IsBefore, sortRows } from './ordered-keys.ts';

@@ -8,10 +8,10 @@
 
 import { byteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { PackedKey } from '../base/key-words.ts';
+import { PackedKey } from '../base/packed-key.ts';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { Random } from '../ports/random.ts';
-import { DurableWatermark } from './durable-number.ts';
+import { DurableWatermark } from './durable-watermark.ts';
 import { type FileType, fileName, fileNumberFrom, parseFileName } from './file-output.ts';
 import {
   FRAME_HEADER_BYTES,
@@ -22,16 +22,16 @@ import {
   saltOf,
 } from './frame.ts';
 import type { Job } from './job.ts';
+import { LsmTree, type TreeOptions, type TreeState } from './lsm-tree.ts';
+import { ManifestFiles } from './manifest.ts';
+import { Memtable } from './memtable.ts';
 import {
   readWalHeader,
   readWalRows,
   WAL_FIRST_COMMIT_OFFSET,
   type WalEnd,
   type WalHeader,
-} from './log-format.ts';
-import { LsmTree, type TreeOptions, type TreeState } from './lsm-tree.ts';
-import { ManifestFiles } from './manifest.ts';
-import { Memtable } from './memtable.ts';
+} from './wal-format.ts';
 
 /** An unflushed WAL file and its memtable. */
 export interface UnflushedWal {

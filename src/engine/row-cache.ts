@@ -8,7 +8,7 @@
  */
 
 import { type ByteString, isTextAt, readU32, writeU32 } from '../base/bytes.ts';
-import type { PackedKey } from '../base/key-words.ts';
+import type { PackedKey } from '../base/packed-key.ts';
 import { RowIndex } from '../base/row-index.ts';
 import { AdmissionFilter } from './cache.ts';
 

@@ -13,7 +13,7 @@ import { type Cache, cacheBaseOfFile } from './cache.ts';
 import { fileName } from './file-output.ts';
 import { FRAME_KIND, FrameScanner, readFrame, saltOf } from './frame.ts';
 import { countUpTo } from './ordered-keys.ts';
-import type { ScratchBlock } from './passing-block.ts';
+import type { ScratchBlock } from './scratch-block.ts';
 import { BLOCK_EMPTY, compareKey, rowCountOf, rowStart, rowsBelow, SSTableRow } from './sstable-row.ts';
 
 /** An SSTable's entry in the manifest. */

@@ -9,19 +9,19 @@
 
 import { type ByteString, byteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { LiveAccounting } from './balance.ts';
 import { Cache } from './cache.ts';
-import { ValueLogWriter } from './cold-writer.ts';
 import { FRAME_HEADER_BYTES, FRAME_KIND, type Frame, FrameScanner } from './frame.ts';
 import { type Job, READ_COST } from './job.ts';
 import type { JobContext } from './job-context.ts';
-import { INLINE_VALUE_BYTES_MAX, readWalRows, WAL_FIRST_COMMIT_OFFSET } from './log-format.ts';
+import { LiveAccounting } from './live-accounting.ts';
 import type { TreeInfo } from './manifest.ts';
 import { sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
-import { sequentialFinder } from './run.ts';
+import { sequentialFinder } from './sorted-run.ts';
 import type { SSTableRow } from './sstable-row.ts';
-import { type Compression, decodeValueBlock, type ValueHost, type ValueLogFile } from './value-file.ts';
+import { type Compression, decodeValueBlock, type ValueHost, type ValueLogFile } from './value-log-file.ts';
+import { ValueLogWriter } from './value-log-writer.ts';
+import { INLINE_VALUE_BYTES_MAX, readWalRows, WAL_FIRST_COMMIT_OFFSET } from './wal-format.ts';
 
 /** The fields of a candidate row, in the order of `PackedRows.fill`. */
 const VICTIM = 1;

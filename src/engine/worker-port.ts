@@ -9,9 +9,9 @@
 import type { ByteString } from '../base/bytes.ts';
 import type { ErrorCode } from '../base/errors.ts';
 import type { CompactionWindow } from './compaction.ts';
-import type { WalEnd } from './log-format.ts';
 import type { TreeInfo, ValueLogFileInfo } from './manifest.ts';
 import type { DamagedBlock } from './sstable.ts';
+import type { WalEnd } from './wal-format.ts';
 
 export interface JobWorker {
   /**

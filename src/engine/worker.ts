@@ -11,17 +11,17 @@ import { Cache } from './cache.ts';
 import { compact } from './compaction.ts';
 import { fileName, OutputFiles } from './file-output.ts';
 import { flushMemtable, type IsCounted } from './flush.ts';
-import { memtableOf, readWalFile } from './full-log.ts';
 import { type Job, JobRunner } from './job.ts';
 import type { JobContext } from './job-context.ts';
-import type { WalEnd } from './log-format.ts';
 import { valueLogFileName } from './manifest.ts';
 import type { Memtable } from './memtable.ts';
-import { TableCache } from './open-tables.ts';
 import type { SSTableHost } from './sstable.ts';
 import { SSTABLE_BLOCK_BYTES } from './sstable-row.ts';
-import { type Compression, ValueLogFile } from './value-file.ts';
+import { TableCache } from './table-cache.ts';
+import { type Compression, ValueLogFile } from './value-log-file.ts';
 import { valueLogGc } from './value-log-gc.ts';
+import type { WalEnd } from './wal-format.ts';
+import { memtableOf, readWalFile } from './wal-reader.ts';
 import type { JobWorker, Task, TaskResult, WorkerReport } from './worker-port.ts';
 
 export interface LocalWorkerOptions {

@@ -9,10 +9,11 @@
 import { CodedError } from '../base/errors.ts';
 import type { Disk, DiskDone, DiskFile } from '../ports/disk.ts';
 import type { Durability, StorageWrite } from '../ports/storage.ts';
-import type { DurableWatermark } from './durable-number.ts';
+import type { DurableWatermark } from './durable-watermark.ts';
 import { fileName } from './file-output.ts';
 import { FRAME_HEADER_BYTES, FRAME_KIND, frameBytes, saltOf, sealFrame } from './frame.ts';
 import type { Wait } from './job.ts';
+import type { WalBuffer } from './memtable.ts';
 import {
   WAL_FIRST_COMMIT_OFFSET,
   WAL_HEADER_BYTES,
@@ -22,8 +23,7 @@ import {
   walRowBytes,
   writeWalHeader,
   writeWalRow,
-} from './log-format.ts';
-import type { WalBuffer } from './memtable.ts';
+} from './wal-format.ts';
 
 type Done = (error?: CodedError) => void;
 

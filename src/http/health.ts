@@ -10,7 +10,7 @@
 
 import type { NodeApi } from '../node/api/api.ts';
 import { type NodeStatus, REFUSAL_CODES, type ReasonCode } from '../node/api/status.ts';
-import { partitionsWithoutQuorum } from '../node/status/reach.ts';
+import { partitionsWithoutQuorum } from '../node/status/availability.ts';
 
 export interface Readiness {
   readonly ready: boolean;

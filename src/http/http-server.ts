@@ -16,7 +16,7 @@
  * | `/openapi.json`             | the OpenAPI document of the data API                            |
  *
  * Health checks and metrics are served under any host name. All other routes check Host and Origin
- * (`api/guard.ts`).
+ * (`src/http/api/origin-check.ts`).
  */
 
 import type { Socket } from 'node:net';
@@ -34,13 +34,13 @@ import {
   noRouteProblem,
   sendProblem,
 } from './api/data-api.ts';
-import { OriginCheck } from './api/guard.ts';
 import { rewriteKeyUrl, splitUrl } from './api/key.ts';
+import { OriginCheck } from './api/origin-check.ts';
 import { Problem } from './api/problem.ts';
 import { TIMEOUT_MS_MAX } from './api/schemas.ts';
 import type { Commands } from './api/user-node.ts';
-import { ClientErrorHandler } from './broken-input.ts';
 import { withCertificates } from './certificate.ts';
+import { ClientErrorHandler } from './client-errors.ts';
 import { withClientLimits } from './client-limits.ts';
 import { readinessOf } from './health.ts';
 import { withoutKeyNames } from './key-names.ts';

@@ -15,7 +15,7 @@ import {
   Registry,
 } from 'prom-client';
 import type { MemberView, NodeApi, NodeFigures } from '../node/api/api.ts';
-import type { RebalanceStats } from '../node/api/move-figures.ts';
+import type { RebalanceStats } from '../node/api/rebalance-stats.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { SIBLING_BOUNDS } from '../node/shared/sibling-watch.ts';
 import {

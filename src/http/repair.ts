@@ -9,7 +9,7 @@
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyInstance } from 'fastify';
 import type { NodeApi } from '../node/api/api.ts';
-import type { RepairProgress } from '../node/api/repair-demand.ts';
+import type { RepairProgress } from '../node/api/repair.ts';
 
 /** A line of the stream. */
 export interface RepairLine extends Omit<RepairProgress, 'beganAt'> {

@@ -13,7 +13,7 @@ import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { PlanCache } from '../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../coordinator/policy.ts';
-import { MerkleForest } from '../merkle/hash-forest.ts';
+import { MerkleForest } from '../merkle/merkle-forest.ts';
 import type { NodeId, TransportHandler } from '../ports/transport.ts';
 import type { Replica } from '../replica/replica.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
@@ -42,9 +42,9 @@ import type {
   WriteDone,
   WriteProgress,
 } from './api/api.ts';
-import type { RebalanceStats } from './api/move-figures.ts';
 import type { NodeOptions, NodePorts } from './api/options.ts';
-import type { RepairDone, RepairProgress, RepairRequest } from './api/repair-demand.ts';
+import type { RebalanceStats } from './api/rebalance-stats.ts';
+import type { RepairDone, RepairProgress, RepairRequest } from './api/repair.ts';
 import type { NodeStatus } from './api/status.ts';
 import { ClockRecovery } from './clocks/clock-recovery.ts';
 import { SlotConsensus } from './consensus/slot-consensus.ts';
@@ -58,7 +58,7 @@ import type { FamilyHandler } from './peers/handler.ts';
 import type { Link, LinkEvents, Links } from './peers/links.ts';
 import { PolicyHandler } from './policies/policy-handler.ts';
 import { PubSubHandler } from './pubsub/pubsub-handler.ts';
-import { RebalanceHandler } from './rebalancing/move-handler.ts';
+import { RebalanceHandler } from './rebalancing/rebalance-handler.ts';
 import { DiskLossDetector } from './recovery/disk-loss-detector.ts';
 import { Rebuild, type RebuildSource } from './recovery/rebuild.ts';
 import { RowRepairer } from './recovery/row-repair.ts';
@@ -77,7 +77,7 @@ import { NodeCounters } from './shared/counters.ts';
 import { nodeIdHex } from './shared/id-hex.ts';
 import { clockMark, Identity } from './shared/identity.ts';
 import { InFlightRequests } from './shared/in-flight-requests.ts';
-import { NodeReporter } from './status/node-facts.ts';
+import { NodeReporter } from './status/node-reporter.ts';
 import { HorizonHandler } from './tombstones/horizon-handler.ts';
 import { knownTopology, TopologyHandler } from './topology/topology-handler.ts';
 import { TrackingHandler } from './tracking/tracking-handler.ts';

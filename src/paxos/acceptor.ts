@@ -11,8 +11,8 @@
  */
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { verifiedBody, withChecksum } from '../base/checksummed-record.ts';
 import { CodedError } from '../base/errors.ts';
-import { verifiedBody, withChecksum } from '../base/sealed-note.ts';
 import { type Ballot, isBelow, readBallot, writeBallot } from './ballot.ts';
 
 /** An accepted proposal. */

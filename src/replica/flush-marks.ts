@@ -7,8 +7,8 @@
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
+import { verifiedBody, verifiedFixedBody, withChecksum } from '../base/checksummed-record.ts';
 import { CodedError } from '../base/errors.ts';
-import { verifiedBody, verifiedFixedBody, withChecksum } from '../base/sealed-note.ts';
 import type { Storage, StorageWrite } from '../ports/storage.ts';
 import { DATABASE_COUNT, databaseOf, databaseSlot } from '../ring/databases.ts';
 import { META_PREFIX, type RowKey } from '../rows/key.ts';

@@ -13,7 +13,7 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { readU48, writeU48 } from '../base/bytes.ts';
-import { verifiedFixedBody, withChecksum } from '../base/sealed-note.ts';
+import { verifiedFixedBody, withChecksum } from '../base/checksummed-record.ts';
 import { TimestampOffset } from '../causality/timestamp-offset.ts';
 import type { Storage } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';

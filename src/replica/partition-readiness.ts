@@ -16,7 +16,7 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { readU48, writeU48 } from '../base/bytes.ts';
-import { verifiedBody, withChecksum } from '../base/sealed-note.ts';
+import { verifiedBody, withChecksum } from '../base/checksummed-record.ts';
 import type { Storage } from '../ports/storage.ts';
 import { slotCounted } from '../ring/databases.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';

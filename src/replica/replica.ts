@@ -38,7 +38,7 @@ import {
 import { isSiblingsRow, withoutFlushed } from '../rows/siblings.ts';
 import { FlushMarks } from './flush-marks.ts';
 import { Horizons } from './horizons.ts';
-import { MetadataStore } from './notes.ts';
+import { MetadataStore } from './metadata-store.ts';
 import type { MergeSource, ReadWaiter, ReplicaOptions } from './replica-options.ts';
 import { SlotMarks } from './slot-marks.ts';
 import { damagedStored, peekHeader, peekStored } from './stored-bytes.ts';

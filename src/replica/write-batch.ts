@@ -21,7 +21,7 @@ export interface StoredWaiter {
 
 export interface WriteBatch {
   rows: Map<ByteString, Uint8Array>;
-  /** Changes made through `notes.ts`, readable by key; undefined deletes. Allocated on first use. */
+  /** Changes made through `metadata-store.ts`, readable by key; undefined deletes. Allocated on first use. */
   metadata: Map<ByteString, Uint8Array | undefined> | undefined;
   /** Writes that are not read back from the batch: node metadata and row deletions. */
   blindWrites: StorageWrite[];

@@ -13,7 +13,7 @@
 import { unreachable } from '../base/assert.ts';
 import { type ByteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import type { SortedList } from '../base/ordered.ts';
+import type { SortedList } from '../base/sorted-list.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import {
   changeIn,

@@ -7,8 +7,8 @@
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Sibling } from '../causality/version-set.ts';
-import { EntryIndex, EntrySorter, scoreOfValue, valueOfScore } from './entries.ts';
-import { ExpiryQueue } from './expiring.ts';
+import { EntryIndex, EntrySorter, scoreOfValue, valueOfScore } from './entry-index.ts';
+import { ExpiryQueue } from './expiry-queue.ts';
 import { KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
 import { type Entry, type NamedValue, Part, seriesOf } from './part.ts';
 import { bytesOfEntry, type PartLimits, Parts, type SeriesDigests } from './parts.ts';

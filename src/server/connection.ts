@@ -4,7 +4,7 @@
  * Backpressure: while too many commands are in flight or too many replies are unread, parsing stops, and soon
  * so does reading from the socket. A slow client thus fills its own machine's buffers, not the node's. The
  * exception is a client that reads nothing, because it may be writing a whole pipeline first
- * (`stall-watch.ts`). Its commands are still executed and its replies buffered, up to a limit at which it is
+ * (`stall-detector.ts`). Its commands are still executed and its replies buffered, up to a limit at which it is
  * closed.
  *
  * Replies are written once per event-loop iteration, in a single write. They are encoded into a writer
@@ -22,7 +22,7 @@ import { readFrom } from './input.ts';
 import type { ServerLimits } from './limits.ts';
 import { Output } from './output.ts';
 import { type Protocol, type Reply, ReplyQueue, type ReplySink, type TicketPool } from './reply-queue.ts';
-import { StallDetector } from './stall-watch.ts';
+import { StallDetector } from './stall-detector.ts';
 import type { ServerStatistics } from './statistics.ts';
 
 /** Executes commands: the command layer's dispatcher, or a fake in tests. */

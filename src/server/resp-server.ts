@@ -10,8 +10,8 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import { ByteWriter } from '../base/bytes.ts';
 import type { Session } from '../commands/core/session.ts';
+import type { EventLoop } from '../ports/event-loop.ts';
 import type { Log } from '../ports/log.ts';
-import type { EventLoop } from '../ports/turn.ts';
 import type { Account } from '../users/account.ts';
 import { Connection, type ConnectionHost, type Executor } from './connection.ts';
 import type { ServerLimits } from './limits.ts';

@@ -15,7 +15,7 @@
 
 import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
-import { formatDuration, plural } from '../base/words.ts';
+import { formatDuration, plural } from '../base/format.ts';
 import { place } from '../ring/placement.ts';
 import { Table } from '../ring/table.ts';
 import { checkAddresses, checkMember, checkWeight, invalidRequest, ringMember } from './checks.ts';

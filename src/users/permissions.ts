@@ -11,7 +11,7 @@
  */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../base/bytes.ts';
-import { packArguments, unpackArguments } from '../base/packed-words.ts';
+import { packArguments, unpackArguments } from '../base/packed-arguments.ts';
 import { ErrorReply } from '../resp/value.ts';
 import { hasKeys, keyAccessOf } from './key-access.ts';
 import type { KnownCommand, KnownCommands } from './known-command.ts';

@@ -7,7 +7,7 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../base/bytes.ts';
-import { packArguments, unpackArguments } from '../base/packed-words.ts';
+import { packArguments, unpackArguments } from '../base/packed-arguments.ts';
 import { splitInline } from '../resp/inline.ts';
 import type { KnownCommands } from './known-command.ts';
 import { RULE_SYNTAX, Selector } from './selector.ts';

@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { Collection } from '../../src/rows/collection.ts';
-import { EntryIndex, scoreOfEntry, valueOfScore } from '../../src/rows/entries.ts';
+import { EntryIndex, scoreOfEntry, valueOfScore } from '../../src/rows/entry-index.ts';
 import { type RowKey, rowKeyOf } from '../../src/rows/key.ts';
 import { Layout } from '../../src/rows/layout.ts';
 import { mergeRows } from '../../src/rows/merge.ts';

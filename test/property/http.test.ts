@@ -8,10 +8,10 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { bytesOf } from '../../src/base/bytes.ts';
 import { brokenBytes, checkBytes, checkConversation, wildRequest } from '../fuzz/http-fuzz.ts';
+import { TurnTime } from '../support/cpu-time.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { type HttpApi, putSiblings, withHttpApi } from '../support/http-api.ts';
 import { sendRaw } from '../support/http-raw.ts';
-import { TurnTime } from '../support/turn-time.ts';
 
 /** No request keeps the others waiting for so long, milliseconds of CPU time. */
 const blockedMsMax = 500;

@@ -12,7 +12,7 @@ import {
   type VersionId,
   versionsOf,
   writeRegister,
-} from '../../src/coordinator/joined-note.ts';
+} from '../../src/coordinator/multi-value-register.ts';
 
 const nodes = ['a', 'b', 'c'];
 

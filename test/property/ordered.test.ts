@@ -1,9 +1,9 @@
-/** The long list in order (`src/base/ordered.ts`) against an array, while it grows and shrinks at its ends and anywhere. */
+/** The long list in order (`src/base/sorted-list.ts`) against an array, while it grows and shrinks at its ends and anywhere. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { SortedList } from '../../src/base/ordered.ts';
 import { Prng } from '../../src/base/prng.ts';
+import { SortedList } from '../../src/base/sorted-list.ts';
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
 

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { MerkleForest } from '../../src/merkle/hash-forest.ts';
+import { MerkleForest } from '../../src/merkle/merkle-forest.ts';
 import { RowHash } from '../../src/merkle/row-hash.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';

@@ -27,7 +27,7 @@ import {
   withoutDead,
   writeInto,
 } from '../../src/causality/version-set.ts';
-import { decodeContext, encodeContext } from '../../src/rows/context.ts';
+import { decodeContext, encodeContext } from '../../src/rows/causal-context.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import {

@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import type { RebalanceStats } from '../../src/node/api/move-figures.ts';
+import type { RebalanceStats } from '../../src/node/api/rebalance-stats.ts';
 import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { Nodes } from './nodes.ts';

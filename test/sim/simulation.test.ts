@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { describe, it } from 'node:test';
 import { causesDataLoss, FAULT_KINDS, isAllowed } from '../../sim/faults.ts';
-import { isFaultFree } from '../../sim/oracles/calm.ts';
+import { isFaultFree } from '../../sim/oracles/fault-free.ts';
 import { drawPlan, isLinearizablePlan, type Plan, readPlan, writePlan } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
 import { shrinkPlan } from '../../sim/shrink.ts';

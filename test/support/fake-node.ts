@@ -9,7 +9,7 @@ import { CodedError } from '../../src/base/errors.ts';
 import { murmur3 } from '../../src/base/murmur3.ts';
 import { Hlc } from '../../src/causality/hlc.ts';
 import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
-import { versionsOf, writeRegister } from '../../src/coordinator/joined-note.ts';
+import { versionsOf, writeRegister } from '../../src/coordinator/multi-value-register.ts';
 import { POLICY_PRESETS, type Policy } from '../../src/coordinator/policy.ts';
 import {
   type CollectionDone,
@@ -34,10 +34,10 @@ import {
   type WriteDone,
   type WriteProgress,
 } from '../../src/node/api/api.ts';
-import type { RebalanceStats } from '../../src/node/api/move-figures.ts';
-import { NO_REBALANCING } from '../../src/node/api/move-figures.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
-import type { RepairDone, RepairProgress, RepairRequest } from '../../src/node/api/repair-demand.ts';
+import type { RebalanceStats } from '../../src/node/api/rebalance-stats.ts';
+import { NO_REBALANCING } from '../../src/node/api/rebalance-stats.ts';
+import type { RepairDone, RepairProgress, RepairRequest } from '../../src/node/api/repair.ts';
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { PubSubHandler } from '../../src/node/pubsub/pubsub-handler.ts';
 import { KeyState, TransactionView } from '../../src/node/requests/batches/transaction-view.ts';
@@ -45,15 +45,15 @@ import { ScriptHandler } from '../../src/node/scripts/script-handler.ts';
 import type { NodeContext } from '../../src/node/shared/context.ts';
 import { nodeIdHex } from '../../src/node/shared/id-hex.ts';
 import { ScriptRegistry } from '../../src/node/shared/script-registry.ts';
+import { availabilityOf } from '../../src/node/status/availability.ts';
 import { nodeStatus, type StatusParts } from '../../src/node/status/node-status.ts';
-import { availabilityOf } from '../../src/node/status/reach.ts';
 import { TrackingHandler } from '../../src/node/tracking/tracking-handler.ts';
 import { databaseOf } from '../../src/ring/databases.ts';
 import { place } from '../../src/ring/placement.ts';
 import { slotOf } from '../../src/ring/slots.ts';
 import type { Table } from '../../src/ring/table.ts';
+import { encodeContext } from '../../src/rows/causal-context.ts';
 import { Collection } from '../../src/rows/collection.ts';
-import { encodeContext } from '../../src/rows/context.ts';
 import { type RowKey, rowKeyOf } from '../../src/rows/key.ts';
 import {
   BODY_TOMBSTONE,

@@ -8,7 +8,7 @@ import { ByteReader, ByteWriter, bytesOf } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
-import { MerkleForest } from '../../src/merkle/hash-forest.ts';
+import { MerkleForest } from '../../src/merkle/merkle-forest.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import type { PartitionOutcome } from '../../src/node/repair/outcome.ts';
 import { RepairMarks } from '../../src/node/repair/repair-marks.ts';

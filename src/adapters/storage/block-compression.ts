@@ -9,7 +9,7 @@
 
 import * as zlib from 'node:zlib';
 import { CodedError } from '../../base/errors.ts';
-import type { Compression } from '../../engine/value-file.ts';
+import type { Compression } from '../../engine/value-log-file.ts';
 
 const zstandard = 1;
 const deflate = 2;

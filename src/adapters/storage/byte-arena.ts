@@ -16,7 +16,7 @@
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
-import type { PackedKey } from '../../base/key-words.ts';
+import type { PackedKey } from '../../base/packed-key.ts';
 import { ROW_OFFSET, ROW_SLAB, ROW_WORDS, type RowTable } from './row-table.ts';
 
 export const slabBytes = 262_144;

@@ -14,7 +14,7 @@
 import { assert } from '../../base/assert.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { PackedKey } from '../../base/key-words.ts';
+import { PackedKey } from '../../base/packed-key.ts';
 import { RowIndex } from '../../base/row-index.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Random } from '../../ports/random.ts';

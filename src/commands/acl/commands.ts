@@ -12,7 +12,7 @@ import { categoriesOfCommand, type Selector } from '../../users/selector.ts';
 import { clampedIntegerOf, isWord, refuse } from '../core/arguments.ts';
 import { type Call, findSubcommand, type HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { accessRequestsOf, firstDenial, mayReadAll } from './permission.ts';
+import { accessRequestsOf, firstDenial, mayReadAll } from './authorization.ts';
 
 const errorPassword = errorReply(
   'ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096',

@@ -11,8 +11,8 @@
 
 import { type ByteString, bytesOf, equalBytes, utf8Text } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { packArguments, unpackArguments } from '../../base/packed-words.ts';
-import { versionsOf } from '../../coordinator/joined-note.ts';
+import { packArguments, unpackArguments } from '../../base/packed-arguments.ts';
+import { versionsOf } from '../../coordinator/multi-value-register.ts';
 import type { NodeApi, PolicyDone, VersionsChange } from '../../node/api/api.ts';
 import { TOPIC_PATTERN } from '../../node/api/pubsub.ts';
 import { Account, DEFAULT_USER } from '../../users/account.ts';

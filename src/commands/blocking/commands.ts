@@ -12,7 +12,7 @@ import { formatDouble, parseDouble } from '../../resp/number.ts';
 import { type DoubleReply, ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
-import { permissionError } from '../acl/permission.ts';
+import { permissionError } from '../acl/authorization.ts';
 import { refuse } from '../core/arguments.ts';
 import { checkKeyCount } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';

@@ -11,7 +11,7 @@
 import { bytesOf, utf8Text } from '../../base/bytes.ts';
 import type { MemberView, NodeApi } from '../../node/api/api.ts';
 import { nodeIdHex } from '../../node/shared/id-hex.ts';
-import { partitionsWithoutQuorum } from '../../node/status/reach.ts';
+import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { cacheEncoding } from '../../resp/encoder.ts';
 import { MapReply, type RespValue, VerbatimReply } from '../../resp/value.ts';

@@ -20,7 +20,7 @@ import {
   TOPIC_NODES,
   TOPIC_PATTERN,
 } from '../../node/api/pubsub.ts';
-import { partitionsWithoutQuorum } from '../../node/status/reach.ts';
+import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import { applicationOf } from '../connection/client-application.ts';
 import type { CommandContext } from '../core/command.ts';
 

@@ -10,7 +10,7 @@
 
 import type { MemberView } from '../../node/api/api.ts';
 import { nodeIdHex } from '../../node/shared/id-hex.ts';
-import { partitionsWithoutQuorum } from '../../node/status/reach.ts';
+import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import { MapReply, NULL_ARRAY, type RespValue, SimpleString } from '../../resp/value.ts';
 import { refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';

@@ -6,7 +6,7 @@ import { type ByteString, byteString, utf8Text } from '../../base/bytes.ts';
 import { type ErrorReply, MapReply, OK, PONG, RESET, type RespValue } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { DEFAULT_USER } from '../../users/account.ts';
-import { recordDenial } from '../acl/permission.ts';
+import { recordDenial } from '../acl/authorization.ts';
 import { clampedIntegerOf, integer32Of, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import {

@@ -13,7 +13,7 @@ import type { WatchedKey } from '../transactions/codec.ts';
 import { ConnectionGate } from './connection-gate.ts';
 import { type Footprint, PipelineOrder } from './pipeline-order.ts';
 import { QueuedCommands } from './queued-commands.ts';
-import type { Subscriptions } from './subscriber.ts';
+import type { Subscriptions } from './subscriptions.ts';
 import type { Tracking } from './tracking.ts';
 
 /** The socket operations that the server provides to a session. */

@@ -7,12 +7,13 @@ import { assert } from '../../base/assert.ts';
 import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
 import { type ByteString, byteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { unpackArguments } from '../../base/packed-words.ts';
+import { unpackArguments } from '../../base/packed-arguments.ts';
 import { policyFromText, policyText } from '../../coordinator/policy-text.ts';
 import { MapReply, OK, SimpleString } from '../../resp/value.ts';
-import { CONTEXT_BYTES_MAX } from '../../rows/context.ts';
+import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
 import type { RowBody } from '../../rows/row.ts';
 import { BODY_TOMBSTONE, KIND_STRING } from '../../rows/row.ts';
+import { readVersionsAsJson } from '../collection-json.ts';
 import {
   EXPIRE_UNITS,
   expireTimeError,
@@ -22,7 +23,6 @@ import {
   refuse,
   syntaxError,
 } from '../core/arguments.ts';
-import { readVersionsAsJson } from '../core/collection-json.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { COLLECTION_COMMANDS, STEP_NAMES, type Step, transact } from '../transactions/conditional-batch.ts';

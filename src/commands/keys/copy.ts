@@ -1,7 +1,7 @@
 /**
  * RENAME, RENAMENX, COPY and MOVE: commands on two keys, which may be on different nodes.
  *
- * Within a slot they run atomically as one transaction (`src/commands/core/multi-key.ts`).
+ * Within a slot they run atomically as one transaction (`src/commands/multi-key.ts`).
  *
  * No transaction spans two slots, so across slots they run in steps: read the source, write the destination
  * with the source's expiry, and, for a rename, delete the source *if it is unchanged*. Between the steps

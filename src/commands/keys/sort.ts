@@ -13,7 +13,7 @@ import { slotOf } from '../../ring/slots.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../../rows/names.ts';
 import { KIND_STRING, rowKind, rowValue } from '../../rows/row.ts';
-import { mayReadAll } from '../acl/permission.ts';
+import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';

@@ -1,13 +1,13 @@
 /** Latency and load diagnostics: LATENCY, SLOWLOG, COMMANDLOG and HOTKEYS. */
 
 import { byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
+import { formatDuration } from '../../base/format.ts';
 import type { Histogram } from '../../base/histogram.ts';
 import { memoized } from '../../base/memoized.ts';
-import { formatDuration } from '../../base/words.ts';
 import { type ErrorReply, MapReply, OK, type RespValue, VerbatimReply } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
-import { mayReadAll } from '../acl/permission.ts';
+import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, Command, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';

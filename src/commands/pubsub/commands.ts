@@ -17,7 +17,7 @@ import { errorReply, replyOfError } from '../core/error-replies.ts';
 import { gather } from '../core/node-requests.ts';
 import type { QueuedCommand } from '../core/queued-commands.ts';
 import type { Session } from '../core/session.ts';
-import { Subscriptions } from '../core/subscriber.ts';
+import { Subscriptions } from '../core/subscriptions.ts';
 
 /** The longest channel name that fits in a peer message. */
 const nameBytesMax = 65_000;

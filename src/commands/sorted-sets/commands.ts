@@ -7,7 +7,7 @@ import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
 import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
-import { scoreOfValue } from '../../rows/entries.ts';
+import { scoreOfValue } from '../../rows/entry-index.ts';
 import { KIND_SORTED_SET } from '../../rows/names.ts';
 import type { Values } from '../../rows/values.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';

@@ -5,7 +5,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { Collection } from '../../rows/collection.ts';
-import { scoreOfEntry, scoreOfValue, valueOfScore } from '../../rows/entries.ts';
+import { scoreOfEntry, scoreOfValue, valueOfScore } from '../../rows/entry-index.ts';
 import type { Entry } from '../../rows/part.ts';
 
 export interface ScoredMember {

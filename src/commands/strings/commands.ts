@@ -250,7 +250,7 @@ function mset(call: Call): void {
 }
 
 /**
- * Within a slot this runs as one transaction (`src/commands/core/multi-key.ts`). Across slots it is not
+ * Within a slot this runs as one transaction (`src/commands/multi-key.ts`). Across slots it is not
  * atomic: if none of the keys exists, each is set with NX, and if another client sets one of them first, the
  * others are deleted again.
  */

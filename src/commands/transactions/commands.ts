@@ -18,7 +18,7 @@ import { isSamePolicy } from '../../coordinator/policy.ts';
 import type { Versions } from '../../node/api/api.ts';
 import { NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
-import { permissionErrorInTransaction } from '../acl/permission.ts';
+import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { refuse } from '../core/arguments.ts';
 import { Call, type CallRunner, type CommandLookup, type HandlerTable } from '../core/command.ts';
 import { CommandError, errorReply, replyOfError } from '../core/error-replies.ts';

@@ -23,7 +23,7 @@
 
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes, utf8Text } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { unpackArguments } from '../../base/packed-words.ts';
+import { unpackArguments } from '../../base/packed-arguments.ts';
 import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type {

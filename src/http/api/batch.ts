@@ -8,21 +8,21 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { ByteString } from '../../base/bytes.ts';
 import type { Log } from '../../ports/log.ts';
-import { type Fields, keyFields, objectText, siblingsText, valueFields } from './answers.ts';
 import type { Authenticator } from './authentication.ts';
 import { etagOf, type Precondition, preconditionOf, UNCONDITIONAL } from './etag.ts';
 import { keyOfJson, storedKey } from './key.ts';
 import { deleteKey, isIdempotent, type Options, putValue, readVersions } from './operations.ts';
-import { PROBLEM_KINDS, Problem, problemBody, problemOf, withRequestOutcome } from './problem.ts';
-import { expireAtOf, optionsOf } from './request-options.ts';
-import { type BatchOperation, BODIES, type ConsistencyQuery, QUERIES, validate } from './schemas.ts';
 import {
   bytesOfOperation,
   operationsBytesMax,
   type ParsedOperations,
   parseOperations,
-} from './sent-operations.ts';
+} from './operations-body.ts';
+import { PROBLEM_KINDS, Problem, problemBody, problemOf, withRequestOutcome } from './problem.ts';
+import { expireAtOf, optionsOf } from './request-options.ts';
+import { type BatchOperation, BODIES, type ConsistencyQuery, QUERIES, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
+import { type Fields, keyFields, objectText, siblingsText, valueFields } from './value-json.ts';
 
 /** Limit on the concurrent operations of one batch. */
 const concurrencyMax = 16;

@@ -2,7 +2,7 @@
  * The HTTP data API: registers the routes under `/v1`, their shared hooks, and `/openapi.json`.
  *
  * ```
- * request ─► Host and Origin checks (guard.ts) ─► authentication (401) ─► concurrency limit (503)
+ * request ─► Host and Origin checks (origin-check.ts) ─► authentication (401) ─► concurrency limit (503)
  *         ─► body, within the route's size limit ─► handler ─► response or problem (problem.ts)
  * ```
  *
@@ -22,7 +22,6 @@ import { addJoinTokenRoute, type PeerTlsView, TOKEN_METHODS } from './join-token
 import { KEY_ROUTE, POLICY_ROUTE } from './key.ts';
 import { addListRoute } from './list.ts';
 import { addMessageRoutes, MESSAGES_ROUTE } from './messages.ts';
-import { addKeyRoutes } from './one-key.ts';
 import { openApiDocument } from './openapi.ts';
 import { addPolicyRoutes } from './policies.ts';
 import {
@@ -35,6 +34,7 @@ import {
   problemOf,
   withRequestOutcome,
 } from './problem.ts';
+import { addKeyRoutes } from './single-key.ts';
 import { addTopologyRoutes, isPublicRoute, TOPOLOGY_METHODS, topologyRoute } from './topology.ts';
 import { addTransactionRoute, TRANSACTIONS_ROUTE } from './transactions.ts';
 

@@ -13,7 +13,7 @@
  */
 
 import type { Versions } from '../../node/api/api.ts';
-import { CONTEXT_BYTES_MAX } from '../../rows/context.ts';
+import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
 import { Problem } from './problem.ts';
 
 /** The precondition of a write. */

@@ -26,12 +26,12 @@ import {
   TOPIC_CHANNEL,
   TOPIC_PATTERN,
 } from '../../node/api/pubsub.ts';
-import { keyFields, objectText } from './answers.ts';
 import type { Authenticator } from './authentication.ts';
 import { base64Of } from './key.ts';
 import { Problem, type ProblemCode } from './problem.ts';
 import { validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
+import { keyFields, objectText } from './value-json.ts';
 
 /** Relative to `/v1`. */
 export const MESSAGES_ROUTE = '/messages';

@@ -9,11 +9,11 @@
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { readVersionsAsJson } from '../../commands/core/collection-json.ts';
+import { readVersionsAsJson } from '../../commands/collection-json.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import type { RequestOptions, UpdateReply, Versions } from '../../node/api/api.ts';
 import { UpdateError } from '../../node/api/api.ts';
-import { decodeContext } from '../../rows/context.ts';
+import { decodeContext } from '../../rows/causal-context.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
 import type { Precondition } from './etag.ts';

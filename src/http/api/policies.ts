@@ -17,15 +17,15 @@ import { policyFromText, policyFromValue, policyText, policyView } from '../../c
 import type { PolicyChange, PolicyEntry } from '../../node/api/api.ts';
 import type { PoliciesStatus } from '../../node/api/status.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
-import { formatTime } from './answers.ts';
 import type { Authenticator } from './authentication.ts';
 import { base64Of, POLICIES_PATH, POLICY_ROUTE, pathDecoded, splitUrl, storedKey } from './key.ts';
 import { decodeJsonBody, parseJsonBody } from './media.ts';
-import { isJson } from './one-key.ts';
 import { POLICY_CHANGE_QUERY, POLICY_QUERY } from './policy-schemas.ts';
 import { markIdempotent, Problem } from './problem.ts';
 import { validate } from './schemas.ts';
+import { isJson } from './single-key.ts';
 import type { UserNode } from './user-node.ts';
+import { formatTime } from './value-json.ts';
 
 const bodyBytesMax = 4096;
 

@@ -8,11 +8,11 @@
  */
 
 import type { NodeApi } from '../../node/api/api.ts';
-import type { RebalanceStats } from '../../node/api/move-figures.ts';
+import type { RebalanceStats } from '../../node/api/rebalance-stats.ts';
 import type { Shares, Table } from '../../ring/table.ts';
 import { type MemberState, memberState } from '../../topology/member-state.ts';
 import type { ChangeKind, Topology, TopologyChange, TopologyPhase } from '../../topology/topology.ts';
-import { formatTime } from './answers.ts';
+import { formatTime } from './value-json.ts';
 
 export interface TopologyMemberJson extends Shares {
   readonly id: string;

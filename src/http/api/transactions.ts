@@ -9,7 +9,7 @@
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
-import { packArguments } from '../../base/packed-words.ts';
+import { packArguments } from '../../base/packed-arguments.ts';
 import {
   type Step,
   type StepName,
@@ -18,22 +18,22 @@ import {
   transact,
 } from '../../commands/transactions/conditional-batch.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
-import { keyFields, objectText, valueField } from './answers.ts';
 import type { Authenticator } from './authentication.ts';
 import { type Precondition, preconditionOf } from './etag.ts';
 import { bytesOfText, keyOfJson, storedKey } from './key.ts';
 import type { Representation } from './media.ts';
 import { NO_USABLE_ETAG, toHttpError } from './operations.ts';
-import { type FailedOperation, markIdempotent, Problem } from './problem.ts';
-import { sharedOptionsOf, ttlMsOf } from './request-options.ts';
-import { BODIES, QUERIES, type TransactionOperation, validate } from './schemas.ts';
 import {
   bytesOfOperation,
   operationsBytesMax,
   type ParsedOperations,
   parseOperations,
-} from './sent-operations.ts';
+} from './operations-body.ts';
+import { type FailedOperation, markIdempotent, Problem } from './problem.ts';
+import { sharedOptionsOf, ttlMsOf } from './request-options.ts';
+import { BODIES, QUERIES, type TransactionOperation, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
+import { keyFields, objectText, valueField } from './value-json.ts';
 
 /** Relative to `/v1`. */
 export const TRANSACTIONS_ROUTE = '/transactions';

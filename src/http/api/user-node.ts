@@ -6,9 +6,9 @@
 
 import { assert } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import { accessRequestsOf, firstDenial } from '../../commands/acl/permission.ts';
+import { accessRequestsOf, firstDenial } from '../../commands/acl/authorization.ts';
 import type { CommandContext, Requester } from '../../commands/core/command.ts';
-import { mayReceive } from '../../commands/core/subscriber.ts';
+import { mayReceive } from '../../commands/core/subscriptions.ts';
 import { CONDITIONAL_BATCH_TRANSACTION } from '../../commands/transactions/conditional-batch.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';

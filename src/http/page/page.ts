@@ -104,7 +104,7 @@ function acceptsHtml({ accept = '' }: IncomingHttpHeaders): boolean {
 }
 
 /**
- * Returns the headers to use for the origin check (`api/guard.ts`). Following a link from another site to `/`
+ * Returns the headers to use for the origin check (`src/http/api/origin-check.ts`). Following a link from another site to `/`
  * is allowed, because only the user sees the response.
  */
 export function siteHeaders(url: string, headers: IncomingHttpHeaders): IncomingHttpHeaders {

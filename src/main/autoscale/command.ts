@@ -10,8 +10,8 @@ import { EXIT } from '../common/exit-codes.ts';
 import { formatProblems } from '../config/config.ts';
 import { Autoscaler } from './autoscaler.ts';
 import { actionLine, decisionLine } from './decision-lines.ts';
+import { AutoscaleEndpoints, listenAddressOf } from './endpoints.ts';
 import { MetricsPoller } from './metrics-poller.ts';
-import { AutoscaleEndpoints, listenAddressOf } from './page.ts';
 import type { Provisioner } from './provisioner.ts';
 import { type AutoscaleConfig, loadAutoscale } from './settings.ts';
 

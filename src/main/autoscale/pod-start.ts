@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { SecureRandom } from '../../adapters/random.ts';
 import { DiskStorage, storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { LevelDbReader, levelDbDirectory } from '../../adapters/storage/leveldb/database.ts';
-import { storedTopology } from '../../node/topology/topology-note.ts';
+import { storedTopology } from '../../node/topology/topology-storage.ts';
 import { LOG_SILENT } from '../../ports/log.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { Output } from '../cli/cluster-seeds.ts';

@@ -2,7 +2,7 @@
  * Formats the output of `dure node`: a change's progress line, its plan and outcome, and the member table.
  */
 
-import { formatBytes, formatCount, formatDuration, plural } from '../../base/words.ts';
+import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import type {
   TopologyChangeJson,
   TopologyMemberJson,

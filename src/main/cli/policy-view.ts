@@ -5,7 +5,7 @@
  * the likely cause is given below the table.
  */
 
-import { formatDuration } from '../../base/words.ts';
+import { formatDuration } from '../../base/format.ts';
 import type { PoliciesResponse, PolicyJson, PrefixJson } from '../../http/api/policies.ts';
 import type { PoliciesStatus } from '../../node/api/status.ts';
 

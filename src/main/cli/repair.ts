@@ -5,7 +5,7 @@
  * progress is summed.
  */
 
-import { formatBytes, formatCount, formatDuration, plural } from '../../base/words.ts';
+import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import type { RepairLine } from '../../http/repair.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import {

@@ -6,7 +6,7 @@
  */
 
 import { byteString, utf8Bytes } from '../../base/bytes.ts';
-import { plural } from '../../base/words.ts';
+import { plural } from '../../base/format.ts';
 import type { ListsJson, TopologyMemberJson, TopologyResponse } from '../../http/api/topology-json.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import { EXIT } from '../common/exit-codes.ts';

@@ -5,7 +5,7 @@
  * severity, but the text always carries the same information.
  */
 
-import { formatBytes, formatCount, formatDuration, plural } from '../../base/words.ts';
+import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import type { StatusResponse } from '../../http/status.ts';
 import type { FileStats } from '../../ports/storage.ts';
 import type { MemberState } from '../../topology/member-state.ts';

@@ -5,7 +5,7 @@
  * several nodes is listed once with their IDs. The worst severity is the cluster's verdict.
  */
 
-import { plural } from '../../base/words.ts';
+import { plural } from '../../base/format.ts';
 import { HIDDEN_PREFIX } from '../../http/key-names.ts';
 import type { StatusResponse } from '../../http/status.ts';
 import type { MemberStatus, ReasonCode, StatusReason, UpdateFamily, Verdict } from '../../node/api/status.ts';

@@ -2,7 +2,7 @@
 
 import type { ChildProcess } from 'node:child_process';
 import type { ClusterNode } from './files.ts';
-import type { NodeSpec } from './running-nodes.ts';
+import type { NodeSpec } from './node-specs.ts';
 
 export interface Child {
   readonly spec: NodeSpec;

@@ -22,15 +22,8 @@ import { LockedError, lockDirectory, lockOwner } from '../process/directory-lock
 import { VERSION } from '../version.ts';
 import { commandOf, dataDirOptions, displayPath } from './command-hints.ts';
 import { type ClusterFile, dataOf, departedFrom, ignoreFolder, readClusterFile } from './files.ts';
+import { DEV_NODES_MAX, earlierSpecs, hasChanged, type NodeSpec, nodeSpecOf, portOf } from './node-specs.ts';
 import { Resize } from './resize.ts';
-import {
-  DEV_NODES_MAX,
-  earlierSpecs,
-  hasChanged,
-  type NodeSpec,
-  nodeSpecOf,
-  portOf,
-} from './running-nodes.ts';
 import { formatRemoved, Supervisor, signalOwner } from './supervisor.ts';
 
 export interface DevOptions {

@@ -20,8 +20,8 @@ import { type Child, ManagedChild } from './child-process.ts';
 import { commandOf, restartCommand } from './command-hints.ts';
 import type { FaultRequest } from './fault-injection.ts';
 import { dataOf, departedFrom, writeClusterFile } from './files.ts';
+import { type NodeSpec, nextNodeSpec, nodeOf, writeNodeConfig } from './node-specs.ts';
 import { claimRestartRequest, finishRestartRequest } from './restart.ts';
-import { type NodeSpec, nextNodeSpec, nodeOf, writeNodeConfig } from './running-nodes.ts';
 
 export type { Child } from './child-process.ts';
 

@@ -17,7 +17,7 @@ import { existsSync } from 'node:fs';
 import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
 import { identityKey } from '../../node/shared/identity.ts';
-import { storedTopology } from '../../node/topology/topology-note.ts';
+import { storedTopology } from '../../node/topology/topology-storage.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';

@@ -18,9 +18,9 @@ import type { Row, RowBody } from '../../rows/row.ts';
 import type { Values } from '../../rows/values.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
-import type { RebalanceStats } from './move-figures.ts';
 import type { PubSubApi } from './pubsub.ts';
-import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from './repair-demand.ts';
+import type { RebalanceStats } from './rebalance-stats.ts';
+import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from './repair.ts';
 import type { ScriptsApi } from './scripts.ts';
 import type { NodeStatus } from './status.ts';
 import type { TrackingApi } from './tracking.ts';
@@ -69,7 +69,7 @@ export interface Versions {
   /** Newest first; empty if the key does not exist. There are several only after concurrent writes. */
   readonly versions: readonly Version[];
   /**
-   * The causal context: opaque bytes, at most `CONTEXT_BYTES_MAX` (`src/rows/context.ts`). Two reads with
+   * The causal context: opaque bytes, at most `CONTEXT_BYTES_MAX` (`src/rows/causal-context.ts`). Two reads with
    * equal contexts saw the same versions. A key that never existed has the empty context.
    */
   readonly context: Uint8Array;
@@ -434,7 +434,7 @@ export interface NodeApi extends KeysApi {
   setMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void;
   /**
    * Like `setMetadata`, for multi-version entries, which preserve concurrent changes. Their names begin with
-   * `+`, and `versionsOf` (`src/coordinator/joined-note.ts`) reads them. An empty version deletes the entry.
+   * `+`, and `versionsOf` (`src/coordinator/multi-value-register.ts`) reads them. An empty version deletes the entry.
    */
   updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void;
   /** Calls `listener` now, and after each change of `notes`. */

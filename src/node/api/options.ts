@@ -5,11 +5,11 @@
 
 import type { PolicyTable } from '../../coordinator/policy.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { EventLoop } from '../../ports/event-loop.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Durability, Storage, StorageUsage } from '../../ports/storage.ts';
 import type { NodeId, Transport } from '../../ports/transport.ts';
-import type { EventLoop } from '../../ports/turn.ts';
 import type { Table } from '../../ring/table.ts';
 import type { PartLimits } from '../../rows/parts.ts';
 import type { Topology, TopologyMember } from '../../topology/topology.ts';

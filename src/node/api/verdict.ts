@@ -3,9 +3,9 @@
  * recommended action, most severe first. Brief transient conditions are not reported.
  */
 
-import { formatBytes, formatDuration, plural } from '../../base/words.ts';
+import { formatBytes, formatDuration, plural } from '../../base/format.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { VECTOR_ENTRIES_MAX } from '../../rows/context.ts';
+import { VECTOR_ENTRIES_MAX } from '../../rows/causal-context.ts';
 import type { ChangeStatus, MemberStatus, NodeStatus, ReasonCode, StatusReason, Verdict } from './status.ts';
 
 /** A reachable member's replication lag above this is reported. Milliseconds. */

@@ -6,8 +6,8 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
-import { ReplicaBits } from '../../coordinator/owner-bits.ts';
 import { hasStrictQuorumOverlap, quorumOf } from '../../coordinator/policy.ts';
+import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import { compareRowTimestamp, type Row, type Timestamp } from '../../rows/row.ts';

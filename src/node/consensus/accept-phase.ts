@@ -14,14 +14,14 @@
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
-import { ReplicaBits } from '../../coordinator/owner-bits.ts';
 import type { Plan } from '../../coordinator/plan.ts';
+import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { ConsensusLog, ConsensusRecord, RecordId } from '../../replica/redo-records.ts';
-import { writeRecord, writeRecordId } from '../../replica/redo-records.ts';
+import type { ConsensusLog, ConsensusRecord, RecordId } from '../../replica/consensus-log.ts';
+import { writeRecord, writeRecordId } from '../../replica/consensus-log.ts';
 import { rowLogical, rowTime } from '../../rows/row.ts';
+import { ACCEPT, COMMIT } from '../../wire/consensus-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
-import { ACCEPT, COMMIT } from '../../wire/record-messages.ts';
 import type { WriteProgress } from '../api/api.ts';
 import type { Link } from '../peers/links.ts';
 import { type NodeContext, refusalCode } from '../shared/context.ts';

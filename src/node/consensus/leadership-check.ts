@@ -7,11 +7,11 @@
  * writes nothing to disk.
  */
 
-import { ReplicaBits } from '../../coordinator/owner-bits.ts';
 import type { Plan } from '../../coordinator/plan.ts';
+import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { writeFlushMarks } from '../../replica/flush-marks.ts';
-import { CONFIRM, writeSlotBallot } from '../../wire/record-messages.ts';
+import { CONFIRM, writeSlotBallot } from '../../wire/consensus-messages.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';

@@ -8,13 +8,13 @@
 
 import type { CodedError } from '../../base/errors.ts';
 import { type Ballot, compareBallots } from '../../paxos/ballot.ts';
-import { type FlushMark, isLaterFlush, NO_FLUSHES } from '../../replica/flush-marks.ts';
 import {
   type ConsensusRecord,
   type InDoubtOutcome,
   outcomeOf,
   type RecordId,
-} from '../../replica/redo-records.ts';
+} from '../../replica/consensus-log.ts';
+import { type FlushMark, isLaterFlush, NO_FLUSHES } from '../../replica/flush-marks.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import type { RowKey } from '../../rows/key.ts';
 import {

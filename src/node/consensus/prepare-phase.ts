@@ -10,8 +10,8 @@
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
-import { ReplicaBits } from '../../coordinator/owner-bits.ts';
 import type { Plan } from '../../coordinator/plan.ts';
+import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -22,9 +22,9 @@ import {
   type InDoubtOutcome,
   type RecordId,
   writeRecordId,
-} from '../../replica/redo-records.ts';
+} from '../../replica/consensus-log.ts';
 import type { Timestamp } from '../../rows/row.ts';
-import { PREPARE, writeOptional, writeSlotBallot } from '../../wire/record-messages.ts';
+import { PREPARE, writeOptional, writeSlotBallot } from '../../wire/consensus-messages.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError, isTooFarAhead, observeTimestamp, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';

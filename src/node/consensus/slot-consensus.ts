@@ -19,9 +19,9 @@ import { isLinearizablePolicy } from '../../coordinator/policy.ts';
 import { type Ballot, isBelow, readBallot, writeBallot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { ConsensusLog, ConsensusRecord, InDoubtOutcome, RecordId } from '../../replica/consensus-log.ts';
+import { readRecord, readRecordId, writeRecord } from '../../replica/consensus-log.ts';
 import { readFlushMarks } from '../../replica/flush-marks.ts';
-import type { ConsensusLog, ConsensusRecord, InDoubtOutcome, RecordId } from '../../replica/redo-records.ts';
-import { readRecord, readRecordId, writeRecord } from '../../replica/redo-records.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
 import {
@@ -31,15 +31,6 @@ import {
   TIMESTAMP_BYTES,
   TIMESTAMP_NONE,
 } from '../../rows/row.ts';
-import {
-  FAMILY_CONSENSUS,
-  writeFamilyHeader,
-  writeReadEqual,
-  writeReadFlushedUpTo,
-  writeReadTimestamp,
-  writeRefused,
-  writeStored,
-} from '../../wire/messages.ts';
 import {
   ACCEPT,
   COMMIT,
@@ -54,12 +45,21 @@ import {
   readOptional,
   writeOptional,
   writeSlotBallot,
-} from '../../wire/record-messages.ts';
+} from '../../wire/consensus-messages.ts';
+import {
+  FAMILY_CONSENSUS,
+  writeFamilyHeader,
+  writeReadEqual,
+  writeReadFlushedUpTo,
+  writeReadTimestamp,
+  writeRefused,
+  writeStored,
+} from '../../wire/messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeRow } from '../shared/context.ts';
-import { PendingAcknowledgement } from '../shared/owed-stored.ts';
+import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { type AcceptDone, AcceptPhase, isBusy } from './accept-phase.ts';
 import { adoptFlushMarks, sendFlushMarks, voteAfterFlushes } from './flushes.ts';
 import { LatestVersions, Leadership, type LeadershipDone, mayVote, type WonBallot } from './leadership.ts';

@@ -7,9 +7,9 @@
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { ConsensusLog, ConsensusRecord } from '../../replica/redo-records.ts';
+import type { ConsensusLog, ConsensusRecord } from '../../replica/consensus-log.ts';
+import { FETCH } from '../../wire/consensus-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
-import { FETCH } from '../../wire/record-messages.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { observeRow } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';

@@ -5,7 +5,7 @@
  * once, not once per replica, and never for a failed request. Events are derived from the reply, so writes
  * are no slower. Only `new` events (class `n`) make a write read the key first, at the slot's coordinator.
  *
- * Expiry is not caused by a request; see `expiry-watch.ts`.
+ * Expiry is not caused by a request; see `expiry-watcher.ts`.
  */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
@@ -38,7 +38,7 @@ import type { Policies } from '../requests/policies.ts';
 import type { Requests } from '../requests/requests.ts';
 import { isSiblingsPolicy } from '../requests/visible-value.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { ExpiryWatcher } from './expiry-watch.ts';
+import { ExpiryWatcher } from './expiry-watcher.ts';
 
 /**
  * The transaction that executes one update and also reports whether it created the key. Its name is sent to

@@ -5,7 +5,7 @@
  * (`src/node/handoff/handoff.ts`) schedules their delivery. This handler connects both to the node: it
  * receives HINT messages, sends rows as in-flight requests with a deadline, tracks liveness, and shrinks the
  * delivery window under client load. After a topology change it has misdirected hints forwarded
- * (`src/node/handoff/forwarding.ts`).
+ * (`src/node/handoff/hint-forwarder.ts`).
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -26,10 +26,10 @@ import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeRow, timestampNow } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
-import { PendingAcknowledgement } from '../shared/owed-stored.ts';
-import { HintForwarder } from './forwarding.ts';
+import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import type { Delivery } from './handoff.ts';
 import { HANDOFF_WINDOW_ROWS, Handoff } from './handoff.ts';
+import { HintForwarder } from './hint-forwarder.ts';
 import type { HintRegistry } from './hint-registry.ts';
 import { HintRepairer } from './hint-repair.ts';
 import type { TargetRole } from './hint-target.ts';

@@ -28,7 +28,7 @@ import { HINTS_END, HINTS_FIRST, hintKey, hintRowKey, hintSlot, hintTarget } fro
 import type { HintStore } from './hint-store.ts';
 import { HintTarget, type TargetRole, UNREADABLE_MAX, UnreadableHint } from './hint-target.ts';
 import { isFullHint, REFERENCE_BYTES, referenceOf, referenceTime, unreadableError } from './hint-value.ts';
-import { HintWatermark } from './hints-closed.ts';
+import { HintWatermark } from './hint-watermark.ts';
 
 export interface HintRegistryOptions {
   readonly storage: Storage;
@@ -508,7 +508,7 @@ export class HintRegistry {
 
   /**
    * The announced watermark, in timestamp milliseconds. This node holds no hinted row at or below it and will
-   * accept none, even after a restart (`hints-closed.ts`). It never falls.
+   * accept none, even after a restart (`hint-watermark.ts`). It never falls.
    */
   get hintsClosedUpTo(): number {
     return this.#watermark.announced;

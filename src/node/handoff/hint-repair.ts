@@ -7,7 +7,7 @@
  * the hint, or was written after the damage was found, the hint is deleted.
  *
  * If the row is older or a replica is unavailable, the hint stays, holds back the watermark
- * (`hints-closed.ts`), is reported as unreadable, and is checked again later, since another node may still
+ * (`hint-watermark.ts`), is reported as unreadable, and is checked again later, since another node may still
  * deliver a hint for the same row. If the damage lowered the timestamp, the hint is deleted too early; the
  * alarm and the count of damaged hints remain.
  */

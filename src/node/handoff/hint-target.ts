@@ -32,7 +32,7 @@ export class HintTarget {
   readonly references: OldestTime = new OldestTime();
   /** Hinted rows known to fail their checksum. They are included in `rows`. */
   readonly unreadable: Map<RowKey, UnreadableHint> = new Map();
-  /** Some hints may be misdirected and have not been scanned yet: see `forwarding.ts`. */
+  /** Some hints may be misdirected and have not been scanned yet: see `hint-forwarder.ts`. */
   isMisdirected = false;
   /** All misdirected hints have been forwarded to their future replicas. */
   isForwarded = false;

@@ -14,7 +14,7 @@ import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import { Hlc } from '../../causality/hlc.ts';
-import { type VersionId, versionsOf, writeRegister } from '../../coordinator/joined-note.ts';
+import { type VersionId, versionsOf, writeRegister } from '../../coordinator/multi-value-register.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { checkPolicy } from '../../coordinator/policy.ts';
 import type { StampedRule } from '../../coordinator/policy-document.ts';

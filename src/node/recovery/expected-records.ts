@@ -6,9 +6,9 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { verifiedBody, withChecksum } from '../../base/checksummed-record.ts';
 import { CodedError } from '../../base/errors.ts';
-import { verifiedBody, withChecksum } from '../../base/sealed-note.ts';
-import { formatDuration } from '../../base/words.ts';
+import { formatDuration } from '../../base/format.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { readMetadata } from '../../replica/stored-bytes.ts';

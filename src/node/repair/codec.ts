@@ -5,7 +5,7 @@
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { NodeHash } from '../../merkle/hash-forest.ts';
+import type { NodeHash } from '../../merkle/merkle-forest.ts';
 import type { RowHash } from '../../merkle/row-hash.ts';
 import { foldTime } from '../../merkle/row-hash.ts';
 import { isRowKey, type RowKey } from '../../rows/key.ts';

@@ -5,7 +5,7 @@
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import type { NodeHash, SlotRange } from '../../merkle/hash-forest.ts';
+import type { NodeHash, SlotRange } from '../../merkle/merkle-forest.ts';
 import type { RowHash } from '../../merkle/row-hash.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';

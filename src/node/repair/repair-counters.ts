@@ -1,6 +1,6 @@
 /** Anti-entropy counters since startup, and the statistics and status derived from them. */
 
-import type { RepairStats } from '../api/repair-demand.ts';
+import type { RepairStats } from '../api/repair.ts';
 import type { RepairStatus } from '../api/status.ts';
 import type { Descents } from './descent.ts';
 import type { PartitionOutcome } from './outcome.ts';

@@ -13,7 +13,7 @@
 
 import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { MerkleForest } from '../../merkle/hash-forest.ts';
+import type { MerkleForest } from '../../merkle/merkle-forest.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -21,7 +21,7 @@ import type { Table } from '../../ring/table.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { FAMILY_REPAIR } from '../../wire/messages.ts';
-import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from '../api/repair-demand.ts';
+import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from '../api/repair.ts';
 import type { RepairStatus } from '../api/status.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';

@@ -1,9 +1,9 @@
 /**
- * A write's only work for the Merkle trees: it marks its slot dirty (`src/merkle/hash-forest.ts`). It also
+ * A write's only work for the Merkle trees: it marks its slot dirty (`src/merkle/merkle-forest.ts`). It also
  * marks the partition if the row is orphaned (`orphan-marks.ts`).
  */
 
-import type { MerkleForest } from '../../merkle/hash-forest.ts';
+import type { MerkleForest } from '../../merkle/merkle-forest.ts';
 import type { RowWatcher } from '../../replica/replica.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';

@@ -8,8 +8,8 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import type { Freshness, MerkleForest, NodeHash, SlotRange } from '../../merkle/hash-forest.ts';
-import { BUCKETS_PER_SLOT } from '../../merkle/hash-forest.ts';
+import type { Freshness, MerkleForest, NodeHash, SlotRange } from '../../merkle/merkle-forest.ts';
+import { BUCKETS_PER_SLOT } from '../../merkle/merkle-forest.ts';
 import { RowHash } from '../../merkle/row-hash.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';

@@ -4,7 +4,7 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
-import type { RepairDone, RepairProgress } from '../api/repair-demand.ts';
+import type { RepairDone, RepairProgress } from '../api/repair.ts';
 import type { PartitionOutcome } from './outcome.ts';
 
 /** Maximum comparisons per pair, since a pair under continuous writes may never be equal. */

@@ -33,8 +33,6 @@ import {
   readShortHash,
   writeBits,
 } from '../../wire/repair-messages.ts';
-import type { LocalEntry, RequestedBucket, RequestedRoot } from './asked.ts';
-import { compareWithBucket, readRequestedBucket, readRequestedRoots } from './asked.ts';
 import type { Baseline, BucketDiff } from './codec.ts';
 import {
   BUCKETS_MAX,
@@ -58,6 +56,8 @@ import {
   writeHash,
   writeRow,
 } from './codec.ts';
+import type { LocalEntry, RequestedBucket, RequestedRoot } from './decoded-requests.ts';
+import { compareWithBucket, readRequestedBucket, readRequestedRoots } from './decoded-requests.ts';
 import type { CopiedRow, LocalRows, ScanOptions } from './ports.ts';
 import {
   ascending,

@@ -7,7 +7,7 @@
  * levels as a binary tree.
  */
 
-import { BUCKET_BITS, BUCKETS_PER_SLOT, SLOT_BITS, type SlotRange } from '../../merkle/hash-forest.ts';
+import { BUCKET_BITS, BUCKETS_PER_SLOT, SLOT_BITS, type SlotRange } from '../../merkle/merkle-forest.ts';
 import type { RowHash } from '../../merkle/row-hash.ts';
 
 const leafBits = SLOT_BITS + BUCKET_BITS;

@@ -24,6 +24,7 @@ import {
   TIMESTAMP_NONE,
 } from '../../rows/row.ts';
 import { isDerivedTimestamp } from '../../rows/siblings.ts';
+import { OVERTAKEN } from '../../wire/consensus-messages.ts';
 import type { ForwardHeader, MessageHandler, ScanRow } from '../../wire/messages.ts';
 import {
   FORWARD_READ,
@@ -40,13 +41,12 @@ import {
   writeRefused,
   writeScanReply,
 } from '../../wire/messages.ts';
-import { OVERTAKEN } from '../../wire/record-messages.ts';
 import type { RequestOptions, UpdateReply, WriteProgress } from '../api/api.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from '../shared/context.ts';
-import { PendingAcknowledgement } from '../shared/owed-stored.ts';
+import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { ConditionalWriteHandler } from './batches/conditional-write-handler.ts';
 import {
   readUpdateCall,

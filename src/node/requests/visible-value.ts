@@ -5,7 +5,7 @@
 
 import { CodedError } from '../../base/errors.ts';
 import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
-import { encodeContext } from '../../rows/context.ts';
+import { encodeContext } from '../../rows/causal-context.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row, RowBody, Timestamp } from '../../rows/row.ts';
 import { encodeRow, isRowLive, KIND_TOMBSTONE, TIMESTAMP_NONE } from '../../rows/row.ts';

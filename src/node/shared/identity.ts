@@ -12,8 +12,8 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { readU32, readU48, writeU32, writeU48 } from '../../base/bytes.ts';
+import { verifiedFixedBody, withChecksum } from '../../base/checksummed-record.ts';
 import { CodedError } from '../../base/errors.ts';
-import { verifiedFixedBody, withChecksum } from '../../base/sealed-note.ts';
 import type { HlcReading } from '../../causality/hlc.ts';
 import { Hlc } from '../../causality/hlc.ts';
 import { TimestampOffset } from '../../causality/timestamp-offset.ts';

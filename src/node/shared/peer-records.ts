@@ -16,8 +16,8 @@
  */
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { verifiedBody, withChecksum } from '../../base/checksummed-record.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { verifiedBody, withChecksum } from '../../base/sealed-note.ts';
 import type { WriteEvent } from '../../causality/version-set.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';

@@ -32,8 +32,8 @@ import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Replica } from '../../replica/replica.ts';
+import { decodeContext, latestOf, reaffirmingOf, VECTOR_ENTRIES_MAX } from '../../rows/causal-context.ts';
 import type { Collection, Prune } from '../../rows/collection.ts';
-import { decodeContext, latestOf, reaffirmingOf, VECTOR_ENTRIES_MAX } from '../../rows/context.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row, RowBody, Timestamp, TimestampParts } from '../../rows/row.ts';
 import {

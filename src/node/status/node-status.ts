@@ -8,7 +8,7 @@ import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { memberState } from '../../topology/member-state.ts';
 import type { MemberView, NodeApi } from '../api/api.ts';
-import { NO_REBALANCING } from '../api/move-figures.ts';
+import { NO_REBALANCING } from '../api/rebalance-stats.ts';
 import type {
   ChangeStatus,
   HintsStatus,
@@ -25,7 +25,7 @@ import type {
 import { isSettled, reasonsOf, type VerdictContext, verdictOf } from '../api/verdict.ts';
 import type { DiskLossStats } from '../recovery/disk-loss-detector.ts';
 import type { HorizonStatus } from '../tombstones/horizon-handler.ts';
-import type { Availability } from './reach.ts';
+import type { Availability } from './availability.ts';
 
 /** The raw inputs from the node's components. */
 export interface StatusParts extends VerdictContext {

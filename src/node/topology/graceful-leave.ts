@@ -10,7 +10,7 @@
 import type { Topology } from '../../topology/topology.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { EpochTracker } from './topology-watch.ts';
+import type { EpochTracker } from './epoch-tracker.ts';
 
 /**
  * How long departing members have to confirm the epoch, and how long they then wait for the remaining

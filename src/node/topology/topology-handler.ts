@@ -2,7 +2,7 @@
  * The topology handler: learns, stores and spreads topology epochs, and votes on the next one.
  *
  * Every frame carries its sender's epoch, so a member that is behind is noticed and sent the latest.
- * `topology-driver.ts` proposes epochs, `topology-votes.ts` is the Paxos acceptor, and `topology-watch.ts`
+ * `topology-driver.ts` proposes epochs, `topology-votes.ts` is the Paxos acceptor, and `epoch-tracker.ts`
  * spreads them. See docs/internals/topology.md for the protocol and its invariants.
  *
  * An epoch is installed in this order:
@@ -48,13 +48,13 @@ import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import { DISK_RECORD_WAIT_MS } from '../recovery/disk-loss-detector.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { EpochTracker } from './epoch-tracker.ts';
 import { GracefulLeave, type PendingEpoch } from './graceful-leave.ts';
 import { TopologyDriver } from './topology-driver.ts';
-import { encodeTopologyRecord, storedTopology, topologyKey } from './topology-note.ts';
+import { encodeTopologyRecord, storedTopology, topologyKey } from './topology-storage.ts';
 import { TopologyVotes } from './topology-votes.ts';
-import { EpochTracker } from './topology-watch.ts';
 
-export { knownTopology } from './topology-note.ts';
+export { knownTopology } from './topology-storage.ts';
 
 const tickMs = 20;
 /** Delay before retrying if an epoch could not be stored, in milliseconds. */

@@ -13,8 +13,8 @@ import { ACCEPTOR_NEW, Acceptor, type AcceptorAnswer, type AcceptorReply } from 
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { VotesRecord } from './topology-note.ts';
-import { ABSTAINS_ALWAYS, encodeVotes, storedVotes, votesKey } from './topology-note.ts';
+import type { VotesRecord } from './topology-storage.ts';
+import { ABSTAINS_ALWAYS, encodeVotes, storedVotes, votesKey } from './topology-storage.ts';
 
 export type AnswerDone = (answer: AcceptorAnswer) => void;
 

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { createZstdCompress, createZstdDecompress } from 'node:zlib';
 import { blockCompression, blockCompressionWith } from '../../../src/adapters/storage/block-compression.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { type Compression, decodeValueBlock } from '../../../src/engine/value-file.ts';
+import { type Compression, decodeValueBlock } from '../../../src/engine/value-log-file.ts';
 
 const blocks = [5000, 1, 16_384, 300_000].map((length) =>
   Uint8Array.from({ length }, (_, i) => (i % 100 < 50 ? 7 : (i * i) >>> 5)),

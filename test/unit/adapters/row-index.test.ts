@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { ROW_WORDS, RowTable } from '../../../src/adapters/storage/row-table.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
-import { PackedKey } from '../../../src/base/key-words.ts';
+import { PackedKey } from '../../../src/base/packed-key.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { RowIndex } from '../../../src/base/row-index.ts';
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { connect } from '../../../client/index.ts';
-import { BUDGET_NAMES, CALL_NAMES, CONNECT_NAMES, NEAR_CACHE_NAMES } from '../../../client/names.ts';
+import { BUDGET_NAMES, CALL_NAMES, CONNECT_NAMES, NEAR_CACHE_NAMES } from '../../../client/option-names.ts';
 import { createNode } from '../../../embed/index.ts';
 import { failure } from '../../support/failure.ts';
 import { FakeNodes } from '../../support/fake-nodes.ts';

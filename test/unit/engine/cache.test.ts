@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { PackedKey } from '../../../src/base/key-words.ts';
+import { PackedKey } from '../../../src/base/packed-key.ts';
 import { AdmissionFilter } from '../../../src/engine/cache.ts';
 import { RowCache } from '../../../src/engine/row-cache.ts';
 import { EngineWorld } from './engine-world.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
-import { readEntries } from '../../../src/engine/reader.ts';
+import { readEntries } from '../../../src/engine/range-reader.ts';
 import { openStore } from '../../../src/engine/recovery.ts';
 import { EngineWorld } from './engine-world.ts';
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { blockCompression } from '../../../src/adapters/storage/block-compression.ts';
 import { openStore } from '../../../src/engine/recovery.ts';
-import { sequentialFinder } from '../../../src/engine/run.ts';
+import { sequentialFinder } from '../../../src/engine/sorted-run.ts';
 import { EngineWorld } from './engine-world.ts';
 
 test('keys asked for in order cost a read a block', () => {

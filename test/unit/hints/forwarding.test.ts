@@ -5,8 +5,8 @@ import { describe, test } from 'node:test';
 import { loadMutant } from '../../../sim/mutants/load.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { HintForwarder } from '../../../src/node/handoff/forwarding.ts';
 import { type Delivery, Handoff } from '../../../src/node/handoff/handoff.ts';
+import { HintForwarder } from '../../../src/node/handoff/hint-forwarder.ts';
 import { HINTS_FIRST, hintKey, hintRowKey } from '../../../src/node/handoff/hint-keys.ts';
 import { Budget } from '../../../src/node/shared/throttle.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
@@ -342,8 +342,8 @@ function seedOfLoss(seeds: number, forwardingClass = HintForwarder): number {
 
 test('no acknowledged row is lost, whatever happens in between', async () => {
   assert.equal(seedOfLoss(100), -1);
-  const file = 'src/node/handoff/forwarding.ts';
-  const broken = await loadMutant<typeof import('../../../src/node/handoff/forwarding.ts')>(
+  const file = 'src/node/handoff/hint-forwarder.ts';
+  const broken = await loadMutant<typeof import('../../../src/node/handoff/hint-forwarder.ts')>(
     'hint-of-gone-dropped',
     file,
   );

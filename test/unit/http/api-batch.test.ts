@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { splitBatch } from '../../../src/http/api/batch-text.ts';
+import { splitBatch } from '../../../src/http/api/batch-parser.ts';
 import { Problem } from '../../../src/http/api/problem.ts';
 import { KIND_STRING, rowValue } from '../../../src/rows/row.ts';
 import { type HttpApi, putSiblings, withHttpApi } from '../../support/http-api.ts';

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { HttpServer } from '../../../src/http/http-server.ts';
 import type { RespServerView } from '../../../src/http/metrics.ts';
 import type { RepairLine } from '../../../src/http/repair.ts';
-import type { RepairDone, RepairProgress, RepairRequest } from '../../../src/node/api/repair-demand.ts';
+import type { RepairDone, RepairProgress, RepairRequest } from '../../../src/node/api/repair.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 

@@ -23,14 +23,14 @@ import {
   writeClusterFile,
   writeNodeFile,
 } from '../../../src/main/dev/files.ts';
-import { claimRestartRequest, finishRestartRequest } from '../../../src/main/dev/restart.ts';
 import {
   earlierSpecs,
   nodeOf,
   nodeSpecOf,
   portOf,
   writeNodeConfig,
-} from '../../../src/main/dev/running-nodes.ts';
+} from '../../../src/main/dev/node-specs.ts';
+import { claimRestartRequest, finishRestartRequest } from '../../../src/main/dev/restart.ts';
 
 describe('the files of dure dev', () => {
   const root = mkdtempSync(join(tmpdir(), 'dure-files-'));

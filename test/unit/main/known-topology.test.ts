@@ -12,7 +12,7 @@ import { departureOf, watchTopology } from '../../../src/main/process/departure.
 import { readMembersFile } from '../../../src/main/process/identity-file.ts';
 import { checkIdentity, findTopology, replicasBeforeOpen } from '../../../src/main/process/known-topology.ts';
 import { identityKey } from '../../../src/node/shared/identity.ts';
-import { encodeTopologyRecord, topologyKey } from '../../../src/node/topology/topology-note.ts';
+import { encodeTopologyRecord, topologyKey } from '../../../src/node/topology/topology-storage.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { place } from '../../../src/ring/placement.ts';

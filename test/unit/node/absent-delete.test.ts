@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import { UPDATES } from '../../../src/commands/strings/updates.ts';
-import { TransactionKeys } from '../../../src/commands/transactions/view-data.ts';
+import { TransactionKeys } from '../../../src/commands/transactions/transaction-keys.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { TransactionFunction, UpdateReply } from '../../../src/node/api/api.ts';
 import { slotOf } from '../../../src/ring/slots.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { before, it } from 'node:test';
-import { SortedList } from '../../../src/base/ordered.ts';
+import { SortedList } from '../../../src/base/sorted-list.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { type FakeClient, type FakeFacts, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';

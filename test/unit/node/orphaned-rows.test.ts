@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { MerkleForest } from '../../../src/merkle/hash-forest.ts';
+import { MerkleForest } from '../../../src/merkle/merkle-forest.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import { OrphanedRows } from '../../../src/node/rebalancing/orphaned-rows.ts';
 import { OrphanMarks } from '../../../src/node/repair/orphan-marks.ts';

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ByteWriter } from '../../../src/base/bytes.ts';
+import { withChecksum } from '../../../src/base/checksummed-record.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { withChecksum } from '../../../src/base/sealed-note.ts';
 import { Link } from '../../../src/node/peers/link.ts';
 import { expectedRecordsKey } from '../../../src/node/recovery/expected-records.ts';
 import { type PeerAnswer, PeerAnswers } from '../../../src/node/recovery/peer-answers.ts';

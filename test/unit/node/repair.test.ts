@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import type { RepairProgress } from '../../../src/node/api/repair-demand.ts';
+import type { RepairProgress } from '../../../src/node/api/repair.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { writeFamilyHeader } from '../../../src/wire/messages.ts';

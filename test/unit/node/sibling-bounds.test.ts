@@ -18,7 +18,7 @@ import { NodeCounters } from '../../../src/node/shared/counters.ts';
 import { drawActor } from '../../../src/node/shared/identity.ts';
 import { type ComposerContext, SiblingComposer } from '../../../src/node/shared/sibling-composer.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
-import { decodeContext, encodeContext } from '../../../src/rows/context.ts';
+import { decodeContext, encodeContext } from '../../../src/rows/causal-context.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { mergeRows } from '../../../src/rows/merge.ts';
 import { KIND_STRING, type Row, TIMESTAMP_NONE } from '../../../src/rows/row.ts';

@@ -8,7 +8,7 @@ import type { CausalContext } from '../../../src/causality/version-set.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { Versions } from '../../../src/node/api/api.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import { encodeContext, VECTOR_ENTRIES_MAX } from '../../../src/rows/context.ts';
+import { encodeContext, VECTOR_ENTRIES_MAX } from '../../../src/rows/causal-context.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_STRING } from '../../../src/rows/row.ts';
 import { SIBLINGS_BYTES_MAX } from '../../../src/rows/siblings.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { topologyKey, votesKey } from '../../../src/node/topology/topology-note.ts';
+import { topologyKey, votesKey } from '../../../src/node/topology/topology-storage.ts';
 import { TOPOLOGY_PROMISE } from '../../../src/wire/topology-messages.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';

@@ -6,12 +6,12 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type ByteString, bytesOf } from '../../../src/base/bytes.ts';
-import { accessRequestsOf } from '../../../src/commands/acl/permission.ts';
+import { accessRequestsOf } from '../../../src/commands/acl/authorization.ts';
 import { UserRegistry } from '../../../src/commands/acl/user-registry.ts';
 import { CommandTable } from '../../../src/commands/core/command-lookup.ts';
 import { HANDLERS } from '../../../src/commands/handlers.ts';
 import { COMMANDS } from '../../../src/commands/metadata.ts';
-import { versionsOf } from '../../../src/coordinator/joined-note.ts';
+import { versionsOf } from '../../../src/coordinator/multi-value-register.ts';
 import type { PolicyChange } from '../../../src/node/api/api.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { FakeFacts } from '../../support/fake-facts.ts';

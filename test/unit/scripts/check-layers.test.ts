@@ -304,7 +304,7 @@ describe('the layer checker', () => {
 
   test('allows the client no packages, and TCP in one file', () => {
     assert.deepEqual(violations('client/socket.ts', "import 'node:net';"), []);
-    assert.deepEqual(violations('client/engine.ts', "import 'node:net';"), ['layer']);
+    assert.deepEqual(violations('client/dispatcher.ts', "import 'node:net';"), ['layer']);
     assert.deepEqual(violations('client/socket.ts', "import 'node:fs';"), ['layer']);
     assert.deepEqual(violations('client/codec.ts', "import 'zod';"), ['layer']);
   });

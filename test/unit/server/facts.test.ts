@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { ProcessContext, type ProcessContextOptions } from '../../../src/server/facts.ts';
+import { ProcessContext, type ProcessContextOptions } from '../../../src/server/process-context.ts';
 import { command, startServer } from '../../support/resp-server.ts';
 import { delay, until } from '../../support/wait.ts';
 

@@ -12,7 +12,7 @@ import type { ClassicLevel, Iterator } from 'classic-level';
 import { type ByteString, byteString, readU48 } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { StorageEntry } from '../../../ports/storage.ts';
-import { readDurableSequence } from './commit-promise.ts';
+import { readDurableSequence } from './durable-sequence.ts';
 import { scanLogs } from './log-scan.ts';
 
 type Database = ClassicLevel<Uint8Array, Uint8Array>;

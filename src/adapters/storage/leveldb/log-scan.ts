@@ -4,7 +4,7 @@
  * LevelDB silently skips a damaged region of its log and replays the rest. But each batch carries its first
  * sequence number and its row count, so gaps are detectable. A valid batch after a damaged region, or a jump
  * in sequence numbers, is a hole. Damage with nothing valid after it is a torn tail, which is normal after a
- * crash; `commit-promise.ts` shows whether that tail was durable.
+ * crash; `durable-sequence.ts` shows whether that tail was durable.
  *
  * The format is described in LevelDB's `doc/log_format.md`: 32 KiB blocks of fragments, each a 7-byte header
  * (masked CRC-32C, length, type) and data.

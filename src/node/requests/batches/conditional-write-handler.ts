@@ -24,7 +24,7 @@ import {
   type ConditionalKey,
   OVER,
   readConditionalWrite,
-} from '../../../wire/guard-messages.ts';
+} from '../../../wire/conditional-write-messages.ts';
 import {
   FAMILY_CONDITIONAL_WRITES,
   writeReadEqual,
@@ -34,7 +34,7 @@ import {
 import type { FamilyHandler } from '../../peers/handler.ts';
 import type { Link } from '../../peers/links.ts';
 import { isTooFarAhead, type NodeContext, observeRow } from '../../shared/context.ts';
-import { PendingAcknowledgement } from '../../shared/owed-stored.ts';
+import { PendingAcknowledgement } from '../../shared/pending-acknowledgement.ts';
 
 type WriteOver = (link: Link, id: number, rowKey: ByteString, row: Row, base: Timestamp) => void;
 

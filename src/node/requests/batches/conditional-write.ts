@@ -14,7 +14,7 @@ import type { CodedError, ErrorCode } from '../../../base/errors.ts';
 import { hedgeDelayMs } from '../../../coordinator/hedge.ts';
 import type { Plan } from '../../../coordinator/plan.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { type ConditionalKey, writeConditionalWrite } from '../../../wire/guard-messages.ts';
+import { type ConditionalKey, writeConditionalWrite } from '../../../wire/conditional-write-messages.ts';
 import type { Link } from '../../peers/links.ts';
 import { deadlineError, type NodeContext, quorumError } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';

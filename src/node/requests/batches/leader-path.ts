@@ -14,7 +14,7 @@
 
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import { reachableNodes } from '../../../coordinator/plan.ts';
-import type { ConsensusRecord, InDoubtOutcome } from '../../../replica/redo-records.ts';
+import type { ConsensusRecord, InDoubtOutcome } from '../../../replica/consensus-log.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import {

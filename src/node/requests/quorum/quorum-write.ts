@@ -41,7 +41,7 @@ import { rowKeySlot } from '../../../rows/key.ts';
 import type { Row, RowBody, Timestamp, TimestampParts } from '../../../rows/row.ts';
 import { encodeRow, rowLogical, rowTime } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
-import { writeOver } from '../../../wire/guard-messages.ts';
+import { writeOver } from '../../../wire/conditional-write-messages.ts';
 import { writeHint } from '../../../wire/hint-messages.ts';
 import { writeWrite } from '../../../wire/messages.ts';
 import type { WriteDone, WriteProgress } from '../../api/api.ts';

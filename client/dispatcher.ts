@@ -1,0 +1,410 @@
+/**
+ * The dispatcher routes each call to a node, retries it when that is safe, and enforces its deadline.
+ *
+ * A call goes to the first replica of its key that is connected, has not just failed it, and is not cooling
+ * down (`cooldowns.ts`). If there is none, it goes to any node. If no node is connected, it waits until its
+ * deadline.
+ *
+ * Retry rules:
+ * - A request that was never sent is retried at once, without using the retry budget.
+ * - A request that a node rejected without executing it (`RETRYABLE_CODES`) is retried on another node, with
+ *   backoff and within the budget.
+ * - A request with an unknown outcome (connection lost after sending, or `UNKNOWN`) is retried only if the
+ *   operation is repeatable. Reads always are; for writes see docs/coding/typescript-client.md.
+ */
+
+import { ErrorReply, type PushReply, type RespValue } from '../src/resp/value.ts';
+import { RETRYABLE_CODES, RetryBudget, type RetryBudgetOptions, retryDelayMs } from './backoff.ts';
+import { blockOn } from './blocking-attempt.ts';
+import { BlockingCommands } from './blocking-commands.ts';
+import { Call, type CallHost, type CallOptions, type Operation } from './call.ts';
+import type { Connection } from './connection.ts';
+import { Cooldowns } from './cooldowns.ts';
+import { deadlineMsMax } from './deadlines.ts';
+import { Directory, type DirectoryOptions } from './directory.ts';
+import { DureError, invalid } from './errors.ts';
+import { Emitter } from './events.ts';
+import type { Link } from './link.ts';
+import { ClientCounters } from './metrics.ts';
+import { type BlockingCommand, type ConsistencyArgs, withConsistency } from './operations.ts';
+import { slotOfText } from './topology.ts';
+
+export interface DispatcherOptions {
+  readonly directory: DirectoryOptions;
+  readonly deadlineMs: number;
+  /** Maximum number of calls in flight or waiting for a node. Further calls are rejected. */
+  readonly callsMax: number;
+  readonly retryBudget: RetryBudgetOptions;
+  /** The slot of all keys in a database other than 0; undefined if keys are hashed individually. */
+  readonly slot: number | undefined;
+  /** `any` picks nodes at random, like a client without a slot map. */
+  readonly routing: 'replicas' | 'any';
+  readonly random: () => number;
+}
+
+/** Observer of push messages and connection changes. */
+export interface NodeWatcher {
+  pushed?(message: PushReply): void;
+  /** Called when a ready connection closes. */
+  lost?(): void;
+  /** Called when a connection becomes ready or the slot map is refreshed. */
+  available?(): void;
+}
+
+/** Granularity of deadline checks. */
+const deadlineTickMs = 10;
+const noNodes: readonly string[] = [];
+
+const now = (): number => performance.now();
+
+export class Dispatcher implements CallHost {
+  readonly emitter: Emitter = new Emitter();
+  readonly counters: ClientCounters = new ClientCounters();
+  readonly watchers: NodeWatcher[] = [];
+  /** Blocking commands in progress. */
+  readonly #blocking: BlockingCommands;
+  readonly #options: DispatcherOptions;
+  readonly #budget: RetryBudget;
+  readonly #directory: Directory;
+  readonly #cooldowns: Cooldowns = new Cooldowns();
+  readonly #calls: Set<Call<unknown>> = new Set();
+  /** Calls waiting for a connected node. */
+  readonly #waiting: Set<Call<unknown>> = new Set();
+  #deadlineTimer: NodeJS.Timeout | undefined;
+  #handshakeError: DureError | undefined;
+  #closed = false;
+  /** Set if a connection was too full to accept the call being dispatched. */
+  #isFull = false;
+  /** Called when the last in-flight call settles during `close`. */
+  #onIdle: (() => void) | undefined;
+
+  constructor(options: DispatcherOptions) {
+    this.#options = options;
+    // Each attempt must time out well before its connection would be closed as silent.
+    this.#blocking = new BlockingCommands(Math.min(1000, options.directory.link.limits.silenceMsMax * 0.4));
+    this.#budget = new RetryBudget(options.retryBudget);
+    this.#directory = new Directory(options.directory, this.emitter, this.counters, {
+      available: () => this.#onAvailable(),
+      handshakeRejected: (code, reason) => this.#onHandshakeRejected(code, reason),
+      pushed: (message) => {
+        for (const watcher of this.watchers) watcher.pushed?.(message);
+      },
+      lost: () => {
+        for (const watcher of this.watchers) watcher.lost?.();
+      },
+    });
+  }
+
+  /** Default deadline of a call. */
+  get deadlineMs(): number {
+    return this.#options.deadlineMs;
+  }
+
+  /** True if all keys are in one slot, as in a database other than 0. */
+  get isOneSlot(): boolean {
+    return this.#options.slot !== undefined;
+  }
+
+  isStrict(key: string): boolean {
+    return this.#directory.policies?.isStrict(key) === true;
+  }
+
+  get callsInFlight(): number {
+    return this.#calls.size;
+  }
+
+  /** Resolves once a node is connected and the slot map and policies are known. */
+  async connected(): Promise<void> {
+    const deadline = now() + this.#options.deadlineMs;
+    const directory = this.#directory;
+    while (!directory.hasReady || directory.topology === undefined || directory.policies === undefined) {
+      if (this.#handshakeError !== undefined) throw this.#handshakeError;
+      if (now() > deadline) throw this.#unreachable('no node could be reached');
+      await new Promise((resolve) => setTimeout(resolve, 5));
+    }
+  }
+
+  /** Executes an operation. The promise rejects only with a `DureError`. */
+  call<T>(operation: Operation<T>, options: CallOptions | undefined): Promise<T> {
+    return new Promise<T>((resolve, reject) => {
+      const outcome = operation.isWrite ? 'fail' : 'none';
+      const signal = options?.signal;
+      const deadlineMs = options?.deadlineMs ?? this.#options.deadlineMs;
+      if (typeof deadlineMs !== 'number' || !(deadlineMs <= deadlineMsMax)) {
+        reject(invalid(`deadlineMs must be a number of milliseconds up to ${deadlineMsMax}`));
+      } else if (this.#closed) {
+        reject(new DureError('closed', outcome, false, 'the client is closed'));
+      } else if (signal?.aborted === true) {
+        reject(
+          new DureError('aborted', outcome, false, 'the call was aborted before it began', signal.reason),
+        );
+      } else if (deadlineMs <= 0) {
+        const message = 'the deadline of the call passed before anything was sent';
+        reject(new DureError('deadline-exceeded', outcome, true, message));
+      } else if (this.#calls.size >= this.#options.callsMax) {
+        const message = `${this.#calls.size} calls are in flight or waiting; nothing was sent; try again later`;
+        reject(new DureError('overloaded', outcome, true, message));
+      } else {
+        const startedAt = now();
+        const times = { startedAt, deadlineAt: startedAt + deadlineMs };
+        const call = new Call(operation, times, signal, this, resolve, reject);
+        this.counters.requests += 1;
+        this.#budget.deposit();
+        this.#calls.add(call as Call<unknown>);
+        this.#watchDeadlines();
+        this.#dispatch(call as Call<unknown>);
+      }
+    });
+  }
+
+  /** Rejects new calls, gives in-flight calls `graceMs` to finish, and closes all connections. */
+  async close(graceMs: number): Promise<void> {
+    if (!this.#closed) {
+      this.#closed = true;
+      await this.#blocking.close('the client was closed', graceMs);
+      if (this.#calls.size > 0 && graceMs > 0) {
+        await new Promise<void>((resolve) => {
+          const timer = setTimeout(resolve, graceMs);
+          this.#onIdle = () => {
+            clearTimeout(timer);
+            resolve();
+          };
+        });
+      }
+    }
+    for (const call of [...this.#calls]) call.fail('closed', false, 'the client was closed');
+    clearInterval(this.#deadlineTimer);
+    this.#directory.close();
+  }
+
+  // `CallHost` implementation.
+
+  replied(call: Call<unknown>, reply: RespValue): void {
+    if (reply instanceof ErrorReply) {
+      this.#onErrorReply(call, reply);
+      return;
+    }
+    let value: unknown;
+    try {
+      value = call.operation.read(reply);
+    } catch (error) {
+      call.failWith(
+        error instanceof DureError
+          ? error
+          : new DureError('codec', call.outcome, false, `the value cannot be read: ${error}`, error),
+      );
+      return;
+    }
+    call.succeed(value);
+  }
+
+  lost(call: Call<unknown>, sent: boolean, reason: string): void {
+    const { node } = call;
+    call.lastError = `connection to ${node} lost: ${reason}`;
+    call.tried.push(node);
+    if (!sent) {
+      // The request was never sent, so the attempt does not count.
+      call.attempts -= 1;
+      this.#dispatch(call);
+    } else if (call.operation.isWrite && !call.operation.isRepeatable) {
+      call.fail('connection-lost', false, 'the connection was lost after the request was sent');
+    } else this.#retry(call, 'connection-lost', 'the connection was lost', call.attempts === 1);
+  }
+
+  settled(call: Call<unknown>, error: DureError | undefined): void {
+    this.#calls.delete(call);
+    this.#waiting.delete(call);
+    if (error !== undefined) this.counters.failures += 1;
+    else this.counters.latency.record(now() - call.startedAt);
+    if (this.#calls.size === 0) this.#onIdle?.();
+  }
+
+  #onErrorReply(call: Call<unknown>, { code, text }: ErrorReply): void {
+    if (code === 'UNKNOWN') call.mayBeApplied = true;
+    const mayRetry = code === 'UNKNOWN' && (call.operation.isRepeatable || !call.operation.isWrite);
+    if (!RETRYABLE_CODES.has(code) && !mayRetry) {
+      call.fail(code, code === 'OOM', text);
+      return;
+    }
+    call.lastError = text;
+    call.tried.push(call.node);
+    if (RETRYABLE_CODES.has(code)) this.#coolDown(call.node);
+    else this.#directory.refresh();
+    this.#retry(call, code, text, false);
+  }
+
+  /** Retries a call if its attempt limit and the retry budget allow, and fails it otherwise. */
+  #retry(call: Call<unknown>, code: string, message: string, isImmediate: boolean): void {
+    if (call.attempts >= this.#budget.attemptsMax) {
+      call.fail(code, true, `${message} (after ${call.attempts} attempts)`);
+      return;
+    }
+    if (!this.#budget.withdraw()) {
+      this.counters.retriesRefused += 1;
+      call.fail(code, true, `${message} (the retry budget is exhausted)`);
+      return;
+    }
+    this.counters.retries += 1;
+    const round = call.attempts - 1;
+    const delayMs = isImmediate ? 0 : retryDelayMs(round, this.#options.random);
+    if (this.emitter.has('retry')) {
+      this.emitter.emit('retry', { attempt: call.attempts + 1, code, node: call.node, delayMs });
+    }
+    if (isImmediate) this.#dispatch(call);
+    else setTimeout(() => this.#dispatch(call), delayMs);
+  }
+
+  /** Queues a call on a connection, or parks it until a node is available. */
+  #dispatch(call: Call<unknown>): void {
+    if (call.settled) return;
+    this.#waiting.delete(call);
+    this.#isFull = false;
+    if (this.#sendToUntried(call)) return;
+    if (call.tried.length > 0) {
+      // The call has failed on every reachable node, so start over.
+      call.tried.length = 0;
+      if (this.#sendToUntried(call)) return;
+    }
+    if (this.#isFull) {
+      call.fail('overloaded', true, 'all connections are at their request limit; try again later');
+    } else this.#waiting.add(call);
+  }
+
+  /** Tries the nodes on which the call has not failed yet, those that are cooling down last. */
+  #sendToUntried(call: Call<unknown>): boolean {
+    if (this.#cooldowns.isEmpty) return this.#sendToAny(call, undefined);
+    const time = now();
+    return (
+      this.#sendToAny(call, (node) => !this.#cooldowns.isCooling(node, time)) ||
+      this.#sendToAny(call, (node) => this.#cooldowns.isCooling(node, time))
+    );
+  }
+
+  /** Tries the replicas in preference order, then any node. */
+  #sendToAny(call: Call<unknown>, isEligible: ((node: string) => boolean) | undefined): boolean {
+    const { slot: keySlot } = call.operation;
+    const slot = keySlot < 0 ? keySlot : (this.#options.slot ?? keySlot);
+    const directory = this.#directory;
+    const replicas = slot < 0 ? noNodes : (directory.topology?.nodesOf(slot) ?? noNodes);
+    if (this.#options.routing === 'replicas') {
+      for (const address of replicas) {
+        if (isEligible?.(address) === false) continue;
+        if (this.#send(call, directory.link(address), true)) return true;
+      }
+    }
+    const { links } = directory;
+    const start = Math.floor(this.#options.random() * links.length);
+    for (let i = 0; i < links.length; i++) {
+      const link = links[(start + i) % links.length]!;
+      if (isEligible?.(link.address) === false) continue;
+      if (this.#send(call, link, replicas.includes(link.address))) return true;
+    }
+    return false;
+  }
+
+  #send(call: Call<unknown>, link: Link | undefined, isReplica: boolean): boolean {
+    if (link === undefined || call.tried.includes(link.address)) return false;
+    const connection = link.connection();
+    if (connection === undefined) return false;
+    // Set before sending, because the connection may break inside `send`.
+    call.node = link.address;
+    if (!connection.send(call)) {
+      this.#isFull = true;
+      return false;
+    }
+    call.attempts += 1;
+    if (call.operation.slot >= 0) this.counters[isReplica ? 'hopsSaved' : 'hopsTaken'] += 1;
+    return true;
+  }
+
+  #onAvailable(): void {
+    for (const call of [...this.#waiting]) this.#dispatch(call);
+    for (const watcher of this.watchers) watcher.available?.();
+  }
+
+  /** Returns a random ready connection, if there is one. */
+  connection(): Connection | undefined {
+    const ready = this.#directory.links.flatMap((link) => link.connection() ?? []);
+    return ready[Math.floor(this.#options.random() * ready.length)];
+  }
+
+  /** Executes a blocking command. See `Store.wait`. */
+  async wait(
+    prefix: ConsistencyArgs,
+    command: BlockingCommand,
+    waitMs: number,
+    signal: AbortSignal | undefined,
+  ): Promise<RespValue> {
+    this.counters.requests += 1;
+    const slot = slotOfText(command.key);
+    try {
+      return await this.#blocking.wait(command, waitMs, signal, async ({ argsFor, isWrite }, ms, handle) => {
+        const link = this.#linkFor(this.#options.slot ?? slot);
+        if (link === undefined) throw this.#unreachable('no node could be reached');
+        try {
+          return await blockOn(link, withConsistency(prefix, argsFor(ms)), isWrite, handle);
+        } catch (error) {
+          if (error instanceof DureError && RETRYABLE_CODES.has(error.code)) this.#coolDown(link.address);
+          throw error;
+        }
+      });
+    } catch (error) {
+      this.counters.failures += 1;
+      throw error;
+    }
+  }
+
+  /**
+   * Picks the link for a blocking command. Prefers nodes that are not cooling down, and among them a replica
+   * of the slot.
+   */
+  #linkFor(slot: number): Link | undefined {
+    const { topology, links } = this.#directory;
+    const connected = links.filter(({ isReady }) => isReady);
+    const time = now();
+    const fresh = connected.filter(({ address }) => !this.#cooldowns.isCooling(address, time));
+    const candidates = fresh.length > 0 ? fresh : connected;
+    const replicas = this.#options.routing === 'replicas' ? topology?.nodesOf(slot) : undefined;
+    const first = replicas?.find((address) => candidates.some((link) => link.address === address));
+    if (first !== undefined) return this.#directory.link(first);
+    return candidates[Math.floor(this.#options.random() * candidates.length)];
+  }
+
+  /** Starts a cooldown for a node that returned a retryable error, and refreshes the slot map. */
+  #coolDown(node: string): void {
+    this.#cooldowns.recordRejection(node, now());
+    this.#directory.refresh();
+  }
+
+  #onHandshakeRejected(code: string, reason: string): void {
+    const message = `${reason} (nodes: ${this.#options.directory.seeds.join(', ')})`;
+    this.#handshakeError ??= new DureError(code, 'none', false, message);
+  }
+
+  #unreachable(summary: string): DureError {
+    const { lastErrors } = this.#directory;
+    if (lastErrors.size === 0) {
+      return new DureError('unreachable', 'none', true, `${summary} within the deadline (no answer yet)`);
+    }
+    // System error messages end with the address, which the line already starts with.
+    const lines = [...lastErrors].map(([node, problem]) => `${node}: ${problem.replace(` ${node}`, '')}`);
+    const why = `${lines.slice(0, 8).join('; ')}); are the nodes up, and are these their Redis ports?`;
+    return new DureError('unreachable', 'none', true, `${summary} within the deadline (${why}`);
+  }
+
+  #watchDeadlines(): void {
+    this.#deadlineTimer ??= setInterval(() => {
+      const time = now();
+      for (const call of this.#calls) {
+        if (time < call.deadlineAt) continue;
+        if (this.#waiting.has(call) && !call.mayBeApplied) {
+          const { message } = this.#unreachable('no node could be reached');
+          call.fail('unreachable', true, message);
+        } else call.fail('deadline-exceeded', true, 'the deadline of the call passed');
+      }
+      if (this.#calls.size > 0) return;
+      clearInterval(this.#deadlineTimer);
+      this.#deadlineTimer = undefined;
+    }, deadlineTickMs);
+  }
+}

@@ -1,0 +1,167 @@
+/**
+ * The fault injection view, available only under `dure dev`. It kills, freezes, isolates, slows down and
+ * revives nodes while the page generates load. It shows how many replicas writes still reach, and how many
+ * hints are pending.
+ */
+
+import { html } from 'htm/preact';
+import type { VNode } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { formatDuration } from '../src/base/format.ts';
+import type { PageNode } from '../src/main/process/cluster-overview.ts';
+import type { Say } from './messages.ts';
+import { Nodes } from './nodes.ts';
+import { Verdict, type ViewProps } from './overview.ts';
+import { fetchFromNode } from './polling.ts';
+import { useTopology } from './ring.ts';
+import type { Fault, InjectFault } from './tour-cluster.ts';
+import { Tours } from './tours.ts';
+import { Trees } from './trees.ts';
+
+const requestsMax = 480;
+const tickMs = 250;
+const ticksAveraged = 12;
+/** Limit on in-flight batches, so that load does not pile up on a slow cluster. */
+const inFlightMax = 6;
+const keys = 1000;
+
+/** Nodes that this page has isolated or slowed down. */
+const nodesWithLinkFault = new Set<string>();
+
+/** Request counts of one batch, or their rates per second over the last three seconds. */
+interface Outcome {
+  readonly done: number;
+  readonly failed: number;
+  /** Latency in milliseconds; the median if there are several batches. */
+  readonly tookMs: number;
+}
+
+/** Generates a load of half writes and half reads. @param rate requests per second */
+function useLoad(rate: number): Outcome {
+  const [ticks, setTicks] = useState<readonly Outcome[]>([]);
+  useEffect(() => {
+    if (rate === 0) {
+      setTicks([]);
+      return;
+    }
+    const count = Math.round((rate * tickMs) / 1000);
+    let inFlight = 0;
+    const record = (outcome: Outcome): void => {
+      inFlight--;
+      setTicks((before) => [...before, outcome].slice(-ticksAveraged));
+    };
+    const tick = (): void => {
+      if (inFlight >= inFlightMax) return;
+      inFlight++;
+      const began = performance.now();
+      const ended = (outcome: Pick<Outcome, 'done' | 'failed'>): void =>
+        record({ ...outcome, tookMs: performance.now() - began });
+      send(count).then(ended, () => ended({ done: 0, failed: count }));
+    };
+    const timer = setInterval(tick, tickMs);
+    return () => clearInterval(timer);
+  }, [rate]);
+  const mean = (of: (outcome: Outcome) => number): number =>
+    Math.round(
+      (ticks.reduce((sum, each) => sum + of(each), 0) / Math.max(1, ticks.length)) * (1000 / tickMs),
+    );
+  const times = ticks.map(({ tookMs }) => tookMs).sort((a, b) => a - b);
+  return {
+    done: mean(({ done }) => done),
+    failed: mean(({ failed }) => failed),
+    tookMs: times[times.length >> 1] ?? 0,
+  };
+}
+
+async function send(count: number): Promise<Pick<Outcome, 'done' | 'failed'>> {
+  const operations = Array.from({ length: count }, (_, index) => {
+    const key = `trial:${Math.floor(Math.random() * keys)}`;
+    return index % 2 === 0 ? { op: 'put', key, value: Date.now(), ttl: '1h' } : { op: 'get', key };
+  });
+  const headers = { 'content-type': 'application/json' };
+  const response = await fetchFromNode('v1/batch', {
+    method: 'POST',
+    headers,
+    body: JSON.stringify({ operations }),
+  });
+  if (!response.ok) return { done: 0, failed: count };
+  const { results } = (await response.json()) as { results: readonly { status: number }[] };
+  // A missing key is not a failure.
+  const failed = results.filter(({ status }) => status >= 400 && status !== 404).length;
+  return { done: count - failed, failed };
+}
+
+export function FaultInjection(props: ViewProps): VNode {
+  const { look, history, say } = props;
+  const [rate, setRate] = useState(0);
+  const [hasFailed, setFailed] = useState(false);
+  const { done, failed, tookMs } = useLoad(rate);
+  const treat: InjectFault = async (id, treatment) => {
+    if (treatment === 'cut' || treatment === 'slow') nodesWithLinkFault.add(id);
+    else if (treatment !== 'freeze') nodesWithLinkFault.delete(id);
+    const headers = { 'content-type': 'application/json' };
+    const body = JSON.stringify({ id, treatment });
+    const response = await fetchFromNode('app/nodes', { method: 'POST', headers, body }).catch(
+      () => undefined,
+    );
+    setFailed(response?.ok !== true);
+  };
+  const more = ({ id, own, others }: PageNode): VNode | undefined => {
+    const button = (treatment: Fault): VNode =>
+      html`<button key=${treatment} onClick=${() => treat(id, treatment)}>${say(treatment === 'slow' ? 'slowDown' : treatment)}</button>`;
+    if (own === undefined) return html`<p class="buttons">${button('revive')}</p>`;
+    // Do not offer to kill or freeze the node that serves this page.
+    const processButtons = id === look.node ? [] : [button('kill'), button('freeze')];
+    const linkButtons =
+      nodesWithLinkFault.has(id) || others.down > 0 ? [button('mend')] : [button('cut'), button('slow')];
+    return html`<p class="buttons">${processButtons} ${linkButtons}</p>`;
+  };
+  return html`<section class="table">
+      <h2>${say('trial')}</h2>
+      <p class="dim">${say('trialWords')}</p>
+      <label class="load">
+        ${say('load')}
+        <input
+          type="range" min="0" max=${requestsMax} step="40" value=${rate}
+          onInput=${(event: InputEvent) => setRate(Number((event.target as HTMLInputElement).value))}
+        />
+        <b>${say('perSecond', rate)}</b>
+      </label>
+      ${
+        rate > 0 &&
+        html`<p role="status">
+          ${say('answered', done, formatDuration(tookMs))}, <span class=${failed > 0 ? 'waits' : ''}>${say('unanswered', failed)}</span>
+        </p>`
+      }
+      ${hasFailed && html`<p class="waits" role="alert">${say('notAnswered')}</p>`}
+      <${ReplicaAvailability} ...${props} />
+    </section>
+    <${Nodes} ...${{ look, rates: history.at(-1), say, more }} />
+    <${Tours} ...${{ look, treat, say, language: props.language }} />
+    <${Trees} ...${{ look, say }} />
+    <${Verdict} ...${props} />`;
+}
+
+/**
+ * Shows the share of keys by their number of available replicas, which is how many a write reaches
+ * immediately.
+ */
+function ReplicaAvailability({ look, history, say }: ViewProps & { readonly say: Say }): VNode | null {
+  const topology = useTopology({ look, history });
+  if (topology === undefined) return null;
+  const available = new Set(look.nodes.filter(({ own }) => own !== undefined).map(({ id }) => id));
+  const { ids, read } = topology.lists!;
+  const shares = new Map<string, number>();
+  for (const owners of read) {
+    const reached = owners.filter((index) => available.has(ids[index]!)).length;
+    const label = say('reach', reached, owners.length);
+    shares.set(label, (shares.get(label) ?? 0) + 1 / read.length);
+  }
+  return html`<ul class="reach">
+    ${[...shares].sort().map(
+      ([label, share]) => html`<li key=${label}>
+        <meter min="0" max="1" value=${share}></meter> ${label}: ${say('ofKeys', Math.round(share * 100))}
+      </li>`,
+    )}
+  </ul>`;
+}

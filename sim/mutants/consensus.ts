@@ -1,0 +1,230 @@
+/** Mutants of per-slot consensus: ballots and consensus records. */
+
+import { DISABLE_CONSENSUS, type Mutant } from './mutant.ts';
+
+export const CONSENSUS_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'updates-not-led',
+    description:
+      'linearizable updates use per-key quorums instead of a leader, regardless of other coordinators',
+    patches: [DISABLE_CONSENSUS],
+  },
+  {
+    name: 'record-applied-undecided',
+    description: 'a replica applies a record when it accepts it, before it is committed',
+    patches: [
+      {
+        file: 'src/replica/consensus-log.ts',
+        original: 'this.#persist(slot, accepted, waiter);',
+        mutated: 'this.#persist(slot, accepted, waiter); this.apply(slot, record, undefined);',
+      },
+    ],
+  },
+  {
+    name: 'record-half-merged',
+    description: 'a replica applies only the first row of a committed record',
+    patches: [
+      {
+        file: 'src/replica/consensus-log.ts',
+        original:
+          "for (const [rowKey, row] of record.rows) this.#replica.merge(rowKey, row, merged, 'sync');",
+        mutated:
+          "const [[rowKey, row]] = record.rows; for (const _ of record.rows) this.#replica.merge(rowKey, row, merged, 'sync');",
+      },
+    ],
+  },
+  {
+    name: 'vote-while-forgetful',
+    description: 'a replica that lost its disk promises ballots and accepts records before it is rebuilt',
+    patches: [
+      {
+        file: 'src/node/consensus/leadership.ts',
+        original: 'plans.of(slot).selfIsTarget && readiness.mayServeRead(slot, true)',
+        mutated: 'plans.of(slot).selfIsTarget',
+      },
+    ],
+  },
+  {
+    name: 'record-not-carried',
+    description: 'a new leader ignores records that may already be committed',
+    patches: [
+      {
+        file: 'src/node/consensus/leadership.ts',
+        original: 'this.pending = found?.rows ?? noRows;',
+        mutated: 'this.pending = noRows;',
+      },
+    ],
+  },
+  {
+    name: 'ancestors-unnamed',
+    description: 'records do not list their ancestors',
+    patches: [
+      {
+        file: 'src/node/consensus/leadership.ts',
+        original: 'now - this.won.wonAt < ancestorsMs ? this.#ancestors : noRecords',
+        mutated: 'noRecords',
+      },
+    ],
+  },
+  {
+    name: 'late-refusal-awaited',
+    description: 'a leader keeps waiting after one replica rejected a record that the others accepted later',
+    patches: [
+      {
+        file: 'src/node/consensus/accept-phase.ts',
+        original: 'this.#commit();\n      else this.#checkProgress();',
+        mutated: 'this.#commit();',
+      },
+    ],
+  },
+  {
+    name: 'void-record-believed',
+    description: 'an abandoned record is treated as committed',
+    patches: [
+      {
+        file: 'src/replica/consensus-log.ts',
+        original: "id.number <= last.number ? 'committed' : 'void'",
+        mutated: "id.number <= last.number ? 'committed' : 'committed'",
+      },
+    ],
+  },
+  {
+    name: 'open-record-unread',
+    description: 'a linearizable read ignores a committed record that is not applied yet',
+    patches: [
+      {
+        file: 'src/replica/consensus-log.ts',
+        original: 'return state !== undefined && !state.isApplied && state.record.rows.has(rowKey);',
+        mutated: 'return false;',
+      },
+    ],
+  },
+  {
+    name: 'record-below-promise',
+    description: 'a replica accepts a record with a lower ballot than it promised',
+    patches: [
+      {
+        file: 'src/replica/consensus-log.ts',
+        original: "if (isBelow(record.ballot, this.promised(slot))) return 'outbid';",
+        mutated: '',
+      },
+    ],
+  },
+  {
+    name: 'record-before-flush',
+    description: 'replicas accept a record computed from flushed values by a leader that missed the flush',
+    patches: [
+      {
+        file: 'src/node/consensus/slot-consensus.ts',
+        original: 'if (replica.flushes.isAbove(slot, record.flushes)) {',
+        mutated: 'if (false) {',
+      },
+    ],
+  },
+  {
+    name: 'confirm-before-flush',
+    description: 'replicas confirm a leader that missed a flush and returns flushed values',
+    patches: [
+      {
+        file: 'src/node/consensus/slot-consensus.ts',
+        original: 'else if (this.#context.replica.flushes.isAbove(slot, flushes))',
+        mutated: 'else if (false)',
+      },
+    ],
+  },
+  {
+    name: 'vote-during-flush',
+    description:
+      'replicas accept records after reporting their clock to a flush, without recording that they did',
+    patches: [
+      {
+        file: 'src/node/consensus/flushes.ts',
+        original: 'if (!openFlushes.hasOpen) {\n    openFlushes.votedFor(record);',
+        mutated: 'if (true) {',
+      },
+    ],
+  },
+  {
+    name: 'overtaken-flush-counted',
+    description:
+      'a flush succeeds although replicas stopped waiting for it and accepted records that it does not cover',
+    patches: [{ file: 'src/node/shared/open-flushes.ts', original: ') >= 0;', mutated: ') >= Infinity;' }],
+  },
+  {
+    name: 'found-outlives-flush',
+    description: 'a leader commits recovered rows that were computed from flushed values',
+    patches: [
+      {
+        file: 'src/node/consensus/leadership.ts',
+        original: '&& this.committedNumber === 0)',
+        mutated: '&& false)',
+      },
+    ],
+  },
+  {
+    name: 'own-copy-believed',
+    description: 'a leader assumes that its own copy of a key is the newest, without checking other replicas',
+    patches: [
+      {
+        file: 'src/node/requests/batches/leader-path.ts',
+        original: 'if (!this.#isKnownLatest(state.rowKey, local)) this.#unvalidated.push(state);',
+        mutated: '',
+      },
+    ],
+  },
+  {
+    name: 'record-guards-ignored',
+    description: 'a replica accepts a record although its rows do not match the preconditions',
+    patches: [
+      {
+        file: 'src/node/consensus/slot-consensus.ts',
+        original: 'preconditions.find((precondition) => !isPreconditionMet(replica, precondition));',
+        mutated: 'undefined;',
+      },
+    ],
+  },
+  {
+    name: 'guarded-record-taken-first',
+    description: 'a leader accepts its own record before any replica has checked the preconditions',
+    patches: [
+      {
+        file: 'src/node/consensus/accept-phase.ts',
+        original: 'if (this.#plan.selfIsTarget && this.#preconditions.length === 0) this.#acceptLocally();',
+        mutated: 'if (this.#plan.selfIsTarget) this.#acceptLocally();',
+      },
+    ],
+  },
+  {
+    name: 'taken-counted-as-merged',
+    description: 'a leader with a slow disk counts a record as applied locally when it is only accepted',
+    patches: [
+      {
+        file: 'src/node/consensus/accept-phase.ts',
+        original: 'if (this.#applied !== undefined) return;',
+        mutated: '',
+      },
+    ],
+  },
+  {
+    name: 'look-outlives-record',
+    description: 'a leader returns read results although the record of their batch was not committed',
+    patches: [
+      {
+        file: 'src/node/requests/batches/leader-path.ts',
+        original: 'if (error !== undefined) this.#failReaders(error);',
+        mutated: '',
+      },
+    ],
+  },
+  {
+    name: 'lead-not-confirmed',
+    description: 'a leader returns read results without confirming its leadership',
+    patches: [
+      {
+        file: 'src/node/consensus/leadership-check.ts',
+        original: 'if (this.#confirmed.isQuorum(this.#r, false)) this.#finish(true);',
+        mutated: 'if (this.#plan !== undefined) this.#finish(true);',
+      },
+    ],
+  },
+];

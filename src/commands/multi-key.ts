@@ -1,0 +1,208 @@
+/**
+ * Makes multi-key commands atomic within a slot.
+ *
+ * A handler makes one request per key. `atomically` wraps the handler of every command that may name several
+ * keys: if they are in one slot, the command is sent to the slot's coordinator as a single-command
+ * transaction, and the same handler runs there on a view.
+ *
+ * MGET, MSET, EXISTS and DEL treat each key independently, so they are first divided into the groups of
+ * `src/commands/core/key-groups.ts`.
+ */
+
+import type { ByteString } from '../base/bytes.ts';
+import type { CodedError } from '../base/errors.ts';
+import { ErrorReply, OK, type RespValue } from '../resp/value.ts';
+import type { Call, CommandSpec, Handler } from './core/command.ts';
+import {
+  areInOneSlot,
+  GROUP_KEYS_MAX,
+  groupsOf,
+  isLinearizable,
+  isOneGroup,
+  policyOf,
+} from './core/key-groups.ts';
+import { ERROR_TOO_MANY_VALUES, gather, performWith, VALUES_BYTES_MAX } from './core/node-requests.ts';
+import { readSnapshot } from './core/snapshot.ts';
+import { replyBytes } from './monitoring/call-size.ts';
+import { executeBatch, sendTransaction } from './transactions/commands.ts';
+
+/** The command groups that operate on the values of their keys. */
+export const VALUE_GROUPS: ReadonlySet<string> = new Set([
+  ...['string', 'generic', 'hash', 'list', 'set', 'sorted-set', 'stream'],
+  ...['bitmap', 'hyperloglog', 'geo'],
+]);
+
+/**
+ * Combines the replies of a command's parts.
+ * @param parts the positions of each part's keys
+ */
+type Combine = (replies: readonly RespValue[], parts: readonly (readonly number[])[]) => RespValue;
+
+const sum: Combine = (replies) => replies.reduce<number>((total, reply) => total + Number(reply), 0);
+
+const inKeyOrder: Combine = (replies, parts) => {
+  const values: RespValue[] = new Array(parts.reduce((count, { length }) => count + length, 0));
+  for (const [index, part] of parts.entries())
+    for (const [at, position] of part.entries()) values[position] = (replies[index] as RespValue[])[at]!;
+  return values;
+};
+
+/** Commands that can be divided by key. */
+const divisible: ReadonlyMap<string, Combine> = new Map([
+  ['mget', inKeyOrder],
+  ['exists', sum],
+  ['touch', sum],
+  ['del', sum],
+  ['unlink', sum],
+  ['mset', () => OK],
+]);
+
+/**
+ * The most keys that DEL passes to one transaction. It writes no values, so it may exceed `GROUP_KEYS_MAX`.
+ */
+const deletedKeysMax = 20_000;
+
+/** The most parts of one command in flight. Each reply may be up to 32 MiB. */
+const partsInFlightMax = 16;
+
+/**
+ * Wraps a handler to be atomic if its command may name several keys. Blocking commands are not wrapped,
+ * because they run other commands that are. Nor is SORT, which finds its keys as it runs.
+ */
+export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Handler): Handler {
+  if (keys === undefined || !VALUE_GROUPS.has(group) || flags.includes('blocking') || keys.isIncomplete)
+    return byKey;
+  if (keys.first === keys.last && keys.countAt === undefined && keys.after === undefined) return byKey;
+  const combine = divisible.get(name);
+  return (call) => {
+    if (call.keys.length < 2 || call.isInTransaction) byKey(call);
+    else if (combine !== undefined) performDivided(call, byKey, combine);
+    else if (areInOneSlot(call.keys)) performInSlot(call, byKey);
+    else byKey(call);
+  };
+}
+
+/**
+ * Returns true if a call may share a transaction with its neighbours in a pipeline, because it would run as
+ * one transaction anyway.
+ */
+export function mayShareTransaction(call: Call): boolean {
+  if (call.keys.length > 1) return !isBlind(call) && isOneGroup(call);
+  // SET with an expiry is ordered as an update, but adds a sibling; a transaction would replace all siblings.
+  return call.command.spec.order !== 'plain-write' || policyOf(call, call.key).conflicts !== 'siblings';
+}
+
+/** Returns true for MSET, which does not depend on the old values and so does not need the coordinator. */
+function isBlind({ command }: Call): boolean {
+  return command.mode === 'write';
+}
+
+function performInSlot(call: Call, byKey: Handler): void {
+  if (call.mode === 'read') readSnapshot(call, byKey);
+  else if (isBlind(call)) writeTogether(call, byKey);
+  else executeBatch([call]);
+}
+
+/**
+ * Writes the keys in one transaction. That needs a read quorum and the coordinator, which blind writes do
+ * not. So if it definitely wrote nothing, non-linearizable keys are written one by one, as are values too
+ * large for one transaction. There is no fallback after an unknown outcome: the transaction might still run,
+ * and overwrite the client's next write.
+ */
+function writeTogether(call: Call, byKey: Handler): void {
+  sendTransaction([call], (error, replies) => {
+    if (error === undefined) call.reply(replies[0]!);
+    else if (
+      error.outcome === 'unknown' ||
+      (isLinearizable(call, call.key) && error.code !== 'pair-too-large')
+    )
+      call.fail(error);
+    else performWith(call, byKey, (reply) => call.reply(reply));
+  });
+}
+
+function performDivided(call: Call, byKey: Handler, combine: Combine): void {
+  const { keys } = call;
+  if (isBlind(call) && !arePairsValid(call)) {
+    byKey(call);
+    return;
+  }
+  if (keys.length > GROUP_KEYS_MAX) {
+    const isDelete = call.mode === 'update' && !isBlind(call);
+    const isAtomic = isDelete
+      ? keys.length <= deletedKeysMax && isOneGroup(call)
+      : call.mode === 'read' && areInOneSlot(keys);
+    if (isAtomic) performInSlot(call, byKey);
+    else byKey(call);
+    return;
+  }
+  // A blind write adds a sibling; a transaction would replace all siblings.
+  const keepsSiblings = (key: ByteString): boolean => policyOf(call, key).conflicts === 'siblings';
+  const { groups, singles } = groupsOf(call, isBlind(call) ? keepsSiblings : undefined);
+  if (groups.length === 0) byKey(call);
+  else if (groups[0]!.length === keys.length) performInSlot(call, byKey);
+  else performParts(call, singles.length === 0 ? groups : [singles, ...groups], singles, byKey, combine);
+}
+
+/**
+ * Returns true if MSET's arguments are valid. An invalid MSET must not be divided, so that the handler
+ * rejects it before any write.
+ */
+function arePairsValid({ args, keys, data }: Call): boolean {
+  return (
+    args.length % 2 === 1 &&
+    keys.every((key, at) => key.length + args[2 * at + 2]!.length <= data.pairBytesMax)
+  );
+}
+
+/** Runs the command once for each part. @param singles the part whose keys are not grouped */
+function performParts(
+  call: Call,
+  parts: readonly (readonly number[])[],
+  singles: readonly number[],
+  byKey: Handler,
+  combine: Combine,
+): void {
+  const { args, keys, command } = call;
+  const { step } = command.spec.keys!;
+  let bytes = 0;
+  const runPart = (
+    _: ByteString,
+    index: number,
+    done: (error: CodedError | undefined, reply: RespValue) => void,
+  ): void => {
+    const part = parts[index]!;
+    const own = {
+      args: [args[0]!, ...part.flatMap((at) => args.slice(1 + at * step, 1 + (at + 1) * step))],
+      keys: part.map((at) => keys[at]!),
+    };
+    const answered = (reply: RespValue): void => {
+      bytes += replyBytes(reply);
+      done(bytes > VALUES_BYTES_MAX ? ERROR_TOO_MANY_VALUES : undefined, reply);
+    };
+    performWith(call, part === singles ? byKey : (group) => performInSlot(group, byKey), answered, own);
+  };
+  const firstKeys = parts.map(([first]) => keys[first!]!);
+  const answer = (replies: readonly RespValue[]): void =>
+    call.reply(failureOf(call, replies, parts) ?? combine(replies, parts));
+  gather<RespValue>(call, firstKeys, runPart, answer, partsInFlightMax);
+}
+
+/** Returns the error reply if a part failed. A partially applied write replies `UNKNOWN`. */
+function failureOf(
+  call: Call,
+  replies: readonly RespValue[],
+  parts: readonly (readonly number[])[],
+): ErrorReply | undefined {
+  const errors = replies.filter((reply) => reply instanceof ErrorReply);
+  const first = errors.find(({ code }) => code === 'UNKNOWN') ?? errors[0];
+  if (first === undefined || call.mode === 'read' || errors.length === replies.length) return first;
+  const applied = parts.reduce(
+    (count, { length }, at) => (replies[at] instanceof ErrorReply ? count : count + length),
+    0,
+  );
+  return new ErrorReply(
+    'UNKNOWN',
+    `${applied} of ${call.keys.length} keys were applied, the others may or may not be (${first.text}); read the keys to know`,
+  );
+}

@@ -1,0 +1,60 @@
+/** Range reads over the merged view of the memtables and the sorted runs. */
+
+import { BYTES_EMPTY, type ByteString } from '../base/bytes.ts';
+import { CodedError } from '../base/errors.ts';
+import type { RangeQuery, StorageEntry } from '../ports/storage.ts';
+import { type Direction, nextCursor } from './cursor.ts';
+import type { LsmTree } from './lsm-tree.ts';
+import { type Memtable, MemtableCursor } from './memtable.ts';
+import type { RunCursor } from './sorted-run.ts';
+
+/**
+ * Returns the first entries of a range in key order, or going `backward`, the last ones. A damaged value is
+ * returned empty, so that the caller can repair the row and still sees the others.
+ * @param memtables newest first
+ */
+export function readEntries(
+  memtables: readonly Memtable[],
+  tree: LsmTree,
+  { from, to, limit, headsOnly = false }: RangeQuery,
+  direction: Direction,
+): StorageEntry[] {
+  const isForward = direction === 'forward';
+  const start = isForward ? from : to;
+  const cursors: (MemtableCursor | RunCursor)[] = [
+    ...memtables.map((memtable) => memtable.cursor(start, direction)),
+    ...tree.state.runs.map((run) => run.cursor(start, direction)),
+  ];
+  const entries: StorageEntry[] = [];
+  while (entries.length < limit) {
+    const next = nextCursor(cursors, direction);
+    const key = next?.key;
+    if (next === undefined || key === undefined || (isForward ? key >= to : key < from)) break;
+    const value = valueAt(next, tree, headsOnly);
+    if (value !== undefined) entries.push({ key, value });
+    next.next();
+  }
+  return entries;
+}
+
+/** Returns the cursor's value, or undefined for a deletion. */
+function valueAt(
+  cursor: MemtableCursor | RunCursor,
+  tree: LsmTree,
+  headsOnly: boolean,
+): Uint8Array | undefined {
+  if (cursor instanceof MemtableCursor) return cursor.value;
+  if (cursor.row.isDeleted) return undefined;
+  if (headsOnly) return cursor.row.inlineValue;
+  try {
+    return tree.valueOf(cursor.row);
+  } catch (error) {
+    if (error instanceof CodedError && error.code === 'corrupt') return BYTES_EMPTY;
+    throw error;
+  }
+}
+
+/** Returns the smallest key above `key`. */
+export function successorOf(key: ByteString): ByteString {
+  return `${key}\x00`;
+}

@@ -1,0 +1,83 @@
+/**
+ * Parses the `{"operations":[…]}` bodies of batches and transactions. Values are kept verbatim
+ * (`batch-parser.ts`).
+ */
+
+import type { FastifyRequest } from 'fastify';
+import type { z } from 'zod';
+import { BYTES_EMPTY, utf8Bytes } from '../../base/bytes.ts';
+import { splitBatch } from './batch-parser.ts';
+import { bytesOfBase64, bytesOfText } from './key.ts';
+import { compactJson, decodeJsonBody, WHITESPACE_BYTES_MAX } from './media.ts';
+import { Problem } from './problem.ts';
+import { BATCH_OPERATIONS_MAX, type OperationValue, validate } from './schemas.ts';
+import { isJson } from './single-key.ts';
+import type { UserNode } from './user-node.ts';
+
+const bodyBytesMin = 2 * 1024 * 1024;
+
+/** Returns the body limit, which fits one maximum-size key and value in base64, or many small ones. */
+export function operationsBytesMax(pairBytesMax: number): number {
+  return Math.max(bodyBytesMin, 2 * pairBytesMax + 64 * 1024);
+}
+
+/** Parsed operations. An operation's `value` field holds an index into `values`. */
+export interface ParsedOperations<T> {
+  readonly operations: readonly T[];
+  /** The values in stored form; undefined for one that is too large to parse. */
+  readonly values: readonly (Uint8Array | undefined)[];
+}
+
+/**
+ * @param what `batch` or `transaction`, for error messages
+ * @throws Problem `invalid`, `unsupported-media-type`
+ */
+export function parseOperations<T>(
+  node: UserNode,
+  { headers, body }: FastifyRequest,
+  schema: z.ZodType<{ readonly operations: readonly T[] }>,
+  what: string,
+): ParsedOperations<T> {
+  if (!isJson(headers['content-type'])) {
+    const detail = `a ${what} needs Content-Type: application/json; nothing was done`;
+    throw new Problem('unsupported-media-type', detail, 'fail');
+  }
+  const text = decodeJsonBody((body as Uint8Array | undefined) ?? BYTES_EMPTY);
+  const { envelope, values } = splitBatch(text, BATCH_OPERATIONS_MAX);
+  const { operations } = validate(schema, envelope, 'body');
+  const valueCharsMax = node.pairBytesMax + WHITESPACE_BYTES_MAX;
+  return {
+    operations,
+    values: values.map((value) => {
+      return value.length > valueCharsMax ? undefined : compactJson(utf8Bytes(value));
+    }),
+  };
+}
+
+/**
+ * Returns an operation's value as bytes.
+ * @throws Problem `invalid` unless exactly one of `value`, `text` and `base64` is set; `pair-too-large`
+ */
+export function bytesOfOperation(
+  node: UserNode,
+  { value, text, base64 }: OperationValue,
+  values: ParsedOperations<unknown>['values'],
+): Uint8Array {
+  if ([value, text, base64].filter((each) => each !== undefined).length !== 1) {
+    throw new Problem(
+      'invalid',
+      'expected one of value (JSON), text and base64; nothing was written',
+      'fail',
+    );
+  }
+  if (text !== undefined) return bytesOfText(text, 'text');
+  if (base64 === undefined) {
+    const json = values[value as number];
+    if (json !== undefined) return json;
+    const detail = `the value is larger than the limit of ${node.pairBytesMax} bytes for key and value together`;
+    throw new Problem('pair-too-large', `${detail}; nothing was written`, 'fail');
+  }
+  const bytes = bytesOfBase64(base64);
+  if (bytes === undefined) throw new Problem('invalid', 'base64 is not base64; nothing was written', 'fail');
+  return bytes;
+}

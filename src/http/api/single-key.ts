@@ -1,0 +1,175 @@
+/**
+ * `GET | HEAD | PUT | DELETE /v1/keys/{key}`: operations on a single key.
+ *
+ * | Status | Meaning                                                                          |
+ * |--------|----------------------------------------------------------------------------------|
+ * | 200    | the stored value, with its causal context in `ETag` and `Dure-Context`           |
+ * | 201    | created (`If-None-Match: *`)                                                     |
+ * | 204    | written or deleted                                                               |
+ * | 300    | the body lists the key's siblings; a write with `If-Match` replaces them         |
+ * | 304    | the client's cached value is current                                             |
+ * | 404    | the key does not exist; `Dure-Context` still has the causal context of the read  |
+ * | 412    | the `If-Match` or `If-None-Match` precondition failed                            |
+ */
+
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { BYTES_EMPTY } from '../../base/bytes.ts';
+import { kindName } from '../../commands/core/type-names.ts';
+import type { Version, Versions } from '../../node/api/api.ts';
+import type { Authenticator } from './authentication.ts';
+import { addVary } from './cors.ts';
+import {
+  contextText,
+  etagOf,
+  isNotModified,
+  type Precondition,
+  parseContext,
+  preconditionOf,
+  satisfiesIfMatch,
+} from './etag.ts';
+import { KEY_ROUTE, keyOfUrl, storedKey } from './key.ts';
+import { compactJson, MEDIA_TYPES, negotiateRepresentation, WHITESPACE_BYTES_MAX } from './media.ts';
+import { deleteKey, isIdempotent, type Options, putValue, readVersions } from './operations.ts';
+import { markIdempotent, Problem } from './problem.ts';
+import { expireAtOf, optionsOf } from './request-options.ts';
+import { type ConsistencyQuery, type GetQuery, QUERIES, validate } from './schemas.ts';
+import type { UserNode } from './user-node.ts';
+import { formatTime, siblingsBody } from './value-json.ts';
+
+export function addKeyRoutes(app: FastifyInstance, authenticator: Authenticator): void {
+  app.get(KEY_ROUTE, (request, reply) => get(authenticator.nodeFor(request), request, reply));
+  app.put(KEY_ROUTE, { bodyLimit: authenticator.pairBytesMax + WHITESPACE_BYTES_MAX }, (request, reply) =>
+    put(authenticator.nodeFor(request), request, reply),
+  );
+  app.delete(KEY_ROUTE, { bodyLimit: WHITESPACE_BYTES_MAX }, (request, reply) =>
+    remove(authenticator.nodeFor(request), request, reply),
+  );
+}
+
+async function get(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
+  const query = validate(QUERIES.get, request.query, 'query');
+  const key = storedKey(keyOfUrl(request.originalUrl), query.db);
+  const read = await readVersions(node, key, optionsOf(node, key, query));
+  const { versions, context } = read;
+  const [newest] = versions;
+  reply.header('dure-context', contextText(context));
+  if (newest === undefined) throw new Problem('not-found', 'there is no such key');
+  addVary(reply, 'Accept');
+  reply
+    .header('etag', etagOf(read))
+    .header('cache-control', 'private, no-cache')
+    .header('dure-siblings', String(versions.length));
+  if (versions.length > 1 && query.siblings !== 'newest') {
+    return reply
+      .code(300)
+      .type('application/json')
+      .send(siblingsBody(key, read, query.as));
+  }
+  return sendVersion(request, reply, query, read, newest);
+}
+
+function sendVersion(
+  request: FastifyRequest,
+  reply: FastifyReply,
+  query: GetQuery,
+  read: Versions,
+  { kind, value, time, expireAt }: Version,
+): FastifyReply {
+  reply.header('dure-type', kindName(kind)).header('dure-written-at', formatTime(time));
+  if (expireAt !== 0) reply.header('dure-expires-at', formatTime(expireAt));
+  const etag = etagOf(read);
+  if (!satisfiesIfMatch(etag, request.headers['if-match'])) {
+    throw new Problem('precondition-failed', 'the key does not match If-Match');
+  }
+  if (isNotModified(etag, request.headers['if-none-match'])) return reply.code(304).send();
+  const media = negotiateRepresentation(value, query.as, request.headers.accept);
+  const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength);
+  return reply.type(MEDIA_TYPES[media]).send(bytes);
+}
+
+async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
+  const { ttl, ...query } = validate(QUERIES.put, request.query, 'query');
+  const key = storedKey(keyOfUrl(request.originalUrl), query.db);
+  const condition = preconditionOfRequest(request);
+  const requestedTtl = ttl ?? headerOf(request, 'dure-ttl');
+  if (requestedTtl !== undefined) validate(QUERIES.put, { ttl: requestedTtl }, 'header Dure-TTL');
+  const value = bytesOfRequest(request);
+  const options = optionsFor(node, key, query, request);
+  if (isIdempotent(condition, options)) markIdempotent(request);
+  await putValue(node, key, value, expireAtOf(node, requestedTtl), condition, options);
+  return reply.code(condition.kind === 'absent' ? 201 : 204).send();
+}
+
+async function remove(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
+  const query = validate(QUERIES.delete, request.query, 'query');
+  const key = storedKey(keyOfUrl(request.originalUrl), query.db);
+  const condition = preconditionOfRequest(request);
+  const options = optionsFor(node, key, query, request);
+  if (isIdempotent(condition, options)) markIdempotent(request);
+  await deleteKey(node, key, condition, options);
+  return reply.code(204).send();
+}
+
+function headerOf(request: FastifyRequest, name: string): string | undefined {
+  const value = request.headers[name];
+  return Array.isArray(value) ? value[0] : value;
+}
+
+function preconditionOfRequest({ headers }: FastifyRequest): Precondition {
+  return preconditionOf({ ifMatch: headers['if-match'], ifNoneMatch: headers['if-none-match'] });
+}
+
+/**
+ * Adds the `Dure-Context` header to the options. It gives the write a causal context without making it
+ * conditional.
+ */
+function optionsFor(node: UserNode, key: string, query: ConsistencyQuery, request: FastifyRequest): Options {
+  const options = optionsOf(node, key, query);
+  const context = headerOf(request, 'dure-context');
+  return context === undefined ? options : { ...options, context: parseContext(context) };
+}
+
+/** Returns the bytes to store. @throws Problem */
+function bytesOfRequest(request: FastifyRequest): Uint8Array {
+  const { headers } = request;
+  const encoding = headers['content-encoding'];
+  if (encoding !== undefined && encoding.toLowerCase() !== 'identity') {
+    throw new Problem(
+      'unsupported-media-type',
+      `content-encoding ${encoding} is not supported: send the value unencoded; nothing was written`,
+      'fail',
+    );
+  }
+  if (headers['content-range'] !== undefined) {
+    throw new Problem(
+      'invalid',
+      'partial writes (content-range) are not supported; nothing was written',
+      'fail',
+    );
+  }
+  if (/^multipart\//i.test(headers['content-type'] ?? '')) {
+    throw new Problem(
+      'unsupported-media-type',
+      'multipart forms are not supported: send the value itself as the body (curl --data-binary @FILE); nothing was written',
+      'fail',
+    );
+  }
+  const body = (request.body as Uint8Array | undefined) ?? BYTES_EMPTY;
+  return isJson(headers['content-type']) ? compactJson(body) : body;
+}
+
+/** Returns true if the content type is JSON. @throws Problem if its charset is not UTF-8 */
+export function isJson(contentType: string | undefined): boolean {
+  const [type = '', ...parameters] = (contentType ?? '')
+    .toLowerCase()
+    .split(';')
+    .map((token) => token.trim());
+  if (type !== 'application/json') return false;
+  const charset = parameters
+    .find((token) => token.startsWith('charset='))
+    ?.slice(8)
+    .replaceAll('"', '');
+  if (charset === undefined || charset === 'utf-8' || charset === 'utf8' || charset === 'us-ascii')
+    return true;
+  throw new Problem('unsupported-media-type', `JSON is UTF-8, not ${charset}; nothing was written`, 'fail');
+}

@@ -1,0 +1,158 @@
+/**
+ * Reports the node's state to gossip, metrics and status requests. It only assembles what other components
+ * provide, and is not on the request path.
+ */
+
+import type { NodeId } from '../../ports/transport.ts';
+import type { MemberView, NodeApi, NodeFigures } from '../api/api.ts';
+import type { NodePorts } from '../api/options.ts';
+import type { NodeStatus } from '../api/status.ts';
+import { REFUSED_RECENTLY_MS } from '../api/verdict.ts';
+import type { ClockRecovery } from '../clocks/clock-recovery.ts';
+import type { HintHandler } from '../handoff/hint-handler.ts';
+import { memberViews } from '../peers/member-views.ts';
+import type { DiskLossDetector } from '../recovery/disk-loss-detector.ts';
+import type { RepairHandler } from '../repair/repair-handler.ts';
+import type { Policies } from '../requests/policies.ts';
+import type { Requests } from '../requests/requests.ts';
+import { clockSetBackMs, type NodeContext } from '../shared/context.ts';
+import type { HorizonHandler } from '../tombstones/horizon-handler.ts';
+import type { TopologyHandler } from '../topology/topology-handler.ts';
+import { type Availability, availabilityOf } from './availability.ts';
+import { nodeStatus } from './node-status.ts';
+
+/** Interval for refreshing this node's gossiped state, in milliseconds. */
+const gossipRefreshMs = 1000;
+
+/** The components that provide state. */
+export interface ReporterSources {
+  readonly context: NodeContext;
+  readonly storage: NodePorts['storage'];
+  readonly requests: Requests;
+  readonly hints: HintHandler;
+  readonly repair: RepairHandler;
+  readonly horizon: HorizonHandler;
+  readonly clocks: ClockRecovery;
+  readonly diskLoss: DiskLossDetector;
+  readonly policies: Policies;
+  readonly topologyHandler: TopologyHandler;
+}
+
+export class NodeReporter {
+  readonly #sources: ReporterSources;
+  readonly #startedAt: number;
+  #gossipedAt = Number.NEGATIVE_INFINITY;
+  /** Requests and rows rejected for overload as of the last tick, and when that count last rose. */
+  #overloads = 0;
+  #overloadedAt = Number.NEGATIVE_INFINITY;
+  #availability: Availability | undefined = undefined;
+  /** The inputs from which the cached availability was computed. */
+  #availabilityInputs: readonly unknown[] = [];
+
+  constructor(sources: ReporterSources) {
+    this.#sources = sources;
+    this.#startedAt = sources.context.now();
+  }
+
+  /** Tracks overload, and periodically refreshes the gossiped state. */
+  tick(now: number): void {
+    const { counters, replica } = this.#sources.context;
+    const overloads = counters.failuresOverload + replica.rowsRejectedFull;
+    if (overloads !== this.#overloads) this.#overloadedAt = now;
+    this.#overloads = overloads;
+    if (now - this.#gossipedAt >= gossipRefreshMs) this.updateGossip();
+  }
+
+  /** Refreshes the gossiped state now, after a change that other members wait for. */
+  updateGossip(): void {
+    const { context, diskLoss, hints, topologyHandler } = this.#sources;
+    this.#gossipedAt = context.now();
+    const { rebuildingSince } = diskLoss;
+    const { epoch, settledEpoch } = topologyHandler;
+    context.links.setReportedState({
+      epoch,
+      settledEpoch,
+      rebuildingSince,
+      hintsClosedUpTo: hints.hintsClosedUpTo(),
+    });
+  }
+
+  /** Returns a member's hint watermark, as it gossips; see `HintRegistry.hintsClosedUpTo`. */
+  hintsClosedUpToOf(member: NodeId): number {
+    const { context, hints } = this.#sources;
+    if (member === context.self) return hints.hintsClosedUpTo();
+    const link = context.links.get(member);
+    return link === undefined ? 0 : context.links.view(link, context.now()).hintsClosedUpTo;
+  }
+
+  members(): readonly MemberView[] {
+    const { context, diskLoss, topologyHandler } = this.#sources;
+    const { topology, links } = context;
+    const { rebuildingSince } = diskLoss;
+    const { epoch, settledEpoch } = topologyHandler;
+    return memberViews(topology.members, links, context.now(), { rebuildingSince, epoch, settledEpoch });
+  }
+
+  stats(): NodeFigures {
+    const { context, storage, requests, hints, repair } = this.#sources;
+    const { counters, replica, siblings, inFlight, links } = context;
+    return {
+      ...counters,
+      ...hints.stats(),
+      ...repair.stats(),
+      rowsDamaged: replica.rowsDamaged,
+      siblingsMost: siblings.siblingsMost,
+      requestsInFlight: requests.admission.waiting,
+      writesUnsettled: inFlight.answered,
+      framesSent: links.framesSent,
+      messagesSent: links.messagesSent,
+      storage: storage.figures(),
+    };
+  }
+
+  /** @param node the node's public interface. */
+  status(node: NodeApi): NodeStatus {
+    const { context, storage, hints, repair, horizon, clocks, diskLoss, policies } = this.#sources;
+    const { links, replica, siblings, unsafeUpdates, limits } = context;
+    const byMs = clockSetBackMs(context);
+    return nodeStatus({
+      node,
+      uptimeMs: context.now() - this.#startedAt,
+      reach: this.#availabilityOf(node),
+      storage,
+      failure: replica.failure,
+      clockDoubted: links.clockDoubted,
+      clockSetBack: byMs === 0 ? undefined : { byMs, waitsFor: clocks.olderMember },
+      isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,
+      hasOpenRecords: context.records.hasStalledRecords,
+      clockOffsetOf: (id) => links.clockOffsetOf(id, context.now(), context.wall()),
+      hints: hints.status(),
+      past: diskLoss.stats(),
+      repair: repair.status(),
+      horizon: horizon.status,
+      differenceAgeMs: (member) => repair.lagMs(member.id),
+      horizonAlarmMs: limits.horizonAlarmMs,
+      siblings: siblings.status(context),
+      unsafeUpdates: unsafeUpdates.status((key) => policies.policyOf(key), context.n),
+      policies: policies.status(),
+    });
+  }
+
+  /**
+   * Returns partition availability, recomputed only if its inputs changed. After a failure, all reconnecting
+   * clients request it at once.
+   */
+  #availabilityOf(node: NodeApi): Availability {
+    const { plans, readiness } = this.#sources.context;
+    const rebuilding = node.members().flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : []));
+    const inputs = [plans.changes, readiness.changes, node.policyOf(''), rebuilding.join()];
+    if (
+      this.#availability === undefined ||
+      inputs.some((each, at) => each !== this.#availabilityInputs[at])
+    ) {
+      this.#availability = availabilityOf(node);
+      this.#availabilityInputs = inputs;
+    }
+    return this.#availability;
+  }
+}

@@ -1,0 +1,60 @@
+/** Sealed notes: what is damaged says nothing, and what earlier versions left on disks is still read. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { verifiedBody, verifiedFixedBody, withChecksum } from '../../../src/base/checksummed-record.ts';
+import { Prng } from '../../../src/base/prng.ts';
+import { Identity, identityKey } from '../../../src/node/shared/identity.ts';
+import type { Storage } from '../../../src/ports/storage.ts';
+
+const bytes = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex, 'hex'));
+const hexOf = (note: Uint8Array | undefined): string | undefined =>
+  note === undefined ? undefined : Buffer.from(note).toString('hex');
+
+describe('a sealed note', () => {
+  it('is its body and the CRC-32 of it', () => {
+    // The check value of CRC-32: https://reveng.sourceforge.io/crc-catalogue/all.htm
+    assert.equal(hexOf(withChecksum(new TextEncoder().encode('123456789'))), '313233343536373839cbf43926');
+  });
+
+  it('says nothing when any bit of it flips, or bytes are missing', () => {
+    const note = withChecksum(bytes('0102030405'));
+    assert.equal(hexOf(verifiedBody(note)), '0102030405');
+    assert.equal(hexOf(verifiedFixedBody(note, 5)), '0102030405');
+    for (let bit = 0; bit < note.length * 8; bit++) {
+      const damaged = note.slice();
+      damaged[bit >> 3]! ^= 1 << (bit & 7);
+      assert.equal(verifiedBody(damaged), undefined, `bit ${bit}`);
+      assert.equal(verifiedFixedBody(damaged, 5), undefined, `bit ${bit}`);
+    }
+    for (let length = 0; length < note.length; length++) {
+      assert.equal(verifiedBody(note.subarray(0, length)), undefined);
+    }
+  });
+});
+
+describe('the identity on disk', () => {
+  const clockKey = identityKey.replace('identity', 'clock');
+
+  function opened(identity: string, clock: string): Identity {
+    const entries = new Map([
+      [identityKey, bytes(identity)],
+      [clockKey, bytes(clock)],
+    ]);
+    const storage = { get: (key: string) => entries.get(key) } as unknown as Storage;
+    const random = new Prng(1);
+    const result = new Identity();
+    result.open(storage, { u32: () => random.u32() });
+    return result;
+  }
+
+  it('is read as it was first written, byte for byte', () => {
+    const { opened: found } = opened(
+      '0000000000a7' + '000000100000' + '00000002' + 'bd2d197c',
+      '018bcfe56800' + '0003' + '44880b67',
+    );
+    assert.equal(found.isDamaged, false);
+    assert.deepEqual([found.actor, found.reserved, found.generation], [0xa7, 0x100000, 2]);
+    assert.deepEqual(found.mark, { time: 0x018bcfe56800, logical: 3 });
+  });
+});
