@@ -13,7 +13,7 @@ import {
   type MetricObjectWithValues,
   type MetricValueWithName,
   Registry,
-} from 'prom-client';
+} from '@prometheus-io/client';
 import type { MemberView, NodeApi, NodeFigures } from '../node/api/api.ts';
 import type { RebalanceStats } from '../node/api/rebalance-stats.ts';
 import type { NodeStatus } from '../node/api/status.ts';

@@ -7,7 +7,7 @@
  * gives wrong values when two monitors scrape the same node.
  */
 
-import { collectDefaultMetrics, Registry } from 'prom-client';
+import { collectDefaultMetrics, Registry } from '@prometheus-io/client';
 
 const eventLoopPrefix = 'nodejs_eventloop_';
 /** The client's event-loop samplers cannot be disabled. Their results are unused, so they run rarely. */
@@ -22,6 +22,7 @@ export function addProcessMetrics(to: Registry): void {
     collectDefaultMetrics({
       register: shared,
       eventLoopMonitoringPrecision: unusedSamplingMs,
+      eventLoopUtilizationTimeout: unusedSamplingMs,
     });
   }
   for (const { name } of shared.getMetricsAsArray()) {
