@@ -118,7 +118,7 @@ export class Call<T> implements PendingRequest {
     const problem = this.lastError === '' || message.includes(this.lastError) ? '' : `: ${this.lastError}`;
     const { outcome } = this;
     const unknown = outcome === 'unknown' && !message.includes('may or may not');
-    const advice = unknown ? '; the write may or may not be applied; read the key to know' : '';
+    const advice = unknown ? '; the write may or may not be applied; read the key to check' : '';
     this.failWith(new DureError(code, outcome, retryable, `${message}${problem}${advice}`, cause));
   }
 

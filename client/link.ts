@@ -113,7 +113,7 @@ export class Link {
 
   release(connection: Connection): void {
     if (!connection.ready) return;
-    if (this.#closed || this.#idle.length >= idleMax) connection.close('not needed any more');
+    if (this.#closed || this.#idle.length >= idleMax) connection.close('no longer needed');
     else this.#idle.push(connection);
   }
 

@@ -261,7 +261,9 @@ export class Transaction<T> {
   async get(key: string): Promise<T | undefined> {
     const fullKey = this.#host.fullKey(key);
     if (this.#changed.has(fullKey)) {
-      throw invalid(`\`${fullKey}\` is changed when the transaction ends: read it before, or afterwards`);
+      throw invalid(
+        `\`${fullKey}\` has a change that is applied only at commit: read it before the change, or after the transaction`,
+      );
     }
     if (this.#written.has(fullKey)) return this.#written.get(fullKey);
     const options = this.#options();

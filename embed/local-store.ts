@@ -83,7 +83,7 @@ const pageKeysMax = 10_000;
 const readsInARowMax = 1024;
 /** The latest expiry time that a row can store: 48 bits of wall-clock milliseconds. */
 const expireAtMax = 2 ** 48 - 1;
-const wrongType = 'the key holds a value of another kind';
+const wrongType = 'the key holds a value of another type';
 
 class LocalCounters implements SpaceCounters {
   requests = 0;
@@ -418,7 +418,8 @@ export class LocalStore implements Store, CallHost {
   }
 
   terminalError(outcome: Outcome): DureError | undefined {
-    const advice = outcome === 'unknown' ? '; the write may or may not be applied; read the key to know' : '';
+    const advice =
+      outcome === 'unknown' ? '; the write may or may not be applied; read the key to check' : '';
     if (this.#failure !== undefined) {
       const message = `the storage of this node failed: ${this.#failure}${advice}`;
       return new DureError('storage-failed', outcome, false, message);

@@ -305,7 +305,7 @@ export class ByteReader {
       throw new CodedError(
         'protocol',
         'none',
-        `message cut short: ${count} bytes wanted, ${this.end - at} left`,
+        `truncated message: ${count} bytes needed, ${this.end - at} left`,
       );
     }
     this.offset = at + count;

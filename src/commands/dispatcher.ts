@@ -54,14 +54,14 @@ const noKeys: readonly ByteString[] = [];
 const unknownBytesShown = 128;
 const errorNested = errorReply('ERR DURE.WITH cannot be nested');
 const errorOverfull = errorReply(
-  'TRYAGAIN the node buffers as much as it allows for its clients; nothing was done; try again later',
+  'TRYAGAIN the client buffers of this node are full; nothing was done; try again later',
 );
 const errorWithInTransaction = errorReply(
   'ERR DURE.WITH is not allowed inside a transaction, which has one policy; set it with DURE.CONSISTENCY before MULTI',
 );
 const errorNotInTransaction = errorReply('ERR Command not allowed inside a transaction');
 const errorTransactionTooLarge = errorReply(
-  `ERR a transaction may have ${TRANSACTION_BYTES_MAX} bytes of arguments at most; EXEC will discard it`,
+  `ERR a transaction may have at most ${TRANSACTION_BYTES_MAX} bytes of arguments; EXEC will discard it`,
 );
 const errorSelectInTransaction = errorReply(
   'ERR a transaction cannot change the database: use SELECT before MULTI; EXEC will discard the transaction',

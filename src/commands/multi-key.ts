@@ -203,6 +203,6 @@ function failureOf(
   );
   return new ErrorReply(
     'UNKNOWN',
-    `${applied} of ${call.keys.length} keys were applied, the others may or may not be (${first.text}); read the keys to know`,
+    `${applied} of ${call.keys.length} keys were applied, the others may or may not be (${first.text}); read the keys to check`,
   );
 }

@@ -55,10 +55,10 @@ const modifiers =
   'R=, W=, STRICT or SLOPPY, SIBLINGS or LWW, SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR, TTL=30s';
 
 /** The text syntax, for error messages. */
-const POLICY_SYNTAX: string = `${presets.join(', ')}, or R=1 W=3 STRICT, followed by words that change it: ${modifiers}`;
+const POLICY_SYNTAX: string = `${presets.join(', ')}, or R=1 W=3 STRICT, followed by modifiers: ${modifiers}`;
 
 /** The text and object syntax, for error messages. */
-export const POLICY_FIELDS: string = `${presets.join(', ')}, with words after it as in PA/EC SIBLINGS TTL=30s, or {r: 1, w: 3, quorum: strict | sloppy, conflicts: siblings | last-write-wins, siblingsRead: newest | error, ttl: 30s}`;
+export const POLICY_FIELDS: string = `${presets.join(', ')}, with modifiers as in PA/EC SIBLINGS TTL=30s, or {r: 1, w: 3, quorum: strict | sloppy, conflicts: siblings | last-write-wins, siblingsRead: newest | error, ttl: 30s}`;
 
 function invalid(message: string): CodedError {
   return new CodedError('invalid', 'none', message);
@@ -112,7 +112,7 @@ function parseToken(spec: Mutable<PolicySpec>, token: string, upperCase: string)
   const given = equals < 0 ? undefined : upperCase.slice(equals + 1);
   if (preset !== undefined) {
     if (Object.keys(spec).length > 0) {
-      throw invalid(`expected ${preset} before the words that change it, and only one preset`);
+      throw invalid(`expected ${preset} before the modifiers, and only one preset`);
     }
     spec.preset = preset;
   } else if (given === undefined && (name === 'STRICT' || name === 'SLOPPY')) {
@@ -183,7 +183,7 @@ function requireQuorums(spec: PolicySpec, from: unknown): PolicySpec {
   const isText = typeof from === 'string';
   throw invalid(
     isText
-      ? `expected a preset (${presets.join(', ')}), or both R= and W=, which ${quoted(from)} does not say`
+      ? `expected a preset (${presets.join(', ')}), or both R= and W=, which ${quoted(from)} does not specify`
       : `expected whole numbers from 1 for r and w, or a preset as policy; found ${describeValue(from)}`,
   );
 }

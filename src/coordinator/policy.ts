@@ -69,7 +69,7 @@ export function checkPolicy(policy: Policy, n: number): void {
       throw new CodedError(
         'invalid',
         'none',
-        `${name}=${value} is impossible with N=${n}: it must lie in 1 to ${n}`,
+        `${name}=${value} is impossible with N=${n}: it must be from 1 to ${n}`,
       );
     }
   }

@@ -250,7 +250,7 @@ export function openStore(
   const isKnown = tree.lostCommits[0] === commit + 1 && tree.lostCommits[1] >= durableCommit;
   if (durableCommit > commit && !isKnown) {
     tree.lostCommits = [commit + 1, durableCommit];
-    losses.push(`commits ${commit + 1} to ${durableCommit} are gone, which were durable`);
+    losses.push(`commits ${commit + 1} to ${durableCommit} were durable but are missing`);
   }
   if (durable.found === undefined) {
     if (manifests.found !== undefined)

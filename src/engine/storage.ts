@@ -437,7 +437,7 @@ export class EngineStorage implements Storage {
     const before = this.#tree.damagedReadCount;
     const answer = read();
     if (this.#tree.damagedReadCount === before || this.#isFirstIteration) return answer;
-    throw new CodedError('corrupt', 'none', `${this.#tree.loss}; ask again to read the remaining data`);
+    throw new CodedError('corrupt', 'none', `${this.#tree.loss}; retry to read the remaining data`);
   }
 
   #reportLoss(): void {

@@ -55,14 +55,14 @@ export function checkPlainText(request: FastifyRequest, reply: FastifyReply, rul
     delete headers.authorization;
     return false;
   }
-  if (url === '/v1/nodes/token') throw tlsRequiredProblem('hands out join tokens to');
+  if (url === '/v1/nodes/token') throw tlsRequiredProblem('issues join tokens to');
   if (headers.authorization !== undefined || rules.needsLogin())
     throw tlsRequiredProblem('accepts passwords from');
   if (url.startsWith('/v1/') && !adminRoutes.some((route) => url.startsWith(route)))
-    throw tlsRequiredProblem('takes data of');
+    throw tlsRequiredProblem('accepts data requests from');
   return false;
 }
 
 function tlsRequiredProblem(what: string): Problem {
-  return new Problem('tls-required', `this node ${what} other machines by https:// only; nothing was done`);
+  return new Problem('tls-required', `this node ${what} other machines over https:// only; nothing was done`);
 }

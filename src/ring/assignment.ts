@@ -125,21 +125,24 @@ export class Assignment {
   /** Assigns a vacant place of a partition to a member. */
   add(partition: number, member: number): void {
     const place = this.placesOf(partition).indexOf(NOBODY);
-    assert(place >= 0 && !this.has(partition, member), 'a member takes an empty place, once');
+    assert(
+      place >= 0 && !this.has(partition, member),
+      'a member is added to a vacant position, at most once per partition',
+    );
     this.#set(partition, place, member);
   }
 
   /** Vacates a member's place in a partition. */
   remove(partition: number, member: number): void {
     const place = this.placesOf(partition).indexOf(member);
-    assert(place >= 0, 'a member leaves a place it holds');
+    assert(place >= 0, 'a removed member is a replica of the partition');
     this.#clear(partition, place);
   }
 
   /** Transfers a place in a partition from one member to another. */
   swap(partition: number, from: number, to: number): void {
     const place = this.placesOf(partition).indexOf(from);
-    assert(place >= 0 && !this.has(partition, to), 'a place moves from a holder to a non-holder');
+    assert(place >= 0 && !this.has(partition, to), 'a replica moves from a holder to a non-holder');
     this.#clear(partition, place);
     this.#set(partition, place, to);
   }
@@ -358,7 +361,7 @@ export class Assignment {
       if (!this.mayAdd(partition, member)) continue;
       if (best === NOBODY || this.behind(partition, member, best)) best = member;
     }
-    assert(best !== NOBODY, 'the zone bounds leave a candidate for each place');
+    assert(best !== NOBODY, 'the zone bounds leave a candidate for each replica');
     this.add(partition, best);
   }
 

@@ -403,7 +403,8 @@ export class Connection implements SessionLink, ReplySink {
   /** A web page has made a browser connect to this port. None of its input may be executed. */
   #failHttp(): false {
     this.disconnect('client-speaks-http', {
-      meaning: 'a POST or Host: line came to the Redis port: possibly a cross-protocol attack; closed',
+      meaning:
+        'a POST or Host: line arrived on the Redis port: possibly a cross-protocol attack; the connection was closed',
     });
     return false;
   }

@@ -221,7 +221,7 @@ function startJoin(topology: Topology, member: TopologyMember, origin: ChangeOri
   if (known !== undefined && willOwn(topology, member.id)) {
     const differs = differenceOf(known, member);
     if (differs === undefined) return { topology, warnings: [] };
-    throw invalidRequest(`${member.id} is a member already, with another ${differs}`);
+    throw invalidRequest(`${member.id} is already a member, with a different ${differs}`);
   }
   checkSteady(topology, origin.wall);
   checkJoiningNode(topology, member, []);
@@ -291,7 +291,7 @@ function startReplace(
   }
   checkKnown(topology, [id]);
   checkSteady(topology, origin.wall);
-  if (topology.has(member.id)) throw invalidRequest(`${member.id} is a member already, and not a new node`);
+  if (topology.has(member.id)) throw invalidRequest(`${member.id} is already a member, not a new node`);
   checkJoiningNode(topology, member, [id]);
   const empty = partitionsOnlyOf(topology, [id]);
   if (empty > 0) {
@@ -507,7 +507,7 @@ function replicationWarnings(topology: Topology): string[] {
 }
 
 function epochAfter({ epoch }: Topology, step = 1): number {
-  if (epoch + step > EPOCH_MAX) throw invalidRequest('epochs are used up');
+  if (epoch + step > EPOCH_MAX) throw invalidRequest('epoch numbers are exhausted');
   return epoch + step;
 }
 

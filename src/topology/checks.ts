@@ -83,7 +83,8 @@ export function checkTopology(content: TopologyContent): void {
   checkMembership(content, tables);
   if (change === undefined) return;
   if (change.epoch > epoch) throw invalid('the change begins in a future epoch');
-  for (const { id } of members) if (change.gone.includes(id)) throw invalid(`${id} is a member and gone`);
+  for (const { id } of members)
+    if (change.gone.includes(id)) throw invalid(`${id} is both a member and listed as gone`);
 }
 
 /** Checks that the members match the nodes in the tables, except for those that are gone or enrolling. */
@@ -96,14 +97,14 @@ function checkMembership(content: TopologyContent, tables: readonly Table[]): vo
     const named =
       ringMember(next, member.id) ?? tables.map((table) => ringMember(table, member.id)).find(Boolean);
     if (named === undefined && isEnrolling(content, member.id)) continue;
-    if (named === undefined) throw invalid(`${member.id} is a member and owns nothing`);
+    if (named === undefined) throw invalid(`${member.id} is a member but is in no ring table`);
     if (named.weight !== member.weight || named.zone !== member.zone) {
       throw invalid(`${member.id} has a different weight or zone in the table`);
     }
   }
   for (const { id } of tables.flatMap((table) => table.members)) {
     if (!ids.has(id) && !change?.gone.includes(id))
-      throw invalid(`${id} is in a table, and is neither a member nor gone`);
+      throw invalid(`${id} is in a table, and is neither a member nor listed as gone`);
   }
   if ((phase === 'steady' || phase === 'switch') && lost.length > 0)
     throw invalid('lost members are listed outside enrol and copy');
@@ -111,7 +112,7 @@ function checkMembership(content: TopologyContent, tables: readonly Table[]): vo
     throw invalid('a replacement needs exactly one lost member');
   for (const { id } of lost) {
     const isGone = !ids.has(id) && change!.gone.includes(id) && read.has(id);
-    if (!isGone) throw invalid(`${id} is not gone`);
+    if (!isGone) throw invalid(`${id} is not listed as gone`);
   }
 }
 

@@ -106,7 +106,7 @@ export function decodeHandshake(frame: Uint8Array): Handshake {
   }
   const checksum = reader.u32();
   if (frame.length < 13 || readU32(frame, 8) !== magic) {
-    throw new CodedError('protocol', 'none', 'the first frame is not a handshake of Dure');
+    throw new CodedError('protocol', 'none', 'the first frame is not a Dure handshake');
   }
   if (checksum !== crc32(frame.subarray(8))) {
     throw new CodedError('corrupt', 'none', 'handshake fails its checksum');
@@ -114,7 +114,7 @@ export function decodeHandshake(frame: Uint8Array): Handshake {
   reader.u32();
   const message = readBody(reader);
   if (reader.remaining !== 0) {
-    throw new CodedError('protocol', 'none', `handshake has ${reader.remaining} bytes too many`);
+    throw new CodedError('protocol', 'none', `handshake has ${reader.remaining} trailing bytes`);
   }
   return message;
 }
@@ -192,7 +192,7 @@ export function checkHello(local: HandshakeIdentity, hello: Hello): string | und
   if (hello.nodeId === local.nodeId) {
     return hello.bootId === local.bootId
       ? `node "${local.nodeId}" dialled itself: the address of a member is wrong in its configuration`
-      : `duplicate id: another process also calls itself "${local.nodeId}"; give each node its own nodeId`;
+      : `duplicate id: another process also uses the ID "${local.nodeId}"; give each node its own nodeId`;
   }
   if (hello.nodeIdExpected !== local.nodeId) {
     return (
@@ -219,7 +219,7 @@ function checkVersion(local: HandshakeIdentity, hello: Hello): string | undefine
   }
   const theirs = `${versionRefusal}: "${hello.nodeId}" speaks ${hello.protocolVersion}, "${local.nodeId}" speaks`;
   if (least >= latest) return `${theirs} ${latest}; run the same release on both`;
-  return `${theirs} ${least} to ${latest}; run releases on both that follow each other`;
+  return `${theirs} ${least} to ${latest}; run the same or consecutive releases on both`;
 }
 
 function namesOf(ids: ReadonlySet<NodeId>): string {

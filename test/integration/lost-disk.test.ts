@@ -206,7 +206,7 @@ describe('lost and damaged disks', () => {
       for (const log of storeFiles('log-')) truncateSync(log, 0);
     });
     assert.equal(generation, 3);
-    assert.match(started.stdout, /are gone, which were durable/);
+    assert.match(started.stdout, /were durable but are missing/);
   });
 
   it('a database that does not open is kept, and an empty one filled', async () => {

@@ -57,7 +57,7 @@ describe('a cluster that makes its own certificates', () => {
 
     const { code, stderr } = await start('n3', '--join', used).finished(60_000);
     assert.equal(code, 1);
-    assert.match(stderr, /the token was used already, by "n2"/);
+    assert.match(stderr, /the token was already used by "n2"/);
     await until(() => /join-rejected/.test(nodes.get('n1')!.stdout), 'it is logged');
   });
 

@@ -118,7 +118,7 @@ describe('policies at run time', () => {
     const impossible = dure('policy', 'set', 'cart:', 'R=1', 'W=4');
     assert.deepEqual(
       [impossible.code, impossible.complaints],
-      [1, 'dure: W=4 is impossible with N=3: it must lie in 1 to 3\n'],
+      [1, 'dure: W=4 is impossible with N=3: it must be from 1 to 3\n'],
     );
     const url = `http://127.0.0.1:${cluster.node(1).httpPort}/v1/policies`;
     const headers = { 'content-type': 'application/json' };

@@ -77,7 +77,7 @@ export function cpuTimeMs(): number {
 }
 
 function panic(name: string): never {
-  throw new LuaPanic(`Lua gave up (${name})`);
+  throw new LuaPanic(`Lua panic (${name})`);
 }
 
 export class LuaMachine {
@@ -174,7 +174,8 @@ export class LuaMachine {
     // The limit is on CPU time, because wall time also passes while a busy host deschedules this thread.
     const cpuMs = cpuTimeMs();
     if (this.#cpuStartMs === 0) this.#cpuStartMs = cpuMs;
-    if (cpuMs >= this.#cpuStartMs + this.#timeLimitMs) throw new LuaTimeout('the time of a script is up');
+    if (cpuMs >= this.#cpuStartMs + this.#timeLimitMs)
+      throw new LuaTimeout('the script exceeded its time limit');
   }
 
   /** Accounts for work done outside WebAssembly, such as the values that a host function processed. */

@@ -119,7 +119,7 @@ export function signNode(
   const earliest = pathOf(own, others).reduce((a, b) => (expiryOf(b) < expiryOf(a) ? b : a));
   if (expiryOf(earliest) <= Date.now()) {
     throw new Error(
-      `the authority "${subjectOf(earliest)}" expired on ${earliest.validTo}, and must be replaced`,
+      `the CA certificate "${subjectOf(earliest)}" expired on ${earliest.validTo}, and must be replaced`,
     );
   }
   const until = Math.min(Date.now() + days * dayMs, expiryOf(earliest));

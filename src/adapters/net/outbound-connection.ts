@@ -221,7 +221,7 @@ export class OutboundConnection {
       socket.setKeepAlive(true, keepAliveMs);
       const fault = tls?.isRequired ? tls.faultOf(socket, peer) : undefined;
       if (fault !== undefined) {
-        this.#fail(`${target.host}:${target.port} ${fault}, where "${peer}" was dialled`, true);
+        this.#fail(`${target.host}:${target.port} ${fault} (connecting to "${peer}")`, true);
         return;
       }
       const { clusterName, nodeId, bootId } = identity;
@@ -342,7 +342,7 @@ function describeSocketError(error: NodeJS.ErrnoException, target: DialTarget): 
     case 'EPIPE':
       return 'the connection was reset';
     case 'ENOTFOUND':
-      return `the host name ${target.host} is not known`;
+      return `the host name ${target.host} cannot be resolved`;
     default:
       return error.message;
   }

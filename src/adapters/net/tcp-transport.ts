@@ -273,7 +273,7 @@ export class TcpTransport implements Transport {
     const { tls, log } = this.#options;
     const fault = tls?.faultOf(socket, nodeId);
     if (fault === undefined) this.#unproven.delete(nodeId);
-    else if (tls!.isRequired) return `no proof: the peer claiming to be "${nodeId}" ${fault}`;
+    else if (tls!.isRequired) return `authentication failed: the peer claiming to be "${nodeId}" ${fault}`;
     else if (this.#unproven.get(nodeId) !== fault && this.#identity.memberIds.has(nodeId)) {
       this.#unproven.set(nodeId, fault);
       log.write('warn', 'peer-unauthenticated', {

@@ -66,7 +66,7 @@ export class BootMarker {
     const [state, bootBefore] = this.#text.split(' ');
     const wasUncleanReboot = state === atWork && bootBefore !== undefined && !isSameBoot(bootBefore, boot);
     this.loss = wasUncleanReboot
-      ? 'the machine went down before the last writes were synced (durability interval), so some that were acknowledged may be gone'
+      ? 'the machine went down before the last writes were synced (durability interval), so some acknowledged writes may be lost'
       : undefined;
   }
 

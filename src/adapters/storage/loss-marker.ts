@@ -31,7 +31,7 @@ function lossPath(directory: string): string {
 export function readLoss(directory: string): Loss | undefined {
   let text: string;
   try {
-    text = readFileSync(lossPath(directory), 'utf8').trim() || 'a loss was found by an earlier start';
+    text = readFileSync(lossPath(directory), 'utf8').trim() || 'data loss was detected at an earlier start';
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw error;

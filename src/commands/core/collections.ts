@@ -25,12 +25,14 @@ import { ERROR_WRONG_TYPE, gather } from './node-requests.ts';
 export type CollectionRun = (call: Call, ...collections: readonly Collection[]) => RespValue;
 
 const errorCrossSlot = errorReply(
-  'CROSSSLOT the keys of this command must lie in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total, or use a database other than 0',
+  'CROSSSLOT the keys of this command must be in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total, or use a database other than 0',
 );
 
 /** Collections are passed as function arguments, so the stack limits their number. */
 const keysMax = 20_000;
-const errorManyKeys = errorReply(`ERR a command on collections may name ${keysMax} keys; nothing was done`);
+const errorManyKeys = errorReply(
+  `ERR a command on collections may name at most ${keysMax} keys; nothing was done`,
+);
 
 /** Rejects a command with too many keys. */
 export function checkKeyCount({ keys }: Call): void {
@@ -39,7 +41,7 @@ export function checkKeyCount({ keys }: Call): void {
 
 const duplicatesMax = 16;
 const errorDuplicates = errorReply(
-  `ERR this command may name a key ${duplicatesMax} times; nothing was done`,
+  `ERR this command may name a key at most ${duplicatesMax} times; nothing was done`,
 );
 
 /**

@@ -111,7 +111,7 @@ export function replyOfError(error: CodedError): ErrorReply {
   if (error.outcome === 'unknown') {
     return new ErrorReply(
       'UNKNOWN',
-      `${error.message}; the write may or may not be applied; read the key to know`,
+      `${error.message}; the write may or may not be applied; read the key to check`,
     );
   }
   const description = ERROR_DESCRIPTIONS[error.code];

@@ -233,7 +233,7 @@ export const VALUES_BYTES_MAX: number = 512 * 1024 * 1024;
 export const ERROR_TOO_MANY_VALUES: CodedError = new CodedError(
   'invalid',
   'none',
-  `the values are more than ${VALUES_BYTES_MAX} bytes together; ask for less at a time`,
+  `the values are more than ${VALUES_BYTES_MAX} bytes in total; request less data at a time`,
 );
 
 /** Like `gather`, for values or rows. Fails if they exceed `VALUES_BYTES_MAX` in total. */
@@ -263,6 +263,6 @@ export function errorOfParts(errors: readonly CodedError[], ended: number, partC
   if (first.outcome === 'none' || (unknown === undefined && applied === 0)) return replyOfError(first);
   return new ErrorReply(
     'UNKNOWN',
-    `${applied} of ${partCount} keys were applied, the others may or may not be: ${first.message}; read the keys to know`,
+    `${applied} of ${partCount} keys were applied, the others may or may not be: ${first.message}; read the keys to check`,
   );
 }

@@ -35,7 +35,7 @@ const errorFloatOverflow = errorReply('ERR increment would produce NaN or Infini
 /** HMGET may repeat a field, so without a limit the reply for a small hash could exhaust memory. */
 const valuesBytesMax = 32 * 1024 * 1024;
 const errorTooMuch = errorReply(
-  `ERR the answer would be more than ${valuesBytesMax} bytes; ask for less at a time`,
+  `ERR the reply would be more than ${valuesBytesMax} bytes; request less data at a time`,
 );
 
 function arityError(name: string): never {

@@ -89,7 +89,7 @@ function deleteCopied(call: Call, context: Uint8Array, reply: RespValue): void {
 function partialRenameError(error: CodedError): ErrorReply {
   return new ErrorReply(
     'UNKNOWN',
-    `the new key is written, but the old one may still be there: ${error.message}; read the keys to know`,
+    `the new key is written, but the old one may still be there: ${error.message}; read the keys to check`,
   );
 }
 
@@ -119,7 +119,7 @@ function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY)
 
 /** The error for renaming siblings, which would copy one of them and delete all. */
 function siblingsError(count: number): CodedError {
-  const message = `the key has ${count} siblings, and only one of them would be renamed; nothing was written; read them all with DURE.GET, and write one value with the context it gives with DURE.SET first`;
+  const message = `the key has ${count} siblings, and only one of them would be renamed; nothing was written; read them all with DURE.GET, and write one value with the returned context (DURE.SET) first`;
   return new CodedError('siblings', 'fail', message);
 }
 

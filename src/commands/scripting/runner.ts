@@ -35,7 +35,7 @@ const errorNotAllowed = errorReply('ERR This Redis command is not allowed from s
 const errorReadOnly = errorReply('ERR Write commands are not allowed from read-only scripts.');
 const errorSelect = errorReply('ERR a script cannot change the database: SELECT it before EVAL');
 export const ERROR_SCRIPT_SLOT: ErrorReply = errorReply(
-  'CROSSSLOT the keys of a script must lie in one slot; give them a common {tag}, as in {user7}:cart and {user7}:total',
+  'CROSSSLOT the keys of a script must be in one slot; give them a common {tag}, as in {user7}:cart and {user7}:total',
 );
 
 /**
@@ -143,7 +143,7 @@ function refusalOf({ fullName, takesPolicy }: Command): ErrorReply {
   if (!takesPolicy)
     return errorReply(`ERR ${name} is not allowed from script; send it as a separate command`);
   return errorReply(
-    `ERR ${name} is not allowed from script: it concerns all keys, and a script is limited to one slot`,
+    `ERR ${name} is not allowed from script: it operates on all keys, and a script is limited to one slot`,
   );
 }
 

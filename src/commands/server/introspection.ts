@@ -143,7 +143,7 @@ function keySpecsOf(keys: KeySpec): RespValue[] {
   const uses = keys.flags.split('; ');
   return uses.map((flags, index) => {
     if (keys.isIncomplete === true && index > 0)
-      return unknownKeySpec(flags, 'named by patterns, or behind STORE');
+      return unknownKeySpec(flags, 'named by patterns, or after STORE');
     const isLast = index === uses.length - 1;
     const isCounted = countAt !== undefined && isLast;
     const word = after?.words[index - 1];

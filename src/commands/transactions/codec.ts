@@ -170,7 +170,7 @@ export function encodeReplies(replies: readonly RespValue[], bytesMax: number): 
 }
 
 function tooLong(bytesMax: number): CodedError {
-  const message = `the answer would be more than ${bytesMax} bytes; nothing was written; ask for less at a time`;
+  const message = `the reply would be more than ${bytesMax} bytes; nothing was written; request less data at a time`;
   return new CodedError('invalid', 'fail', message);
 }
 

@@ -35,7 +35,7 @@ const errorNoExec = errorReply('ERR EXEC without MULTI');
 const errorNoDiscard = errorReply('ERR DISCARD without MULTI');
 const errorExecAbort = errorReply('EXECABORT Transaction discarded because of previous errors.');
 const errorCrossSlot = errorReply(
-  'CROSSSLOT the keys of a transaction with WATCH must lie in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total',
+  'CROSSSLOT the keys of a transaction with WATCH must be in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total',
 );
 
 function multi(call: Call): void {

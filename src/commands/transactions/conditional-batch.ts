@@ -333,13 +333,13 @@ function validateSteps(
   const first = steps[0]!.key;
   const bytes = args.reduce((sum, { length }) => sum + length + 4, 0);
   if (bytes > TRANSACTION_BYTES_MAX) {
-    return invalidError(`a transaction may have ${TRANSACTION_BYTES_MAX} bytes of keys and values`);
+    return invalidError(`a transaction may have at most ${TRANSACTION_BYTES_MAX} bytes of keys and values`);
   }
   const slot = slotOf(first);
   const crossSlot = steps.find(({ key }) => slotOf(key) !== slot);
   if (crossSlot !== undefined) {
     return invalidError(
-      `the keys of a transaction must lie in one slot, and ${quoted(first)} and ${quoted(crossSlot.key)} do not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
+      `the keys of a transaction must be in one slot, and ${quoted(first)} and ${quoted(crossSlot.key)} are not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
     );
   }
   if (policy !== undefined) return undefined;

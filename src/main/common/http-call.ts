@@ -141,7 +141,7 @@ export async function readBodyText(
 
 const errorMessages: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'nothing listens there',
-  ENOTFOUND: 'the host name is not known',
+  ENOTFOUND: 'the host name cannot be resolved',
   EAI_AGAIN: 'the host name cannot be looked up now',
   EHOSTUNREACH: 'the host cannot be reached',
   ENETUNREACH: 'the network cannot be reached',

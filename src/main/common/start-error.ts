@@ -24,7 +24,7 @@ export function portError(
     EADDRINUSE: 'is in use by another process; stop it, or set another port',
     EACCES: 'may not be used by this user; choose a port above 1023',
     EADDRNOTAVAIL: 'is not an address of this machine; set bind',
-    ENOTFOUND: 'is not a host name that is known here; set bind',
+    ENOTFOUND: 'is a host name that cannot be resolved; set bind',
   };
   return new StartError(
     EXIT.failed,

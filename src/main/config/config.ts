@@ -209,14 +209,14 @@ function membersOf(
     if (ports[key] === undefined || ports[key] === self[field]) continue;
     report(
       ['ports', key],
-      `expected ${self[field]}, as members say of "${nodeId}", or nothing; found ${ports[key]}`,
+      `expected ${self[field]}, as members specifies for "${nodeId}", or nothing; found ${ports[key]}`,
     );
   }
   for (const field of ['host', 'zone', 'weight'] as const) {
     if (values[field] === undefined || values[field] === self[field]) continue;
     report(
       [field],
-      `expected ${self[field]}, as members say of "${nodeId}", or nothing; found ${values[field]}`,
+      `expected ${self[field]}, as members specifies for "${nodeId}", or nothing; found ${values[field]}`,
     );
   }
   checkJoin(values, self, report);

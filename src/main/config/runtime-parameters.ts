@@ -60,7 +60,7 @@ export function settingsOf(
     fixedSetting(
       'requirepass',
       () => (config.password === undefined ? '' : '********'),
-      'ACL SETUSER default resetpass >PASSWORD gives another, on all nodes',
+      'ACL SETUSER default resetpass >PASSWORD changes it on all nodes',
     ),
     // The policies in effect, which DURE.POLICY may have changed since the configuration was loaded.
     fixedSetting(

@@ -72,11 +72,11 @@ const causes: readonly (readonly [pattern: RegExp, message: string])[] = [
     /^[ \u00a0-]*\u00a0|:\u00a0/m,
     'the line contains a no-break space (U+00A0), common in text copied from web pages; replace it with a space',
   ],
-  [/^ *(?:```|~~~)/m, 'the line belongs to the page that this was copied from; delete it'],
+  [/^ *(?:```|~~~)/m, 'the line is a Markdown code fence, copied along with the settings; delete it'],
 ];
 
 const notUtf8Message =
-  'the line is not UTF-8 (a code page of Windows?), and it cannot be known which letters are meant; save the file as UTF-8';
+  'the line is not UTF-8 (a Windows code page?), so its characters cannot be decoded; save the file as UTF-8';
 
 /** Parses YAML. @param bytes the raw content, if the text came from a file */
 export function readYaml(text: string, bytes?: Uint8Array): YamlText {
@@ -132,7 +132,7 @@ function normalizeValues(
       // Trim whitespace that YAML does not recognize, such as U+00A0.
       node.value = value.trim();
       if (/^[“”„‟«»‘’‚].*[“”„‟«»‘’]$/s.test(value)) {
-        const message = `the quotes of ${value} are typographic, and so belong to the value; type " in their place`;
+        const message = `the quotes of ${value} are typographic, so they are part of the value; replace them with "`;
         warnings.push({ line, message });
       }
     },

@@ -146,9 +146,9 @@ export class Enrollment {
     const entry = this.#tokens.get(hashOf(String(secret)));
     if (entry === undefined) return 'unknown token: it has expired, or the node that issued it was restarted';
     if (entry.expiresAt <= Date.now()) return 'the token has expired';
-    if (entry.usedBy !== undefined) return `the token was used already, by "${entry.usedBy}"`;
+    if (entry.usedBy !== undefined) return `the token was already used by "${entry.usedBy}"`;
     if (entry.nodeId !== undefined && entry.nodeId !== nodeId)
-      return `the token is for "${entry.nodeId}" alone`;
+      return `the token is valid only for "${entry.nodeId}"`;
     if (isMember && entry.nodeId === undefined) {
       return `"${nodeId}" is a member; if that is this node, it needs a token for its name ("dure node token ${nodeId}")`;
     }

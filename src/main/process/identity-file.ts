@@ -130,7 +130,8 @@ export function bootstrapMismatches(config: NodeConfig): string[] {
   const was = found.members ?? [];
   const is = placedBy(config);
   for (const member of was) {
-    if (!is.includes(member)) mismatches.push(`members had "${member}" (id, weight, zone), which is gone`);
+    if (!is.includes(member))
+      mismatches.push(`members had "${member}" (id, weight, zone), which is now missing`);
   }
   for (const member of is) {
     if (!was.includes(member))

@@ -112,7 +112,7 @@ async function convertIfEarlier(parts: StorageParts): Promise<void> {
 function recordLossIfMissing({ dataDir }: NodeConfig): void {
   if (readIdentity({ dataDir }) === undefined || existsSync(storeDirectory(dataDir))) return;
   if (readLoss(dataDir) === undefined)
-    writeLoss(dataDir, { isCertain: true, description: 'the folder store was gone' });
+    writeLoss(dataDir, { isCertain: true, description: 'the store directory was missing' });
 }
 
 function timestamp(): string {

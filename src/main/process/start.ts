@@ -184,6 +184,6 @@ function stopOnSignal(node: NodeProcess, log: DeduplicatingLog, maxMs: number): 
   process.on('SIGTERM', () => stop('SIGTERM'));
   process.on('SIGINT', () => stop('SIGINT'));
   process.on('SIGHUP', () => stop('SIGHUP'));
-  process.on('disconnect', () => stop('the parent process is gone'));
+  process.on('disconnect', () => stop('the parent process exited'));
   return stop;
 }

@@ -34,7 +34,7 @@ const idleMs = 5000;
 /** The number of changed parts that are reread per tick. */
 const partsPerTick = 8;
 
-const loadingMessage = 'this node still reads a large collection into memory';
+const loadingMessage = 'this node is still loading a large collection into memory';
 
 /** The subset of `open-collections.ts` that this file needs. */
 interface CachedCollections {

@@ -133,7 +133,7 @@ export class HintHandler implements FamilyHandler {
     if (type !== HINT) throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
     const { target, rowKey, row } = readHint(reader);
     if (!isRowKey(rowKey) || row.length < ROW_HEADER_BYTES) {
-      throw new CodedError('protocol', 'none', 'a HINT without a whole row');
+      throw new CodedError('protocol', 'none', 'a HINT with a truncated row');
     }
     const context = this.#context;
     const reply = new PendingAcknowledgement(context, link, id);

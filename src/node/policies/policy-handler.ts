@@ -313,7 +313,7 @@ export class PolicyHandler implements FamilyHandler {
       if (multiValueCount + added.length <= MULTI_VALUE_ENTRIES_MAX) return undefined;
       return notChanged(
         'invalid',
-        `the limit is ${MULTI_VALUE_ENTRIES_MAX} users, some that were deleted included`,
+        `the limit is ${MULTI_VALUE_ENTRIES_MAX} users, including some deleted ones`,
       );
     }
     if (size - multiValueCount + added.length <= POLICY_RULES_MAX) return undefined;
@@ -345,7 +345,7 @@ export class PolicyHandler implements FamilyHandler {
       return undefined;
     return notChanged(
       'invalid',
-      `policies of ${POLICY_RULES_MAX} prefixes were set at run time, unset ones included, which is the limit`,
+      `policies of ${POLICY_RULES_MAX} prefixes were set at run time (including those unset since), which is the limit`,
     );
   }
 

@@ -55,7 +55,7 @@ export function readExpected(storage: Storage): ReadonlyMap<NodeId, DiskRecord> 
 
 /** Describes the loss when the disk is empty but a member remembers this node. */
 export function describeEmptyDisk(peer: NodeId): string {
-  return `the disk is empty, and ${peer} remembers what this node wrote and acknowledged before`;
+  return `the disk is empty, and ${peer} has a record that this node acknowledged writes before`;
 }
 
 /** The longest span of lost writes that still counts as only the last writes, in milliseconds. */
@@ -75,11 +75,11 @@ export function describeLoss(peer: NodeId, record: DiskRecord, expected: DiskRec
   if (hasNoActor) {
     if (compareMarks(record, expected) <= 0) return undefined;
   } else if (record.generation > expected.generation || record.actor !== expected.actor) {
-    return `${peer} remembers a later start of this node than the disk does: it is an older copy, or another one`;
+    return `${peer} has recorded a later start of this node than the disk has: the disk is an older copy, or a different disk`;
   }
   if (record.reserved > expected.reserved || compareMarks(record, expected) > 0) {
     const missing = formatDuration(record.time - expected.time);
-    return `the disk ends ${missing} before what ${peer} knows to have been durable: it is an older copy, or lost its last writes`;
+    return `the disk is ${missing} behind the last durable write that ${peer} recorded for it: it is an older copy, or lost its last writes`;
   }
   return undefined;
 }

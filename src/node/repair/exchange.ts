@@ -390,7 +390,7 @@ export class Exchange {
       const leaf = rowKeySlot(rowKey) * 16 + this.#hash.bucket;
       if (keysOf.get(leaf)?.delete(short.key(short.keyFull(this.#hash)))) hasProgressed = true;
       if (!keysOf.has(leaf)) {
-        next(malformed('a row that was not asked for'));
+        next(malformed('a row that was not requested'));
         return;
       }
       const outcome = this.#options.outcomeOf(leaf);

@@ -232,7 +232,7 @@ export class RepairRows implements LocalRows {
       return;
     }
     if (this.#storage.figures().evictions > 0) {
-      const meaning = 'the storage of this node evicts rows: its replicas cannot be kept equal';
+      const meaning = 'the storage of this node evicts rows: its replicas cannot be kept in sync';
       job.done(new CodedError('unsupported', 'none', meaning));
       return;
     }
@@ -437,7 +437,7 @@ export class RepairRows implements LocalRows {
   raiseHorizon(partition: number, time: number, done: RepairDone): void {
     // Reject a horizon in the future, which would make every write a straggler.
     if (time > timestampNow(this.#context)) {
-      done(new CodedError('clock-offset', 'none', 'the horizon of a peer lies in the future'));
+      done(new CodedError('clock-offset', 'none', 'the tombstone horizon of a peer is in the future'));
       return;
     }
     this.#context.replica.raiseHorizon(partition, time, { stored: done }, timestampNow(this.#context));

@@ -244,7 +244,7 @@ export class Session {
 
   #onRootsReply(requested: readonly number[], reader: ByteReader): void {
     const done = reader.u16();
-    if (done > requested.length) throw malformed('more roots than were asked about');
+    if (done > requested.length) throw malformed('more roots than were requested');
     const differs = readBits(reader, done);
     if (this.options.wide) this.#baseline = readBaseline(reader);
     let mustRestart = false;

@@ -95,7 +95,7 @@ export class ForwardedRequest extends InFlightRequest {
     if (reached < needed) this.#finish(error);
     else {
       // Other replicas are reachable, but they would only forward the request again.
-      const message = `${targets.join(' and ')} would have to execute this ${operation} and cannot be reached; try again`;
+      const message = `${targets.join(' and ')} must execute this ${operation} but cannot be reached; try again`;
       this.#finish(new CodedError(error.code, outcome, message));
     }
   }

@@ -164,7 +164,7 @@ export class PartCleaner {
       const isAlive = this.#aliveUnder(job, head);
       if (seen.siblings.every(isAlive)) return;
       const plan = plans.of(rowKeySlot(rowKey));
-      const timestamp = nextTimestamp(context, 'takes no writes', 'written');
+      const timestamp = nextTimestamp(context, 'rejects writes', 'written');
       const rowsOfChange: Collection['rowsOfChange'] = (own, _seen, before, event) =>
         new Map([[own, rowOfVersions(own, changeIn(before, before, event, isAlive, []))!]]);
       const change = { collection: { rowsOfChange }, row: held, seen };

@@ -55,7 +55,7 @@ export function visibleRow(
 }
 
 function siblingsError(count: number): CodedError {
-  const message = `the key has ${count} siblings, written concurrently; read them all with DURE.GET, and write one value with the context it gives (DURE.SET), or delete them with it (DURE.DEL)`;
+  const message = `the key has ${count} siblings, written concurrently; read them all with DURE.GET, and write one value with the returned context (DURE.SET), or delete them with it (DURE.DEL)`;
   return new CodedError('siblings', 'none', message);
 }
 

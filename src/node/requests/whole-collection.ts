@@ -22,7 +22,7 @@ export const FETCH_COLLECTION: TransactionFunction = {
   run(view, [key]) {
     const collection = view.collection(byteString(key!));
     if (collection.bytes > bytesMax) {
-      const message = `the collection is ${collection.bytes} bytes and can be read in one reply up to ${bytesMax}: read it in pages, or in ranges`;
+      const message = `the collection is ${collection.bytes} bytes and the limit for one reply is ${bytesMax}: read it in pages, or in ranges`;
       throw new CodedError('invalid', 'none', message);
     }
     return serializeCollection(collection);

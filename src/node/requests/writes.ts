@@ -71,7 +71,7 @@ export class Writes {
     const { replica } = context;
     if (!replica.mayPut(rowKey)) return undefined;
     try {
-      const row = encodeRowTransient(rowKey, body, nextTimestamp(context, 'takes no writes', 'written'));
+      const row = encodeRowTransient(rowKey, body, nextTimestamp(context, 'rejects writes', 'written'));
       return replica.put(rowKey, row) ? storedHere : undefined;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;

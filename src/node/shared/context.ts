@@ -162,7 +162,7 @@ export function quorumError(
   } else {
     const [are, they] = notReady === 1 ? ['is', 'it is'] : ['are', 'they are'];
     message +=
-      `answer and the ${operation} needs ${needed}; ${notReady} more ${are} reached and may not answer: ` +
+      `answer and the ${operation} needs ${needed}; ${notReady} more ${are} reachable but not ready: ` +
       `${they} starting, or rebuilding after data loss`;
   }
   return new CodedError('quorum-unreachable', outcome, message);

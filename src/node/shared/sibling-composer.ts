@@ -321,14 +321,14 @@ export class SiblingComposer {
       return;
     }
     if (values === 1 && before.values <= 1 && !hasTooManyActors) {
-      const message = `the value and its causality are ${rowBytes} bytes and the limit under policy siblings is ${SIBLINGS_BYTES_MAX}; nothing was written`;
+      const message = `the value and its causal metadata are ${rowBytes} bytes and the limit under policy siblings is ${SIBLINGS_BYTES_MAX}; nothing was written`;
       throw new CodedError('pair-too-large', 'fail', message);
     }
     counters.siblingsRefused++;
     this.watch.refused(context.now(), rowKey, why, log);
     const remedy = hasTooManyActors
-      ? 'read it with DURE.GET, and write one value without siblings, which forgets them (DURE.WITH PA/EC LWW DO SET)'
-      : 'read it with all its siblings (DURE.GET) and write one value with the context that comes with them';
+      ? 'read it with DURE.GET, and write one value without siblings, which resets its version vector (DURE.WITH PA/EC LWW DO SET)'
+      : 'read it with all its siblings (DURE.GET) and write one value with the returned context';
     const message = `the key is full: ${why}; nothing was written; ${remedy}`;
     throw new CodedError('siblings-full', 'fail', message);
   }

@@ -284,7 +284,7 @@ export class TopologyDriver {
     this.#fail(
       queued,
       'invalid',
-      `${names} is reachable from this node and so not lost: stop its process first`,
+      `${names} is reachable from this node, so it is not dead: stop its process first`,
     );
     return false;
   }

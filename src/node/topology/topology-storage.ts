@@ -67,7 +67,7 @@ export function knownTopology(options: NodeOptions, storage: Storage): Topology 
     'unavailable',
     'none',
     `"${options.id}" is no longer a member of the cluster: it left with epoch ${known.epoch} of the topology; ` +
-      'to take part again it must rejoin',
+      'it must join again to become a member',
   );
 }
 

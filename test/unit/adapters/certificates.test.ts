@@ -149,7 +149,7 @@ describe('certificate files', () => {
     for (const fault of await faultsBetween(certificates, certificates)) {
       assert.match(
         fault!,
-        /cannot be verified on this node: the authority "CN=root" in .*ca\.crt expired on/,
+        /cannot be verified on this node: the CA certificate "CN=root" in .*ca\.crt expired on/,
       );
     }
   });
@@ -162,7 +162,7 @@ describe('certificate files', () => {
       assert.equal(validTo, new X509Certificate(issuer.cert).validTo);
     }
     const expired = await root(-1);
-    assert.throws(() => nodeOf(expired, 'n1'), /the authority "CN=root" expired on/);
+    assert.throws(() => nodeOf(expired, 'n1'), /the CA certificate "CN=root" expired on/);
   });
 
   it('trusts an intermediate authority without its root, and nothing else under that root', async () => {

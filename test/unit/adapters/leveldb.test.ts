@@ -132,7 +132,7 @@ describe('a database of an earlier release', () => {
     promise(directory, 20);
     const short = await LevelDbReader.open(directory);
     await short.close();
-    assert.match(short.loss ?? '', /commits 12 to 20 were durable and are gone/);
+    assert.match(short.loss ?? '', /commits 12 to 20 were durable but are missing/);
     rmSync(join(directory, 'durable-sequence'));
     const without = await LevelDbReader.open(directory);
     await without.close();

@@ -67,7 +67,7 @@ describe('the dispatcher', () => {
     assert.equal(client.ask('set a 1'), '-TRYAGAIN 1 of 2 replicas reached; nothing was written; try again|');
     assert.equal(
       client.ask('incr a'),
-      '-UNKNOWN no quorum after 1000 ms; the write may or may not be applied; read the key to know|',
+      '-UNKNOWN no quorum after 1000 ms; the write may or may not be applied; read the key to check|',
     );
     assert.equal(client.ask('set a 1'), '-OOM memory is full; nothing was written|');
     node.failures.push(new CodedError('overloaded', 'fail', 'full; nothing was written; try again later'));

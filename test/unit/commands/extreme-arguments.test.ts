@@ -42,7 +42,7 @@ it('repeats of a long member or value do not fill the memory', () => {
     assert.equal(client.ask(line).slice(0, 40), outOfRange, line);
   }
   assert.equal(client.ask(`srandmember s -${2 ** 20 + 1}`).slice(0, 40), outOfRange);
-  assert.match(client.ask(`hmget lh${' a'.repeat(600)}`).slice(0, 40), /^-ERR the answer would be more/);
+  assert.match(client.ask(`hmget lh${' a'.repeat(600)}`).slice(0, 40), /^-ERR the reply would be more/);
   assert.match(client.ask('hrandfield lh -300'), /^\*300\|/);
 });
 

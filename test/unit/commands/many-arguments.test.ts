@@ -22,7 +22,7 @@ it('a command on collections names 20,000 keys at most', () => {
   ask(['SADD', '{k}7', 'a']);
   assert.equal(ask(['SUNION', ...many.slice(0, 20_000)]), '*1|$1|a|');
   for (const start of [['SUNION'], ['SINTERSTORE', '{k}all'], ['ZUNION', String(many.length)]])
-    assert.match(ask([...start, ...many]), /^-ERR a command on collections may name 20000 keys/);
+    assert.match(ask([...start, ...many]), /^-ERR a command on collections may name at most 20000 keys/);
 });
 
 it('what goes through a key each time that it is named takes it 16 times', () => {
@@ -34,8 +34,8 @@ it('what goes through a key each time that it is named takes it 16 times', () =>
     ['ZUNION', '17', ...times(17, 'z')],
     ['XREAD', 'STREAMS', ...times(17, 's'), ...times(17, '0')],
   ])
-    assert.match(ask(words), /^-ERR this command may name a key 16 times/);
-  assert.match(ask(['BLPOP', ...many.map((key) => key.slice(3)), '0']), /may name 20000 keys/);
+    assert.match(ask(words), /^-ERR this command may name a key at most 16 times/);
+  assert.match(ask(['BLPOP', ...many.map((key) => key.slice(3)), '0']), /may name at most 20000 keys/);
 });
 
 it('BITOP takes 200,000 keys', () => {

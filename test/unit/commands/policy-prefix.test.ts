@@ -155,7 +155,7 @@ describe('DURE.WITH', () => {
       ['dure.with DO GET k', /^-ERR expected PA\/EL.*; found nothing\|$/],
       ['dure.with fast do get k', /^-ERR expected PA\/EL.*; found "fast"\|$/],
       ['dure.with PC/EC get do k v', /^-ERR expected PA\/EL.*; found "get"\|$/],
-      ['dure.with r=1 w=9 do get k', /^-ERR W=9 is impossible with N=3: it must lie in 1 to 3\|$/],
+      ['dure.with r=1 w=9 do get k', /^-ERR W=9 is impossible with N=3: it must be from 1 to 3\|$/],
       ['dure.with w=3 do get k', /^-ERR expected a preset .*, or both R= and W=/],
       ['dure.with r=1 r=2 w=1 do get k', /repeats an earlier option/],
       ['dure.with PC/EC PA/EL do get k', /only one preset/],

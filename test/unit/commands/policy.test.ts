@@ -71,7 +71,7 @@ describe('DURE.POLICY', () => {
       ['dure.policy set a', /^-ERR wrong number of arguments for 'dure.policy\|set' command\|$/],
       ['dure.policy unset', /^-ERR wrong number of arguments/],
       ['dure.policy drop a', /^-ERR unknown subcommand 'drop'. Try DURE.POLICY HELP.\|$/],
-      ['dure.policy set a R=1 W=4', /^-ERR W=4 is impossible with N=3: it must lie in 1 to 3\|$/],
+      ['dure.policy set a R=1 W=4', /^-ERR W=4 is impossible with N=3: it must be from 1 to 3\|$/],
       ['dure.policy set a faster', /^-ERR expected PA\/EL.*; found "faster"\|$/],
       ['dure.policy set a TTL=5s', /^-ERR expected a preset/],
       [`dure.policy set a ${'x'.repeat(2000)}`, /^-ERR a policy has at most 512 characters; found 2000\|$/],

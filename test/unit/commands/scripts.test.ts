@@ -7,7 +7,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { encoded, FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
-const crossSlot = /^-CROSSSLOT the keys of a script must lie in one slot; give them a common \{tag\}/;
+const crossSlot = /^-CROSSSLOT the keys of a script must be in one slot; give them a common \{tag\}/;
 
 function evaluate(client: FakeClient, script: string, ...rest: string[]): string {
   return client.askArgs(['EVAL', script, ...(rest.length === 0 ? ['0'] : rest)]);
@@ -58,7 +58,7 @@ describe('a script', () => {
     );
     assert.match(
       evaluate(client, 'return redis.call("DBSIZE")'),
-      /^-ERR DBSIZE is not allowed from script: it concerns all keys/,
+      /^-ERR DBSIZE is not allowed from script: it operates on all keys/,
     );
   });
 
@@ -157,7 +157,7 @@ describe('a script', () => {
     );
     assert.match(
       evaluate(client, 'local s = ("x"):rep(6e6) return {s, s, s}', '1', 'a'),
-      /^-ERR the answer would be more than 16777216 bytes/,
+      /^-ERR the reply would be more than 16777216 bytes/,
     );
     assert.equal(evaluate(client, 'return {ok = ("x"):rep(1e5)}', '1', 'a').length, 1e5 + 2);
   });

@@ -120,11 +120,11 @@ describe('what is no transaction', () => {
       assert.match(transact(client, ...steps), /^-ERR /, steps.join(' '));
     }
     const crossed = transact(client, 'a', 'set', '1', 'b', 'set', '1');
-    assert.match(crossed, /'a' and 'b' do not: give them a common \{tag\}.*; nothing was written\|$/);
+    assert.match(crossed, /'a' and 'b' are not: give them a common \{tag\}.*; nothing was written\|$/);
     const large = 'x'.repeat(4 * 1024 * 1024);
     assert.match(
       transact(client, 'a', 'set', large, 'a', 'set', large),
-      /^-ERR a transaction may have \d+ bytes/,
+      /^-ERR a transaction may have at most \d+ bytes/,
     );
     assert.deepEqual(node.log, []);
   });

@@ -150,7 +150,10 @@ describe('a transaction', () => {
     client.ask('multi');
     const half = 'x'.repeat(4_000_000);
     assert.equal(client.askArgs(['set', 'a', half]), '+QUEUED|');
-    assert.match(client.askArgs(['set', 'a', half]), /^-ERR a transaction may have \d+ bytes of arguments/);
+    assert.match(
+      client.askArgs(['set', 'a', half]),
+      /^-ERR a transaction may have at most \d+ bytes of arguments/,
+    );
     assert.equal(client.ask('exec'), aborted);
   });
 

@@ -68,7 +68,7 @@ describe('policies as text', () => {
   });
 
   it('says why a policy is impossible, and what there is', () => {
-    refused(() => policyFromText('R=2 W=4', 3), /W=4 is impossible with N=3: it must lie in 1 to 3/);
+    refused(() => policyFromText('R=2 W=4', 3), /W=4 is impossible with N=3: it must be from 1 to 3/);
     refused(() => policyFromText('PA/EC R=3', 2), /R=3 is impossible with N=2/);
     refused(() => policyFromText('R=0 W=1', 3), /whole number from 1 to N for R; found "R=0"/);
     refused(() => policyFromText('R=1e3 W=1', 3), /found "R=1e3"/);
@@ -77,7 +77,7 @@ describe('policies as text', () => {
     refused(() => policyFromText('PA/EC QUICK', 3), /found "QUICK"/);
     refused(() => policyFromText('SIBLINGS', 3), /expected a preset .* or both R= and W=/);
     refused(() => policyFromText('R=2 STRICT', 3), /both R= and W=/);
-    refused(() => policyFromText('R=2 W=2 PA/EC', 3), /PA\/EC before the words that change it/);
+    refused(() => policyFromText('R=2 W=2 PA/EC', 3), /PA\/EC before the modifiers/);
     refused(() => policyFromText('PA/EC PA/EC', 3), /only one preset/);
     refused(() => policyFromText('PA/EC STRICT SLOPPY', 3), /"SLOPPY" repeats an earlier option/);
     refused(() => policyFromText('R=1 R=1 W=1', 3), /"R=1" repeats an earlier option/);

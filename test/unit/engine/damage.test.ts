@@ -131,7 +131,7 @@ describe('engine and damage', () => {
         try {
           world.engine.get(key);
         } catch (error) {
-          if (String(error).includes('ask again')) count++;
+          if (String(error).includes('retry to read')) count++;
         }
       }
       return count;

@@ -212,7 +212,12 @@ describe('a transaction over HTTP', () => {
 
 describe('what is no transaction', () => {
   const refusals: readonly (readonly [why: RegExp, status: number, ...operations: readonly Json[]])[] = [
-    [/'a' and 'b' do not: give them a common \{tag\}/, 400, { op: 'get', key: 'a' }, { op: 'get', key: 'b' }],
+    [
+      /'a' and 'b' are not: give them a common \{tag\}/,
+      400,
+      { op: 'get', key: 'a' },
+      { op: 'get', key: 'b' },
+    ],
     [/expected one of value \(JSON\), text and base64/, 400, { op: 'check', key: 'a' }],
     [/expected one of value/, 400, { op: 'put', key: 'a' }],
     [/mutually exclusive/, 400, { op: 'check', key: 'a', ifMatch: '*', ifNoneMatch: '*' }],

@@ -75,7 +75,7 @@ describe('how a file is saved', () => {
   for (const [text, words] of [
     ['nodeId: n1\nstorage:\n\tengine: memory\n', /^\.yaml:3: .*indented with a tab/],
     ['nodeId:\u00a0n1\nclusterName: a\n', /^\.yaml:1: .*no-break space/],
-    ['```yaml\nnodeId: n1\n```\n', /^\.yaml:1: .*page that this was copied from/],
+    ['```yaml\nnodeId: n1\n```\n', /^\.yaml:1: .*Markdown code fence/],
   ] as const) {
     it(`the cause is named where the parser sees only what follows: ${words}`, () => {
       const lines = bad(load(text)).split('\n');

@@ -398,7 +398,7 @@ limits: {silenceMaxMs: 210, outputBytesSoft: 64MiB, horizonMarginMs: 1s, horizon
     );
     assert.match(
       bad({ file: file(`nodeId: n1\n${three}zone: a\nweight: 3\n`) }).join('\n'),
-      /zone: expected default, as members say[\s\S]*weight: expected 1/,
+      /zone: expected default, as members specifies[\s\S]*weight: expected 1/,
     );
   });
 

@@ -71,14 +71,14 @@ describe('newcomers', () => {
     assert.equal(own.subjectAltName, 'DNS:n4');
     assert.ok(own.verify(new X509Certificate(authority.cert).publicKey));
     assert.equal(own.publicKey.export({ type: 'spki', format: 'pem' }), publicKey);
-    assert.match(await problemOf(askWith(token)), /used already, by "n4"/);
-    assert.match(reasons.at(-1)!, /used already, by "n4"/);
+    assert.match(await problemOf(askWith(token)), /already used by "n4"/);
+    assert.match(reasons.at(-1)!, /already used by "n4"/);
   });
 
   it('gives the name of a member only for a token that says so, and that for no other name', async () => {
     assert.match(await problemOf(askWith(newcomers.makeToken().token, 'n2')), /"n2" is a member/);
     const { token } = newcomers.makeToken('n2');
-    assert.match(await problemOf(askWith(token, 'n4')), /the token is for "n2" alone/);
+    assert.match(await problemOf(askWith(token, 'n4')), /the token is valid only for "n2"/);
     assert.ok('certificate' in (await askWith(token, 'n2')));
     assert.match(await problemOf(askWith(newcomers.makeToken().token, 'n4, DNS:n1')), /not a valid node ID/);
   });

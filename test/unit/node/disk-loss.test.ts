@@ -193,7 +193,10 @@ describe('an empty disk', () => {
     // n3 can reach it, and says why that does not help.
     const refused = cluster.read('n3', 'k', strict);
     cluster.pump();
-    assert.match(refused.error?.message ?? '', /^only 1 of 3 .* can answer .* 1 more is reached and may not/);
+    assert.match(
+      refused.error?.message ?? '',
+      /^only 1 of 3 .* can answer .* 1 more is reachable but not ready/,
+    );
     const said = cluster.node('n3').status();
     const n1 = said.members.find(({ id }) => id === 'n1')!;
     assert.ok(n1.rebuildingMs > 0 && n1.lagMs >= n1.rebuildingMs, `its lag is not 0 but ${n1.lagMs}`);

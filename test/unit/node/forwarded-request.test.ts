@@ -32,6 +32,6 @@ function messageOf(remotesLive: readonly string[]): string | undefined {
 }
 
 it('names the node that is not reached, or tells how few replicas are', () => {
-  assert.equal(messageOf(['n3']), 'n2 would have to execute this write and cannot be reached; try again');
+  assert.equal(messageOf(['n3']), 'n2 must execute this write but cannot be reached; try again');
   assert.equal(messageOf([]), 'only 1 of 3 replicas of this key can be reached and the write needs 2');
 });

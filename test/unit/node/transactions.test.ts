@@ -173,7 +173,7 @@ describe('a program', () => {
       const sum = cluster.update('n1', a, 'incr');
       cluster.pump();
       assert.deepEqual([failed.error?.code, failed.error?.outcome], ['invalid', 'fail']);
-      assert.match(failed.error!.message, /keys of one slot.*common \{tag\}/);
+      assert.match(failed.error!.message, /limited to one slot.*common \{tag\}/);
       assert.deepEqual([sum.reply, cluster.mustRead('n2', b)], [1, undefined]);
     }));
 

@@ -90,9 +90,9 @@ describe('a join', () => {
     const { epoch, phase, members, read, other, change } = enrol;
     const content = { epoch, phase, members, read, other, change };
     const wrong: [object, RegExp][] = [
-      [{ change: { ...change, nodes: ['n3'] } }, /n4 is a member and owns nothing/],
+      [{ change: { ...change, nodes: ['n3'] } }, /n4 is a member but is in no ring table/],
       [{ other: read }, /two tables/],
-      [{ phase: 'steady' }, /n4 is a member and owns nothing/],
+      [{ phase: 'steady' }, /n4 is a member but is in no ring table/],
       [{ change: undefined }, /no change is in progress/],
       [{ change: { ...change, kind: 'replace' } }, /exactly one lost member/],
     ];
@@ -106,16 +106,16 @@ describe('a join', () => {
       enrol,
       { kind: 'join', member: { ...member, host: 'elsewhere' } },
       'invalid',
-      /another host \(10/,
+      /a different host \(10/,
     );
     const copy = advanceEpoch(enrol);
     refuses(
       copy,
       { kind: 'join', member: { ...member, weight: 2 } },
       'invalid',
-      /another weight \(1, not 2\)/,
+      /a different weight \(1, not 2\)/,
     );
-    refuses(copy, { kind: 'join', member: { ...member, zone: 'y' } }, 'invalid', /another zone/);
+    refuses(copy, { kind: 'join', member: { ...member, zone: 'y' } }, 'invalid', /a different zone/);
   });
 
   test('is refused for what is no member, and for an address that is taken', () => {
@@ -345,7 +345,7 @@ describe('a replace', () => {
   });
 
   test('is refused with a member, with itself, and of nobody', () => {
-    refuses(three, { kind: 'replace', id: 'n1', member: memberOf(2) }, 'invalid', /n2 is a member already/);
+    refuses(three, { kind: 'replace', id: 'n1', member: memberOf(2) }, 'invalid', /n2 is already a member/);
     refuses(three, { kind: 'replace', id: 'n1', member: memberOf(1) }, 'invalid', /just restart it/);
     refuses(three, { kind: 'replace', id: 'n9', member: memberOf(4) }, 'invalid', /n9 is not a member/);
     const taken = { ...memberOf(4), host: '10.0.0.2' };
@@ -460,5 +460,5 @@ test('epochs end where frames can carry them no more', () => {
     other: undefined,
     change: undefined,
   });
-  refuses(last, { kind: 'leave', id: 'n1' }, 'invalid', /epochs are used up/);
+  refuses(last, { kind: 'leave', id: 'n1' }, 'invalid', /epoch numbers are exhausted/);
 });

@@ -77,7 +77,7 @@ export class LevelDbReader {
       const loss =
         hole === undefined
           ? describeMissingCommits(commit, durableSequencePath(dataDir))
-          : `the write-ahead log has a hole: ${hole}`;
+          : `the write-ahead log has a gap: ${hole}`;
       return new LevelDbReader(database, commit, loss);
     } catch (error) {
       await database.close().catch(() => {});
@@ -155,7 +155,7 @@ function byteText(text: ByteString): Uint8Array {
 function describeMissingCommits(commit: number, path: string): string | undefined {
   const durable = readDurableSequence(path);
   if (typeof durable === 'number') {
-    return commit < durable ? `commits ${commit + 1} to ${durable} were durable and are gone` : undefined;
+    return commit < durable ? `commits ${commit + 1} to ${durable} were durable but are missing` : undefined;
   }
   if (commit === 0) return undefined;
   return `the file durable-sequence is ${durable}, so commits after ${commit} may be lost`;

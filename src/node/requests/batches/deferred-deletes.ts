@@ -48,7 +48,7 @@ export class DeferredDeletes {
   add(rowKey: RowKey): void {
     this.#remove(rowKey);
     try {
-      this.#timestamps.set(rowKey, nextTimestamp(this.#context, 'takes no writes', 'written'));
+      this.#timestamps.set(rowKey, nextTimestamp(this.#context, 'rejects writes', 'written'));
       this.#bytes += rowKey.length + entryBytes;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;

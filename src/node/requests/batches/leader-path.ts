@@ -300,7 +300,7 @@ export class LeaderPath implements CommitPath {
       for (const state of states) {
         const { rowKey, timestamp, written } = state;
         observeTimestamp(context, timestamp ?? TIMESTAMP_NONE);
-        const event = nextTimestamp(context, 'takes no writes', 'written');
+        const event = nextTimestamp(context, 'rejects writes', 'written');
         const { body = BODY_TOMBSTONE, collection } = written!;
         if (collection === undefined) rows.set(rowKey, encodeRow(rowKey, body, event));
         else {

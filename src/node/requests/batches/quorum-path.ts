@@ -203,7 +203,7 @@ export class QuorumPath implements CommitPath {
     const { rowKey } = state;
     const { body, collection } = state.written!;
     if (collection === undefined) {
-      const timestamp = nextTimestamp(this.#context, 'takes no writes', 'written');
+      const timestamp = nextTimestamp(this.#context, 'rejects writes', 'written');
       return { row: encodeRow(rowKey, body!, timestamp), over: undefined };
     }
     // It may have been a large collection before this change.
@@ -219,7 +219,7 @@ export class QuorumPath implements CommitPath {
     isConditional: boolean,
   ): ChangedRows {
     const context = this.#context;
-    const timestamp = nextTimestamp(context, 'takes no writes', 'written');
+    const timestamp = nextTimestamp(context, 'rejects writes', 'written');
     const change = { collection, row, seen: versions, prune: vectorPruner(context), isConditional };
     return context.siblings.composeChange(context, rowKey, change, timestamp, this.#plan.replicas);
   }

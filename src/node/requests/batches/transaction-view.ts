@@ -231,7 +231,7 @@ export class TransactionView implements KeysView {
     const rowKey = rowKeyOf(key);
     if (rowKeySlot(rowKey) !== this.#keys.slot) {
       const message =
-        'a transaction or script works on the keys of one slot, and this one lies in another: give its keys a common {tag}';
+        'a transaction or script is limited to one slot, and this key is in another: give its keys a common {tag}';
       throw new CodedError('invalid', 'fail', message);
     }
     let state = this.#keys.states.get(rowKey);
@@ -343,7 +343,7 @@ export class TransactionView implements KeysView {
     }
     this.bytesWritten += key.length + newBody.value.length;
     if (this.bytesWritten > writtenBytesMax) {
-      const message = `a transaction or script may write ${writtenBytesMax} bytes; nothing of it was written`;
+      const message = `a transaction or script may write at most ${writtenBytesMax} bytes; nothing was written`;
       throw new CodedError('invalid', 'fail', message);
     }
     if (this.#putCollection(key, newBody)) return;

@@ -99,7 +99,7 @@ export class UpdateBatches {
     }
     if (queue.waiting.length >= queueMax) {
       this.#context.counters.failuresOverload++;
-      const message = `${queueMax} updates of keys in this slot are waiting already; nothing was written; try again later`;
+      const message = `${queueMax} updates of keys in this slot are already queued; nothing was written; try again later`;
       transaction.done(new CodedError('overloaded', 'fail', message), null, undefined);
       return;
     }

@@ -174,7 +174,8 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
       this.#waiting = [];
       this.#sendMark();
     } else if (this.#clocks + this.#waiting.length < this.#clocksNeeded) {
-      const message = 'too many nodes were lost while a flush asked for their clocks; nothing was flushed';
+      const message =
+        'too many nodes became unreachable while the flush was reading their clocks; nothing was flushed';
       this.#refuse(new Coded('quorum-unreachable', 'fail', message));
     }
   }
@@ -267,7 +268,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     if (this.#hasQuorum && this.#waiting.length === 0) this.#answer(undefined);
     else if (holders + awaited < this.#needed) {
       const message =
-        'too many nodes were lost or late during the flush; it may take effect, possibly in part; flush again';
+        'too many nodes became unreachable or timed out during the flush; it may take effect, possibly in part; flush again';
       this.#answer(new Coded('quorum-unreachable', 'unknown', message));
     }
     if (awaited === 0) this.#context.inFlight.remove(this);

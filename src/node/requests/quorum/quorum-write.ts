@@ -251,7 +251,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     const context = this.#context;
     if (this.#encodedRow !== undefined) return this.#encodedRow;
     try {
-      const timestamp = nextTimestamp(context, 'takes no writes', 'written');
+      const timestamp = nextTimestamp(context, 'rejects writes', 'written');
       if (this.#seen === undefined) return encodeRow(this.#rowKey, this.#body, timestamp);
       const { replicas } = this.#tracker.plan;
       const prune = vectorPruner(context);
@@ -555,7 +555,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
 
 /**
  * Issues this node's next timestamp.
- * @param consequence for the error message, such as `takes no writes`
+ * @param consequence for the error message, such as `rejects writes`
  * @param action the past participle for "nothing was ...", such as `written`
  * @throws CodedError `clock-offset` if the clock disagrees with most peers, or was set back and the timestamp
  *   offset has not been raised yet; or the error of `Identity.next` if no counters are reserved
