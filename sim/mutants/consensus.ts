@@ -10,6 +10,28 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [DISABLE_CONSENSUS],
   },
   {
+    name: 'superseded-write-forgotten',
+    description: 'a replica serves a key again as soon as it replaces an unapplied record that contains it',
+    patches: [
+      {
+        file: 'src/replica/consensus-log.ts',
+        original: 'if (this.#superseded.size > 0 && this.#superseded.has(rowKey)) return true;',
+        mutated: '',
+      },
+    ],
+  },
+  {
+    name: 'read-outlives-restart',
+    description: 'a linearizable read keeps its earlier replies when a replica restarts',
+    patches: [
+      {
+        file: 'src/node/requests/quorum/quorum-read.ts',
+        original: 'if (isReading && dependsOnRecords && this.#plan.replicas.includes(peer)) {',
+        mutated: 'if (false) {',
+      },
+    ],
+  },
+  {
     name: 'record-applied-undecided',
     description: 'a replica applies a record when it accepts it, before it is committed',
     patches: [

@@ -162,6 +162,9 @@ const writeMsMax = 1000;
  */
 const staleMsMax = 200;
 
+/** With this many superseded keys, the acceptor takes no further records until some are resolved. */
+const supersededMax = 100_000;
+
 export class ConsensusLog {
   readonly #replica: Replica;
   readonly #now: () => number;
@@ -170,6 +173,7 @@ export class ConsensusLog {
   readonly #quiescent: QuiescentRecords = new QuiescentRecords();
   /** The promised ballot per group. Records of lower ballots are rejected. */
   readonly #promises: PersistentMap<Ballot>;
+  readonly #superseded: Map<RowKey, RecordId> = new Map();
   /** The number of slots in a group. */
   readonly groupSlots: number;
   /** True if `load` found any record from before the restart. */
@@ -291,13 +295,33 @@ export class ConsensusLog {
   }
 
   /**
-   * Returns true if an accepted, unapplied record contains the key. That write may already be committed, so a
-   * linearizable read must not be served from the local row.
+   * Returns true if an accepted, unapplied record contains the key, or did before it was replaced. That write
+   * may be committed, so a linearizable read must not be served from the local row.
    */
   hasUnappliedWrite(rowKey: RowKey): boolean {
+    if (this.#superseded.size > 0 && this.#superseded.has(rowKey)) return true;
     if (this.#states.size === 0) return false;
     const state = this.#states.get(rowKeySlot(rowKey));
     return state !== undefined && !state.isApplied && state.record.rows.has(rowKey);
+  }
+
+  /**
+   * The keys of records that were replaced before they were applied here, and that the replacement does not
+   * carry, each with that record. Either it never committed, or other replicas have applied it. A read that
+   * asked those replicas earlier still depends on this one, so the key stays unreadable until it is resolved.
+   * Not persisted: reads in flight start again when a replica restarts.
+   */
+  get superseded(): ReadonlyMap<RowKey, RecordId> {
+    return this.#superseded;
+  }
+
+  get hasTooManySuperseded(): boolean {
+    return this.#superseded.size >= supersededMax;
+  }
+
+  /** Allows reads of the key again, unless a record after `record` has been superseded meanwhile. */
+  resolveSuperseded(rowKey: RowKey, record: RecordId): void {
+    if (this.#superseded.get(rowKey) === record) this.#superseded.delete(rowKey);
   }
 
   /** Returns true if the slot's record is not truncated: a write quorum may not have applied its rows. */
@@ -481,6 +505,12 @@ export class ConsensusLog {
   }
 
   #persist(slot: number, state: SlotState, waiter: StoredWaiter): void {
+    const replaced = this.#states.get(slot);
+    if (replaced !== undefined && !replaced.isApplied) {
+      const { ballot, number, rows } = replaced.record;
+      const id = { ballot, number };
+      for (const rowKey of rows.keys()) if (!state.record.rows.has(rowKey)) this.#superseded.set(rowKey, id);
+    }
     this.#states.set(slot, state, (error, later) => {
       if (error === undefined) this.#quiescent.clearStale(slot);
       this.#tryQuiesce(slot);

@@ -403,6 +403,7 @@ export class SlotConsensus implements FamilyHandler {
     const record = readRecord(reader);
     const lastCommitted = number === 0 ? undefined : { ballot: record.ballot, number };
     let refusal: ErrorCode | undefined = mayVote(this.#context, slot) ? undefined : 'unavailable';
+    if (this.#records.hasTooManySuperseded) refusal ??= 'overloaded';
     if (!adoptFlushMarks(context, record.flushes)) refusal ??= 'clock-offset';
     for (const [rowKey, row] of record.rows) {
       if (!isRowKey(rowKey) || rowKeySlot(rowKey) !== slot || row.length < ROW_HEADER_BYTES)

@@ -12,6 +12,7 @@ import { Admission } from './admission.ts';
 import { UpdateBatches } from './batches/update-batches.ts';
 import type { Policies } from './policies.ts';
 import { Reads } from './reads.ts';
+import { SupersededWrites } from './superseded-writes.ts';
 import { Updates, type UpdateTable } from './updates.ts';
 import { Writes } from './writes.ts';
 
@@ -21,6 +22,7 @@ export class Requests {
   readonly writes: Writes;
   readonly updates: Updates;
   readonly #batches: UpdateBatches;
+  readonly #superseded: SupersededWrites;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(
@@ -31,6 +33,7 @@ export class Requests {
     wake: () => void,
   ) {
     this.#batches = new UpdateBatches(context, consensus, wake);
+    this.#superseded = new SupersededWrites(context);
     this.admission = new Admission(context, policies, this.#batches);
     const dependencies = { context, policies, admission: this.admission, batches: this.#batches, consensus };
     this.writes = new Writes(dependencies);
@@ -51,5 +54,6 @@ export class Requests {
 
   tick(now: number): void {
     this.#batches.tick(now);
+    this.#superseded.tick(now);
   }
 }

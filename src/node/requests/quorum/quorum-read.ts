@@ -24,7 +24,13 @@ import {
   reachableNodes,
   secondReplicaSetOf,
 } from '../../../coordinator/plan.ts';
-import { hasStrictQuorumOverlap, holdersNeeded, type Policy, quorumOf } from '../../../coordinator/policy.ts';
+import {
+  hasStrictQuorumOverlap,
+  holdersNeeded,
+  isLinearizablePolicy,
+  type Policy,
+  quorumOf,
+} from '../../../coordinator/policy.ts';
 import { ReadCore } from '../../../coordinator/read-core.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { horizonOfRow, mergeReadRepair } from '../../../replica/read-repair-write.ts';
@@ -73,8 +79,8 @@ export interface ReadRequest {
    */
   readonly isRepair?: boolean;
   /**
-   * The reader is the slot's leader. It knows the pending rows, so replicas answer even if an unapplied
-   * record contains the key.
+   * Replicas answer even if an unapplied record contains the key. For the slot's leader, which knows the
+   * pending rows.
    */
   readonly asLeader?: boolean;
   /** How many other replicas may report a corrupt row, each reducing the quorum by one. */
@@ -191,6 +197,11 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
       for (const peer of [...this.#waiting]) if (!context.topology.has(peer)) this.#stopWaitingFor(peer);
       return;
     }
+    this.#restart(plan);
+  }
+
+  #restart(plan: Plan): void {
+    const context = this.#context;
     this.#plan = plan;
     this.#core = this.#coreOf(plan);
     this.#timestampSent = TIMESTAMP_NONE;
@@ -344,7 +355,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   override readTimestamp(link: Link, timestamp: Timestamp): void {
     // A greater timestamp without a row would be mistaken for a flush mark.
     if (!this.#timestampOnly && compareTimestamps(timestamp, this.#timestampSent) > 0) {
-      throw new CodedError('protocol', 'none', 'a READ_STAMP above the requested timestamp');
+      throw new CodedError('protocol', 'none', 'a READ_TIMESTAMP above the requested timestamp');
     }
     this.#onReply(link, timestamp, undefined);
   }
@@ -497,8 +508,19 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     if (this.#context.topology.has(peer)) this.#stopWaitingFor(peer);
   }
 
-  /** A restarted holder may have lost the reconciled row, so it gets the write-back too. */
+  /**
+   * A restarted replica has forgotten its superseded keys (`ConsensusLog.superseded`), so a linearizable read
+   * that began earlier starts again. A restarted holder may have lost the reconciled row, so it gets the
+   * write-back too.
+   */
   override peerRestarted(peer: NodeId): void {
+    const { plans, n } = this.#context;
+    const isReading = !this.#finished && !this.#writingBack;
+    const dependsOnRecords = isLinearizablePolicy(this.policy, n) && !this.#asLeader && !this.#isRepair;
+    if (isReading && dependsOnRecords && this.#plan.replicas.includes(peer)) {
+      this.#restart(plans.of(rowKeySlot(this.#rowKey)));
+      return;
+    }
     if (!this.#core.onRestart(peer) || !this.#writingBack || this.#finished) return;
     this.#waiting.push(peer);
     if (!this.#context.links.isLive(peer) || !this.#repair(peer, this.id)) this.#stopWaitingFor(peer);
