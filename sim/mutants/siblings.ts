@@ -118,7 +118,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
       {
         file: 'src/replica/horizons.ts',
         original: 'mayCollect(slot: number, row: Row): boolean {',
-        mutated: 'mayForget(slot, row) { return true;',
+        mutated: 'mayCollect(slot, row) { return true;',
       },
     ],
   },

@@ -5,7 +5,7 @@
  * answered "no such row" in a read quorum, such a write could vanish (amnesia). Each partition therefore has
  * a readiness level:
  * - 0 `none`: rows were lost and are not rebuilt yet. No reads are served.
- * - 1 `loose`: caught up with the replicas that are currently live, or on a new disk with no evidence of loss
+ * - 1 `READY_LOOSE`: caught up with the replicas that are currently live, or on a new disk with no evidence of loss
  *   so far. Only non-linearizable reads are served.
  * - 2 `full`: caught up with every other replica. All reads are served.
  *

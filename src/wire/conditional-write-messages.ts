@@ -3,7 +3,7 @@
  *
  * CONDITIONAL_WRITE stores all its rows, provided that the replica holds nothing newer than the given
  * timestamp for any key. The reply is STORED once the rows are durable, or REFUSED; READ_EQUAL if there were
- * no rows. A replica with a newer row stores nothing and replies READ_STAMP.
+ * no rows. A replica with a newer row stores nothing and replies READ_TIMESTAMP.
  *
  * OVER is a WRITE with the timestamp of the row that it supersedes. A replica that holds exactly that row
  * need not merge.

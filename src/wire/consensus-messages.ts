@@ -13,7 +13,7 @@
  * record that a PREPARE asks about reports it in a NACK, and promises nothing.
  *
  * ACCEPT and CONFIRM get READ_FLUSHED_UP_TO if the acceptor knows a later flush of the slot, whose mark it
- * sends in the same frame. An ACCEPT whose precondition fails gets READ_STAMP with the conflicting timestamp.
+ * sends in the same frame. An ACCEPT whose precondition fails gets READ_TIMESTAMP with the conflicting timestamp.
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';

@@ -78,11 +78,11 @@ const anyMessage: fc.Arbitrary<Sent> = fc.oneof(
     wire.writeRead,
   ),
   message('readEqual', [u32], wire.writeReadEqual),
-  message('readStamp', [u32, timestamp], wire.writeReadTimestamp),
+  message('readTimestamp', [u32, timestamp], wire.writeReadTimestamp),
   message('readRow', [u32, bytes, u48], wire.writeReadRow),
   message('readFlushedUpTo', [u32, timestamp], wire.writeReadFlushedUpTo),
   message('write', [u32, text, bytes], wire.writeWrite),
-  message('hand', [u32, text, bytes, u48], wire.writeReadRepair),
+  message('readRepair', [u32, text, bytes, u48], wire.writeReadRepair),
   message('stored', [u32], wire.writeStored),
   message('refused', [u32, code as fc.Arbitrary<'overloaded'>], wire.writeRefused),
   message('ping', [u32, u48, timestamp, bytes], (writer, sequence, wall, flushedUpTo, gossip) => {

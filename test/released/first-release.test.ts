@@ -17,7 +17,8 @@ import { FIRST_RELEASE, installReleased, type ReleasedPackage, SECOND_RELEASE } 
 import { presentModules, releasedModules, useClient } from './programs.ts';
 
 const names = ['n1', 'n2', 'n3'];
-const damage = /disk-lost-rows|storage-set-aside|row-damaged|frame-damaged|"event":"crashed"/;
+const damage =
+  /disk-lost-rows|storage-quarantined|storage-set-aside|row-damaged|frame-damaged|"event":"crashed"/;
 
 interface OldCluster {
   readonly directory: string;

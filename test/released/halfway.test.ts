@@ -48,7 +48,10 @@ describe('a node of 0.2.0 that was killed halfway', () => {
       const read = await nodes.ask(name, 'DURE.WITH', 'PC/EC', 'DO', 'GET', key);
       assert.ok(read === key.repeat(400), `${key}: ${read.slice(0, 80)}`);
     }
-    assert.doesNotMatch(nodes.processes.get(name)!.stdout, /disk-lost-rows|storage-set-aside|row-damaged/);
+    assert.doesNotMatch(
+      nodes.processes.get(name)!.stdout,
+      /disk-lost-rows|storage-quarantined|storage-set-aside|row-damaged/,
+    );
   }
 
   it('goes on winning back what its disk lost', async () => {

@@ -99,7 +99,10 @@ function testUpgrade(release: Release): void {
     await replace('n1', installed.command);
     await talk('c');
     await replace('n1', DURE);
-    assert.doesNotMatch(nodes.processes.get('n1')!.stdout, /disk-lost-rows|storage-set-aside|row-damaged/);
+    assert.doesNotMatch(
+      nodes.processes.get('n1')!.stdout,
+      /disk-lost-rows|storage-quarantined|storage-set-aside|row-damaged/,
+    );
   });
 
   it('takes in a member while both are there, which the release could', async () => {

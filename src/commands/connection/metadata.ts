@@ -202,7 +202,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         syntax: '(enabled=ON|OFF)',
         order: 'barrier',
         differs:
-          'The flag is shown in `CLIENT LIST` but has no effect: connections are never evicted for memory.',
+          'The flag is shown in `CLIENT LIST` but has no effect: the limits on client buffers apply to every connection.',
       },
       {
         name: 'no-touch',

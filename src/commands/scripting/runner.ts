@@ -149,7 +149,7 @@ function refusalOf({ fullName, takesPolicy }: Command): ErrorReply {
 
 /**
  * Runs a script, with its commands executed by `commands`.
- * @throws KeyUnknown if the script accessed a key that is not loaded yet
+ * @throws KeyNotLoaded if the script accessed a key that is not loaded yet
  */
 export function runScript(
   engine: ScriptEngine<RespValue>,

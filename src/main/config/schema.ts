@@ -203,7 +203,7 @@ const limits = z.strictObject({
   silenceMaxMs: setting(
     duration(50),
     nodeDefaults.silenceMaxMs,
-    'a peer that is silent for longer is considered down',
+    'a peer that is silent for longer is considered unreachable',
   ),
   hedgeShareMax: setting(
     number(0, 1, false),

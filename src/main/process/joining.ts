@@ -58,7 +58,7 @@ export type PeerTlsMode = 'tls' | 'both' | undefined;
 /**
  * Fetches the topology from an authenticated member.
  *
- * @param unverified the topology received over HTTP from `address`
+ * @param reported the topology received over HTTP from `address`
  * @throws Error if no member can be authenticated
  */
 export type VerifyTopology = (reported: Topology, address: string, waitMs: number) => Promise<Topology>;

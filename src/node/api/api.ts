@@ -349,7 +349,7 @@ export type TopologyDone = (
 
 /**
  * The key operations that commands use. Implemented by the node and by a transaction's view
- * (`src/commands/key-commands.ts`).
+ * (`src/commands/transactions/transaction-keys.ts`).
  */
 export interface KeysApi {
   readonly pairBytesMax: number;

@@ -229,7 +229,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     this.#acceptLocally();
   }
 
-  /** Handles READ_STAMP: a precondition failed on a follower, which did not accept the record. */
+  /** Handles READ_TIMESTAMP: a precondition failed on a follower, which did not accept the record. */
   override readTimestamp(link: Link): void {
     const peer = link.member.id;
     if (this.#applied !== undefined || !this.#waiting.delete(peer)) return;

@@ -10,9 +10,9 @@ const flights = new URL('../../../src/node/shared/in-flight-requests.ts', import
 function growth(ticks: boolean): number {
   const program = `
     import { getHeapSpaceStatistics } from 'node:v8';
-    import { Flights } from '${flights}';
+    import { InFlightRequests } from '${flights}';
     const old = () => getHeapSpaceStatistics().find((space) => space.space_name === 'old_space').space_used_size;
-    const table = new Flights(0);
+    const table = new InFlightRequests(0);
     const underway = [];
     gc();
     gc();

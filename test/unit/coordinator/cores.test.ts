@@ -199,7 +199,7 @@ describe('WriteCore', () => {
   });
 });
 
-describe('PlanBook', () => {
+describe('PlanCache', () => {
   const members = [1, 2, 3, 4, 5].map((i) => ({ id: `n${i}`, weight: 1, zone: i <= 2 ? 'near' : `far${i}` }));
   const table = place(undefined, members, { partitionCount: 64, replicaCount: 3 });
   const addresses = { host: '127.0.0.1', respPort: 6371, peerPort: 7371, httpPort: 0 };

@@ -30,7 +30,7 @@ it('a process that holds 64 MiB of buffers and replaces them 20 times stays far 
 it('objects are young when they are made, though a burst of their kind lived long', () => {
   const run = (call: string): string => {
     const program = `
-      import { allocateYoung } from '${new URL('../../../src/main/process/gc-tuning.ts', import.meta.url)}';
+      import { disablePretenuring } from '${new URL('../../../src/main/process/gc-tuning.ts', import.meta.url)}';
       ${call}
       const make = (id) => ({ id });
       %PrepareFunctionForOptimization(make);
@@ -57,5 +57,5 @@ it('objects are young when they are made, though a burst of their kind lived lon
     return stdout;
   };
   assert.equal(run(''), 'false 1000000\n');
-  assert.equal(run('allocateYoung();'), 'true 1000000\n');
+  assert.equal(run('disablePretenuring();'), 'true 1000000\n');
 });

@@ -63,7 +63,7 @@ describe('repair', () => {
     cluster.release('n1', 'n2');
     cluster.pump();
     assert.equal(textOf(cluster.stored('n2', key)), 'new');
-    assert.deepEqual(cluster.trace, ['n1>n2 read', 'n2>n1 readStamp', 'n1>n2 write']);
+    assert.deepEqual(cluster.trace, ['n1>n2 read', 'n2>n1 readTimestamp', 'n1>n2 write']);
     assert.equal(cluster.node('n1').figures().repairsAfter, 1);
     cluster.finish();
   });

@@ -100,7 +100,7 @@ describe('notes for all nodes', () => {
     const cluster = new PumpedCluster();
     const all = Object.fromEntries(Array.from({ length: 1000 }, (_, at) => [`a${at}`, '1']));
     assert.equal(set(cluster, 'n1', all), undefined);
-    assert.match(set(cluster, 'n1', { b: '1' })?.message ?? '', /the limit is 1000 lines/);
+    assert.match(set(cluster, 'n1', { b: '1' })?.message ?? '', /the limit is 1000 cluster metadata entries/);
     assert.equal(set(cluster, 'n2', { a7: '2' }), undefined);
     const none = Object.fromEntries(Object.keys(all).map((name) => [name, undefined]));
     assert.equal(set(cluster, 'n3', none), undefined);

@@ -81,7 +81,7 @@ describe('a peer that lies', () => {
     cluster.finish();
   });
 
-  test('a READ_STAMP above what was asked about is not taken for a flush', () => {
+  test('a READ_TIMESTAMP above what was asked about is not taken for a flush', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');

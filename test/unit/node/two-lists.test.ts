@@ -325,7 +325,7 @@ describe('reads while a partition moves', () => {
       cluster.trace = [];
       assert.equal(cluster.mustRead(id, key), 'old');
       assert.deepEqual(
-        cluster.trace.filter((line) => / (write|hand)$/.test(line)),
+        cluster.trace.filter((line) => / (write|readRepair)$/.test(line)),
         [],
         id,
       );

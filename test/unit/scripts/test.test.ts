@@ -22,7 +22,7 @@ function npmTest(
 test('the same seed draws the same, another draws another; a failure is counted', () => {
   const [first, again] = [npmTest(), npmTest()];
   assert.equal(first.code, 0, first.out);
-  assert.match(first.out, /seed 1 \(DURE_TEST_SEED[\s\S]*\n1 passed, 0 failed\n$/);
+  assert.match(first.out, /seed 1 \(set DURE_TEST_SEED[\s\S]*\n1 passed, 0 failed\n$/);
   assert.notEqual(first.drew, '');
   assert.equal(again.drew, first.drew);
 

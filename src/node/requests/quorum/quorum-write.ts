@@ -556,7 +556,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
 /**
  * Issues this node's next timestamp.
  * @param consequence for the error message, such as `rejects writes`
- * @param action the past participle for "nothing was ...", such as `written`
+ * @param done the past participle for "nothing was ...", such as `written`
  * @throws CodedError `clock-offset` if the clock disagrees with most peers, or was set back and the timestamp
  *   offset has not been raised yet; or the error of `Identity.next` if no counters are reserved
  */
