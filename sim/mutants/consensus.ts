@@ -105,7 +105,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/consensus-log.ts',
-        original: "id.number <= last.number ? 'committed' : 'void'",
+        original: "id.number <= last.number ? 'committed' : 'aborted'",
         mutated: "id.number <= last.number ? 'committed' : 'committed'",
       },
     ],

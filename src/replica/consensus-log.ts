@@ -64,8 +64,8 @@ interface SlotState {
   readonly acceptedAt: number;
 }
 
-/** The outcome of a record: `committed`, or certain never to commit (`void`). */
-export type InDoubtOutcome = 'committed' | 'void';
+/** The outcome of a record: `committed`, or certain never to commit (`aborted`). */
+export type InDoubtOutcome = 'committed' | 'aborted';
 
 /**
  * Derives the outcome of record `id` from a later committed record and its ancestors, which cover everything
@@ -84,14 +84,14 @@ export function outcomeOf(
     ({ ballot }) => isBelow(ballot, committed.ballot) && !isBelow(id.ballot, ballot),
   );
   if (last === undefined) return undefined;
-  return compareBallots(last.ballot, id.ballot) === 0 && id.number <= last.number ? 'committed' : 'void';
+  return compareBallots(last.ballot, id.ballot) === 0 && id.number <= last.number ? 'committed' : 'aborted';
 }
 
 /**
  * The acceptor's response to a proposed record: `accepted`, rejected because a higher ballot was
- * promised (`outbid`), or rejected because a later record is already stored (`late`).
+ * promised (`outbid`), or rejected because a later record is already stored (`superseded`).
  */
-export type AcceptResult = 'accepted' | 'outbid' | 'late';
+export type AcceptResult = 'accepted' | 'outbid' | 'superseded';
 
 /** Storage key prefix of accepted records; the slot number follows. */
 export const CONSENSUS_RECORD_PREFIX: ByteString = `${META_PREFIX}record`;
@@ -388,7 +388,7 @@ export class ConsensusLog {
   ): AcceptResult {
     if (isBelow(record.ballot, this.promised(slot))) return 'outbid';
     const order = compareRecords(record, this.#latest(slot));
-    if (order < 0) return 'late';
+    if (order < 0) return 'superseded';
     if (order === 0) {
       this.#states.whenDurable(slot, waiter);
       return 'accepted';

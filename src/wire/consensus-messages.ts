@@ -9,11 +9,13 @@
  * | CONFIRM | READ_EQUAL                                 |
  * | FETCH   | one FETCHED per slot, and then FETCHED_ALL |
  *
- * The first four may instead get a NACK with the promised ballot. An acceptor that knows the outcome of the
- * record that a PREPARE asks about reports it in a NACK, and promises nothing.
+ * PREPARE, ACCEPT and CONFIRM may instead get REFUSED, or a NACK with the promised ballot. An acceptor that
+ * knows the outcome of the record that a PREPARE asks about reports it in a NACK, and promises nothing. A
+ * COMMIT that truncates, and an ACCEPT that a later record has superseded, get no reply.
  *
  * ACCEPT and CONFIRM get READ_FLUSHED_UP_TO if the acceptor knows a later flush of the slot, whose mark it
- * sends in the same frame. An ACCEPT whose precondition fails gets READ_TIMESTAMP with the conflicting timestamp.
+ * sends in the same frame. An ACCEPT whose precondition fails gets READ_TIMESTAMP, which echoes the
+ * precondition's timestamp.
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';

@@ -15,8 +15,8 @@ import { writeFamilyHeader } from './messages.ts';
 
 const timestampBytes = 20;
 
-export const DISK_RECORD_ASK = 60;
-export const DISK_RECORD_TELL = 61;
+export const DISK_RECORD_REQUEST = 60;
+export const DISK_RECORD_REPLY = 61;
 export const DISK_RECORD_MARK = 62;
 
 /** A member's durable state as of its last report. */
@@ -32,7 +32,7 @@ export interface DiskRecord {
 }
 
 export function writeDiskRecordAsk(writer: ByteWriter, id: number): void {
-  writeFamilyHeader(writer, DISK_RECORD_ASK, id);
+  writeFamilyHeader(writer, DISK_RECORD_REQUEST, id);
 }
 
 /**
@@ -45,7 +45,7 @@ export function writeDiskRecordTell(
   flushedUpTo: Uint8Array,
   record: DiskRecord | undefined,
 ): void {
-  writeFamilyHeader(writer, DISK_RECORD_TELL, id);
+  writeFamilyHeader(writer, DISK_RECORD_REPLY, id);
   writer.raw(flushedUpTo);
   writer.u8(record === undefined ? 0 : 1);
   if (record !== undefined) writeDiskRecord(writer, record);

@@ -24,15 +24,15 @@ const STORED = 7;
 const REFUSED = 8;
 const PING = 9;
 const PONG = 10;
-const FLOOR = 11;
+const FLUSH_MARK = 11;
 const FORWARD = 12;
 const FORWARD_REPLY = 13;
 const SCAN = 14;
 const SCAN_REPLY = 15;
 const COUNT = 16;
 const COUNT_REPLY = 17;
-const HAND = 18;
-const DATABASE_FLOOR = 19;
+const REPAIR_WRITE = 18;
+const DATABASE_FLUSH_MARK = 19;
 
 const TIMESTAMP_BYTES = 20;
 /** Flags of a READ. */
@@ -231,7 +231,7 @@ export function writeReadRepair(
   row: Uint8Array,
   horizon: number,
 ): void {
-  header(writer, HAND, id);
+  header(writer, REPAIR_WRITE, id);
   writer.text(rowKey);
   writer.blob(row);
   writer.u48(horizon);
@@ -272,7 +272,7 @@ export function writeFlushedUpTo(
   timestamp: Uint8Array,
   database?: number,
 ): void {
-  header(writer, database === undefined ? FLOOR : DATABASE_FLOOR, id);
+  header(writer, database === undefined ? FLUSH_MARK : DATABASE_FLUSH_MARK, id);
   if (database !== undefined) writer.u8(database);
   writer.raw(timestamp);
 }
@@ -422,7 +422,7 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       handler.pong(peer, id, wall, reader.blobReader());
       return;
     }
-    case FLOOR:
+    case FLUSH_MARK:
       handler.flushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES), undefined);
       return;
     default:
@@ -475,13 +475,13 @@ function decodeRareMessage<Peer>(
       handler.count(peer, id, timeoutMs, ranges);
       return;
     }
-    case HAND: {
+    case REPAIR_WRITE: {
       const rowKey = reader.text();
       const row = reader.blob();
       handler.readRepair(peer, id, rowKey, row, reader.u48());
       return;
     }
-    case DATABASE_FLOOR: {
+    case DATABASE_FLUSH_MARK: {
       const database = reader.u8();
       handler.flushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES), database);
       return;

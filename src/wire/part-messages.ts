@@ -1,6 +1,6 @@
 /**
  * Messages about the part rows of large collections (`src/rows/parts.ts`). LIST asks a replica which parts it
- * holds, and is answered by LISTED or REFUSED. KEPT announces that the sender coordinates a collection and
+ * holds, and is answered by LIST_REPLY or REFUSED. CACHED announces that the sender coordinates a collection and
  * has it cached.
  */
 
@@ -12,13 +12,13 @@ const timestampBytes = 20;
 /** u8 1 for a linearizable request, then the head row's key followed by one series. */
 export const LIST = 140;
 /** u32 count, then each part's element and row timestamp; all zero if the row is not durable yet. */
-export const LISTED = 141;
+export const LIST_REPLY = 141;
 
 /** The head row's key. It has no id and no reply. */
-export const KEPT = 142;
+export const CACHED = 142;
 
 export function writeKept(writer: ByteWriter, head: ByteString): void {
-  writeFamilyHeader(writer, KEPT, 0);
+  writeFamilyHeader(writer, CACHED, 0);
   writer.text(head);
 }
 
@@ -33,7 +33,7 @@ export function writeListed(
   id: number,
   parts: ReadonlyMap<ByteString, Uint8Array>,
 ): void {
-  writeFamilyHeader(writer, LISTED, id);
+  writeFamilyHeader(writer, LIST_REPLY, id);
   writer.u32(parts.size);
   for (const [element, timestamp] of parts) {
     writer.text(element);

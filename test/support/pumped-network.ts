@@ -10,7 +10,7 @@ import { ByteWriter } from '../../src/base/bytes.ts';
 import type { NodeId, TransportHandler } from '../../src/ports/transport.ts';
 import {
   DISK_RECORD_MARK,
-  DISK_RECORD_TELL,
+  DISK_RECORD_REPLY,
   readDiskRecord,
   readDiskRecordTell,
 } from '../../src/wire/disk-record-messages.ts';
@@ -331,7 +331,7 @@ function skipFamily(type: number, reader: ByteReader): string {
     reader.offset = reader.end;
     return 'family';
   }
-  if (type === DISK_RECORD_TELL) readDiskRecordTell(reader);
+  if (type === DISK_RECORD_REPLY) readDiskRecordTell(reader);
   else if (type === DISK_RECORD_MARK) readDiskRecord(reader);
   return 'past';
 }

@@ -24,7 +24,7 @@ import {
   type Timestamp,
 } from '../../rows/row.ts';
 import { FAMILY_PARTS, writeRefused } from '../../wire/messages.ts';
-import { KEPT, LIST, LISTED, readListed, writeListed } from '../../wire/part-messages.ts';
+import { CACHED, LIST, LIST_REPLY, readListed, writeListed } from '../../wire/part-messages.ts';
 import type { Link } from '../peers/links.ts';
 import {
   type Collections,
@@ -321,9 +321,9 @@ export class OpenCollections implements Collections {
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     const { inFlight } = this.#context();
-    if (type === KEPT) this.#standbys.message(link, reader);
+    if (type === CACHED) this.#standbys.message(link, reader);
     else if (type === LIST) this.#list(link, id, reader.u8() === 1, reader.text());
-    else if (type === LISTED) {
+    else if (type === LIST_REPLY) {
       const parts = readListed(reader);
       const request = inFlight.get(id);
       if (request instanceof PartFetch) request.listedBy(link.member.id, parts);

@@ -81,11 +81,11 @@ export class StandbyCollections {
     }
   }
 
-  /** Handles KEPT: a peer announces a collection that it has cached. */
+  /** Handles CACHED: a peer announces a collection that it has cached. */
   message(link: Link, reader: ByteReader): void {
     const rowKey = reader.text();
     if (!isRowKey(rowKey) || !isHeadKey(rowKey))
-      throw new CodedError('protocol', 'none', 'a KEPT with an invalid key');
+      throw new CodedError('protocol', 'none', 'a CACHED with an invalid key');
     const cached = this.#cache.get(rowKey) ?? this.#startLoading(rowKey);
     if (cached === undefined) return;
     const { waiting } = cached;

@@ -35,13 +35,19 @@ import { NO_PRECONDITIONS, type Precondition, writePreconditions } from './preco
 /**
  * - `committed`: a write quorum accepted the record.
  * - `refused`: no acceptor accepted it.
- * - `open`: it is in doubt. Some acceptors may have accepted it, and a later ballot must determine the
+ * - `in-doubt`: it is in doubt. Some acceptors may have accepted it, and a later ballot must determine the
  *   outcome.
  * - `unsent`: it was not sent, because the epoch has changed since the ballot was won.
  * - `flushed`: it was computed before a flush. Some acceptors may have accepted it.
- * - `unmet`: no acceptor accepted it, and a precondition failed on at least one.
+ * - `precondition-failed`: no acceptor accepted it, and a precondition failed on at least one.
  */
-export type AcceptOutcome = 'committed' | 'refused' | 'open' | 'unsent' | 'flushed' | 'unmet';
+export type AcceptOutcome =
+  | 'committed'
+  | 'refused'
+  | 'in-doubt'
+  | 'unsent'
+  | 'flushed'
+  | 'precondition-failed';
 
 export type AcceptDone = (
   outcome: AcceptOutcome,
@@ -355,8 +361,8 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       const noneAccepted =
         !this.#isUncertain && this.#plan.targets.every((peer) => !this.#accepted.has(peer));
       if (noneAccepted && this.#isWaiting) return;
-      const rejection = this.#unmet === undefined ? 'refused' : 'unmet';
-      this.#report(this.#isFlushed ? 'flushed' : noneAccepted ? rejection : 'open', this.#refusal);
+      const rejection = this.#unmet === undefined ? 'refused' : 'precondition-failed';
+      this.#report(this.#isFlushed ? 'flushed' : noneAccepted ? rejection : 'in-doubt', this.#refusal);
       this.#end();
     } else if (!this.#isWaiting) this.#end();
   }
@@ -371,7 +377,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
 
   /** Gives up. Unless the record is already committed, it is in doubt. */
   #leaveInDoubt(code: ErrorCode | undefined): void {
-    this.#report('open', code);
+    this.#report('in-doubt', code);
     this.#end();
   }
 

@@ -135,8 +135,8 @@ export class Leadership {
   /** The pending rows as they were before the latest record, for `withdraw`. */
   #previousPending: ReadonlyMap<RowKey, Row> = noRows;
   /**
-   * True if acceptors may hold an uncommitted record. The next batch then commits a record, even an empty
-   * one, so that a write that a read did not see cannot appear later (invariant 5).
+   * True if acceptors may hold an uncommitted record. The next batch then commits a record, even without
+   * new writes, so that a write that a read did not see cannot appear later (invariant 5).
    */
   needsRecord = true;
   readonly #latestVersions: LatestVersions;
@@ -194,10 +194,10 @@ export class Leadership {
     const { ballot, committedNumber: number } = this;
     const fate = number === 0 ? undefined : outcomeOf(record, { ballot, number }, this.#ancestors);
     if (fate !== 'committed' || !this.flushes.some((mark) => isLaterFlush(mark, record.flushes))) return fate;
-    // The record is void only if this leader recovered it and dropped all its rows. An intermediate leader
+    // The record is aborted only if this leader recovered it and dropped all its rows. An intermediate leader
     // may have committed it.
     const wasRecovered = compareBallots(this.#ancestors[0]!.ballot, record.ballot) === 0;
-    return wasRecovered && this.#withoutFlushed(record.rows, record).size === 0 ? 'void' : undefined;
+    return wasRecovered && this.#withoutFlushed(record.rows, record).size === 0 ? 'aborted' : undefined;
   }
 
   /** Returns `rows` without those of databases that were flushed after the record was built. */

@@ -25,8 +25,9 @@ export const NO_PRECONDITIONS: readonly Precondition[] = [];
 export const PRECONDITIONS_MAX = 255;
 
 /**
- * Returns true if the leader and either follower form a read quorum. Both followers must be live: the leader
- * accepts only after a follower has, so with a single follower the two disk writes would be sequential.
+ * Returns true if the leader and either follower form a read quorum. Both followers must be live: they then
+ * store in parallel and form the quorum themselves. With one, the commit would wait for its write and then
+ * for the leader's.
  */
 export function mayUsePreconditions({ targets, remotesLive, otherMask }: Plan, r: number): boolean {
   return r === 2 && otherMask === 0 && targets.length === 3 && remotesLive.length === 2;

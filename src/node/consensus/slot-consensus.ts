@@ -74,14 +74,14 @@ import { StateTransfer } from './state-transfer.ts';
  */
 const leaderStickinessMs = 50;
 const tickEveryMs = 50;
-/** A record that stays unfinished for this long is superseded by a new one, in milliseconds. */
+/** A record that stays untruncated for this long is superseded by a new one, in milliseconds. */
 const unfinishedMs = 2000;
 const finishEveryMs = 500;
 /** The most slots whose records are finished concurrently, so that client requests keep priority. */
 const finishingMax = 2;
 
 /** The outcomes of a record in doubt, indexed by their wire encoding. */
-const fates: readonly (InDoubtOutcome | undefined)[] = [undefined, 'committed', 'void'];
+const fates: readonly (InDoubtOutcome | undefined)[] = [undefined, 'committed', 'aborted'];
 
 export class SlotConsensus implements FamilyHandler {
   readonly family: number = FAMILY_CONSENSUS;
@@ -103,7 +103,7 @@ export class SlotConsensus implements FamilyHandler {
    */
   readonly #failedBallots: Map<number, number> = new Map();
   #tickAt = 0;
-  /** Asks the key's leader to commit a record that supersedes the slot's unfinished one. */
+  /** Asks the key's leader to commit a record that supersedes the slot's untruncated one. */
   finishRecord: (rowKey: RowKey, done: () => void) => void = (_, done) => done();
   /** Returns true if the key's own policy sends its writes through the leader; false if only some requests ask for that. */
   alwaysUsesConsensus: (rowKey: RowKey) => boolean = () => true;
@@ -119,7 +119,7 @@ export class SlotConsensus implements FamilyHandler {
 
   /**
    * Returns true if requests under `policy` go through the slot's leader. That holds for linearizable
-   * policies, unless the cluster has a single member and the slot has no unfinished record. It holds even for
+   * policies, unless the cluster has a single member and the slot has no untruncated record. It holds even for
    * N=1, because another member may flush the slot.
    */
   usesConsensus(policy: Policy, slot: number): boolean {
@@ -198,7 +198,8 @@ export class SlotConsensus implements FamilyHandler {
     const group = this.#records.groupOf(leadership.slot);
     const ended: AcceptDone = (outcome, code, progress) => {
       if (outcome === 'committed') this.#failedBallots.delete(group);
-      else if (outcome === 'open') this.#failedBallots.set(group, (this.#failedBallots.get(group) ?? 0) + 1);
+      else if (outcome === 'in-doubt')
+        this.#failedBallots.set(group, (this.#failedBallots.get(group) ?? 0) + 1);
       done(outcome, code, progress);
     };
     this.#markLeaderActive(leadership.slot);

@@ -242,7 +242,7 @@ export class HintHandler implements FamilyHandler {
     const request = new HintDelivery(this.#context, handoff, delivery, deadline);
     inFlight.add(request);
     inFlight.markAnswered(request);
-    // A HAND with horizon 0 is stored like a WRITE, and signals that other replicas may lack the row too.
+    // A REPAIR_WRITE with horizon 0 is stored like a WRITE, and signals that other replicas may lack the row too.
     writeReadRepair(writer, request.id, delivery.rowKey, row, 0);
     return true;
   }

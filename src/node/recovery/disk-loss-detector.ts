@@ -5,7 +5,7 @@
  * resurrect deleted rows, and deny writes that it had acknowledged. So the node compares its disk with the
  * peer records that other members keep of it (`peer-records.ts`).
  *
- * At each start it sends DISK_RECORD_ASK, and each member replies with its record (DISK_RECORD_TELL). The
+ * At each start it sends DISK_RECORD_REQUEST, and each member replies with its record (DISK_RECORD_REPLY). The
  * node issues no timestamps and serves no reads until all live members have answered or a timeout expires. If
  * a record is ahead of the disk, the node durably takes a new actor, raises its *generation*, and marks all
  * partitions not ready until they are rebuilt (`rebuild.ts`). After the check, it periodically reports its
@@ -25,9 +25,9 @@ import { encodeTimestamp } from '../../rows/row.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { DiskRecord } from '../../wire/disk-record-messages.ts';
 import {
-  DISK_RECORD_ASK,
   DISK_RECORD_MARK,
-  DISK_RECORD_TELL,
+  DISK_RECORD_REPLY,
+  DISK_RECORD_REQUEST,
   readDiskRecord,
   readDiskRecordTell,
   writeDiskRecordAsk,
@@ -93,7 +93,7 @@ function openedRecord({ opened }: Identity): DiskRecord {
  * - `reconnected`: a member connected after that. Linearizable reads wait briefly for the first answer.
  * - `answered`: a member has answered, or that wait is over.
  */
-type Phase = 'asking' | 'alone' | 'meeting' | 'heard';
+type Phase = 'asking' | 'alone' | 'reconnected' | 'answered';
 
 export class DiskLossDetector implements FamilyHandler {
   readonly family: number = FAMILY_DISK_RECORDS;
@@ -200,12 +200,12 @@ export class DiskLossDetector implements FamilyHandler {
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     const { peerRecords, replica, links } = this.#context;
     const peer = link.member.id;
-    if (type === DISK_RECORD_ASK) {
+    if (type === DISK_RECORD_REQUEST) {
       const writer = links.writer(link);
       if (writer === undefined) return;
       links.writeFlushes(writer);
       writeDiskRecordTell(writer, id, replica.flushes.least, peerRecords.snapshotOf(peer));
-    } else if (type === DISK_RECORD_TELL) {
+    } else if (type === DISK_RECORD_REPLY) {
       const { flushedUpTo, record } = readDiskRecordTell(reader);
       // Ignore answers to a request from an earlier run.
       if (id === links.bootId) this.#onAnswer(peer, flushedUpTo, record);
@@ -234,7 +234,7 @@ export class DiskLossDetector implements FamilyHandler {
     else this.#checkRecord(peer, record, expected);
     identity.haveAllPeersReported = this.#answers.unheard === 0;
     this.#answers.store(replica);
-    if (this.#phase === 'alone' || this.#phase === 'meeting') this.#onFirstAnswer();
+    if (this.#phase === 'alone' || this.#phase === 'reconnected') this.#onFirstAnswer();
     this.#settleIfAnswered();
   }
 
@@ -295,7 +295,7 @@ export class DiskLossDetector implements FamilyHandler {
   #settle(): void {
     const { identity, readiness, replica } = this.#context;
     const { size, unheard } = this.#answers;
-    this.#phase = size > 0 && unheard === size ? 'alone' : 'heard';
+    this.#phase = size > 0 && unheard === size ? 'alone' : 'answered';
     identity.isSettled = true;
     readiness.setUnverified(false, false);
     identity.persist(replica, (error) => this.#finish(error));
@@ -309,13 +309,13 @@ export class DiskLossDetector implements FamilyHandler {
 
   /** Handles the first contact after the node started alone. */
   #onFirstContact(): void {
-    this.#phase = 'meeting';
+    this.#phase = 'reconnected';
     this.#reconnectedUntil = this.#context.now() + DISK_RECORD_WAIT_MS;
     this.#context.readiness.setUnverified(false, true);
   }
 
   #onFirstAnswer(): void {
-    this.#phase = 'heard';
+    this.#phase = 'answered';
     this.#context.readiness.setUnverified(false, false);
   }
 
@@ -400,7 +400,7 @@ export class DiskLossDetector implements FamilyHandler {
       this.#reportAt = now + reportEveryMs;
       this.#reportProgress(now);
     }
-    if (this.#phase === 'meeting' && now >= this.#reconnectedUntil) this.#onFirstAnswer();
+    if (this.#phase === 'reconnected' && now >= this.#reconnectedUntil) this.#onFirstAnswer();
     this.#settleIfAnswered();
     peerRecords.store(replica);
   }

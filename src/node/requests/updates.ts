@@ -41,7 +41,7 @@ const argumentBytesMax = 8 * 1024 * 1024;
 
 /** Reserved: it must not collide with the update names of embedding applications. */
 const finishName = '@finish';
-/** An empty transaction. Its batch makes the leader supersede the slot's unfinished record. */
+/** An empty transaction. Its batch makes the leader supersede the slot's untruncated record. */
 const finish: TransactionFunction = { keysOf: () => [], run: () => null };
 const internalTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
   [finishName, finish],
@@ -72,7 +72,7 @@ export class Updates {
   }
 
   /**
-   * Asks the slot's leader to commit whatever an unfinished record left pending, and to notify the replicas.
+   * Asks the slot's leader to commit whatever an untruncated record left pending, and to notify the replicas.
    */
   #finish(rowKey: RowKey, done: () => void): void {
     const context = this.#context;

@@ -41,7 +41,7 @@ function decided(found: ConsensusRecord, own: ConsensusRecord, flushed: number |
 describe('a lead that finds the record of its own node', () => {
   for (const [what, databases, flushed, carried, fate] of [
     ['decides it where nothing was flushed', [0, 7], undefined, [0, 7], 'committed'],
-    ['drops it after a flush of its database, so that it is carried out anew', [7], 7, [], 'void'],
+    ['drops it after a flush of its database, so that it is carried out anew', [7], 7, [], 'aborted'],
     [
       'leaves it in doubt after a flush of the other database, of which its round may have read',
       [0],

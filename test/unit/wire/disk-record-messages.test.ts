@@ -5,9 +5,9 @@ import { describe, test } from 'node:test';
 import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
 import type { DiskRecord } from '../../../src/wire/disk-record-messages.ts';
 import {
-  DISK_RECORD_ASK,
   DISK_RECORD_MARK,
-  DISK_RECORD_TELL,
+  DISK_RECORD_REPLY,
+  DISK_RECORD_REQUEST,
   readDiskRecord,
   readDiskRecordTell,
   writeDiskRecordAsk,
@@ -40,9 +40,9 @@ function read(write: (writer: ByteWriter) => void): {
 describe('messages about disk records', () => {
   test('are read as they were written, to the last byte', () => {
     const ask = read((writer) => writeDiskRecordAsk(writer, 7));
-    assert.deepEqual([ask.type, ask.id, ask.body.remaining], [DISK_RECORD_ASK, 7, 0]);
+    assert.deepEqual([ask.type, ask.id, ask.body.remaining], [DISK_RECORD_REQUEST, 7, 0]);
     const known = read((writer) => writeDiskRecordTell(writer, 8, flushedUpTo, record));
-    assert.deepEqual([known.type, known.id], [DISK_RECORD_TELL, 8]);
+    assert.deepEqual([known.type, known.id], [DISK_RECORD_REPLY, 8]);
     assert.deepEqual(readDiskRecordTell(known.body), { flushedUpTo, record });
     assert.equal(known.body.remaining, 0);
     const stranger = read((writer) => writeDiskRecordTell(writer, 9, flushedUpTo, undefined));

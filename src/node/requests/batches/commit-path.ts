@@ -14,9 +14,9 @@ import type { NodeContext } from '../../shared/context.ts';
 import { KeyState, type Outcome } from './transaction-view.ts';
 
 /**
- * Called once each key has its `outcome`, or with `again` if nothing was written and the batch must restart.
+ * Called once each key has its `outcome`, or with `retry` if nothing was written and the batch must restart.
  */
-export type CommitDone = (again?: 'again') => void;
+export type CommitDone = (again?: 'retry') => void;
 
 export function finishAll(states: readonly KeyState[], outcome: Outcome, done: CommitDone): void {
   for (const state of states) state.outcome = outcome;
@@ -30,16 +30,16 @@ export interface CommitPath {
   /** Returns true if the key may be written without being read. */
   allowsBlindWrite(state: KeyState): boolean;
   /**
-   * Loads the key's row into `state`. It may be the local row, which `validateReads` or `write` validates later.
+   * Loads the key's row into `state`. It may be the local row, which `validateReads` or `commit` validates later.
    */
   read(state: KeyState, done: (error: CodedError | undefined) => void): void;
   /** Like `read`, but returns a row that needs no later validation. */
   readQuorum(state: KeyState, done: (error: CodedError | undefined) => void): void;
   /**
-   * Validates the reads of a batch that wrote nothing. `again` means that they may be stale.
-   * @param forceRecord also supersede the slot's unfinished records (`SlotConsensus.finishRecord`)
+   * Validates the reads of a batch that wrote nothing. `retry` means that they may be stale.
+   * @param forceRecord also supersede the slot's untruncated records (`SlotConsensus.finishRecord`)
    */
-  validateReads(forceRecord: boolean, done: (failure: CodedError | 'again' | undefined) => void): void;
+  validateReads(forceRecord: boolean, done: (failure: CodedError | 'retry' | undefined) => void): void;
   commit(states: readonly KeyState[], done: CommitDone): void;
 }
 

@@ -20,10 +20,10 @@ import { deadlineError, type NodeContext, quorumError } from '../../shared/conte
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 
 /**
- * Receives the replica that acknowledged, or `again` if nothing was stored because of a conflict or a
+ * Receives the replica that acknowledged, or `retry` if nothing was stored because of a conflict or a
  * refusal. The batch must then rerun on a quorum read (invariant 2).
  */
-export type ConditionalWriteDone = (outcome: { readonly by: NodeId } | 'again' | CodedError) => void;
+export type ConditionalWriteDone = (outcome: { readonly by: NodeId } | 'retry' | CodedError) => void;
 
 export class ConditionalWrite extends InFlightRequest {
   readonly #context: NodeContext;
@@ -80,7 +80,7 @@ export class ConditionalWrite extends InFlightRequest {
     if (this.#isUncertain || this.#next === 0) {
       if (this.#sendToNext()) return;
     }
-    this.#end(this.#isUncertain ? quorumError(this.#context, 'write', 1, 2, 'unknown') : 'again');
+    this.#end(this.#isUncertain ? quorumError(this.#context, 'write', 1, 2, 'unknown') : 'retry');
   }
 
   #end(outcome: Parameters<ConditionalWriteDone>[0]): void {

@@ -53,7 +53,7 @@ import type { KeyState, Outcome } from './transaction-view.ts';
 
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
 
-type ProposeDone = (error: CodedError | 'again' | undefined, progress?: WriteProgress) => void;
+type ProposeDone = (error: CodedError | 'retry' | undefined, progress?: WriteProgress) => void;
 
 /**
  * A separate function, so that a cached collection that retains the closure does not retain the whole batch.
@@ -199,8 +199,8 @@ export class LeaderPath implements CommitPath {
     const latest = leadership.latestVersionOf(rowKey);
     if (latest === undefined || !isSameVersion(local, latest)) return false;
     // A key that is linearizable only by a per-request override may have been written without the leader. A
-    // key with a pending row is trusted anyway: no replica has applied that row yet, so a precondition on it
-    // would fail.
+    // key with a pending row is trusted anyway: the followers may not have applied that row, so a
+    // precondition on it could fail spuriously.
     return leadership.pending.has(rowKey) || this.#consensus.alwaysUsesConsensus(rowKey);
   }
 
@@ -240,20 +240,20 @@ export class LeaderPath implements CommitPath {
     }
   }
 
-  validateReads(forceRecord: boolean, done: (failure: CodedError | 'again' | undefined) => void): void {
+  validateReads(forceRecord: boolean, done: (failure: CodedError | 'retry' | undefined) => void): void {
     this.#validateReadSet((isLatest) => {
       if (isLatest && !this.#isFlushed) this.#confirmLeadership(forceRecord, done);
-      else done('again');
+      else done('retry');
     });
   }
 
-  /** Ends a read-only batch with CONFIRM, or with an empty record if one is needed (invariants 5 and 6). */
-  #confirmLeadership(forceRecord: boolean, done: (failure: CodedError | 'again' | undefined) => void): void {
+  /** Ends a read-only batch with CONFIRM, or a record without new writes if needed (invariants 5 and 6). */
+  #confirmLeadership(forceRecord: boolean, done: (failure: CodedError | 'retry' | undefined) => void): void {
     const leadership = this.#leadership!;
     if (!leadership.needsRecord && !forceRecord) {
       this.#consensus.confirm(leadership, this.#r, this.#deadline, (isLeader) => {
         if (!isLeader) this.#consensus.stepDown(leadership);
-        done(isLeader ? undefined : 'again');
+        done(isLeader ? undefined : 'retry');
       });
       return;
     }
@@ -272,7 +272,7 @@ export class LeaderPath implements CommitPath {
     }
     this.#validateReadSet((isLatest) => {
       if (isLatest) this.#commitRows(states, done);
-      else done('again');
+      else done('retry');
     });
   }
 
@@ -287,7 +287,7 @@ export class LeaderPath implements CommitPath {
 
   #commitRows(states: readonly KeyState[], done: CommitDone): void {
     if (this.#isFlushed) {
-      done('again');
+      done('retry');
       return;
     }
     const context = this.#context;
@@ -321,7 +321,7 @@ export class LeaderPath implements CommitPath {
       if (!(error instanceof CodedError)) throw error;
       for (const { rowKey } of states) context.collections.evict(rowKey);
       // When the batch restarts, a part that is unreadable locally is read from a quorum.
-      if (states.some(({ written }) => written?.collection?.isLost)) done('again');
+      if (states.some(({ written }) => written?.collection?.isLost)) done('retry');
       else finish(new CodedError(error.code, 'fail', error.message));
       return;
     }
@@ -336,10 +336,10 @@ export class LeaderPath implements CommitPath {
       else
         for (const precondition of preconditions)
           if (!rows.has(precondition.rowKey)) leadership.onQuorumRead(precondition.rowKey, precondition);
-      if (error !== 'again') finish(error, progress);
+      if (error !== 'retry') finish(error, progress);
       else {
         this.#readsQuorumFirst ||= preconditions.length > 0;
-        done('again');
+        done('retry');
       }
     });
   }
@@ -354,7 +354,7 @@ export class LeaderPath implements CommitPath {
   }
 
   /**
-   * Proposes the next record (steps 5 and 6). `again` means that `written` was not committed and never will
+   * Proposes the next record (steps 5 and 6). `retry` means that `written` was not committed and never will
    * be.
    */
   #propose(
@@ -376,23 +376,23 @@ export class LeaderPath implements CommitPath {
           done(undefined, progress);
           return;
         }
-        if (outcome === 'flushed' || outcome === 'unmet') {
+        if (outcome === 'flushed' || outcome === 'precondition-failed') {
           leadership.withdraw(record);
           if (outcome === 'flushed' && written.size > 0) this.#supersede(leadership, record, written, done);
-          else done('again');
+          else done('retry');
           return;
         }
         this.#consensus.stepDown(leadership);
-        if (outcome === 'unsent') done('again');
+        if (outcome === 'unsent') done('retry');
         else if (outcome === 'refused') done(this.#refusalError(code));
-        else if (written.size === 0) done('again');
+        else if (written.size === 0) done('retry');
         else this.#resolveInDoubt(record, written, done);
       },
     );
   }
 
   /**
-   * Commits an empty record in place of a withdrawn one. Until then, the next leader could recover and commit
+   * Supersedes a withdrawn record by one without new writes. Until then, the next leader could recover and commit
    * the withdrawn record.
    */
   #supersede(
@@ -402,8 +402,8 @@ export class LeaderPath implements CommitPath {
     done: ProposeDone,
   ): void {
     this.#propose(leadership, noRows, NO_PRECONDITIONS, (failure) => {
-      if (failure === undefined) done('again');
-      else if (failure !== 'again') done(this.#unknownOutcomeError(failure));
+      if (failure === undefined) done('retry');
+      else if (failure !== 'retry') done(this.#unknownOutcomeError(failure));
       else if (this.#consensus.isLeader(leadership)) this.#supersede(leadership, record, written, done);
       else this.#resolveInDoubt(record, written, done);
     });
@@ -431,14 +431,14 @@ export class LeaderPath implements CommitPath {
 
   /**
    * Determines the outcome of a record in doubt from the ancestors of the next committed record. If no other
-   * leader has committed one, this node commits an empty record. See "Leader changes" in
+   * leader has committed one, this node commits one without new writes. See "Leader changes" in
    * docs/internals/consensus.md.
    */
   #resolveInDoubt(record: ConsensusRecord, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
     const conclude = (fate: InDoubtOutcome | undefined): void => {
       if (fate === 'committed') this.#replicate(written, done);
       // If undefined, the ancestors do not reach back far enough.
-      else done(fate === 'void' ? 'again' : this.#unknownOutcomeError(undefined));
+      else done(fate === 'aborted' ? 'retry' : this.#unknownOutcomeError(undefined));
     };
     const leader: LeadershipDone = (error, leadership, fate) => {
       // After a flush, another leader may have listed the record as an ancestor but dropped its rows.
@@ -448,7 +448,7 @@ export class LeaderPath implements CommitPath {
       else {
         this.#propose(leadership, noRows, NO_PRECONDITIONS, (failure) => {
           if (failure === undefined) conclude(leadership.outcomeOf(record));
-          else if (failure === 'again') this.#resolveInDoubt(record, written, done);
+          else if (failure === 'retry') this.#resolveInDoubt(record, written, done);
           else done(this.#unknownOutcomeError(failure));
         });
       }

@@ -131,11 +131,11 @@ export class QuorumPath implements CommitPath {
     return needed === 1 || (!this.#readsQuorumFirst && plan.remotesLive.length > 0);
   }
 
-  validateReads(_forceRecord: boolean, done: (failure: CodedError | 'again' | undefined) => void): void {
+  validateReads(_forceRecord: boolean, done: (failure: CodedError | 'retry' | undefined) => void): void {
     if (this.#unvalidated.length === 0) done(undefined);
     else {
       this.#writeConditionally(this.#unvalidated, undefined, (outcome) => {
-        if (outcome instanceof CodedError || outcome === 'again') done(outcome);
+        if (outcome instanceof CodedError || outcome === 'retry') done(outcome);
         else done(undefined);
       });
     }
@@ -161,7 +161,7 @@ export class QuorumPath implements CommitPath {
       return;
     }
     this.#writeConditionally(states, newRows, (outcome) => {
-      if (outcome === 'again') done('again');
+      if (outcome === 'retry') done('retry');
       else if (outcome instanceof CodedError) {
         if (newRows !== undefined && states.some(isCollectionWrite))
           this.#context.siblings.retireConditionalActor();
@@ -245,7 +245,7 @@ export class QuorumPath implements CommitPath {
     }
     const plan = this.#plan;
     new ConditionalWrite(this.#context, plan, keys, this.#deadline, (outcome) => {
-      this.#readsQuorumFirst ||= outcome === 'again';
+      this.#readsQuorumFirst ||= outcome === 'retry';
       done(outcome);
     }).start();
   }

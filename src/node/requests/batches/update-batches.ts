@@ -491,7 +491,7 @@ class UpdateBatch {
     if (written.length === 0) {
       const forceRecord = this.#transactions.some(({ keys }) => keys.length === 0);
       this.#path.validateReads(forceRecord, (failure) => {
-        if (failure === 'again') this.#restart();
+        if (failure === 'retry') this.#restart();
         else if (failure === undefined) this.#reply(executed, failed);
         else
           this.#reply(
