@@ -87,14 +87,19 @@ const testFiles = (names: readonly string[]): string[] =>
 /** In-process tests that take long and that few changes can break. Only `npm test all` runs them. */
 const slowUnitTests = testFiles([
   'property/http',
+  'property/large-collections',
+  'property/pages',
   'property/strict-model',
   'sim/caches',
   'sim/ordinary-plans',
+  'sim/scenarios',
   'sim/simulation',
   'sim/targeted-search',
   'unit/deploy/helm',
   'unit/deploy/install',
   'unit/engine/memory',
+  'unit/engine/model',
+  'unit/node/merge-rules',
   'unit/resp/fuzz',
   'unit/scripts/membership-table',
 ]);
@@ -104,7 +109,6 @@ const slowUnitTests = testFiles([
  * dominates the duration, so a new process test runs only in `npm test all` unless it is listed here.
  */
 const quickProcessTests = testFiles([
-  'integration/blocking',
   'integration/client',
   'integration/clients',
   'integration/http',
@@ -119,8 +123,6 @@ const quickProcessTests = testFiles([
   'integration/streams',
   'integration/tls',
   'integration/tutorial',
-  'integration/users',
-  'released/data',
   'released/surface',
 ]);
 
@@ -163,7 +165,7 @@ function stepsOf(all: readonly string[]): Step[] {
     // Each of these files runs whole clusters, which share the cores.
     testStep('integration tests', others, 2),
     ...(single.length === 0 ? [] : [testStep('integration tests, alone', single, 1)]),
-    { name: 'simulation', argv: [node, 'sim/main.ts', '--seeds', isAll ? '500' : '150', '--ci'] },
+    { name: 'simulation', argv: [node, 'sim/main.ts', '--seeds', isAll ? '500' : '80', '--ci'] },
   ];
 }
 
