@@ -54,7 +54,7 @@ export interface WaitOptions {
 export interface CollectionBinding {
   readonly store: Store;
   readonly near: NearCache | undefined;
-  readonly terms: RequestPolicy;
+  readonly requestPolicy: RequestPolicy;
   /** The full key, including the prefix of the space. */
   readonly key: string;
 }
@@ -98,9 +98,9 @@ export abstract class Collection<V> {
   /** @internal */
   protected async read(args: readonly Argument[], options: ReadOptions | undefined): Promise<RespValue> {
     checkOptionNames(options, CALL_NAMES);
-    const { store, terms } = this.#binding;
+    const { store, requestPolicy } = this.#binding;
     const command = { key: this.key, args, isWrite: false, isRepeatable: true };
-    return this.#explainWrongType(store.execute(terms.consistencyOf(options), command, options));
+    return this.#explainWrongType(store.execute(requestPolicy.consistencyOf(options), command, options));
   }
 
   /**
@@ -114,12 +114,16 @@ export abstract class Collection<V> {
     options: ChangeOptions | undefined,
   ): Promise<RespValue> {
     checkOptionNames(options, CALL_NAMES);
-    const { store, terms } = this.#binding;
-    const isRepeatable = isIdempotent ? terms.isRepeatable(this.key, options) : options?.repeat === true;
+    const { store, requestPolicy } = this.#binding;
+    const isRepeatable = isIdempotent
+      ? requestPolicy.isRepeatable(this.key, options)
+      : options?.repeat === true;
     const command = { key: this.key, args, isWrite: true, isRepeatable };
     this.forget();
     try {
-      return await this.#explainWrongType(store.execute(terms.consistencyOf(options), command, options));
+      return await this.#explainWrongType(
+        store.execute(requestPolicy.consistencyOf(options), command, options),
+      );
     } finally {
       this.forget();
     }
@@ -137,7 +141,7 @@ export abstract class Collection<V> {
     options: WaitOptions,
     retryOnUnknown: boolean,
   ): Promise<RespValue> {
-    const { store, terms } = this.#binding;
+    const { store, requestPolicy } = this.#binding;
     const { waitMs = store.deadlineMs, signal } = options;
     if (!(waitMs >= 0)) throw invalid('waitMs must be a number of milliseconds, or Infinity');
     const keyedCommand = { ...command, key: this.key };
@@ -146,7 +150,7 @@ export abstract class Collection<V> {
       try {
         const leftMs = Math.max(0, deadlineAt - performance.now());
         return await this.#explainWrongType(
-          store.wait(terms.consistencyOf(options), keyedCommand, leftMs, signal),
+          store.wait(requestPolicy.consistencyOf(options), keyedCommand, leftMs, signal),
         );
       } catch (error) {
         if (!retryOnUnknown || !(error instanceof DureError) || error.outcome !== 'unknown') throw error;

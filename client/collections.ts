@@ -22,9 +22,9 @@ export class Collections {
   readonly #binding: Omit<CollectionBinding, 'key'>;
 
   /** @internal */
-  constructor(store: Store, near: NearCache | undefined, prefix: string, terms: RequestPolicy) {
+  constructor(store: Store, near: NearCache | undefined, prefix: string, requestPolicy: RequestPolicy) {
     this.prefix = prefix;
-    this.#binding = { store, near, terms };
+    this.#binding = { store, near, requestPolicy };
   }
 
   /**

@@ -66,7 +66,7 @@ export class LocalCommands {
   readonly #node: NodeApi;
   readonly #database: number;
   readonly #context: CommandContext;
-  readonly #waiting: BlockedClients;
+  readonly #blockedClients: BlockedClients;
   /** Shared by all non-blocking commands. */
   readonly #session: Session;
   #checks: (() => boolean)[] = [];
@@ -87,7 +87,7 @@ export class LocalCommands {
         return unreachable(unusedByCollections);
       },
     };
-    this.#waiting = new BlockedClients(node, { poll: (check) => this.#poll(check) });
+    this.#blockedClients = new BlockedClients(node, { poll: (check) => this.#poll(check) });
     this.#session = this.#newSession();
   }
 
@@ -127,19 +127,19 @@ export class LocalCommands {
         else reject(error instanceof CodedError ? errorOf(error, outcome, false) : error);
       };
       handle.stop = () => session.unblock?.(false);
-      this.#run(command, options, outcome, done, session, this.#waiting);
+      this.#run(command, options, outcome, done, session, this.#blockedClients);
     });
   }
 
   #run(
-    words: readonly Argument[],
+    commandArgs: readonly Argument[],
     options: RequestOptions,
     outcome: Outcome,
     done: Done<RespValue>,
     session: Session,
     blockedClients: BlockedClients | undefined,
   ): void {
-    const args = words.map((arg) => (typeof arg === 'string' ? utf8Bytes(arg) : arg));
+    const args = commandArgs.map((arg) => (typeof arg === 'string' ? utf8Bytes(arg) : arg));
     const finish = (call: Call, reply: RespValue | undefined): void => {
       call.replied = true;
       if (reply instanceof ErrorReply) done(errorOfReply(reply, outcome), null);

@@ -307,10 +307,10 @@ export class LocalStore implements Store, CallHost {
   ): Promise<RawTransactionResult> {
     this.#check('fail', options);
     const request = this.#requestOptions.requestOf(prefix);
-    const storedSteps = steps.map(({ key, word, argument = '' }) => {
+    const storedSteps = steps.map(({ key, word: name, argument = '' }) => {
       return {
         key: this.storedKey(key),
-        word,
+        name,
         argument: typeof argument === 'string' ? utf8Bytes(argument) : argument,
       };
     });

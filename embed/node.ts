@@ -272,15 +272,18 @@ export async function createNode<T = unknown>(options: NodeOptions<T>): Promise<
 
 /** @internal */
 export async function createNodeWith<T>(
-  plan: ResolvedOptions<T>,
+  resolved: ResolvedOptions<T>,
   internals: Internals,
 ): Promise<EmbeddedNode<T>> {
   if (typeof Promise.withResolvers !== 'function') {
     throw new DureError('unsupported', 'none', false, 'Dure needs Node.js 22.18 or newer; 24 is recommended');
   }
-  const { config, space, database, deadlineMs, callsMax, retryBudget, acceptStorageLoss } = plan;
+  const { config, space, database, deadlineMs, callsMax, retryBudget, acceptStorageLoss } = resolved;
   const emitter = new Emitter<NodeEvents>();
-  const log = new DeduplicatingLog(withFormerEventNames(new EventLog(plan.log, emitter)), new SystemClock());
+  const log = new DeduplicatingLog(
+    withFormerEventNames(new EventLog(resolved.log, emitter)),
+    new SystemClock(),
+  );
   let running: NodeProcess;
   try {
     running = await startNode(config, { log, acceptStorageLoss, isEmbedded: true, ...internals });
@@ -289,7 +292,8 @@ export async function createNodeWith<T>(
     throw new DureError('start-failed', 'none', false, error.message, error);
   }
   const { requestTimeoutMs } = config.limits;
-  const cache = plan.nearCache === undefined ? undefined : new LocalCache(running.node, plan.nearCache);
+  const cache =
+    resolved.nearCache === undefined ? undefined : new LocalCache(running.node, resolved.nearCache);
   await cache?.begin();
   const store = new LocalStore(running.node, {
     database,

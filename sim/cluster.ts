@@ -70,7 +70,7 @@ export class Machine {
   /** Inputs queued while the process is frozen. */
   pending: (() => void)[] = [];
   woken = false;
-  turnSet = false;
+  isIterationScheduled = false;
   /** Cleared during shutdown, after which no more iterations run. */
   isLoopRunning = true;
   /** True if the process is shutting down and must be restarted once it has exited. */
@@ -196,7 +196,7 @@ export class Cluster {
     machine.frozen = false;
     machine.pending = [];
     machine.woken = false;
-    machine.turnSet = false;
+    machine.isIterationScheduled = false;
     machine.isLoopRunning = true;
     machine.busyUntil = 0;
     machine.clock.reboot(this.#prng.below(1_000_000));
@@ -422,11 +422,11 @@ export class Cluster {
   #wake(machine: Machine, incarnation: number): void {
     if (machine.incarnation !== incarnation || machine.woken || !machine.isLoopRunning) return;
     machine.woken = true;
-    if (this.#config.iterationUs === 0 || machine.turnSet) return;
-    machine.turnSet = true;
+    if (this.#config.iterationUs === 0 || machine.isIterationScheduled) return;
+    machine.isIterationScheduled = true;
     this.#schedule.after(this.#prng.below(this.#config.iterationUs), () => {
       if (machine.incarnation !== incarnation) return;
-      machine.turnSet = false;
+      machine.isIterationScheduled = false;
       this.#run(machine, incarnation, () => this.#endIteration(machine));
     });
   }

@@ -24,7 +24,7 @@ function elementText(id: number): string {
   return `v${id}.${'.'.repeat(id % 7 === 0 ? 200 : 0)}`;
 }
 
-const looks: Readonly<Record<Family, readonly string[]>> = {
+const readCommands: Readonly<Record<Family, readonly string[]>> = {
   hash: ['HGETALL'],
   set: ['SMEMBERS'],
   sorted: ['ZRANGE', '0', '-1', 'WITHSCORES'],
@@ -80,8 +80,8 @@ export function collectionCommands(
 function commandsOf(key: ByteString, family: Family, op: CollectionOp): string[][] {
   const { deed, looks: readsFirst } = op.collection!;
   const withKey = ([name, ...args]: readonly string[]): string[] => [name!, key, ...args];
-  if (deed === 'read' && !readsFirst) return [withKey(looks[family])];
-  const initialRead = readsFirst ? [withKey(looks[family])] : [];
+  if (deed === 'read' && !readsFirst) return [withKey(readCommands[family])];
+  const initialRead = readsFirst ? [withKey(readCommands[family])] : [];
   if (family !== 'stream' || (deed !== 'take' && deed !== 'drain'))
     return [...initialRead, withKey(argumentsOf(family, op))];
   const create = ['XGROUP', 'CREATE', key, group, '0', 'MKSTREAM'];

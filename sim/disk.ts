@@ -205,8 +205,8 @@ export class SimDisk {
   /** Opens a copy of the volume and returns the entries that a new process would find. */
   readFromCopy(): ReadonlyMap<ByteString, Uint8Array> {
     if (this.volume.isEmpty) return new Map();
-    const iterations: (() => void)[] = [];
-    const later = (run: () => void): void => void iterations.push(run);
+    const deferred: (() => void)[] = [];
+    const later = (run: () => void): void => void deferred.push(run);
     const options = { ...this.#options, disk: this.volume.copy().open(), log: LOG_SILENT, later };
     try {
       const storage = new SimStorage(undefined, options);
@@ -215,7 +215,7 @@ export class SimDisk {
       for (;;) {
         const found = storage.all();
         if (found !== undefined) return found;
-        iterations.shift()!();
+        deferred.shift()!();
       }
     } catch (error) {
       // The store cannot be opened.

@@ -27,7 +27,7 @@ import {
   TIMESTAMP_BYTES,
   type Timestamp,
 } from '../src/rows/row.ts';
-import { isSiblingsRow, type Version, versionsOfRow } from '../src/rows/siblings.ts';
+import { isSiblingsRow, type SiblingValue, versionsOfRow } from '../src/rows/siblings.ts';
 import type { CollectionRequest } from './collection-plan.ts';
 import type { OpKind } from './plan.ts';
 import type { Micros } from './schedule.ts';
@@ -232,7 +232,7 @@ export class Witness {
     const { value } = register ?? {};
     const plain = register !== undefined && value !== undefined ? [{ event: register.event, value }] : [];
     // A delete leaves only its dot and no row, so only the dots of values are checked for reuse.
-    for (const { event, name, value } of [...siblings, ...plain] as readonly Sibling<Version>[]) {
+    for (const { event, name, value } of [...siblings, ...plain] as readonly Sibling<SiblingValue>[]) {
       if (name === undefined) this.#recordRow(key, encodeRow(key, value, event));
       else this.#recordElement(key, name, event, value.value);
     }

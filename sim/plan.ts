@@ -85,8 +85,8 @@ function drawCollections(seed: number): CollectionBias {
   const prng = new Prng(seed ^ 0x9a27);
   const hasParts = prng.chance(0.5);
   const reAddShare = prng.pick([0, 0.2, 0.6]);
-  const kept = prng.chance(0.4) ? { cachedValuesMax: 1 } : {};
-  const parts = { headBytes: 40, partBytes: 60, standbyBytes: 100, ...kept };
+  const cacheLimit = prng.chance(0.4) ? { cachedValuesMax: 1 } : {};
+  const parts = { headBytes: 40, partBytes: 60, standbyBytes: 100, ...cacheLimit };
   return hasParts ? { parts, reAddShare } : { reAddShare };
 }
 

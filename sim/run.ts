@@ -23,7 +23,6 @@ import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
 import { Coverage, type KeyCounts } from './coverage.ts';
 import { hasLargeClockJumps, type PlanFault } from './faults.ts';
-import { overLimits } from './gauges.ts';
 import { type Phase, Witness } from './history.ts';
 import {
   greatestFlushMark,
@@ -38,6 +37,7 @@ import { ORACLES } from './oracles/all.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { Recovery } from './recovery.ts';
+import { overLimits } from './resource-limits.ts';
 import { OPERATIONS } from './resp.ts';
 import { Schedule } from './schedule.ts';
 import { subscribe } from './subscriber.ts';
@@ -286,7 +286,7 @@ class Run {
       epochConflicts: [...this.#cluster.epochConflicts],
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
-    const findings = ORACLES.flatMap((judge) => judge(record));
+    const findings = ORACLES.flatMap((oracle) => oracle(record));
     return {
       plan,
       findings,

@@ -306,11 +306,11 @@ class Scenario {
     if (named !== undefined && context === undefined)
       throw new ScenarioError(`no context was saved as ${named}`);
     const given = new Map(tokens.map((token) => token.split('=') as [string, string]));
-    const fallback = this.#cluster!.machines.find((machine) => machine.node)!.node!.policyOf('');
+    const defaultPolicy = this.#cluster!.machines.find((machine) => machine.node)!.node!.policyOf('');
     const policy = {
-      r: Number(given.get('r') ?? fallback.r),
-      w: Number(given.get('w') ?? fallback.w),
-      strict: fallback.strict,
+      r: Number(given.get('r') ?? defaultPolicy.r),
+      w: Number(given.get('w') ?? defaultPolicy.w),
+      strict: defaultPolicy.strict,
     };
     const timeout = given.get('timeout');
     return {

@@ -514,7 +514,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
 ];
 
-export interface Verdict {
+export interface TargetedSearchResult {
   /** The seed that detected the mutant, and its finding. */
   readonly caughtBy: number | undefined;
   readonly finding: string;
@@ -534,7 +534,11 @@ function isUndecided({ text }: Finding): boolean {
 }
 
 /** Runs seeds from 1 on both the original code and the mutant, until the mutant is detected. */
-export async function runTargetedSearch({ mutant, bias, seedsMax }: TargetedSearch): Promise<Verdict> {
+export async function runTargetedSearch({
+  mutant,
+  bias,
+  seedsMax,
+}: TargetedSearch): Promise<TargetedSearchResult> {
   const runMutant = await mutantRunner(mutant);
   const falseAlarms: number[] = [];
   for (let seed = 1; seed <= seedsMax; seed++) {

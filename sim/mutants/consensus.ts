@@ -83,7 +83,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/leadership.ts',
-        original: 'now - this.won.wonAt < ancestorsMs ? this.#ancestors : noRecords',
+        original: 'now - this.prepared.preparedAt < ancestorsMs ? this.#ancestors : noRecords',
         mutated: 'noRecords',
       },
     ],

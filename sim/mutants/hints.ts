@@ -49,7 +49,7 @@ export const HINT_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/handoff/hint-watermark.ts',
-        original: 'if (note === undefined) return true;',
+        original: 'if (record === undefined) return true;',
         mutated: 'return true;',
       },
     ],

@@ -10,7 +10,7 @@ export const USER_MUTANTS: readonly Mutant[] = [
       {
         file: 'src/coordinator/policy-document.ts',
         original:
-          'if (!isMultiValue(rule) || known.note === undefined || rule.note === undefined) return later;',
+          'if (!isMultiValue(rule) || known.metadata === undefined || rule.metadata === undefined) return later;',
         mutated: 'if (rule !== known) return later;',
       },
     ],

@@ -55,7 +55,7 @@ class CollectionChecker {
   readonly #isStream: boolean;
   readonly #isList: boolean;
   /** True if changes are serialized, so that each observes all earlier ones. */
-  readonly #isSerial: boolean;
+  readonly #isSerialized: boolean;
   /** For each element, the requests that may have re-added it. */
   readonly #reAdds: ReadonlyMap<number, readonly OpRecord[]>;
   readonly #findings: Finding[] = [];
@@ -69,7 +69,7 @@ class CollectionChecker {
     this.#isStream = family === 'stream';
     this.#isList = family === 'list';
     const { plan } = run;
-    this.#isSerial = isLinearizablePlan(plan) || (isFaultFree(plan) && plan.churn === undefined);
+    this.#isSerialized = isLinearizablePlan(plan) || (isFaultFree(plan) && plan.churn === undefined);
     this.#reAdds = Map.groupBy(ops.filter(isReAdd).filter(mayHaveApplied), elementOf);
   }
 
@@ -78,7 +78,7 @@ class CollectionChecker {
     for (const op of this.#ops) if (op.result !== undefined) this.#checkReturned(op);
     if (this.#isStream || this.#isList) this.#checkOrder();
     if (this.#isSorted) this.#checkScoreOrder();
-    if (this.#isSerial) this.#checkPoppedOnce();
+    if (this.#isSerialized) this.#checkPoppedOnce();
     const isSeenByAll = !dependsOnWrongClocks(plan) && (plan.r + plan.w > plan.n || mustConverge(plan));
     this.#run.coverage.count('collections', isSeenByAll);
     if (isSeenByAll) {
@@ -239,7 +239,7 @@ class CollectionChecker {
   /** Returns true if the element has a re-add that `remover` may not have observed. */
   #mayOutlast(id: number, remover: OpRecord): boolean {
     const isSeen = (reAdd: OpRecord): boolean =>
-      this.#isSerial && reAdd.outcome === 'ok' && reAdd.returnOrder < remover.invokeOrder;
+      this.#isSerialized && reAdd.outcome === 'ok' && reAdd.returnOrder < remover.invokeOrder;
     return this.#reAdds.get(id)?.every(isSeen) === false;
   }
 
@@ -248,7 +248,7 @@ class CollectionChecker {
    * changes are serialized, that request observed the element even without reading.
    */
   #overwriterOf({ id, name }: Element): OpRecord | undefined {
-    if (!this.#isNamed || !this.#isSerial) return undefined;
+    if (!this.#isNamed || !this.#isSerialized) return undefined;
     const adders = this.#addersOf(id);
     return this.#ops.find(
       (op) =>

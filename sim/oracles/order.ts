@@ -24,7 +24,7 @@ export function timestampsFollowTime(plan: Plan): boolean {
   return (learns || allReplicasSee) && !hasDataLoss(plan);
 }
 
-interface Stamped {
+interface TimestampedWrite {
   readonly op: OpRecord;
   readonly timestamp: Timestamp;
 }
@@ -34,12 +34,12 @@ export function checkOrder(run: RunRecord): Finding[] {
   if (run.plan.siblings !== undefined) return [];
   if (!timestampsFollowTime(run.plan)) return [];
   const findings: Finding[] = [];
-  for (const writes of stampedByKey(run).values()) {
+  for (const writes of timestampedWritesByKey(run).values()) {
     const returned = writes
       .filter(({ op }) => op.outcome === 'ok' && (op.kind !== 'setnx' || op.reply === 1))
       .sort((a, b) => a.op.returnOrder - b.op.returnOrder);
     let next = 0;
-    let greatest: Stamped | undefined;
+    let greatest: TimestampedWrite | undefined;
     for (const write of writes) {
       while (next < returned.length && returned[next]!.op.returnOrder < write.op.invokeOrder) {
         const candidate = returned[next++]!;
@@ -57,8 +57,8 @@ export function checkOrder(run: RunRecord): Finding[] {
 }
 
 /** Returns the writes with known timestamps, by key, in invocation order. */
-function stampedByKey(run: RunRecord): Map<number, Stamped[]> {
-  const byKey = new Map<number, Stamped[]>();
+function timestampedWritesByKey(run: RunRecord): Map<number, TimestampedWrite[]> {
+  const byKey = new Map<number, TimestampedWrite[]>();
   for (const op of run.history) {
     const timestamp = run.witness.timestamps.get(op.id);
     // A deposed leader may assign a low timestamp, but its record is never committed and the request does not

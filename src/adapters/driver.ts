@@ -14,7 +14,7 @@ import type { Clock } from '../ports/clock.ts';
 import type { EventLoop } from '../ports/event-loop.ts';
 
 /** The part of a node that the driver calls. */
-export interface Driven {
+export interface DrivenNode {
   endIteration(): void;
   tick(): void;
   /** True if no work in progress depends on ticks, so they may be less frequent. */
@@ -40,7 +40,7 @@ export class NodeDriver implements EventLoop {
   readonly #quietTickMs: number;
   readonly #flushes: (() => void)[] = [];
   readonly #run: () => void;
-  #node: Driven | undefined = undefined;
+  #node: DrivenNode | undefined = undefined;
   #scheduled = false;
   #stopped = false;
   #timer: ReturnType<typeof setInterval> | undefined = undefined;
@@ -88,7 +88,7 @@ export class NodeDriver implements EventLoop {
   }
 
   /** Starts driving `node`. The timer does not keep the process alive; open ports do. */
-  start(node: Driven): void {
+  start(node: DrivenNode): void {
     assert(this.#node === undefined, 'a driver drives one node');
     this.#node = node;
     this.#tickEvery(this.#tickMs);

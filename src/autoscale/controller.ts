@@ -92,14 +92,14 @@ export class Controller {
   }
 
   #verdict(now: number, observation: Observation, measures: readonly Measure[]): Verdict {
-    const { epoch, nodes, underWay, progress, obstacle } = observation;
+    const { epoch, nodes, changeInProgress, progress, obstacle } = observation;
     if (epoch === undefined || nodes.length === 0) {
       this.#resetTimers();
       const why = obstacle === '' ? '' : `: ${obstacle}`;
       return hold('unknown', `no node reports the topology${why}`, obstacle);
     }
-    this.#noticeChange(now, epoch, underWay);
-    if (underWay !== '') return hold('under-way', `${underWay}${progress}`, underWay);
+    this.#noticeChange(now, epoch, changeInProgress);
+    if (changeInProgress !== '') return hold('under-way', `${changeInProgress}${progress}`, changeInProgress);
     if (obstacle !== '') {
       this.#resetTimers();
       return hold('obstacle', obstacle, obstacle);

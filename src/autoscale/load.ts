@@ -31,7 +31,7 @@ export interface Observation {
   /** The replication factor (N). */
   readonly replicas: number;
   /** Describes the change in progress, during which the controller holds. Empty if there is none. */
-  readonly underWay: string;
+  readonly changeInProgress: string;
   /** Describes the progress of that change; may differ in every observation. */
   readonly progress: string;
   /** Describes what prevents a change now. Empty if nothing does. */

@@ -51,7 +51,7 @@ import { executeBatch, NOT_QUEUED } from './transactions/commands.ts';
 
 const noKeys: readonly ByteString[] = [];
 /** How many bytes of an unknown command's name, and of its arguments, Redis quotes in the error. */
-const unknownBytesShown = 128;
+const quotedBytesMax = 128;
 const errorNested = errorReply('ERR DURE.WITH cannot be nested');
 const errorOverfull = errorReply(
   'TRYAGAIN the client buffers of this node are full; nothing was done; try again later',
@@ -81,7 +81,7 @@ export class Dispatcher implements CallRunner {
 
   constructor(node: NodeApi, server: ServerContext, scripts: ScriptsContext, audit: Audit = AUDIT_OFF) {
     const table = new CommandTable(COMMANDS, HANDLERS, audit.includesKeyCommands ? new Map() : FAST_PATHS);
-    const users = new UserRegistry({ node, facts: server, table });
+    const users = new UserRegistry({ node, server, table });
     this.context = {
       node,
       server,
@@ -505,13 +505,13 @@ function takeMuted(session: Session): boolean {
 
 function unknownCommand(args: readonly Uint8Array[]): ErrorReply {
   let shown = '';
-  let left = unknownBytesShown;
+  let left = quotedBytesMax;
   for (let i = 1; i < args.length && left > 0; i++) {
     const text = quotedText(args[i]!, left);
     shown += `'${text}' `;
     left -= utf8Bytes(text).length + 3;
   }
-  const name = quotedText(args[0]!, unknownBytesShown);
+  const name = quotedText(args[0]!, quotedBytesMax);
   return errorReply(`ERR unknown command '${name}', with args beginning with: ${shown}`);
 }
 
@@ -522,7 +522,7 @@ function quotedText(bytes: Uint8Array, bytesMax: number): string {
 }
 
 function unknownSubcommand(command: Command, name: Uint8Array): ErrorReply {
-  const shown = quotedText(name, unknownBytesShown);
+  const shown = quotedText(name, quotedBytesMax);
   return errorReply(`ERR unknown subcommand '${shown}'. Try ${command.spec.name.toUpperCase()} HELP.`);
 }
 

@@ -21,11 +21,11 @@ import { mergeRegisters, versionsOf } from './multi-value-register.ts';
 import type { Policy } from './policy.ts';
 
 /** An entry of the document. `policy` is undefined if it was unset. */
-export interface StampedRule {
+export interface TimestampedRule {
   readonly prefix: ByteString;
   readonly policy: Policy | undefined;
   /** The content of a metadata entry. */
-  readonly note?: Uint8Array;
+  readonly metadata?: Uint8Array;
   /** The HLC time of the change, and the node that accepted it. */
   readonly time: number;
   readonly logical: number;
@@ -57,35 +57,35 @@ const multiValueHardMax = 10_000;
  */
 const multiValueTombstonesMax = 1000;
 
-export function isMultiValue({ prefix }: Pick<StampedRule, 'prefix'>): boolean {
+export function isMultiValue({ prefix }: Pick<TimestampedRule, 'prefix'>): boolean {
   return prefix.startsWith(multiValuePrefix);
 }
 
 /** Caches whether a register is deleted, since every change scans the whole document. */
 const deletedRegisters: WeakMap<Uint8Array, boolean> = new WeakMap();
 
-function isRegisterDeleted(note: Uint8Array): boolean {
-  let isDeleted = deletedRegisters.get(note);
+function isRegisterDeleted(bytes: Uint8Array): boolean {
+  let isDeleted = deletedRegisters.get(bytes);
   if (isDeleted === undefined) {
-    isDeleted = versionsOf(note).every(({ length }) => length === 0);
-    deletedRegisters.set(note, isDeleted);
+    isDeleted = versionsOf(bytes).every(({ length }) => length === 0);
+    deletedRegisters.set(bytes, isDeleted);
   }
   return isDeleted;
 }
 
 /** Returns true for a deleted metadata entry. */
-export function isDropped(rule: StampedRule): boolean {
-  const { prefix, note } = rule;
+export function isDropped(rule: TimestampedRule): boolean {
+  const { prefix, metadata: bytes } = rule;
   if (!prefix.startsWith(METADATA_ENTRY_PREFIX)) return false;
-  return note === undefined || (isMultiValue(rule) && isRegisterDeleted(note));
+  return bytes === undefined || (isMultiValue(rule) && isRegisterDeleted(bytes));
 }
 
 /** Merges two entries with the same prefix. Returns `known` itself if nothing changes. */
-function combined(known: StampedRule, rule: StampedRule): StampedRule {
+function combined(known: TimestampedRule, rule: TimestampedRule): TimestampedRule {
   const later = compareRules(rule, known) > 0 ? rule : known;
-  if (!isMultiValue(rule) || known.note === undefined || rule.note === undefined) return later;
-  const note = mergeRegisters(known.note, rule.note);
-  return later === known && equalBytes(note, known.note) ? known : { ...later, note };
+  if (!isMultiValue(rule) || known.metadata === undefined || rule.metadata === undefined) return later;
+  const bytes = mergeRegisters(known.metadata, rule.metadata);
+  return later === known && equalBytes(bytes, known.metadata) ? known : { ...later, metadata: bytes };
 }
 
 /**
@@ -97,7 +97,7 @@ const metadataTombstonesMax = 200;
 const formatVersion = 1;
 
 /** Orders entries so that the greater one wins. Returns 0 for identical entries. */
-export function compareRules(a: StampedRule, b: StampedRule): number {
+export function compareRules(a: TimestampedRule, b: TimestampedRule): number {
   const order = a.time - b.time || a.logical - b.logical;
   if (order !== 0) return order;
   if (a.node !== b.node) return a.node < b.node ? -1 : 1;
@@ -107,14 +107,14 @@ export function compareRules(a: StampedRule, b: StampedRule): number {
   return left === right ? 0 : left < right ? -1 : 1;
 }
 
-function contentOf(rule: StampedRule): ByteString {
+function contentOf(rule: TimestampedRule): ByteString {
   const writer = new ByteWriter(64);
   writeRules(writer, [rule]);
   return byteString(writer.view());
 }
 
 /** Drops the oldest tombstones of metadata entries beyond their limits. */
-function withoutOldest(rules: Map<ByteString, StampedRule>): ReadonlyMap<ByteString, StampedRule> {
+function withoutOldest(rules: Map<ByteString, TimestampedRule>): ReadonlyMap<ByteString, TimestampedRule> {
   const dropped = [...rules.values()].filter(isDropped);
   forget(rules, dropped.filter(isMultiValue), multiValueTombstonesMax);
   forget(
@@ -125,7 +125,11 @@ function withoutOldest(rules: Map<ByteString, StampedRule>): ReadonlyMap<ByteStr
   return rules;
 }
 
-function forget(rules: Map<ByteString, StampedRule>, dropped: readonly StampedRule[], limit: number): void {
+function forget(
+  rules: Map<ByteString, TimestampedRule>,
+  dropped: readonly TimestampedRule[],
+  limit: number,
+): void {
   const surplus = dropped.length - limit;
   if (surplus > 0)
     for (const { prefix } of dropped.toSorted(compareRules).slice(0, surplus)) rules.delete(prefix);
@@ -134,11 +138,11 @@ function forget(rules: Map<ByteString, StampedRule>, dropped: readonly StampedRu
 /** Immutable. */
 export class PolicyDocument {
   static readonly EMPTY: PolicyDocument = new PolicyDocument(new Map());
-  readonly #rules: ReadonlyMap<ByteString, StampedRule>;
+  readonly #rules: ReadonlyMap<ByteString, TimestampedRule>;
   #digest: PolicyDigest | undefined = undefined;
   #multiValueCount: number | undefined = undefined;
 
-  private constructor(rules: ReadonlyMap<ByteString, StampedRule>) {
+  private constructor(rules: ReadonlyMap<ByteString, TimestampedRule>) {
     this.#rules = rules;
   }
 
@@ -152,32 +156,32 @@ export class PolicyDocument {
     return this.#multiValueCount;
   }
 
-  #hasRoomFor(rule: StampedRule): boolean {
+  #hasRoomFor(rule: TimestampedRule): boolean {
     if (isMultiValue(rule)) return this.multiValueCount < multiValueHardMax;
     return this.size - this.multiValueCount < POLICY_RULES_HARD_MAX;
   }
 
   /** Returns the metadata entries by name, in the order in which they were written. */
   metadataEntries(): ReadonlyMap<ByteString, Uint8Array> {
-    const notes = new Map<ByteString, Uint8Array>();
-    for (const { prefix, note } of [...this.#rules.values()].sort(compareRules)) {
-      if (note !== undefined) notes.set(prefix.slice(METADATA_ENTRY_PREFIX.length), note);
+    const entries = new Map<ByteString, Uint8Array>();
+    for (const { prefix, metadata: bytes } of [...this.#rules.values()].sort(compareRules)) {
+      if (bytes !== undefined) entries.set(prefix.slice(METADATA_ENTRY_PREFIX.length), bytes);
     }
-    return notes;
+    return entries;
   }
 
   /** Returns all entries, sorted by prefix. */
-  rules(): readonly StampedRule[] {
+  rules(): readonly TimestampedRule[] {
     return [...this.#rules.values()].sort((a, b) => (a.prefix < b.prefix ? -1 : 1));
   }
 
-  get(prefix: ByteString): StampedRule | undefined {
+  get(prefix: ByteString): TimestampedRule | undefined {
     return this.#rules.get(prefix);
   }
 
   /** Returns this document merged with `rules`, or the same object if nothing changes. */
-  with(rules: Iterable<StampedRule>): PolicyDocument {
-    let merged: Map<ByteString, StampedRule> | undefined;
+  with(rules: Iterable<TimestampedRule>): PolicyDocument {
+    let merged: Map<ByteString, TimestampedRule> | undefined;
     for (const rule of rules) {
       const known = (merged ?? this.#rules).get(rule.prefix);
       if (known === undefined && !this.#hasRoomFor(rule)) continue;
@@ -215,8 +219,8 @@ export class PolicyDocument {
   }
 
   /** Decodes a metadata record. Returns undefined if it is corrupt. */
-  static decode(note: Uint8Array): PolicyDocument | undefined {
-    const body = verifiedBody(note);
+  static decode(bytes: Uint8Array): PolicyDocument | undefined {
+    const body = verifiedBody(bytes);
     if (body === undefined) return undefined;
     const reader = new ByteReader(body);
     try {

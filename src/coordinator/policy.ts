@@ -123,7 +123,7 @@ const rulesScannedMax = 12;
 
 /** Finds the policy of a key by its longest matching prefix. Immutable. */
 export class PolicyTable {
-  readonly fallback: Policy;
+  readonly defaultPolicy: Policy;
   /** The constructor's arguments, unchanged. */
   readonly rules: readonly PolicyRule[];
   readonly n: number;
@@ -133,13 +133,13 @@ export class PolicyTable {
   readonly #lengths: readonly number[];
   readonly #byPrefix: ReadonlyMap<ByteString, Policy>;
 
-  /** @param rules in any order; a rule with the empty prefix replaces `fallback`. */
-  constructor(fallback: Policy, rules: readonly PolicyRule[], n: number) {
+  /** @param rules in any order; a rule with the empty prefix replaces `defaultPolicy`. */
+  constructor(defaultPolicy: Policy, rules: readonly PolicyRule[], n: number) {
     this.rules = rules;
     this.n = n;
     for (const rule of rules) checkPolicy(rule.policy, n);
-    this.fallback = rules.find((rule) => rule.prefix === '')?.policy ?? fallback;
-    checkPolicy(this.fallback, n);
+    this.defaultPolicy = rules.find((rule) => rule.prefix === '')?.policy ?? defaultPolicy;
+    checkPolicy(this.defaultPolicy, n);
     this.#rules = rules
       .filter((rule) => rule.prefix !== '')
       .sort((a, b) => b.prefix.length - a.prefix.length);
@@ -150,10 +150,10 @@ export class PolicyTable {
 
   policyOf(key: ByteString): Policy {
     const rules = this.#rules;
-    if (rules.length === 0) return this.fallback;
+    if (rules.length === 0) return this.defaultPolicy;
     if (rules.length > rulesScannedMax) return this.#lookUp(key);
     for (const rule of rules) if (key.startsWith(rule.prefix)) return rule.policy;
-    return this.fallback;
+    return this.defaultPolicy;
   }
 
   #lookUp(key: ByteString): Policy {
@@ -162,6 +162,6 @@ export class PolicyTable {
       const policy = this.#byPrefix.get(key.slice(0, length));
       if (policy !== undefined) return policy;
     }
-    return this.fallback;
+    return this.defaultPolicy;
   }
 }

@@ -40,10 +40,10 @@ export class ReadCore {
    */
   add(from: NodeId, timestamp: Timestamp, row: Row | undefined): void {
     this.#answers.push({ from, timestamp, hasRestarted: false });
-    const held = this.row;
-    if (row === undefined && held !== undefined && isDerivedTimestamp(timestamp)) return;
-    if (row !== undefined && held !== undefined && (isSiblingsRow(row) || isSiblingsRow(held))) {
-      this.row = mergeRows(this.#rowKey, held, row);
+    const current = this.row;
+    if (row === undefined && current !== undefined && isDerivedTimestamp(timestamp)) return;
+    if (row !== undefined && current !== undefined && (isSiblingsRow(row) || isSiblingsRow(current))) {
+      this.row = mergeRows(this.#rowKey, current, row);
       this.timestamp = rowTimestamp(this.row);
     } else if (compareTimestamps(timestamp, this.timestamp) > 0) {
       this.timestamp = timestamp;

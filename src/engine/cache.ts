@@ -49,9 +49,9 @@ interface CacheEntry<V> {
 export class Cache<K, V> {
   readonly #halfMax: number;
   readonly admission: AdmissionFilter;
-  #young = new Map<K, CacheEntry<V>>();
+  #recent = new Map<K, CacheEntry<V>>();
   #old = new Map<K, CacheEntry<V>>();
-  #youngBytes = 0;
+  #recentBytes = 0;
   #oldBytes = 0;
 
   /** @param bytesPerEntry the typical size of an entry */
@@ -61,12 +61,12 @@ export class Cache<K, V> {
   }
 
   get bytes(): number {
-    return this.#youngBytes + this.#oldBytes;
+    return this.#recentBytes + this.#oldBytes;
   }
 
   get(key: K): V | undefined {
-    const young = this.#young.get(key);
-    if (young !== undefined) return young.value;
+    const recent = this.#recent.get(key);
+    if (recent !== undefined) return recent.value;
     const old = this.#old.get(key);
     if (old === undefined) return undefined;
     this.delete(key);
@@ -82,10 +82,10 @@ export class Cache<K, V> {
 
   delete(key: K): void {
     if (this.bytes === 0) return;
-    const young = this.#young.get(key);
-    if (young !== undefined) {
-      this.#youngBytes -= young.bytes;
-      this.#young.delete(key);
+    const recent = this.#recent.get(key);
+    if (recent !== undefined) {
+      this.#recentBytes -= recent.bytes;
+      this.#recent.delete(key);
     }
     const old = this.#old.get(key);
     if (old !== undefined) {
@@ -95,12 +95,12 @@ export class Cache<K, V> {
   }
 
   #add(key: K, entry: CacheEntry<V>): void {
-    this.#young.set(key, entry);
-    this.#youngBytes += entry.bytes;
-    if (this.#youngBytes < this.#halfMax) return;
-    this.#old = this.#young;
-    this.#oldBytes = this.#youngBytes;
-    this.#young = new Map();
-    this.#youngBytes = 0;
+    this.#recent.set(key, entry);
+    this.#recentBytes += entry.bytes;
+    if (this.#recentBytes < this.#halfMax) return;
+    this.#old = this.#recent;
+    this.#oldBytes = this.#recentBytes;
+    this.#recent = new Map();
+    this.#recentBytes = 0;
   }
 }

@@ -96,7 +96,7 @@ export class RowCache {
   readonly #halfMax: number;
   readonly #pageBytes: number;
   readonly #admission: AdmissionFilter;
-  #young: Generation;
+  #recent: Generation;
   #old: Generation;
 
   constructor(bytesMax: number, keys: PackedKey) {
@@ -104,18 +104,18 @@ export class RowCache {
     this.#halfMax = bytesMax / 2;
     this.#pageBytes = Math.min(pageBytesMax, Math.ceil(bytesMax / 16));
     this.#admission = new AdmissionFilter(bytesMax / 1024);
-    this.#young = new Generation(this.#pageBytes);
+    this.#recent = new Generation(this.#pageBytes);
     this.#old = new Generation(this.#pageBytes);
   }
 
   get bytes(): number {
-    return this.#young.bytes + this.#old.bytes;
+    return this.#recent.bytes + this.#old.bytes;
   }
 
   get(key: ByteString): Uint8Array | undefined {
     const hash = this.#keys.hashOf(key);
-    const young = this.#young.find(key, hash);
-    if (young !== 0) return this.#young.valueOf(young);
+    const recent = this.#recent.find(key, hash);
+    if (recent !== 0) return this.#recent.valueOf(recent);
     const old = this.#old.find(key, hash);
     return old === 0 ? undefined : this.#add(key, hash, this.#old.valueOf(old));
   }
@@ -138,20 +138,20 @@ export class RowCache {
   delete(key: ByteString): void {
     const hash = this.#keys.hashOf(key);
     this.#admission.forget(hash);
-    this.#young.delete(key, hash);
+    this.#recent.delete(key, hash);
     this.#old.delete(key, hash);
   }
 
   clear(): void {
-    this.#young = new Generation(this.#pageBytes);
+    this.#recent = new Generation(this.#pageBytes);
     this.#old = new Generation(this.#pageBytes);
   }
 
   #add(key: ByteString, hash: number, value: Uint8Array): Uint8Array {
-    if (this.#young.bytes >= this.#halfMax || this.#young.hasAllPages) {
-      this.#old = this.#young;
-      this.#young = new Generation(this.#pageBytes);
+    if (this.#recent.bytes >= this.#halfMax || this.#recent.hasAllPages) {
+      this.#old = this.#recent;
+      this.#recent = new Generation(this.#pageBytes);
     }
-    return this.#young.valueOf(this.#young.add(key, hash, value));
+    return this.#recent.valueOf(this.#recent.add(key, hash, value));
   }
 }

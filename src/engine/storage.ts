@@ -32,7 +32,6 @@ import {
   spaceTargets,
 } from './compaction-policy.ts';
 import type { Direction } from './cursor.ts';
-import { Dispatcher } from './dispatcher.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, JobRunner } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
@@ -41,6 +40,7 @@ import { readEntries } from './range-reader.ts';
 import { openStore, type UnflushedWal } from './recovery.ts';
 import { RowCache } from './row-cache.ts';
 import { countMemtableRows, countRows } from './row-count.ts';
+import { TaskDispatcher } from './task-dispatcher.ts';
 import type { Compression } from './value-log-file.ts';
 import { WAL_ROW_HEADER_BYTES, type WalEnd } from './wal-format.ts';
 import { LocalWorker } from './worker.ts';
@@ -104,7 +104,7 @@ export class EngineStorage implements Storage {
   readonly #tree: LsmTree;
   readonly #wal: WriteAheadLog;
   readonly #jobs: JobRunner;
-  readonly #dispatcher: Dispatcher;
+  readonly #dispatcher: TaskDispatcher;
   /** Rows read from the tree lately. */
   readonly #rowCache: RowCache;
   readonly #keys: PackedKey;
@@ -170,7 +170,7 @@ export class EngineStorage implements Storage {
     this.#rowCache = new RowCache(rowCacheBytes, found.keys);
     this.#tree = found.tree;
     this.#finishRecovery = found.finishRecovery;
-    this.#dispatcher = new Dispatcher({
+    this.#dispatcher = new TaskDispatcher({
       tree: found.tree,
       worker: options.worker ?? new LocalWorker({ ...options, isCounted: this.#isCounted }),
       tableBytes: this.#walBytes / 4,

@@ -47,7 +47,7 @@ export type JobSpec =
   | { readonly kind: 'value-log-gc'; readonly victims: readonly ValueLogFileInfo[] };
 
 export interface Task {
-  readonly work: JobSpec;
+  readonly spec: JobSpec;
   readonly store: number;
   readonly tree: TreeInfo;
   /** The blocks known to be damaged. */

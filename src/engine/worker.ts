@@ -125,7 +125,7 @@ export class LocalWorker implements JobWorker {
     this.#running = undefined;
   }
 
-  *#job({ work, store, tree, damaged, tableBytes }: Task, running: RunningTask): Job {
+  *#job({ spec, store, tree, damaged, tableBytes }: Task, running: RunningTask): Job {
     const { disk, compression, isCounted } = this.#options;
     this.#view ??= this.#viewOf(store);
     const context = { ...this.#view, tree, files: running.files, compression, tableBytes };
@@ -136,13 +136,13 @@ export class LocalWorker implements JobWorker {
       return running.opened.at(-1)!;
     };
     let result: TaskResult = { kind: 'log-damaged' };
-    if (work.kind === 'compact') {
-      result = { kind: 'done', tree: yield* compact(context, work.window), damagedFiles: [] };
-    } else if (work.kind === 'value-log-gc') {
-      const victims = work.victims.map((info) => new ValueLogFile(info, open(valueLogFileName(info)), store));
+    if (spec.kind === 'compact') {
+      result = { kind: 'done', tree: yield* compact(context, spec.window), damagedFiles: [] };
+    } else if (spec.kind === 'value-log-gc') {
+      const victims = spec.victims.map((info) => new ValueLogFile(info, open(valueLogFileName(info)), store));
       result = { kind: 'done', ...(yield* valueLogGc(context, victims)) };
     } else {
-      const { end, rows, isLarge } = work;
+      const { end, rows, isLarge } = spec;
       const memtable =
         rows === undefined
           ? yield* this.#readWal(open(fileName('log', end.log)), store, end, tableBytes)

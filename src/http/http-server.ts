@@ -38,7 +38,7 @@ import { rewriteKeyUrl, splitUrl } from './api/key.ts';
 import { OriginCheck } from './api/origin-check.ts';
 import { Problem } from './api/problem.ts';
 import { TIMEOUT_MS_MAX } from './api/schemas.ts';
-import type { Commands } from './api/user-node.ts';
+import type { AccessContext } from './api/user-node.ts';
 import { withCertificates } from './certificate.ts';
 import { ClientErrorHandler } from './client-errors.ts';
 import { withClientLimits } from './client-limits.ts';
@@ -64,7 +64,7 @@ export interface HttpServerOptions {
   readonly hosts?: readonly string[];
   readonly origins?: readonly string[];
   /** Provides the users and their permissions. If omitted, access control is disabled. */
-  readonly commands?: Commands | undefined;
+  readonly commands?: AccessContext | undefined;
   /** See `RespServerOptions.tls`. */
   readonly tls?: ((serve: (socket: Socket) => void) => (socket: Socket) => void) | undefined;
   /** Other machines must use TLS for data, passwords and join tokens (`plain-text.ts`). */

@@ -26,7 +26,7 @@ import {
 import { EXIT } from './common/exit-codes.ts';
 import { formatProblems, loadConfig } from './config/config.ts';
 import { configJsonSchema, SETTINGS, type SettingInfo } from './config/schema.ts';
-import { type Problem, suggestion } from './config/sources.ts';
+import { type ConfigProblem, suggestion } from './config/sources.ts';
 import { DEV_NODES_DEFAULT, DEV_OWN_SETTINGS, DEV_PORT_DEFAULT, runDev } from './dev/dev-cluster.ts';
 import { VERSION } from './version.ts';
 
@@ -61,9 +61,9 @@ function flagsOf(command: Command, settings: readonly SettingInfo[]): Map<string
 }
 
 /** Returns a problem for each unknown flag and unexpected argument. */
-function unknownArguments(command: Command): Problem[] {
+function unknownArguments(command: Command): ConfigProblem[] {
   const known = command.options.map((option) => `--${option.name()}`);
-  const problems: Problem[] = [];
+  const problems: ConfigProblem[] = [];
   let afterFlag = false;
   for (const word of command.args) {
     if (word.startsWith('-')) {

@@ -16,7 +16,7 @@ import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { byteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import type { Entry, Status } from './entry.ts';
+import type { GossipEntry, GossipStatus } from './entry.ts';
 import { INCARNATION_MAX } from './entry.ts';
 
 /** Size of an entry without its member; six more bytes if the member is rebuilding. */
@@ -62,7 +62,7 @@ export function writeMember(writer: ByteWriter, index: MemberIndex, numbered: bo
   writer.rawText(id);
 }
 
-export function writeEntry(writer: ByteWriter, entry: Entry): void {
+export function writeEntry(writer: ByteWriter, entry: GossipEntry): void {
   const isRebuilding = entry.rebuildingSince > 0;
   writer.u8(entry.status | (isRebuilding ? flagRebuilding : 0));
   writer.u48(entry.incarnation);
@@ -74,16 +74,16 @@ export function writeEntry(writer: ByteWriter, entry: Entry): void {
 }
 
 /**
- * Reads a message's header into `head`.
+ * Reads a message's header into `header`.
  *
  * @throws CodedError `protocol` for an unknown form
  */
-export function readGossipHeader(reader: ByteReader, index: MemberIndex, head: GossipHeader): void {
+export function readGossipHeader(reader: ByteReader, index: MemberIndex, header: GossipHeader): void {
   const form = reader.u8();
-  head.hash = reader.u32();
-  head.numbered = form === formNumbered;
+  header.hash = reader.u32();
+  header.numbered = form === formNumbered;
   if (form !== formNumbered && form !== formNamed) throw invalidGossip(`form ${form}`);
-  head.isForeign = head.numbered && head.hash !== index.hash;
+  header.isForeign = header.numbered && header.hash !== index.hash;
 }
 
 export class GossipHeader {
@@ -114,15 +114,15 @@ export function readMember(reader: ByteReader, index: MemberIndex, numbered: boo
  *
  * @throws CodedError `protocol` for an incarnation above `INCARNATION_MAX`
  */
-export function readEntry(reader: ByteReader, entry: Entry): void {
-  const head = reader.u8();
-  entry.status = (head & statusMask) as Status;
+export function readEntry(reader: ByteReader, entry: GossipEntry): void {
+  const header = reader.u8();
+  entry.status = (header & statusMask) as GossipStatus;
   entry.incarnation = reader.u48();
   entry.counter = reader.u32();
   entry.epoch = reader.u32();
   entry.settledEpoch = reader.u32();
   entry.hintsClosedUpTo = reader.u48();
-  entry.rebuildingSince = (head & flagRebuilding) === 0 ? 0 : reader.u48();
+  entry.rebuildingSince = (header & flagRebuilding) === 0 ? 0 : reader.u48();
   if (entry.incarnation > INCARNATION_MAX) throw invalidGossip(`incarnation ${entry.incarnation}`);
 }
 

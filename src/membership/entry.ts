@@ -11,7 +11,7 @@
  */
 
 /** A member's gossiped status; greater is worse. */
-export type Status = 0 | 1 | 2 | 3;
+export type GossipStatus = 0 | 1 | 2 | 3;
 
 export const STATUS_ALIVE = 0;
 /** Silent, and indirect probes have failed too. */
@@ -43,10 +43,10 @@ export interface ReportedState {
   readonly hintsClosedUpTo: number;
 }
 
-export class Entry {
+export class GossipEntry {
   /** 48 bits: the low 16 count refutations, and the rest count process starts. */
   incarnation = 0;
-  status: Status = STATUS_ALIVE;
+  status: GossipStatus = STATUS_ALIVE;
   /**
    * Heartbeat counter, incremented by the member each round. 32 bits; restarts at 0 with each incarnation.
    */
@@ -68,7 +68,7 @@ export const CHANGED_STATUS = 2;
  * Merges `from` into `into`. Commutative, associative and idempotent over entries of one member.
  * @returns what changed in `into`, as CHANGED bits.
  */
-export function mergeEntry(into: Entry, from: Entry): number {
+export function mergeEntry(into: GossipEntry, from: GossipEntry): number {
   if (from.incarnation !== into.incarnation) {
     if (from.incarnation < into.incarnation) return CHANGED_NOTHING;
     copyEntry(into, from);
@@ -97,7 +97,7 @@ export function mergeEntry(into: Entry, from: Entry): number {
   return changed;
 }
 
-export function copyEntry(into: Entry, from: Entry): void {
+export function copyEntry(into: GossipEntry, from: GossipEntry): void {
   into.incarnation = from.incarnation;
   into.status = from.status;
   into.counter = from.counter;

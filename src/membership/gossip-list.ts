@@ -24,11 +24,11 @@ import {
   CHANGED_NOTHING,
   CHANGED_STATUS,
   copyEntry,
-  Entry,
+  GossipEntry,
+  type GossipStatus,
   mergeEntry,
   STATUS_ALIVE,
   STATUS_LEFT,
-  type Status,
 } from './entry.ts';
 
 /** An update is sent this many times log2 of the cluster size (SWIM's lambda log n). */
@@ -53,7 +53,7 @@ export interface GossipLimits {
 export class GossipList {
   readonly index: MemberIndex;
   readonly self: number;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly GossipEntry[];
   readonly #limits: GossipLimits;
   readonly #sendsPerUpdate: number;
   /** Members with a pending update, each at most once, and the number of sends left for each. */
@@ -69,7 +69,7 @@ export class GossipList {
    */
   readonly #hasLostState: Uint8Array;
   readonly #picked: Uint16Array;
-  readonly #scratch: Entry = new Entry();
+  readonly #scratch: GossipEntry = new GossipEntry();
   readonly #header: GossipHeader = new GossipHeader();
 
   /** @param incarnation for this process start, from `bootNumberOfStart` */
@@ -79,7 +79,7 @@ export class GossipList {
     assert(number !== undefined, 'a node is one of its members');
     this.self = number;
     const size = this.index.ids.length;
-    this.entries = this.index.ids.map(() => new Entry());
+    this.entries = this.index.ids.map(() => new GossipEntry());
     this.own.incarnation = incarnation;
     this.#limits = limits;
     this.#sendsPerUpdate = retransmitFactor * Math.ceil(Math.log2(size + 1));
@@ -122,7 +122,7 @@ export class GossipList {
     return list;
   }
 
-  get own(): Entry {
+  get own(): GossipEntry {
     return this.entries[this.self]!;
   }
 
@@ -143,7 +143,7 @@ export class GossipList {
   }
 
   /** Records this node's own verdict on a member, which must be worse than its current status. */
-  accuse(member: number, status: Status): void {
+  accuse(member: number, status: GossipStatus): void {
     const entry = this.entries[member]!;
     assert(member !== this.self && status > entry.status, 'an accusation worsens the status');
     entry.status = status;
@@ -199,7 +199,7 @@ export class GossipList {
     this.#hashOf[peer] = 0;
   }
 
-  #merge(member: number, entry: Entry, from: number, events: GossipEvents): void {
+  #merge(member: number, entry: GossipEntry, from: number, events: GossipEvents): void {
     if (member === this.self) {
       this.#refute(entry, events);
       return;
@@ -212,7 +212,7 @@ export class GossipList {
   }
 
   /** Handles a received entry about this node, and refutes it unless it is outdated or accurate. */
-  #refute(received: Entry, events: GossipEvents): void {
+  #refute(received: GossipEntry, events: GossipEvents): void {
     const own = this.own;
     if (own.status === STATUS_LEFT && received.incarnation <= own.incarnation) return;
     const older = received.incarnation < own.incarnation;

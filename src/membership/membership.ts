@@ -14,7 +14,7 @@
 import { assert } from '../base/assert.ts';
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { Random } from '../ports/random.ts';
-import type { Entry, ReportedState } from './entry.ts';
+import type { GossipEntry, ReportedState } from './entry.ts';
 import {
   CHANGED_COUNTER,
   CHANGED_STATUS,
@@ -38,8 +38,8 @@ export interface MembershipActions {
   ping(peer: number): void;
   /** Asks `via` to ping `target` and to report a reply. */
   pingRequest(via: number, target: number): void;
-  /** Reports to `asker` that `target` has replied. */
-  confirm(asker: number, target: number): void;
+  /** Reports to `requester` that `target` has replied. */
+  confirm(requester: number, target: number): void;
   /** The verdict on `peer`, or whether requests avoid it, has changed. */
   changed(peer: number): void;
   /** This node refuted a suspicion, or an entry with a later incarnation of itself. */
@@ -211,7 +211,7 @@ export class Membership implements GossipEvents {
     peer.heardThrough = number;
     peer.replyExpectedAt = NONE;
     if (this.#relays.hasPending) {
-      for (const asker of this.#relays.answered(number, now)) this.#actions.confirm(asker, number);
+      for (const requester of this.#relays.answered(number, now)) this.#actions.confirm(requester, number);
     }
     if (peer.verdict === STATUS_DOWN || peer.verdict === STATUS_SUSPECT) this.#setVerdict(peer, STATUS_ALIVE);
   }
@@ -250,10 +250,10 @@ export class Membership implements GossipEvents {
     if (peer !== undefined && peer.replyExpectedAt === NONE) peer.replyExpectedAt = now;
   }
 
-  /** Pings `target` on behalf of `asker`, which cannot reach it, and reports a reply. */
-  pingRequested(asker: number, target: number, now: number): void {
-    if (this.#peers[target] === undefined || this.#peers[asker] === undefined) return;
-    this.#relays.asked(asker, target, now);
+  /** Pings `target` on behalf of `requester`, which cannot reach it, and reports a reply. */
+  pingRequested(requester: number, target: number, now: number): void {
+    if (this.#peers[target] === undefined || this.#peers[requester] === undefined) return;
+    this.#relays.recordRequest(requester, target, now);
     this.#actions.ping(target);
   }
 
@@ -317,7 +317,7 @@ export class Membership implements GossipEvents {
   view(number: number, now: number): PeerView | undefined {
     const peer = this.#peers[number];
     if (peer === undefined) return undefined;
-    const entry: Entry = this.list.entries[number]!;
+    const entry: GossipEntry = this.list.entries[number]!;
     const { verdict, avoided, heardThrough } = peer;
     const through = avoided && verdict < STATUS_DOWN && heardThrough !== number && heardThrough !== NONE;
     return {

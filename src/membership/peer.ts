@@ -6,7 +6,7 @@
  * pings (`askedAt`). A member can be alive, as seen by others, and still be unreachable from here.
  */
 
-import type { Status } from './entry.ts';
+import type { GossipStatus } from './entry.ts';
 import { STATUS_ALIVE } from './entry.ts';
 import { Phi, type PhiOptions } from './phi.ts';
 
@@ -33,7 +33,7 @@ export class Peer {
   /** When this node learned that the list marks it suspect or down. */
   accusedAt = 0;
   /** The local verdict: the list's status, unless local evidence contradicts it. */
-  verdict: Status = STATUS_ALIVE;
+  verdict: GossipStatus = STATUS_ALIVE;
   /** True if requests avoid it, because it does not answer pings or no member has heard it. */
   avoided = false;
 

@@ -3,9 +3,9 @@
  * request expires after two seconds.
  */
 
-/** A request from `asker` to probe `target`. */
+/** A request from `requester` to probe `target`. */
 interface Relay {
-  readonly asker: number;
+  readonly requester: number;
   readonly target: number;
   readonly at: number;
 }
@@ -22,23 +22,23 @@ export class Relays {
     return this.#relays.length > 0;
   }
 
-  asked(asker: number, target: number, now: number): void {
+  recordRequest(requester: number, target: number, now: number): void {
     const relays = this.#relays;
     while (relays.length > 0 && now - relays[0]!.at > relayMs) relays.shift();
-    if (relays.some((relay) => relay.asker === asker && relay.target === target)) return;
+    if (relays.some((relay) => relay.requester === requester && relay.target === target)) return;
     if (relays.length >= relaysMax) relays.shift();
-    relays.push({ asker, target, at: now });
+    relays.push({ requester, target, at: now });
   }
 
   /** Removes the requests for `target`, which has replied, and returns the askers of the unexpired ones. */
   answered(target: number, now: number): readonly number[] {
-    const askers: number[] = [];
+    const requesters: number[] = [];
     this.#relays = this.#relays.filter((relay) => {
       if (relay.target !== target) return true;
-      if (now - relay.at <= relayMs) askers.push(relay.asker);
+      if (now - relay.at <= relayMs) requesters.push(relay.requester);
       return false;
     });
-    return askers;
+    return requesters;
   }
 
   /** Drops all requests because the members were renumbered. The askers will retry. */

@@ -24,11 +24,11 @@ import { PeerRecords } from './shared/peer-records.ts';
 import { ScriptRegistry } from './shared/script-registry.ts';
 import { SiblingComposer } from './shared/sibling-composer.ts';
 import { Throttle } from './shared/throttle.ts';
-import { TypeWatch } from './shared/type-watch.ts';
+import { TypeConflictMonitor } from './shared/type-conflict-monitor.ts';
 import { UnsafeUpdates } from './shared/unsafe-updates.ts';
 
 /** The inputs of `makeContext`. */
-export interface ContextParts {
+export interface ContextDependencies {
   readonly options: NodeOptions;
   readonly ports: NodePorts;
   /** The epoch at startup. */
@@ -43,7 +43,7 @@ export interface ContextParts {
 }
 
 /** The replica's callbacks and dependencies. */
-type ReplicaParts = Required<Pick<ReplicaOptions, 'watcher' | 'rowDamaged'>> & {
+type ReplicaDependencies = Required<Pick<ReplicaOptions, 'watcher' | 'rowDamaged'>> & {
   readonly topology: Topology;
   readonly identity: Identity;
   readonly counters: NodeCounters;
@@ -52,10 +52,10 @@ type ReplicaParts = Required<Pick<ReplicaOptions, 'watcher' | 'rowDamaged'>> & {
 };
 
 /** Creates the local replica, which reports damaged rows and commits. */
-export function makeReplica(options: NodeOptions, ports: NodePorts, parts: ReplicaParts): Replica {
+export function makeReplica(options: NodeOptions, ports: NodePorts, deps: ReplicaDependencies): Replica {
   const { durability } = options;
   const { storage, log, eventLoop } = ports;
-  const { topology, identity, counters, watcher, rowDamaged, usesConsensus } = parts;
+  const { topology, identity, counters, watcher, rowDamaged, usesConsensus } = deps;
   return new Replica({
     watcher,
     storage,
@@ -65,7 +65,7 @@ export function makeReplica(options: NodeOptions, ports: NodePorts, parts: Repli
     commitMetadata: () => identity.clockRecord(),
     committed: () => identity.committed(),
     rowDamaged,
-    types: new TypeWatch(ports, options.limits, counters, identity.offset, usesConsensus),
+    types: new TypeConflictMonitor(ports, options.limits, counters, identity.offset, usesConsensus),
     offset: identity.offset,
     partitionCount: topology.partitionCount,
   });
@@ -107,8 +107,8 @@ export interface MutableContext extends NodeContext {
   n: number;
 }
 
-export function makeContext(parts: ContextParts): MutableContext {
-  const { options, ports, topology, replica, hints, identity, links, plans, inFlight, counters } = parts;
+export function makeContext(deps: ContextDependencies): MutableContext {
+  const { options, ports, topology, replica, hints, identity, links, plans, inFlight, counters } = deps;
   const { limits } = options;
   const { log, clock, random, storage, eventLoop } = ports;
   const context: MutableContext = {

@@ -283,7 +283,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       beforeStore: (topology) => rebuild.beforeTopologyChange(this.#context.topology, topology),
       adopt: (topology) => this.#adopt(topology),
       isSettled: () => this.#rebalancing.isSettled,
-      unheard: () => this.#diskLoss.unheard,
+      unansweredCount: () => this.#diskLoss.unheard,
       isBusy: () => this.#requests.admission.waiting > 0,
       gossipChanged: () => {
         this.#reporter.updateGossip();
@@ -509,8 +509,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   /** Ends an event-loop iteration: sends one write batch to storage and one frame to each peer. */
   endIteration(): void {
-    this.#requests.iterationEnded();
-    this.#scans.runIteration();
+    this.#requests.endIteration();
+    this.#scans.advanceScans();
     for (const handler of this.#handlers) handler.endIteration?.();
     this.#replica.commit();
     this.#links.flush();
@@ -540,19 +540,19 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   get metadata(): ReadonlyMap<ByteString, Uint8Array> {
-    return this.#policies.notes;
+    return this.#policies.metadata;
   }
 
-  setMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
-    this.#policyHandler.changeMetadata(notes, done);
+  setMetadata(entries: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
+    this.#policyHandler.changeMetadata(entries, done);
   }
 
   updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void {
     this.#policyHandler.changeVersions(changes, done);
   }
 
-  onMetadata(callback: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void {
-    this.#policies.onNotes(callback);
+  onMetadata(callback: (entries: ReadonlyMap<ByteString, Uint8Array>) => void): void {
+    this.#policies.onMetadata(callback);
   }
 
   read(key: ByteString, options: RequestOptions, done: ReadDone): void {

@@ -334,7 +334,7 @@ export class ConsensusLog {
    * lack its rows.
    */
   get hasStalledRecords(): boolean {
-    return this.unfinished(this.#now() - writeMsMax).length > 0;
+    return this.untruncated(this.#now() - writeMsMax).length > 0;
   }
 
   /**
@@ -354,7 +354,7 @@ export class ConsensusLog {
   /**
    * Returns one key for each slot whose record was accepted before `acceptedBefore` and is still untruncated.
    */
-  unfinished(acceptedBefore: number): readonly RowKey[] {
+  untruncated(acceptedBefore: number): readonly RowKey[] {
     const keys: RowKey[] = [];
     for (const slot of this.#states.keys()) {
       const { record, acceptedAt } = this.#states.get(slot)!;

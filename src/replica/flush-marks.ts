@@ -145,10 +145,10 @@ export class FlushMarks {
 
   /** Returns the writes that persist the marks. */
   toWrites(): readonly StorageWrite[] {
-    const notes: StorageWrite[] = [{ key: leastKey, value: withChecksum(this.least) }];
-    if (this.above.length === 0) return notes;
+    const writes: StorageWrite[] = [{ key: leastKey, value: withChecksum(this.least) }];
+    if (this.above.length === 0) return writes;
     const all = new Uint8Array(DATABASE_COUNT * timestampBytes);
     for (const [i, timestamp] of this.#timestamps.entries()) all.set(timestamp, i * timestampBytes);
-    return [...notes, { key: allKey, value: withChecksum(all) }];
+    return [...writes, { key: allKey, value: withChecksum(all) }];
   }
 }

@@ -210,15 +210,15 @@ export class Horizons {
   /**
    * Strips from an incoming siblings row the values that were overwritten before the horizon, which a
    * restored old disk could otherwise revive.
-   * @param held the local row
+   * @param current the local row
    */
-  withoutSettledValues(rowKey: RowKey, row: Row, held: Row | undefined, storage: Storage): Row {
+  withoutSettledValues(rowKey: RowKey, row: Row, current: Row | undefined, storage: Storage): Row {
     if (!isSiblingsRow(row)) return row;
     const horizon = this.#horizons[rowKeySlot(rowKey) >> this.#shift]!;
     // After evictions, a missing value does not prove that it was overwritten.
     if (horizon === 0 || storage.figures().evictions > 0) return row;
-    if (held === undefined && this.#mayHaveExpiredBefore(row, horizon)) return row;
-    return withoutSettled(rowKey, row, held, horizon);
+    if (current === undefined && this.#mayHaveExpiredBefore(row, horizon)) return row;
+    return withoutSettled(rowKey, row, current, horizon);
   }
 
   /**

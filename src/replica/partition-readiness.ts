@@ -18,7 +18,7 @@ import type { ByteString } from '../base/bytes.ts';
 import { readU48, writeU48 } from '../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../base/checksummed-record.ts';
 import type { Storage } from '../ports/storage.ts';
-import { slotCounted } from '../ring/databases.ts';
+import { slotOfCountPosition } from '../ring/databases.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { META_PREFIX } from '../rows/key.ts';
 import { readMetadata } from './stored-bytes.ts';
@@ -186,7 +186,7 @@ export function mayListAll(readiness: PartitionReadiness, ranges: readonly numbe
     const [from, to] = [ranges[i]!, ranges[i + 1]!];
     if (from < Math.min(to, SLOT_COUNT) && !readiness.mayList(from, Math.min(to, SLOT_COUNT))) return false;
     for (let bucket = Math.max(from, SLOT_COUNT); bucket < to; bucket++) {
-      const slot = slotCounted(bucket);
+      const slot = slotOfCountPosition(bucket);
       if (!readiness.mayList(slot, slot + 1)) return false;
     }
   }

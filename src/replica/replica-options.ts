@@ -29,8 +29,8 @@ export interface RowWatcher {
 export interface TypeWatcher {
   /** Returns true if the row was in transit for longer than the request that wrote it could last. */
   isLate(row: Row): boolean;
-  /** @param held the previous row; only its header, unless `merged` is a siblings row */
-  merged(rowKey: RowKey, held: Row, row: Row, merged: Row, flushedUpTo: Timestamp): void;
+  /** @param current the previous row; only its header, unless `merged` is a siblings row */
+  merged(rowKey: RowKey, current: Row, row: Row, merged: Row, flushedUpTo: Timestamp): void;
 }
 
 /**

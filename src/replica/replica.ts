@@ -255,7 +255,7 @@ export class Replica {
 
   /**
    * The read fast path: returns the stored row, or undefined if it is missing or flushed. Valid only if
-   * `isPending` is false.
+   * `hasUnpersistedChange` is false.
    * @param isBrief the caller uses the row only until the next write
    * @throws CodedError if storage has failed or the row is damaged
    */
@@ -265,7 +265,7 @@ export class Replica {
   }
 
   /** Returns true if a change to the row, or a flush mark, is not durable yet. */
-  isPending(rowKey: RowKey): boolean {
+  hasUnpersistedChange(rowKey: RowKey): boolean {
     return !this.#isFlushDurable || this.#batchOf(rowKey) !== undefined;
   }
 
@@ -319,7 +319,7 @@ export class Replica {
     // A last-write-wins row above its slot's mark supersedes anything stored, including siblings.
     if (isAboveMark && !isSiblingsRow(row)) {
       if (this.#options.types?.isLate(row))
-        this.#notifyTypeWatcher(rowKey, this.#headerHeld(rowKey), row, row);
+        this.#notifyTypeWatcher(rowKey, this.#currentHeader(rowKey), row, row);
       this.#stage(rowKey, row, waiter);
       return;
     }
@@ -358,16 +358,17 @@ export class Replica {
     else this.#stageIfAdmitted(rowKey, row, merged, waiter, source);
   }
 
-  #notifyTypeWatcher(rowKey: RowKey, held: Row | undefined, row: Row, merged: Row): void {
-    if (held !== undefined) this.#options.types?.merged(rowKey, held, row, merged, this.flushes.of(rowKey));
+  #notifyTypeWatcher(rowKey: RowKey, current: Row | undefined, row: Row, merged: Row): void {
+    if (current !== undefined)
+      this.#options.types?.merged(rowKey, current, row, merged, this.flushes.of(rowKey));
   }
 
   /** Returns at least the header of the local row, without verifying its checksum. */
-  #headerHeld(rowKey: RowKey): Row | undefined {
+  #currentHeader(rowKey: RowKey): Row | undefined {
     const { storage } = this.#options;
     const peek = storage.head === undefined ? peekStored : peekHeader;
-    const held = this.#batchOf(rowKey)?.rows.get(rowKey) ?? peek(storage, rowKey);
-    return held !== undefined && held.length >= ROW_HEADER_BYTES ? held : undefined;
+    const current = this.#batchOf(rowKey)?.rows.get(rowKey) ?? peek(storage, rowKey);
+    return current !== undefined && current.length >= ROW_HEADER_BYTES ? current : undefined;
   }
 
   /** Adds the merged row to the batch, unless the fence or horizon rules out the incoming row. */
@@ -428,14 +429,14 @@ export class Replica {
    * Returns the latest version of the row, durable or not, or undefined if it is missing or flushed.
    * @throws CodedError if storage has failed or the row is damaged
    */
-  held(rowKey: RowKey): Row | undefined {
+  current(rowKey: RowKey): Row | undefined {
     const row = this.#lookup(rowKey);
     return row === undefined || this.isFlushed(rowKey, row) ? undefined : row;
   }
 
   /**
    * Returns true if the durable row has this timestamp, reading only its header. False is inconclusive: use
-   * `held` for a definite result or an error.
+   * `current` for a definite result or an error.
    */
   holdsTimestamp(rowKey: RowKey, timestamp: Timestamp): boolean {
     if (timestampTime(timestamp) === 0 || this.#failure !== undefined || this.#batchOf(rowKey) !== undefined)
@@ -523,8 +524,12 @@ export class Replica {
     let dropped = 0;
     for (const { key, timestamp } of entries) {
       if (this.#batchOf(key) !== undefined) continue;
-      const held = peekStored(this.#options.storage, key);
-      if (held === undefined || held.length < ROW_HEADER_BYTES || compareRowTimestamp(held, timestamp) !== 0)
+      const current = peekStored(this.#options.storage, key);
+      if (
+        current === undefined ||
+        current.length < ROW_HEADER_BYTES ||
+        compareRowTimestamp(current, timestamp) !== 0
+      )
         continue;
       this.#writeBatch.blindWrites.push({ key, value: undefined });
       this.horizons.dropped(rowKeySlot(key));
@@ -640,8 +645,9 @@ export class Replica {
           : this.horizons.isPast(rowKeySlot(key), value);
       if ((!dead && !isExpired(value, expiredBefore)) || this.#batchOf(key) !== undefined) continue;
       // A newer row may have been stored since the scan, so read it again.
-      const held = peekStored(this.#options.storage, key);
-      if (held === undefined || !isRowIntact(key, held) || compareRowTimestamps(held, value) !== 0) continue;
+      const current = peekStored(this.#options.storage, key);
+      if (current === undefined || !isRowIntact(key, current) || compareRowTimestamps(current, value) !== 0)
+        continue;
       if (!dead) this.#writeBatch.rows.set(key, tombstoneOf(key, value));
       else if (this.isFlushed(key, value) || this.horizons.mayCollect(rowKeySlot(key), value)) {
         this.#writeBatch.blindWrites.push({ key, value: undefined });

@@ -18,7 +18,7 @@
 import { assert } from '../base/assert.ts';
 
 /** Marks a vacant place, or "no member". */
-export const NOBODY = 0xffff;
+export const NO_MEMBER = 0xffff;
 
 /** Costs of a move, of displacing a favoured holder, and of a link in a chain. */
 const COST_MOVE = 64;
@@ -33,7 +33,7 @@ const GAP_MIN = 1e-6;
 /** Dijkstra's state per member: the cost to reach it, its predecessor, and the partition of that link. */
 interface Search {
   readonly cost: Int32Array;
-  readonly giver: Uint16Array;
+  readonly donor: Uint16Array;
   readonly at: Uint16Array;
   readonly done: Uint8Array;
 }
@@ -73,7 +73,7 @@ export class Assignment {
   constructor(options: AssignmentOptions) {
     const { memberCount, partitionCount, placeCount, zoneLow } = options;
     this.#options = options;
-    this.#places = new Uint16Array(partitionCount * placeCount).fill(NOBODY);
+    this.#places = new Uint16Array(partitionCount * placeCount).fill(NO_MEMBER);
     this.#held = new Uint8Array(partitionCount * memberCount);
     this.#heldBefore = new Uint8Array(partitionCount * memberCount);
     this.#zoneCounts = new Uint8Array(partitionCount * zoneLow.length);
@@ -83,7 +83,7 @@ export class Assignment {
     this.#high = options.shares.map(Math.ceil);
   }
 
-  /** Returns a view of a partition's members, with `NOBODY` for a vacant place. */
+  /** Returns a view of a partition's members, with `NO_MEMBER` for a vacant place. */
   placesOf(partition: number): Uint16Array {
     const { placeCount } = this.#options;
     return this.#places.subarray(partition * placeCount, (partition + 1) * placeCount);
@@ -124,7 +124,7 @@ export class Assignment {
 
   /** Assigns a vacant place of a partition to a member. */
   add(partition: number, member: number): void {
-    const place = this.placesOf(partition).indexOf(NOBODY);
+    const place = this.placesOf(partition).indexOf(NO_MEMBER);
     assert(
       place >= 0 && !this.has(partition, member),
       'a member is added to a vacant position, at most once per partition',
@@ -203,7 +203,7 @@ export class Assignment {
       if (this.vacancies(partition) === 0) continue;
       while (this.vacancies(partition) > 0) {
         const member = this.#neediest(partition, left);
-        if (member === NOBODY) break;
+        if (member === NO_MEMBER) break;
         this.add(partition, member);
       }
       left--;
@@ -211,12 +211,13 @@ export class Assignment {
   }
 
   #neediest(partition: number, partitionsLeft: number): number {
-    let best = NOBODY;
+    let best = NO_MEMBER;
     let bestMust = false;
     for (const member of this.#options.candidates(partition)) {
       if (!this.hasRoom(member) || !this.mayAdd(partition, member)) continue;
       const must = this.#low[member]! - this.counts[member]! >= partitionsLeft;
-      if (best !== NOBODY && (bestMust === must ? !this.behind(partition, member, best) : bestMust)) continue;
+      if (best !== NO_MEMBER && (bestMust === must ? !this.behind(partition, member, best) : bestMust))
+        continue;
       best = member;
       bestMust = must;
     }
@@ -225,13 +226,13 @@ export class Assignment {
 
   /**
    * Returns the highest-priority candidate that satisfies `fit` and may take the place of `from`, or
-   * `NOBODY`.
+   * `NO_MEMBER`.
    */
   bestRecipient(partition: number, from: number, fit: (member: number) => boolean): number {
-    let best = NOBODY;
+    let best = NO_MEMBER;
     for (const member of this.#options.candidates(partition)) {
       if (!fit(member) || !this.maySwap(partition, from, member)) continue;
-      if (best === NOBODY || this.behind(partition, member, best)) best = member;
+      if (best === NO_MEMBER || this.behind(partition, member, best)) best = member;
     }
     return best;
   }
@@ -283,9 +284,9 @@ export class Assignment {
       moved = false;
       for (const partition of order) {
         for (const member of this.placesOf(partition).slice()) {
-          if (member === NOBODY || !gives(member) || this.#options.favoured(partition, member)) continue;
+          if (member === NO_MEMBER || !gives(member) || this.#options.favoured(partition, member)) continue;
           const recipient = this.bestRecipient(partition, member, takes);
-          if (recipient === NOBODY) continue;
+          if (recipient === NO_MEMBER) continue;
           this.swap(partition, member, recipient);
           moved = true;
           break;
@@ -319,7 +320,7 @@ export class Assignment {
   /** Exchanges the pair of members that best halves the gap between a light and a heavy partition. */
   #exchange(light: number, heavy: number, gap: number): boolean {
     const { shares } = this.#options;
-    let [bestA, bestB, bestLeft] = [NOBODY, NOBODY, gap - GAP_MIN];
+    let [bestA, bestB, bestLeft] = [NO_MEMBER, NO_MEMBER, gap - GAP_MIN];
     for (const a of this.placesOf(light)) {
       for (const b of this.placesOf(heavy)) {
         const left = Math.abs(gap - 2 * (shares[b]! - shares[a]!));
@@ -327,7 +328,7 @@ export class Assignment {
         [bestA, bestB, bestLeft] = [a, b, left];
       }
     }
-    if (bestA === NOBODY) return false;
+    if (bestA === NO_MEMBER) return false;
     this.swap(light, bestA, bestB);
     this.swap(heavy, bestB, bestA);
     return true;
@@ -350,18 +351,18 @@ export class Assignment {
       attempts += 2 * Math.max(0, this.counts[member]! - this.#high[member]!);
       attempts += 2 * Math.max(0, this.#low[member]! - this.counts[member]!);
     }
-    while (attempts-- > 0 && this.#chain(NOBODY, (member) => this.over(member), allMembers));
-    while (attempts-- > 0 && this.#chain(NOBODY, (member) => this.spares(member), lacking));
+    while (attempts-- > 0 && this.#chain(NO_MEMBER, (member) => this.over(member), allMembers));
+    while (attempts-- > 0 && this.#chain(NO_MEMBER, (member) => this.spares(member), lacking));
   }
 
   /** Fills a vacancy with the least loaded eligible member, even if that has no room. */
   #forceFill(partition: number): void {
-    let best = NOBODY;
+    let best = NO_MEMBER;
     for (const member of this.#options.candidates(partition)) {
       if (!this.mayAdd(partition, member)) continue;
-      if (best === NOBODY || this.behind(partition, member, best)) best = member;
+      if (best === NO_MEMBER || this.behind(partition, member, best)) best = member;
     }
-    assert(best !== NOBODY, 'the zone bounds leave a candidate for each replica');
+    assert(best !== NO_MEMBER, 'the zone bounds leave a candidate for each replica');
     this.add(partition, best);
   }
 
@@ -370,16 +371,16 @@ export class Assignment {
    * source is a vacancy or an overloaded member, the chain may also end at a member with room, at the cost of
    * one more move. Returns false if there is no chain.
    */
-  #chain(vacancy: number, gives: (member: number) => boolean, takers: ReadonlySet<number>): boolean {
+  #chain(vacancy: number, gives: (member: number) => boolean, recipients: ReadonlySet<number>): boolean {
     const { memberCount } = this.#options;
     const search: Search = {
       cost: new Int32Array(memberCount).fill(UNREACHED),
-      giver: new Uint16Array(memberCount).fill(NOBODY),
-      at: new Uint16Array(memberCount).fill(NOBODY),
+      donor: new Uint16Array(memberCount).fill(NO_MEMBER),
+      at: new Uint16Array(memberCount).fill(NO_MEMBER),
       done: new Uint8Array(memberCount),
     };
-    let must = vacancy !== NOBODY;
-    if (vacancy === NOBODY) {
+    let must = vacancy !== NO_MEMBER;
+    if (vacancy === NO_MEMBER) {
       for (let member = 0; member < memberCount; member++) {
         if (!gives(member)) continue;
         search.cost[member] = 0;
@@ -392,12 +393,12 @@ export class Assignment {
         search.at[member] = vacancy;
       }
     }
-    let end = NOBODY;
+    let end = NO_MEMBER;
     let endCost = UNREACHED;
     for (;;) {
       const nearest = nearestOf(search);
-      if (nearest === NOBODY || search.cost[nearest]! >= endCost) break;
-      const needs = takers.has(nearest) && this.needs(nearest);
+      if (nearest === NO_MEMBER || search.cost[nearest]! >= endCost) break;
+      const needs = recipients.has(nearest) && this.needs(nearest);
       const extra = needs ? 0 : must && this.hasRoom(nearest) ? COST_MOVE : UNREACHED;
       if (extra < UNREACHED && search.cost[nearest]! + extra < endCost) {
         end = nearest;
@@ -406,14 +407,14 @@ export class Assignment {
       search.done[nearest] = 1;
       this.#relax(nearest, search);
     }
-    if (end === NOBODY) return false;
+    if (end === NO_MEMBER) return false;
     this.#apply(end, search);
     return true;
   }
 
   #relax(from: number, search: Search): void {
     const { partitionCount, candidates, favoured } = this.#options;
-    const { cost, giver, at, done } = search;
+    const { cost, donor, at, done } = search;
     const least = cost[from]! + COST_LINK;
     for (let partition = 0; partition < partitionCount; partition++) {
       if (!this.has(partition, from)) continue;
@@ -422,12 +423,12 @@ export class Assignment {
         (favoured(partition, from) ? COST_DISTURB : 0) -
         (this.#isNew(partition, from) ? COST_MOVE : 0);
       for (const to of candidates(partition)) {
-        if (to === NOBODY || done[to]! || cost[to]! <= least) continue;
+        if (to === NO_MEMBER || done[to]! || cost[to]! <= least) continue;
         // A place that has already moved may move again for free, but never at a negative cost.
         const sum = Math.max(least, leave + (this.#isNew(partition, to) ? COST_MOVE : 0));
         if (sum >= cost[to]! || !this.maySwap(partition, from, to)) continue;
         cost[to] = sum;
-        giver[to] = from;
+        donor[to] = from;
         at[to] = partition;
       }
     }
@@ -435,15 +436,15 @@ export class Assignment {
 
   /** Applies a chain's moves in order, and stops at one that an earlier move has made invalid. */
   #apply(end: number, search: Search): void {
-    const { giver, at } = search;
+    const { donor, at } = search;
     const links: number[] = [];
-    for (let member = end; member !== NOBODY && at[member] !== NOBODY; member = giver[member]!) {
+    for (let member = end; member !== NO_MEMBER && at[member] !== NO_MEMBER; member = donor[member]!) {
       links.push(member);
     }
     for (const to of links.reverse()) {
       const partition = at[to]!;
-      const from = giver[to]!;
-      if (from === NOBODY) this.add(partition, to);
+      const from = donor[to]!;
+      if (from === NO_MEMBER) this.add(partition, to);
       else if (this.has(partition, from) && this.maySwap(partition, from, to)) this.swap(partition, from, to);
       else return;
     }
@@ -465,7 +466,7 @@ export class Assignment {
   #clear(partition: number, place: number): void {
     const { memberCount, placeCount, zoneOf, zoneLow } = this.#options;
     const member = this.#places[partition * placeCount + place]!;
-    this.#places[partition * placeCount + place] = NOBODY;
+    this.#places[partition * placeCount + place] = NO_MEMBER;
     this.#held[partition * memberCount + member] = 0;
     this.#zoneCounts[partition * zoneLow.length + zoneOf[member]!]!--;
     this.#sizes[partition]!--;
@@ -473,9 +474,9 @@ export class Assignment {
   }
 }
 
-/** Returns the cheapest reachable member that has not been visited, or `NOBODY`. */
+/** Returns the cheapest reachable member that has not been visited, or `NO_MEMBER`. */
 function nearestOf({ cost, done }: Search): number {
-  let nearest = NOBODY;
+  let nearest = NO_MEMBER;
   let least = UNREACHED;
   for (let member = 0; member < cost.length; member++) {
     if (done[member] || cost[member]! >= least) continue;

@@ -43,8 +43,8 @@ export function keyInDatabase(key: ByteString): ByteString {
  * Returns the slot for a position in a count request's ranges. Positions below `SLOT_COUNT` are slots, and
  * `SLOT_COUNT + n` stands for database n.
  */
-export function slotCounted(place: number): number {
-  return place < SLOT_COUNT ? place : databaseSlot(place - SLOT_COUNT);
+export function slotOfCountPosition(position: number): number {
+  return position < SLOT_COUNT ? position : databaseSlot(position - SLOT_COUNT);
 }
 
 /** Returns the slot that holds a database other than 0. */

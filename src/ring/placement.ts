@@ -14,7 +14,7 @@
 import { byteString, utf8Bytes } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import { Assignment, NOBODY } from './assignment.ts';
+import { Assignment, NO_MEMBER } from './assignment.ts';
 import { fairShares, zoneBounds } from './shares.ts';
 import {
   checkShape,
@@ -70,7 +70,7 @@ export function place(
   if (isInitial && layout.zoneLow.length === 1) replicas.evenOut();
   for (let partition = 0; partition < layout.partitionCount; partition++) {
     const primary = primaries.placesOf(partition)[0]!;
-    if (primary !== NOBODY && !replicas.has(partition, primary)) primaries.remove(partition, primary);
+    if (primary !== NO_MEMBER && !replicas.has(partition, primary)) primaries.remove(partition, primary);
   }
   primaries.fill();
   const lacking = primaries.lacking(isInitial);
@@ -209,16 +209,16 @@ function keep(
   shares: readonly number[],
 ): void {
   const indexOfId = new Map(layout.members.map((member, index) => [member.id, index]));
-  const now = previous.members.map((member) => indexOfId.get(member.id) ?? NOBODY);
+  const now = previous.members.map((member) => indexOfId.get(member.id) ?? NO_MEMBER);
   const heldBefore = new Array<number>(layout.members.length).fill(0);
   previous.replicaCounts().forEach((count, old) => {
-    if (now[old] !== NOBODY) heldBefore[now[old]!] = count;
+    if (now[old] !== NO_MEMBER) heldBefore[now[old]!] = count;
   });
   // If not all can stay (a zone has too many, or N is smaller), the most overloaded go first.
   const surplus = (member: number): number => heldBefore[member]! / Math.max(shares[member]!, 1e-9);
   for (let partition = 0; partition < layout.partitionCount; partition++) {
     const stay = Array.from(previous.replicaIndices(partition), (old) => now[old]!).filter(
-      (m) => m !== NOBODY,
+      (m) => m !== NO_MEMBER,
     );
     const primary = now[previous.owners[partition]!]!;
     const ranked = stay.toSorted(
@@ -239,7 +239,7 @@ function keep(
       if (kept.has(member)) replicas.add(partition, member);
       else heldBefore[member]!--;
     }
-    if (primary !== NOBODY && kept.has(primary)) primaries.add(partition, primary);
+    if (primary !== NO_MEMBER && kept.has(primary)) primaries.add(partition, primary);
   }
 }
 
@@ -263,15 +263,15 @@ function fillWithPrimary(layout: Layout, replicas: Assignment, primaries: Assign
   let unneeded = primaries.unneeded();
   for (let partition = 0; partition < layout.partitionCount; partition++) {
     if (primaries.vacancies(partition) === 0 || replicas.vacancies(partition) === 0) continue;
-    let best = NOBODY;
+    let best = NO_MEMBER;
     for (let member = 0; member < layout.members.length; member++) {
       if (!(unneeded > 0 ? primaries.hasRoom(member) : primaries.needs(member))) continue;
       if (!replicas.hasRoom(member)) continue;
       if (!replicas.mayAdd(partition, member)) continue;
-      if (best !== NOBODY && replicas.needs(best) && !replicas.needs(member)) continue;
-      if (best === NOBODY || primaries.behind(partition, member, best)) best = member;
+      if (best !== NO_MEMBER && replicas.needs(best) && !replicas.needs(member)) continue;
+      if (best === NO_MEMBER || primaries.behind(partition, member, best)) best = member;
     }
-    if (best === NOBODY) continue;
+    if (best === NO_MEMBER) continue;
     if (!primaries.needs(best)) unneeded--;
     replicas.add(partition, best);
     primaries.add(partition, best);
@@ -291,15 +291,15 @@ function handOverPrimaries(
   const inNeed = (member: number): boolean => primaries.needs(member) && replicas.needs(member);
   for (const partition of order) {
     const primary = primaries.placesOf(partition)[0]!;
-    if (primary === NOBODY || !primaryGives.call(primaries, primary)) continue;
-    const givers = Array.from(replicas.placesOf(partition)).filter((member) =>
+    if (primary === NO_MEMBER || !primaryGives.call(primaries, primary)) continue;
+    const donors = Array.from(replicas.placesOf(partition)).filter((member) =>
       replicaGives.call(replicas, member),
     );
-    givers.sort((a, b) => (replicas.behind(partition, a, b) ? 1 : -1));
-    for (const giver of givers) {
-      const recipient = replicas.bestRecipient(partition, giver, inNeed);
-      if (recipient === NOBODY) continue;
-      replicas.swap(partition, giver, recipient);
+    donors.sort((a, b) => (replicas.behind(partition, a, b) ? 1 : -1));
+    for (const donor of donors) {
+      const recipient = replicas.bestRecipient(partition, donor, inNeed);
+      if (recipient === NO_MEMBER) continue;
+      replicas.swap(partition, donor, recipient);
       primaries.swap(partition, primary, recipient);
       break;
     }

@@ -49,7 +49,7 @@ import {
   seriesIn,
 } from './parts.ts';
 import { KIND_STRING, type Row, type Timestamp } from './row.ts';
-import { liveSet, type RowVersions, rowOfVersions, type Version } from './siblings.ts';
+import { liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './siblings.ts';
 
 export type { NamedValue } from './part.ts';
 
@@ -340,7 +340,7 @@ export class Collection {
   /**
    * Converts the pending changes into the rows of one write, head row last, and discards the undo log.
    * @param seen the versions that this view was built from; the changes supersede those that they touched
-   * @param held the writer's current versions of the head row
+   * @param current the writer's current versions of the head row
    * @param bases receives the timestamp of each part row that a new row is derived from
    * @param offsetMs the cluster's timestamp offset
    * @throws CodedError if a loaded part has disappeared
@@ -348,7 +348,7 @@ export class Collection {
   rowsOfChange(
     rowKey: RowKey,
     seen: RowVersions,
-    held: RowVersions,
+    current: RowVersions,
     event: WriteEvent,
     prune: Prune = unpruned,
     bases?: Map<RowKey, Timestamp>,
@@ -395,9 +395,10 @@ export class Collection {
       next.sort((a, b) => (a.name! < b.name! ? -1 : 1));
       keepsInHead = (sibling) => keeps(sibling) && !metadata.some(({ name }) => name === sibling.name);
     }
-    const row = rowOfVersions(rowKey, prune(rowKey, changeIn(held, seen, event, keepsInHead, next)))!;
+    const row = rowOfVersions(rowKey, prune(rowKey, changeIn(current, seen, event, keepsInHead, next)))!;
     rows.set(rowKey, row);
-    this.isBehind = held !== seen && held.siblings.some((sibling) => !covers(seen.vector, sibling.event));
+    this.isBehind =
+      current !== seen && current.siblings.some((sibling) => !covers(seen.vector, sibling.event));
     layout.recordWrite(head, inHead, originals);
     if (!this.isCollection) this.#layout = new Layout(this.#partLimits, 0);
     this.#countHead();
@@ -455,7 +456,7 @@ export class Collection {
     };
   }
 
-  #sibling({ name, value }: Entry, event: WriteEvent): Sibling<Version> {
+  #sibling({ name, value }: Entry, event: WriteEvent): Sibling<SiblingValue> {
     const { value: bytes, expireAt, origin = this.#originOf(event) } = value as NamedValue;
     const kind = this.#kind;
     return { event, name: letterOf(kind) + name, value: { kind, expireAt, value: bytes, origin } };
@@ -476,13 +477,13 @@ export class Collection {
     return this.#undoLog.some(({ name }) => name === undefined);
   }
 
-  #metadataSibling(name: ByteString, value: Uint8Array, event: WriteEvent): Sibling<Version> {
+  #metadataSibling(name: ByteString, value: Uint8Array, event: WriteEvent): Sibling<SiblingValue> {
     return { event, name, value: { kind: this.#kind, expireAt: 0, value, origin: this.#originOf(event) } };
   }
 
   /** Returns the series digests that changed, as head row entries. */
-  #digests(seen: RowVersions, event: WriteEvent): Sibling<Version>[] {
-    const metadata: Sibling<Version>[] = [];
+  #digests(seen: RowVersions, event: WriteEvent): Sibling<SiblingValue>[] {
+    const metadata: Sibling<SiblingValue>[] = [];
     const { parts } = this.#layout;
     if (parts === undefined || !this.isCollection || this.isClosed) return metadata;
     const declared = seriesIn(seen.siblings, this.#kind);
@@ -494,8 +495,8 @@ export class Collection {
   }
 
   /** Returns the expiry and deletion markers that changed, as head row entries. */
-  #markers(seen: RowVersions, event: WriteEvent): Sibling<Version>[] {
-    const metadata: Sibling<Version>[] = [];
+  #markers(seen: RowVersions, event: WriteEvent): Sibling<SiblingValue>[] {
+    const metadata: Sibling<SiblingValue>[] = [];
     // An existing expiry marker is always rewritten, because the latest one wins.
     const needsExpiryMarker = this.#expireAt !== 0 || seen.siblings.some(({ name }) => name === EXPIRY_NAME);
     const isWholeKeyChange = this.#isWholeKeyChange;
@@ -510,7 +511,7 @@ export class Collection {
     const declared = seen.siblings.filter(({ name = '' }) => isSeriesName(name));
     this.abandonedSeries = noSeries;
     if (declared.length === 0) return metadata;
-    const isRetained = ({ name, value }: Sibling<Version>): boolean =>
+    const isRetained = ({ name, value }: Sibling<SiblingValue>): boolean =>
       value.kind === this.#kind && this.#layout.parts?.series.has(name!.slice(1)) === true;
     this.abandonedSeries = declared.filter((one) => !isRetained(one)).map(({ name }) => name!.slice(1));
     if (!declared.some(isRetained)) {

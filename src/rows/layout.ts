@@ -20,7 +20,7 @@ import {
   TIMESTAMP_NONE,
   type Timestamp,
 } from './row.ts';
-import { compareNamed, findInRow, type RowVersions, type Version, versionsOfRow } from './siblings.ts';
+import { compareNamed, findInRow, type RowVersions, type SiblingValue, versionsOfRow } from './siblings.ts';
 
 const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
 
@@ -28,20 +28,20 @@ const noRow = (): undefined => undefined;
 
 /** The part read last, with its decoded values once more than one has been requested. */
 let lastRead:
-  | { part: Part; timestamp: Timestamp; values: Map<ByteString, Sibling<Version>> | undefined }
+  | { part: Part; timestamp: Timestamp; values: Map<ByteString, Sibling<SiblingValue>> | undefined }
   | undefined;
 
 /**
  * Reads a value from a part row. The first read searches the encoded row; only a second one decodes all of
  * it.
  */
-function readNamed(part: Part, row: Row, name: ByteString): Sibling<Version> | undefined {
+function readNamed(part: Part, row: Row, name: ByteString): Sibling<SiblingValue> | undefined {
   if (lastRead?.part !== part || compareRowTimestamp(row, lastRead.timestamp) !== 0) {
     lastRead = { part, timestamp: rowTimestamp(row), values: undefined };
     return findInRow(row, name);
   }
   if (lastRead.values === undefined) {
-    const values = new Map<ByteString, Sibling<Version>>();
+    const values = new Map<ByteString, Sibling<SiblingValue>>();
     for (const sibling of versionsOfRow(row).siblings) {
       const other = values.get(sibling.name!);
       if (other === undefined || compareNamed(sibling, other) > 0) {
@@ -54,7 +54,7 @@ function readNamed(part: Part, row: Row, name: ByteString): Sibling<Version> | u
 }
 
 /** Selects the live values of a row. */
-export type IsAlive = (sibling: Sibling<Version>) => boolean;
+export type IsAlive = (sibling: Sibling<SiblingValue>) => boolean;
 
 export class Layout {
   kind: number;
@@ -85,7 +85,7 @@ export class Layout {
   constructor(
     limits: PartLimits,
     kind: number,
-    siblings: readonly Sibling<Version>[] = [],
+    siblings: readonly Sibling<SiblingValue>[] = [],
     series?: SeriesDigests,
   ) {
     this.kind = kind;
@@ -251,7 +251,7 @@ export class Layout {
   }
 
   /** Replaces a row's entries in the index with its current values. */
-  reindex(part: Part, siblings: readonly Sibling<Version>[]): void {
+  reindex(part: Part, siblings: readonly Sibling<SiblingValue>[]): void {
     const { duplicates } = this.parts!;
     const removed = new Map(part.entries.map((entry) => [entry.name, entry]));
     const added: Entry[] = [];
@@ -296,7 +296,7 @@ export class Layout {
   /** Returns the most recently written of several entries with the same name. */
   #newest(entries: readonly Entry[]): Entry | undefined {
     let newest: Entry | undefined;
-    let visible: Sibling<Version> | undefined;
+    let visible: Sibling<SiblingValue> | undefined;
     for (const entry of entries) {
       const row = this.rowOf(entry.part!.element);
       const found = row === undefined ? undefined : findInRow(row, letterOf(this.kind) + entry.name);
@@ -324,10 +324,10 @@ export class Layout {
 }
 
 /** Builds a row's entries. Concurrent values of a name are adjacent, and the latest one is used. */
-function entriesOf(siblings: readonly Sibling<Version>[], kind: number, part: Part): Entry[] {
+function entriesOf(siblings: readonly Sibling<SiblingValue>[], kind: number, part: Part): Entry[] {
   const letter = kind === 0 ? '' : letterOf(kind);
   const entries: Entry[] = [];
-  let visible: Sibling<Version> | undefined;
+  let visible: Sibling<SiblingValue> | undefined;
   for (const sibling of siblings) {
     const { name = '', value } = sibling;
     if (name[0] !== letter) continue;

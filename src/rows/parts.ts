@@ -20,7 +20,7 @@ import {
 import { DELETED_NAME, isCollectionKind, isSeriesName, KIND_HASH, partsLetterOf } from './names.ts';
 import { type Digest, type Entry, type NamedValue, Part, SERIES_BYTES } from './part.ts';
 import type { Row, Timestamp } from './row.ts';
-import { isAliveIn, type RowVersions, readEvent, type Version, writeEvent } from './siblings.ts';
+import { isAliveIn, type RowVersions, readEvent, type SiblingValue, writeEvent } from './siblings.ts';
 
 /**
  * Size limits in bytes: `headBytes` is where writes start going to parts, and `partBytes` is a part's target
@@ -212,7 +212,7 @@ export type SeriesDigests = ReadonlyMap<ByteString, Digest | undefined>;
 
 const noSeries: SeriesDigests = new Map();
 
-export function seriesIn(siblings: readonly Sibling<Version>[], kind: number): SeriesDigests {
+export function seriesIn(siblings: readonly Sibling<SiblingValue>[], kind: number): SeriesDigests {
   let found: Map<ByteString, Digest | undefined> | undefined;
   for (const { name = '', value } of siblings) {
     if (!isSeriesName(name) || !isCollectionKind(kind) || name[0] !== partsLetterOf(kind)) continue;
@@ -255,7 +255,7 @@ export function isAliveInPart(
   head: RowVersions,
   wall: number,
   flushedUpTo: Timestamp,
-): (sibling: Sibling<Version>) => boolean {
+): (sibling: Sibling<SiblingValue>) => boolean {
   const deleted = deletedIn(head);
   const { register } = head;
   const isAlive = isAliveIn(head.siblings, wall, flushedUpTo);

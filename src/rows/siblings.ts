@@ -57,7 +57,7 @@ import {
 } from './row.ts';
 
 /** A sibling's value, with the fields of a `RowBody`. */
-export interface Version {
+export interface SiblingValue {
   readonly kind: number;
   readonly value: Uint8Array;
   readonly expireAt: number;
@@ -65,7 +65,7 @@ export interface Version {
   readonly origin?: HlcReading | undefined;
 }
 
-export type RowVersions = VersionSet<Version>;
+export type RowVersions = VersionSet<SiblingValue>;
 
 const formatVersion = 1;
 const formatVersionNamed = 2;
@@ -148,13 +148,13 @@ function decode(payload: Uint8Array): RowVersions {
     throw new CodedError('corrupt', 'none', 'a siblings row has an unknown format');
   const vector: WriteEvent[] = [];
   for (let left = reader.u16(); left > 0; left--) vector.push(readEvent(reader));
-  let register: Register<Version> | undefined;
+  let register: Register<SiblingValue> | undefined;
   if (reader.u8() === 1) {
     const event = readEvent(reader);
     const expireAt = reader.u48();
     register = { event, expireAt, value: reader.u8() === 1 ? readVersion(reader, expireAt) : undefined };
   }
-  const siblings: Sibling<Version>[] = [];
+  const siblings: Sibling<SiblingValue>[] = [];
   if (version === formatVersionNamed) {
     for (let left = reader.u32(); left > 0; left--)
       siblings.push(readNamed(reader, vector, siblings.at(-1)?.event));
@@ -172,7 +172,7 @@ function readNamed(
   reader: ByteReader,
   vector: readonly WriteEvent[],
   before: WriteEvent | undefined,
-): Sibling<Version> {
+): Sibling<SiblingValue> {
   const actorIndex = reader.u16();
   const actor = vector[actorIndex & ~ORIGIN_BIT]?.actor;
   if (actor === undefined) throw new CodedError('corrupt', 'none', 'a value refers to an unknown actor');
@@ -193,7 +193,7 @@ function readNamedVersion(
   event: WriteEvent,
   name: ByteString,
   expireAt: number,
-): Version {
+): SiblingValue {
   const hasOrigin = (actorIndex & ORIGIN_BIT) !== 0;
   const length = reader.u32() - (hasOrigin ? ORIGIN_BYTES : 0);
   if (length < 0) throw new CodedError('corrupt', 'none', 'a value lacks its origin');
@@ -203,18 +203,20 @@ function readNamedVersion(
 }
 
 /** Orders concurrent values of one name by origin, then by event. The greatest is the visible one. */
-export function compareNamed(a: Sibling<Version>, b: Sibling<Version>): number {
+export function compareNamed(a: Sibling<SiblingValue>, b: Sibling<SiblingValue>): number {
   const one = a.value.origin ?? a.event;
   const other = b.value.origin ?? b.event;
   return one.time - other.time || one.logical - other.logical || compareEvents(a.event, b.event);
 }
 
 /** Returns the visible value of a name, if any, without decoding the row's other values. */
-export function findInRow(row: Row, name: ByteString): Sibling<Version> | undefined {
+export function findInRow(row: Row, name: ByteString): Sibling<SiblingValue> | undefined {
   const reader = new ByteReader(rowValue(row));
-  const newer = (sibling: Sibling<Version>, other: Sibling<Version> | undefined): Sibling<Version> =>
-    other === undefined || compareNamed(sibling, other) > 0 ? sibling : other;
-  let found: Sibling<Version> | undefined;
+  const newer = (
+    sibling: Sibling<SiblingValue>,
+    other: Sibling<SiblingValue> | undefined,
+  ): Sibling<SiblingValue> => (other === undefined || compareNamed(sibling, other) > 0 ? sibling : other);
+  let found: Sibling<SiblingValue> | undefined;
   if (reader.u8() !== formatVersionNamed) return undefined;
   const vectorAt = reader.offset + 2;
   reader.skip(reader.u16() * eventBytes);
@@ -297,7 +299,7 @@ export function writesIn(row: Row): readonly WriteEvent[] {
   return latest.filter((event) => event !== undefined);
 }
 
-function readVersion(reader: ByteReader, expireAt: number): Version {
+function readVersion(reader: ByteReader, expireAt: number): SiblingValue {
   const kind = reader.u8();
   return { kind, expireAt, value: reader.blob() };
 }
@@ -403,8 +405,8 @@ function writeU16(bytes: Uint8Array, at: number, value: number): void {
 }
 
 /** Returns the most recently written value, including the register's. It determines the key's type. */
-function newestOf({ siblings, register }: RowVersions): Sibling<Version> | undefined {
-  let newest: Sibling<Version> | undefined;
+function newestOf({ siblings, register }: RowVersions): Sibling<SiblingValue> | undefined {
+  let newest: Sibling<SiblingValue> | undefined;
   if (register?.value !== undefined) newest = { event: register.event, value: register.value };
   for (const sibling of siblings) {
     if (isMarkerName(sibling.name)) continue;
@@ -420,7 +422,7 @@ function payloadBytes({ vector, register, siblings }: RowVersions): number {
   return bytes;
 }
 
-function writeVersion(writer: ByteWriter, version: Version): void {
+function writeVersion(writer: ByteWriter, version: SiblingValue): void {
   writer.u8(version.kind);
   writer.blob(version.value);
 }
@@ -458,8 +460,8 @@ function lastExpiry({ register, siblings }: RowVersions): number {
  * Returns the collection's lifetime: the latest expiry written, and the greatest start time. Writes after the
  * expiry start a new collection.
  */
-function lifetimeOf(siblings: readonly Sibling<Version>[]): Lifetime {
-  let newest: Sibling<Version> | undefined;
+function lifetimeOf(siblings: readonly Sibling<SiblingValue>[]): Lifetime {
+  let newest: Sibling<SiblingValue> | undefined;
   let begunAt = 0;
   for (const sibling of siblings) {
     if (sibling.name !== EXPIRY_NAME) continue;
@@ -512,15 +514,15 @@ export function withoutFlushed(rowKey: RowKey, row: Row, flushedUpTo: Timestamp)
 }
 
 /**
- * Removes the values from before `horizon` that the local row `held` lacks. Returns the same row if there are
+ * Removes the values from before `horizon` that the local row `current` lacks. Returns the same row if there are
  * none. Up to its horizon this replica had every write, so those values were overwritten, and the sender has
  * an old copy of a disk. The vector is kept, so that the sender learns of the overwrite.
  * @param horizon in milliseconds
  */
-export function withoutSettled(rowKey: RowKey, row: Row, held: Row | undefined, horizon: number): Row {
+export function withoutSettled(rowKey: RowKey, row: Row, current: Row | undefined, horizon: number): Row {
   if (!isSiblingsRow(row) || rowKind(row) === KIND_SIBLINGS_DEAD || rowOldestTime(row) > horizon) return row;
   const set = versionsOfRow(row);
-  const local = versionsOfRow(held);
+  const local = versionsOfRow(current);
   const plain = local.register?.value === undefined ? undefined : local.register.event;
   // Both sets are in sibling order, and the register is visited last.
   let at = 0;
@@ -552,7 +554,7 @@ export interface LiveSet {
   /** The event of the most recent value. */
   readonly newest: WriteEvent | undefined;
   /** The values of that kind, in sibling order. */
-  readonly siblings: readonly Sibling<Version>[];
+  readonly siblings: readonly Sibling<SiblingValue>[];
   /** True if live values of another kind exist. */
   readonly hasHidden: boolean;
 }
@@ -567,7 +569,7 @@ const endless: CurrentLifetime = { declared: LIFETIME_NONE, isOver: false, begun
 
 /** Evaluates the lifetime in a head row at time `wall`, by which it may have ended. */
 function lifetimeAt(
-  head: readonly Sibling<Version>[],
+  head: readonly Sibling<SiblingValue>[],
   wall: number,
   flushedUpTo: Timestamp,
 ): CurrentLifetime {
@@ -588,10 +590,10 @@ function lifetimeAt(
  * @param head the head row's siblings, which contain the expiry marker
  */
 export function isAliveIn(
-  head: readonly Sibling<Version>[],
+  head: readonly Sibling<SiblingValue>[],
   wall: number,
   flushedUpTo: Timestamp,
-): (sibling: Sibling<Version>) => boolean {
+): (sibling: Sibling<SiblingValue>) => boolean {
   return isAliveSince(lifetimeAt(head, wall, flushedUpTo).begunAt, wall, flushedUpTo);
 }
 
@@ -599,7 +601,7 @@ function isAliveSince(
   begunAt: number,
   wall: number,
   flushedUpTo: Timestamp,
-): (sibling: Sibling<Version>) => boolean {
+): (sibling: Sibling<SiblingValue>) => boolean {
   return ({ event, name, value }) =>
     (value.expireAt === 0 || value.expireAt > wall) &&
     !(name !== undefined && (value.origin ?? event).time < begunAt) &&
@@ -622,12 +624,12 @@ export function liveSet({ siblings, register }: RowVersions, wall: number, flush
     const plain = { event: register.event, value: register.value };
     if (isAlive(plain)) live.unshift(plain);
   }
-  let newest: Sibling<Version> | undefined;
+  let newest: Sibling<SiblingValue> | undefined;
   for (const sibling of live) {
     if (newest === undefined || compareEvents(sibling.event, newest.event) > 0) newest = sibling;
   }
   const kind = newest === undefined ? 0 : kindOfName(newest.name);
-  const isOfKind = ({ name }: Sibling<Version>): boolean => kindOfName(name) === kind;
+  const isOfKind = ({ name }: Sibling<SiblingValue>): boolean => kindOfName(name) === kind;
   const hasHidden = !live.every(isOfKind);
   return {
     kind,
@@ -641,7 +643,11 @@ export function liveSet({ siblings, register }: RowVersions, wall: number, flush
 }
 
 /** Returns a row's visible plain values, newest first. A collection appears as one empty value. */
-export function liveVersions(row: Row | undefined, wall: number, flushedUpTo: Timestamp): Sibling<Version>[] {
+export function liveVersions(
+  row: Row | undefined,
+  wall: number,
+  flushedUpTo: Timestamp,
+): Sibling<SiblingValue>[] {
   const { kind, expireAt, newest, siblings } = liveSet(versionsOfRow(row), wall, flushedUpTo);
   if (newest !== undefined && kind !== KIND_STRING)
     return [{ event: newest, value: { kind, value: bodyNone, expireAt } }];

@@ -51,13 +51,13 @@ export interface ConnectionHost {
   /** True if the total buffers of all clients exceed the limit, so commands must be rejected. */
   readonly overfull: boolean;
   /** True if they exceed half the limit, so stalled clients get no extra buffering. */
-  readonly crowded: boolean;
+  readonly isUnderMemoryPressure: boolean;
   /** Schedules the connection's `flush`. */
-  dirtied(connection: Connection): void;
+  scheduleFlush(connection: Connection): void;
   /** Reports that a connection's buffered bytes changed by `difference`. */
   buffered(difference: number): void;
-  takeWriter(): ByteWriter;
-  giveWriter(writer: ByteWriter): void;
+  acquireWriter(): ByteWriter;
+  releaseWriter(writer: ByteWriter): void;
   closed(connection: Connection): void;
 }
 
@@ -359,7 +359,9 @@ export class Connection implements SessionLink, ReplySink {
   #mayBufferMore(): boolean {
     if (!this.#stall.stalled) return false;
     this.#account();
-    return !this.#host.crowded && this.outputBytesQueued < this.#host.limits.outputBytesHard * 0.75;
+    return (
+      !this.#host.isUnderMemoryPressure && this.outputBytesQueued < this.#host.limits.outputBytesHard * 0.75
+    );
   }
 
   /** Returns true if the queued output allows parsing to resume. */
@@ -468,7 +470,7 @@ export class Connection implements SessionLink, ReplySink {
 
   /** Returns this iteration's writer, after appending any earlier push messages to it. */
   #openWriter(): ByteWriter {
-    this.#writer ??= this.#host.takeWriter();
+    this.#writer ??= this.#host.acquireWriter();
     if (this.#messageBytes === 0) return this.#writer;
     for (const message of this.#messages) this.#writer.raw(message);
     this.#messages.length = 0;
@@ -496,7 +498,7 @@ export class Connection implements SessionLink, ReplySink {
   #markDirty(): void {
     if (this.#dirty || this.session.closed) return;
     this.#dirty = true;
-    this.#host.dirtied(this);
+    this.#host.scheduleFlush(this);
   }
 
   /** Writes out the iteration's output, then closes or resumes the connection if that is due. */
@@ -523,7 +525,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#host.statistics.outputBytes += writer.length;
     this.#output.send(writer);
     this.#writer = undefined;
-    this.#host.giveWriter(writer);
+    this.#host.releaseWriter(writer);
     if (this.#output.queuedBytes > 0) this.#checkOutput();
   }
 
@@ -595,7 +597,7 @@ export class Connection implements SessionLink, ReplySink {
     if (writer !== undefined) {
       this.#writer = undefined;
       writer.length = 0;
-      this.#host.giveWriter(writer);
+      this.#host.releaseWriter(writer);
     }
     this.#account();
     this.#host.closed(this);

@@ -64,7 +64,7 @@ export class TicketPool {
     this.#countMax = countMax;
   }
 
-  take(): Ticket {
+  acquire(): Ticket {
     const ticket = this.#first;
     if (ticket === undefined) return new Ticket();
     this.#first = ticket.next;
@@ -73,7 +73,7 @@ export class TicketPool {
     return ticket;
   }
 
-  give(ticket: Ticket): void {
+  release(ticket: Ticket): void {
     ticket.state = DISPATCHING;
     ticket.value = undefined;
     ticket.queue = undefined;
@@ -104,7 +104,7 @@ export class ReplyQueue {
   open(): Ticket {
     let ticket = this.#spare;
     if (ticket === undefined) {
-      ticket = this.#pool.take();
+      ticket = this.#pool.acquire();
       ticket.queue = this;
     } else {
       this.#spare = undefined;
@@ -150,7 +150,7 @@ export class ReplyQueue {
       callback();
       return;
     }
-    const ticket = this.#pool.take();
+    const ticket = this.#pool.acquire();
     ticket.queue = this;
     ticket.state = ANSWERED;
     ticket.value = callback;
@@ -175,7 +175,7 @@ export class ReplyQueue {
       this.length--;
       this.#first = next;
       if (next === undefined) this.#last = undefined;
-      this.#pool.give(ticket);
+      this.#pool.release(ticket);
       if (typeof value === 'function') value();
       else if (value !== undefined) this.#sink.replyLate(value, protocol, arrivedAt);
       ticket = next;

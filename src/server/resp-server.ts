@@ -56,7 +56,7 @@ export class RespServer implements ConnectionHost {
   readonly tickets: TicketPool = new TicketPool();
   readonly log: Log;
   overfull = false;
-  crowded = false;
+  isUnderMemoryPressure = false;
 
   readonly #options: RespServerOptions;
   readonly #eventLoop: EventLoop;
@@ -169,7 +169,7 @@ export class RespServer implements ConnectionHost {
     for (const connection of dirty) connection.flush();
     dirty.length = 0;
     this.#dirtySpare = dirty;
-    if (this.crowded) this.#evictSlowSubscribers();
+    if (this.isUnderMemoryPressure) this.#evictSlowSubscribers();
     this.statistics.settle(performance.now());
   }
 
@@ -205,7 +205,7 @@ export class RespServer implements ConnectionHost {
 
   // The `ConnectionHost` interface.
 
-  dirtied(connection: Connection): void {
+  scheduleFlush(connection: Connection): void {
     if (this.#dirty.push(connection) === 1) this.#eventLoop.wake();
   }
 
@@ -213,7 +213,7 @@ export class RespServer implements ConnectionHost {
     this.#bufferedBytes += difference;
     const { bufferedBytesMax } = this.limits;
     this.overfull = this.#bufferedBytes > bufferedBytesMax;
-    this.crowded = this.#bufferedBytes > bufferedBytesMax / 2;
+    this.isUnderMemoryPressure = this.#bufferedBytes > bufferedBytesMax / 2;
     if (this.#bufferedBytes > bufferedBytesMax * evictionFactor) this.#evict(bufferedBytesMax);
   }
 
@@ -244,11 +244,11 @@ export class RespServer implements ConnectionHost {
     }
   }
 
-  takeWriter(): ByteWriter {
+  acquireWriter(): ByteWriter {
     return this.#writers.pop() ?? new ByteWriter(writerBytesMin);
   }
 
-  giveWriter(writer: ByteWriter): void {
+  releaseWriter(writer: ByteWriter): void {
     if (this.#writers.length < writersMax && writer.bytes.length <= writerBytesMax)
       this.#writers.push(writer);
   }

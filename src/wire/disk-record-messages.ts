@@ -31,7 +31,7 @@ export interface DiskRecord {
   readonly logical: number;
 }
 
-export function writeDiskRecordAsk(writer: ByteWriter, id: number): void {
+export function writeDiskRecordRequest(writer: ByteWriter, id: number): void {
   writeFamilyHeader(writer, DISK_RECORD_REQUEST, id);
 }
 
@@ -39,7 +39,7 @@ export function writeDiskRecordAsk(writer: ByteWriter, id: number): void {
  * @param flushedUpTo the flush mark, which a node that lost its disk must learn before it serves requests
  * @param record undefined if the sender has no record of the asker
  */
-export function writeDiskRecordTell(
+export function writeDiskRecordReply(
   writer: ByteWriter,
   id: number,
   flushedUpTo: Uint8Array,
@@ -77,7 +77,7 @@ export function readDiskRecord(reader: ByteReader): DiskRecord {
 }
 
 /** @throws CodedError `protocol` if the message is truncated */
-export function readDiskRecordTell(reader: ByteReader): {
+export function readDiskRecordReply(reader: ByteReader): {
   readonly flushedUpTo: Uint8Array;
   readonly record: DiskRecord | undefined;
 } {

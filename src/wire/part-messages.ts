@@ -17,7 +17,7 @@ export const LIST_REPLY = 141;
 /** The head row's key. It has no id and no reply. */
 export const CACHED = 142;
 
-export function writeKept(writer: ByteWriter, head: ByteString): void {
+export function writeCached(writer: ByteWriter, head: ByteString): void {
   writeFamilyHeader(writer, CACHED, 0);
   writer.text(head);
 }

@@ -41,7 +41,7 @@ export interface WireRule {
   readonly prefix: ByteString;
   readonly policy: WirePolicy | undefined;
   /** The value, if the rule is a cluster metadata entry instead of a policy. */
-  readonly note?: Uint8Array;
+  readonly metadata?: Uint8Array;
   /** The rule's version: a hybrid logical clock reading, and the node that made the change. */
   readonly time: number;
   readonly logical: number;
@@ -89,13 +89,13 @@ function flagsOf(policy: WirePolicy | undefined): number {
 /** Encodes rules, for messages and for storage. */
 export function writeRules(writer: ByteWriter, rules: readonly WireRule[]): void {
   writer.u16(rules.length);
-  for (const { prefix, policy, note, time, logical, node } of rules) {
+  for (const { prefix, policy, metadata, time, logical, node } of rules) {
     writer.text(prefix);
     writer.u48(time);
     writer.u16(logical);
     writer.text(node);
-    writer.u8(note === undefined ? flagsOf(policy) : flagMetadata);
-    if (note !== undefined) writer.blob(note);
+    writer.u8(metadata === undefined ? flagsOf(policy) : flagMetadata);
+    if (metadata !== undefined) writer.blob(metadata);
     if (policy === undefined) continue;
     writer.u8(policy.r);
     writer.u8(policy.w);
@@ -117,7 +117,7 @@ export function readRules(reader: ByteReader): WireRule[] {
     const flags = reader.u8();
     const timestamp = { time, logical, node };
     if ((flags & flagMetadata) !== 0) {
-      rules.push({ prefix, policy: undefined, note: reader.blob().slice(), ...timestamp });
+      rules.push({ prefix, policy: undefined, metadata: reader.blob().slice(), ...timestamp });
     } else rules.push({ prefix, policy: readPolicy(flags, reader), ...timestamp });
   }
   return rules;

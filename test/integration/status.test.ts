@@ -83,7 +83,7 @@ describe('dure status', () => {
       ],
     );
     assert.equal(nodes[2]!.status!.node, 'n3');
-    assert.equal(nodes[2]!.others.voices, 2);
+    assert.equal(nodes[2]!.others.observers, 2);
   });
 
   it('says which policy locks and counters need, until they have it', async () => {

@@ -220,7 +220,7 @@ describe('a lock of the client', () => {
     assert.deepEqual(place.fences, sorted, 'each number is greater than those before');
   });
 
-  it('planted bug lock-taken-over: two hold it', async () => {
+  it('mutant lock-taken-over: two hold it', async () => {
     const broken = await loadMutant<Library>('lock-taken-over', 'client/index.ts');
     const place = await watch(broken, (seen) => until(() => seen.overlaps.length > 0, 'two hold it'));
     assert.ok(place.overlaps.length > 0);

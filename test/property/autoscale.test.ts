@@ -81,7 +81,7 @@ function live(
       epoch,
       nodes,
       replicas: weather.replicas ?? 3,
-      underWay: busyUntil >= 0 ? 'a change' : '',
+      changeInProgress: busyUntil >= 0 ? 'a change' : '',
       progress: '',
       obstacle: '',
       removable: nodes.map(({ id }) => id),

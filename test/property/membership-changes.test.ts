@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
-import { bootNumberOfStart, copyEntry, Entry, STATUS_DOWN } from '../../src/membership/entry.ts';
+import { bootNumberOfStart, copyEntry, GossipEntry, STATUS_DOWN } from '../../src/membership/entry.ts';
 import { Membership } from '../../src/membership/membership.ts';
 import { membershipTimes } from '../../src/membership/times.ts';
 
@@ -149,7 +149,7 @@ class World {
   /** What must be the same after a change of the list. */
   #known(process: Process, id: string): unknown {
     const number = process.numberOf(id);
-    const entry = new Entry();
+    const entry = new GossipEntry();
     copyEntry(entry, process.core.list.entries[number]!);
     const view = process.core.view(number, this.now);
     return { entry, status: view?.status, avoided: view?.avoided };

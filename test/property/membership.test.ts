@@ -10,11 +10,11 @@ import { ENTRY_BYTES } from '../../src/membership/codec.ts';
 import {
   bootNumberOfStart,
   copyEntry,
-  Entry,
+  GossipEntry,
+  type GossipStatus,
   mergeEntry,
   STATUS_ALIVE,
   STATUS_DOWN,
-  type Status,
 } from '../../src/membership/entry.ts';
 import { type GossipLimits, GossipList } from '../../src/membership/gossip-list.ts';
 
@@ -22,11 +22,11 @@ import { type GossipLimits, GossipList } from '../../src/membership/gossip-list.
 const entries = fc
   .record({
     incarnation: fc.nat(3),
-    status: fc.nat(3).map((status) => status as Status),
+    status: fc.nat(3).map((status) => status as GossipStatus),
     counter: fc.nat(3),
   })
   .map(({ incarnation, status, counter }) => {
-    const entry = new Entry();
+    const entry = new GossipEntry();
     Object.assign(entry, {
       incarnation,
       status,
@@ -39,15 +39,15 @@ const entries = fc
     return entry;
   });
 
-function merged(a: Entry, b: Entry, merge = mergeEntry): Entry {
-  const into = new Entry();
+function merged(a: GossipEntry, b: GossipEntry, merge = mergeEntry): GossipEntry {
+  const into = new GossipEntry();
   copyEntry(into, a);
   merge(into, b);
   return into;
 }
 
 /** The laws of a join, for one way to merge. */
-function laws(merge: (a: Entry, b: Entry) => Entry): void {
+function laws(merge: (a: GossipEntry, b: GossipEntry) => GossipEntry): void {
   fc.assert(
     fc.property(entries, entries, entries, (a, b, c) => {
       assert.deepEqual(merge(a, b), merge(b, a));
@@ -64,7 +64,7 @@ function laws(merge: (a: Entry, b: Entry) => Entry): void {
   );
 }
 
-/** The planted bug by which an entry that comes last wins, whatever its incarnation. */
+/** The mutant by which an entry that comes last wins, whatever its incarnation. */
 const oldWins = 'gossip-old-incarnation-wins';
 
 test('merging entries is commutative, associative, idempotent, and never goes back', () => {
@@ -90,7 +90,7 @@ test('the laws notice a merge by which a counter clears a name', () => {
 test('what merge says of a change is what changed', () => {
   fc.assert(
     fc.property(entries, entries, (a, b) => {
-      const into = new Entry();
+      const into = new GossipEntry();
       copyEntry(into, a);
       const changed = mergeEntry(into, b);
       const status = into.status !== a.status || into.incarnation !== a.incarnation;
@@ -139,7 +139,7 @@ const steps = fc.array(
 function history(run: readonly Step[], listClass = GossipList): void {
   const world = new Lists(5, listClass);
   const sent: { message: Uint8Array; from: number; to: number }[] = [];
-  const before = world.lists.map((list) => list.entries.map((entry) => merged(entry, new Entry())));
+  const before = world.lists.map((list) => list.entries.map((entry) => merged(entry, new GossipEntry())));
   const check = (): void => {
     for (const [observer, list] of world.lists.entries()) {
       for (const [member, entry] of list.entries.entries()) {
@@ -197,7 +197,7 @@ test('an old state that returns is noticed', async () => {
 test('a node that lost its disk raises its incarnation above the one it forgot', () => {
   const world = new Lists(3);
   const list = world.lists[1]!;
-  const later = new Entry();
+  const later = new GossipEntry();
   Object.assign(later, { incarnation: bootNumberOfStart(700_000), counter: 99 });
   copyEntry(list.entries[0]!, later);
   // It speaks of itself as of an older life, and is told.

@@ -219,7 +219,7 @@ describe('a key whose owners change, epoch by epoch', () => {
 
   // The rarer bugs are found step by step in test/unit/node/two-lists.test.ts.
   for (const bug of ['joint-write-one-list', 'read-old-owners']) {
-    test(`planted bug ${bug} is seen`, async () => {
+    test(`mutant ${bug} is seen`, async () => {
       const broken = await nodesWith(bug);
       let seed = 1;
       while (seed <= 150 && judge(seed, broken).text === '') seed++;

@@ -14,7 +14,7 @@ import { type AcceptorState, decodeAcceptor, encodeAcceptor } from '../../src/pa
 import type { Ballot } from '../../src/paxos/ballot.ts';
 import { type PaxosOutcome, PaxosWorld, type PaxosWorldOptions } from '../support/paxos-world.ts';
 
-/** The runs of each test: a planted bug must be seen within as many as the true one is clean over. */
+/** The runs of each test: a mutant must be seen within as many as the true one is clean over. */
 const seedCount = 4000;
 
 function run(seed: number, misuse?: PaxosWorldOptions['misuse'], worldClass = PaxosWorld): PaxosOutcome {

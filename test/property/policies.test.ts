@@ -6,7 +6,7 @@ import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import type { Policy } from '../../src/coordinator/policy.ts';
-import { PolicyDocument, type StampedRule } from '../../src/coordinator/policy-document.ts';
+import { PolicyDocument, type TimestampedRule } from '../../src/coordinator/policy-document.ts';
 import {
   POLICY_TTL_MS_MAX,
   policyFromText,
@@ -95,7 +95,7 @@ const stampedRules = fc.record({
   logical: fc.integer({ min: 0, max: 1 }),
   node: actors,
 });
-const stampedRule: fc.Arbitrary<StampedRule> = stampedRules.map((rule) => ({ ...rule }));
+const stampedRule: fc.Arbitrary<TimestampedRule> = stampedRules.map((rule) => ({ ...rule }));
 const document = fc.array(stampedRule, { maxLength: 8 }).map((rules) => PolicyDocument.EMPTY.with(rules));
 
 describe('documents of policies', () => {

@@ -45,7 +45,7 @@ import {
   type RowVersions,
   rowOfVersions,
   rowOldestTime,
-  type Version,
+  type SiblingValue,
   versionsOfRow,
 } from '../../src/rows/siblings.ts';
 
@@ -200,7 +200,7 @@ class World {
     const name = `w${this.writes.size}`;
     const isDelete = kind === 'delete';
     this.writes.set(name, { event, name, isPlain: false, isDelete, past: ticket.known });
-    const value: Version = { kind: KIND_STRING, value: bytesOf(name), expireAt: 0 };
+    const value: SiblingValue = { kind: KIND_STRING, value: bytesOf(name), expireAt: 0 };
     holder.known = new Set([...holder.known, ...ticket.known, name]);
     holder.set = this.#stored(writeInto(holder.set, ticket.context, event, isDelete ? undefined : value));
   }
@@ -211,7 +211,7 @@ class World {
     const name = `w${this.writes.size}`;
     const isDelete = kind === 'plain-delete';
     this.writes.set(name, { event, name, isPlain: true, isDelete, past: new Set() });
-    const value: Version = { kind: KIND_STRING, value: bytesOf(name), expireAt: 0 };
+    const value: SiblingValue = { kind: KIND_STRING, value: bytesOf(name), expireAt: 0 };
     const register = { event, expireAt: 0, value: isDelete ? undefined : value };
     holder.known = new Set([...holder.known, name]);
     holder.set = this.#stored(mergeSets(holder.set, { vector: [], register, siblings: [] }));
@@ -365,7 +365,7 @@ describe('version sets', () => {
         const heard = [...a.vector, ...b.vector, a.register?.event, b.register?.event];
         const time = heard.reduce((most, event) => Math.max(most, event?.time ?? 0), 0) + 1;
         const event: WriteEvent = { time, logical: 0, actor: 777, counter: 1 };
-        const value: Version = { kind: KIND_STRING, value: bytesOf('new'), expireAt: 0 };
+        const value: SiblingValue = { kind: KIND_STRING, value: bytesOf('new'), expireAt: 0 };
         const after = writeInto(a, contextOf(b), event, isDelete ? undefined : value);
         assert.ok(covers(after.vector, event));
         for (const entry of [...a.vector, ...b.vector]) {
@@ -453,15 +453,20 @@ describe('version sets', () => {
   }
 
   test('an actor that forgot what it wrote hides it: why it must take another name', () => {
-    const value = (name: string): Version => ({ kind: KIND_STRING, value: bytesOf(name), expireAt: 0 });
-    const first = writeInto<Version>(
+    const value = (name: string): SiblingValue => ({ kind: KIND_STRING, value: bytesOf(name), expireAt: 0 });
+    const first = writeInto<SiblingValue>(
       emptySet(),
       CONTEXT_NONE,
       { time: 1, logical: 0, actor: 9, counter: 1 },
       value('a'),
     );
     const forgot = (actor: number): RowVersions =>
-      writeInto<Version>(emptySet(), CONTEXT_NONE, { time: 2, logical: 0, actor, counter: 2 }, value('b'));
+      writeInto<SiblingValue>(
+        emptySet(),
+        CONTEXT_NONE,
+        { time: 2, logical: 0, actor, counter: 2 },
+        value('b'),
+      );
     assert.deepEqual(shown(mergeSets(first, forgot(9))), ['b'], 'the first is gone, and nobody had seen it');
     assert.deepEqual(shown(mergeSets(first, forgot(10))), ['a', 'b']);
   });

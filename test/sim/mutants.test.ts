@@ -1,4 +1,4 @@
-/** Planted bugs are kept as patches of the source, and must go on fitting it. */
+/** Mutants are kept as patches of the source, and must go on fitting it. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -8,7 +8,7 @@ import { TARGETED_SEARCHES, targetedSearchOf } from '../../sim/targeted-search.t
 
 const sourceOf = (file: string): string => readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8');
 
-describe('planted bugs', () => {
+describe('mutants', () => {
   it('have names of their own, and so have those with plans that reveal them', () => {
     assert.equal(new Set(MUTANTS.map(({ name }) => name)).size, MUTANTS.length);
     assert.equal(

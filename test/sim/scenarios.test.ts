@@ -82,7 +82,7 @@ describe('scenarios', () => {
     ['amnesia', 'vote-while-forgetful'],
     ['flush-unheard-by-leader', 'record-before-flush'],
   ] as const) {
-    it(`${name} goes otherwise with the planted bug ${bug}`, async () => {
+    it(`${name} goes otherwise with the mutant ${bug}`, async () => {
       const broken = await loadMutant<typeof import('../../sim/scenario.ts')>(bug, 'sim/scenario.ts');
       const story = readFileSync(new URL(`${name}.txt`, folder), 'utf8');
       assert.throws(() => broken.runScenario(story), broken.ScenarioError);

@@ -1,4 +1,4 @@
-/** Pumped clusters whose nodes have a planted bug: by them a test shows that it would notice. */
+/** Pumped clusters whose nodes have a mutant: by them a test shows that it would notice. */
 
 import { loadMutant } from '../../sim/mutants/load.ts';
 import type { PumpedOptions } from './pumped-cluster.ts';

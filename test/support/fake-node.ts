@@ -46,7 +46,7 @@ import type { NodeContext } from '../../src/node/shared/context.ts';
 import { nodeIdHex } from '../../src/node/shared/id-hex.ts';
 import { ScriptRegistry } from '../../src/node/shared/script-registry.ts';
 import { availabilityOf } from '../../src/node/status/availability.ts';
-import { nodeStatus, type StatusParts } from '../../src/node/status/node-status.ts';
+import { nodeStatus, type StatusSources } from '../../src/node/status/node-status.ts';
 import { TrackingHandler } from '../../src/node/tracking/tracking-handler.ts';
 import { databaseOf } from '../../src/ring/databases.ts';
 import { place } from '../../src/ring/placement.ts';
@@ -350,8 +350,8 @@ export class FakeNode implements NodeApi {
       limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: this.pairBytesMax },
       topology: { members: [{}] },
       n: 1,
-      replica: { flushes: { of: () => TIMESTAMP_NONE }, held: () => undefined, isFlushed: () => false },
-      siblings: { watch: { read: () => {} } },
+      replica: { flushes: { of: () => TIMESTAMP_NONE }, current: () => undefined, isFlushed: () => false },
+      siblings: { monitor: { read: () => {} } },
       identity: { hlc: this.#hlc, actor: this.actor, offset: new TimestampOffset() },
       collections: {
         maySplit: () => true,
@@ -546,11 +546,11 @@ export class FakeNode implements NodeApi {
   }
 
   /** Parts of the status that a test sets. */
-  statusParts: Partial<StatusParts> = {};
+  statusParts: Partial<StatusSources> = {};
 
   status(): NodeStatus {
     return nodeStatus({
-      reach: availabilityOf(this),
+      availability: availabilityOf(this),
       node: this,
       uptimeMs: 90_000,
       storage: { engine: 'memory', durable: false },

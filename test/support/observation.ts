@@ -8,7 +8,7 @@ export const busyThree: Observation = {
   epoch: 1,
   nodes: ['n1', 'n2', 'n3'].map((id) => ({ id, ...node })),
   replicas: 3,
-  underWay: '',
+  changeInProgress: '',
   progress: '',
   obstacle: '',
   removable: [],

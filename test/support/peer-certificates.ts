@@ -3,7 +3,7 @@
 import { createPublicKey } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { makeKey, type Signed, signNode } from '../../src/adapters/net/certificate-authority.ts';
+import { type CertificateWithKey, makeKey, signNode } from '../../src/adapters/net/certificate-authority.ts';
 import type { CertificateFiles } from '../../src/adapters/net/certificates.ts';
 import { PeerTls } from '../../src/adapters/net/peer-tls.ts';
 import { LOG_SILENT, type Log } from '../../src/ports/log.ts';
@@ -14,14 +14,14 @@ export interface PeerFilesOptions {
   /** Below zero: it has expired. */
   readonly days?: number;
   /** Whom the node believes; the authority that signed its own certificate if left out. */
-  readonly trusts?: Signed;
+  readonly trusts?: CertificateWithKey;
 }
 
 /** Writes what a node shows others, and whom it believes. */
 export function writePeerFiles(
   folder: string,
   nodeId: string,
-  authority: Signed,
+  authority: CertificateWithKey,
   { days = 100, trusts = authority }: PeerFilesOptions = {},
 ): PeerFiles {
   mkdirSync(folder, { recursive: true });

@@ -12,7 +12,7 @@ import {
   DISK_RECORD_MARK,
   DISK_RECORD_REPLY,
   readDiskRecord,
-  readDiskRecordTell,
+  readDiskRecordReply,
 } from '../../src/wire/disk-record-messages.ts';
 import { FRAME_HEADER_BYTES, frameBootId, frameEpoch, openFrame, sealFrame } from '../../src/wire/frame.ts';
 import { readGossipTarget } from '../../src/wire/gossip-messages.ts';
@@ -331,7 +331,7 @@ function skipFamily(type: number, reader: ByteReader): string {
     reader.offset = reader.end;
     return 'family';
   }
-  if (type === DISK_RECORD_REPLY) readDiskRecordTell(reader);
+  if (type === DISK_RECORD_REPLY) readDiskRecordReply(reader);
   else if (type === DISK_RECORD_MARK) readDiskRecord(reader);
   return 'past';
 }

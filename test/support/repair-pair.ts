@@ -14,7 +14,7 @@ import type { PartitionOutcome } from '../../src/node/repair/outcome.ts';
 import { RepairMarks } from '../../src/node/repair/repair-marks.ts';
 import { RepairRows } from '../../src/node/repair/repair-rows.ts';
 import { Responder } from '../../src/node/repair/responder.ts';
-import { Session } from '../../src/node/repair/session.ts';
+import { RepairSession } from '../../src/node/repair/session.ts';
 import type { NodeContext } from '../../src/node/shared/context.ts';
 import { Throttle } from '../../src/node/shared/throttle.ts';
 import type { Storage } from '../../src/ports/storage.ts';
@@ -187,7 +187,7 @@ export class Pair {
     const bytesBefore = this.bytes;
     const messagesBefore = this.messages;
     let ended: { error: CodedError | undefined; outcomes: readonly PartitionOutcome[] } | undefined;
-    const session = new Session(
+    const session = new RepairSession(
       {
         self: from.id,
         peer: to.id,
@@ -195,7 +195,7 @@ export class Pair {
         wide: how.wide ?? false,
         urgent: true,
         rescan: how.rescan ?? false,
-        gives: how.gives ?? false,
+        isPushOnly: how.gives ?? false,
         moves: how.moves ?? false,
         salt: how.salt ?? this.#prng.u32() & 0xffff,
         scanTimeoutMs: 30_000,

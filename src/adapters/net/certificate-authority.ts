@@ -48,7 +48,7 @@ import {
 import { certificatesIn, expiryOf, pathOf, privateKeyIn, subjectOf } from './certificate-chain.ts';
 
 /** A certificate and its key, in PEM. */
-export interface Signed {
+export interface CertificateWithKey {
   readonly cert: string;
   readonly key: string;
 }
@@ -77,7 +77,7 @@ export function makeKey(): string {
 }
 
 /** Creates a self-signed CA for one cluster. */
-export function makeAuthority(clusterName: string): Signed {
+export function makeAuthority(clusterName: string): CertificateWithKey {
   const key = makeKey();
   const name = nameOf(`Dure cluster ${clusterName}`);
   const usage = KeyUsageFlags.keyCertSign | KeyUsageFlags.cRLSign;
@@ -109,7 +109,7 @@ export function makeAuthority(clusterName: string): Signed {
  * @throws Error if the CA or the key is unusable
  */
 export function signNode(
-  authority: Signed,
+  authority: CertificateWithKey,
   nodeId: string,
   publicKey: string,
   days: number = nodeDays,

@@ -80,7 +80,7 @@ export class Audit implements AuditLog {
     return this.#level === 'writes' || this.#level === 'all';
   }
 
-  hears({ fullName, spec, flags }: Command): boolean {
+  isAudited({ fullName, spec, flags }: Command): boolean {
     if (this.#level === 'off') return false;
     if (adminCommands.has(fullName)) return true;
     if (!this.includesKeyCommands || spec.keys === undefined || spec.keys.flags === 'not_key') return false;
@@ -89,17 +89,17 @@ export class Audit implements AuditLog {
 
   /** Records a completed command. @param args including the command name */
   logCommand(
-    asker: Requester,
+    requester: Requester,
     command: Command,
     args: readonly Uint8Array[],
     reply: RespValue | undefined,
   ): void {
-    if (!this.hears(command)) return;
+    if (!this.isAudited(command)) return;
     const hasArguments = args.length >= Math.abs(command.spec.arity);
     const keys = hasArguments && command.spec.keys !== undefined ? keysOf(command, args) : [];
     const outcome = reply instanceof ErrorReply ? reply.code : 'done';
     const detail = hasArguments ? truncated(detailOf(command, args, keys, outcome === 'done')) : '';
-    this.logAction(asker, command.fullName, detail, outcome);
+    this.logAction(requester, command.fullName, detail, outcome);
   }
 
   /** Writes an audit entry. @param outcome `done`, or the error code */

@@ -32,7 +32,7 @@ import type { DenialContext } from './denial-log.ts';
 const noBytes = new Uint8Array(0);
 
 /** The command whose permissions apply to each DURE.TRANSACT step. */
-const commandOfStep: Readonly<Record<Exclude<Step['word'], 'COMMAND'>, string>> = {
+const commandOfStep: Readonly<Record<Exclude<Step['name'], 'COMMAND'>, string>> = {
   EXISTS: 'exists',
   ABSENT: 'exists',
   VERSION: 'dure.get',
@@ -47,7 +47,7 @@ const commandOfStep: Readonly<Record<Exclude<Step['word'], 'COMMAND'>, string>> 
 /** Returns the access request for one step. @param key as the client names it, without the database prefix */
 export function accessRequestOfStep(
   table: CommandLookup,
-  { word, argument }: Omit<Step, 'key'>,
+  { name: word, argument }: Omit<Step, 'key'>,
   key: ByteString,
 ): AccessRequest {
   const [name = noBytes, ...others] =
@@ -67,10 +67,10 @@ export function accessRequestsOf(
   if (command.fullName !== 'dure.transact') return [{ command, args, keys: keysOf(command, args) }];
   const requests: AccessRequest[] = [{ command, args, keys: [] }];
   for (let at = 1; at + 2 < args.length; at += 3) {
-    const word = byteString(args[at + 1]!).toUpperCase() as Step['word'];
-    const isKnown = word === 'COMMAND' || commandOfStep[word] !== undefined;
+    const name = byteString(args[at + 1]!).toUpperCase() as Step['name'];
+    const isKnown = name === 'COMMAND' || commandOfStep[name] !== undefined;
     if (isKnown)
-      requests.push(accessRequestOfStep(table, { word, argument: args[at + 2]! }, byteString(args[at]!)));
+      requests.push(accessRequestOfStep(table, { name, argument: args[at + 2]! }, byteString(args[at]!)));
   }
   return requests;
 }

@@ -38,7 +38,7 @@ const noBytes = new Uint8Array(0);
 export interface UserRegistryOptions {
   readonly node: Pick<NodeApi, 'updateMetadataVersions' | 'onMetadata' | 'monotonic'>;
   readonly table: KnownCommands;
-  readonly facts: Pick<ServerContext, 'sha256' | 'passwordDigest' | 'sessions' | 'poll'>;
+  readonly server: Pick<ServerContext, 'sha256' | 'passwordDigest' | 'sessions' | 'poll'>;
 }
 
 export class UserRegistry {
@@ -55,7 +55,7 @@ export class UserRegistry {
     this.#options = options;
     this.throttle = new LoginThrottle({
       now: () => options.node.monotonic(),
-      poll: (check) => options.facts.poll(check),
+      poll: (check) => options.server.poll(check),
     });
     this.default = new Account(DEFAULT_USER, [this.#defaultRules()]);
     this.#accounts.set(DEFAULT_USER, this.default);
@@ -63,7 +63,7 @@ export class UserRegistry {
   }
 
   #defaultRules(): UserRules {
-    return UserRules.ofDefault(this.#options.table, this.#options.facts);
+    return UserRules.ofDefault(this.#options.table, this.#options.server);
   }
 
   /** Returns all accounts, sorted by name. */
@@ -83,7 +83,7 @@ export class UserRegistry {
 
   /** Returns the digest of usernames and passwords for a `LoginAttempt`. */
   digestOf(credentials: readonly Uint8Array[]): string {
-    return this.#options.facts.sha256(packArguments(credentials));
+    return this.#options.server.sha256(packArguments(credentials));
   }
 
   // Applies the current cluster metadata, after a local or remote change.
@@ -124,12 +124,12 @@ export class UserRegistry {
 
   /** Decodes one version. A version that cannot be decoded grants no permissions. */
   #rulesIn(version: Uint8Array): readonly UserRules[] {
-    const { table, facts } = this.#options;
+    const { table, server } = this.#options;
     try {
-      return unpackArguments(version).map((encoded) => UserRules.decode(encoded, table, facts));
+      return unpackArguments(version).map((encoded) => UserRules.decode(encoded, table, server));
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      return [new UserRules(table, facts)];
+      return [new UserRules(table, server)];
     }
   }
 
@@ -150,7 +150,7 @@ export class UserRegistry {
   }
 
   #sessionsOf(account: Account): readonly Session[] {
-    return [...this.#options.facts.sessions()].filter((session) => session.account === account);
+    return [...this.#options.server.sessions()].filter((session) => session.account === account);
   }
 
   // Changes.
@@ -168,9 +168,9 @@ export class UserRegistry {
       refuse(errorReply(`ERR Unmatched parenthesis in acl selector starting at '${displayText(merged)}'.`));
     }
     const change: VersionsChange = (versions) => {
-      const { table, facts } = this.#options;
+      const { table, server } = this.#options;
       const known = this.#rulesOf(versions);
-      const fresh = name === DEFAULT_USER ? this.#defaultRules() : new UserRules(table, facts);
+      const fresh = name === DEFAULT_USER ? this.#defaultRules() : new UserRules(table, server);
       const changed = (known.length === 0 ? [fresh] : known).map((rules) => {
         for (const word of merged) {
           const problem = rules.apply(word);

@@ -164,7 +164,7 @@ function caching(call: Call): void {
 }
 
 /** Returns the reply to CLIENT GETREDIR: the target's id, 0 without redirection, or -1 if tracking is off. */
-export function redirectionOf({ tracking: state }: Session): number {
+export function trackingRedirectOf({ tracking: state }: Session): number {
   return state === undefined ? -1 : (state.options.redirect?.id ?? 0);
 }
 
@@ -187,7 +187,7 @@ function trackinginfo(call: Call): void {
   call.reply(
     new MapReply([
       ['flags', new SetReply(flagsOf(session.tracking))],
-      ['redirect', redirectionOf(session)],
+      ['redirect', trackingRedirectOf(session)],
       ['prefixes', prefixes],
     ]),
   );
@@ -197,5 +197,5 @@ export const CLIENT_TRACKING_HANDLERS: HandlerTable = {
   'client|tracking': tracking,
   'client|caching': caching,
   'client|trackinginfo': trackinginfo,
-  'client|getredir': (call) => call.reply(redirectionOf(call.session)),
+  'client|getredir': (call) => call.reply(trackingRedirectOf(call.session)),
 };

@@ -9,7 +9,7 @@ import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments
 import type { Call, CommandContext, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import type { Session } from '../core/session.ts';
-import { CLIENT_TRACKING_HANDLERS, redirectionOf } from './client-tracking.ts';
+import { CLIENT_TRACKING_HANDLERS, trackingRedirectOf } from './client-tracking.ts';
 
 const errorName = errorReply('ERR Client names cannot contain spaces, newlines or special characters.');
 /** Limits the CLIENT LIST reply, because names can be long and an id can be repeated. */
@@ -92,7 +92,7 @@ export function describeSession(session: Session, wall: number, monotonic: numbe
     `omem=${link.outputBytesQueued}`,
     `cmd=${session.lastCommand === '' ? 'NULL' : session.lastCommand}`,
     `user=${session.authenticated ? session.account.name : '(superuser)'}`,
-    `redir=${redirectionOf(session)}`,
+    `redir=${trackingRedirectOf(session)}`,
     `resp=${session.protocol}`,
     `lib-name=${session.libraryName}`,
     `lib-ver=${session.libraryVersion}`,

@@ -104,7 +104,7 @@ export const ERROR_DESCRIPTIONS: Readonly<Record<ErrorCode, ErrorDescription>> =
 };
 
 /** Matches messages (of storage and limits) that already state that the request had no effect. */
-const saysNothingWasDone = /nothing was (written|done|flushed|changed)/;
+const nothingDonePattern = /nothing was (written|done|flushed|changed)/;
 
 /** Converts a node error to a reply. */
 export function replyOfError(error: CodedError): ErrorReply {
@@ -115,7 +115,7 @@ export function replyOfError(error: CodedError): ErrorReply {
     );
   }
   const description = ERROR_DESCRIPTIONS[error.code];
-  const statesOutcome = error.outcome !== 'fail' || saysNothingWasDone.test(error.message);
+  const statesOutcome = error.outcome !== 'fail' || nothingDonePattern.test(error.message);
   const nothing = statesOutcome ? '' : '; nothing was written';
   const statesAdvice = description.advice === '' || error.message.endsWith(description.advice);
   const advice = statesAdvice ? '' : `; ${description.advice}`;

@@ -20,7 +20,7 @@ export interface Setting {
   /** Applies a value that `problem` accepted. `done` receives the reason if that fails. */
   set?(value: string, done: (problem?: string) => void): void;
   /** For a read-only parameter: how to change it instead. */
-  readonly instead?: string;
+  readonly readOnlyHint?: string;
 }
 
 /** Statistics of the process and its sockets. Counters cover the time since startup or the last RESETSTAT. */

@@ -60,7 +60,7 @@ export interface SessionOptions {
 }
 
 /** The most writes tracked individually for WAIT. Older ones are folded into a minimum. */
-const writesKept = 64;
+const trackedWritesMax = 64;
 
 export class Session {
   readonly id: number;
@@ -175,7 +175,7 @@ export class Session {
       return;
     }
     this.#writes.push(progress);
-    if (this.#writes.length > writesKept) this.#foldWrites(writesKept / 2);
+    if (this.#writes.length > trackedWritesMax) this.#foldWrites(trackedWritesMax / 2);
   }
 
   /**

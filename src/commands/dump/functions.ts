@@ -12,7 +12,7 @@ const version = 10;
 const bytesMax = 64 * 1024 * 1024;
 
 /** Serializes the sources of all libraries. */
-export function dumpOf(sources: readonly Uint8Array[]): Uint8Array {
+export function dumpOfLibraries(sources: readonly Uint8Array[]): Uint8Array {
   const writer = new RdbWriter(sources.reduce((sum, source) => sum + 10 + source.length, 0));
   for (const source of sources) {
     writer.u8(opcode);

@@ -120,23 +120,23 @@ function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
     case undefined:
       return refuse(errorStep);
     case 'VERSION':
-      return { key, word: step, argument: contextOf(argument) };
+      return { key, name: step, argument: contextOf(argument) };
     case 'INCRBY':
       integerOf(argument);
-      return { key, word: step, argument };
+      return { key, name: step, argument };
     case 'PEXPIRE':
       if (integerOf(argument) <= 0) refuse(expireTimeError('dure.transact'));
-      return { key, word: step, argument };
+      return { key, name: step, argument };
     case 'COMMAND': {
       const [name = empty] = unpackArguments(argument);
       if (!COLLECTION_COMMANDS.has(byteString(name))) refuse(errorStep);
-      return { key, word: step, argument };
+      return { key, name: step, argument };
     }
     case 'SET':
     case 'VALUE':
-      return { key, word: step, argument };
+      return { key, name: step, argument };
     default:
-      return argument.length === 0 ? { key, word: step, argument: empty } : refuse(errorStep);
+      return argument.length === 0 ? { key, name: step, argument: empty } : refuse(errorStep);
   }
 }
 

@@ -232,8 +232,8 @@ class SearchParser {
 
   #check(): void {
     const { from, stores } = this.#form;
-    const isShown = ['WITHDIST', 'WITHHASH', 'WITHCOORD'].some((word) => this.#flags.has(word));
-    if (isShown && (this.#stores || stores === 'always')) {
+    const hasWithOption = ['WITHDIST', 'WITHHASH', 'WITHCOORD'].some((word) => this.#flags.has(word));
+    if (hasWithOption && (this.#stores || stores === 'always')) {
       const subject = stores === 'always' ? 'GEOSEARCHSTORE' : 'STORE option in GEORADIUS';
       refuse(errorReply(`ERR ${subject} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`));
     }

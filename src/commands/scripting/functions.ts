@@ -11,7 +11,7 @@ import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from
 import { isWord, refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { dumpOf, sourcesOf } from '../dump/functions.ts';
+import { dumpOfLibraries, sourcesOf } from '../dump/functions.ts';
 import { checkKeys, ERROR_NOT_BUSY, runScriptOf } from './commands.ts';
 import {
   encodeLibrary,
@@ -224,7 +224,7 @@ export const FUNCTIONS_HANDLERS: HandlerTable = {
   'function|flush': flush,
   'function|list': list,
   'function|dump': (call) =>
-    call.reply(dumpOf([...librariesOf(call).all.values()].map(({ source }) => source))),
+    call.reply(dumpOfLibraries([...librariesOf(call).all.values()].map(({ source }) => source))),
   'function|restore': restore,
   'function|stats': stats,
   'function|kill': () => refuse(ERROR_NOT_BUSY),

@@ -6,8 +6,8 @@
 import type { Setting } from '../core/server-context.ts';
 
 /** Creates a parameter that cannot be changed at run time. */
-export function fixedSetting(name: string, get: () => string, instead?: string): Setting {
-  return instead === undefined ? { name, get } : { name, get, instead };
+export function fixedSetting(name: string, get: () => string, readOnlyHint?: string): Setting {
+  return readOnlyHint === undefined ? { name, get } : { name, get, readOnlyHint };
 }
 
 /** Creates an integer parameter with inclusive bounds. */

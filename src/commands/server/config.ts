@@ -44,7 +44,7 @@ function set(call: Call): void {
       refuse(errorReply(`ERR Unknown option or number of arguments for CONFIG SET - '${given}'`));
     }
     if (setting.set === undefined) {
-      const instead = setting.instead === undefined ? '' : `: ${setting.instead}`;
+      const instead = setting.readOnlyHint === undefined ? '' : `: ${setting.readOnlyHint}`;
       refuse(failure(given, `can't set immutable config${instead}`));
     }
     if (changes.has(setting)) refuse(failure(given, 'duplicate parameter'));

@@ -58,17 +58,20 @@ class InfoSnapshot {
 
 type SectionBuilder = (context: CommandContext, values: InfoSnapshot) => readonly Field[];
 
-function server({ node, server: facts }: CommandContext, { server: values }: InfoSnapshot): readonly Field[] {
+function server(
+  { node, server: serverContext }: CommandContext,
+  { server: values }: InfoSnapshot,
+): readonly Field[] {
   const uptime = Math.max(0, Math.floor((node.wall() - values.startedAt) / 1000));
   return [
     ['redis_version', REDIS_VERSION],
     ['redis_mode', 'cluster'],
-    ['dure_version', facts.version],
+    ['dure_version', serverContext.version],
     ['dure_runtime', values.runtime],
     ['os', values.platform],
     ['arch_bits', 64],
     ['process_id', values.processId],
-    ['run_id', facts.runId],
+    ['run_id', serverContext.runId],
     ['tcp_port', values.tcpPort],
     ['server_time_usec', `${node.wall()}000`],
     ['uptime_in_seconds', uptime],

@@ -62,14 +62,14 @@ export type StepName = (typeof STEP_NAMES)[number];
 
 export interface Step {
   readonly key: ByteString;
-  readonly word: StepName;
+  readonly name: StepName;
   /** Empty if the step takes no argument. */
   readonly argument: Uint8Array;
 }
 
 export type StepResult = Uint8Array | bigint | null;
 
-export interface Transacted {
+export interface TransactResult {
   /**
    * The indices of the steps whose precondition failed, or of the one action that failed (such as GET or
    * INCRBY on the wrong type). If empty, all steps were applied; otherwise none was.
@@ -97,7 +97,7 @@ export type CommandRunner = (
 const resultBytesMax = 8 * 1024 * 1024;
 
 function encodeSteps(steps: readonly Step[]): readonly Uint8Array[] {
-  return steps.flatMap(({ key, word, argument }) => [bytesOf(key), bytesOf(word), argument]);
+  return steps.flatMap(({ key, name, argument }) => [bytesOf(key), bytesOf(name), argument]);
 }
 
 function decodeSteps(args: readonly Uint8Array[]): readonly Step[] {
@@ -109,7 +109,7 @@ function decodeSteps(args: readonly Uint8Array[]): readonly Step[] {
       const message = `this node does not know the step ${word} of a transaction; nothing was written`;
       throw new CodedError('unsupported', 'fail', message);
     }
-    steps.push({ key: byteString(args[at]!), word: known, argument: args[at + 2]! });
+    steps.push({ key: byteString(args[at]!), name: known, argument: args[at + 2]! });
   }
   return steps;
 }
@@ -123,8 +123,8 @@ function exists(view: KeysView, key: ByteString): boolean {
 }
 
 /** Returns true if a step's precondition held before the batch, or if the step is not a precondition. */
-function preconditionHolds(view: KeysView, { key, word, argument }: Step): boolean {
-  switch (word) {
+function preconditionHolds(view: KeysView, { key, name, argument }: Step): boolean {
+  switch (name) {
     case 'EXISTS':
       return exists(view, key);
     case 'ABSENT':
@@ -198,13 +198,13 @@ class WriteBuffer {
   }
 
   /** Records the keyspace events that a step is about to cause. */
-  recordEvents({ key, word }: Step): void {
-    const event = events[word];
+  recordEvents({ key, name }: Step): void {
+    const event = events[name];
     if (event === undefined) return;
     const pending = this.#pending.get(key);
     const existed = pending === undefined ? exists(this.#view, key) : pending.body !== undefined;
     if (existed) this.events.push(bytesOf(key), event);
-    else if (word === 'SET' || word === 'INCRBY') this.events.push(bytesOf(key), 'new', bytesOf(key), event);
+    else if (name === 'SET' || name === 'INCRBY') this.events.push(bytesOf(key), 'new', bytesOf(key), event);
   }
 
   /** Buffers a write that derives from the current value. */
@@ -213,8 +213,8 @@ class WriteBuffer {
   }
 
   /** Executes a step, and returns its result, or undefined if it fails. */
-  execute({ key, word, argument }: Step): StepResult | undefined {
-    switch (word) {
+  execute({ key, name, argument }: Step): StepResult | undefined {
+    switch (name) {
       case 'GET': {
         const current = this.#get(key);
         if (current === undefined) return null;
@@ -291,7 +291,7 @@ type Reply = readonly [readonly number[], readonly StepResult[], (readonly (Uint
 
 type TransactDone = (
   error: CodedError | undefined,
-  transacted: Transacted | undefined,
+  transacted: TransactResult | undefined,
   progress: WriteProgress | undefined,
 ) => void;
 

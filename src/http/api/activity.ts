@@ -75,7 +75,7 @@ export interface ActivityResponse {
   readonly changeAskedBy?: { readonly user: string; readonly from: string };
 }
 
-const slowShown = 10;
+const slowCommandsMax = 10;
 
 export function addActivityRoute(
   app: FastifyInstance,
@@ -96,7 +96,7 @@ function changeRequester(
   { lastChange }: Authenticator,
 ): Pick<ActivityResponse, 'changeAskedBy'> {
   if (lastChange === undefined || lastChange.id !== topology.change?.id) return {};
-  const { user, from } = lastChange.asker;
+  const { user, from } = lastChange.requester;
   return { changeAskedBy: { user: textOf(user), from } };
 }
 
@@ -125,7 +125,7 @@ function activityResponse(node: NodeApi, { statistics, table }: ActivitySources)
       db: databaseOf(key),
       ...rates,
     })),
-    slow: statistics.slowLog.last(slowShown).map((entry) => {
+    slow: statistics.slowLog.last(slowCommandsMax).map((entry) => {
       const { amount, ...command } = loggedCommand(entry);
       return { ...command, milliseconds: amount / 1000 };
     }),
@@ -155,6 +155,6 @@ function largest({ largeRequests, largeReplies }: Statistics, table: CommandLook
   const byKey = new Map(all.toReversed().map((each) => [each.command.split(' ')[1], each]));
   return [...byKey.values()]
     .sort((a, b) => b.amount - a.amount)
-    .slice(0, slowShown)
+    .slice(0, slowCommandsMax)
     .map(({ amount, ...command }) => ({ ...command, bytes: amount }));
 }

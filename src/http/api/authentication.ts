@@ -16,7 +16,7 @@ import type { Requester } from '../../commands/core/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { Account, DEFAULT_USER, OWNER } from '../../users/account.ts';
 import { Problem } from './problem.ts';
-import { type Commands, UserNode } from './user-node.ts';
+import { type AccessContext, UserNode } from './user-node.ts';
 
 interface Credentials {
   readonly name: ByteString;
@@ -48,17 +48,17 @@ type Login = Account | undefined | 'throttled';
 
 export class Authenticator {
   readonly #node: NodeApi;
-  readonly #commands: Commands | undefined;
+  readonly #access: AccessContext | undefined;
   readonly #nodes: WeakMap<FastifyRequest, UserNode> = new WeakMap();
   /** The `Authorization` header of each connection's last successful login. */
   readonly #accepted: WeakMap<Socket, string> = new WeakMap();
   /** The last membership change that was started by a request to this node. */
-  lastChange: { readonly id: number; readonly asker: Requester } | undefined = undefined;
+  lastChange: { readonly id: number; readonly requester: Requester } | undefined = undefined;
 
-  /** @param commands if undefined, access control is disabled */
-  constructor(node: NodeApi, commands: Commands | undefined) {
+  /** @param access if undefined, access control is disabled */
+  constructor(node: NodeApi, access: AccessContext | undefined) {
     this.#node = node;
-    this.#commands = commands;
+    this.#access = access;
   }
 
   /** The node's size limit for a key and its value, from which routes derive their body limits. */
@@ -68,7 +68,7 @@ export class Authenticator {
 
   /** True if every user needs a password. */
   get requiresPassword(): boolean {
-    return this.#commands?.users.default.isOpen === false;
+    return this.#access?.users.default.isOpen === false;
   }
 
   /**
@@ -114,13 +114,13 @@ export class Authenticator {
 
   #nodeOf({ socket }: FastifyRequest, account: Account): UserNode {
     const address = `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
-    return new UserNode(this.#node, { account, address }, this.#commands);
+    return new UserNode(this.#node, { account, address }, this.#access);
   }
 
   /** @param mode `submit` may wait for the throttle; `tryNow` does not */
   #accountOf({ headers, socket }: FastifyRequest, mode: 'submit' | 'tryNow'): Login | Promise<Login> {
-    if (this.#commands === undefined) return OWNER;
-    const { users } = this.#commands;
+    if (this.#access === undefined) return OWNER;
+    const { users } = this.#access;
     const { authorization = '' } = headers;
     const credentials = credentialsOf(authorization);
     const isKnownUser = credentials !== undefined && users.find(credentials.name) !== undefined;
@@ -149,7 +149,7 @@ export class Authenticator {
     authorization: string,
     { name, password }: Credentials,
   ): Account | undefined {
-    const { users, scripts } = this.#commands!;
+    const { users, scripts } = this.#access!;
     const account = users.authenticate(name, password);
     if (account !== undefined) {
       this.#accepted.set(socket, authorization);

@@ -11,7 +11,13 @@ import type { Log } from '../../ports/log.ts';
 import type { Authenticator } from './authentication.ts';
 import { etagOf, type Precondition, preconditionOf, UNCONDITIONAL } from './etag.ts';
 import { keyOfJson, storedKey } from './key.ts';
-import { deleteKey, isIdempotent, type Options, putValue, readVersions } from './operations.ts';
+import {
+  deleteKey,
+  isIdempotent,
+  putValue,
+  type ResolvedRequestOptions,
+  readVersions,
+} from './operations.ts';
 import {
   bytesOfOperation,
   operationsBytesMax,
@@ -109,7 +115,7 @@ async function execute(
   operation: BatchOperation,
   values: OperationValues,
   condition: Precondition,
-  options: Options,
+  options: ResolvedRequestOptions,
 ): Promise<string> {
   if (operation.op === 'get') return get(node, key, operation, options);
   if (operation.op === 'delete') {
@@ -125,7 +131,7 @@ async function get(
   node: UserNode,
   key: ByteString,
   { as, siblings }: Extract<BatchOperation, { op: 'get' }>,
-  options: Options,
+  options: ResolvedRequestOptions,
 ): Promise<string> {
   const read = await readVersions(node, key, options);
   const [newest] = read.versions;

@@ -70,28 +70,27 @@ export interface DataApiDependencies {
   readonly activity?: ActivitySources | undefined;
 }
 
-export function addDataApi(app: FastifyInstance, parts: DataApiDependencies): void {
-  if (parts.data) {
+export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): void {
+  if (deps.data) {
     app.get('/openapi.json', (_request, reply) => {
-      const secured = parts.authenticator.requiresPassword;
-      return reply.type('application/json').send(JSON.stringify(openApiDocument({ ...parts, secured })));
+      const secured = deps.authenticator.requiresPassword;
+      return reply.type('application/json').send(JSON.stringify(openApiDocument({ ...deps, secured })));
     });
   }
   app.register(
     async (scope) => {
-      addHooks(scope, parts);
-      addTopologyRoutes(scope, parts.authenticator);
-      addDrainRoute(scope, parts.authenticator, parts.drain);
-      addJoinTokenRoute(scope, parts.authenticator, parts.peers);
-      if (parts.activity !== undefined)
-        addActivityRoute(scope, parts.node, parts.authenticator, parts.activity);
-      if (!parts.data) return;
-      addKeyRoutes(scope, parts.authenticator);
-      addListRoute(scope, parts.authenticator);
-      addBatchRoute(scope, parts.authenticator, parts.log);
-      addTransactionRoute(scope, parts.authenticator);
-      addPolicyRoutes(scope, parts.authenticator);
-      addMessageRoutes(scope, parts.authenticator);
+      addHooks(scope, deps);
+      addTopologyRoutes(scope, deps.authenticator);
+      addDrainRoute(scope, deps.authenticator, deps.drain);
+      addJoinTokenRoute(scope, deps.authenticator, deps.peers);
+      if (deps.activity !== undefined) addActivityRoute(scope, deps.node, deps.authenticator, deps.activity);
+      if (!deps.data) return;
+      addKeyRoutes(scope, deps.authenticator);
+      addListRoute(scope, deps.authenticator);
+      addBatchRoute(scope, deps.authenticator, deps.log);
+      addTransactionRoute(scope, deps.authenticator);
+      addPolicyRoutes(scope, deps.authenticator);
+      addMessageRoutes(scope, deps.authenticator);
     },
     { prefix: '/v1' },
   );

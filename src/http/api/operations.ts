@@ -21,10 +21,14 @@ import { Problem } from './problem.ts';
 import type { UserNode } from './user-node.ts';
 
 /** Request options with the effective policy. */
-export type Options = RequestOptions & { readonly policy: Policy };
+export type ResolvedRequestOptions = RequestOptions & { readonly policy: Policy };
 
 /** Reads a key's versions. A collection is returned as one JSON value. */
-export function readVersions(node: UserNode, key: ByteString, options: Options): Promise<Versions> {
+export function readVersions(
+  node: UserNode,
+  key: ByteString,
+  options: ResolvedRequestOptions,
+): Promise<Versions> {
   return new Promise((resolve, reject) => {
     readVersionsAsJson(node, key, options, (error, read) =>
       error === undefined ? resolve(read!) : reject(error),
@@ -43,7 +47,7 @@ function update(
   key: ByteString,
   operation: string,
   args: readonly Uint8Array[],
-  options: Options,
+  options: ResolvedRequestOptions,
 ): Promise<UpdateReply> {
   return new Promise((resolve, reject) => {
     node.update(key, operation, args, options, (error, reply) => {
@@ -64,7 +68,7 @@ export function toHttpError(error: CodedError): Error {
   );
 }
 
-function isSiblings({ policy }: Options): boolean {
+function isSiblings({ policy }: ResolvedRequestOptions): boolean {
   return policy.conflicts === 'siblings';
 }
 
@@ -72,7 +76,7 @@ function isSiblings({ policy }: Options): boolean {
  * Returns true if the write can safely be applied twice. A repeated conditional write would fail on its own
  * first attempt, and under `siblings` it would add a second sibling.
  */
-export function isIdempotent(condition: Precondition, options: Options): boolean {
+export function isIdempotent(condition: Precondition, options: ResolvedRequestOptions): boolean {
   return condition.kind === 'any' && !isSiblings(options);
 }
 
@@ -107,7 +111,7 @@ async function contextOf(
   node: UserNode,
   key: ByteString,
   { contexts, alive }: Extract<Precondition, { kind: 'seen' }>,
-  options: Options,
+  options: ResolvedRequestOptions,
 ): Promise<Uint8Array> {
   // A bare context is not filtered, so that the node reports what is wrong with a miscopied one.
   const [first, ...others] = alive ? contexts.filter((each) => belongsToKey(key, each)) : contexts;
@@ -131,7 +135,7 @@ export async function putValue(
   value: Uint8Array,
   expireAt: number,
   condition: Precondition,
-  options: Options,
+  options: ResolvedRequestOptions,
 ): Promise<void> {
   const body: RowBody = { kind: KIND_STRING, value, expireAt };
   const expiry = bytesOf(String(expireAt));
@@ -167,7 +171,7 @@ export async function deleteKey(
   node: UserNode,
   key: ByteString,
   condition: Precondition,
-  options: Options,
+  options: ResolvedRequestOptions,
 ): Promise<void> {
   switch (condition.kind) {
     case 'any':

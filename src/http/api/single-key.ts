@@ -29,7 +29,13 @@ import {
 } from './etag.ts';
 import { KEY_ROUTE, keyOfUrl, storedKey } from './key.ts';
 import { compactJson, MEDIA_TYPES, negotiateRepresentation, WHITESPACE_BYTES_MAX } from './media.ts';
-import { deleteKey, isIdempotent, type Options, putValue, readVersions } from './operations.ts';
+import {
+  deleteKey,
+  isIdempotent,
+  putValue,
+  type ResolvedRequestOptions,
+  readVersions,
+} from './operations.ts';
 import { markIdempotent, Problem } from './problem.ts';
 import { expireAtOf, optionsOf } from './request-options.ts';
 import { type ConsistencyQuery, type GetQuery, QUERIES, validate } from './schemas.ts';
@@ -123,7 +129,12 @@ function preconditionOfRequest({ headers }: FastifyRequest): Precondition {
  * Adds the `Dure-Context` header to the options. It gives the write a causal context without making it
  * conditional.
  */
-function optionsFor(node: UserNode, key: string, query: ConsistencyQuery, request: FastifyRequest): Options {
+function optionsFor(
+  node: UserNode,
+  key: string,
+  query: ConsistencyQuery,
+  request: FastifyRequest,
+): ResolvedRequestOptions {
   const options = optionsOf(node, key, query);
   const context = headerOf(request, 'dure-context');
   return context === undefined ? options : { ...options, context: parseContext(context) };

@@ -119,7 +119,7 @@ async function change(
   return new Promise((resolve, reject) => {
     node.changeTopology(topologyRequest, (error, topology, warnings = []) => {
       const id = topology?.change?.id;
-      if (id !== undefined && id !== before) authenticator.lastChange = { id, asker: node.requester };
+      if (id !== undefined && id !== before) authenticator.lastChange = { id, requester: node.requester };
       if (error !== undefined) reject(error);
       else resolve({ ...topologyResponse(node), ...(warnings.length > 0 ? { warnings } : {}) });
     });

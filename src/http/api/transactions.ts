@@ -14,7 +14,7 @@ import {
   type Step,
   type StepName,
   type StepResult,
-  type Transacted,
+  type TransactResult,
   transact,
 } from '../../commands/transactions/conditional-batch.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
@@ -62,13 +62,13 @@ async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   if (failed.length > 0) throw problemOfSteps(failed.map((stepIndex) => steps[stepIndex]!));
   const resultTexts = operations.map((operation, at) => {
     // An operation's result is that of its last step other than PEXPIRE. The earlier steps are preconditions.
-    const stepIndex = steps.findLastIndex((step) => step.operation === at && step.word !== 'PEXPIRE');
+    const stepIndex = steps.findLastIndex((step) => step.operation === at && step.name !== 'PEXPIRE');
     return formatResult(operation, results[stepIndex]!);
   });
   return reply.type('application/json').send(`{"results":[${resultTexts.join(',')}]}`);
 }
 
-function execute(node: UserNode, steps: readonly Step[], options: RequestOptions): Promise<Transacted> {
+function execute(node: UserNode, steps: readonly Step[], options: RequestOptions): Promise<TransactResult> {
   return new Promise((resolve, reject) => {
     transact(node, steps, options, (error, transacted) => {
       if (error === undefined) resolve(transacted!);
@@ -86,7 +86,7 @@ function stepsOf(
   db: number | undefined,
 ): readonly Step[] {
   const key = storedKey(keyOfJson(operation), db);
-  const step = (word: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
+  const step = (name: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, name, argument });
   const command = (...words: readonly Uint8Array[]): readonly Step[] => [
     step('COMMAND', packArguments(words)),
   ];
@@ -124,7 +124,7 @@ function plainSteps(
   values: ParsedOperations<TransactionOperation>['values'],
   at: number,
 ): readonly Step[] {
-  const step = (word: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
+  const step = (name: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, name, argument });
   const preconditions = preconditionSteps(key, preconditionOf(operation), at);
   switch (operation.op) {
     case 'put': {
@@ -149,7 +149,7 @@ function plainSteps(
  * Returns the steps that check a precondition. @throws Problem if the ETags cannot be used in a transaction
  */
 function preconditionSteps(key: ByteString, condition: Precondition, at: number): readonly Step[] {
-  const step = (word: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, word, argument });
+  const step = (name: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, name, argument });
   switch (condition.kind) {
     case 'any':
       return [];
@@ -191,9 +191,9 @@ function transactionFailed(
 function problemOfSteps(failed: readonly OperationStep[]): Problem {
   // If several steps of one operation failed, report only the first.
   const firsts = failed.filter(({ operation }, at) => failed[at - 1]?.operation !== operation);
-  const isTypeError = failed.some(({ word }) => word === 'INCRBY' || word === 'GET' || word === 'COMMAND');
+  const isTypeError = failed.some(({ name }) => name === 'INCRBY' || name === 'GET' || name === 'COMMAND');
   return transactionFailed(
-    firsts.map(({ operation, word }) => ({ operation, detail: details[word]! })),
+    firsts.map(({ operation, name }) => ({ operation, detail: details[name]! })),
     isTypeError ? 'wrong-type' : 'precondition-failed',
   );
 }

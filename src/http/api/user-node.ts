@@ -35,7 +35,7 @@ import { formatDenial } from '../../users/permissions.ts';
 import { Problem } from './problem.ts';
 
 /** The users, command table, ACL log and audit log, shared with the Redis listener. */
-export type Commands = Pick<CommandContext, 'users' | 'table' | 'scripts' | 'audit'>;
+export type AccessContext = Pick<CommandContext, 'users' | 'table' | 'scripts' | 'audit'>;
 
 /** The account and remote address of a request. */
 export interface Caller {
@@ -64,15 +64,15 @@ type AuditOutcome = (code: string | undefined) => void;
 export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsubscribe'> {
   readonly #node: NodeApi;
   readonly #caller: Caller;
-  readonly #commands: Commands | undefined;
+  readonly #access: AccessContext | undefined;
   /** Maps each subscriber to the wrapper that filters its messages by permission. */
   readonly #filters: Map<Subscriber, Subscriber> = new Map();
 
-  /** @param commands if undefined, access control is disabled */
-  constructor(node: NodeApi, caller: Caller, commands: Commands | undefined) {
+  /** @param access if undefined, access control is disabled */
+  constructor(node: NodeApi, caller: Caller, access: AccessContext | undefined) {
     this.#node = node;
     this.#caller = caller;
-    this.#commands = commands;
+    this.#access = access;
   }
 
   /**
@@ -85,9 +85,9 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   #authorize(...tokens: readonly ByteString[]): AuditOutcome | undefined {
     const { account, address } = this.#caller;
     const { permissions } = account;
-    const audit = this.#commands?.audit;
+    const audit = this.#access?.audit;
     if (permissions === undefined && audit?.includesKeyCommands !== true) return undefined;
-    const { table, scripts } = this.#commands!;
+    const { table, scripts } = this.#access!;
     const requested = accessRequestsOf(table, tokens.map(bytesOf));
     const auditOutcome: AuditOutcome = (code) => {
       const reply = code === undefined ? undefined : new ErrorReply(code, '');
@@ -109,7 +109,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   /** Writes a cluster management action, which has no equivalent command, to the audit log. */
   #audit(action: string, detail: string, code?: string): void {
-    this.#commands?.audit?.logAction(this.requester, action, detail, code ?? 'done');
+    this.#access?.audit?.logAction(this.requester, action, detail, code ?? 'done');
   }
 
   // Needs no permission.
@@ -269,7 +269,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     const { permissions } = this.#caller.account;
     if (permissions === undefined) return true;
     return (
-      firstDenial(permissions, accessRequestsOf(this.#commands!.table, commandOfPolicies.map(bytesOf))) ===
+      firstDenial(permissions, accessRequestsOf(this.#access!.table, commandOfPolicies.map(bytesOf))) ===
       undefined
     );
   }

@@ -22,7 +22,7 @@ import type { Decision } from '../../autoscale/decision-log.ts';
 import { LoadSampler } from '../../autoscale/samples.ts';
 import type { ClusterSnapshot, MetricsPoller } from './metrics-poller.ts';
 import type { Instance, Provisioner } from './provisioner.ts';
-import { situationOf } from './situation.ts';
+import { scalingStateOf } from './scaling-state.ts';
 
 /** An attempted scaling action and its outcome. */
 export interface ScalingAction {
@@ -54,7 +54,7 @@ export interface AutoscalerOptions {
 export class Autoscaler {
   readonly #options: AutoscalerOptions;
   readonly #now: () => number;
-  readonly #meters: LoadSampler = new LoadSampler();
+  readonly #samplers: LoadSampler = new LoadSampler();
   /** The most recently requested instance, and the epoch in which it was requested. */
   #requested: ReadonlyMap<string, number> = new Map();
 
@@ -86,7 +86,7 @@ export class Autoscaler {
     const members = nodes.map(({ id }) => id);
     // Without a list of instances, assume one removable instance per member.
     const instances = Array.isArray(listed) ? listed : members.map((id) => ({ id, removable: true }));
-    const { inProgress, progress, obstacle, left } = situationOf(
+    const { inProgress, progress, obstacle, left } = scalingStateOf(
       snapshot,
       instances,
       this.#requested,
@@ -96,7 +96,7 @@ export class Autoscaler {
       epoch: snapshot.topology?.epoch,
       nodes,
       replicas: snapshot.topology?.replicas ?? 1,
-      underWay: inProgress,
+      changeInProgress: inProgress,
       progress,
       obstacle:
         listed instanceof Error
@@ -115,7 +115,7 @@ export class Autoscaler {
   }
 
   #nodesOf({ topology, readings }: ClusterSnapshot): ReturnType<LoadSampler['read']> {
-    return topology === undefined ? [] : this.#meters.read(topology.members, readings);
+    return topology === undefined ? [] : this.#samplers.read(topology.members, readings);
   }
 
   async #execute(

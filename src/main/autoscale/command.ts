@@ -93,7 +93,7 @@ async function provisionerOf({ statefulSet, namespace }: AutoscaleOptions): Prom
 }
 
 /** The components of an autoscaler. */
-export interface AutoscalerParts {
+export interface AutoscalerDependencies {
   readonly config: AutoscaleConfig;
   readonly controller: Controller;
   readonly poller: MetricsPoller;
@@ -103,7 +103,7 @@ export interface AutoscalerParts {
 
 /** Creates an autoscaler that writes its decisions and actions to `out`. */
 export function autoscalerOf(
-  { config, controller, poller, provisioner, endpoints }: AutoscalerParts,
+  { config, controller, poller, provisioner, endpoints }: AutoscalerDependencies,
   { dryRun, json }: { readonly dryRun: boolean; readonly json: boolean },
   out: Output,
 ): Autoscaler {

@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
 import { AUTOSCALE_DEFAULTS, type AutoscaleSettings, settingsProblems } from '../../autoscale/settings.ts';
-import { type Problem, suggestion } from '../config/sources.ts';
+import { type ConfigProblem, suggestion } from '../config/sources.ts';
 import { bytes, duration, integer, number, show, type ValueType } from '../config/values.ts';
 
 export interface AutoscaleConfig extends AutoscaleSettings {
@@ -100,9 +100,9 @@ export interface AutoscaleSources {
 export function loadAutoscale(sources: AutoscaleSources): {
   /** Undefined if there are problems. */
   readonly config: AutoscaleConfig | undefined;
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ConfigProblem[];
 } {
-  const problems: Problem[] = [];
+  const problems: ConfigProblem[] = [];
   const config: Record<string, number> = { ...defaults };
   const assign = (name: keyof AutoscaleConfig, value: unknown, where: string): void => {
     const [, kind] = definitions[name];
@@ -129,7 +129,7 @@ export function loadAutoscale(sources: AutoscaleSources): {
   return { config: problems.length === 0 ? merged : undefined, problems };
 }
 
-function readFile(path: string, problems: Problem[]): Readonly<Record<string, unknown>> {
+function readFile(path: string, problems: ConfigProblem[]): Readonly<Record<string, unknown>> {
   if (path === '') return {};
   try {
     const tree: unknown = parse(readFileSync(path, 'utf8')) ?? {};

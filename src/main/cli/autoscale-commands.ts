@@ -4,7 +4,7 @@ import { Command, Option } from 'commander';
 import type { LocalAutoscale } from '../autoscale/local.ts';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../autoscale/settings.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import type { Problem } from '../config/sources.ts';
+import type { ConfigProblem } from '../config/sources.ts';
 import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
 
 /** Adds a flag for each autoscaler setting. */
@@ -36,7 +36,7 @@ export function autoscaleFlagsOf(command: Command): Map<string, string> {
  */
 export function localAutoscaleOf(command: Command): {
   readonly autoscale: LocalAutoscale | undefined;
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ConfigProblem[];
 } {
   const { autoscale, autoscaleDryRun, autoscaleSettings } = command.opts<ParsedOptions>();
   const flags = autoscaleFlagsOf(command);

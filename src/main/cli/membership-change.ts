@@ -74,7 +74,7 @@ export async function runNodeChange(
   const call = callOf(command);
   if (options.plan) return printPlan(addressesOf(snapshot), call, login, options.json, streams);
   const result = await callWithFailover<TopologyResponse>(addressesOf(snapshot), call, login);
-  if (!('body' in result)) return complain(result.problems, streams);
+  if (!('body' in result)) return printProblems(result.problems, streams);
   const { phase, epoch, change } = result.body;
   // A request for the current state starts no change; `change` then describes an earlier one.
   const isNoOp =
@@ -104,13 +104,13 @@ async function printPlan(
     { ...call, path: `${call.path}?plan=true` },
     login,
   );
-  if (!('body' in result)) return complain(result.problems, streams);
+  if (!('body' in result)) return printProblems(result.problems, streams);
   streams.out.write(json ? `${JSON.stringify(result.body)}\n` : formatPlan(result.body));
   return 0;
 }
 
 /** Prints the problems. Returns the exit code. */
-function complain(problems: readonly string[], streams: Streams): number {
+function printProblems(problems: readonly string[], streams: Streams): number {
   for (const problem of deduplicate(problems)) streams.stderr.write(`dure: ${problem}\n`);
   return EXIT.failed;
 }
@@ -160,9 +160,9 @@ export async function runNodeList(
     return 0;
   }
   streams.out.write(membersTable(latest));
-  const sum = rebalanceProgressOf(answers);
-  if (latest.phase !== 'steady') streams.out.write(`\n${changeLine(latest, sum)}\n`);
-  const advice = waitAdvice(sum, latest);
+  const progress = rebalanceProgressOf(answers);
+  if (latest.phase !== 'steady') streams.out.write(`\n${changeLine(latest, progress)}\n`);
+  const advice = waitAdvice(progress, latest);
   if (advice !== '') streams.out.write(`${advice}\n`);
   return 0;
 }
@@ -260,8 +260,8 @@ async function watch(
       waitingSince = all.waitsFor.length === 0 ? 0 : waitingSince || now;
       const isWaiting = waitingSince > 0 && now - waitingSince > adviceAfterMs;
       // Acknowledgements take a moment to propagate, so do not report short waits.
-      const sum = isWaiting ? all : { ...all, waitsFor: [] };
-      display.show(latest, sum, waitAdvice(sum, latest));
+      const progress = isWaiting ? all : { ...all, waitsFor: [] };
+      display.show(latest, progress, waitAdvice(progress, latest));
     }
     await delay(pollIntervalMs);
   }
@@ -282,11 +282,11 @@ class ChangeDisplay {
     this.#line = new ProgressLine(out);
   }
 
-  show(answer: TopologyResponse, sum: RebalanceProgress, advice: string): void {
-    this.#bytes = Math.max(this.#bytes, sum.bytes);
+  show(answer: TopologyResponse, progress: RebalanceProgress, advice: string): void {
+    this.#bytes = Math.max(this.#bytes, progress.bytes);
     if (this.#json) {
       const { epoch, phase, change } = answer;
-      this.#out.write(`${JSON.stringify({ epoch, phase, change, moves: sum, done: false })}\n`);
+      this.#out.write(`${JSON.stringify({ epoch, phase, change, moves: progress, done: false })}\n`);
       return;
     }
     if (advice !== this.#lastAdvice) {
@@ -296,7 +296,7 @@ class ChangeDisplay {
     }
     const isNewPhase = answer.phase !== this.#phase;
     this.#phase = answer.phase;
-    this.#line.show(changeLine(answer, sum), isNewPhase);
+    this.#line.show(changeLine(answer, progress), isNewPhase);
   }
 
   clear(): void {

@@ -34,21 +34,21 @@ export function changeName({
 }
 
 /** Formats a change's progress: `join of n4 [████────] 42 % · 210 of 500 partitions · 12 MiB · …`. */
-export function changeLine(answer: TopologyResponse, sum: RebalanceProgress): string {
+export function changeLine(answer: TopologyResponse, progress: RebalanceProgress): string {
   const { phase, change } = answer;
   const name = change === undefined ? 'no change' : changeName(change);
   if (phase === 'steady') return `${name}: ${change?.cancelled ? 'cancelled' : 'done'}`;
   if (phase === 'enrol') {
     const { nodes } = change!;
-    const isNotStarted = sum.waitsFor.some((id) => nodes.includes(id));
-    const others = { ...sum, waitsFor: sum.waitsFor.filter((id) => !nodes.includes(id)) };
+    const isNotStarted = progress.waitsFor.some((id) => nodes.includes(id));
+    const others = { ...progress, waitsFor: progress.waitsFor.filter((id) => !nodes.includes(id)) };
     const state = isNotStarted ? `waits for ${nodes.join(', ')} to start` : `registering ${nodes.join(', ')}`;
     return `${name} ${bar(0)} · ${state}${formatWait(others)}`;
   }
   if (phase === 'switch')
-    return `${name} ${bar(1)} · all data copied, switching replica sets${formatWait(sum)}`;
-  const { partitions, partitionsDone, bytes, bytesLeft, bytesPerSecond } = sum;
-  if (partitions === 0) return `${name} ${bar(0)} · nothing fetched yet${formatWait(sum)}`;
+    return `${name} ${bar(1)} · all data copied, switching replica sets${formatWait(progress)}`;
+  const { partitions, partitionsDone, bytes, bytesLeft, bytesPerSecond } = progress;
+  if (partitions === 0) return `${name} ${bar(0)} · nothing fetched yet${formatWait(progress)}`;
   const share = partitionsDone / partitions;
   const parts = [
     `${Math.floor(share * 100)} %`,
@@ -58,13 +58,13 @@ export function changeLine(answer: TopologyResponse, sum: RebalanceProgress): st
   if (bytesPerSecond > 0) parts.push(`${formatBytes(bytesPerSecond)}/s`);
   if (bytesPerSecond > 0 && bytesLeft > 0)
     parts.push(`${formatDuration((bytesLeft / bytesPerSecond) * 1000)} left`);
-  if (sum.fetching.length > 1) {
-    const each = sum.fetching.map(
+  if (progress.fetching.length > 1) {
+    const each = progress.fetching.map(
       ({ node, partitions: all, done }) => `${node} ${Math.floor((done / all) * 100)} %`,
     );
     parts.push(each.join(', '));
   }
-  return `${name} ${bar(share)} ${parts.join(' · ')}${formatWait(sum)}`;
+  return `${name} ${bar(share)} ${parts.join(' · ')}${formatWait(progress)}`;
 }
 
 /** Formats the output of `--plan`. */

@@ -66,10 +66,10 @@ export async function runRing(
     stderr.write(formatNoResponse({ problems }, 'ring'));
     return EXIT.failed;
   }
-  const place = options.key === undefined ? undefined : locateKey(best, best.lists, options.key);
+  const location = options.key === undefined ? undefined : locateKey(best, best.lists, options.key);
   if (options.json) {
     out.write(
-      `${JSON.stringify({ topology: best, ...(place === undefined ? {} : { place }) }, undefined, 2)}\n`,
+      `${JSON.stringify({ topology: best, ...(location === undefined ? {} : { place: location }) }, undefined, 2)}\n`,
     );
     return 0;
   }
@@ -77,7 +77,7 @@ export async function runRing(
   const color =
     NO_COLOR === '' && TERM !== 'dumb' && (out.isTTY === true || !['', '0'].includes(FORCE_COLOR));
   const width = out.isTTY === true && (out.columns ?? 0) > 0 ? out.columns! : 100;
-  out.write(renderRing(best, best.lists, place, { width, color }));
+  out.write(renderRing(best, best.lists, location, { width, color }));
   return 0;
 }
 
@@ -108,13 +108,13 @@ function hashTagOf(key: string): string {
 export function renderRing(
   answer: TopologyResponse,
   lists: ListsJson,
-  place: KeyLocation | undefined,
+  location: KeyLocation | undefined,
   { width, color }: RingRender,
 ): string {
   const marks = new Map(lists.ids.map((id, index) => [id, letters[index % letters.length]!]));
   const paint = (text: string, id: string): string =>
     color ? `\x1b[38;5;${colors[lists.ids.indexOf(id) % colors.length]}m${text}\x1b[0m` : text;
-  const lines = [headerOf(answer), '', ...stripOf(answer, lists, place, marks, paint, width), ''];
+  const lines = [headerOf(answer), '', ...stripOf(answer, lists, location, marks, paint, width), ''];
   const zoneWidth = Math.max(4, ...answer.members.map(({ zone }) => zone.length));
   const idWidth = Math.max(4, ...answer.members.map(({ id }) => id.length));
   const replicasMax = Math.max(
@@ -124,7 +124,7 @@ export function renderRing(
   for (const member of answer.members) {
     lines.push(memberLine(member, marks.get(member.id) ?? ' ', replicasMax, idWidth, zoneWidth, paint));
   }
-  if (place !== undefined) lines.push('', ...locationLines(place, answer, marks, paint));
+  if (location !== undefined) lines.push('', ...locationLines(location, answer, marks, paint));
   return `${lines.map((line) => line.trimEnd()).join('\n')}\n`;
 }
 
@@ -150,7 +150,7 @@ type Paint = (text: string, id: string) => string;
 function stripOf(
   { partitions }: TopologyResponse,
   lists: ListsJson,
-  place: KeyLocation | undefined,
+  location: KeyLocation | undefined,
   marks: ReadonlyMap<string, string>,
   paint: Paint,
   width: number,
@@ -167,8 +167,8 @@ function stripOf(
       cells += paint(marks.get(id) ?? '?', id);
     }
     lines.push(`${slot} │${cells}│`);
-    if (place !== undefined && place.partition >= first && place.partition < first + perLine) {
-      lines.push(`${' '.repeat(labelWidth + 2 + place.partition - first)}▲ ${place.key}`);
+    if (location !== undefined && location.partition >= first && location.partition < first + perLine) {
+      lines.push(`${' '.repeat(labelWidth + 2 + location.partition - first)}▲ ${location.key}`);
     }
   }
   return lines;
@@ -202,11 +202,11 @@ function locationLines(
   paint: Paint,
 ): string[] {
   const tag = hashed === key ? '' : `, by its hash tag ${hashed}`;
-  const describe = (id: string, place: number): string => {
+  const describe = (id: string, location: number): string => {
     const member = members.find((each) => each.id === id);
     const where =
       member === undefined ? 'gone' : `zone ${member.zone}${member.live === false ? ', unreachable' : ''}`;
-    return `  ${place + 1}. ${paint(marks.get(id) ?? ' ', id)} ${id} (${where})${place === 0 ? ': primary' : ''}`;
+    return `  ${location + 1}. ${paint(marks.get(id) ?? ' ', id)} ${id} (${where})${location === 0 ? ': primary' : ''}`;
   };
   const lines = [`${key} is in slot ${slot}${tag}, partition ${partition}, on`, ...owners.map(describe)];
   if (ownersNext !== undefined)

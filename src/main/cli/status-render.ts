@@ -10,7 +10,7 @@ import type { StatusResponse } from '../../http/status.ts';
 import type { FileStats } from '../../ports/storage.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import { formatReplicas } from './node-view.ts';
-import type { ClusterView, NodeView, PeerView, SharedReason } from './status-view.ts';
+import type { ClusterView, NodeView, PeerObservations, SharedReason } from './status-view.ts';
 
 export interface RenderOptions {
   /** Terminal width in columns; Infinity for no limit. */
@@ -213,10 +213,10 @@ function stateCell({ answer, others }: NodeView): Cell {
   return { text: `up ${formatDuration(answer.uptimeMs)}`, tone: 'good' };
 }
 
-function peerViewCell({ voices, down, left, suspect, unreached }: PeerView): Cell {
-  if (voices === 0) return none;
+function peerViewCell({ observers, down, left, suspect, unreached }: PeerObservations): Cell {
+  if (observers === 0) return none;
   const parts: string[] = [];
-  const of = (count: number): string => (count === voices ? '' : ` ${count}/${voices}`);
+  const of = (count: number): string => (count === observers ? '' : ` ${count}/${observers}`);
   if (down > 0) parts.push(`down${of(down)}`);
   if (left > 0) parts.push(`stopped${of(left)}`);
   if (suspect > 0) parts.push(`suspect${of(suspect)}`);
@@ -225,8 +225,8 @@ function peerViewCell({ voices, down, left, suspect, unreached }: PeerView): Cel
   return { text: parts.join(', '), tone: down + left > 0 ? 'bad' : 'warn' };
 }
 
-function phiCell({ voices, phiMax }: PeerView): Cell {
-  if (voices === 0) return none;
+function phiCell({ observers, phiMax }: PeerObservations): Cell {
+  if (observers === 0) return none;
   const text = phiMax > 99.9 ? '>99' : phiMax.toFixed(1);
   return { text, tone: phiMax > phiWarn ? 'warn' : 'plain' };
 }
@@ -237,12 +237,12 @@ function hintsHeldCell({ answer }: NodeView): Cell {
   return { text: formatCount(count), tone: count > 0 ? 'warn' : 'plain' };
 }
 
-function hintsPendingCell({ voices, hints }: PeerView): Cell {
-  return voices === 0 ? none : { text: formatCount(hints), tone: hints > 0 ? 'warn' : 'plain' };
+function hintsPendingCell({ observers, hints }: PeerObservations): Cell {
+  return observers === 0 ? none : { text: formatCount(hints), tone: hints > 0 ? 'warn' : 'plain' };
 }
 
-function lagCell({ voices, lagMs, rebuildingMs }: PeerView): Cell {
-  if (voices === 0) return none;
+function lagCell({ observers, lagMs, rebuildingMs }: PeerObservations): Cell {
+  if (observers === 0) return none;
   // The data that a node lost predates the loss by an unknown time, so the lag is a lower bound.
   if (rebuildingMs > 0) return { text: `>${formatDuration(lagMs)}`, tone: 'warn' };
   return lagMs === 0
@@ -283,8 +283,8 @@ function rebuiltCell({ answer, others }: NodeView): Cell {
   return { text: `rebuilding ${Math.floor(past.progress * 100)} %`, tone: 'warn' };
 }
 
-function p95Cell({ voices, replyP95Ms }: PeerView): Cell {
-  if (voices === 0 || replyP95Ms === 0) return none;
+function p95Cell({ observers, replyP95Ms }: PeerObservations): Cell {
+  if (observers === 0 || replyP95Ms === 0) return none;
   return { text: replyP95Ms < 10 ? `${replyP95Ms.toFixed(1)}ms` : formatDuration(replyP95Ms), tone: 'plain' };
 }
 

@@ -13,9 +13,9 @@ import { differencesOf } from './policy-view.ts';
 import type { ClusterReport, NodeReport } from './status-fetch.ts';
 
 /** A node as its peers see it. */
-export interface PeerView {
+export interface PeerObservations {
   /** The number of responding peers that know the node. */
-  readonly voices: number;
+  readonly observers: number;
   /** How many of them report it as suspect, down, stopped, or alive but unreachable. */
   readonly suspect: number;
   readonly down: number;
@@ -39,7 +39,7 @@ export interface NodeView {
   readonly zone: string;
   readonly answer: StatusResponse | undefined;
   readonly problem: string;
-  readonly others: PeerView;
+  readonly others: PeerObservations;
 }
 
 /** A reason for the verdict, with the nodes that report it. */
@@ -133,22 +133,22 @@ function nodeView(report: NodeReport, answers: readonly StatusResponse[]): NodeV
   return { id, address, zone, answer, problem, others: peerViewOf(id, answers) };
 }
 
-function peerViewOf(id: string, answers: readonly StatusResponse[]): PeerView {
-  const voices: MemberStatus[] = [];
+function peerViewOf(id: string, answers: readonly StatusResponse[]): PeerObservations {
+  const observers: MemberStatus[] = [];
   let hints = 0;
   for (const answer of answers) {
     if (answer.node === id) continue;
     const member = answer.members.find((each) => each.id === id);
-    if (member !== undefined) voices.push(member);
+    if (member !== undefined) observers.push(member);
     hints += answer.hints?.targets.find(({ target }) => target === id)?.count ?? 0;
   }
-  const max = (of: (member: MemberStatus) => number): number => Math.max(0, ...voices.map(of));
+  const max = (of: (member: MemberStatus) => number): number => Math.max(0, ...observers.map(of));
   return {
-    voices: voices.length,
-    suspect: voices.filter(({ status }) => status === 'suspect').length,
-    down: voices.filter(({ status }) => status === 'down').length,
-    left: voices.filter(({ status }) => status === 'left').length,
-    unreached: voices.filter(({ status, reachable }) => status === 'alive' && !reachable).length,
+    observers: observers.length,
+    suspect: observers.filter(({ status }) => status === 'suspect').length,
+    down: observers.filter(({ status }) => status === 'down').length,
+    left: observers.filter(({ status }) => status === 'left').length,
+    unreached: observers.filter(({ status, reachable }) => status === 'alive' && !reachable).length,
     phiMax: max(({ phi }) => phi),
     lagMs: max(({ lagMs }) => lagMs),
     rebuildingMs: max(({ rebuildingMs }) => rebuildingMs),
@@ -251,9 +251,9 @@ function externalFindings({ id, address, answer, problem, others }: NodeView): r
       subject: id,
       what: `${id} does not answer at ${address}: ${problem}`,
       meaning:
-        others.voices === 0
+        others.observers === 0
           ? 'its state is unknown'
-          : others.unreached < others.voices
+          : others.unreached < others.observers
             ? 'the other nodes reach it, so its data is served; only its status is unavailable from here'
             : 'the other nodes cannot reach it either',
       action: 'if this persists, check its process and log, and the network from here to its HTTP port',

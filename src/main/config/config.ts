@@ -28,7 +28,7 @@ import {
   type StorageConfig,
 } from './schema.ts';
 import { emptySecuritySettings } from './security.ts';
-import { type MergedSources, mergeSources, type Problem, type Sources, suggestion } from './sources.ts';
+import { type ConfigProblem, type MergedSources, mergeSources, type Sources, suggestion } from './sources.ts';
 import { decodedText, withoutLineEnd } from './text.ts';
 import { checkTls, type PeerFiles, peerFilesOf, type TlsFiles, tlsFilesOf } from './tls.ts';
 
@@ -78,41 +78,41 @@ export interface NodeConfig {
 export interface LoadedConfig {
   /** Undefined if there are problems. */
   readonly config: NodeConfig | undefined;
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ConfigProblem[];
   readonly warnings: readonly string[];
 }
 
 /** Loads a configuration. Never throws and starts nothing. */
 export function loadConfig(sources: Sources): LoadedConfig {
-  const gathered = mergeSources(sources);
-  const { values: read, issues } = readTree(gathered.tree);
-  const { values, token } = withToken(read, gathered);
-  const problems = [...gathered.problems, ...issues.map((issue) => problemOf(issue, gathered))];
-  const hasUnreadableSource = gathered.problems.length > 0;
-  const members = hasUnreadableSource ? undefined : membersOf(values, gathered, problems);
-  const warnings = [...gathered.warnings];
-  checkPolicies(values, members, gathered, problems, warnings);
-  checkStorage(values, gathered, problems);
+  const merged = mergeSources(sources);
+  const { values: read, issues } = readTree(merged.tree);
+  const { values, token } = withToken(read, merged);
+  const problems = [...merged.problems, ...issues.map((issue) => problemOf(issue, merged))];
+  const hasUnreadableSource = merged.problems.length > 0;
+  const members = hasUnreadableSource ? undefined : membersOf(values, merged, problems);
+  const warnings = [...merged.warnings];
+  checkPolicies(values, members, merged, problems, warnings);
+  checkStorage(values, merged, problems);
   checkTls(values.tls, values.peers, (path, message) => {
-    problems.push({ where: gathered.whereOf(path), message });
+    problems.push({ where: merged.whereOf(path), message });
   });
-  const password = passwordOf(values, gathered, sources, problems);
-  const empty = emptySecuritySettings(gathered, sources.file);
+  const password = passwordOf(values, merged, sources, problems);
+  const empty = emptySecuritySettings(merged, sources.file);
   // Report only the empty value: other problems at the same location follow from it.
   const all = [...empty, ...problems.filter(({ where }) => !empty.some((each) => each.where === where))];
   const config =
     all.length === 0
-      ? { ...complete({ ...(values as RawConfig), password }, members!, gathered, sources), joinToken: token }
+      ? { ...complete({ ...(values as RawConfig), password }, members!, merged, sources), joinToken: token }
       : undefined;
   return { config, problems: all, warnings };
 }
 
 /** Expands a join token into its member addresses, and takes the default cluster name from it. */
-function withToken(values: Partial<RawConfig>, gathered: MergedSources): TokenRead {
+function withToken(values: Partial<RawConfig>, merged: MergedSources): TokenRead {
   const token = values.join?.map(readToken).find((each) => each !== undefined);
   if (token === undefined) return { values, token };
   const join = values.join!.flatMap((word) => readToken(word)?.members ?? word);
-  const clusterName = gathered.tree.clusterName === undefined ? token.cluster : values.clusterName;
+  const clusterName = merged.tree.clusterName === undefined ? token.cluster : values.clusterName;
   return { values: { ...values, join, ...(clusterName === undefined ? {} : { clusterName }) }, token };
 }
 
@@ -140,32 +140,32 @@ export function policyTableOf({ policySpec, policyRuleSpecs }: NodeConfig, n: nu
 }
 
 /** Formats problems for the user, one per line. */
-export function formatProblems(problems: readonly Problem[]): string {
+export function formatProblems(problems: readonly ConfigProblem[]): string {
   const count = problems.length === 1 ? '1 problem' : `${problems.length} problems`;
   const lines = problems.map(({ where, message }) => `  ${where}: ${message}`);
   return [`${count} in the configuration; nothing was started:`, ...lines].join('\n');
 }
 
-function problemOf(issue: Issue, gathered: MergedSources): Problem {
+function problemOf(issue: Issue, merged: MergedSources): ConfigProblem {
   const message =
     issue.unknownKey === undefined
       ? issue.message
       : issue.message + suggestion(issue.unknownKey, keysAt(issue.path));
   const path = issue.unknownKey === undefined ? issue.path : [...issue.path, issue.unknownKey];
-  return { where: gathered.whereOf(path), message };
+  return { where: merged.whereOf(path), message };
 }
 
 /** Returns the members, including this node, or undefined if a setting that they depend on is invalid. */
 function membersOf(
   values: Partial<RawConfig>,
-  gathered: MergedSources,
-  problems: Problem[],
+  merged: MergedSources,
+  problems: ConfigProblem[],
 ): readonly MemberConfig[] | undefined {
   const { nodeId, members, ports } = values;
   if (nodeId === undefined || members === undefined || ports === undefined) return undefined;
   if (!('zone' in values) || !('weight' in values)) return undefined;
   const report = (path: readonly (string | number)[], message: string): void => {
-    problems.push({ where: gathered.whereOf(path), message });
+    problems.push({ where: merged.whereOf(path), message });
   };
   if (members.length === 0) {
     const resp = ports.resp ?? 6371;
@@ -262,8 +262,8 @@ function checkMembers(members: readonly MemberConfig[], path: readonly string[],
 function checkPolicies(
   values: Partial<RawConfig>,
   members: readonly MemberConfig[] | undefined,
-  gathered: MergedSources,
-  problems: Problem[],
+  merged: MergedSources,
+  problems: ConfigProblem[],
   warnings: string[],
 ): void {
   if (values.replicas === undefined || members === undefined) return;
@@ -274,7 +274,7 @@ function checkPolicies(
     for (const name of ['r', 'w'] as const) {
       const value = spec[name];
       if (value === undefined || value <= available) continue;
-      const where = gathered.whereOf(path);
+      const where = merged.whereOf(path);
       if (value > n) {
         const message = `expected ${name} from 1 to ${n} (replicas is ${n}); found ${value}`;
         problems.push({ where, message });
@@ -293,7 +293,7 @@ function checkPolicies(
     const prefix = storedPrefix(rule);
     if (prefixes.has(prefix)) {
       problems.push({
-        where: gathered.whereOf(['policies', i]),
+        where: merged.whereOf(['policies', i]),
         message: `the prefix "${rule.prefix}" has two policies; keep one`,
       });
     }
@@ -301,10 +301,10 @@ function checkPolicies(
   });
 }
 
-function checkStorage(values: Partial<RawConfig>, gathered: MergedSources, problems: Problem[]): void {
+function checkStorage(values: Partial<RawConfig>, merged: MergedSources, problems: ConfigProblem[]): void {
   const { storage, limits } = values;
   const report = (path: readonly string[], message: string): void => {
-    problems.push({ where: gathered.whereOf(path), message });
+    problems.push({ where: merged.whereOf(path), message });
   };
   if (storage?.engine === 'disk') {
     if (storage.evictionPolicy !== 'none') {
@@ -366,13 +366,13 @@ function checkHorizons(limits: LimitsConfig, report: (path: string[], message: s
  */
 function passwordOf(
   { password, passwordFile }: Partial<RawConfig>,
-  gathered: MergedSources,
+  merged: MergedSources,
   sources: Sources,
-  problems: Problem[],
+  problems: ConfigProblem[],
 ): string | undefined {
   if (passwordFile === undefined) return password === undefined ? undefined : withoutLineEnd(password);
   const report = (message: string): undefined => {
-    problems.push({ where: gathered.whereOf(['passwordFile']), message });
+    problems.push({ where: merged.whereOf(['passwordFile']), message });
   };
   if (password !== undefined) return report('there is a password too; keep one of the two');
   const path = resolve(sources.file === undefined ? '' : dirname(resolve(sources.file)), passwordFile);
@@ -388,14 +388,14 @@ function passwordOf(
 function complete(
   values: RawConfig,
   members: readonly MemberConfig[],
-  gathered: MergedSources,
+  merged: MergedSources,
   sources: Sources,
 ): Omit<NodeConfig, 'joinToken'> {
   const self = members.find((member) => member.id === values.nodeId)!;
   const n = values.replicas;
   // A relative path is resolved against the configuration file's directory or, if it came from a flag or a
   // variable, against the working directory.
-  const fromFile = sources.file !== undefined && !gathered.isOverridden('dataDir');
+  const fromFile = sources.file !== undefined && !merged.isOverridden('dataDir');
   const base = fromFile ? dirname(resolve(sources.file)) : process.cwd();
   return {
     nodeId: values.nodeId,

@@ -6,7 +6,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { SETTINGS } from './schema.ts';
-import type { MergedSources, Problem } from './sources.ts';
+import type { ConfigProblem, MergedSources } from './sources.ts';
 import { decodedText, isEmptyValue } from './text.ts';
 
 const securityPattern = /^(password|passwordFile|insecure|tls\..+|peers\..+|http\.api|log\.audit)$/;
@@ -22,12 +22,15 @@ const securityPaths: readonly string[] = [
  * The security settings that are given but empty, or that name an empty file.
  * @param configFile relative paths start at its directory
  */
-export function emptySecuritySettings(gathered: MergedSources, configFile: string | undefined): Problem[] {
+export function emptySecuritySettings(
+  merged: MergedSources,
+  configFile: string | undefined,
+): ConfigProblem[] {
   const base = configFile === undefined ? '' : dirname(resolve(configFile));
   return securityPaths.flatMap((name) => {
     const path = name.split('.');
-    const value = path.reduce<unknown>((within, key) => Object(within)[key], gathered.tree);
-    const where = gathered.whereOf(path);
+    const value = path.reduce<unknown>((within, key) => Object(within)[key], merged.tree);
+    const where = merged.whereOf(path);
     if (isEmptyValue(value)) {
       const hint = name === 'password' ? ' (in YAML, quote a password that begins with #, & or !)' : '';
       return [

@@ -9,7 +9,7 @@ import { SETTINGS, type SettingInfo } from './schema.ts';
 import { decodedText, isEmptyValue, readYaml, withoutLineEnd } from './text.ts';
 
 /** A configuration problem: its location (`node.yaml:12 storage.engine`) and what was expected. */
-export interface Problem {
+export interface ConfigProblem {
   readonly where: string;
   readonly message: string;
 }
@@ -27,7 +27,7 @@ export interface Sources {
 export interface MergedSources {
   readonly tree: Readonly<Record<string, unknown>>;
   /** Problems that made a source unreadable. */
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ConfigProblem[];
   readonly warnings: readonly string[];
   /** Describes where the setting at `path` was set. */
   readonly whereOf: (path: readonly (string | number)[]) => string;
@@ -39,7 +39,7 @@ type LineLookup = (path: readonly (string | number)[]) => number | undefined;
 
 interface FileRead {
   readonly tree: Record<string, unknown>;
-  readonly problems: Problem[];
+  readonly problems: ConfigProblem[];
   readonly warnings: readonly string[];
   readonly lineOf: LineLookup;
 }
@@ -48,7 +48,7 @@ interface FileRead {
 export function mergeSources(sources: Sources): MergedSources {
   const file = sources.file === undefined ? undefined : readFile(sources.file);
   const tree: Record<string, unknown> = file?.tree ?? { ...sources.values };
-  const problems: Problem[] = file?.problems ?? [];
+  const problems: ConfigProblem[] = file?.problems ?? [];
   const overridden = new Map<string, string>();
   const override = (info: SettingInfo, text: string, name: string): void => {
     const value = readText(info, text);
@@ -84,7 +84,7 @@ export function mergeSources(sources: Sources): MergedSources {
 }
 
 function readFile(path: string): FileRead {
-  const unreadable = (...problems: Problem[]): FileRead => ({
+  const unreadable = (...problems: ConfigProblem[]): FileRead => ({
     tree: {},
     problems,
     warnings: [],

@@ -322,17 +322,17 @@ export function metadataOf(type: object): SettingMetadata | undefined {
 }
 
 /** A setting with a default, which applies if it is absent or empty (`key:`). */
-export function setting<T>(kind: ValueType<T>, fallback: NoInfer<T>, description: string): z.ZodType<T> {
-  return withDefault(kind, description, (kind.write ?? String)(fallback), fallback);
+export function setting<T>(kind: ValueType<T>, defaultValue: NoInfer<T>, description: string): z.ZodType<T> {
+  return withDefault(kind, description, (kind.write ?? String)(defaultValue), defaultValue);
 }
 
-/** An optional setting. `fallback` describes the behaviour if it is absent. */
+/** An optional setting. `defaultValue` describes the behaviour if it is absent. */
 export function optional<T>(
   kind: ValueType<T>,
-  fallback: string,
+  defaultValue: string,
   description: string,
 ): z.ZodType<T | undefined> {
-  return withDefault(kind, description, fallback, undefined);
+  return withDefault(kind, description, defaultValue, undefined);
 }
 
 /** A required setting. */

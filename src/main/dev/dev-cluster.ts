@@ -16,7 +16,7 @@ import { EXIT } from '../common/exit-codes.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { MemberConfig } from '../config/schema.ts';
 import { SETTINGS } from '../config/schema.ts';
-import { mergeSources, type Problem } from '../config/sources.ts';
+import { type ConfigProblem, mergeSources } from '../config/sources.ts';
 import { withDevCa } from '../pki/peer-files.ts';
 import { LockedError, lockDirectory, lockOwner } from '../process/directory-lock.ts';
 import { VERSION } from '../version.ts';
@@ -40,7 +40,7 @@ export interface DevOptions {
   /** Enables autoscaling. */
   readonly autoscale: LocalAutoscale | undefined;
   /** Problems already found on the command line. */
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ConfigProblem[];
 }
 
 /** Settings that `dure dev` generates for each node. */
@@ -168,8 +168,8 @@ function portChangeError(
 function validate(
   options: DevOptions,
   { specs, nodes, port }: DevPlan,
-): { config: NodeConfig | undefined; problems: readonly Problem[] } {
-  const problems: Problem[] = [...options.problems];
+): { config: NodeConfig | undefined; problems: readonly ConfigProblem[] } {
+  const problems: ConfigProblem[] = [...options.problems];
   const members: readonly MemberConfig[] = specs.map(({ member }) => member);
   if (nodes !== undefined && !(Number.isInteger(nodes) && nodes >= 1 && nodes <= DEV_NODES_MAX)) {
     problems.push({ where: '--nodes', message: `expected a whole number from 1 to ${DEV_NODES_MAX}` });

@@ -9,7 +9,7 @@
 
 import { createHash, createPublicKey, randomBytes, X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import type { Signed } from '../../adapters/net/certificate-authority.ts';
+import type { CertificateWithKey } from '../../adapters/net/certificate-authority.ts';
 import type { Certificates } from '../../adapters/net/certificates.ts';
 import type { PeerTls } from '../../adapters/net/peer-tls.ts';
 import { CodedError } from '../../base/errors.ts';
@@ -26,17 +26,17 @@ import {
   type SignAnswer,
   type SignRejection,
   type SignRequest,
-  type TopologyAnswer,
-  type TopologyRequest,
+  type TopologyFetchAnswer,
+  type TopologyFetchRequest,
 } from './signing.ts';
 
-export interface EnrollmentParts {
+export interface EnrollmentDependencies {
   readonly config: NodeConfig;
   readonly security: {
     readonly tls: PeerTls;
     readonly certificates: Certificates;
     /** Set if this node holds the CA key. */
-    readonly authority: Signed | undefined;
+    readonly authority: CertificateWithKey | undefined;
   };
   /** Returns the current topology. */
   readonly topology: () => Topology;
@@ -59,13 +59,13 @@ const addressesMax = 5;
 const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
 
 export class Enrollment {
-  readonly #parts: EnrollmentParts;
+  readonly #deps: EnrollmentDependencies;
   /** By the hash of the token's secret. */
   readonly #tokens: Map<string, TokenEntry> = new Map();
 
-  constructor(parts: EnrollmentParts) {
-    this.#parts = parts;
-    parts.security.tls.onJoiningNode((socket) => void this.#serve(socket));
+  constructor(deps: EnrollmentDependencies) {
+    this.#deps = deps;
+    deps.security.tls.onJoiningNode((socket) => void this.#serve(socket));
   }
 
   /**
@@ -75,7 +75,7 @@ export class Enrollment {
    * @throws CodedError `unavailable` if this member does not hold the CA key
    */
   makeToken(nodeId?: string): TokenResponse {
-    const { config, security, topology, log } = this.#parts;
+    const { config, security, topology, log } = this.#deps;
     if (security.authority === undefined) {
       const message = `${config.nodeId} does not hold the CA key, and cannot admit nodes; nothing was done`;
       throw new CodedError('unavailable', 'fail', message);
@@ -108,17 +108,17 @@ export class Enrollment {
   }
 
   async #serve(socket: TLSSocket): Promise<void> {
-    const { log } = this.#parts;
+    const { log } = this.#deps;
     const from = socket.remoteAddress;
     let nodeId: string | undefined;
     let answer: SignAnswer | SignRejection;
     try {
-      const request = JSON.parse(await readLine(socket)) as SignRequest & Partial<TopologyRequest>;
+      const request = JSON.parse(await readLine(socket)) as SignRequest & Partial<TopologyFetchRequest>;
       if (request.topology === true) {
         // The topology is public, over HTTP too. This connection authenticates its source.
-        const topology = Buffer.from(encodeTopology(this.#parts.topology())).toString('base64');
+        const topology = Buffer.from(encodeTopology(this.#deps.topology())).toString('base64');
         socket.on('error', () => {});
-        socket.end(`${JSON.stringify({ topology } satisfies TopologyAnswer)}\n`);
+        socket.end(`${JSON.stringify({ topology } satisfies TopologyFetchAnswer)}\n`);
         return;
       }
       nodeId = String(request.nodeId).slice(0, 64);
@@ -137,9 +137,9 @@ export class Enrollment {
   /** Returns why a signing request is rejected, or undefined if it is valid. A valid token is consumed. */
   #rejectionOf({ nodeId, secret }: SignRequest, socket: TLSSocket): string | undefined {
     if (!namePattern.test(String(nodeId))) return 'that is not a valid node ID';
-    const isMember = this.#parts.topology().has(String(nodeId));
+    const isMember = this.#deps.topology().has(String(nodeId));
     if (secret === undefined) {
-      const fault = this.#parts.security.tls.faultOf(socket, nodeId);
+      const fault = this.#deps.security.tls.faultOf(socket, nodeId);
       if (fault !== undefined) return `there is no token, and "${nodeId}" ${fault}`;
       return isMember ? undefined : `"${nodeId}" is no longer a member`;
     }
@@ -157,7 +157,7 @@ export class Enrollment {
   }
 
   async #sign({ nodeId, publicKey }: SignRequest): Promise<SignAnswer | SignRejection> {
-    const { authority } = this.#parts.security;
+    const { authority } = this.#deps.security;
     if (authority === undefined) return { problem: 'this member does not hold the CA key' };
     const { signNode } = await import('../../adapters/net/certificate-authority.ts');
     const key = createPublicKey(String(publicKey)).export({ type: 'spki', format: 'pem' }).toString();

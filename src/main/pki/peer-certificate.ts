@@ -10,7 +10,7 @@
 import { X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import type { Signed } from '../../adapters/net/certificate-authority.ts';
+import type { CertificateWithKey } from '../../adapters/net/certificate-authority.ts';
 import { Certificates } from '../../adapters/net/certificates.ts';
 import { HTTP_PROTOCOL, JOINING_NODE_PROTOCOL, namesIn, PeerTls } from '../../adapters/net/peer-tls.ts';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
@@ -38,11 +38,11 @@ import {
   requestSigning,
   requestWithToken,
   type SignAnswer,
-  type TopologyAnswer,
-  type TopologyRequest,
+  type TopologyFetchAnswer,
+  type TopologyFetchRequest,
 } from './signing.ts';
 
-export interface PeerCertificateParts {
+export interface PeerCertificateDependencies {
   readonly config: NodeConfig;
   readonly files: PeerFilePaths;
   /** True if the cluster issues the certificate; false if the operator supplies it. */
@@ -56,25 +56,25 @@ const renewalCheckIntervalMs = 3_600_000;
 const firstRenewalCheckMs = 10_000;
 
 export class PeerCertificate {
-  readonly #parts: PeerCertificateParts;
+  readonly #deps: PeerCertificateDependencies;
   readonly certificates: Certificates;
   readonly tls: PeerTls;
   #timer: NodeJS.Timeout | undefined;
 
-  private constructor(parts: PeerCertificateParts, certificates: Certificates) {
-    this.#parts = parts;
+  private constructor(deps: PeerCertificateDependencies, certificates: Certificates) {
+    this.#deps = deps;
     this.certificates = certificates;
-    const isRequired = parts.config.insecure !== true;
-    this.tls = new PeerTls({ certificates, isRequired, log: parts.log });
+    const isRequired = deps.config.insecure !== true;
+    this.tls = new PeerTls({ certificates, isRequired, log: deps.log });
   }
 
   /** @throws StartError; Error if the files are unusable */
-  static async open(parts: PeerCertificateParts): Promise<PeerCertificate> {
-    const { files, isClusterIssued, log } = parts;
-    if (isClusterIssued) await ensureCertificate(parts);
+  static async open(deps: PeerCertificateDependencies): Promise<PeerCertificate> {
+    const { files, isClusterIssued, log } = deps;
+    if (isClusterIssued) await ensureCertificate(deps);
     const { authorityFile: clientAuthorityFile, certificateFile, keyFile } = files;
     return new PeerCertificate(
-      parts,
+      deps,
       await Certificates.open({ certificateFile, keyFile, clientAuthorityFile }, log),
     );
   }
@@ -90,7 +90,7 @@ export class PeerCertificate {
 
   /** @throws StartError if members would reject this node's certificate because it names another node */
   checkName(): void {
-    const { config, files } = this.#parts;
+    const { config, files } = this.#deps;
     const names = namesIn(new X509Certificate(this.certificates.now.cert).subjectAltName);
     if (!this.tls.isRequired || names.includes(config.nodeId)) return;
     throw new StartError(
@@ -100,8 +100,8 @@ export class PeerCertificate {
   }
 
   /** The CA, if this node holds its key. */
-  get authority(): Signed | undefined {
-    return readCa(this.#parts.files);
+  get authority(): CertificateWithKey | undefined {
+    return readCa(this.#deps.files);
   }
 
   /**
@@ -114,7 +114,7 @@ export class PeerCertificate {
     node: Pick<NodeApi, 'topology'>,
     unproven: () => ReadonlyMap<string, string> | undefined,
   ): PeerCertificateView {
-    const { config, isClusterIssued, log } = this.#parts;
+    const { config, isClusterIssued, log } = this.#deps;
     const enrollment = new Enrollment({ config, security: this, topology: () => node.topology, log });
     if (isClusterIssued) this.#scheduleRenewal(() => node.topology.members);
     return {
@@ -135,14 +135,14 @@ export class PeerCertificate {
   get confirm(): VerifyTopology | undefined {
     if (!this.tls.isRequired) return undefined;
     return async (unverified, address, waitMs) => {
-      const others = unverified.members.filter(({ id }) => id !== this.#parts.config.nodeId);
+      const others = unverified.members.filter(({ id }) => id !== this.#deps.config.nodeId);
       const member =
         others.find(({ host, httpPort }) => formatAddress(host, httpPort) === address) ?? others[0];
       if (member === undefined) throw new Error('no member is available to authenticate');
       const { id, host, peerPort } = member;
       const socket = this.tls.dial(host, peerPort, JOINING_NODE_PROTOCOL);
-      const request: TopologyRequest = { topology: true };
-      const answer = await callMember<TopologyAnswer>(
+      const request: TopologyFetchRequest = { topology: true };
+      const answer = await callMember<TopologyFetchAnswer>(
         socket,
         () => this.tls.faultOf(socket, id),
         request,
@@ -166,7 +166,7 @@ export class PeerCertificate {
 
   /** Renews the certificate if it is due. Never throws. */
   async renew(members: readonly PeerAddress[]): Promise<void> {
-    const { files, config, log } = this.#parts;
+    const { files, config, log } = this.#deps;
     const problems: string[] = [];
     try {
       if (certificateStateOf(files) === 'good') return;
@@ -203,7 +203,7 @@ export class PeerCertificate {
 }
 
 /** Ensures that a usable certificate exists. @throws StartError; Error */
-async function ensureCertificate({ config, files, log }: PeerCertificateParts): Promise<void> {
+async function ensureCertificate({ config, files, log }: PeerCertificateDependencies): Promise<void> {
   const state = certificateStateOf(files);
   if (state === 'good') return;
   const { joinToken, nodeId } = config;

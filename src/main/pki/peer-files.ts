@@ -13,7 +13,7 @@
 import { createPublicKey, X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Signed } from '../../adapters/net/certificate-authority.ts';
+import type { CertificateWithKey } from '../../adapters/net/certificate-authority.ts';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
 import type { NodeConfig } from '../config/config.ts';
 
@@ -39,7 +39,7 @@ export function peerFilePathsOf({ dataDir, peers }: Pick<NodeConfig, 'dataDir' |
 }
 
 /** Reads the CA, or returns undefined if this node does not hold its key. @throws a file system error */
-export function readCa({ authorityFile, authorityKeyFile }: PeerFilePaths): Signed | undefined {
+export function readCa({ authorityFile, authorityKeyFile }: PeerFilePaths): CertificateWithKey | undefined {
   if (!existsSync(authorityKeyFile)) return undefined;
   return { cert: readFileSync(authorityFile, 'utf8'), key: readFileSync(authorityKeyFile, 'utf8') };
 }
@@ -82,7 +82,11 @@ export async function publicKeyOf({ keyFile }: PeerFilePaths): Promise<string> {
 }
 
 /** Issues this node's certificate with the CA key. */
-export async function issueOwnCertificate(files: PeerFilePaths, ca: Signed, nodeId: string): Promise<void> {
+export async function issueOwnCertificate(
+  files: PeerFilePaths,
+  ca: CertificateWithKey,
+  nodeId: string,
+): Promise<void> {
   const publicKey = await publicKeyOf(files);
   const { signNode } = await import('../../adapters/net/certificate-authority.ts');
   writeDurably(files.certificateFile, signNode(ca, nodeId, publicKey));

@@ -28,7 +28,7 @@ import { queryTopology } from '../process/joining.ts';
 import type { PeerCertificate } from './peer-certificate.ts';
 import { createCa, type PeerFilePaths, peerFilePathsOf } from './peer-files.ts';
 
-export interface PeerSecurityParts {
+export interface PeerSecurityDependencies {
   readonly config: NodeConfig;
   readonly log: Log;
   /** True if the node has a data directory. */
@@ -41,12 +41,12 @@ export interface PeerSecurityParts {
  *
  * @throws StartError if the files are unusable, or the operator must choose between TLS and plain text
  */
-export async function securePeers(parts: PeerSecurityParts): Promise<PeerCertificate | undefined> {
-  const { config, log, hasDirectory } = parts;
+export async function securePeers(deps: PeerSecurityDependencies): Promise<PeerCertificate | undefined> {
+  const { config, log, hasDirectory } = deps;
   if (config.self.peerPort === 0) return undefined;
   const files = peerFilePathsOf(config);
   const given = config.peers?.own;
-  if (given === undefined && !(await usesClusterCa(parts, files))) return undefined;
+  if (given === undefined && !(await usesClusterCa(deps, files))) return undefined;
   const { PeerCertificate } = await import('./peer-certificate.ts');
   const own = given === undefined ? files : undefined;
   if (own !== undefined && !hasDirectory) {
@@ -69,12 +69,12 @@ export async function securePeers(parts: PeerSecurityParts): Promise<PeerCertifi
 }
 
 /** Returns true if this node has, or is to get, a certificate from the cluster's own CA. */
-async function usesClusterCa(parts: PeerSecurityParts, files: PeerFilePaths): Promise<boolean> {
-  const { config, hasDirectory } = parts;
+async function usesClusterCa(deps: PeerSecurityDependencies, files: PeerFilePaths): Promise<boolean> {
+  const { config, hasDirectory } = deps;
   if (config.peers !== undefined || config.joinToken !== undefined) return true;
   if (hasDirectory && (existsSync(files.certificateFile) || existsSync(files.authorityKeyFile))) return true;
   if (config.insecure === true || (config.insecure === undefined && isLocal(config.bind))) return false;
-  return await withoutCertificate(parts, files);
+  return await withoutCertificate(deps, files);
 }
 
 const plainMeaning =
@@ -88,7 +88,7 @@ const plainMeaning =
  * @throws StartError
  */
 async function withoutCertificate(
-  { config, log, hasDirectory, isEmbedded }: PeerSecurityParts,
+  { config, log, hasDirectory, isEmbedded }: PeerSecurityDependencies,
   files: PeerFilePaths,
 ): Promise<boolean> {
   const isAlone = config.members.length === 1 && config.join.length === 0;

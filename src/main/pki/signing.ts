@@ -21,11 +21,11 @@ export interface SignRequest {
 }
 
 /** A request for the current topology. */
-export interface TopologyRequest {
+export interface TopologyFetchRequest {
   readonly topology: true;
 }
 
-export interface TopologyAnswer {
+export interface TopologyFetchAnswer {
   /** The topology's wire encoding, in base64. */
   readonly topology: string;
 }

@@ -33,13 +33,13 @@ export interface ClusterOverview extends Omit<ClusterView, 'nodes'> {
   /** The node that served the request. */
   readonly node: string;
   /** Why client activity is hidden: the visitor is not logged in, or lacks administrator permissions. */
-  readonly locked?: Locked;
+  readonly locked?: LockedReason;
   readonly nodes: readonly PageNode[];
   /** True if fault injection is available, which it is under `dure dev`. */
   readonly mayBreak?: boolean;
 }
 
-export type Locked = 'unauthorized' | 'forbidden';
+export type LockedReason = 'unauthorized' | 'forbidden';
 
 export interface OverviewOptions {
   /** Host and HTTP port of this node. */
@@ -63,9 +63,9 @@ export type FetchOverview = (authorization: string | undefined) => Promise<Clust
 
 export function makeOverviewFetcher({ self, tls }: OverviewOptions): FetchOverview {
   let last: { authorization: string | undefined; at: number; overview: Promise<ClusterOverview> } | undefined;
-  let rejected: { authorization: string | undefined; at: number; locked: Locked } | undefined;
+  let rejected: { authorization: string | undefined; at: number; locked: LockedReason } | undefined;
 
-  const lockedFor = (authorization: string | undefined): { locked?: Locked } =>
+  const lockedFor = (authorization: string | undefined): { locked?: LockedReason } =>
     rejected === undefined || rejected.authorization !== authorization ? {} : { locked: rejected.locked };
 
   /** Calls a node with the visitor's login. Resolves to undefined on any failure. */
@@ -129,7 +129,7 @@ export function makeOverviewFetcher({ self, tls }: OverviewOptions): FetchOvervi
   };
 }
 
-const lockedBy: ReadonlyMap<number, Locked> = new Map([
+const lockedBy: ReadonlyMap<number, LockedReason> = new Map([
   [401, 'unauthorized'],
   [403, 'forbidden'],
 ]);

@@ -52,7 +52,7 @@ import {
   topologyWarnings,
 } from './joining.ts';
 
-export interface FindTopologyParts {
+export interface FindTopologyOptions {
   readonly config: JoinConfig;
   readonly storage: Storage;
   readonly log: Log;
@@ -76,7 +76,7 @@ export async function findTopology({
   hasDirectory,
   tlsMode,
   times = {},
-}: FindTopologyParts): Promise<Topology | undefined> {
+}: FindTopologyOptions): Promise<Topology | undefined> {
   const { topology: stored } = storedTopology(storage);
   if (hasDirectory) restoreIdentity(config, storage, stored, log);
   if (stored !== undefined && !stored.has(config.nodeId)) throw notMember(config, stored);

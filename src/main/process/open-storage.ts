@@ -31,7 +31,7 @@ import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { DATA_FORMAT, readIdentity, writeIdentity } from './identity-file.ts';
 
-export interface StorageParts {
+export interface OpenStorageOptions {
   readonly config: NodeConfig;
   readonly clock: Clock;
   readonly random: Random;
@@ -44,11 +44,11 @@ export interface StorageParts {
 }
 
 /** @throws StartError; CodedError `corrupt` if the database is unusable and other replicas hold its rows */
-export async function openStorage(parts: StorageParts): Promise<Storage> {
-  const { config, clock, random, log, isReplicated, acceptLoss, onFail } = parts;
+export async function openStorage(options: OpenStorageOptions): Promise<Storage> {
+  const { config, clock, random, log, isReplicated, acceptLoss, onFail } = options;
   const { engine, memoryBytesMax, evictionPolicy } = config.storage;
   if (engine === 'memory') return new MemoryStorage({ clock, random, memoryBytesMax, evictionPolicy });
-  await convertIfEarlier(parts);
+  await convertIfEarlier(options);
   recordLossIfMissing(config);
   const { durability, syncIntervalMs, cacheBytes, writeBufferBytes, hotBytesMax } = config.storage;
   const storage = new DiskStorage(config.dataDir, {
@@ -81,8 +81,8 @@ export function isOfEarlierRelease(config: Pick<NodeConfig, 'dataDir'>): boolean
   return !isConverted && (format ?? 1) === 1 && hasLevelDb(config.dataDir);
 }
 
-async function convertIfEarlier(parts: StorageParts): Promise<void> {
-  const { config, random, log, isReplicated, acceptLoss } = parts;
+async function convertIfEarlier(options: OpenStorageOptions): Promise<void> {
+  const { config, random, log, isReplicated, acceptLoss } = options;
   const { dataDir } = config;
   if (isOfEarlierRelease(config)) {
     const store = storeDirectory(dataDir);
@@ -121,20 +121,20 @@ function timestamp(): string {
 
 /** Moves an unusable database aside, so that an empty one can take its place. */
 export function quarantine({ dataDir }: NodeConfig, log: Log, damage: string): void {
-  const keptIn = join(dataDir, `damaged-${timestamp()}`);
-  makePrivateDirectory(keptIn);
+  const quarantineDir = join(dataDir, `damaged-${timestamp()}`);
+  makePrivateDirectory(quarantineDir);
   // Record the loss first: a crash halfway must not leave a directory that looks new.
   writeLoss(dataDir, { isCertain: true, description: damage });
   const names = readdirSync(dataDir);
   for (const path of [storeDirectory(dataDir), levelDbDirectory(dataDir)]) {
-    if (existsSync(path)) renameSync(path, join(keptIn, path.slice(dataDir.length + 1)));
+    if (existsSync(path)) renameSync(path, join(quarantineDir, path.slice(dataDir.length + 1)));
   }
   for (const name of LEVELDB_FILES)
-    if (names.includes(name)) renameSync(join(dataDir, name), join(keptIn, name));
-  syncPath(keptIn);
+    if (names.includes(name)) renameSync(join(dataDir, name), join(quarantineDir, name));
+  syncPath(quarantineDir);
   log.write('alarm', 'storage-quarantined', {
     damage,
-    keptIn,
+    keptIn: quarantineDir,
     meaning:
       'the database was unusable and has been moved aside; this node starts empty and rebuilds from the ' +
       'other replicas; delete the old database after inspecting it',

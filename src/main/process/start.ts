@@ -13,7 +13,7 @@ import { callTlsOf } from '../common/call-tls.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { StartError } from '../common/start-error.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
-import type { Problem, Sources } from '../config/sources.ts';
+import type { ConfigProblem, Sources } from '../config/sources.ts';
 import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
 import type { Departure } from './departure.ts';
 import { collectByGrowth, disablePretenuring } from './gc-tuning.ts';
@@ -31,7 +31,7 @@ const linkedMaxMs = 5000;
 export interface StartOptions {
   readonly sources: Sources;
   /** Problems already found on the command line. */
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ConfigProblem[];
   readonly acceptStorageLoss: boolean;
 }
 

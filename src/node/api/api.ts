@@ -431,14 +431,14 @@ export interface NodeApi extends KeysApi {
    * Writes cluster metadata entries on all nodes, with the same durability as `setPolicy`. Undefined deletes
    * an entry.
    */
-  setMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void;
+  setMetadata(entries: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void;
   /**
    * Like `setMetadata`, for multi-version entries, which preserve concurrent changes. Their names begin with
    * `+`, and `versionsOf` (`src/coordinator/multi-value-register.ts`) reads them. An empty version deletes the entry.
    */
   updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void;
-  /** Calls `listener` now, and after each change of `notes`. */
-  onMetadata(listener: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void;
+  /** Calls `listener` now, and after each change of `entries`. */
+  onMetadata(listener: (entries: ReadonlyMap<ByteString, Uint8Array>) => void): void;
   /**
    * Fast path for a purely local read (R=1, and the row is available without waiting and durable). Returns
    * the live row, or null if the key does not exist. Returns undefined if the fast path does not apply or

@@ -85,9 +85,9 @@ function reason(
   severity: 'degraded' | 'critical',
   code: ReasonCode,
   subject: NodeId,
-  words: readonly [what: string, meaning: string, action: string],
+  description: readonly [what: string, meaning: string, action: string],
 ): StatusReason {
-  const [what, meaning, action] = words;
+  const [what, meaning, action] = description;
   return { code, severity, subject, what, meaning, action };
 }
 
@@ -226,18 +226,18 @@ function memberReason(findings: Findings, member: MemberStatus, reasons: StatusR
 function changeReasons(findings: Findings, reasons: StatusReason[]): void {
   const { change, members } = findings;
   if (change === undefined) return;
-  const words = describeChange(change);
+  const description = describeChange(change);
   for (const id of change.waitsFor) {
     const status = members.find((member) => member.id === id)?.status;
     const is = status === 'down' ? 'is down' : status === 'left' ? 'was stopped' : 'is unreachable';
     const texts: [string, string, string] = isJoiningNode(change, id)
       ? [
-          `${words} waits for ${id} to start`,
+          `${description} waits for ${id} to start`,
           'all keys are served as before; rebalancing starts when the other nodes can reach it',
           `start ${id}; if it is not going to start, cancel the change`,
         ]
       : [
-          `${words} waits for ${id}, which ${is}`,
+          `${description} waits for ${id}, which ${is}`,
           'all keys are served as before; the change cannot advance until every member has completed its step',
           change.phase !== 'switch' && !change.cancelled
             ? `start ${id} again; if it will not come back, remove it, or cancel the change`
@@ -252,7 +252,7 @@ function changeReasons(findings: Findings, reasons: StatusReason[]): void {
     if (change.waitsFor.includes(id) || waitsForJoiningNode) continue;
     reasons.push(
       reason('degraded', 'change-under-way', id, [
-        `${words}: ${describeRemainingWork(findings, change, id)}`,
+        `${description}: ${describeRemainingWork(findings, change, id)}`,
         'all keys are served as before; rebalancing uses some CPU, disk and network until it completes',
         'nothing: the change continues automatically, even if the command that started it has exited',
       ]),
@@ -274,9 +274,9 @@ function describeChange({ kind, nodes, gone, cancelled }: ChangeStatus): string 
     weight: 'weight change',
     replace: 'replacement',
   };
-  const whom = kind === 'remove' || kind === 'replace' ? gone : nodes;
+  const subjects = kind === 'remove' || kind === 'replace' ? gone : nodes;
   const by = kind === 'replace' ? ` by ${nodes.join(', ')}` : '';
-  return `the ${named[kind]} of ${whom.join(', ')}${by}${cancelled ? ', which was cancelled,' : ''}`;
+  return `the ${named[kind]} of ${subjects.join(', ')}${by}${cancelled ? ', which was cancelled,' : ''}`;
 }
 
 /** Describes a member's remaining work for the change. */
@@ -397,10 +397,10 @@ function horizonReason({ horizon, members }: Findings, reasons: StatusReason[]):
   if (horizon === undefined || horizon.held === 0) return;
   const { heldBy, reason: why, held, ageMs } = horizon;
   const isAlive = members.some(({ id, status }) => id === heldBy && status === 'alive');
-  const whom = heldBy === '' ? '' : ` by ${heldBy}${why === '' ? '' : `: ${why}`}`;
+  const subjects = heldBy === '' ? '' : ` by ${heldBy}${why === '' ? '' : `: ${why}`}`;
   reasons.push(
     reason('degraded', 'horizon-held', heldBy, [
-      `tombstone garbage collection has been stalled in ${plural(held, 'partition')} for ${formatDuration(ageMs)}, blocked${whom}`,
+      `tombstone garbage collection has been stalled in ${plural(held, 'partition')} for ${formatDuration(ageMs)}, blocked${subjects}`,
       'deletes remain correct; tombstones accumulate, which only costs disk space',
       heldBy === ''
         ? "check this node's log"

@@ -34,7 +34,7 @@ import {
   type PendingRows,
 } from '../shared/collections.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { ServedByOther } from '../shared/served-by-other.ts';
+import type { InternalRedirect } from '../shared/internal-redirect.ts';
 import { CachedCollection, CollectionCache } from './collection-cache.ts';
 import { PartFetch } from './part-fetch.ts';
 import { NO_ROW, PartScan } from './part-scan.ts';
@@ -230,17 +230,17 @@ export class OpenCollections implements Collections {
     const { replica } = this.#context();
     const rowKey = cached.rowKey + element;
     const fetched = cached.fetched.get(element);
-    let held: Row | undefined;
+    let current: Row | undefined;
     try {
-      held = newestOf(replica, rowKey, cached.pending?.().get(rowKey));
+      current = newestOf(replica, rowKey, cached.pending?.().get(rowKey));
     } catch (error) {
       if (cached.fetched.has(element)) return fetched;
       cached.damaged.add(element);
       throw error;
     }
-    if (fetched === undefined) return held;
-    const row = held === undefined ? fetched : mergeRows(rowKey, held, fetched);
-    if (row === held) cached.fetched.delete(element);
+    if (fetched === undefined) return current;
+    const row = current === undefined ? fetched : mergeRows(rowKey, current, fetched);
+    if (row === current) cached.fetched.delete(element);
     return row;
   }
 
@@ -302,7 +302,7 @@ export class OpenCollections implements Collections {
     return cached;
   }
 
-  redirectFor(slot: number): ServedByOther | undefined {
+  redirectFor(slot: number): InternalRedirect | undefined {
     return this.#standbys.elsewhere(slot);
   }
 

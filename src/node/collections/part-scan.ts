@@ -27,7 +27,7 @@ export class PartScan {
   readonly #replica: () => Replica;
   readonly #storage: Storage;
   readonly #wake: () => void;
-  #nextIteration: (() => void)[] = [];
+  #deferred: (() => void)[] = [];
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(replica: () => Replica, storage: Storage, wake: () => void) {
@@ -79,14 +79,14 @@ export class PartScan {
 
   /** Defers `step` to the next iteration, so that other requests can run. */
   later(step: () => void): void {
-    this.#nextIteration.push(step);
+    this.#deferred.push(step);
     this.#wake();
   }
 
   endIteration(): void {
-    if (this.#nextIteration.length === 0) return;
-    const steps = this.#nextIteration;
-    this.#nextIteration = [];
+    if (this.#deferred.length === 0) return;
+    const steps = this.#deferred;
+    this.#deferred = [];
     for (const step of steps) step();
   }
 }

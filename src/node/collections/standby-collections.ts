@@ -16,11 +16,11 @@ import type { NodeId } from '../../ports/transport.ts';
 import { isHeadKey, isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { isAliveInPart } from '../../rows/parts.ts';
 import { versionsOfRow } from '../../rows/siblings.ts';
-import { writeKept } from '../../wire/part-messages.ts';
+import { writeCached } from '../../wire/part-messages.ts';
 import type { Link } from '../peers/links.ts';
 import { type Head, newestOf, type PendingRows } from '../shared/collections.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { ServedByOther } from '../shared/served-by-other.ts';
+import { InternalRedirect } from '../shared/internal-redirect.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
 
 /** How often a collection is announced, and for how long after its last use, in milliseconds. */
@@ -77,7 +77,7 @@ export class StandbyCollections {
     const live = plans.of(rowKeySlot(rowKey)).replicas.filter((id) => id === self || links.isLive(id));
     for (const id of live.slice(0, 2)) {
       const writer = id === self ? undefined : links.writerTo(id);
-      if (writer !== undefined) writeKept(writer, rowKey);
+      if (writer !== undefined) writeCached(writer, rowKey);
     }
   }
 
@@ -95,7 +95,7 @@ export class StandbyCollections {
     }
     const peer = link.member.id;
     this.#loading.set(cached, peer);
-    for (const waiter of waiting.splice(0)) waiter(new ServedByOther(peer, loadingMessage));
+    for (const waiter of waiting.splice(0)) waiter(new InternalRedirect(peer, loadingMessage));
   }
 
   #startLoading(rowKey: RowKey): CachedCollection | undefined {
@@ -134,12 +134,12 @@ export class StandbyCollections {
   }
 
   /** See `Collections.redirectFor`. */
-  elsewhere(slot: number): ServedByOther | undefined {
+  elsewhere(slot: number): InternalRedirect | undefined {
     if (this.#loading.size === 0) return undefined;
     for (const [cached, peer] of this.#loading) {
       if (cached.waiting === undefined) this.#loading.delete(cached);
       else if (rowKeySlot(cached.rowKey) === slot && this.#context().links.isLive(peer))
-        return new ServedByOther(peer, loadingMessage);
+        return new InternalRedirect(peer, loadingMessage);
     }
     return undefined;
   }

@@ -90,11 +90,11 @@ interface LatestVersion {
 }
 
 /** The result of a successful prepare phase: this node leads every slot of the group. */
-export interface WonBallot {
+export interface PreparedBallot {
   readonly ballot: Ballot;
   readonly epoch: number;
   /** Monotonic milliseconds. */
-  readonly wonAt: number;
+  readonly preparedAt: number;
   /** The highest record that the promises reported for each slot. It may or may not have been committed. */
   readonly recovered: ReadonlyMap<number, ConsensusRecord>;
   /**
@@ -111,17 +111,17 @@ export interface WonBallot {
   readonly leaderships: (Leadership | undefined)[];
 }
 
-/** @param fate the outcome of the record in doubt, passed instead of a leadership if an acceptor knew it */
+/** @param outcome the outcome of the record in doubt, passed instead of a leadership if an acceptor knew it */
 export type LeadershipDone = (
   error: CodedError | undefined,
   leadership: Leadership | undefined,
-  fate?: InDoubtOutcome,
+  outcome?: InDoubtOutcome,
 ) => void;
 
 /** The leader's state for one slot under one ballot. */
 export class Leadership {
   readonly slot: number;
-  readonly won: WonBallot;
+  readonly prepared: PreparedBallot;
   readonly ballot: Ballot;
   readonly epoch: number;
   /** The number of the latest proposed record. */
@@ -143,13 +143,13 @@ export class Leadership {
   /** The number of the latest committed record of this ballot; 0 if there is none. */
   committedNumber = 0;
 
-  constructor(won: WonBallot, slot: number, known: LatestVersions) {
+  constructor(prepared: PreparedBallot, slot: number, known: LatestVersions) {
     this.#latestVersions = known;
-    this.won = won;
-    this.epoch = won.epoch;
+    this.prepared = prepared;
+    this.epoch = prepared.epoch;
     this.slot = slot;
-    this.ballot = won.ballot;
-    const found = won.recovered.get(slot);
+    this.ballot = prepared.ballot;
+    const found = prepared.recovered.get(slot);
     this.pending = found?.rows ?? noRows;
     this.flushes = found?.flushes ?? NO_FLUSHES;
     const last = found === undefined ? origin : { ballot: found.ballot, number: found.number };
@@ -165,7 +165,7 @@ export class Leadership {
     if (flushes === this.flushes) return;
     this.needsRecord ||= flushes.some((mark) => isLaterFlush(mark, this.flushes));
     this.flushes = flushes;
-    const found = this.won.recovered.get(this.slot);
+    const found = this.prepared.recovered.get(this.slot);
     if (found !== undefined && this.committedNumber === 0)
       this.pending = this.#withoutFlushed(this.pending, found);
   }
@@ -177,7 +177,7 @@ export class Leadership {
     this.pending = rows;
     this.needsRecord = true;
     this.number++;
-    const ancestors = now - this.won.wonAt < ancestorsMs ? this.#ancestors : noRecords;
+    const ancestors = now - this.prepared.preparedAt < ancestorsMs ? this.#ancestors : noRecords;
     return { ballot: this.ballot, number: this.number, ancestors, flushes: this.flushes, rows };
   }
 
@@ -192,8 +192,9 @@ export class Leadership {
    */
   outcomeOf(record: ConsensusRecord): InDoubtOutcome | undefined {
     const { ballot, committedNumber: number } = this;
-    const fate = number === 0 ? undefined : outcomeOf(record, { ballot, number }, this.#ancestors);
-    if (fate !== 'committed' || !this.flushes.some((mark) => isLaterFlush(mark, record.flushes))) return fate;
+    const outcome = number === 0 ? undefined : outcomeOf(record, { ballot, number }, this.#ancestors);
+    if (outcome !== 'committed' || !this.flushes.some((mark) => isLaterFlush(mark, record.flushes)))
+      return outcome;
     // The record is aborted only if this leader recovered it and dropped all its rows. An intermediate leader
     // may have committed it.
     const wasRecovered = compareBallots(this.#ancestors[0]!.ballot, record.ballot) === 0;

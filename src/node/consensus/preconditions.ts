@@ -37,10 +37,10 @@ export function mayUsePreconditions({ targets, remotesLive, otherMask }: Plan, r
  * Returns true if the replica durably holds exactly that timestamp. Returns false if the row cannot be read.
  */
 export function isPreconditionMet(replica: Replica, { rowKey, timestamp }: Precondition): boolean {
-  if (replica.isPending(rowKey)) return false;
+  if (replica.hasUnpersistedChange(rowKey)) return false;
   if (replica.holdsTimestamp(rowKey, timestamp)) return true;
   try {
-    const row = replica.held(rowKey);
+    const row = replica.current(rowKey);
     return (
       compareTimestamps(row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row), timestamp) === 0
     );

@@ -28,8 +28,8 @@ import { PREPARE, writeOptional, writeSlotBallot } from '../../wire/consensus-me
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError, isTooFarAhead, observeTimestamp, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
-import { ServedByOther } from '../shared/served-by-other.ts';
-import type { WonBallot } from './leadership.ts';
+import { InternalRedirect } from '../shared/internal-redirect.ts';
+import type { PreparedBallot } from './leadership.ts';
 import { mayVote } from './leadership.ts';
 
 /** The initial backoff, in milliseconds. It doubles up to `backoffMsMax`. */
@@ -42,7 +42,7 @@ export interface PrepareWaiter {
   readonly deadline: number;
   /** A record in doubt. If an acceptor reports its outcome, the waiter no longer needs leadership. */
   readonly record: RecordId | undefined;
-  readonly done: (error: CodedError | undefined, fate?: InDoubtOutcome) => void;
+  readonly done: (error: CodedError | undefined, outcome?: InDoubtOutcome) => void;
 }
 
 export class PreparePhase extends InFlightRequest {
@@ -52,7 +52,7 @@ export class PreparePhase extends InFlightRequest {
   /** Any slot of the group. */
   readonly #slot: number;
   readonly #otherLeader: () => NodeId | undefined;
-  readonly #onWon: (won: WonBallot) => void;
+  readonly #onPrepared: (prepared: PreparedBallot) => void;
   readonly #onEnd: () => void;
   #waiters: PrepareWaiter[] = [];
   /** The waiter whose record in doubt the current PREPARE names. */
@@ -78,7 +78,7 @@ export class PreparePhase extends InFlightRequest {
    * @param failedBallots how many consecutive ballots of the group left a record in doubt; lengthens the
    *   initial backoff
    * @param otherLeader returns another node that recently led the group, in which case this node holds back
-   * @param won called on success, before the waiters
+   * @param prepared called on success, before the waiters
    * @param onEnd called on success or failure, before the waiters; no waiter may join afterwards
    */
   constructor(
@@ -89,7 +89,7 @@ export class PreparePhase extends InFlightRequest {
     round: number,
     failedBallots: number,
     otherLeader: () => NodeId | undefined,
-    won: (won: WonBallot) => void,
+    prepared: (prepared: PreparedBallot) => void,
     onEnd: () => void,
   ) {
     super(Number.POSITIVE_INFINITY);
@@ -100,7 +100,7 @@ export class PreparePhase extends InFlightRequest {
     this.#random = random;
     this.#slot = slot;
     this.#otherLeader = otherLeader;
-    this.#onWon = won;
+    this.#onPrepared = prepared;
     this.#onEnd = onEnd;
     this.#plan = context.plans.of(slot);
     this.#promised = new ReplicaBits(this.#plan);
@@ -133,8 +133,8 @@ export class PreparePhase extends InFlightRequest {
     this.#retryAt = Number.POSITIVE_INFINITY;
     for (const waiter of this.#waiters) {
       const { slot, record } = waiter;
-      const fate = record && this.#records.outcomeOf(slot, record);
-      if (fate !== undefined) this.#reportOutcome(waiter, fate);
+      const outcome = record && this.#records.outcomeOf(slot, record);
+      if (outcome !== undefined) this.#reportOutcome(waiter, outcome);
     }
     if (this.#isFinished) return;
     const leader = this.#otherLeader();
@@ -186,10 +186,10 @@ export class PreparePhase extends InFlightRequest {
       this.#checkQuorum();
       return;
     }
-    this.#onWon({
+    this.#onPrepared({
       ballot: this.#ballot!,
       epoch: this.#plan.epoch,
-      wonAt: this.#context.now(),
+      preparedAt: this.#context.now(),
       recovered: this.#recovered,
       allowsBlindWrites: this.#allowsBlindWrites,
       isContested: false,
@@ -198,20 +198,20 @@ export class PreparePhase extends InFlightRequest {
     this.#finish(undefined);
   }
 
-  outbid(peer: NodeId, ballot: Ballot, fate: InDoubtOutcome | undefined): void {
+  outbid(peer: NodeId, ballot: Ballot, outcome: InDoubtOutcome | undefined): void {
     this.#round = Math.max(this.#round, ballot.round);
     this.#wasOutbid = true;
-    if (fate !== undefined && this.#inDoubtWaiter !== undefined)
-      this.#reportOutcome(this.#inDoubtWaiter, fate);
+    if (outcome !== undefined && this.#inDoubtWaiter !== undefined)
+      this.#reportOutcome(this.#inDoubtWaiter, outcome);
     this.#stopWaitingFor(peer);
   }
 
   /** Releases a waiter that only needed the outcome of its record. */
-  #reportOutcome(waiter: PrepareWaiter, fate: InDoubtOutcome): void {
+  #reportOutcome(waiter: PrepareWaiter, outcome: InDoubtOutcome): void {
     if (this.#isFinished || !this.#waiters.includes(waiter)) return;
     this.#waiters = this.#waiters.filter((other) => other !== waiter);
     if (this.#waiters.length === 0) this.#end();
-    waiter.done(undefined, fate);
+    waiter.done(undefined, outcome);
   }
 
   override refusedBy(peer: NodeId, code: ErrorCode): void {
@@ -261,7 +261,7 @@ export class PreparePhase extends InFlightRequest {
     this.#waiters = this.#waiters.filter(({ record }) => record !== undefined);
     if (this.#waiters.length === 0) this.#end();
     for (const { done } of redirected)
-      done(new ServedByOther(leader, 'another node leads the slot of this key'));
+      done(new InternalRedirect(leader, 'another node leads the slot of this key'));
   }
 
   #backOff(): void {

@@ -62,7 +62,13 @@ import { isTooFarAhead, observeRow } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { type AcceptDone, AcceptPhase, isBusy } from './accept-phase.ts';
 import { adoptFlushMarks, sendFlushMarks, voteAfterFlushes } from './flushes.ts';
-import { LatestVersions, Leadership, type LeadershipDone, mayVote, type WonBallot } from './leadership.ts';
+import {
+  LatestVersions,
+  Leadership,
+  type LeadershipDone,
+  mayVote,
+  type PreparedBallot,
+} from './leadership.ts';
 import { LeadershipCheck } from './leadership-check.ts';
 import { isPreconditionMet, type Precondition, readPreconditions } from './preconditions.ts';
 import { PreparePhase } from './prepare-phase.ts';
@@ -75,13 +81,13 @@ import { StateTransfer } from './state-transfer.ts';
 const leaderStickinessMs = 50;
 const tickEveryMs = 50;
 /** A record that stays untruncated for this long is superseded by a new one, in milliseconds. */
-const unfinishedMs = 2000;
+const untruncatedMs = 2000;
 const finishEveryMs = 500;
 /** The most slots whose records are finished concurrently, so that client requests keep priority. */
 const finishingMax = 2;
 
 /** The outcomes of a record in doubt, indexed by their wire encoding. */
-const fates: readonly (InDoubtOutcome | undefined)[] = [undefined, 'committed', 'aborted'];
+const outcomes: readonly (InDoubtOutcome | undefined)[] = [undefined, 'committed', 'aborted'];
 
 export class SlotConsensus implements FamilyHandler {
   readonly family: number = FAMILY_CONSENSUS;
@@ -89,7 +95,7 @@ export class SlotConsensus implements FamilyHandler {
   readonly #records: ConsensusLog;
   readonly #random: Random;
   /** The ballots that this node has won, by slot group. See `ConsensusLog.groupOf`. */
-  readonly #wonBallots: Map<number, WonBallot> = new Map();
+  readonly #preparedBallots: Map<number, PreparedBallot> = new Map();
   readonly #latestVersions: LatestVersions = new LatestVersions();
   /** The prepare phases in progress, by group. */
   readonly #preparing: Map<number, PreparePhase> = new Map();
@@ -137,17 +143,17 @@ export class SlotConsensus implements FamilyHandler {
    */
   acquireLeadership(slot: number, deadline: number, done: LeadershipDone, record?: RecordId): void {
     const group = this.#records.groupOf(slot);
-    const won = this.#wonBallots.get(group);
-    if (won !== undefined && !won.isContested && this.#isBallotCurrent(won, slot)) {
+    const prepared = this.#preparedBallots.get(group);
+    if (prepared !== undefined && !prepared.isContested && this.#isBallotCurrent(prepared, slot)) {
       const index = slot % this.#records.groupSlots;
-      won.leaderships[index] ??= new Leadership(won, slot, this.#latestVersions);
-      done(undefined, won.leaderships[index]);
+      prepared.leaderships[index] ??= new Leadership(prepared, slot, this.#latestVersions);
+      done(undefined, prepared.leaderships[index]);
       return;
     }
-    this.#wonBallots.delete(group);
-    const next = (error: CodedError | undefined, fate?: InDoubtOutcome): void => {
-      if (error === undefined && fate === undefined) this.acquireLeadership(slot, deadline, done, record);
-      else done(error, undefined, fate);
+    this.#preparedBallots.delete(group);
+    const next = (error: CodedError | undefined, outcome?: InDoubtOutcome): void => {
+      if (error === undefined && outcome === undefined) this.acquireLeadership(slot, deadline, done, record);
+      else done(error, undefined, outcome);
     };
     const inProgress = this.#preparing.get(group);
     const request = inProgress ?? this.#newPreparePhase(slot, group);
@@ -157,9 +163,9 @@ export class SlotConsensus implements FamilyHandler {
 
   #newPreparePhase(slot: number, group: number): PreparePhase {
     const highestRound = this.#highestRounds.get(group) ?? 0;
-    const won = (ballot: WonBallot): void => {
+    const prepared = (ballot: PreparedBallot): void => {
       for (const { flushes } of ballot.recovered.values()) adoptFlushMarks(this.#context, flushes);
-      this.#wonBallots.set(group, ballot);
+      this.#preparedBallots.set(group, ballot);
       if (ballot.ballot.round > highestRound) this.#highestRounds.delete(group);
     };
     const onEnd = (): void => void this.#preparing.delete(group);
@@ -173,14 +179,14 @@ export class SlotConsensus implements FamilyHandler {
       highestRound,
       this.#failedBallots.get(group) ?? 0,
       leader,
-      won,
+      prepared,
       onEnd,
     );
     this.#preparing.set(group, request);
     return request;
   }
 
-  #isBallotCurrent({ epoch, ballot }: WonBallot, slot: number): boolean {
+  #isBallotCurrent({ epoch, ballot }: PreparedBallot, slot: number): boolean {
     const { topology, plans } = this.#context;
     if (epoch !== topology.epoch) return false;
     return !plans.of(slot).selfIsTarget || !isBelow(ballot, this.#records.promised(slot));
@@ -218,19 +224,22 @@ export class SlotConsensus implements FamilyHandler {
   /** Checks with a majority, and at least `r` replicas, that this node still leads the slot. */
   confirm(leadership: Leadership, r: number, deadline: number, done: (isLeader: boolean) => void): void {
     this.#markLeaderActive(leadership.slot);
-    if (!this.#isBallotCurrent(leadership.won, leadership.slot)) done(false);
+    if (!this.#isBallotCurrent(leadership.prepared, leadership.slot)) done(false);
     else new LeadershipCheck(this.#context, leadership, r, deadline, done).start();
   }
 
   /** Returns true if the leadership is still current, as far as this node knows. */
-  isLeader({ slot, won }: Leadership): boolean {
-    return this.#wonBallots.get(this.#records.groupOf(slot)) === won && this.#isBallotCurrent(won, slot);
+  isLeader({ slot, prepared }: Leadership): boolean {
+    return (
+      this.#preparedBallots.get(this.#records.groupOf(slot)) === prepared &&
+      this.#isBallotCurrent(prepared, slot)
+    );
   }
 
   /** Gives up the ballot of the slot's whole group. The next batch prepares again. */
-  stepDown({ slot, won }: Leadership): void {
+  stepDown({ slot, prepared }: Leadership): void {
     const group = this.#records.groupOf(slot);
-    if (this.#wonBallots.get(group) === won) this.#wonBallots.delete(group);
+    if (this.#preparedBallots.get(group) === prepared) this.#preparedBallots.delete(group);
   }
 
   /** Records that the slot's leader is active. */
@@ -272,9 +281,9 @@ export class SlotConsensus implements FamilyHandler {
       case NACK: {
         const slot = readSlot(reader);
         const ballot = readBallot(reader);
-        const fate = fates[reader.u8()];
+        const outcome = outcomes[reader.u8()];
         this.#onOutbid(slot, ballot);
-        if (request instanceof PreparePhase) request.outbid(peer, ballot, fate);
+        if (request instanceof PreparePhase) request.outbid(peer, ballot, outcome);
         else if (request instanceof AcceptPhase || request instanceof LeadershipCheck) request.outbid(peer);
         return;
       }
@@ -327,14 +336,14 @@ export class SlotConsensus implements FamilyHandler {
     if (writer !== undefined) writeRefused(writer, id, code);
   }
 
-  #sendOutbid(link: Link, id: number, slot: number, ballot: Ballot, fate?: InDoubtOutcome): void {
+  #sendOutbid(link: Link, id: number, slot: number, ballot: Ballot, outcome?: InDoubtOutcome): void {
     // An ancestor's rows may have been dropped by a flush, so the former leader needs the marks to interpret
     // the outcome.
-    if (fate !== undefined) sendFlushMarks(this.#context, link, slot);
+    if (outcome !== undefined) sendFlushMarks(this.#context, link, slot);
     const writer = this.#context.links.writer(link);
     if (writer === undefined) return;
     writeSlotBallot(writer, NACK, id, slot, ballot);
-    writer.u8(fates.indexOf(fate));
+    writer.u8(outcomes.indexOf(outcome));
   }
 
   #sendFlushed(link: Link, id: number, slot: number): void {
@@ -350,20 +359,22 @@ export class SlotConsensus implements FamilyHandler {
   #onOutbid(slot: number, ballot: Ballot): void {
     const group = this.#records.groupOf(slot);
     this.#highestRounds.set(group, Math.max(this.#highestRounds.get(group) ?? 0, ballot.round));
-    const won = this.#wonBallots.get(group);
-    if (won !== undefined && isBelow(won.ballot, ballot)) won.isContested = true;
+    const prepared = this.#preparedBallots.get(group);
+    if (prepared !== undefined && isBelow(prepared.ballot, ballot)) prepared.isContested = true;
   }
 
   /** Handles PREPARE (phase 1a, step 2). Replies PROMISE (1b) once the promise is durable (invariant 1). */
   #handlePrepare(link: Link, id: number, slot: number, ballot: Ballot, record: RecordId | undefined): void {
     const promised = this.#records.highestPromised(slot);
-    const fate = record && this.#records.outcomeOf(slot, record);
+    const outcome = record && this.#records.outcomeOf(slot, record);
     if (!mayVote(this.#context, slot)) this.#refuse(link, id, 'unavailable');
     else if (
       promised !== undefined &&
-      (fate !== undefined || isBelow(ballot, promised) || this.#otherLeader(slot, ballot.node) !== undefined)
+      (outcome !== undefined ||
+        isBelow(ballot, promised) ||
+        this.#otherLeader(slot, ballot.node) !== undefined)
     )
-      this.#sendOutbid(link, id, slot, promised, fate);
+      this.#sendOutbid(link, id, slot, promised, outcome);
     else {
       const records = this.#records.recordsOfGroup(slot);
       const reply = new PendingAcknowledgement(this.#context, link, id, (writer) => {
@@ -479,7 +490,7 @@ export class SlotConsensus implements FamilyHandler {
   topologyChanged(): void {
     const { plans } = this.#context;
     this.#records.retainOwned((slot) => plans.of(slot).selfIsTarget);
-    this.#wonBallots.clear();
+    this.#preparedBallots.clear();
     this.#highestRounds.clear();
     this.#leaderSeenAt.fill(Number.NEGATIVE_INFINITY);
   }
@@ -489,7 +500,7 @@ export class SlotConsensus implements FamilyHandler {
    * next write.
    */
   livenessChanged(): void {
-    this.#wonBallots.clear();
+    this.#preparedBallots.clear();
   }
 
   tick(now: number): void {
@@ -504,7 +515,7 @@ export class SlotConsensus implements FamilyHandler {
     const finished = (): void => {
       this.#finishing--;
     };
-    for (const rowKey of this.#records.unfinished(now - unfinishedMs)) {
+    for (const rowKey of this.#records.untruncated(now - untruncatedMs)) {
       const slot = rowKeySlot(rowKey);
       if (!this.#context.plans.of(slot).selfIsTarget) {
         // The record arrived late, or the slot moved while this node was down. Its replicas will never send

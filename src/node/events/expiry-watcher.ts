@@ -48,7 +48,7 @@ const readsInFlightMax = 256;
 export interface ExpiryContext extends Pick<NodeContext, 'self' | 'now' | 'wall'> {
   readonly limits: Pick<NodeContext['limits'], 'silenceMaxMs'>;
   readonly links: Pick<NodeContext['links'], 'isClockDoubted'>;
-  readonly replica: Pick<NodeContext['replica'], 'held'>;
+  readonly replica: Pick<NodeContext['replica'], 'current'>;
   readonly plans: { of(slot: number): { readonly primary: string | undefined } };
 }
 
@@ -133,7 +133,7 @@ export class ExpiryWatcher {
 
   #localRow(rowKey: RowKey): Row | undefined {
     try {
-      return this.#context.replica.held(rowKey);
+      return this.#context.replica.current(rowKey);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return undefined;

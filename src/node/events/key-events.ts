@@ -78,7 +78,7 @@ export function withEventTransactions(updates: Updates): Pick<Updates, 'get'> {
   return { get: (name) => updates.get(name) ?? own.get(name) };
 }
 
-export interface EventParts {
+export interface KeyEventsDependencies {
   readonly context: NodeContext;
   readonly storage: Storage;
   readonly requests: Requests;
@@ -88,24 +88,24 @@ export interface EventParts {
 }
 
 export class KeyEvents {
-  readonly #parts: EventParts;
+  readonly #deps: KeyEventsDependencies;
   /** The enabled event classes; 0 if notifications are off. */
   classes = 0;
   #expiry: ExpiryWatcher | undefined = undefined;
 
-  constructor(parts: EventParts) {
-    this.#parts = parts;
-    parts.policies.onNotes((metadata) => this.#configure(metadata));
+  constructor(deps: KeyEventsDependencies) {
+    this.#deps = deps;
+    deps.policies.onMetadata((metadata) => this.#configure(metadata));
   }
 
   #configure(metadata: ReadonlyMap<ByteString, Uint8Array>): void {
     const entry = metadata.get(EVENTS_METADATA_KEY);
     const classes =
-      entry === undefined ? (this.#parts.options.events ?? 0) : (eventClassesOf(utf8Text(entry)) ?? 0);
+      entry === undefined ? (this.#deps.options.events ?? 0) : (eventClassesOf(utf8Text(entry)) ?? 0);
     this.classes = (classes & (EVENTS_BY_KEY | EVENTS_BY_NAME)) === 0 ? 0 : classes;
     if ((this.classes & EVENTS_EXPIRED) === 0) this.#expiry = undefined;
     else if (this.#expiry === undefined) {
-      const { context, storage, requests } = this.#parts;
+      const { context, storage, requests } = this.#deps;
       const notify = (key: ByteString): void => this.publish(key, 'expired');
       this.#expiry = new ExpiryWatcher(context, storage, requests.reads, notify);
     }
@@ -124,7 +124,7 @@ export class KeyEvents {
   publish(key: ByteString, event: string): void {
     const { classes } = this;
     if ((classes & eventClassOf(event)) === 0) return;
-    const { pubsub } = this.#parts;
+    const { pubsub } = this.#deps;
     const [database, own] = [databaseOf(key), keyInDatabase(key)];
     if ((classes & EVENTS_BY_KEY) !== 0) {
       pubsub.publish(TOPIC_CHANNEL, `__keyspace@${database}__:${own}`, bytesOf(event), () => {});
@@ -150,7 +150,7 @@ export class KeyEvents {
 
   /** See `KeysApi.write`. */
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
-    const { requests, policies } = this.#parts;
+    const { requests, policies } = this.#deps;
     const written: WriteDone = (error, progress) => {
       if (error === undefined && options.isSilent !== true) {
         this.publish(key, body.kind === KIND_TOMBSTONE ? 'del' : 'set');
@@ -175,7 +175,7 @@ export class KeyEvents {
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    const { requests, context, options: own } = this.#parts;
+    const { requests, context, options: own } = this.#deps;
     const updated: UpdateDone = (error, reply, progress) => {
       if (error === undefined && options.isSilent !== true) {
         const events = own.eventsOf?.(operation, args, reply, progress !== undefined, context.wall());
@@ -200,7 +200,7 @@ export class KeyEvents {
     done: UpdateDone,
   ): void {
     const all = [bytesOf(key), bytesOf(operation), ...args];
-    this.#parts.requests.updates.update(key, detectNewName, all, options, false, (error, reply, progress) => {
+    this.#deps.requests.updates.update(key, detectNewName, all, options, false, (error, reply, progress) => {
       const [isNew, own] = error === undefined ? (reply as readonly UpdateReply[]) : [0, null];
       if (Number(isNew) === 1 && options.isSilent !== true) this.publish(key, 'new');
       done(error, own!, progress);

@@ -337,7 +337,7 @@ export class HintRegistry {
     const keys: ByteString[] = [];
     let row: Row | undefined;
     try {
-      row = this.held(rowKey, replicas, keys);
+      row = this.current(rowKey, replicas, keys);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       out.local(error, TIMESTAMP_NONE, undefined);
@@ -360,7 +360,7 @@ export class HintRegistry {
    * @param keys receives the keys of the contributing hints
    * @throws CodedError if storage failed or a hint is damaged.
    */
-  held(rowKey: RowKey, replicas: readonly NodeId[], keys: ByteString[] = []): Row | undefined {
+  current(rowKey: RowKey, replicas: readonly NodeId[], keys: ByteString[] = []): Row | undefined {
     let best: Row | undefined;
     const ids = this.isLoading ? new Set([...replicas, ...this.#targets.keys()]) : this.#targets.keys();
     for (const id of ids) {

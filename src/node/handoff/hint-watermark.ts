@@ -25,7 +25,7 @@ const recordBytes = 6;
 const stepShare = 1 / 8;
 
 /** The watermark's dependencies. */
-export interface HintWatermarkDeps {
+export interface HintWatermarkDependencies {
   /** Stores a metadata record with the next write batch. */
   readonly writeMetadata: (
     key: ByteString,
@@ -42,7 +42,7 @@ export interface HintWatermarkDeps {
 }
 
 export class HintWatermark {
-  readonly #deps: HintWatermarkDeps;
+  readonly #deps: HintWatermarkDependencies;
   readonly #stepMs: number;
   #enforced = 0;
   /** The latest enforced watermark that is durable. */
@@ -51,7 +51,7 @@ export class HintWatermark {
   #isWriting = false;
 
   /** @param marginMs how far the watermark stays behind the clock, in milliseconds */
-  constructor(deps: HintWatermarkDeps, marginMs: number) {
+  constructor(deps: HintWatermarkDependencies, marginMs: number) {
     this.#deps = deps;
     this.#stepMs = marginMs * stepShare;
   }
@@ -62,9 +62,9 @@ export class HintWatermark {
    * @throws CodedError if the storage read fails
    */
   open(storage: Storage): boolean {
-    const note = storage.get(hintWatermarkKey);
-    if (note === undefined) return true;
-    const body = verifiedFixedBody(note, recordBytes);
+    const record = storage.get(hintWatermarkKey);
+    if (record === undefined) return true;
+    const body = verifiedFixedBody(record, recordBytes);
     if (body === undefined) return false;
     this.#enforced = readU48(body, 0);
     this.#durable = this.#enforced;

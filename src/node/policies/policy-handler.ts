@@ -17,7 +17,7 @@ import { Hlc } from '../../causality/hlc.ts';
 import { type VersionId, versionsOf, writeRegister } from '../../coordinator/multi-value-register.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { checkPolicy } from '../../coordinator/policy.ts';
-import type { StampedRule } from '../../coordinator/policy-document.ts';
+import type { TimestampedRule } from '../../coordinator/policy-document.ts';
 import {
   compareRules,
   isDropped,
@@ -86,7 +86,7 @@ function notChanged(code: ErrorCode, message: string): CodedError {
 }
 
 /** A rule that has no timestamp yet. */
-interface DraftRule extends Pick<StampedRule, 'prefix' | 'policy' | 'note'> {
+interface DraftRule extends Pick<TimestampedRule, 'prefix' | 'policy' | 'metadata'> {
   /** Builds the metadata value if it depends on the timestamp. */
   readonly metadataAt?: (timestamp: VersionId) => Uint8Array;
 }
@@ -127,10 +127,10 @@ export class PolicyHandler implements FamilyHandler {
    * @throws CodedError if storage cannot be read
    */
   start(): void {
-    const note = readMetadata(this.#storage, policiesKey);
+    const bytes = readMetadata(this.#storage, policiesKey);
     this.#isStarted = true;
-    if (note === undefined) return;
-    const document = PolicyDocument.decode(note);
+    if (bytes === undefined) return;
+    const document = PolicyDocument.decode(bytes);
     if (document === undefined) {
       this.#context.log.write('alarm', 'policies-damaged', {
         meaning:
@@ -150,7 +150,7 @@ export class PolicyHandler implements FamilyHandler {
   }
 
   /** Advances the clock, so that later local changes supersede these rules. */
-  #observe(rules: readonly StampedRule[]): void {
+  #observe(rules: readonly TimestampedRule[]): void {
     for (const { time, logical } of rules) this.#hlc.observe(time, logical);
   }
 
@@ -214,15 +214,15 @@ export class PolicyHandler implements FamilyHandler {
   }
 
   /** See `NodeApi.setMetadata`. */
-  changeMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
-    const rejection = this.#checkAvailable() ?? this.#checkMetadata(notes);
+  changeMetadata(entries: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
+    const rejection = this.#checkAvailable() ?? this.#checkMetadata(entries);
     if (rejection !== undefined) {
       done(rejection, undefined);
       return;
     }
-    const drafts = [...notes].map(([name, note]) => {
+    const drafts = [...entries].map(([name, bytes]) => {
       const draft = { prefix: METADATA_ENTRY_PREFIX + name, policy: undefined };
-      return note === undefined ? draft : { ...draft, note };
+      return bytes === undefined ? draft : { ...draft, metadata: bytes };
     });
     this.#commit(drafts, done);
   }
@@ -237,7 +237,7 @@ export class PolicyHandler implements FamilyHandler {
     const contents = new Map<ByteString, Uint8Array>();
     const drafts = [...changes].map(([name, change]): DraftRule => {
       const prefix = METADATA_ENTRY_PREFIX + name;
-      const known = this.#submitted.get(prefix)?.note;
+      const known = this.#submitted.get(prefix)?.metadata;
       const content = change(versionsOf(known));
       contents.set(name, content);
       return {
@@ -253,9 +253,13 @@ export class PolicyHandler implements FamilyHandler {
 
   #commit(drafts: readonly DraftRule[], done: PolicyDone): void {
     const context = this.#context;
-    const rules = drafts.map(({ metadataAt, ...draft }): StampedRule => {
+    const rules = drafts.map(({ metadataAt, ...draft }): TimestampedRule => {
       const timestamp = { ...this.#hlc.next(Math.floor(timestampNow(context))), node: context.self };
-      return { ...draft, ...timestamp, ...(metadataAt === undefined ? {} : { note: metadataAt(timestamp) }) };
+      return {
+        ...draft,
+        ...timestamp,
+        ...(metadataAt === undefined ? {} : { metadata: metadataAt(timestamp) }),
+      };
     });
     this.#storing++;
     this.#store(rules, (error) => {
@@ -294,8 +298,8 @@ export class PolicyHandler implements FamilyHandler {
     return undefined;
   }
 
-  #checkMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>): CodedError | undefined {
-    const all = new Map([...this.#submitted.metadataEntries(), ...notes]);
+  #checkMetadata(entries: ReadonlyMap<ByteString, Uint8Array | undefined>): CodedError | undefined {
+    const all = new Map([...this.#submitted.metadataEntries(), ...entries]);
     let bytes = 0;
     for (const note of all.values()) bytes += note?.length ?? 0;
     if (bytes > metadataBytesMax) {
@@ -304,7 +308,7 @@ export class PolicyHandler implements FamilyHandler {
         `the cluster metadata would take ${bytes} bytes, and the limit is ${metadataBytesMax}`,
       );
     }
-    const added = [...notes.keys()]
+    const added = [...entries.keys()]
       .map((name) => ({ prefix: METADATA_ENTRY_PREFIX + name }))
       .filter(({ prefix }) => this.#submitted.get(prefix) === undefined);
     if (added.length === 0) return undefined;
@@ -350,7 +354,7 @@ export class PolicyHandler implements FamilyHandler {
   }
 
   /** Stores rules durably and puts them in force, then calls `stored`. */
-  #store(rules: readonly StampedRule[], stored: (error: CodedError | undefined) => void): void {
+  #store(rules: readonly TimestampedRule[], stored: (error: CodedError | undefined) => void): void {
     this.#observe(rules);
     const submitted = this.#submitted.with(rules);
     if (submitted === this.#document) {
@@ -376,7 +380,7 @@ export class PolicyHandler implements FamilyHandler {
     });
   }
 
-  #broadcast(rules: readonly StampedRule[], done: PolicyDone): void {
+  #broadcast(rules: readonly TimestampedRule[], done: PolicyDone): void {
     const { self, links, now } = this.#context;
     this.#id = (this.#id + 1) >>> 0;
     const deadline = now() + acknowledgeMs;
@@ -452,7 +456,7 @@ export class PolicyHandler implements FamilyHandler {
   /**
    * Returns why a received rule is not in force: a later one exists for its prefix, or the document is full.
    */
-  #notInForce(rules: readonly StampedRule[]): ErrorCode | undefined {
+  #notInForce(rules: readonly TimestampedRule[]): ErrorCode | undefined {
     for (const rule of rules) {
       const known = this.#submitted.get(rule.prefix);
       if (known === undefined && isDropped(rule)) continue;

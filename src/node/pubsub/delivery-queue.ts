@@ -5,7 +5,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { TopicKind } from '../api/pubsub.ts';
-import type { Subscriptions } from './subscriptions.ts';
+import type { SubscriptionTable } from './subscription-table.ts';
 
 /** The budget per iteration, in deliveries weighted by message size: about three milliseconds. */
 const costMax = 30_000;
@@ -24,7 +24,7 @@ interface QueuedMessage {
 }
 
 export class DeliveryQueue {
-  readonly #subscriptions: Subscriptions;
+  readonly #subscriptions: SubscriptionTable;
   readonly #wake: () => void;
   #waiting: QueuedMessage[] = [];
   #waitingAt = 0;
@@ -33,7 +33,7 @@ export class DeliveryQueue {
   delivered = 0;
   dropped = 0;
 
-  constructor(subscriptions: Subscriptions, wake: () => void) {
+  constructor(subscriptions: SubscriptionTable, wake: () => void) {
     this.#subscriptions = subscriptions;
     this.#wake = wake;
   }

@@ -51,7 +51,7 @@ import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
-import { Subscriptions } from './subscriptions.ts';
+import { SubscriptionTable } from './subscription-table.ts';
 
 /** Maximum memory for a node's subscriptions, which must fit in one message. */
 const subscriptionBytesMax = 256 * 1024 * 1024;
@@ -97,7 +97,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   readonly #context: PubSubContext;
   /** Schedules the end of the iteration. */
   readonly #wake: () => void;
-  readonly #own: Subscriptions = new Subscriptions();
+  readonly #own: SubscriptionTable = new SubscriptionTable();
   readonly #queue: DeliveryQueue;
   readonly #interest: Interest = new Interest();
   /** Names added or removed since the last announcement, by kind. */

@@ -230,7 +230,7 @@ export class OrphanedRows {
     const { replica, now } = this.#context;
     const began = now();
     const dropped = entries.filter(
-      ({ key, value }) => !replica.isPending(key) && this.#isUnchanged(key, value),
+      ({ key, value }) => !replica.hasUnpersistedChange(key) && this.#isUnchanged(key, value),
     );
     this.rowsDropped += dropped.length;
     for (const { key } of dropped) {

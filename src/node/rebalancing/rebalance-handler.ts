@@ -19,7 +19,7 @@ import { OrphanedRows, type OrphanReceivers } from './orphaned-rows.ts';
 const rateEveryMs = 1000;
 
 /** The handler's dependencies. */
-export interface RebalanceDeps {
+export interface RebalanceDependencies {
   readonly rebuild: Rebuild;
   /** Anti-entropy. */
   readonly repair: OrphanReceivers & { readonly open: boolean };
@@ -30,7 +30,7 @@ export interface RebalanceDeps {
 export class RebalanceHandler implements FamilyHandler {
   readonly family: number = 9;
   readonly #context: NodeContext;
-  readonly #deps: RebalanceDeps;
+  readonly #deps: RebalanceDependencies;
   readonly #orphans: OrphanedRows;
   /** The transfer counters when the current epoch was installed. */
   #rowsBefore = 0;
@@ -39,7 +39,7 @@ export class RebalanceHandler implements FamilyHandler {
   #rateAt = 0;
   #rateBytes = 0;
 
-  constructor(context: NodeContext, storage: Storage, deps: RebalanceDeps) {
+  constructor(context: NodeContext, storage: Storage, deps: RebalanceDependencies) {
     this.#context = context;
     this.#deps = deps;
     this.#orphans = new OrphanedRows(context, storage, deps.orphans, deps.repair);

@@ -29,10 +29,10 @@ import {
   DISK_RECORD_REPLY,
   DISK_RECORD_REQUEST,
   readDiskRecord,
-  readDiskRecordTell,
-  writeDiskRecordAsk,
+  readDiskRecordReply,
   writeDiskRecordMark,
-  writeDiskRecordTell,
+  writeDiskRecordReply,
+  writeDiskRecordRequest,
 } from '../../wire/disk-record-messages.ts';
 import { FAMILY_DISK_RECORDS } from '../../wire/messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
@@ -139,7 +139,7 @@ export class DiskLossDetector implements FamilyHandler {
     this.#done = done;
     this.#startedAt = this.#context.now();
     identity.open(this.#storage, this.#random);
-    identity.haveAllPeersReported = this.#answers.unheard === 0;
+    identity.haveAllPeersReported = this.#answers.unansweredCount === 0;
     peerRecords.load(this.#storage);
     const loss = this.#localEvidenceOfLoss();
     if (loss !== undefined) {
@@ -204,9 +204,9 @@ export class DiskLossDetector implements FamilyHandler {
       const writer = links.writer(link);
       if (writer === undefined) return;
       links.writeFlushes(writer);
-      writeDiskRecordTell(writer, id, replica.flushes.least, peerRecords.snapshotOf(peer));
+      writeDiskRecordReply(writer, id, replica.flushes.least, peerRecords.snapshotOf(peer));
     } else if (type === DISK_RECORD_REPLY) {
-      const { flushedUpTo, record } = readDiskRecordTell(reader);
+      const { flushedUpTo, record } = readDiskRecordReply(reader);
       // Ignore answers to a request from an earlier run.
       if (id === links.bootId) this.#onAnswer(peer, flushedUpTo, record);
     } else if (type === DISK_RECORD_MARK) {
@@ -232,7 +232,7 @@ export class DiskLossDetector implements FamilyHandler {
     }
     if (record === undefined) this.#rebuild.nothingToRecoverFrom(peer);
     else this.#checkRecord(peer, record, expected);
-    identity.haveAllPeersReported = this.#answers.unheard === 0;
+    identity.haveAllPeersReported = this.#answers.unansweredCount === 0;
     this.#answers.store(replica);
     if (this.#phase === 'alone' || this.#phase === 'reconnected') this.#onFirstAnswer();
     this.#settleIfAnswered();
@@ -294,8 +294,8 @@ export class DiskLossDetector implements FamilyHandler {
 
   #settle(): void {
     const { identity, readiness, replica } = this.#context;
-    const { size, unheard } = this.#answers;
-    this.#phase = size > 0 && unheard === size ? 'alone' : 'answered';
+    const { size, unansweredCount } = this.#answers;
+    this.#phase = size > 0 && unansweredCount === size ? 'alone' : 'answered';
     identity.isSettled = true;
     readiness.setUnverified(false, false);
     identity.persist(replica, (error) => this.#finish(error));
@@ -346,7 +346,7 @@ export class DiskLossDetector implements FamilyHandler {
     const writer = this.#context.links.writer(answer.link);
     if (writer === undefined) return;
     answer.askedAt = now;
-    writeDiskRecordAsk(writer, this.#context.links.bootId);
+    writeDiskRecordRequest(writer, this.#context.links.bootId);
   }
 
   /** Stores peer records in the same write batch as the rows that advanced them. */
@@ -367,7 +367,8 @@ export class DiskLossDetector implements FamilyHandler {
     this.#rebuild.beforeTopologyChange(before, topology);
     this.#rebuild.topologyChanged(topology);
     const wasOnlyMember = this.#answers.size === 0;
-    const isSure = this.#phase !== 'asking' && this.#answers.unheard === 0 && readiness.reason !== 'lost';
+    const isSure =
+      this.#phase !== 'asking' && this.#answers.unansweredCount === 0 && readiness.reason !== 'lost';
     const canSkipCheck = isSure && !wasOnlyMember;
     const { added, isChanged } = this.#answers.setMembers(links.all());
     for (const answer of added) {
@@ -377,7 +378,7 @@ export class DiskLossDetector implements FamilyHandler {
       this.#rebuild.peerAnswered(answer.link.member.id);
     }
     if (!isChanged) return;
-    identity.haveAllPeersReported = this.#answers.unheard === 0;
+    identity.haveAllPeersReported = this.#answers.unansweredCount === 0;
     this.#answers.store(replica);
     // A new disk that had no peers at startup has some now, so it must wait for their answers.
     if (wasOnlyMember && identity.opened.isNew && readiness.reason === undefined) this.#markNew();
@@ -427,7 +428,7 @@ export class DiskLossDetector implements FamilyHandler {
 
   /** Number of members that have not answered in this run. */
   get unheard(): number {
-    return this.#answers.unheard;
+    return this.#answers.unansweredCount;
   }
 
   stats(): DiskLossStats {
@@ -438,7 +439,7 @@ export class DiskLossDetector implements FamilyHandler {
     return {
       state: this.#phase === 'asking' ? 'asking' : (readiness.reason ?? 'sure'),
       generation: identity.generation,
-      unheard: this.#answers.unheard,
+      unheard: this.#answers.unansweredCount,
       partitionsNone,
       partitionsLoose,
       partitionsFull: Math.max(0, partitions - partitionsNone - partitionsLoose),

@@ -140,7 +140,7 @@ export class PeerAnswers {
   }
 
   /** Number of members that have not answered. */
-  get unheard(): number {
+  get unansweredCount(): number {
     return this.size - this.answered().length;
   }
 

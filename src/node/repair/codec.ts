@@ -150,21 +150,21 @@ export function readBucketPart(reader: ByteReader): { item: BucketPart; skipped:
 }
 
 /** An entry's version hash as sent: one number in a narrow session, both lanes in a wide one. */
-export interface Version {
+export interface VersionHash {
   readonly a: number;
   readonly b: number;
 }
 
-export function versionOf(hash: RowHash, short: ShortHasher): Version {
+export function versionHashOf(hash: RowHash, short: ShortHasher): VersionHash {
   return short.wide ? { a: hash.a, b: hash.b } : { a: short.version(hash), b: 0 };
 }
 
-export function writeVersion(writer: ByteWriter, short: ShortHasher, version: Version): void {
+export function writeVersionHash(writer: ByteWriter, short: ShortHasher, version: VersionHash): void {
   if (short.wide) writeHash(writer, version);
   else writeShortHash(writer, version.a, 3);
 }
 
-export function readVersion(reader: ByteReader, short: ShortHasher): Version {
+export function readVersionHash(reader: ByteReader, short: ShortHasher): VersionHash {
   return short.wide ? readHash(reader) : { a: readShortHash(reader, 3), b: 0 };
 }
 

@@ -15,8 +15,8 @@ import {
   readBucketPart,
   readCount,
   readHash,
-  readVersion,
-  type Version,
+  readVersionHash,
+  type VersionHash,
 } from './codec.ts';
 import type { ShortHasher } from './tree.ts';
 
@@ -24,7 +24,7 @@ export interface RequestedBucket {
   readonly item: BucketPart;
   /** Maps each short key hash to its entry's index, or to -1 if the key is skipped. */
   readonly indices: Map<number, number>;
-  readonly versions: Version[];
+  readonly versions: VersionHash[];
   readonly found: boolean[];
   readonly others: { index: number; timestamp: Timestamp }[];
   readonly only: { key: number; time: number }[];
@@ -35,7 +35,7 @@ export interface RequestedBucket {
 /** A local row in a bucket, with its short hashes. */
 export interface LocalEntry {
   readonly key: number;
-  readonly version: Version;
+  readonly version: VersionHash;
   readonly rowKey: RowKey;
   readonly row: Row;
 }
@@ -67,10 +67,10 @@ export function compareWithBucket(
 export function readRequestedBucket(reader: ByteReader, short: ShortHasher): RequestedBucket {
   const { item, skipped } = readBucketPart(reader);
   const indices = new Map<number, number>();
-  const versions: Version[] = [];
+  const versions: VersionHash[] = [];
   for (let left = readCount(reader); left > 0; left--) {
     indices.set(readShortHash(reader, short.keyBytes), versions.length);
-    versions.push(readVersion(reader, short));
+    versions.push(readVersionHash(reader, short));
   }
   if (skipped) {
     for (let left = readCount(reader); left > 0; left--)

@@ -21,7 +21,7 @@ import {
   type RepairHeader,
   writeShortHash,
 } from '../../wire/repair-messages.ts';
-import type { BucketDiff, BucketPart, FetchAll, Version } from './codec.ts';
+import type { BucketDiff, BucketPart, FetchAll, VersionHash } from './codec.ts';
 import {
   BUCKETS_MAX,
   ENTRIES_MAX,
@@ -30,14 +30,14 @@ import {
   PARTS_LOG_MAX,
   readBucketDiff,
   readRow,
-  versionOf,
+  versionHashOf,
   writeBucketPart,
   writeCount,
   writeFetchAll,
   writeRow,
-  writeVersion,
+  writeVersionHash,
 } from './codec.ts';
-import type { PartitionOutcome, SessionOptions } from './outcome.ts';
+import type { PartitionOutcome, RepairSessionOptions } from './outcome.ts';
 import type { ScanOptions } from './ports.ts';
 import { ascending, isInPart, LEAF_COUNT, partitionOfLeaf, type ShortHasher } from './tree.ts';
 
@@ -47,7 +47,7 @@ const fetchKeysMax = 2048;
 const partsStep = 2;
 
 export interface ExchangeOptions {
-  readonly session: SessionOptions;
+  readonly session: RepairSessionOptions;
   readonly short: ShortHasher;
   head(): RepairHeader;
   need(): ScanOptions;
@@ -58,7 +58,7 @@ export interface ExchangeOptions {
 
 interface Entry {
   readonly key: number;
-  readonly version: Version;
+  readonly version: VersionHash;
   readonly rowKey: RowKey;
   readonly timestamp: Timestamp;
 }
@@ -139,7 +139,7 @@ export class Exchange {
         else if (!own.skipped.has(key)) {
           own.entries.set(key, {
             key,
-            version: versionOf(hash, short),
+            version: versionHashOf(hash, short),
             rowKey,
             timestamp: rowTimestamp(row).slice(),
           });
@@ -193,7 +193,7 @@ export class Exchange {
           // A node that only pushes orphaned rows may lack some, so it sends horizon 0: the peer must not
           // infer deletions from its list.
           const { horizonOurs } = this.#options.outcomeOf(buckets[0]!.item.leaf);
-          writer.u48(session.gives === true ? 0 : horizonOurs);
+          writer.u48(session.isPushOnly === true ? 0 : horizonOurs);
         }
         writer.u16(buckets.length);
         buckets.forEach(({ item, skipped }, i) => {
@@ -201,7 +201,7 @@ export class Exchange {
           writeCount(writer, lists[i]!.length);
           for (const { key, version } of lists[i]!) {
             writeShortHash(writer, key, short.keyBytes);
-            writeVersion(writer, short, version);
+            writeVersionHash(writer, short, version);
           }
           if (skipped.size === 0) return;
           writeCount(writer, skipped.size);
@@ -249,7 +249,7 @@ export class Exchange {
     const lost = diff.dropped + diff.unresolved + diff.damaged;
     // A node that pushes orphaned rows waits until the replica's copy is repaired, since its own may be the
     // only intact one.
-    if (this.#options.session.gives === true) outcome.unresolved += diff.damaged;
+    if (this.#options.session.isPushOnly === true) outcome.unresolved += diff.damaged;
     else outcome.damaged += diff.damaged;
     outcome.rowsDropped += diff.dropped;
     outcome.unresolved += diff.unresolved;
@@ -268,7 +268,7 @@ export class Exchange {
   #fetch(outcome: PartitionOutcome, leaf: number, key: number, time: number): void {
     outcome.differing++;
     outcome.oldestDifferenceTime = Math.min(outcome.oldestDifferenceTime, time);
-    if (this.#options.session.gives === true) return;
+    if (this.#options.session.isPushOnly === true) return;
     const keys = this.#fetches.get(leaf) ?? new Set<number>();
     this.#fetches.set(leaf, keys);
     keys.add(key);

@@ -3,7 +3,7 @@
 import type { NodeId } from '../../ports/transport.ts';
 import type { LocalRows, RepairCall } from './ports.ts';
 
-export interface SessionOptions {
+export interface RepairSessionOptions {
   readonly self: NodeId;
   readonly peer: NodeId;
   /** In ascending order. A wide session takes exactly one. */
@@ -15,7 +15,7 @@ export interface SessionOptions {
    * Only pushes orphaned rows to a replica, and fetches nothing. This node may lack rows, so the peer infers
    * no deletions and no horizon is adopted. Wide sessions only.
    */
-  readonly gives?: boolean;
+  readonly isPushOnly?: boolean;
   /**
    * The session is part of rebalancing: rows are fetched at the rebalancing rate, and in bulk if this node
    * has none yet. Wide sessions only.

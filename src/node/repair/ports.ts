@@ -20,7 +20,7 @@ export interface ScanOptions {
   /** Recomputes leaves even if no write has touched them. */
   readonly rescan: boolean;
   /** Leaves must come from a read of whole rows, which detects damage. Otherwise timestamps suffice. */
-  readonly whole: boolean;
+  readonly readsFullRows: boolean;
   readonly urgent: boolean;
   /** Monotonic deadline, after which the scan fails with `deadline-exceeded`. */
   readonly until: number;
@@ -41,7 +41,7 @@ export interface CopiedRow {
 /** `more` is true if further rows follow the last one. */
 export type PageDone = (error: CodedError | undefined, rows: readonly CopiedRow[], more: boolean) => void;
 
-export type RepairDone = (error: CodedError | undefined) => void;
+export type StepDone = (error: CodedError | undefined) => void;
 
 /** The rows of this node. */
 export interface LocalRows {
@@ -56,9 +56,9 @@ export interface LocalRows {
   isReplica(partition: number): boolean;
   horizonOf(partition: number): number;
   /** Recomputes the stale leaves of the slots, which must be ascending, as `slotsOfNodes` returns them. */
-  refresh(slots: readonly SlotRange[], scan: ScanOptions, done: RepairDone): void;
+  refresh(slots: readonly SlotRange[], scan: ScanOptions, done: StepDone): void;
   /** Visits all rows of the leaves (ascending), except flushed and collected ones. */
-  collect(leaves: readonly number[], scan: ScanOptions, visit: RowCallback, done: RepairDone): void;
+  collect(leaves: readonly number[], scan: ScanOptions, visit: RowCallback, done: StepDone): void;
   /**
    * Copies a partition's rows after the key `after` (empty for the start), in key order, up to `bytesMax` but
    * at least one. Skips flushed, collected and damaged rows.
@@ -75,10 +75,10 @@ export interface LocalRows {
    * Merges a row from a peer, with `source` as in `Replica.merge`. Calls `done` when the result is durable.
    * The row's bytes are retained and must not change.
    */
-  merge(peer: NodeId, rowKey: RowKey, row: Row, source: 'sync' | 'request', done: RepairDone): void;
+  merge(peer: NodeId, rowKey: RowKey, row: Row, source: 'sync' | 'request', done: StepDone): void;
   /** Deletes rows that were deleted and collected elsewhere. @returns how many were deleted. */
   drop(entries: readonly { key: RowKey; timestamp: Timestamp }[]): number;
-  raiseHorizon(partition: number, time: number, done: RepairDone): void;
+  raiseHorizon(partition: number, time: number, done: StepDone): void;
   /**
    * Raises the fence to the peer's horizon `time`, so that late rows are rejected. @returns true if the fence
    * rose.
@@ -96,7 +96,7 @@ export interface LocalRows {
  */
 export type RepairCall = (
   type: number,
-  head: RepairHeader,
+  header: RepairHeader,
   write: (writer: ByteWriter) => void,
   done: (error: CodedError | undefined, reader: ByteReader | undefined) => void,
 ) => void;

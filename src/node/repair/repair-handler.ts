@@ -50,7 +50,7 @@ import type {
 } from './repair-work.ts';
 import { defaultMode } from './repair-work.ts';
 import { Responder } from './responder.ts';
-import { Session } from './session.ts';
+import { RepairSession } from './session.ts';
 import { nodeFirst, nodeLevel, partitionRoot, slotsOfNode } from './tree.ts';
 
 /** Maximum concurrent sessions, in total and per peer. */
@@ -159,12 +159,12 @@ export class RepairHandler implements FamilyHandler {
    * Damaged local rows are skipped.
    */
   pushTo(partition: number, owner: NodeId, done: CompareDone): void {
-    this.compare(partition, owner, done, { gives: true });
+    this.compare(partition, owner, done, { isPushOnly: true });
   }
 
-  #isPair(partition: number, peer: NodeId, { gives }: CompareMode): boolean {
+  #isPair(partition: number, peer: NodeId, { isPushOnly }: CompareMode): boolean {
     const { topology, self } = this.#context;
-    return topology.isHolder(partition, peer) && (gives === true || topology.isHolder(partition, self));
+    return topology.isHolder(partition, peer) && (isPushOnly === true || topology.isHolder(partition, self));
   }
 
   /**
@@ -288,7 +288,8 @@ export class RepairHandler implements FamilyHandler {
     if (task !== undefined) {
       this.#wideInProgress.add(task.partition);
       // Pushing orphaned rows is never urgent.
-      const urgent = (task.onDemand !== undefined || task.done !== undefined) && task.mode.gives !== true;
+      const urgent =
+        (task.onDemand !== undefined || task.done !== undefined) && task.mode.isPushOnly !== true;
       this.#begin(
         peer,
         work,
@@ -386,7 +387,7 @@ export class RepairHandler implements FamilyHandler {
   ): void {
     const beganAt = this.#context.now();
     let outgoing: ActiveSession | undefined;
-    const session = new Session(
+    const session = new RepairSession(
       {
         self: this.#context.self,
         peer,
@@ -406,7 +407,7 @@ export class RepairHandler implements FamilyHandler {
         if (error !== undefined) this.#counters.failures++;
         if (kind !== 'wide') work.state.adjustRangeLength(error?.code === 'deadline-exceeded');
         for (const outcome of outcomes) {
-          if (mode.gives === true) this.#counters.count(outcome);
+          if (mode.isPushOnly === true) this.#counters.count(outcome);
           else this.#recordOutcome(work, outcome, error, beganAt, kind);
         }
         ended(outgoing!, error, outcomes);

@@ -23,7 +23,7 @@ import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeTimestamp, timestampNow } from '../shared/context.ts';
 import type { Budget, Throttle } from '../shared/throttle.ts';
 import { ROWS_BYTES_MAX } from './codec.ts';
-import type { LocalRows, PageDone, RepairDone, RowCallback, ScanOptions } from './ports.ts';
+import type { LocalRows, PageDone, RowCallback, ScanOptions, StepDone } from './ports.ts';
 import { RowCopier } from './row-copier.ts';
 import { slotsOfNodes } from './tree.ts';
 
@@ -50,7 +50,7 @@ interface Job {
   /** Leaves to visit; undefined for a job that only hashes. */
   readonly leaves: ReadonlySet<number> | undefined;
   readonly visit: RowCallback | undefined;
-  readonly done: RepairDone;
+  readonly done: StepDone;
   /** The index of the current slot range, and the next slot to scan if it lies in that range. */
   range: number;
   slot: number;
@@ -177,27 +177,27 @@ export class RepairRows implements LocalRows {
     return undefined;
   }
 
-  refresh(slots: readonly SlotRange[], scan: ScanOptions, done: RepairDone): void {
+  refresh(slots: readonly SlotRange[], scan: ScanOptions, done: StepDone): void {
     // Wait for pending write batches, whose rows are not in storage and have not marked their slots yet.
     const stored = (): void => this.#refresh(slots, scan, done);
     this.#context.replica.metadata.whenBatchesWritten({ stored });
   }
 
-  #refresh(slots: readonly SlotRange[], scan: ScanOptions, done: RepairDone): void {
+  #refresh(slots: readonly SlotRange[], scan: ScanOptions, done: StepDone): void {
     this.#markStaleLeaves(slots);
     const freshness = this.#freshness(scan);
     if (slots.every((range) => this.#forest.nextStale(range, freshness) === range.end)) done(undefined);
     else this.#add({ slots, scan, leaves: undefined, visit: undefined, done, range: 0, slot: 0 });
   }
 
-  collect(leaves: readonly number[], scan: ScanOptions, visit: RowCallback, done: RepairDone): void {
+  collect(leaves: readonly number[], scan: ScanOptions, visit: RowCallback, done: StepDone): void {
     const slots = slotsOfNodes(leaves);
     this.#markStaleLeaves(slots);
     this.#add({ slots, scan, leaves: new Set(leaves), visit, done, range: 0, slot: 0 });
   }
 
   /** Returns the conditions under which a slot's cached leaves may be used. */
-  #freshness({ since, rescan, whole: requireVerified }: ScanOptions): Freshness {
+  #freshness({ since, rescan, readsFullRows: requireVerified }: ScanOptions): Freshness {
     const scrubBefore = this.now() - scrubIntervals * this.#context.limits.repairIntervalMs;
     return { since, unmarkedSince: rescan ? Number.POSITIVE_INFINITY : scrubBefore, requireVerified };
   }
@@ -283,7 +283,7 @@ export class RepairRows implements LocalRows {
     const forest = this.#forest;
     const end = job.leaves === undefined ? forest.nextFresh({ first, end: endMax }, freshness) : endMax;
     // Unchanged rows are read whole, since the purpose of rereading them is to detect damage.
-    const headsOnly = job.visit === undefined && !scan.whole && !forest.hasUnmarked({ first, end });
+    const headsOnly = job.visit === undefined && !scan.readsFullRows && !forest.hasUnmarked({ first, end });
     // Clear the marks before reading, so that a concurrent write sets them again.
     forest.unmark({ first, end });
     job.slot = end;
@@ -404,7 +404,7 @@ export class RepairRows implements LocalRows {
     }
   }
 
-  merge(peer: NodeId, rowKey: RowKey, row: Row, source: 'sync' | 'request', done: RepairDone): void {
+  merge(peer: NodeId, rowKey: RowKey, row: Row, source: 'sync' | 'request', done: StepDone): void {
     const context = this.#context;
     const timestamp = rowTimestamp(row);
     if (isTooFarAhead(context, timestamp)) {
@@ -434,7 +434,7 @@ export class RepairRows implements LocalRows {
     return this.#context.replica.dropRows(entries, undefined);
   }
 
-  raiseHorizon(partition: number, time: number, done: RepairDone): void {
+  raiseHorizon(partition: number, time: number, done: StepDone): void {
     // Reject a horizon in the future, which would make every write a straggler.
     if (time > timestampNow(this.#context)) {
       done(new CodedError('clock-offset', 'none', 'the tombstone horizon of a peer is in the future'));

@@ -6,7 +6,7 @@
 import type { CodedError } from '../../base/errors.ts';
 import type { PeerRepairState } from './peer-state.ts';
 import type { RepairRun } from './repair-run.ts';
-import type { Session } from './session.ts';
+import type { RepairSession } from './session.ts';
 
 export const defaultMode: CompareMode = {};
 
@@ -26,7 +26,7 @@ export interface CompareResult {
 
 /** The mode of a wide session: see `SessionOptions`. */
 export interface CompareMode {
-  readonly gives?: boolean;
+  readonly isPushOnly?: boolean;
   readonly moves?: boolean;
 }
 
@@ -59,7 +59,7 @@ export interface PeerWork {
 }
 
 export interface ActiveSession {
-  readonly session: Session;
+  readonly session: RepairSession;
   readonly peer: PeerWork;
   readonly kind: 'round' | 'soon' | 'demand' | 'wide';
   readonly beganAt: number;

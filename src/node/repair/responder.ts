@@ -50,7 +50,7 @@ import {
   readFetchAll,
   readRow,
   readTreeNode,
-  versionOf,
+  versionHashOf,
   writeBaseline,
   writeBucketDiff,
   writeHash,
@@ -115,63 +115,69 @@ export class Responder {
 
   /** Handles a request. @throws CodedError `protocol` if it is malformed. */
   handle(peer: NodeId, type: number, reader: ByteReader, answer: RepairReply): void {
-    const head = readRepairHeader(reader);
+    const header = readRepairHeader(reader);
     switch (type) {
       case REPAIR_ROOTS:
-        this.#roots(peer, head, reader, answer);
+        this.#roots(peer, header, reader, answer);
         return;
       case REPAIR_NODES:
-        this.#nodes(head, reader, answer);
+        this.#nodes(header, reader, answer);
         return;
       case REPAIR_ENTRIES:
-        this.#entries(head, reader, answer);
+        this.#entries(header, reader, answer);
         return;
       case REPAIR_FETCH:
-        this.#fetch(head, reader, answer);
+        this.#fetch(header, reader, answer);
         return;
       case REPAIR_PUSH:
-        this.#push(peer, head, reader, answer);
+        this.#push(peer, header, reader, answer);
         return;
       default:
         throw malformed(`a request of unknown type ${type}`);
     }
   }
 
-  #scanOptions(head: RepairHeader, withinMs: number = this.#scanTimeoutMs): ScanOptions {
+  #scanOptions(header: RepairHeader, withinMs: number = this.#scanTimeoutMs): ScanOptions {
     const now = this.#local.now();
-    const { wide, urgent, rescan } = head;
-    return { since: now - head.ageMs, rescan, whole: wide || rescan, urgent, until: now + withinMs };
+    const { wide, urgent, rescan } = header;
+    return {
+      since: now - header.ageMs,
+      rescan,
+      readsFullRows: wide || rescan,
+      urgent,
+      until: now + withinMs,
+    };
   }
 
-  #roots(peer: NodeId, head: RepairHeader, reader: ByteReader, answer: RepairReply): void {
-    let baseline = head.wide && reader.u8() === 1 ? readBaseline(reader) : undefined;
-    const requested = readRequestedRoots(reader, head.wide, this.#local.partitionCount);
+  #roots(peer: NodeId, header: RepairHeader, reader: ByteReader, answer: RepairReply): void {
+    let baseline = header.wide && reader.u8() === 1 ? readBaseline(reader) : undefined;
+    const requested = readRequestedRoots(reader, header.wide, this.#local.partitionCount);
     for (const { partition, horizon } of requested) {
       if (horizon <= this.#local.horizonOf(partition)) continue;
       // The fence rose, and a late write may have arrived since hashing began, so take a new baseline.
       if (this.#local.raiseFence(partition, horizon)) baseline = undefined;
     }
     const [first] = requested;
-    if (!head.wide || first === undefined || baseline !== undefined) {
-      this.#hashRoots(peer, head, requested, baseline, answer);
+    if (!header.wide || first === undefined || baseline !== undefined) {
+      this.#hashRoots(peer, header, requested, baseline, answer);
       return;
     }
     // Read the token before waiting for the write batches, so that every row it counts is in storage when
     // hashing begins.
     const token = this.#local.token(first.partition, peer);
-    this.#local.refresh([], this.#scanOptions(head), () => {
-      this.#hashRoots(peer, head, requested, { token, since: this.#local.now() }, answer);
+    this.#local.refresh([], this.#scanOptions(header), () => {
+      this.#hashRoots(peer, header, requested, { token, since: this.#local.now() }, answer);
     });
   }
 
   #hashRoots(
     peer: NodeId,
-    head: RepairHeader,
+    header: RepairHeader,
     requested: readonly RequestedRoot[],
     baseline: Baseline | undefined,
     answer: RepairReply,
   ): void {
-    const within = this.#scanOptions(head, Math.min(rootsWithinMs, this.#scanTimeoutMs));
+    const within = this.#scanOptions(header, Math.min(rootsWithinMs, this.#scanTimeoutMs));
     const scan = { ...within, since: baseline?.since ?? within.since };
     let done = 0;
     const next = (error: CodedError | undefined): void => {
@@ -191,14 +197,14 @@ export class Responder {
       // it stopped.
       if (error !== undefined && error.code !== 'deadline-exceeded')
         reject(answer, REPAIR_ROOTS_REPLY, error);
-      else this.#answerRoots(peer, head, requested.slice(0, done), baseline, answer);
+      else this.#answerRoots(peer, header, requested.slice(0, done), baseline, answer);
     };
     next(undefined);
   }
 
   #answerRoots(
     peer: NodeId,
-    head: RepairHeader,
+    header: RepairHeader,
     requested: readonly RequestedRoot[],
     baseline: Baseline | undefined,
     answer: RepairReply,
@@ -206,7 +212,7 @@ export class Responder {
     const local = this.#local;
     const differs = requested.map((root) => {
       const own = this.#rootOf(root.partition);
-      if (head.wide) {
+      if (header.wide) {
         const same = own.a === root.a && own.b === root.b;
         return !same || local.horizonOf(root.partition) !== root.horizon;
       }
@@ -223,7 +229,7 @@ export class Responder {
       requested.forEach(({ partition }, i) => {
         if (!differs[i]) return;
         writer.u48(local.horizonOf(partition));
-        if (head.wide) writeHash(writer, this.#rootOf(partition));
+        if (header.wide) writeHash(writer, this.#rootOf(partition));
       });
     });
   }
@@ -241,8 +247,8 @@ export class Responder {
     return this.#local.sum(nodeFirst(root), 2 ** nodeLevel(root));
   }
 
-  #nodes(head: RepairHeader, reader: ByteReader, answer: RepairReply): void {
-    const short = new ShortHasher(head.wide, head.salt);
+  #nodes(header: RepairHeader, reader: ByteReader, answer: RepairReply): void {
+    const short = new ShortHasher(header.wide, header.salt);
     const count = reader.u16();
     if (count > NODES_MAX) throw malformed('too many nodes');
     const nodes: number[] = [];
@@ -257,7 +263,7 @@ export class Responder {
       answer(REPAIR_NODES_REPLY, REPAIR_BUSY);
       return;
     }
-    this.#local.refresh(slotsOfNodes(nodes), this.#scanOptions(head), (error) => {
+    this.#local.refresh(slotsOfNodes(nodes), this.#scanOptions(header), (error) => {
       if (error !== undefined) {
         reject(answer, REPAIR_NODES_REPLY, error);
         return;
@@ -272,9 +278,9 @@ export class Responder {
     });
   }
 
-  #entries(head: RepairHeader, reader: ByteReader, answer: RepairReply): void {
-    const short = new ShortHasher(head.wide, head.salt);
-    const theirHorizon = head.wide ? reader.u48() : 0;
+  #entries(header: RepairHeader, reader: ByteReader, answer: RepairReply): void {
+    const short = new ShortHasher(header.wide, header.salt);
+    const theirHorizon = header.wide ? reader.u48() : 0;
     const count = reader.u16();
     if (count > BUCKETS_MAX) throw malformed('too many buckets');
     const requested: RequestedBucket[] = [];
@@ -292,7 +298,7 @@ export class Responder {
     }
     this.#local.collect(
       ascending(byLeaf.keys()),
-      this.#scanOptions(head),
+      this.#scanOptions(header),
       (leaf, hash, rowKey, row) => {
         const full = short.keyFull(hash);
         for (const bucket of byLeaf.get(leaf)!) {
@@ -302,7 +308,7 @@ export class Responder {
           else
             this.#compareRow(
               bucket,
-              { key: short.key(full), version: versionOf(hash, short), rowKey, row },
+              { key: short.key(full), version: versionHashOf(hash, short), rowKey, row },
               theirHorizon,
             );
           if (row === undefined) bucket.damaged++;
@@ -349,12 +355,12 @@ export class Responder {
     return { split, wants, others, only, dropped, unresolved, damaged: bucket.damaged };
   }
 
-  #fetch(head: RepairHeader, reader: ByteReader, answer: RepairReply): void {
-    const short = new ShortHasher(head.wide, head.salt);
+  #fetch(header: RepairHeader, reader: ByteReader, answer: RepairReply): void {
+    const short = new ShortHasher(header.wide, header.salt);
     const wanted = new Map<number, Set<number>>();
     const count = reader.u16();
     if (count === FETCH_ALL) {
-      this.#fetchAll(head, readFetchAll(reader, this.#local.partitionCount), answer);
+      this.#fetchAll(header, readFetchAll(reader, this.#local.partitionCount), answer);
       return;
     }
     for (let left = count; left > 0; left--) {
@@ -375,7 +381,7 @@ export class Responder {
     let more = false;
     this.#local.collect(
       ascending(wanted.keys()),
-      this.#scanOptions(head),
+      this.#scanOptions(header),
       (leaf, hash, rowKey, row) => {
         if (row === undefined || !wanted.get(leaf)!.has(short.key(short.keyFull(hash)))) return;
         if (bytes > 0 && bytes + rowKey.length + row.length > this.#local.messageBytesMax) {
@@ -390,26 +396,26 @@ export class Responder {
           reject(answer, REPAIR_ROWS, error);
           return;
         }
-        this.#sendRows(head, rows, more, answer);
+        this.#sendRows(header, rows, more, answer);
       },
     );
   }
 
   /** Serves a page of a bulk copy: the partition's rows after a key. */
-  #fetchAll(head: RepairHeader, { partition, after }: FetchAll, answer: RepairReply): void {
+  #fetchAll(header: RepairHeader, { partition, after }: FetchAll, answer: RepairReply): void {
     const isOurs = (): boolean => this.#local.isReplica(partition);
     if (!isOurs()) answer(REPAIR_ROWS, REPAIR_BUSY);
     else {
-      this.#local.page(partition, after, PAGE_BYTES_MAX, head.urgent, (error, rows, more) => {
+      this.#local.page(partition, after, PAGE_BYTES_MAX, header.urgent, (error, rows, more) => {
         if (error !== undefined || !isOurs()) reject(answer, REPAIR_ROWS, error);
-        else this.#sendRows(head, rows, more, answer);
+        else this.#sendRows(header, rows, more, answer);
       });
     }
   }
 
-  #sendRows(head: RepairHeader, rows: readonly CopiedRow[], more: boolean, answer: RepairReply): void {
+  #sendRows(header: RepairHeader, rows: readonly CopiedRow[], more: boolean, answer: RepairReply): void {
     const bytes = rows.reduce((sum, { rowKey, row }) => sum + rowKey.length + row.length, 0);
-    this.#local.throttle.whenAllowed(head.urgent, bytes, () => {
+    this.#local.throttle.whenAllowed(header.urgent, bytes, () => {
       this.stats.rowsSent += rows.length;
       this.stats.rowBytesSent += bytes;
       answer(REPAIR_ROWS, REPAIR_OK, (writer) => {
@@ -420,7 +426,7 @@ export class Responder {
     });
   }
 
-  #push(peer: NodeId, head: RepairHeader, reader: ByteReader, answer: RepairReply): void {
+  #push(peer: NodeId, header: RepairHeader, reader: ByteReader, answer: RepairReply): void {
     const settle =
       reader.u8() === 1 ? { partition: reader.u16(), horizon: reader.u48(), token: reader.u32() } : undefined;
     if (settle !== undefined && settle.partition >= this.#local.partitionCount)
@@ -431,7 +437,7 @@ export class Responder {
       const partition = reader.u16();
       if (partition >= this.#local.partitionCount) throw malformed('an invalid partition');
       const own = this.#local.horizonOf(partition);
-      const isBehind = head.wide ? reader.u48() < own : reader.u16() !== horizonFingerprint(own);
+      const isBehind = header.wide ? reader.u48() < own : reader.u16() !== horizonFingerprint(own);
       for (let left = readCount(reader); left > 0; left--) {
         const { rowKey, row } = readRow(reader);
         const at = partitionOfLeaf(rowKeySlot(rowKey) * 16, this.#local.partitionCount);

@@ -36,7 +36,7 @@ import {
   writeTreeNode,
 } from './codec.ts';
 import { Exchange } from './exchange.ts';
-import type { PartitionOutcome, SessionOptions } from './outcome.ts';
+import type { PartitionOutcome, RepairSessionOptions } from './outcome.ts';
 import type { LocalRows, ScanOptions } from './ports.ts';
 import {
   childCount,
@@ -56,8 +56,8 @@ const rootsWithinMs = 600_000;
 const descentWidthMax = 16;
 export type SessionDone = (error: CodedError | undefined, outcomes: readonly PartitionOutcome[]) => void;
 
-export class Session {
-  readonly options: SessionOptions;
+export class RepairSession {
+  readonly options: RepairSessionOptions;
   readonly #local: LocalRows;
   readonly #short: ShortHasher;
   readonly #startedAt: number;
@@ -79,7 +79,7 @@ export class Session {
   #isReconciling = false;
   #finished = false;
 
-  constructor(options: SessionOptions, done: SessionDone) {
+  constructor(options: RepairSessionOptions, done: SessionDone) {
     this.options = options;
     this.#local = options.local;
     this.#short = new ShortHasher(options.wide, options.salt);
@@ -157,7 +157,7 @@ export class Session {
   #scanOptions(): ScanOptions {
     const { wide, urgent, rescan, scanTimeoutMs } = this.options;
     const until = this.#local.now() + scanTimeoutMs;
-    return { since: this.#since, rescan, whole: wide || rescan, urgent, until };
+    return { since: this.#since, rescan, readsFullRows: wide || rescan, urgent, until };
   }
 
   #next(error: CodedError | undefined): void {
@@ -364,7 +364,7 @@ export class Session {
     const { peer } = this.options;
     const local = this.#local;
     const isAgreed = outcome === undefined || outcome.horizonOurs === outcome.horizonTheirs;
-    if (isAgreed || outcome.unresolved > 0 || this.options.gives === true) {
+    if (isAgreed || outcome.unresolved > 0 || this.options.isPushOnly === true) {
       this.#finish(undefined);
       return;
     }

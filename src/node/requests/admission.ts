@@ -112,7 +112,7 @@ export class Admission {
   }
 
   /** Returns true if this node is a fallback node for the key and can reach a sloppy quorum. */
-  canFallback(plan: Plan, policy: Policy, needed: number): boolean {
+  canCoordinateAsFallback(plan: Plan, policy: Policy, needed: number): boolean {
     if (policy.strict || !plan.fallbacks.includes(this.#context.self)) return false;
     return reachableNodes(plan, true) >= quorumOf(needed, plan.replicas.length);
   }
@@ -121,7 +121,7 @@ export class Admission {
    * Returns the plan for coordinating as a fallback node after a replica failed, with no effect, for lack of
    * a quorum; otherwise undefined.
    */
-  fallbackAfter(
+  fallbackPlanAfter(
     error: CodedError | undefined,
     slot: number,
     policy: Policy,
@@ -131,7 +131,7 @@ export class Admission {
     if (error.code !== 'quorum-unreachable' && error.code !== 'unavailable') return undefined;
     if (!this.open) return undefined;
     const plan = this.#context.plans.of(slot);
-    return this.canFallback(plan, policy, needed) ? plan : undefined;
+    return this.canCoordinateAsFallback(plan, policy, needed) ? plan : undefined;
   }
 }
 

@@ -16,7 +16,7 @@ import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
-import { ServedByOther } from '../shared/served-by-other.ts';
+import { InternalRedirect } from '../shared/internal-redirect.ts';
 import { readReply, STATUS_ERROR, STATUS_REPLY, STATUS_ROW, STATUS_SCRIPT_UNKNOWN } from './forward-codec.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
 
@@ -168,7 +168,7 @@ export class ForwardedRequest extends InFlightRequest {
 }
 
 /**
- * Wraps the callback of a locally executed request, so that a `ServedByOther` error forwards the request to
+ * Wraps the callback of a locally executed request, so that a `InternalRedirect` error forwards the request to
  * that node.
  */
 export function withRedirect(
@@ -178,7 +178,7 @@ export function withRedirect(
   answer: ForwardDone,
 ): ForwardDone {
   return (error, row, reply, progress) => {
-    if (!(error instanceof ServedByOther)) answer(error, row, reply, progress);
+    if (!(error instanceof InternalRedirect)) answer(error, row, reply, progress);
     else new ForwardedRequest(context, { ...request, targets: [error.other] }, deadline, answer).start();
   };
 }

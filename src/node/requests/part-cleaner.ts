@@ -103,7 +103,11 @@ export class PartCleaner {
   #isReferenced(head: RowKey, series: ByteString, time: number): boolean {
     const { replica } = this.#context;
     try {
-      const { kind, siblings } = liveSet(versionsOfRow(replica.held(head)), time, replica.flushes.of(head));
+      const { kind, siblings } = liveSet(
+        versionsOfRow(replica.current(head)),
+        time,
+        replica.flushes.of(head),
+      );
       return seriesIn(siblings, kind).has(series);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -159,15 +163,15 @@ export class PartCleaner {
     const { replica, plans } = context;
     if (isTombstone(row)) return;
     try {
-      const held = replica.held(rowKey);
-      const seen = versionsOfRow(held);
+      const current = replica.current(rowKey);
+      const seen = versionsOfRow(current);
       const isAlive = this.#aliveUnder(job, head);
       if (seen.siblings.every(isAlive)) return;
       const plan = plans.of(rowKeySlot(rowKey));
       const timestamp = nextTimestamp(context, 'rejects writes', 'written');
       const rowsOfChange: Collection['rowsOfChange'] = (own, _seen, before, event) =>
         new Map([[own, rowOfVersions(own, changeIn(before, before, event, isAlive, []))!]]);
-      const change = { collection: { rowsOfChange }, row: held, seen };
+      const change = { collection: { rowsOfChange }, row: current, seen };
       const { rows } = context.siblings.composeChange(context, rowKey, change, timestamp, plan.replicas);
       const deadline = context.now() + timeoutMs;
       const request = { rowKey, body: BODY_TOMBSTONE, row: rows.get(rowKey)!, plan, policy, deadline };

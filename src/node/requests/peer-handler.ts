@@ -161,7 +161,7 @@ class RowAndHintRead implements ReadWaiter {
 }
 
 /** Returns the policy that the sender determined for a forwarded request. */
-function policyOfHead({ r, w, strict, siblings, siblingsError, ttlMs }: ForwardHeader): Policy {
+function policyOfHeader({ r, w, strict, siblings, siblingsError, ttlMs }: ForwardHeader): Policy {
   if (!siblings) return { r, w, strict, ttlMs };
   return { r, w, strict, ttlMs, conflicts: 'siblings', siblingsRead: siblingsError ? 'error' : 'newest' };
 }
@@ -223,8 +223,15 @@ export class PeerHandler implements MessageHandler<Link> {
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
     // The sender may be one epoch ahead or behind, so a member of either replica set answers as a replica.
-    const held = plan.selfIsTarget ? rowKey : undefined;
-    const pendingReply = new PendingReadReply(this.#context, link, id, timestampOnly, timestamp, held);
+    const replicaRowKey = plan.selfIsTarget ? rowKey : undefined;
+    const pendingReply = new PendingReadReply(
+      this.#context,
+      link,
+      id,
+      timestampOnly,
+      timestamp,
+      replicaRowKey,
+    );
     if (!plan.selfIsTarget && !strict) {
       // A fallback node answers from its hints.
       this.#context.hints.read(rowKey, plan.replicas, pendingReply);
@@ -371,19 +378,19 @@ export class PeerHandler implements MessageHandler<Link> {
     context.links.pong(link, sequence, wall, gossip, context.now(), context.wall());
   }
 
-  forward(link: Link, head: ForwardHeader, body: ByteReader): void {
-    const { timeoutMs, key } = head;
-    const options: RequestOptions = { policy: policyOfHead(head), timeoutMs };
-    const answer = this.#answerForward(link, head.id);
-    if (head.kind === FORWARD_READ) {
+  forward(link: Link, header: ForwardHeader, body: ByteReader): void {
+    const { timeoutMs, key } = header;
+    const options: RequestOptions = { policy: policyOfHeader(header), timeoutMs };
+    const answer = this.#answerForward(link, header.id);
+    if (header.kind === FORWARD_READ) {
       this.#requests.reads.read(key, options, true, (error, row) => answer(error, STATUS_ROW, row));
-    } else if (head.kind === FORWARD_WRITE) {
+    } else if (header.kind === FORWARD_WRITE) {
       const { context, ...written } = readWriteCall(body);
       const withContext = context.length === 0 ? options : { ...options, context };
       this.#requests.writes.write(key, written, withContext, true, (error, progress) =>
         answer(error, STATUS_WRITTEN, undefined, undefined, progress),
       );
-    } else if (head.kind === FORWARD_UPDATE) {
+    } else if (header.kind === FORWARD_UPDATE) {
       const call = readUpdateCall(body, this.#context.scripts);
       if (call === undefined) answer(undefined, STATUS_SCRIPT_UNKNOWN);
       else {
@@ -397,7 +404,7 @@ export class PeerHandler implements MessageHandler<Link> {
         );
       }
     } else {
-      throw new CodedError('protocol', 'none', `FORWARD of unknown kind ${head.kind}`);
+      throw new CodedError('protocol', 'none', `FORWARD of unknown kind ${header.kind}`);
     }
   }
 

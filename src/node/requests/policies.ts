@@ -38,8 +38,8 @@ export class Policies {
   }
 
   /** The policy for keys without a rule, and for requests without a key. */
-  get fallback(): Policy {
-    return this.#table.fallback;
+  get defaultPolicy(): Policy {
+    return this.#table.defaultPolicy;
   }
 
   policyOf(key: ByteString): Policy {
@@ -77,33 +77,33 @@ export class Policies {
   }
 
   /** See `NodeApi.metadata`. */
-  notes: ReadonlyMap<ByteString, Uint8Array> = new Map();
-  readonly #listeners: ((notes: ReadonlyMap<ByteString, Uint8Array>) => void)[] = [];
+  metadata: ReadonlyMap<ByteString, Uint8Array> = new Map();
+  readonly #listeners: ((metadata: ReadonlyMap<ByteString, Uint8Array>) => void)[] = [];
 
   /** See `NodeApi.onMetadata`. */
-  onNotes(listener: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void {
+  onMetadata(listener: (metadata: ReadonlyMap<ByteString, Uint8Array>) => void): void {
     this.#listeners.push(listener);
-    listener(this.notes);
+    listener(this.metadata);
   }
 
   /** Applies a policy document to all requests that start from now on. */
   use(document: PolicyDocument): void {
     this.#document = document;
-    this.notes = document.metadataEntries();
-    for (const listener of this.#listeners) listener(this.notes);
+    this.metadata = document.metadataEntries();
+    for (const listener of this.#listeners) listener(this.metadata);
     const rules = new Map<ByteString, PolicyRule>();
     for (const rule of this.#configured.rules) rules.set(rule.prefix, rule);
     for (const { prefix, policy } of document.rules()) {
       if (policy !== undefined) rules.set(prefix, { prefix, policy: this.#capped(policy) });
     }
-    this.#install(new PolicyTable(this.#configured.fallback, [...rules.values()], this.#configured.n));
+    this.#install(new PolicyTable(this.#configured.defaultPolicy, [...rules.values()], this.#configured.n));
   }
 
   #install(table: PolicyTable): void {
     this.#table = table;
-    const { fallback, rules, n } = table;
-    this.flushW = flushWOf(fallback, n);
-    this.flushWLeast = fallback.w;
+    const { defaultPolicy, rules, n } = table;
+    this.flushW = flushWOf(defaultPolicy, n);
+    this.flushWLeast = defaultPolicy.w;
     for (const { prefix, policy } of rules) {
       if (prefix === '' || policy.r + policy.w <= n) continue;
       this.flushW = Math.max(this.flushW, flushWOf(policy, n));
@@ -121,8 +121,8 @@ export class Policies {
   /** Returns all effective policies: the default first, then by prefix. */
   list(): readonly PolicyEntry[] {
     const entries = new Map<ByteString, PolicyEntry>();
-    const { fallback, rules } = this.#configured;
-    entries.set('', { prefix: '', policy: fallback, origin: 'default', time: 0 });
+    const { defaultPolicy, rules } = this.#configured;
+    entries.set('', { prefix: '', policy: defaultPolicy, origin: 'default', time: 0 });
     for (const { prefix, policy } of rules) {
       entries.set(prefix, { prefix, policy, origin: 'config', time: 0 });
     }

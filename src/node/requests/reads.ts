@@ -30,16 +30,16 @@ import type { RequestDependencies } from './admission.ts';
 import { type Admission, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
+import {
+  decodeFetchedCollection,
+  FETCH_COLLECTION_NAME,
+  fetchCollectionArguments,
+} from './fetch-collection.ts';
 import { ForwardedRequest, withRedirect } from './forwarded-request.ts';
 import type { Policies } from './policies.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 import type { Updates } from './updates.ts';
 import { visibleFlushMark, visibleRow, visibleVersions } from './visible-value.ts';
-import {
-  decodeFetchedCollection,
-  FETCH_COLLECTION_NAME,
-  fetchCollectionArguments,
-} from './whole-collection.ts';
 
 /** Reads share a quorum read only if their deadlines are this close, in milliseconds. */
 const sharedDeadlineMs = 20;
@@ -64,7 +64,7 @@ export class Reads {
   }
 
   /** Stops sharing: a later read must not use a quorum read that started before it. */
-  iterationEnded(): void {
+  endIteration(): void {
     // Not `clear`: see `young-map.ts`.
     if (this.#shared.size > 0) this.#shared = new Map();
   }
@@ -93,7 +93,10 @@ export class Reads {
     const policy = this.#admission.policyOf(key, options, forwarded);
     if (!plan.selfIsReplica && !(forwarded && plan.selfIsTarget)) {
       if (forwarded) done(notAReplica('none'), undefined);
-      else if (plan.remotesLive.length === 0 && this.#admission.canFallback(plan, policy, policy.r)) {
+      else if (
+        plan.remotesLive.length === 0 &&
+        this.#admission.canCoordinateAsFallback(plan, policy, policy.r)
+      ) {
         this.#readByQuorum(rowKey, plan, policy, this.#admission.deadline(options), done, raw);
       } else this.#forwardRead(key, rowKey, plan, policy, this.#admission.deadline(options), done, raw);
       return;
@@ -228,7 +231,8 @@ export class Reads {
     const context = this.#context;
     const { length } = plan.replicas;
     if (!plan.selfIsReplica || (policy.r > 1 && length > 1)) return undefined;
-    if (hasStrictQuorumOverlap(policy, length) || context.replica.isPending(rowKey)) return undefined;
+    if (hasStrictQuorumOverlap(policy, length) || context.replica.hasUnpersistedChange(rowKey))
+      return undefined;
     const { readiness } = context;
     if (!readiness.servesAllReads && !readiness.mayServeRead(rowKeySlot(rowKey), false)) return undefined;
     let row: Row | undefined;
@@ -256,7 +260,7 @@ export class Reads {
     const targets = plan.remotesLive;
     const request = { kind: FORWARD_READ, key, policy, targets, idempotent: true, body: () => {} };
     new ForwardedRequest(this.#context, request, deadline, (error, row) => {
-      const now = this.#admission.fallbackAfter(error, rowKeySlot(rowKey), policy, policy.r);
+      const now = this.#admission.fallbackPlanAfter(error, rowKeySlot(rowKey), policy, policy.r);
       if (now !== undefined) this.#readByQuorum(rowKey, now, policy, deadline, done, raw);
       else if (error !== undefined) done(error, undefined);
       else this.#replyWithRow(rowKey, policy, raw, row, done);

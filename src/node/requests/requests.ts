@@ -42,9 +42,9 @@ export class Requests {
   }
 
   /** Starts the queued update batches. Call this at the end of each event-loop iteration. */
-  iterationEnded(): void {
-    this.reads.iterationEnded();
-    this.#batches.iterationEnded();
+  endIteration(): void {
+    this.reads.endIteration();
+    this.#batches.endIteration();
   }
 
   /** Called for every row that changes in storage. */

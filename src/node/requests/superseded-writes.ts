@@ -63,8 +63,10 @@ export class SupersededWrites {
   #holds(rowKey: RowKey, timestamp: Timestamp): boolean {
     const { replica } = this.#context;
     try {
-      const row = replica.held(rowKey);
-      return row !== undefined && !replica.isPending(rowKey) && compareRowTimestamp(row, timestamp) >= 0;
+      const row = replica.current(rowKey);
+      return (
+        row !== undefined && !replica.hasUnpersistedChange(rowKey) && compareRowTimestamp(row, timestamp) >= 0
+      );
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return false;

@@ -26,15 +26,15 @@ import type {
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError } from '../shared/context.ts';
-import { ServedByOther } from '../shared/served-by-other.ts';
+import { InternalRedirect } from '../shared/internal-redirect.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type Admission, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
+import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { type UpdateCall, writeUpdateCall } from './forward-codec.ts';
 import { type ForwardDone, ForwardedRequest } from './forwarded-request.ts';
 import type { Policies } from './policies.ts';
-import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './whole-collection.ts';
 
 /** The limit on the total size of an update's arguments, well below the frame limit. */
 const argumentBytesMax = 8 * 1024 * 1024;
@@ -104,7 +104,8 @@ export class Updates {
     if (!forwarded) context.unsafeUpdates.record(key, policy, context.n, operation, args);
     const deadline = this.#admission.deadline(options) + extraTimeMs(options, args);
     const needed = Math.max(policy.r, policy.w);
-    const isFallbackOnly = plan.primary === undefined && this.#admission.canFallback(plan, policy, needed);
+    const isFallbackOnly =
+      plan.primary === undefined && this.#admission.canCoordinateAsFallback(plan, policy, needed);
     const coordinator = plan.selfIsReplica ? plan.primary : isFallbackOnly ? plan.fallbacks[0] : undefined;
     const update = { known, operation, key, args, slot, policy, deadline, done };
     if (coordinator === context.self || (forwarded && (plan.selfIsTarget || isFallbackOnly))) {
@@ -117,7 +118,7 @@ export class Updates {
         ? plan.fallbacks.slice(0, 1)
         : plan.replicas.filter((id) => plan.remotesLive.includes(id));
       this.#forward(update, targets, (error, _row, reply, progress) => {
-        if (this.#admission.fallbackAfter(error, slot, policy, needed) === undefined)
+        if (this.#admission.fallbackPlanAfter(error, slot, policy, needed) === undefined)
           done(error, reply, progress);
         else this.#enqueueLocally(update);
       });
@@ -163,7 +164,7 @@ export class Updates {
   #enqueueLocally(update: Update): void {
     const { known, key, args, slot, policy, deadline } = update;
     const done: UpdateDone = (error, reply, progress) => {
-      if (error instanceof ServedByOther) this.#redirect(update, error.other);
+      if (error instanceof InternalRedirect) this.#redirect(update, error.other);
       else update.done(error, reply, progress);
     };
     const { collections, plans, self } = this.#context;

@@ -44,7 +44,7 @@ export function visibleRow(
 ): Row | undefined | CodedError {
   if (row === undefined || !isSiblingsRow(row)) return isRowLive(row, context.wall()) ? row : undefined;
   const versions = liveVersions(row, context.wall(), visibleFlushMark(context, rowKey, row, policy));
-  context.siblings.watch.read(context.now(), rowKey, versions.length);
+  context.siblings.monitor.read(context.now(), rowKey, versions.length);
   const [newest] = versions;
   if (newest === undefined) return undefined;
   if (versions.length > 1) {
@@ -68,7 +68,7 @@ export function visibleVersions(
 ): Versions {
   const versions = liveVersions(row, context.wall(), visibleFlushMark(context, rowKey, row, policy));
   if (row !== undefined && isSiblingsRow(row)) {
-    context.siblings.watch.read(context.now(), rowKey, versions.length);
+    context.siblings.monitor.read(context.now(), rowKey, versions.length);
   }
   if (versions.length > 1) context.counters.siblingsMet++;
   return {

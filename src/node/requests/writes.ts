@@ -108,7 +108,7 @@ export class Writes {
       return;
     }
     const isFallbackOnly =
-      plan.remotesLive.length === 0 && this.#admission.canFallback(plan, policy, policy.w);
+      plan.remotesLive.length === 0 && this.#admission.canCoordinateAsFallback(plan, policy, policy.w);
     // A sibling is built on the local row, so a replica that may have lost data must not coordinate the
     // write.
     const isReady = seen === undefined || context.readiness.mayServeRead(rowKeySlot(rowKey), false);
@@ -132,7 +132,7 @@ export class Writes {
           writeWriteCall(writer, body, options.context ?? BYTES_EMPTY),
       };
       new ForwardedRequest(context, request, deadline, (error, _row, _reply, progress) => {
-        const now = this.#admission.fallbackAfter(error, rowKeySlot(rowKey), policy, policy.w);
+        const now = this.#admission.fallbackPlanAfter(error, rowKeySlot(rowKey), policy, policy.w);
         if (now === undefined) done(error, progress);
         else new QuorumWrite(context, { rowKey, body, plan: now, policy, deadline, seen }, done).start(false);
       }).start();

@@ -27,7 +27,7 @@ import type { ScriptRegistry } from '../shared/script-registry.ts';
 const noSource = new Uint8Array(0);
 
 /** The subset of `NodeContext` that the handler uses. */
-export interface ScriptsContext {
+export interface ScriptHandlerContext {
   readonly links: Pick<Links, 'all' | 'writer'>;
   readonly limits: Pick<NodeLimits, 'requestTimeoutMs'>;
   readonly scripts: ScriptRegistry;
@@ -46,12 +46,12 @@ interface ScriptLookup {
 
 export class ScriptHandler implements FamilyHandler, ScriptsApi {
   readonly family: number = FAMILY_SCRIPTS;
-  readonly #context: ScriptsContext;
+  readonly #context: ScriptHandlerContext;
   readonly #cache: ScriptRegistry;
   readonly #lookups: Map<number, ScriptLookup> = new Map();
   #id = 0;
 
-  constructor(context: ScriptsContext) {
+  constructor(context: ScriptHandlerContext) {
     this.#context = context;
     this.#cache = context.scripts;
   }

@@ -13,7 +13,7 @@ import { mergeRows } from '../../rows/merge.ts';
 import type { Row } from '../../rows/row.ts';
 import type { RowVersions } from '../../rows/siblings.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
-import type { ServedByOther } from './served-by-other.ts';
+import type { InternalRedirect } from './internal-redirect.ts';
 
 /** A collection's head row, as read from a quorum. */
 export interface Head {
@@ -64,7 +64,7 @@ export interface Collections extends FamilyHandler {
    * Returns a redirect if this node is still loading a large collection of the slot that another node has
    * cached.
    */
-  redirectFor(slot: number): ServedByOther | undefined;
+  redirectFor(slot: number): InternalRedirect | undefined;
   /** Evicts a collection whose write may have failed. */
   evict(rowKey: RowKey): void;
 }
@@ -74,7 +74,7 @@ export interface Collections extends FamilyHandler {
  * @throws CodedError if the row is corrupt
  */
 export function newestOf(replica: Replica, rowKey: RowKey, pending: Row | undefined): Row | undefined {
-  const held = replica.held(rowKey);
-  if (pending === undefined || replica.isFlushed(rowKey, pending)) return held;
-  return held === undefined ? pending : mergeRows(rowKey, held, pending);
+  const current = replica.current(rowKey);
+  if (pending === undefined || replica.isFlushed(rowKey, pending)) return current;
+  return current === undefined ? pending : mergeRows(rowKey, current, pending);
 }

@@ -105,9 +105,9 @@ export function losesToFuture(context: NodeContext, rowKey: RowKey, row: Row): b
   const isJustRaised = context.now() - identity.offsetRaisedAt < limits.requestTimeoutMs;
   if (!isJustRaised && clockSetBackMs(context) === 0) return false;
   try {
-    const held = replica.held(rowKey);
-    const heldTime = held === undefined ? timestampTime(replica.flushes.of(rowKey)) : rowTime(held);
-    return heldTime > rowTime(row) + limits.clockOffsetMaxMs;
+    const current = replica.current(rowKey);
+    const currentTime = current === undefined ? timestampTime(replica.flushes.of(rowKey)) : rowTime(current);
+    return currentTime > rowTime(row) + limits.clockOffsetMaxMs;
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return false;

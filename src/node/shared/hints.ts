@@ -35,5 +35,5 @@ export interface Hints {
    * Returns the merge of all hints for a row, durable or not; undefined if there are none.
    * @throws CodedError if a hint is corrupt
    */
-  held(rowKey: RowKey, replicas: readonly NodeId[], keys?: ByteString[]): Row | undefined;
+  current(rowKey: RowKey, replicas: readonly NodeId[], keys?: ByteString[]): Row | undefined;
 }

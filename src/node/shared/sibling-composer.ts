@@ -50,7 +50,7 @@ import type { SiblingsStatus } from '../api/status.ts';
 import type { NodeCounters } from './counters.ts';
 import type { Hints } from './hints.ts';
 import { drawActor, type Identity } from './identity.ts';
-import { type SiblingsWritten, SiblingWatch } from './sibling-watch.ts';
+import { SiblingMonitor, type SiblingsWritten } from './sibling-monitor.ts';
 
 /** The subset of `NodeContext` that the composer uses. */
 export interface ComposerContext {
@@ -105,12 +105,12 @@ interface ConditionalActor {
 const conditionalVectorMax = 16;
 
 /** The number of keys for which the last write as a fallback node is remembered. */
-const fallbacksMax = 4096;
+const fallbackWritesMax = 4096;
 
 export class SiblingComposer {
   readonly #random: Random;
   /** This node's last write of each key for which it was a fallback node. */
-  readonly #fallbacks: Map<RowKey, WriteEvent> = new Map();
+  readonly #fallbackWrites: Map<RowKey, WriteEvent> = new Map();
   /**
    * The temporary actor, or 0 if none has been drawn. It is valid only in this process, and until a corrupt
    * row is replaced.
@@ -122,7 +122,7 @@ export class SiblingComposer {
   #conditional: ConditionalActor | undefined = undefined;
   /** The most siblings that any write has left since startup. */
   siblingsMost = 0;
-  readonly watch: SiblingWatch = new SiblingWatch();
+  readonly monitor: SiblingMonitor = new SiblingMonitor();
 
   constructor(random: Random) {
     this.#random = random;
@@ -156,11 +156,11 @@ export class SiblingComposer {
     prune?: Prune,
   ): Row {
     const isReplica = replicas.includes(context.self);
-    const held = isReplica ? context.replica.held(rowKey) : context.hints.held(rowKey, replicas);
+    const current = isReplica ? context.replica.current(rowKey) : context.hints.current(rowKey, replicas);
     const wall = context.wall();
     const flushedUpTo = context.replica.flushes.of(rowKey);
     const living = withoutDead(
-      versionsOfRow(held),
+      versionsOfRow(current),
       (event, { expireAt }) =>
         (expireAt !== 0 && expireAt <= wall) || compareTimestamps(encodeTimestamp(event), flushedUpTo) <= 0,
     );
@@ -172,7 +172,7 @@ export class SiblingComposer {
     const before = {
       values: versionsOf(living).length,
       actors: living.vector.length,
-      rowBytes: held?.length ?? 0,
+      rowBytes: current?.length ?? 0,
     };
     this.#enforceLimits(context, rowKey, written, before);
     return row;
@@ -190,11 +190,13 @@ export class SiblingComposer {
     replicas: readonly NodeId[],
   ): ChangedRows {
     const isReplica = replicas.includes(context.self);
-    const own = isReplica ? currentRow(context.replica, rowKey, row) : context.hints.held(rowKey, replicas);
+    const own = isReplica
+      ? currentRow(context.replica, rowKey, row)
+      : context.hints.current(rowKey, replicas);
     const isSame =
       own === row || (own !== undefined && row !== undefined && compareRowTimestamps(own, row) === 0);
-    const held = isSame ? seen : versionsOfRow(own);
-    const vector = isReplica && !isSame ? mergeVectors(held.vector, seen.vector) : held.vector;
+    const current = isSame ? seen : versionsOfRow(own);
+    const vector = isReplica && !isSame ? mergeVectors(current.vector, seen.vector) : current.vector;
     const isReaffirming = isReplica && collection.differsSince?.(0) === false;
     const event =
       (isReaffirming ? this.#asReaffirming(context, vector, timestamp) : undefined) ??
@@ -202,7 +204,15 @@ export class SiblingComposer {
         ? this.#asConditional(context, vector, timestamp)
         : this.#eventOf(context, rowKey, isReplica, vector, timestamp));
     const bases: Map<RowKey, Timestamp> = new Map();
-    const rows = collection.rowsOfChange(rowKey, seen, held, event, prune, bases, context.identity.offset.ms);
+    const rows = collection.rowsOfChange(
+      rowKey,
+      seen,
+      current,
+      event,
+      prune,
+      bases,
+      context.identity.offset.ms,
+    );
     if (isReplica && own !== undefined) bases.set(rowKey, rowTimestamp(own));
     return { rows, bases };
   }
@@ -280,7 +290,7 @@ export class SiblingComposer {
   }
 
   #asFallback(rowKey: RowKey, vector: readonly WriteEvent[], timestamp: TimestampParts): WriteEvent {
-    const last = this.#fallbacks.get(rowKey);
+    const last = this.#fallbackWrites.get(rowKey);
     const known = last === undefined ? undefined : entryOf(vector, last.actor);
     if (last !== undefined && known?.counter === last.counter) {
       return { ...timestamp, actor: last.actor, counter: last.counter + 1 };
@@ -289,9 +299,10 @@ export class SiblingComposer {
   }
 
   #remember(rowKey: RowKey, event: WriteEvent): void {
-    this.#fallbacks.delete(rowKey);
-    this.#fallbacks.set(rowKey, event);
-    if (this.#fallbacks.size > fallbacksMax) this.#fallbacks.delete(this.#fallbacks.keys().next().value!);
+    this.#fallbackWrites.delete(rowKey);
+    this.#fallbackWrites.set(rowKey, event);
+    if (this.#fallbackWrites.size > fallbackWritesMax)
+      this.#fallbackWrites.delete(this.#fallbackWrites.keys().next().value!);
   }
 
   /**
@@ -317,7 +328,7 @@ export class SiblingComposer {
     }
     if (why === '') {
       this.siblingsMost = Math.max(this.siblingsMost, values);
-      this.watch.written(context.now(), rowKey, written);
+      this.monitor.written(context.now(), rowKey, written);
       return;
     }
     if (values === 1 && before.values <= 1 && !hasTooManyActors) {
@@ -325,7 +336,7 @@ export class SiblingComposer {
       throw new CodedError('pair-too-large', 'fail', message);
     }
     counters.siblingsRefused++;
-    this.watch.refused(context.now(), rowKey, why, log);
+    this.monitor.refused(context.now(), rowKey, why, log);
     const remedy = hasTooManyActors
       ? 'read it with DURE.GET, and write one value without siblings, which resets its version vector (DURE.WITH PA/EC LWW DO SET)'
       : 'read it with all its siblings (DURE.GET) and write one value with the returned context';
@@ -335,7 +346,7 @@ export class SiblingComposer {
 
   /** Returns the sibling statistics for `NodeStatus`. */
   status(context: Pick<ComposerContext, 'counters' | 'limits' | 'now'>): SiblingsStatus {
-    return this.watch.status(context.now(), context.counters, context.limits.siblingsMax);
+    return this.monitor.status(context.now(), context.counters, context.limits.siblingsMax);
   }
 }
 
@@ -343,7 +354,7 @@ export class SiblingComposer {
 function currentRow(replica: Replica, rowKey: RowKey, read: Row | undefined): Row | undefined {
   return read !== undefined && replica.holdsTimestamp(rowKey, rowTimestamp(read))
     ? read
-    : replica.held(rowKey);
+    : replica.current(rowKey);
 }
 
 /** Returns true if the event is later than every write of its actor in the vector. */

@@ -11,7 +11,7 @@ import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import type { NodeOptions } from '../api/options.ts';
 import type { UnsafeUpdatesStatus, UpdateFamily } from '../api/status.ts';
-import { prefixOf } from './sibling-watch.ts';
+import { prefixOf } from './sibling-monitor.ts';
 
 /** Returns true if updates under `policy` are linearizable with `n` replicas. */
 function isSafe(policy: Policy, n: number): boolean {

@@ -118,7 +118,7 @@ export class NodeReporter {
     return nodeStatus({
       node,
       uptimeMs: context.now() - this.#startedAt,
-      reach: this.#availabilityOf(node),
+      availability: this.#availabilityOf(node),
       storage,
       failure: replica.failure,
       clockDoubted: links.clockDoubted,
@@ -127,7 +127,7 @@ export class NodeReporter {
       hasOpenRecords: context.records.hasStalledRecords,
       clockOffsetOf: (id) => links.clockOffsetOf(id, context.now(), context.wall()),
       hints: hints.status(),
-      past: diskLoss.stats(),
+      diskLoss: diskLoss.stats(),
       repair: repair.status(),
       horizon: horizon.status,
       differenceAgeMs: (member) => repair.lagMs(member.id),

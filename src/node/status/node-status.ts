@@ -28,10 +28,10 @@ import type { HorizonStatus } from '../tombstones/horizon-handler.ts';
 import type { Availability } from './availability.ts';
 
 /** The raw inputs from the node's components. */
-export interface StatusParts extends VerdictContext {
+export interface StatusSources extends VerdictContext {
   readonly node: NodeApi;
   readonly uptimeMs: number;
-  readonly reach: Availability;
+  readonly availability: Availability;
   readonly storage: Pick<Storage, 'engine' | 'durable'>;
   /** The error that made storage unusable. */
   readonly failure: CodedError | undefined;
@@ -46,7 +46,7 @@ export interface StatusParts extends VerdictContext {
   readonly differenceAgeMs: (member: MemberView) => number;
   readonly hints?: HintsStatus;
   readonly repair?: RepairStatus;
-  readonly past?: DiskLossStats;
+  readonly diskLoss?: DiskLossStats;
   readonly horizon?: HorizonStatus;
   readonly horizonAlarmMs: number;
   readonly siblings?: SiblingsStatus;
@@ -59,31 +59,35 @@ function rounded(value: number): number {
   return Math.round(value * 1000) / 1000;
 }
 
-export function nodeStatus(parts: StatusParts): NodeStatus {
-  const { node, hints, repair, policies, unsafeUpdates = [] } = parts;
+export function nodeStatus(sources: StatusSources): NodeStatus {
+  const { node, hints, repair, policies, unsafeUpdates = [] } = sources;
   const findings = {
     node: node.id,
     cluster: node.clusterName,
     epoch: node.topology.epoch,
     replicas: node.replicas,
-    uptimeMs: rounded(parts.uptimeMs),
-    members: node.members().map((member) => memberStatus(parts, member)),
-    partitions: { count: node.table.partitionCount, ...parts.reach, strays: node.rebalanceStats().strays },
-    storage: storageStatus(parts),
+    uptimeMs: rounded(sources.uptimeMs),
+    members: node.members().map((member) => memberStatus(sources, member)),
+    partitions: {
+      count: node.table.partitionCount,
+      ...sources.availability,
+      strays: node.rebalanceStats().strays,
+    },
+    storage: storageStatus(sources),
     ...changeStatus(node),
     ...(hints === undefined ? {} : { hints }),
     ...(repair === undefined ? {} : { repair }),
-    ...horizonView(parts),
-    ...rebuildStatus(parts),
-    ...siblingsStatus(parts),
+    ...horizonView(sources),
+    ...rebuildStatus(sources),
+    ...siblingsStatus(sources),
     ...(policies === undefined ? {} : { policies }),
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
   };
-  const reasons = reasonsOf(findings, parts);
+  const reasons = reasonsOf(findings, sources);
   // A table that still names a departed member needs another topology change, which the nodes start by
   // themselves.
-  const hasNoDepartedReplicas = parts.node.topology.ghosts.length === 0;
-  const settled = isSettled(findings) && hasNoDepartedReplicas && !parts.hasOpenRecords;
+  const hasNoDepartedReplicas = sources.node.topology.ghosts.length === 0;
+  const settled = isSettled(findings) && hasNoDepartedReplicas && !sources.hasOpenRecords;
   return { ...findings, verdict: verdictOf(reasons), reasons, settled };
 }
 
@@ -115,22 +119,22 @@ function changeStatus(node: NodeApi): { change?: ChangeStatus } {
   };
 }
 
-function horizonView({ horizon, horizonAlarmMs }: StatusParts): { horizon?: HorizonView } {
+function horizonView({ horizon, horizonAlarmMs }: StatusSources): { horizon?: HorizonView } {
   if (horizon === undefined) return {};
   const view = { ...horizon, ageMs: rounded(horizon.ageMs), alarmMs: horizonAlarmMs };
   // Report the cause only for stalled horizons, since most failed attempts are transient.
   return { horizon: view.held === 0 ? { ...view, heldBy: '', reason: '' } : view };
 }
 
-function siblingsStatus({ siblings }: StatusParts): { siblings?: SiblingsStatus } {
+function siblingsStatus({ siblings }: StatusSources): { siblings?: SiblingsStatus } {
   if (siblings === undefined) return {};
   const { writes, refused, readsByValues } = siblings;
   const wasUsed = writes + refused > 0 || readsByValues.some((count) => count > 0);
   return wasUsed ? { siblings } : {};
 }
 
-function rebuildStatus({ node, past }: StatusParts): { past?: RebuildStatus } {
-  if (past === undefined) return {};
+function rebuildStatus({ node, diskLoss }: StatusSources): { past?: RebuildStatus } {
+  if (diskLoss === undefined) return {};
   const {
     state,
     generation,
@@ -141,7 +145,7 @@ function rebuildStatus({ node, past }: StatusParts): { past?: RebuildStatus } {
     rows,
     sinceWall,
     reason,
-  } = past;
+  } = diskLoss;
   const partitions = partitionsNone + partitionsLoose + partitionsFull;
   const whole = state === 'sure';
   return {
@@ -161,19 +165,19 @@ function rebuildStatus({ node, past }: StatusParts): { past?: RebuildStatus } {
   };
 }
 
-function memberStatus(parts: StatusParts, member: MemberView): MemberStatus {
+function memberStatus(sources: StatusSources, member: MemberView): MemberStatus {
   const { id, host, respPort, httpPort, zone } = member;
-  const clockOffsetMs = parts.clockOffsetOf(id);
-  const hinted = parts.hints?.targets.find(({ target }) => target === id);
+  const clockOffsetMs = sources.clockOffsetOf(id);
+  const hinted = sources.hints?.targets.find(({ target }) => target === id);
   const { rebuildingSince } = member;
-  const rebuildingMs = rebuildingSince === 0 ? 0 : Math.max(1, parts.node.wall() - rebuildingSince);
+  const rebuildingMs = rebuildingSince === 0 ? 0 : Math.max(1, sources.node.wall() - rebuildingSince);
   return {
     id,
     host,
     respPort,
     httpPort,
     zone,
-    state: memberState(parts.node.topology, id),
+    state: memberState(sources.node.topology, id),
     status: member.status,
     reachable: member.live,
     phi: rounded(member.phi),
@@ -182,12 +186,12 @@ function memberStatus(parts: StatusParts, member: MemberView): MemberStatus {
     clockOffsetMs: clockOffsetMs === null ? null : rounded(clockOffsetMs),
     replyP95Ms: rounded(member.replyP95Ms),
     seenThrough: member.seenThrough ?? '',
-    lagMs: rounded(Math.max(hinted?.oldestAgeMs ?? 0, parts.differenceAgeMs(member), rebuildingMs)),
+    lagMs: rounded(Math.max(hinted?.oldestAgeMs ?? 0, sources.differenceAgeMs(member), rebuildingMs)),
     rebuildingMs: rounded(rebuildingMs),
   };
 }
 
-function storageStatus({ node, storage, failure }: StatusParts): StorageStatus {
+function storageStatus({ node, storage, failure }: StatusSources): StorageStatus {
   const stats = node.figures();
   const { files } = stats.storage;
   return {

@@ -38,7 +38,7 @@ export interface ComparedPartition {
 }
 
 /** The handler's dependencies. */
-export interface HorizonDeps {
+export interface HorizonDependencies {
   /** Compares a partition with a peer and exchanges the differences. */
   compare(
     partition: number,
@@ -97,9 +97,9 @@ interface Fenced {
 export class HorizonHandler implements FamilyHandler {
   readonly family: number = FAMILY_HORIZON;
   readonly #context: NodeContext;
-  readonly #deps: HorizonDeps;
+  readonly #deps: HorizonDependencies;
   /** The partitions that this node leads, and the monotonic time at which each horizon last rose. */
-  #ledPartitions: readonly number[] = [];
+  #leaderPartitions: readonly number[] = [];
   readonly #risenAt: Float64Array;
   readonly #blockers: Map<number, { readonly heldBy: NodeId; readonly reason: string }> = new Map();
   readonly #activeRounds: Map<number, ActiveRound> = new Map();
@@ -111,20 +111,21 @@ export class HorizonHandler implements FamilyHandler {
   #raised = 0;
   #abandoned = 0;
 
-  constructor(context: NodeContext, deps: HorizonDeps) {
+  constructor(context: NodeContext, deps: HorizonDependencies) {
     this.#context = context;
     const { read: table } = context.topology;
     this.#deps = deps;
     this.#risenAt = new Float64Array(table.partitionCount).fill(context.now());
-    this.#updateLedPartitions(table);
+    this.#updateLeaderPartitions(table);
   }
 
-  #updateLedPartitions(table: Table): void {
-    const led: number[] = [];
+  #updateLeaderPartitions(table: Table): void {
+    const leaderPartitions: number[] = [];
     for (let partition = 0; partition < table.partitionCount; partition++) {
-      if (table.preferenceListOfPartition(partition)[0] === this.#context.self) led.push(partition);
+      if (table.preferenceListOfPartition(partition)[0] === this.#context.self)
+        leaderPartitions.push(partition);
     }
-    this.#ledPartitions = led;
+    this.#leaderPartitions = leaderPartitions;
   }
 
   /**
@@ -133,9 +134,10 @@ export class HorizonHandler implements FamilyHandler {
    */
   topologyChanged(before: Topology, topology: Topology): void {
     const { self, now } = this.#context;
-    const led = new Set(this.#ledPartitions);
-    this.#updateLedPartitions(topology.read);
-    for (const partition of this.#ledPartitions) if (!led.has(partition)) this.#risenAt[partition] = now();
+    const leaderPartitions = new Set(this.#leaderPartitions);
+    this.#updateLeaderPartitions(topology.read);
+    for (const partition of this.#leaderPartitions)
+      if (!leaderPartitions.has(partition)) this.#risenAt[partition] = now();
     const isStable = (partition: number): boolean =>
       !topology.isMoving(partition) && haveSameOwners(before.read, topology.read, partition);
     for (const active of [...this.#activeRounds.values()]) {
@@ -155,7 +157,7 @@ export class HorizonHandler implements FamilyHandler {
     const { horizonAlarmMs } = this.#context.limits;
     let held = 0;
     let oldest = -1;
-    for (const partition of this.#ledPartitions) {
+    for (const partition of this.#leaderPartitions) {
       if (now - this.#risenAt[partition]! > horizonAlarmMs) held++;
       if (oldest < 0 || this.#risenAt[partition]! < this.#risenAt[oldest]!) oldest = partition;
     }
@@ -176,12 +178,12 @@ export class HorizonHandler implements FamilyHandler {
       const [peer] = active.round.missing;
       this.#abandon(active, peer ?? this.#context.self, 'it did not answer in time');
     }
-    if (this.#ledPartitions.length === 0 || now < this.#nextAt) return;
+    if (this.#leaderPartitions.length === 0 || now < this.#nextAt) return;
     // Rounds are spread over the interval in small groups, which share frames and write batches.
-    const groupSize = Math.min(groupMax, this.#ledPartitions.length);
-    this.#nextAt = now + (this.#context.limits.horizonIntervalMs * groupSize) / this.#ledPartitions.length;
+    const groupSize = Math.min(groupMax, this.#leaderPartitions.length);
+    this.#nextAt = now + (this.#context.limits.horizonIntervalMs * groupSize) / this.#leaderPartitions.length;
     for (let i = 0; i < groupSize && this.#activeRounds.size < roundsMax; i++) {
-      this.#begin(this.#ledPartitions[this.#next++ % this.#ledPartitions.length]!);
+      this.#begin(this.#leaderPartitions[this.#next++ % this.#leaderPartitions.length]!);
     }
     this.#alarm(now);
   }

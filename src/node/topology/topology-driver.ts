@@ -100,8 +100,8 @@ export class TopologyDriver {
   /** Since when the next epoch has been due. It is not proposed before `#nextAt`. */
   #dueSince: number | undefined = undefined;
   #nextAt = 0;
-  /** Cached result of `isInVain` for the topology checked last. */
-  #checked: { readonly of: Topology; readonly isInVain: boolean } | undefined = undefined;
+  /** Cached result of `cannotFinish` for the topology checked last. */
+  #checked: { readonly of: Topology; readonly cannotFinish: boolean } | undefined = undefined;
 
   constructor(context: NodeContext, random: Random, actions: DriverActions) {
     this.#context = context;
@@ -386,8 +386,9 @@ export class TopologyDriver {
 
   /** Returns true if the change cannot finish. Cached per epoch, since it examines all partitions. */
   #cannotFinish(topology: Topology): boolean {
-    if (this.#checked?.of !== topology) this.#checked = { of: topology, isInVain: mustRollBack(topology) };
-    return this.#checked.isInVain;
+    if (this.#checked?.of !== topology)
+      this.#checked = { of: topology, cannotFinish: mustRollBack(topology) };
+    return this.#checked.cannotFinish;
   }
 
   #nextEpoch(): Topology | undefined {

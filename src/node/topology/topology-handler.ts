@@ -61,7 +61,7 @@ const tickMs = 20;
 const storeAgainMs = 500;
 
 /** The handler's interface to its node. */
-export interface TopologyDeps {
+export interface TopologyDependencies {
   /** Called before an epoch is stored, so that related state can join the same write batch. */
   beforeStore(topology: Topology): void;
   /** Installs an epoch, which may not include this node. */
@@ -69,7 +69,7 @@ export interface TopologyDeps {
   /** Returns true if this node has durably completed its part of the current epoch. */
   isSettled(): boolean;
   /** Returns the number of members that have not answered the disk check. */
-  unheard(): number;
+  unansweredCount(): number;
   /** Returns true while client requests are in flight. */
   isBusy(): boolean;
   /** Called when this node's gossiped state changes. */
@@ -84,7 +84,7 @@ export class TopologyHandler implements FamilyHandler {
   readonly family: number = FAMILY_TOPOLOGY;
   readonly #context: NodeContext;
   readonly #storage: Storage;
-  readonly #deps: TopologyDeps;
+  readonly #deps: TopologyDependencies;
   readonly #votes: TopologyVotes;
   readonly #tracker: EpochTracker;
   readonly #driver: TopologyDriver;
@@ -103,12 +103,12 @@ export class TopologyHandler implements FamilyHandler {
   #tickAt = 0;
   #onStarted: ((error?: CodedError) => void) | undefined = undefined;
 
-  constructor(context: NodeContext, storage: Storage, random: Random, deps: TopologyDeps) {
+  constructor(context: NodeContext, storage: Storage, random: Random, deps: TopologyDependencies) {
     this.#context = context;
     this.#storage = storage;
     this.#deps = deps;
     this.#tracker = new EpochTracker(context);
-    this.#votes = new TopologyVotes(context, () => deps.unheard());
+    this.#votes = new TopologyVotes(context, () => deps.unansweredCount());
     this.#gracefulLeave = new GracefulLeave(context, this.#tracker, () => deps.isBusy());
     this.#driver = new TopologyDriver(context, random, {
       prepare: (to, epoch, ballot) => {

@@ -21,7 +21,7 @@ export type AnswerDone = (answer: AcceptorAnswer) => void;
 export class TopologyVotes {
   readonly #context: NodeContext;
   /** Returns the number of members that have not answered the disk check. */
-  readonly #unheard: () => number;
+  readonly #unansweredCount: () => number;
   /** The epoch voted on. */
   #epoch = 0;
   #acceptor: Acceptor;
@@ -32,9 +32,9 @@ export class TopologyVotes {
   /** A majority of the members, counting this node, has answered the disk check in this run. */
   #isDiskChecked = false;
 
-  constructor(context: NodeContext, unheard: () => number) {
+  constructor(context: NodeContext, unansweredCount: () => number) {
     this.#context = context;
-    this.#unheard = unheard;
+    this.#unansweredCount = unansweredCount;
     this.#acceptor = new Acceptor(ACCEPTOR_NEW);
   }
 
@@ -106,7 +106,7 @@ export class TopologyVotes {
     const { identity, topology, log } = this.#context;
     if (!this.#isDiskChecked && identity.isSettled) {
       const { length } = topology.members;
-      this.#isDiskChecked = (length - this.#unheard()) * 2 > length;
+      this.#isDiskChecked = (length - this.#unansweredCount()) * 2 > length;
     }
     if (this.#abstainsAt !== ABSTAINS_ALWAYS || !this.#isDiskChecked || !isCaughtUp) return;
     this.#abstainsAt = topology.epoch;

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, describe, it } from 'node:test';
 import { SystemClock } from '../../../src/adapters/clock.ts';
-import { makeAuthority, type Signed } from '../../../src/adapters/net/certificate-authority.ts';
+import { type CertificateWithKey, makeAuthority } from '../../../src/adapters/net/certificate-authority.ts';
 import { Certificates } from '../../../src/adapters/net/certificates.ts';
 import { namesIn, PeerTls } from '../../../src/adapters/net/peer-tls.ts';
 import { TcpTransport } from '../../../src/adapters/net/tcp-transport.ts';
@@ -67,7 +67,7 @@ describe('TLS between nodes', () => {
 
   const tlsOf = (
     id: string,
-    by: Signed = authority,
+    by: CertificateWithKey = authority,
     options: PeerFilesOptions = {},
     isRequired = true,
   ): PeerTls => peerTlsOf(writePeerFiles(mkdtempSync(join(folder, 'n')), id, by, options), isRequired);

@@ -104,7 +104,7 @@ class Store {
     const post = thread.postMessage.bind(thread);
     thread.postMessage = (task: Task) => {
       post(task);
-      this.given.push(task.work.kind);
+      this.given.push(task.spec.kind);
       this.onTask(task);
     };
     thread.on('message', ({ kind }: WorkerReport) => {
@@ -139,8 +139,8 @@ test('no thread is started until the store has grown', async (t) => {
 for (const kind of ['flush', 'compact', 'value-log-gc']) {
   test(`close during a task (${kind}) ends the thread first, and loses nothing`, async (t) => {
     const store = new Store(t);
-    store.onTask = ({ work }) => {
-      if (work.kind === kind && store.given.length > 5) queueMicrotask(() => void store.close());
+    store.onTask = ({ spec }) => {
+      if (spec.kind === kind && store.given.length > 5) queueMicrotask(() => void store.close());
     };
     await store.writeUntil(() => false);
     assert.equal(await store.close(), undefined);
@@ -154,8 +154,8 @@ for (const kind of ['flush', 'compact', 'value-log-gc']) {
 
 test('when the thread dies that is told, and the main thread does its work', async (t) => {
   const store = new Store(t);
-  store.onTask = ({ work }) => {
-    if (work.kind === 'value-log-gc') void store.threads[0]!.terminate();
+  store.onTask = ({ spec }) => {
+    if (spec.kind === 'value-log-gc') void store.threads[0]!.terminate();
   };
   await store.writeUntil(() => store.events.length > 0);
   // Many times as much as there is room for without jobs.

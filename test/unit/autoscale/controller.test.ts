@@ -33,7 +33,7 @@ function seen(count: number, operations: number, more: Partial<Observation> = {}
     epoch: 1,
     nodes,
     replicas: 3,
-    underWay: '',
+    changeInProgress: '',
     progress: '',
     obstacle: '',
     removable: nodes.map(({ id }) => id),
@@ -69,7 +69,7 @@ describe('the controller', () => {
       /^1,333 operations\/s per node on 3 nodes, above the target of 1,000 operations\/s for 30ms$/,
     );
     // The change begins, and ends at 300: the next one is decided 200 later, not 200 after the decision.
-    const underWay = seen(3, 4000, { epoch: 2, underWay: 'join of n4' });
+    const underWay = seen(3, 4000, { epoch: 2, changeInProgress: 'join of n4' });
     assert.deepEqual(run(controller, 200, 300, underWay), []);
     assert.deepEqual(run(controller, 300, 560, seen(4, 4800, { epoch: 4 })), ['500 grow']);
   });
@@ -124,7 +124,10 @@ describe('the controller', () => {
   test('what was seen before and during a change counts for nothing after it', () => {
     const controller = new Controller({ ...settings, growAfterMs: 100, coolDownMs: 10 });
     assert.deepEqual(run(controller, 0, 90, seen(3, 4000)), []);
-    assert.deepEqual(run(controller, 90, 200, seen(3, 4000, { epoch: 2, underWay: 'weight of n1' })), []);
+    assert.deepEqual(
+      run(controller, 90, 200, seen(3, 4000, { epoch: 2, changeInProgress: 'weight of n1' })),
+      [],
+    );
     assert.deepEqual(run(controller, 200, 320, seen(3, 4000, { epoch: 4 })), ['300 grow']);
   });
 

@@ -129,14 +129,14 @@ describe('commands of several keys in one slot', () => {
   for (const setting of settings)
     it(`are atomic: ${JSON.stringify(setting)}`, () => assert.deepEqual(new Scene(setting).torn(), []));
 
-  it('are found torn with the planted bug mget-not-atomic', async () => {
+  it('are found torn with the mutant mget-not-atomic', async () => {
     const scene = new Scene({ policy: 'PC/EC' }, await dispatcherWith('mget-not-atomic'));
     const reads =
       'mget lcs pfcount exists touch sintercard sinter sunion sdiff zintercard zinter zunion zdiff';
     assert.deepEqual(scene.torn(), reads.split(' '));
   });
 
-  it('are found torn with the planted bug with-policy-not-atomic', async () => {
+  it('are found torn with the mutant with-policy-not-atomic', async () => {
     const setting: Setting = { policy: 'PC/EC', prefix: 'dure.with PC/EC do ' };
     const scene = new Scene(setting, await dispatcherWith('with-policy-not-atomic'));
     assert.deepEqual(scene.torn(), 'mset msetnx bitop pfmerge del unlink rename renamenx copy'.split(' '));

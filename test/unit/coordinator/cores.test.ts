@@ -279,7 +279,7 @@ describe('policies', () => {
   test('a rule with the empty prefix is the default', () => {
     const policy = { r: 3, w: 1, strict: false };
     const table = new PolicyTable(POLICY_PRESETS['PA/EC'], [{ prefix: '', policy }], 3);
-    assert.equal(table.fallback, policy);
+    assert.equal(table.defaultPolicy, policy);
     assert.equal(table.policyOf('x'), policy);
   });
 

@@ -11,7 +11,7 @@ import { after, afterEach, describe, it } from 'node:test';
 import { makeAuthority, signNode } from '../../../src/adapters/net/certificate-authority.ts';
 import { loadConfig } from '../../../src/main/config/config.ts';
 import { certificateStateOf, peerFilePathsOf, publicKeyOf } from '../../../src/main/pki/peer-files.ts';
-import { type PeerSecurityParts, securePeers } from '../../../src/main/pki/peer-security.ts';
+import { type PeerSecurityDependencies, securePeers } from '../../../src/main/pki/peer-security.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
 import { freePortBase } from '../../support/ports.ts';
 
@@ -27,7 +27,7 @@ describe('how a node speaks with others', () => {
 
   async function speaks(
     values: Readonly<Record<string, unknown>>,
-    more: Partial<PeerSecurityParts> = {},
+    more: Partial<PeerSecurityDependencies> = {},
   ): Promise<string> {
     const dataDir = mkdtempSync(join(folder, 'n'));
     const { config, problems } = loadConfig({ values: { dataDir, ...values } });

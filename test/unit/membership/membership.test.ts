@@ -1,4 +1,4 @@
-/** The membership machine on a virtual network: deaths, freezes, cuts, pauses, and planted bugs that spoil them. */
+/** The membership machine on a virtual network: deaths, freezes, cuts, pauses, and mutants that spoil them. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +9,7 @@ import { membershipTimes } from '../../../src/membership/times.ts';
 
 const calm = { loss: 0, freezeEveryMs: 0 };
 
-/** A network of nodes with a planted bug. */
+/** A network of nodes with a mutant. */
 async function networkWith(bug: string): Promise<typeof VirtualNetwork> {
   const file = 'scripts/membership/network.ts';
   return (await loadMutant<typeof import('../../../scripts/membership/network.ts')>(bug, file))
@@ -239,7 +239,7 @@ function downsAfterPause(pauseMs: number, networkClass = VirtualNetwork): number
   return network.falseDowns + avoidances;
 }
 
-test('after a pause of its own a node blames itself; planted bug self-doubt-off is found', async () => {
+test('after a pause of its own a node blames itself; mutant self-doubt-off is found', async () => {
   assert.equal(downsAfterPause(6000), 0);
   assert.ok(downsAfterPause(6000, await networkWith('self-doubt-off')) > 0);
 });
@@ -268,7 +268,7 @@ function downsWithoutReason(networkClass = VirtualNetwork): number {
   return network.falseDowns;
 }
 
-test('nobody is called down for a freeze of 2 s; planted bug down-without-probe is found', async () => {
+test('nobody is called down for a freeze of 2 s; mutant down-without-probe is found', async () => {
   assert.equal(downsWithoutReason(), 0);
   assert.ok(downsWithoutReason(await networkWith('down-without-probe')) > 0);
 });
@@ -295,7 +295,7 @@ function stepsBack(networkClass = VirtualNetwork): number {
   return back;
 }
 
-test('an old life never returns; planted bug gossip-old-incarnation-wins is found', async () => {
+test('an old life never returns; mutant gossip-old-incarnation-wins is found', async () => {
   assert.equal(stepsBack(), 0);
   assert.ok(stepsBack(await networkWith('gossip-old-incarnation-wins')) > 0);
 });

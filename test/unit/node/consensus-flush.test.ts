@@ -48,7 +48,7 @@ async function halfway(bug?: string) {
 }
 
 const titleOf = (bug: string | undefined, sound: string) =>
-  bug === undefined ? sound : `does not with the planted bug ${bug}`;
+  bug === undefined ? sound : `does not with the mutant ${bug}`;
 
 describe('a leader that did not hear of a flush', () => {
   for (const bug of [undefined, 'record-before-flush']) {

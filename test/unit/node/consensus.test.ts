@@ -113,7 +113,7 @@ describe('a strict counter', () => {
   });
 
   for (const bug of [undefined, 'lead-not-confirmed']) {
-    it(`${bug === undefined ? 'is not' : `planted bug ${bug}: is`} shown as it was by a node that led before`, async () => {
+    it(`${bug === undefined ? 'is not' : `mutant ${bug}: is`} shown as it was by a node that led before`, async () => {
       const { nodeClass = Node } = await nodesWith(bug);
       const cluster = new PumpedCluster({ policy: strict, nodeClass, nodes: 4 });
       const key = cluster.keyOf('n1', 'n2', 'n3');
@@ -145,7 +145,7 @@ describe('a strict counter', () => {
 
 describe('a strict write', () => {
   for (const bug of [undefined, 'taken-counted-as-merged']) {
-    it(`${bug === undefined ? 'stays' : `planted bug ${bug}: does not stay`} in its record while one owner alone has merged it`, async () => {
+    it(`${bug === undefined ? 'stays' : `mutant ${bug}: does not stay`} in its record while one owner alone has merged it`, async () => {
       const { nodeClass = Node } = await nodesWith(bug);
       const cluster = new PumpedCluster({ policy: strict, nodeClass });
       const key = cluster.keyOf('n1', 'n2', 'n3');

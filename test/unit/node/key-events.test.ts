@@ -121,7 +121,7 @@ function watched(
     wall: () => now,
     limits: { silenceMaxMs: 1000 },
     links: { isClockDoubted: () => false },
-    replica: { held: (rowKey: string) => rows.get(rowKey) },
+    replica: { current: (rowKey: string) => rows.get(rowKey) },
     plans: { of: () => ({ primary: 'n1' }) },
   };
   const storage: Pick<Storage, 'range'> = {

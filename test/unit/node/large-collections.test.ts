@@ -320,7 +320,7 @@ it('programs see with the parts what the head knows by then, so that they delete
   // A quorum was asked before the second write came.
   const state = new KeyState('key', rowKey, policies.available!);
   state.row = write(1, names(20));
-  const replica = { held: () => head, flushes: { of: () => TIMESTAMP_NONE } };
+  const replica = { current: () => head, flushes: { of: () => TIMESTAMP_NONE } };
   const context = { replica, limits, collections: { getIfLoaded: () => undefined } };
   write(2, ['another']);
   state.collection(context as unknown as NodeContext, 1000);

@@ -31,7 +31,7 @@ it('a client that reads as soon as its write failed hears of both once', () => {
       program(name, () => rounds.enqueue(7, true, read), false),
     );
   }
-  rounds.iterationEnded();
+  rounds.endIteration();
   assert.deepEqual(
     heard.sort(),
     ['a', 'b', 'read', 'read'].map((name) => `${name} deadline-exceeded`),

@@ -28,7 +28,7 @@ async function twoSides(bug?: string): Promise<{ cluster: PumpedCluster; key: st
 
 describe('a strict write that another leader comes upon', () => {
   for (const bug of [undefined, 'ancestors-unnamed']) {
-    it(`and writes over is ${bug === undefined ? 'acknowledged' : `unknown with the planted bug ${bug}`}`, async () => {
+    it(`and writes over is ${bug === undefined ? 'acknowledged' : `unknown with the mutant ${bug}`}`, async () => {
       const { cluster, key } = await twoSides(bug);
       // Its record reaches n2, which is not heard of any more.
       cluster.hold('n2', 'n1');
@@ -51,7 +51,7 @@ describe('a strict write that another leader comes upon', () => {
   }
 
   for (const bug of [undefined, 'void-record-believed']) {
-    it(`and does not see is ${bug === undefined ? 'carried out after it' : `lost with the planted bug ${bug}`}`, async () => {
+    it(`and does not see is ${bug === undefined ? 'carried out after it' : `lost with the mutant ${bug}`}`, async () => {
       const { cluster, key } = await twoSides(bug);
       cluster.hold('n1', 'n2');
       cluster.hold('n1', 'n3');
@@ -89,7 +89,7 @@ describe('a strict write', () => {
   });
 
   for (const bug of [undefined, 'late-refusal-awaited']) {
-    it(`that a new owner refuses, since it does not know yet that it is one, is ${bug === undefined ? 'sent again soon' : `not with the planted bug ${bug}`}`, async () => {
+    it(`that a new owner refuses, since it does not know yet that it is one, is ${bug === undefined ? 'sent again soon' : `not with the mutant ${bug}`}`, async () => {
       const cluster = new TwoLists(1, { ...(await nodesWith(bug)), policy: { r: 1, w: 3, strict: true } });
       cluster.mustWrite('n1', 'key', 'old');
       cluster.learn(2, 'n1', 'n2', 'n3');

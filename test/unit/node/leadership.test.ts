@@ -26,7 +26,7 @@ function decided(found: ConsensusRecord, own: ConsensusRecord, flushed: number |
   const won = {
     ballot: ballotOf(9),
     epoch: 1,
-    wonAt: 0,
+    preparedAt: 0,
     allowsBlindWrites: true,
     isContested: false,
     leaderships: [],

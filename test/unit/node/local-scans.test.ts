@@ -46,14 +46,14 @@ test('a flush that met a full disk is stored when there is space, though nobody 
     replica.commit();
   }
   assert.equal(replica.isFlushDurable, false, 'the disk is full still');
-  assert.equal(replica.isPending(rowKeyOf('key')), true, 'a row may be dead, or not');
+  assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), true, 'a row may be dead, or not');
   storage.writeError = undefined;
   for (let now = 3000; now < 4100; now += 5) {
     scans.sweep(now);
     replica.commit();
   }
   assert.equal(replica.isFlushDurable, true);
-  assert.equal(replica.isPending(rowKeyOf('key')), false);
+  assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), false);
   const again = startedOn(storage);
   assert.deepEqual(again.flushes.least, stamp, 'a restart finds it');
 });
@@ -73,7 +73,7 @@ test('a slot with more keys than are kept is gone through whole', () => {
     startedOn(storage),
     () => stamp.time,
     () => true,
-    () => turns.push(() => scans.runIteration()),
+    () => turns.push(() => scans.advanceScans()),
     () => {},
   );
   const met: string[] = [];

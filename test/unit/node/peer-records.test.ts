@@ -158,13 +158,13 @@ describe('members that are asked what they remember', () => {
     const [a, b, c] = [link('a'), link('b'), link('c')];
     const answers = new PeerAnswers([a, b]);
     answers.get('a')!.expected = undefined;
-    assert.equal(answers.unheard, 1);
+    assert.equal(answers.unansweredCount, 1);
     const { added, isChanged } = answers.setMembers([a, c]);
     assert.deepEqual([idsOf(added), isChanged], [['c'], true]);
     assert.deepEqual(idsOf([...answers.all()]), ['a', 'c']);
-    assert.deepEqual([idsOf(answers.answered()), answers.unheard], [['a'], 1]);
+    assert.deepEqual([idsOf(answers.answered()), answers.unansweredCount], [['a'], 1]);
     assert.ok(answers.setMembers([a]).isChanged);
-    assert.equal(answers.unheard, 0);
+    assert.equal(answers.unansweredCount, 0);
     assert.equal(answers.setMembers([a]).isChanged, false);
   });
 

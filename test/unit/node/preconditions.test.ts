@@ -64,7 +64,7 @@ describe('the first increment of a key by a leader', () => {
   }
 
   for (const bug of [undefined, 'record-guards-ignored']) {
-    it(`that is behind ${bug === undefined ? 'runs again on the newest' : `counts from the old value with the planted bug ${bug}`}`, async () => {
+    it(`that is behind ${bug === undefined ? 'runs again on the newest' : `counts from the old value with the mutant ${bug}`}`, async () => {
       const scene = await behind('n1', bug);
       assert.deepEqual([count(scene, 'n1'), wasRead(scene)], bug === undefined ? [4, true] : [2, false]);
       scene.cluster.finish();
@@ -72,7 +72,7 @@ describe('the first increment of a key by a leader', () => {
   }
 
   for (const bug of [undefined, 'guarded-record-taken-first']) {
-    it(`that is behind and crashes ${bug === undefined ? 'leaves nothing' : `sets it back with the planted bug ${bug}`}`, async () => {
+    it(`that is behind and crashes ${bug === undefined ? 'leaves nothing' : `sets it back with the mutant ${bug}`}`, async () => {
       const scene = await behind('n1', bug);
       const { cluster, key } = scene;
       for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
@@ -102,7 +102,7 @@ describe('the first increment of a key by a leader', () => {
 
 describe('a look at a key in the round of a write that fails', () => {
   for (const bug of [undefined, 'look-outlives-record']) {
-    it(bug === undefined ? 'fails too' : `shows an old value with the planted bug ${bug}`, async () => {
+    it(bug === undefined ? 'fails too' : `shows an old value with the mutant ${bug}`, async () => {
       const { cluster, key, other } = await behind('n1', bug);
       for (const id of ['n2', 'n3']) cluster.hold('n1', id);
       const look = cluster.update('n1', key, 'look');

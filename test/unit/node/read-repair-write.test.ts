@@ -1,6 +1,6 @@
 /**
  * A row behind the fence that one of two live replicas lacks: a strict read hands it on, as the word of the
- * replica that holds it, and answers. With the planted bug `handed-row-refused` it cannot.
+ * replica that holds it, and answers. With the mutant `handed-row-refused` it cannot.
  */
 
 import assert from 'node:assert/strict';

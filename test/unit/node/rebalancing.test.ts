@@ -246,7 +246,7 @@ describe('a member that is removed', () => {
   });
 });
 
-describe('planted bugs', () => {
+describe('mutants', () => {
   it('copy-from-one: a row that one old owner lacks does not reach the new one', async () => {
     for (const bug of [undefined, 'copy-from-one']) {
       const cluster = filled({ ...rare, ...(await nodesWith(bug)) });

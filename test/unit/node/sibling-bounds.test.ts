@@ -42,7 +42,7 @@ class OneRow {
     this.#random = { u32: () => prng.u32() };
     this.#composer = new SiblingComposer(this.#random);
     this.#actor = drawActor(this.#random);
-    const replica = { held: () => this.row, flushes: { of: () => TIMESTAMP_NONE }, rowsReplaced: 0 };
+    const replica = { current: () => this.row, flushes: { of: () => TIMESTAMP_NONE }, rowsReplaced: 0 };
     this.#context = {
       self: id,
       limits: NODE_LIMITS_DEFAULT,
@@ -188,7 +188,7 @@ describe('contexts a step behind', () => {
 test('a node that loses rows twice in one run gives no dot twice, though its counters begin anew', () => {
   const composer = new SiblingComposer(new Prng(1));
   const identity = { actor: 1, hasCompleteHistory: false };
-  const replica = { held: () => undefined, flushes: { of: () => TIMESTAMP_NONE }, rowsReplaced: 0 };
+  const replica = { current: () => undefined, flushes: { of: () => TIMESTAMP_NONE }, rowsReplaced: 0 };
   const own = { self: 'n1', limits: NODE_LIMITS_DEFAULT, counters: new NodeCounters(), identity, replica };
   const context = { ...own, now: () => 0, wall: () => wall } as unknown as ComposerContext;
   const writerOf = (counter: number): number => {

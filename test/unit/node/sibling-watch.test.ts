@@ -7,20 +7,20 @@ import {
   prefixOf,
   SIBLING_BOUNDS,
   SIBLING_WINDOW_MS,
-  SiblingWatch,
-} from '../../../src/node/shared/sibling-watch.ts';
+  SiblingMonitor,
+} from '../../../src/node/shared/sibling-monitor.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 
 const none = { siblingWrites: 0, siblingsMet: 0, siblingsRefused: 0 };
 
-function statusAt(watch: SiblingWatch, now: number, counters = none): SiblingsStatus {
+function statusAt(watch: SiblingMonitor, now: number, counters = none): SiblingsStatus {
   return watch.status(now, counters, 32);
 }
 
 describe('SiblingWatch', () => {
   it('a read goes into the column of its number of values', () => {
-    const watch = new SiblingWatch();
+    const watch = new SiblingMonitor();
     for (const values of [0, 1, 2, 3, 4, 32, 33, 64, 65, 1000]) watch.read(0, rowKeyOf('k'), values);
     const { readsByValues, readsValuesSum } = statusAt(watch, 0);
     assert.deepEqual(readsByValues, [2, 1, 2, 0, 0, 1, 2, 2]);
@@ -29,7 +29,7 @@ describe('SiblingWatch', () => {
   });
 
   it('the most is that of the last minutes, and forgotten afterwards', () => {
-    const watch = new SiblingWatch();
+    const watch = new SiblingMonitor();
     watch.read(0, rowKeyOf('cart:7'), 9);
     watch.written(10, rowKeyOf('list/3'), { values: 4, actors: 5, rowBytes: 600 });
     const first = statusAt(watch, 20);
@@ -51,7 +51,7 @@ describe('SiblingWatch', () => {
   });
 
   it('refusals raise one alarm a minute and prefix, with the count of those since', () => {
-    const watch = new SiblingWatch();
+    const watch = new SiblingMonitor();
     const alarms: LogFields[] = [];
     const log = {
       write: (level: string, event: string, fields?: LogFields): void => {
@@ -76,7 +76,7 @@ describe('SiblingWatch', () => {
   });
 
   it('thousands of prefixes raise a bounded number of alarms', () => {
-    const watch = new SiblingWatch();
+    const watch = new SiblingMonitor();
     let alarms = 0;
     const log = { write: () => void alarms++ };
     for (let i = 0; i < 5000; i++) watch.refused(i, rowKeyOf(`p${i}:x`), 'full', log);

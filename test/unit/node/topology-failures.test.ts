@@ -104,7 +104,7 @@ describe('a minority that is cut off', () => {
 
   it('needs the votes of most members of now, and not of those it would go on with', async () => {
     assert.equal(removeMost(), 'quorum-unreachable');
-    assert.equal(removeMost(await nodesWith('epoch-majority-of-next')), undefined, 'the planted bug is seen');
+    assert.equal(removeMost(await nodesWith('epoch-majority-of-next')), undefined, 'the mutant is seen');
   });
 
   /** @returns how far two go while the third is away */
@@ -119,7 +119,7 @@ describe('a minority that is cut off', () => {
 
   it('is waited for before the next epoch', async () => {
     assert.equal(pagesWithout(), 2);
-    assert.equal(pagesWithout(await nodesWith('epoch-skips-adoption')), 4, 'the planted bug is seen');
+    assert.equal(pagesWithout(await nodesWith('epoch-skips-adoption')), 4, 'the mutant is seen');
   });
 
   it('that hears of an epoch two ahead takes no requests until it caught up', () => {
@@ -192,11 +192,7 @@ describe('votes', () => {
 
   it('are promised only when the promise is durable', async () => {
     assert.equal(promisesEarly(), false);
-    assert.equal(
-      promisesEarly(await nodesWith('paxos-promise-unpersisted')),
-      true,
-      'the planted bug is seen',
-    );
+    assert.equal(promisesEarly(await nodesWith('paxos-promise-unpersisted')), true, 'the mutant is seen');
   });
 
   it('are not given by a node that lost its disk, in decisions it may have voted in', () => {

@@ -34,7 +34,7 @@ function dropFrom(cluster: TwoLists, from: NodeId, ...to: readonly NodeId[]): vo
 describe('a write while its partition moves', () => {
   for (const bug of [undefined, 'joint-write-one-list']) {
     const isRight = bug === undefined;
-    test(`${isRight ? 'waits' : `planted bug ${bug}: does not wait`} for W of both lists`, async () => {
+    test(`${isRight ? 'waits' : `mutant ${bug}: does not wait`} for W of both lists`, async () => {
       const cluster = new TwoLists(2, await nodesWith(bug));
       holdFrom(cluster, 'n1', 'n3', 'n4');
       const write = cluster.write('n1', key, 'new', blind);
@@ -82,7 +82,7 @@ describe('a write while its partition moves', () => {
 
   for (const bug of [undefined, 'flight-not-replanned']) {
     const isRight = bug === undefined;
-    test(`${isRight ? 'it is not acknowledged' : `planted bug ${bug}: it is acknowledged`} by an epoch that is over`, async () => {
+    test(`${isRight ? 'it is not acknowledged' : `mutant ${bug}: it is acknowledged`} by an epoch that is over`, async () => {
       const cluster = new TwoLists(1, await nodesWith(bug), {
         old: ['n1', 'n2', 'n3'],
         next: ['n1', 'n3', 'n4'],
@@ -287,7 +287,7 @@ describe('stand-ins while a partition moves', () => {
 describe('reads while a partition moves', () => {
   for (const bug of [undefined, 'joint-repair-one-list']) {
     const isRight = bug === undefined;
-    test(`${isRight ? '' : `planted bug ${bug}: not `}what a linearizable read has shown is shown by the other list too`, async () => {
+    test(`${isRight ? '' : `mutant ${bug}: not `}what a linearizable read has shown is shown by the other list too`, async () => {
       const cluster = new TwoLists(2, await nodesWith(bug));
       cluster.mustWrite('n1', key, 'old');
       cluster.learn(3, 'n2', 'n3', 'n4');
@@ -335,7 +335,7 @@ describe('reads while a partition moves', () => {
 
   for (const bug of [undefined, 'read-old-owners']) {
     const isRight = bug === undefined;
-    test(`${isRight ? '' : `planted bug ${bug}: not `}in switch the new owners are asked, who alone are written to on the epoch after`, async () => {
+    test(`${isRight ? '' : `mutant ${bug}: not `}in switch the new owners are asked, who alone are written to on the epoch after`, async () => {
       const cluster = new TwoLists(3, { ...(await nodesWith(bug)), policy: 'PA/EC' });
       cluster.mustWrite('n2', key, 'old');
       cluster.learn(4, 'n2', 'n3', 'n4');

@@ -21,7 +21,7 @@ const ids = ['n1', 'n2', 'n3'];
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 
 function bookAt(cluster: PumpedCluster, id: string): UserRegistry {
-  return new UserRegistry({ node: cluster.node(id), table, facts: new FakeFacts() });
+  return new UserRegistry({ node: cluster.node(id), table, server: new FakeFacts() });
 }
 
 function set(

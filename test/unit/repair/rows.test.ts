@@ -45,7 +45,14 @@ function pairOn(storage: HeldStorage): Pair {
 const slot = slotOf('key');
 
 function needOf(side: Side, more: Partial<ScanOptions> = {}): ScanOptions {
-  return { since: side.nowMs, rescan: false, whole: true, urgent: true, until: side.nowMs + 1000, ...more };
+  return {
+    since: side.nowMs,
+    rescan: false,
+    readsFullRows: true,
+    urgent: true,
+    until: side.nowMs + 1000,
+    ...more,
+  };
 }
 
 /** Weighs the slot of the key and gives its hash. */
@@ -68,7 +75,7 @@ describe('leaves', () => {
     const row = a.storage.entries!.get(rowKeyOf('key'))!;
     row[row.length - 1]! ^= 1;
     a.forest.mark(slot);
-    assert.equal(weigh(a, { whole: false }), sum);
+    assert.equal(weigh(a, { readsFullRows: false }), sum);
     assert.equal(a.rows.rowsDamaged, 0);
     assert.notEqual(weigh(a), sum);
     assert.equal(a.rows.rowsDamaged, 1);

@@ -257,7 +257,7 @@ describe('horizons in a session', () => {
           const need = {
             since: pair.b.nowMs,
             rescan: false,
-            whole: true,
+            readsFullRows: true,
             urgent: true,
             until: Number.POSITIVE_INFINITY,
           };
@@ -319,7 +319,7 @@ describe('horizons in a session', () => {
   });
 });
 
-describe('planted bugs', () => {
+describe('mutants', () => {
   const pairWith = async (bug: string, partitionCount?: number): Promise<Pair> => {
     const file = 'test/support/repair-pair.ts';
     const broken = await loadMutant<typeof import('../../support/repair-pair.ts')>(bug, file);

@@ -47,7 +47,7 @@ function replicaOn(storage: ManualStorage, replicaClass = Replica): Replica {
   return replica;
 }
 
-/** Replicas with a planted bug; sound ones if it is undefined. */
+/** Replicas with a mutant; sound ones if it is undefined. */
 async function replicasWith(bug: string | undefined): Promise<typeof Replica> {
   if (bug === undefined) return Replica;
   const file = 'src/replica/replica.ts';
@@ -226,7 +226,7 @@ describe('siblings behind the horizon', () => {
       })),
     })!;
   const shownTimes = (replica: Replica): number[] =>
-    versionsOfRow(replica.held(key)).siblings.map((one) => one.event.time);
+    versionsOfRow(replica.current(key)).siblings.map((one) => one.event.time);
 
   /** The sweep that deletes what may be. */
   const sweep = (replica: Replica, storage: ManualStorage): void => {

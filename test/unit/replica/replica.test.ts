@@ -176,7 +176,7 @@ describe('nobody is told before it is durable', () => {
     const { replica, storage, merge, read } = handler();
     storage.entries.set(otherKey, row(1, 'other', otherKey));
     merge(row(4));
-    assert.equal(replica.isPending(rowKey), true);
+    assert.equal(replica.hasUnpersistedChange(rowKey), true);
     const onTray = read();
     assert.equal(read(otherKey).times, 1, 'a row that is in no batch is read at once');
     replica.commit();
@@ -185,7 +185,7 @@ describe('nobody is told before it is durable', () => {
     storage.complete();
     assert.deepEqual(onTray.row, row(4));
     assert.deepEqual(underway.row, row(4));
-    assert.equal(replica.isPending(rowKey), false);
+    assert.equal(replica.hasUnpersistedChange(rowKey), false);
   });
 
   test('a read of a row in both batches waits for the later one', () => {
@@ -320,7 +320,7 @@ describe('the floor', () => {
     const dead = read();
     const missing = read(otherKey);
     const late = merge(row(3));
-    assert.equal(replica.isPending(rowKey), true, 'no fast read either');
+    assert.equal(replica.hasUnpersistedChange(rowKey), true, 'no fast read either');
     assert.deepEqual([flush.state, dead.times, missing.times, late.state], ['waiting', 0, 0, 'waiting']);
     replica.commit();
     assert.equal(read().times, 0, 'under way is not durable');

@@ -9,10 +9,10 @@ import {
   DISK_RECORD_REPLY,
   DISK_RECORD_REQUEST,
   readDiskRecord,
-  readDiskRecordTell,
-  writeDiskRecordAsk,
+  readDiskRecordReply,
   writeDiskRecordMark,
-  writeDiskRecordTell,
+  writeDiskRecordReply,
+  writeDiskRecordRequest,
 } from '../../../src/wire/disk-record-messages.ts';
 
 const record: DiskRecord = {
@@ -39,14 +39,14 @@ function read(write: (writer: ByteWriter) => void): {
 
 describe('messages about disk records', () => {
   test('are read as they were written, to the last byte', () => {
-    const ask = read((writer) => writeDiskRecordAsk(writer, 7));
+    const ask = read((writer) => writeDiskRecordRequest(writer, 7));
     assert.deepEqual([ask.type, ask.id, ask.body.remaining], [DISK_RECORD_REQUEST, 7, 0]);
-    const known = read((writer) => writeDiskRecordTell(writer, 8, flushedUpTo, record));
+    const known = read((writer) => writeDiskRecordReply(writer, 8, flushedUpTo, record));
     assert.deepEqual([known.type, known.id], [DISK_RECORD_REPLY, 8]);
-    assert.deepEqual(readDiskRecordTell(known.body), { flushedUpTo, record });
+    assert.deepEqual(readDiskRecordReply(known.body), { flushedUpTo, record });
     assert.equal(known.body.remaining, 0);
-    const stranger = read((writer) => writeDiskRecordTell(writer, 9, flushedUpTo, undefined));
-    assert.deepEqual(readDiskRecordTell(stranger.body), { flushedUpTo, record: undefined });
+    const stranger = read((writer) => writeDiskRecordReply(writer, 9, flushedUpTo, undefined));
+    assert.deepEqual(readDiskRecordReply(stranger.body), { flushedUpTo, record: undefined });
     assert.equal(stranger.body.remaining, 0);
     const mark = read((writer) => writeDiskRecordMark(writer, record));
     assert.equal(mark.type, DISK_RECORD_MARK);
@@ -55,9 +55,9 @@ describe('messages about disk records', () => {
   });
 
   test('cut short anywhere they are an error of the protocol', () => {
-    const { bytes } = read((writer) => writeDiskRecordTell(writer, 8, flushedUpTo, record));
+    const { bytes } = read((writer) => writeDiskRecordReply(writer, 8, flushedUpTo, record));
     for (let end = 5; end < bytes.length; end++) {
-      assert.throws(() => readDiskRecordTell(new ByteReader(bytes, 5, end)), { code: 'protocol' });
+      assert.throws(() => readDiskRecordReply(new ByteReader(bytes, 5, end)), { code: 'protocol' });
     }
   });
 });

@@ -11,14 +11,14 @@ import { CodedError } from '../../../base/errors.ts';
 import type { WriteProgress } from '../../api/api.ts';
 import type { PartReader } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
-import { KeyState, type Outcome } from './transaction-view.ts';
+import { KeyState, type KeyWriteResult } from './transaction-view.ts';
 
 /**
  * Called once each key has its `outcome`, or with `retry` if nothing was written and the batch must restart.
  */
 export type CommitDone = (again?: 'retry') => void;
 
-export function finishAll(states: readonly KeyState[], outcome: Outcome, done: CommitDone): void {
+export function finishAll(states: readonly KeyState[], outcome: KeyWriteResult, done: CommitDone): void {
   for (const state of states) state.outcome = outcome;
   done();
 }
@@ -64,7 +64,7 @@ export function openParts(
  * unknown outcome.
  * @param hasWritten false if the caller only read the rows, which other transactions wrote
  */
-export function combineOutcomes(outcomes: readonly Outcome[], hasWritten = true): Outcome {
+export function combineOutcomes(outcomes: readonly KeyWriteResult[], hasWritten = true): KeyWriteResult {
   if (outcomes.length === 1) return outcomes[0]!;
   const failures = outcomes.flatMap(({ error }) => error ?? []);
   const error = failures.find(({ outcome }) => outcome === 'unknown') ?? failures[0];

@@ -36,15 +36,15 @@ import type { Link } from '../../peers/links.ts';
 import { isTooFarAhead, type NodeContext, observeRow } from '../../shared/context.ts';
 import { PendingAcknowledgement } from '../../shared/pending-acknowledgement.ts';
 
-type WriteOver = (link: Link, id: number, rowKey: ByteString, row: Row, base: Timestamp) => void;
+type OverwriteRow = (link: Link, id: number, rowKey: ByteString, row: Row, base: Timestamp) => void;
 
 export class ConditionalWriteHandler implements FamilyHandler {
   readonly family: number = FAMILY_CONDITIONAL_WRITES;
   readonly #context: NodeContext;
-  readonly #write: WriteOver;
+  readonly #write: OverwriteRow;
 
   /** @param write stores a row like an ordinary WRITE */
-  constructor(context: NodeContext, write: WriteOver) {
+  constructor(context: NodeContext, write: OverwriteRow) {
     this.#context = context;
     this.#write = write;
   }
@@ -90,8 +90,8 @@ export class ConditionalWriteHandler implements FamilyHandler {
       try {
         // Fast path: the timestamps usually match, and the value need not be read.
         if (replica.holdsTimestamp(rowKey, base)) continue;
-        const held = replica.held(rowKey);
-        const timestamp = held === undefined ? replica.flushes.of(rowKey) : rowTimestamp(held);
+        const current = replica.current(rowKey);
+        const timestamp = current === undefined ? replica.flushes.of(rowKey) : rowTimestamp(current);
         if (!isCovered(timestamp, base, row)) return timestamp;
       } catch (error) {
         if (!(error instanceof CodedError)) throw error;

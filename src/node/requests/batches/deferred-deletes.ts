@@ -86,14 +86,15 @@ export class DeferredDeletes {
   #apply(rowKey: RowKey): void {
     const context = this.#context;
     const timestamp = this.#timestamps.get(rowKey);
-    const held = context.replica.held(rowKey);
-    if (timestamp === undefined || held === undefined || isTombstone(held) || isSiblingsRow(held)) return;
+    const current = context.replica.current(rowKey);
+    if (timestamp === undefined || current === undefined || isTombstone(current) || isSiblingsRow(current))
+      return;
     this.#remove(rowKey);
-    if (compareRowTimestamp(held, encodeTimestamp(timestamp)) > 0) return;
+    if (compareRowTimestamp(current, encodeTimestamp(timestamp)) > 0) return;
     // No other node has seen the delete's timestamp, so a node with a slower clock can give a later write a
     // lower one. Such a write is recent by both clocks and arrives promptly, so keep it.
     const { clockOffsetMaxMs, requestTimeoutMs } = context.limits;
-    const isRecent = rowTime(held) >= timestamp.time - clockOffsetMaxMs;
+    const isRecent = rowTime(current) >= timestamp.time - clockOffsetMaxMs;
     if (isRecent && timestampNow(context) < timestamp.time + clockOffsetMaxMs) return;
     const row = encodeRow(rowKey, BODY_TOMBSTONE, timestamp);
     const plan = context.plans.of(rowKeySlot(rowKey));

@@ -49,7 +49,7 @@ import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
 import { type CommitDone, type CommitPath, combineOutcomes, finishAll } from './commit-path.ts';
-import type { KeyState, Outcome } from './transaction-view.ts';
+import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
 
@@ -119,7 +119,7 @@ export class LeaderPath implements CommitPath {
   allowsBlindWrite({ policy }: KeyState): boolean {
     this.#r = Math.max(this.#r, policy.r);
     this.#w = Math.max(this.#w, policy.w);
-    return this.#leadership!.won.allowsBlindWrites;
+    return this.#leadership!.prepared.allowsBlindWrites;
   }
 
   read(state: KeyState, done: (error: CodedError | undefined) => void): void {
@@ -209,7 +209,7 @@ export class LeaderPath implements CommitPath {
     const { replica } = this.#context;
     if (!mayVote(this.#context, this.#slot)) return undefined;
     try {
-      const row = replica.held(rowKey);
+      const row = replica.current(rowKey);
       return { row, timestamp: row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row) };
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -282,7 +282,7 @@ export class LeaderPath implements CommitPath {
     const unvalidated = this.#unvalidated;
     if (unvalidated.length > PRECONDITIONS_MAX || !mayUsePreconditions(plans.of(this.#slot), this.#r))
       return false;
-    return unvalidated.every(({ rowKey }) => !replica.isPending(rowKey));
+    return unvalidated.every(({ rowKey }) => !replica.hasUnpersistedChange(rowKey));
   }
 
   #commitRows(states: readonly KeyState[], done: CommitDone): void {
@@ -435,15 +435,15 @@ export class LeaderPath implements CommitPath {
    * docs/internals/consensus.md.
    */
   #resolveInDoubt(record: ConsensusRecord, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
-    const conclude = (fate: InDoubtOutcome | undefined): void => {
-      if (fate === 'committed') this.#replicate(written, done);
+    const conclude = (outcome: InDoubtOutcome | undefined): void => {
+      if (outcome === 'committed') this.#replicate(written, done);
       // If undefined, the ancestors do not reach back far enough.
-      else done(fate === 'aborted' ? 'retry' : this.#unknownOutcomeError(undefined));
+      else done(outcome === 'aborted' ? 'retry' : this.#unknownOutcomeError(undefined));
     };
-    const leader: LeadershipDone = (error, leadership, fate) => {
+    const leader: LeadershipDone = (error, leadership, outcome) => {
       // After a flush, another leader may have listed the record as an ancestor but dropped its rows.
       const isFlushed = this.#context.replica.flushes.isAbove(this.#slot, record.flushes);
-      if (fate !== undefined) conclude(fate === 'committed' && isFlushed ? undefined : fate);
+      if (outcome !== undefined) conclude(outcome === 'committed' && isFlushed ? undefined : outcome);
       else if (leadership === undefined) done(this.#unknownOutcomeError(error));
       else {
         this.#propose(leadership, noRows, NO_PRECONDITIONS, (failure) => {
@@ -461,7 +461,7 @@ export class LeaderPath implements CommitPath {
     const plan = this.#context.plans.of(this.#slot);
     const policy = { r: this.#r, w: this.#w, strict: true };
     const request = { body: BODY_TOMBSTONE, plan, policy, deadline: this.#deadline, seen: undefined };
-    const outcomes: Outcome[] = [];
+    const outcomes: KeyWriteResult[] = [];
     for (const [rowKey, row] of rows) {
       new QuorumWrite(this.#context, { ...request, rowKey, row }, (error, progress) => {
         outcomes.push({ error, progress });

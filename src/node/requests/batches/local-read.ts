@@ -25,7 +25,7 @@ export class LocalRead extends InFlightRequest implements ReadWaiter {
 
   start(rowKey: RowKey): void {
     const { inFlight, replica } = this.#context;
-    if (replica.isPending(rowKey)) inFlight.add(this);
+    if (replica.hasUnpersistedChange(rowKey)) inFlight.add(this);
     replica.read(rowKey, this);
   }
 

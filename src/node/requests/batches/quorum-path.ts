@@ -25,7 +25,7 @@ import { vectorPruner } from '../quorum/vector-pruning.ts';
 import { type CommitDone, type CommitPath, combineOutcomes, finishAll } from './commit-path.ts';
 import { ConditionalWrite, type ConditionalWriteDone } from './conditional-write.ts';
 import { LocalRead } from './local-read.ts';
-import type { KeyState, Outcome } from './transaction-view.ts';
+import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
 /** A new row that the batch computed for a key. */
 interface NewRow {
@@ -110,7 +110,7 @@ export class QuorumPath implements CommitPath {
   #tryReadLocal(state: KeyState): boolean {
     const { replica } = this.#context;
     const { rowKey } = state;
-    if (replica.isPending(rowKey)) return false;
+    if (replica.hasUnpersistedChange(rowKey)) return false;
     try {
       const row = replica.peek(rowKey);
       state.row = row;
@@ -319,7 +319,7 @@ export class QuorumPath implements CommitPath {
     context.collections.wrote(rowKey, collection, rows.get(rowKey)!);
     const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
     const seen = contextOf(state.versions);
-    const outcomes: Outcome[] = [];
+    const outcomes: KeyWriteResult[] = [];
     for (const [changedKey, row] of rows) {
       new QuorumWrite(
         context,
@@ -334,7 +334,7 @@ export class QuorumPath implements CommitPath {
   }
 }
 
-type KeyDone = (state: KeyState, outcome: Outcome) => void;
+type KeyDone = (state: KeyState, outcome: KeyWriteResult) => void;
 
 function isCollectionWrite({ written }: KeyState): boolean {
   return written!.collection !== undefined;

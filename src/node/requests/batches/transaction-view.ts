@@ -77,7 +77,7 @@ function marksOf(context: NodeContext): () => WriterMark {
 }
 
 /** The result of writing a key. */
-export interface Outcome {
+export interface KeyWriteResult {
   readonly error: CodedError | undefined;
   readonly progress: WriteProgress | undefined;
 }
@@ -97,7 +97,7 @@ export class KeyState {
   /** True while the row is being read. Transactions must not access the key. */
   isReading = false;
   /** True while the batch waits for the row or for the parts of its collection. */
-  isPending = false;
+  isLoading = false;
   /** The result of the batch's writes so far. */
   written: KeyWrite | undefined = undefined;
   /** True if a transaction deleted the key and found it absent. */
@@ -105,7 +105,7 @@ export class KeyState {
   /** How many replicas did not answer a read of all replicas; undefined if only a quorum was read. */
   silentReplicas: number | undefined = undefined;
   /** Set when the write has succeeded or failed. */
-  outcome: Outcome | undefined = undefined;
+  outcome: KeyWriteResult | undefined = undefined;
   /** The slot's pending rows: written, but not yet applied on this replica. */
   pending: PendingRows | undefined = undefined;
   #versions: RowVersions | undefined = undefined;

@@ -26,12 +26,12 @@ import { KeyNotLoaded, type UpdateDone, type UpdateReply, type WriteProgress } f
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { deadlineError } from '../../shared/context.ts';
-import { ServedByOther } from '../../shared/served-by-other.ts';
+import { InternalRedirect } from '../../shared/internal-redirect.ts';
 import { type CommitPath, combineOutcomes, openParts } from './commit-path.ts';
 import { DeferredDeletes } from './deferred-deletes.ts';
 import { LeaderPath } from './leader-path.ts';
 import { QuorumPath } from './quorum-path.ts';
-import { KeyState, type Outcome, TransactionView } from './transaction-view.ts';
+import { KeyState, type KeyWriteResult, TransactionView } from './transaction-view.ts';
 import { AllReplicasRead, needsAllReplicas, needsDeferral, needsTombstone } from './unseen-rows.ts';
 
 /** A transaction that waits for its batch. */
@@ -121,7 +121,7 @@ export class UpdateBatches {
    * Starts the scheduled batches. Transactions that arrive later must wait for the next batch, since they may
    * have begun after a write that this batch's reads do not reflect.
    */
-  iterationEnded(): void {
+  endIteration(): void {
     // A batch that completes synchronously may schedule its queue again.
     for (let queue = this.#ready.pop(); queue !== undefined; queue = this.#ready.pop())
       this.#startBatch(queue);
@@ -243,7 +243,7 @@ class UpdateBatch {
   readonly #answer: UpdateAnswer;
   readonly #ended: (unserved: readonly QueuedTransaction[]) => void;
   #states: Map<RowKey, KeyState> = new Map();
-  /** The number of keys that are `isPending`. */
+  /** The number of keys that are `isLoading`. */
   #pending = 0;
   /** The slot's flush marks when the batch began. */
   #flushes: readonly FlushMark[] = NO_FLUSHES;
@@ -365,22 +365,22 @@ class UpdateBatch {
   }
 
   #markPending(state: KeyState): void {
-    if (!state.isPending) this.#pending++;
-    state.isPending = true;
+    if (!state.isLoading) this.#pending++;
+    state.isLoading = true;
   }
 
   #onRead(state: KeyState, error: CodedError | undefined): void {
     state.isReading = false;
-    if (error instanceof ServedByOther) state.error = error;
+    if (error instanceof InternalRedirect) state.error = error;
     else if (error !== undefined) state.error = new CodedError(error.code, 'fail', error.message);
-    if (state.isPending) this.#pending--;
-    state.isPending = false;
+    if (state.isLoading) this.#pending--;
+    state.isLoading = false;
     if (!this.#isAdvanceSuspended) this.#advance();
   }
 
   /** Loads all parts of a large collection. The transactions run again afterwards. */
   #open(state: KeyState): void {
-    if (state.isPending) return;
+    if (state.isLoading) return;
     this.#markPending(state);
     openParts(this.#context, this.#path, state, (error) => this.#onRead(state, error));
   }
@@ -402,7 +402,7 @@ class UpdateBatch {
       state.isBlind = false;
       this.#read(state);
     }
-    return state.isPending ? undefined : state;
+    return state.isLoading ? undefined : state;
   }
 
   #run(): void {
@@ -512,7 +512,7 @@ class UpdateBatch {
     for (const { transaction, error } of failed) this.#answerOne(transaction, error, null);
     for (const { transaction, reply, view } of executed) {
       const { touched, hasWritten } = view;
-      const outcomes: Outcome[] = [];
+      const outcomes: KeyWriteResult[] = [];
       for (const { outcome } of touched) if (outcome !== undefined) outcomes.push(outcome);
       const { error, progress } = combineOutcomes(outcomes, hasWritten);
       // A transaction that read an earlier write of this batch shares that write's outcome.

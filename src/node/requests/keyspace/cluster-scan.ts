@@ -17,7 +17,7 @@ import type { CodedError, ErrorCode } from '../../../base/errors.ts';
 import { quorumOf } from '../../../coordinator/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { mayListAll } from '../../../replica/partition-readiness.ts';
-import { databaseOf, databaseSlot, slotCounted } from '../../../ring/databases.ts';
+import { databaseOf, databaseSlot, slotOfCountPosition } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { Table } from '../../../ring/table.ts';
 import { compareTimestamps } from '../../../rows/row.ts';
@@ -252,7 +252,7 @@ export class ClusterScan extends InFlightRequest {
 }
 
 /**
- * Counts the live keys of slots or databases (`slotCounted`). Each partition is counted by its first live
+ * Counts the live keys of slots or databases (`slotOfCountPosition`). Each partition is counted by its first live
  * replica. If that is lost or refuses, a nested count asks the next.
  */
 export class ClusterCount extends InFlightRequest {
@@ -342,7 +342,7 @@ export class ClusterCount extends InFlightRequest {
       for (let slot = this.#ranges[i]!; slot < slotTo; ) {
         const end = slot < SLOT_COUNT ? Math.min(slotTo, Math.floor(slot / step) * step + step) : slot + 1;
         const counter = read
-          .preferenceList(slotCounted(slot))
+          .preferenceList(slotOfCountPosition(slot))
           .find((id) => this.#context.links.isLive(id) && !this.#excluded.includes(id));
         if (counter === undefined) return false;
         let share = this.#shares.get(counter);

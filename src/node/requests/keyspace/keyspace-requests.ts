@@ -42,7 +42,7 @@ export class KeyspaceRequests {
       done(undefined, { cursor: 0, entries: [] });
       return;
     }
-    const { r } = options.policy ?? this.#policies.fallback;
+    const { r } = options.policy ?? this.#policies.defaultPolicy;
     const bounded = Math.max(1, Math.min(10_000, count));
     const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
     new ClusterScan(this.#context, this.#scans, cursor, bounded, r, deadline, done, database).start();

@@ -8,7 +8,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { peekStored } from '../../../replica/stored-bytes.ts';
-import { DATABASE_COUNT, databaseOf, databasePrefix, slotCounted } from '../../../ring/databases.ts';
+import { DATABASE_COUNT, databaseOf, databasePrefix, slotOfCountPosition } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeyElement, rowKeySlot, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
@@ -24,7 +24,7 @@ import {
 } from '../../../rows/row.ts';
 import { isSiblingsRow, liveVersions, visibleKind } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
-import { CACHED_ROWS_MAX, type Pass, positionOf, type ScannedRow, SlotOrder } from './slot-order.ts';
+import { CACHED_ROWS_MAX, type Pass, type ScannedRow, SlotOrder, scanPositionOf } from './slot-order.ts';
 
 const hashSpan = 0x1_0000_0000;
 const pageEntries = 512;
@@ -63,7 +63,7 @@ export type LocalScanDone = (
 ) => void;
 
 /** Returns true if the requester still waits for the scan's result. */
-export type Wanted = () => boolean;
+export type IsWanted = () => boolean;
 
 interface ScanState {
   readonly slotEnd: number;
@@ -78,20 +78,20 @@ interface ScanState {
   /** The number of entries to read next. */
   limit: number;
   keyBytes: number;
-  readonly wanted: Wanted;
+  readonly wanted: IsWanted;
   readonly done: LocalScanDone;
 }
 
 /** Returns the count ranges of the databases that are stored within the given slot ranges. */
 function databaseRangesIn(ranges: readonly number[]): readonly number[] {
-  const places: number[] = [];
-  for (let place = SLOT_COUNT + 1; place < SLOT_COUNT + DATABASE_COUNT; place++) {
-    const slot = slotCounted(place);
+  const databaseRanges: number[] = [];
+  for (let countPosition = SLOT_COUNT + 1; countPosition < SLOT_COUNT + DATABASE_COUNT; countPosition++) {
+    const slot = slotOfCountPosition(countPosition);
     if (ranges.some((from, i) => i % 2 === 0 && slot >= from && slot < ranges[i + 1]!)) {
-      places.push(place, place + 1);
+      databaseRanges.push(countPosition, countPosition + 1);
     }
   }
-  return places;
+  return databaseRanges;
 }
 
 export class LocalScans {
@@ -137,7 +137,7 @@ export class LocalScans {
   }
 
   /** Reads one more page of every scan in progress. Call this once per event-loop iteration. */
-  runIteration(): void {
+  advanceScans(): void {
     if (this.#ready.length === 0) return;
     const ready = this.#ready;
     this.#ready = [];
@@ -156,7 +156,7 @@ export class LocalScans {
 
   #rowNow(rowKey: RowKey): ScannedRow | undefined {
     try {
-      const value = this.#replica.held(rowKey);
+      const value = this.#replica.current(rowKey);
       return value === undefined ? undefined : this.#scanRow({ key: rowKey, value }, rowKeySlot(rowKey));
     } catch (error) {
       // A corrupt row is counted and repaired when it is read.
@@ -178,7 +178,7 @@ export class LocalScans {
    * Lists about `count` keys at positions in [cursor, slotEnd * 2^32), with the next cursor. Calls `done`
    * once, unless the result is no longer wanted.
    */
-  scan(cursor: number, slotEnd: number, count: number, wanted: Wanted, done: LocalScanDone): void {
+  scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
     const refusal = this.#admitScan();
     if (refusal !== undefined) {
       done(refusal, cursor, []);
@@ -281,7 +281,7 @@ export class LocalScans {
     const key = rowKeyUserKey(rowKey);
     const live = this.#isLive(rowKey, value);
     const [timestamp, expireAt] = [rowTimestamp(value), rowExpireAt(value)];
-    return { position: positionOf(slot, key), key, kind: visibleKind(value), live, timestamp, expireAt };
+    return { position: scanPositionOf(slot, key), key, kind: visibleKind(value), live, timestamp, expireAt };
   }
 
   /**
@@ -296,10 +296,10 @@ export class LocalScans {
     // write drops them.
     const flushedUpTo = flushes.of(rowKey);
     if (rowTime(row) > timestampTime(flushedUpTo) + inFlightMaxMs) return true;
-    const held = peekStored(this.#storage, rowKey);
-    if (held === undefined || !isRowIntact(rowKey, held)) return true;
+    const stored = peekStored(this.#storage, rowKey);
+    if (stored === undefined || !isRowIntact(rowKey, stored)) return true;
     try {
-      return liveVersions(held, this.#wall(), flushedUpTo).length > 0;
+      return liveVersions(stored, this.#wall(), flushedUpTo).length > 0;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return true; // A peer sent a malformed row.
@@ -307,7 +307,7 @@ export class LocalScans {
   }
 
   /**
-   * Counts the live keys of database 0 in ranges of slots, or those of other databases (`slotCounted`). Calls
+   * Counts the live keys of database 0 in ranges of slots, or those of other databases (`slotOfCountPosition`). Calls
    * `done` as `scan` does.
    *
    * Small ranges are scanned. Large ones use storage's row counts, if it keeps them; those include recently
@@ -315,7 +315,7 @@ export class LocalScans {
    */
   count(
     ranges: readonly number[],
-    wanted: Wanted,
+    wanted: IsWanted,
     done: (error: CodedError | undefined, count: number) => void,
   ): void {
     if (ranges.length > 0 && ranges[0]! >= SLOT_COUNT) {
@@ -324,8 +324,10 @@ export class LocalScans {
     }
     const known = this.#knownRows(ranges);
     if (known > countScannedMax) {
-      const places = databaseRangesIn(ranges);
-      this.#countDatabases(places, 0, wanted, (error, others) => done(error, Math.max(0, known - others)));
+      const databaseRanges = databaseRangesIn(ranges);
+      this.#countDatabases(databaseRanges, 0, wanted, (error, others) =>
+        done(error, Math.max(0, known - others)),
+      );
       return;
     }
     const refusal = this.#admitScan();
@@ -351,21 +353,21 @@ export class LocalScans {
   #countDatabases(
     ranges: readonly number[],
     sum: number,
-    wanted: Wanted,
+    wanted: IsWanted,
     done: (error: CodedError | undefined, count: number) => void,
   ): void {
-    const [place = 0, end = 0, ...others] = ranges;
+    const [countPosition = 0, end = 0, ...others] = ranges;
     if (ranges.length === 0) {
       done(undefined, sum);
       return;
     }
-    const slot = slotCounted(place);
+    const slot = slotOfCountPosition(countPosition);
     const [from, to] = [slotStart(slot), slotStart(slot + 1)];
-    const own = from + databasePrefix(place - SLOT_COUNT);
+    const own = from + databasePrefix(countPosition - SLOT_COUNT);
     const ownEnd = `${own.slice(0, -1)}~`;
     const known = this.#knownRows([slot, slot + 1]);
     const isLarge = known > countScannedMax;
-    const left = place + 1 < end ? [place + 1, end, ...others] : others;
+    const left = countPosition + 1 < end ? [countPosition + 1, end, ...others] : others;
     const counted = (error: CodedError | undefined, found: number): void => {
       if (error !== undefined) done(error, 0);
       else this.#countDatabases(left, sum + (isLarge ? known - found : found), wanted, done);
@@ -384,7 +386,7 @@ export class LocalScans {
     from: RowKey,
     to: RowKey,
     sum: number,
-    wanted: Wanted,
+    wanted: IsWanted,
     done: (error: CodedError | undefined, count: number) => void,
   ): void {
     if (!wanted()) return;
@@ -408,7 +410,7 @@ export class LocalScans {
     at: number,
     from: RowKey,
     sum: number,
-    wanted: Wanted,
+    wanted: IsWanted,
     done: (error: CodedError | undefined, count: number) => void,
   ): void {
     if (!wanted()) {

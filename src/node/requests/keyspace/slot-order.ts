@@ -49,7 +49,7 @@ export interface Page {
 }
 
 /** Returns a key's position in scan order. */
-export function positionOf(slot: number, key: string): number {
+export function scanPositionOf(slot: number, key: string): number {
   return slot * hashSpan + murmur3(key);
 }
 

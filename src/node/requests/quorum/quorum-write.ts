@@ -601,11 +601,11 @@ export function isBuiltUpon(
   if (error.code !== 'storage-full') return false;
   const { replica } = context;
   if (!selfHolds) return ofSiblings;
-  if (!replica.isPending(rowKey)) return false;
+  if (!replica.hasUnpersistedChange(rowKey)) return false;
   if (ofSiblings) return true;
   try {
-    const held = replica.held(rowKey);
-    return held !== undefined && isSiblingsRow(held);
+    const current = replica.current(rowKey);
+    return current !== undefined && isSiblingsRow(current);
   } catch (failure) {
     if (!(failure instanceof CodedError)) throw failure;
     return true;

@@ -33,7 +33,9 @@ function horizonFor(context: NodeContext, rowKey: RowKey, { vector }: RowVersion
   if (!vector.some(({ time }) => time > horizon)) return 0;
   try {
     // The row may be based on a read from before the last anti-entropy session.
-    return versionsOfRow(replica.held(rowKey)).vector.every((entry) => covers(vector, entry)) ? horizon : 0;
+    return versionsOfRow(replica.current(rowKey)).vector.every((entry) => covers(vector, entry))
+      ? horizon
+      : 0;
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return 0;

@@ -72,7 +72,7 @@ interface Alarm {
   since: number;
 }
 
-export class SiblingWatch {
+export class SiblingMonitor {
   readonly #byValues: number[] = new Array(SIBLING_BOUNDS.length + 1).fill(0);
   #valuesSum = 0;
   #windowFrom = Number.NEGATIVE_INFINITY;
@@ -108,13 +108,13 @@ export class SiblingWatch {
   /**
    * Records a write that was rejected because its key is full. Raises an alarm at most once a minute per
    * prefix.
-   * @param why a clause that says which limit was exceeded
+   * @param reason a clause that says which limit was exceeded
    */
-  refused(now: number, rowKey: RowKey, why: string, log: Log): void {
+  refused(now: number, rowKey: RowKey, reason: string, log: Log): void {
     const prefix = prefixOf(rowKey);
     this.#refusedAt = now;
     this.#refusedPrefix = prefix;
-    this.#refusedWhy = why;
+    this.#refusedWhy = reason;
     const known = this.#alarms.get(prefix);
     if (known !== undefined && now - known.at < alarmEveryMs) {
       known.since++;
@@ -129,7 +129,7 @@ export class SiblingWatch {
     this.#alarms.set(prefix, { at: now, since: 0 });
     log.write('alarm', 'siblings-full', {
       prefix,
-      why,
+      why: reason,
       ...(known === undefined || known.since === 0 ? {} : { refusedSince: known.since }),
       meaning:
         'clients write keys with this prefix without passing the context of their read; writes that add a sibling are rejected',

@@ -24,30 +24,30 @@ import {
 import { isSiblingsRow, liveSet, versionsOfRow } from '../../rows/siblings.ts';
 import type { NodeLimits, NodePorts } from '../api/options.ts';
 import type { NodeCounters } from './counters.ts';
-import { prefixOf } from './sibling-watch.ts';
+import { prefixOf } from './sibling-monitor.ts';
 
 /** The minimum interval between alarms, in milliseconds. A network partition may leave many such keys. */
 const alarmEveryMs = 60_000;
 
-export class TypeWatch implements TypeWatcher {
+export class TypeConflictMonitor implements TypeWatcher {
   readonly #counters: Pick<NodeCounters, 'typeConflicts'>;
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #lateMs: number;
-  readonly #isSerial: (rowKey: RowKey) => boolean;
+  readonly #isLinearizable: (rowKey: RowKey) => boolean;
   readonly #offset: TimestampOffset;
   #alarmAt = Number.NEGATIVE_INFINITY;
 
-  /** @param isSerial returns true if a key's policy is linearizable */
+  /** @param isLinearizable returns true if a key's policy is linearizable */
   constructor(
     { clock, log }: NodePorts,
     limits: NodeLimits,
     counters: Pick<NodeCounters, 'typeConflicts'>,
     offset: TimestampOffset,
-    isSerial: (rowKey: RowKey) => boolean,
+    isLinearizable: (rowKey: RowKey) => boolean,
   ) {
     this.#offset = offset;
-    this.#isSerial = isSerial;
+    this.#isLinearizable = isLinearizable;
     this.#counters = counters;
     this.#clock = clock;
     this.#log = log;
@@ -58,15 +58,15 @@ export class TypeWatch implements TypeWatcher {
     return this.#clock.wall() + this.#offset.ms - rowTime(row) > this.#lateMs;
   }
 
-  merged(rowKey: RowKey, held: Row, row: Row, merged: Row, flushedUpTo: Timestamp): void {
-    const [one, other] = [rowKind(held), rowKind(row)];
+  merged(rowKey: RowKey, current: Row, row: Row, merged: Row, flushedUpTo: Timestamp): void {
+    const [one, other] = [rowKind(current), rowKind(row)];
     if (one === other || !(isCollectionKind(one) || isCollectionKind(other)) || !isHeadKey(rowKey)) return;
     const wall = this.#clock.wall();
-    if (!isRowLive(held, wall) || !isRowLive(row, wall) || compareRowTimestamp(held, flushedUpTo) <= 0)
+    if (!isRowLive(current, wall) || !isRowLive(row, wall) || compareRowTimestamp(current, flushedUpTo) <= 0)
       return;
     if (!isCollectionKind(rowKind(merged)) && !isCollectionKind(other) && !this.isLate(row)) return;
     if (isSiblingsRow(merged) && !liveSet(versionsOfRow(merged), wall, flushedUpTo).hasHidden) return;
-    if (this.#isSerial(rowKey)) return;
+    if (this.#isLinearizable(rowKey)) return;
     this.#counters.typeConflicts++;
     const now = this.#clock.monotonic();
     if (now - this.#alarmAt < alarmEveryMs) return;

@@ -6,12 +6,12 @@
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 
-export class ServedByOther extends CodedError {
+export class InternalRedirect extends CodedError {
   readonly other: NodeId;
 
-  /** @param why the reason, for a client that receives the error */
-  constructor(other: NodeId, why: string) {
-    super('unavailable', 'fail', `${why}; nothing was written; try again`);
+  /** @param reason the reason, for a client that receives the error */
+  constructor(other: NodeId, reason: string) {
+    super('unavailable', 'fail', `${reason}; nothing was written; try again`);
     this.other = other;
   }
 }

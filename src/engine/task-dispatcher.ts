@@ -11,7 +11,7 @@ import type { UnflushedWal } from './recovery.ts';
 import { walRowsOf } from './wal-reader.ts';
 import type { JobSpec, JobWorker, Task, TaskResult } from './worker-port.ts';
 
-export interface DispatcherOptions {
+export interface TaskDispatcherOptions {
   readonly tree: LsmTree;
   readonly worker: JobWorker;
   /** The target size of an SSTable. */
@@ -22,31 +22,31 @@ export interface DispatcherOptions {
   readonly onProgress: (cost: number, hasMore: boolean) => void;
 }
 
-export class Dispatcher {
+export class TaskDispatcher {
   /** Bytes written by all jobs. */
   bytesWritten = 0;
   /** True if a job may have left files that were not installed. */
   hasUninstalledFiles = false;
-  readonly #options: DispatcherOptions;
+  readonly #options: TaskDispatcherOptions;
   #state: 'running' | 'stopping' | 'stopped' = 'running';
   #onStopped: () => void = () => {};
 
-  constructor(options: DispatcherOptions) {
+  constructor(options: TaskDispatcherOptions) {
     this.#options = options;
   }
 
   /** Runs a compaction step or a value-log GC. */
-  *run(work: JobSpec): Job {
-    yield* this.#finish(yield* this.#runTask(work));
+  *run(spec: JobSpec): Job {
+    yield* this.#finish(yield* this.#runTask(spec));
   }
 
   /** Flushes the memtable of a durable WAL file. @param onInstalled called once its rows are in the tree */
   *flush({ end, memtable }: UnflushedWal, onInstalled: () => void): Job {
     const { tree, largeBytes } = this.#options;
-    const work = { kind: 'flush', end, isLarge: tree.state.liveBytes > largeBytes } as const;
-    let result = yield* this.#runTask(work);
+    const spec = { kind: 'flush', end, isLarge: tree.state.liveBytes > largeBytes } as const;
+    let result = yield* this.#runTask(spec);
     // The memtable is still intact, so flush from memory.
-    if (result.kind === 'log-damaged') result = yield* this.#runTask({ ...work, rows: walRowsOf(memtable) });
+    if (result.kind === 'log-damaged') result = yield* this.#runTask({ ...spec, rows: walRowsOf(memtable) });
     yield* this.#finish(result, onInstalled);
   }
 
@@ -72,12 +72,12 @@ export class Dispatcher {
     else this.#onStopped = done;
   }
 
-  *#runTask(work: JobSpec): Job<TaskResult> {
+  *#runTask(spec: JobSpec): Job<TaskResult> {
     const { tree, worker, onProgress } = this.#options;
     this.hasUninstalledFiles = true;
     let result: TaskResult | undefined;
     yield (done) =>
-      worker.run(this.#taskOf(work), (report) => {
+      worker.run(this.#taskOf(spec), (report) => {
         if (report.kind === 'damage') tree.tables.reportDamage(report.table, report.at);
         else if (report.kind === 'progress') {
           this.bytesWritten += report.bytesWritten;
@@ -93,12 +93,12 @@ export class Dispatcher {
     return result!;
   }
 
-  #taskOf(work: JobSpec): Task {
+  #taskOf(spec: JobSpec): Task {
     const { tree, tableBytes } = this.#options;
     const { store, info, fileNumberLeast } = tree;
-    const storeBytes = tree.bytesDisk + (work.kind === 'flush' ? work.end.bytes : 0);
+    const storeBytes = tree.bytesDisk + (spec.kind === 'flush' ? spec.end.bytes : 0);
     const damaged = tree.tables.damagedIn(info.runs);
-    return { work, store, tree: info, damaged, fileNumberLeast, tableBytes, storeBytes };
+    return { spec, store, tree: info, damaged, fileNumberLeast, tableBytes, storeBytes };
   }
 
   *#finish(result: TaskResult, onInstalled?: () => void): Job {

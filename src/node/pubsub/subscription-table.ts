@@ -21,7 +21,7 @@ interface Topic {
   expected: number;
 }
 
-export class Subscriptions {
+export class SubscriptionTable {
   /** By kind. */
   readonly #topics: readonly Map<ByteString, Topic>[] = [new Map(), new Map(), new Map(), new Map()];
   /** Estimated memory of all subscriptions. */

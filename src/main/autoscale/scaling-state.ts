@@ -18,7 +18,7 @@ import type { TopologyResponse } from '../../http/api/topology-json.ts';
 import type { ClusterSnapshot } from './metrics-poller.ts';
 import type { Instance } from './provisioner.ts';
 
-export interface Situation {
+export interface ScalingState {
   /** Descriptions of the change in progress and of its progress; empty if there is none. */
   readonly inProgress: string;
   readonly progress: string;
@@ -28,18 +28,18 @@ export interface Situation {
   readonly obstacle: string;
 }
 
-const idle: Situation = { inProgress: '', progress: '', left: '', obstacle: '' };
+const idle: ScalingState = { inProgress: '', progress: '', left: '', obstacle: '' };
 
 /**
  * @param requested the requested instances, with the epoch of each request
  * @param now wall-clock time in milliseconds
  */
-export function situationOf(
+export function scalingStateOf(
   snapshot: ClusterSnapshot,
   instances: readonly Instance[],
   requested: ReadonlyMap<string, number>,
   now: number,
-): Situation {
+): ScalingState {
   const { topology } = snapshot;
   if (topology === undefined) return { ...idle, obstacle: snapshot.problems.join('; ') };
   if (topology.phase !== 'steady') {
