@@ -18,7 +18,7 @@ function statusAt(watch: SiblingMonitor, now: number, counters = none): Siblings
   return watch.status(now, counters, 32);
 }
 
-describe('SiblingWatch', () => {
+describe('SiblingMonitor', () => {
   it('a read goes into the column of its number of values', () => {
     const watch = new SiblingMonitor();
     for (const values of [0, 1, 2, 3, 4, 32, 33, 64, 65, 1000]) watch.read(0, rowKeyOf('k'), values);
