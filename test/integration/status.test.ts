@@ -83,7 +83,12 @@ describe('dure status', () => {
       ],
     );
     assert.equal(nodes[2]!.status!.node, 'n3');
-    assert.equal(nodes[2]!.others.observers, 2);
+    assert.equal(nodes[2]!.others.voices, 2);
+    // The field names are released. As text, so that renaming a member cannot change both sides.
+    assert.equal(
+      Object.keys(nodes[2]!.others).sort().join(' '),
+      'down hints lagMs left phiMax rebuildingMs replyP95Ms silenceMs suspect unreached voices',
+    );
   });
 
   it('says which policy locks and counters need, until they have it', async () => {

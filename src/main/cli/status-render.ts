@@ -213,10 +213,10 @@ function stateCell({ answer, others }: NodeView): Cell {
   return { text: `up ${formatDuration(answer.uptimeMs)}`, tone: 'good' };
 }
 
-function peerViewCell({ observers, down, left, suspect, unreached }: PeerObservations): Cell {
-  if (observers === 0) return none;
+function peerViewCell({ voices, down, left, suspect, unreached }: PeerObservations): Cell {
+  if (voices === 0) return none;
   const parts: string[] = [];
-  const of = (count: number): string => (count === observers ? '' : ` ${count}/${observers}`);
+  const of = (count: number): string => (count === voices ? '' : ` ${count}/${voices}`);
   if (down > 0) parts.push(`down${of(down)}`);
   if (left > 0) parts.push(`stopped${of(left)}`);
   if (suspect > 0) parts.push(`suspect${of(suspect)}`);
@@ -225,8 +225,8 @@ function peerViewCell({ observers, down, left, suspect, unreached }: PeerObserva
   return { text: parts.join(', '), tone: down + left > 0 ? 'bad' : 'warn' };
 }
 
-function phiCell({ observers, phiMax }: PeerObservations): Cell {
-  if (observers === 0) return none;
+function phiCell({ voices, phiMax }: PeerObservations): Cell {
+  if (voices === 0) return none;
   const text = phiMax > 99.9 ? '>99' : phiMax.toFixed(1);
   return { text, tone: phiMax > phiWarn ? 'warn' : 'plain' };
 }
@@ -237,12 +237,12 @@ function hintsHeldCell({ answer }: NodeView): Cell {
   return { text: formatCount(count), tone: count > 0 ? 'warn' : 'plain' };
 }
 
-function hintsPendingCell({ observers, hints }: PeerObservations): Cell {
-  return observers === 0 ? none : { text: formatCount(hints), tone: hints > 0 ? 'warn' : 'plain' };
+function hintsPendingCell({ voices, hints }: PeerObservations): Cell {
+  return voices === 0 ? none : { text: formatCount(hints), tone: hints > 0 ? 'warn' : 'plain' };
 }
 
-function lagCell({ observers, lagMs, rebuildingMs }: PeerObservations): Cell {
-  if (observers === 0) return none;
+function lagCell({ voices, lagMs, rebuildingMs }: PeerObservations): Cell {
+  if (voices === 0) return none;
   // The data that a node lost predates the loss by an unknown time, so the lag is a lower bound.
   if (rebuildingMs > 0) return { text: `>${formatDuration(lagMs)}`, tone: 'warn' };
   return lagMs === 0
@@ -283,8 +283,8 @@ function rebuiltCell({ answer, others }: NodeView): Cell {
   return { text: `rebuilding ${Math.floor(past.progress * 100)} %`, tone: 'warn' };
 }
 
-function p95Cell({ observers, replyP95Ms }: PeerObservations): Cell {
-  if (observers === 0 || replyP95Ms === 0) return none;
+function p95Cell({ voices, replyP95Ms }: PeerObservations): Cell {
+  if (voices === 0 || replyP95Ms === 0) return none;
   return { text: replyP95Ms < 10 ? `${replyP95Ms.toFixed(1)}ms` : formatDuration(replyP95Ms), tone: 'plain' };
 }
 

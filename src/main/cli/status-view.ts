@@ -15,7 +15,7 @@ import type { ClusterReport, NodeReport } from './status-fetch.ts';
 /** A node as its peers see it. */
 export interface PeerObservations {
   /** The number of responding peers that know the node. */
-  readonly observers: number;
+  readonly voices: number;
   /** How many of them report it as suspect, down, stopped, or alive but unreachable. */
   readonly suspect: number;
   readonly down: number;
@@ -144,7 +144,7 @@ function peerViewOf(id: string, answers: readonly StatusResponse[]): PeerObserva
   }
   const max = (of: (member: MemberStatus) => number): number => Math.max(0, ...observers.map(of));
   return {
-    observers: observers.length,
+    voices: observers.length,
     suspect: observers.filter(({ status }) => status === 'suspect').length,
     down: observers.filter(({ status }) => status === 'down').length,
     left: observers.filter(({ status }) => status === 'left').length,
@@ -251,9 +251,9 @@ function externalFindings({ id, address, answer, problem, others }: NodeView): r
       subject: id,
       what: `${id} does not answer at ${address}: ${problem}`,
       meaning:
-        others.observers === 0
+        others.voices === 0
           ? 'its state is unknown'
-          : others.unreached < others.observers
+          : others.unreached < others.voices
             ? 'the other nodes reach it, so its data is served; only its status is unavailable from here'
             : 'the other nodes cannot reach it either',
       action: 'if this persists, check its process and log, and the network from here to its HTTP port',

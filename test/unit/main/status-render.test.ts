@@ -439,7 +439,7 @@ describe('the view of a cluster', () => {
     );
     const [n1, , , n4, n5] = view.nodes;
     assert.equal(n1!.others.phiMax, 7.5);
-    assert.deepEqual([n4!.others.lagMs, n4!.others.observers], [3 * minuteMs, 3]);
+    assert.deepEqual([n4!.others.lagMs, n4!.others.voices], [3 * minuteMs, 3]);
     assert.deepEqual([n5!.others.down, n5!.others.suspect, n5!.answer], [3, 1, undefined]);
   });
 
