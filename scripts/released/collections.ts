@@ -1,5 +1,5 @@
 /**
- * What releases since cfb33fa1 store beside strings: collections of every type and size, streams with consumer groups,
+ * What releases since 0.2.0 store beside strings: collections of every type and size, streams with consumer groups,
  * databases, users, functions and redo records.
  */
 
