@@ -32,7 +32,7 @@ const notSimulated =
   'simulated clients run no scripts, never block, and do not ask about the process' as never;
 
 /** The seed is fixed, so that SPOP draws the same member in every replay. */
-const scripts: ScriptsContext = {
+export const SCRIPTS: ScriptsContext = {
   get engine() {
     return unreachable(notSimulated);
   },
@@ -46,7 +46,7 @@ const scripts: ScriptsContext = {
   run: () => unreachable(notSimulated),
 };
 
-const serverContext: ServerContext = {
+export const SERVER_CONTEXT: ServerContext = {
   version: 'simulated',
   runId: '0'.repeat(40),
   random: { u32: () => 1 },
@@ -61,10 +61,16 @@ const serverContext: ServerContext = {
 };
 
 /** `NodeOptions.updates` of simulated nodes: the product's update and transaction functions. */
-export const OPERATIONS: ReturnType<typeof operationsOf> = operationsOf(scripts);
+export const OPERATIONS: ReturnType<typeof operationsOf> = operationsOf(SCRIPTS);
 
-/** One dispatcher for each process, created for its first client. */
-const dispatchers: WeakMap<NodeApi, Dispatcher> = new WeakMap();
+/** What executes the commands of one process. */
+export interface CommandLayer {
+  readonly dispatcher: Pick<Dispatcher, 'execute'>;
+  readonly Session: typeof Session;
+}
+
+/** Created for a process's first client, unless the node's factory set one, as for an earlier release. */
+export const COMMAND_LAYERS: WeakMap<NodeApi, CommandLayer> = new WeakMap();
 
 export interface ConnectionOptions {
   /**
@@ -88,16 +94,19 @@ export function sendPipeline(
   exchanges: readonly Exchange[],
   options: ConnectionOptions = {},
 ): void {
-  const dispatcher = dispatchers.get(node) ?? new Dispatcher(node, serverContext, scripts);
-  dispatchers.set(node, dispatcher);
-  const session = openSession(options);
+  const layer = COMMAND_LAYERS.get(node) ?? {
+    dispatcher: new Dispatcher(node, SERVER_CONTEXT, SCRIPTS),
+    Session,
+  };
+  COMMAND_LAYERS.set(node, layer);
+  const session = openSession(layer, options);
   let unsent = exchanges.reduce((sum, { commands }) => sum + commands.length, 0);
   for (const exchange of exchanges) {
     const replies: Reply[] = [];
     let waiting = exchange.commands.length;
     for (const [at, command] of exchange.commands.entries()) {
       session.hasMoreInput = --unsent > 0;
-      dispatcher.execute(session, command.map(bytesOf), (value) => {
+      layer.dispatcher.execute(session, command.map(bytesOf), (value) => {
         replies[at] = replyOf(value ?? null);
         if (--waiting <= 0) exchange.done(replies);
       });
@@ -106,8 +115,8 @@ export function sendPipeline(
   session.inputEnded();
 }
 
-function openSession({ timeoutMs, push = () => {} }: ConnectionOptions): Session {
-  const session = new Session(
+function openSession(layer: CommandLayer, { timeoutMs, push = () => {} }: ConnectionOptions): Session {
+  const session = new layer.Session(
     { id: 1, address: '', localAddress: '', createdAt: 0, authenticated: true },
     {
       ...{ push, close: () => {}, afterReplies: (act) => act(), countRejected: () => {}, overfull: false },

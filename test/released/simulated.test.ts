@@ -10,10 +10,20 @@ import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import type { Cluster, NodeFactory, SimulatedNode } from '../../sim/cluster.ts';
-import { drawPlan, type Plan, type PlanBias } from '../../sim/plan.ts';
+import { drawPlan, type Plan, type PlanBias, policyOfPlan } from '../../sim/plan.ts';
+import { COMMAND_LAYERS, type CommandLayer, SCRIPTS, SERVER_CONTEXT } from '../../sim/resp.ts';
 import { NODE_FACTORY, type RunExtension, runPlan, simMembers } from '../../sim/run.ts';
 import type { Schedule } from '../../sim/schedule.ts';
 import { Prng } from '../../src/base/prng.ts';
+import {
+  DoubleReply,
+  ErrorReply,
+  MapReply,
+  PackedMapReply,
+  type RespValue,
+  SetReply,
+  SimpleString,
+} from '../../src/resp/value.ts';
 import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
 import { installReleased, type Release, SECOND_RELEASE } from './package.ts';
 
@@ -21,23 +31,13 @@ const directory = mkdtempSync(join(tmpdir(), 'dure-simulated-release-'));
 after(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
 
 interface Released extends Release {
-  readonly Node: new (...given: Parameters<NodeFactory>) => SimulatedNode;
+  readonly createNode: (plan: Plan, ...given: Parameters<NodeFactory>) => SimulatedNode;
 }
 
 /** Internal members of `Node` that the simulation calls, and that the release has under another name. */
-const formerMemberNames = {
-  endIteration: 'endTurn',
-  syncPolicies: 'learn',
-  isShutdownAcknowledged: 'isGoodbyeHeard',
-  notifyKeyspaceEvent: 'tell',
-  metadata: 'notes',
-  setMetadata: 'setNotes',
-  onMetadata: 'onNotes',
-  updateMetadataVersions: 'changeVersions',
-  rebalanceStats: 'moves',
-  isReadyFor: 'answersFor',
-};
+const formerMemberNames = { endIteration: 'endTurn', isShutdownAcknowledged: 'isGoodbyeHeard' };
 
+/** Loads the release's node with its own command layer, policies and ring, whose internal names differ. */
 async function load(release: Release): Promise<Released> {
   const { root } = installReleased(release, join(directory, release.commit));
   // Both tell errors of the simulated ports by their class, so it has to be one.
@@ -45,11 +45,45 @@ async function load(release: Release): Promise<Released> {
     join(root, 'dist/src/base/errors.js'),
     `export * from '${new URL('../../src/base/errors.ts', import.meta.url).href}';\n`,
   );
-  const { Node } = await import(pathToFileURL(join(root, 'dist/src/node/node.js')).href);
+  const module = (name: string) => import(pathToFileURL(join(root, `dist/src/${name}.js`)).href);
+  const { Node } = await module('node/node');
+  const { PolicyTable } = await module('coordinator/policy');
+  const { place } = await module('ring/placement');
+  const { Dispatcher } = await module('commands/dispatch');
+  const { operationsOf } = await module('commands/operations');
+  const { Session } = await module('commands/session');
+  const replies = await module('resp/value');
   for (const [present, former] of Object.entries(formerMemberNames)) {
     Object.defineProperty(Node.prototype, present, Object.getOwnPropertyDescriptor(Node.prototype, former)!);
   }
-  return { ...release, Node };
+
+  /** Converts a reply of the release's classes, as RESP2 would carry it. */
+  const replyOf = (value: RespValue): RespValue => {
+    const is = <Reply>(kind: new (...args: never[]) => Reply, given: unknown): given is Reply =>
+      given instanceof replies[kind.name];
+    if (is(ErrorReply, value)) return new ErrorReply(value.code, value.message);
+    if (is(SimpleString, value)) return new SimpleString(value.text);
+    if (is(DoubleReply, value)) return new DoubleReply(value.value);
+    if (is(SetReply, value)) return value.items.map(replyOf);
+    if (is(PackedMapReply, value)) return replyOf(value.unpacked());
+    if (is(MapReply, value)) return value.pairs.flatMap((pair) => pair.map(replyOf));
+    return Array.isArray(value) ? value.map(replyOf) : value;
+  };
+
+  const createNode: Released['createNode'] = (plan, options, ports) => {
+    const own = {
+      table: place(undefined, options.members, { partitionCount: 32, replicaCount: plan.n }),
+      policies: new PolicyTable(policyOfPlan(plan), [], plan.n),
+      updates: operationsOf(SCRIPTS),
+    };
+    const node = new Node({ ...options, ...own }, { ...ports, turn: ports.eventLoop });
+    const dispatcher = new Dispatcher(node, SERVER_CONTEXT, SCRIPTS);
+    const execute: CommandLayer['dispatcher']['execute'] = (session, args, complete) =>
+      dispatcher.execute(session, args, (value: RespValue) => complete(replyOf(value)));
+    COMMAND_LAYERS.set(node, { dispatcher: { execute }, Session });
+    return node;
+  };
+  return { ...release, createNode };
 }
 
 /** Nodes are of the release when they first start, and each is stopped once to be started as a present one. */
@@ -101,7 +135,7 @@ class Upgrade implements RunExtension {
       node.peerUp = (peer) => up(peer, this.#isReleased.get(peer) ? released.protocol : PROTOCOL_VERSION);
       return node;
     }
-    const node = new released.Node(options, Object.assign({ turn: ports.eventLoop }, ports));
+    const node = released.createNode(this.#plan, options, ports);
     const up = node.peerUp.bind(node);
     node.peerUp = (peer) => up(peer, released.protocol);
     return node;
