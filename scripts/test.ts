@@ -131,9 +131,17 @@ const isQuick = (file: string): boolean =>
   isInProcess(file) ? !slowUnitTests.includes(file) : quickProcessTests.includes(file);
 
 /** Integration tests that saturate the machine or assert on timing. They run one at a time. */
-const alone = ['autoscale', 'churn', 'cluster-clients', 'drain', 'kill', 'kill-five', 'kubernetes'].map(
-  (name) => join('test', 'integration', `${name}.test.ts`),
-);
+const alone = [
+  'autoscale',
+  'churn',
+  'cluster-clients',
+  'drain',
+  'examples',
+  'kill',
+  'kill-five',
+  'kubernetes',
+  'lost-disk',
+].map((name) => join('test', 'integration', `${name}.test.ts`));
 
 /** The compatibility tests are a separate package, so that the root `npm ci` does not fetch their libraries. */
 const compat = join('test', 'compat');

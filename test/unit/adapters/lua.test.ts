@@ -114,7 +114,8 @@ it('no function that a script can reach ends a node, whatever it is given', () =
 });
 
 describe('scripts of one node', () => {
-  const run = makeRun(1000);
+  // Time is not under test here, so the limit is one that a busy machine does not reach.
+  const run = makeRun(60_000);
 
   it('find nothing of the machine', () => {
     const names = 'local names = {} for name in pairs(_G) do names[#names + 1] = name end table.sort(names) ';
