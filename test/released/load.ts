@@ -17,6 +17,7 @@ export class Load {
   /** The last acknowledged value of each key; none of a key whose last write may or may not have been done. */
   readonly acknowledged: Map<string, string> = new Map();
   readonly failures: string[] = [];
+  #nodes: Nodes | undefined;
   #rounds = 0;
   #isPaused = false;
   #isOver = false;
@@ -39,13 +40,26 @@ export class Load {
         if (read !== value) this.failures.push(`${name}: ${key} is ${read}, acknowledged was ${value}`);
       } catch (error) {
         this.acknowledged.delete(key);
-        this.failures.push(`${name}: ${key}: ${error}`);
+        if (!this.#isLostToStop(error as Client.DureError)) this.failures.push(`${name}: ${key}: ${error}`);
       }
     });
   }
 
+  /**
+   * Returns true for a request that was sent to a stopping node just as it closed the connection. Its outcome
+   * is unknown (docs/operating/upgrading.md#draining-and-restarting).
+   */
+  #isLostToStop({ code, message }: Client.DureError): boolean {
+    const nodes = this.#nodes;
+    if (nodes === undefined || code !== 'connection-lost') return false;
+    return [...nodes.processes.keys()].some(
+      (name) => !nodes.terminals.has(name) && message.includes(`:${nodes.redisPort(name)} lost`),
+    );
+  }
+
   /** Commands of a plain Redis client at whatever nodes are there. */
   addTerminals(nodes: Nodes): void {
+    this.#nodes = nodes;
     this.#work(async (i) => {
       const names = [...nodes.terminals.keys()];
       const name = names[i % names.length]!;
