@@ -112,7 +112,6 @@ const quickProcessTests = testFiles([
   'integration/client',
   'integration/clients',
   'integration/http',
-  'integration/kill',
   'integration/migrate',
   'integration/monitoring',
 
