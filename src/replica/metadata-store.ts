@@ -43,11 +43,6 @@ export class MetadataStore {
     return writeBatch === undefined ? this.#holder.storage.get(key) : writeBatch.metadata!.get(key);
   }
 
-  /** Returns true if a change to the record is not durable yet. */
-  isPending(key: ByteString): boolean {
-    return this.#batchOf(key) !== undefined;
-  }
-
   /** Returns true if a blind write of the key, such as a row deletion, is not durable yet. */
   hasPendingBlindWrite(key: ByteString): boolean {
     return hasBlindWrite(key, this.#holder.writeBatch()) || hasBlindWrite(key, this.#holder.inFlightBatch());

@@ -85,7 +85,7 @@ export interface MessageHandler<Peer> {
    *
    * @param timestampOnly reply with the timestamp even if the row is newer
    * @param strict a linearizable request, which a replica that may have lost data must not answer
-   * @param asLeader the sender leads the slot and knows the contents of its consensus records
+   * @param asLeader answer even if an unapplied consensus record contains the key
    * @param isHeadEnough if the row has that timestamp, its value need not be verified
    */
   read(

@@ -6,6 +6,7 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
+import { policyFor } from '../../coordinator/policy.ts';
 import type { RecordId } from '../../replica/consensus-log.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { compareRowTimestamp, type Timestamp } from '../../rows/row.ts';
@@ -41,11 +42,10 @@ export class SupersededWrites {
 
   #read(rowKey: RowKey, record: RecordId, now: number): void {
     const context = this.#context;
-    const majority = Math.floor(context.n / 2) + 1;
     const request = {
       rowKey,
       plan: context.plans.of(rowKeySlot(rowKey)),
-      policy: { r: majority, w: majority, strict: true },
+      policy: policyFor('PC/EC', context.n),
       deadline: now + context.limits.requestTimeoutMs,
       // Only applied rows matter here, so replicas need not refuse because of their records.
       asLeader: true,

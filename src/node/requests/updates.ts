@@ -9,7 +9,7 @@
 import type { ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import { isLinearizablePolicy, isSamePolicy } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, isSamePolicy, policyFor } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { slotOf } from '../../ring/slots.ts';
@@ -75,9 +75,7 @@ export class Updates {
    * Asks the slot's leader to commit whatever an untruncated record left pending, and to notify the replicas.
    */
   #finish(rowKey: RowKey, done: () => void): void {
-    const context = this.#context;
-    const majority = Math.floor(context.n / 2) + 1;
-    const policy = { r: majority, w: majority, strict: true };
+    const policy = policyFor('PC/EC', this.#context.n);
     this.update(rowKeyUserKey(rowKey), finishName, [], { policy }, false, done);
   }
 

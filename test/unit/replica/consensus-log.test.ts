@@ -210,3 +210,26 @@ describe('a record whose rows lie among those of a majority', () => {
     assert.deepEqual([oldestOf(one), restarted(one).record(slot)], [Infinity, undefined]);
   });
 });
+
+test('superseded keys reach their limit at 100,000, and only their latest record resolves them', () => {
+  const { records, waiter, settle } = house();
+  const keys = Array.from({ length: 99_999 }, (_, at) => rowKeyOf(`{plum}${at}`));
+  const accept = (number: number, rowKeys: readonly string[]): void => {
+    const rows = new Map(rowKeys.map((key) => [key, row]));
+    assert.equal(records.accept(slot, { ...recordOf(number), rows }, undefined, waiter), 'accepted');
+    settle();
+  };
+  accept(1, keys);
+  accept(2, [rowKey]);
+  assert.equal(records.hasTooManySuperseded, false);
+  accept(3, []);
+  assert.equal(records.hasTooManySuperseded, true);
+
+  const earlier = records.superseded.get(rowKey)!;
+  accept(4, [rowKey]);
+  accept(5, []);
+  records.resolveSuperseded(rowKey, earlier);
+  assert.equal(records.hasUnappliedWrite(rowKey), true);
+  records.resolveSuperseded(rowKey, records.superseded.get(rowKey)!);
+  assert.deepEqual([records.hasUnappliedWrite(rowKey), records.hasTooManySuperseded], [false, false]);
+});
