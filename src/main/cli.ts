@@ -1,6 +1,5 @@
 /**
- * The `dure` command line. `dure node` and `dure ring` are defined in `src/main/cli/node-commands.ts`,
- * `dure autoscale` and `dure pod-stop` in `src/main/cli/autoscale-commands.ts`, and the other commands here.
+ * The `dure` command line. The larger commands are defined in `src/main/cli/`, and the others here.
  *
  * Every setting is also a flag, generated from the settings schema. Unknown flags are reported together with
  * all other configuration problems.
@@ -14,7 +13,10 @@ import {
   localAutoscaleOf,
   podStopCommand,
 } from './cli/autoscale-commands.ts';
+import { backupCommand } from './cli/backup-command.ts';
 import { completionScript, SHELLS, type Shell } from './cli/completion.ts';
+import { exportCommand } from './cli/export-command.ts';
+import { importCommand } from './cli/import-command.ts';
 import { nodeCommand, ringCommand } from './cli/node-commands.ts';
 import {
   addSeedOptions,
@@ -23,6 +25,7 @@ import {
   type ParsedOptions,
   seedOptionsOf,
 } from './cli/options.ts';
+import { restoreCommand } from './cli/restore-command.ts';
 import { EXIT } from './common/exit-codes.ts';
 import { formatProblems, loadConfig } from './config/config.ts';
 import { configJsonSchema, SETTINGS, type SettingInfo } from './config/schema.ts';
@@ -306,6 +309,10 @@ async function main(): Promise<void> {
     .addCommand(statusCommand())
     .addCommand(repairCommand())
     .addCommand(policyCommand())
+    .addCommand(backupCommand())
+    .addCommand(restoreCommand())
+    .addCommand(importCommand())
+    .addCommand(exportCommand())
     .addCommand(nodeCommand())
     .addCommand(ringCommand())
     .addCommand(autoscaleCommand())

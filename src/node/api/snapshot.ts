@@ -1,0 +1,33 @@
+/** A snapshot of the cluster's keys at one instant, for backups and exports. See docs/internals/backups.md. */
+
+import type { ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import type { Collection } from '../../rows/collection.ts';
+
+export interface SnapshotKey {
+  /** The row key. Keys are delivered in its byte order, which is the same in every cluster. */
+  readonly position: ByteString;
+  readonly database: number;
+  /** Without a database prefix. */
+  readonly key: ByteString;
+  /** Unix milliseconds; 0 for never. */
+  readonly expireAt: number;
+  /** A string, or a collection that is not empty. Of several siblings, the newest. */
+  readonly content: Uint8Array | Collection;
+  /** The other siblings, newest first. */
+  readonly siblings?: readonly { readonly value: Uint8Array; readonly expireAt: number }[];
+}
+
+export interface SnapshotReader {
+  /** The instant of the snapshot, in Unix milliseconds. */
+  readonly time: number;
+  /** The share of the slots that has been delivered, from 0 to 1. */
+  readonly progress: number;
+  /**
+   * Delivers the next batch of keys, possibly empty, or undefined at the end. A batch is valid until the next call.
+   * `done` may be called before this returns.
+   */
+  next(done: (error: CodedError | undefined, keys: readonly SnapshotKey[] | undefined) => void): void;
+  /** Releases the snapshot on all nodes. Must be called, also after an error. */
+  close(): void;
+}
