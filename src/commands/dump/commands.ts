@@ -16,7 +16,8 @@ import { readContent, silent } from '../core/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
 import { openDump, RdbError, RdbReader } from './rdb.ts';
 import { ANY_SERVER, type DumpTarget, dumpTargetOf } from './target.ts';
-import { dumpOfCollection, dumpOfString, readValue } from './values.ts';
+import { dumpOfCollection, dumpOfString } from './value-writer.ts';
+import { readValue } from './values.ts';
 
 const errorBusy = errorReply('BUSYKEY Target key name already exists.');
 const errorTtl = errorReply('ERR Invalid TTL value, must be >= 0');
