@@ -13,40 +13,20 @@
  */
 
 import { type ByteString, ByteWriter, bytesOf } from '../../base/bytes.ts';
+import { Crc64 } from './crc64.ts';
+
+export { Crc64 };
 
 const footerBytes = 10;
 
-/** Lookup table for CRC-64/Jones, reflected, with each entry split into two 32-bit halves. */
-const [tableLow, tableHigh] = ((): readonly [Uint32Array, Uint32Array] => {
-  const low = new Uint32Array(256);
-  const high = new Uint32Array(256);
-  for (let byte = 0; byte < 256; byte++) {
-    let value = BigInt(byte);
-    for (let bit = 0; bit < 8; bit++) value = (value >> 1n) ^ ((value & 1n) * 0x95ac_9329_ac4b_c9b5n);
-    low[byte] = Number(value & 0xffff_ffffn);
-    high[byte] = Number(value >> 32n);
-  }
-  return [low, high];
-})();
-
-/** Returns the checksum as eight little-endian bytes. */
 function crc64(bytes: Uint8Array): Uint8Array {
-  let low = 0;
-  let high = 0;
-  for (const byte of bytes) {
-    const at = (low ^ byte) & 0xff;
-    low = ((low >>> 8) | (high << 24)) ^ tableLow[at]!;
-    high = (high >>> 8) ^ tableHigh[at]!;
-  }
-  const sum = new Uint8Array(8);
-  const view = new DataView(sum.buffer);
-  view.setUint32(0, low, true);
-  view.setUint32(4, high, true);
-  return sum;
+  const sum = new Crc64();
+  sum.update(bytes);
+  return sum.digest();
 }
 
 /** The newest supported RDB version, that of Redis 8.8. */
-const versionMax = 14;
+export const VERSION_MAX = 14;
 /** The RDB version of Valkey 9, which diverged from Redis's numbering. */
 export const VERSION_VALKEY = 80;
 
@@ -60,7 +40,7 @@ export function openDump(dump: Uint8Array): DumpPayload | undefined {
   const end = dump.length - footerBytes;
   if (end < 0) return undefined;
   const version = dump[end]! + dump[end + 1]! * 256;
-  if (version > versionMax && version !== VERSION_VALKEY) return undefined;
+  if (version > VERSION_MAX && version !== VERSION_VALKEY) return undefined;
   const sum = crc64(dump.subarray(0, end + 2));
   if (!sum.every((byte, at) => byte === dump[end + 2 + at])) return undefined;
   return { version, content: dump.subarray(0, end) };
