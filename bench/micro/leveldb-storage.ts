@@ -76,7 +76,7 @@ export class LevelDbStorage implements Storage {
   }
 
   range(
-    { from, to, limit }: RangeQuery,
+    { from, to, limit, bytesMax = Number.POSITIVE_INFINITY }: RangeQuery,
     done: (error: CodedError | undefined, entries: readonly StorageEntry[]) => void,
   ): void {
     const range = { gte: Buffer.from(from, 'latin1'), lt: Buffer.from(to, 'latin1'), limit };
@@ -84,11 +84,16 @@ export class LevelDbStorage implements Storage {
       .iterator(range)
       .all()
       .then(
-        (rows) =>
-          done(
-            undefined,
-            rows.map(([key, value]) => ({ key: byteString(key), value })),
-          ),
+        (rows) => {
+          const entries: StorageEntry[] = [];
+          let bytes = 0;
+          for (const [key, value] of rows) {
+            entries.push({ key: byteString(key), value });
+            bytes += value.length;
+            if (bytes >= bytesMax) break;
+          }
+          done(undefined, entries);
+        },
         (error: unknown) => done(failed(error), []),
       );
   }

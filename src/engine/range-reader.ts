@@ -16,7 +16,7 @@ import type { RunCursor } from './sorted-run.ts';
 export function readEntries(
   memtables: readonly Memtable[],
   tree: LsmTree,
-  { from, to, limit, headsOnly = false }: RangeQuery,
+  { from, to, limit, bytesMax = Number.POSITIVE_INFINITY, headsOnly = false }: RangeQuery,
   direction: Direction,
 ): StorageEntry[] {
   const isForward = direction === 'forward';
@@ -26,12 +26,17 @@ export function readEntries(
     ...tree.state.runs.map((run) => run.cursor(start, direction)),
   ];
   const entries: StorageEntry[] = [];
+  let bytes = 0;
   while (entries.length < limit) {
     const next = nextCursor(cursors, direction);
     const key = next?.key;
     if (next === undefined || key === undefined || (isForward ? key >= to : key < from)) break;
     const value = valueAt(next, tree, headsOnly);
-    if (value !== undefined) entries.push({ key, value });
+    if (value !== undefined) {
+      entries.push({ key, value });
+      bytes += value.length;
+      if (bytes >= bytesMax) break;
+    }
     next.next();
   }
   return entries;

@@ -40,11 +40,28 @@ export interface RangeQuery {
   readonly to: ByteString;
   /** At most this many entries (1 to 10,000). */
   readonly limit: number;
+  /**
+   * The page ends after the entry with which its values reach this many bytes, so it is never empty for lack
+   * of room. A caller that sets it detects the last page with `isPageFull`.
+   */
+  readonly bytesMax?: number;
   /** Only the first `VALUE_HEAD_BYTES` of each value are needed; the engine may omit the rest. */
   readonly headsOnly?: boolean;
 }
 
 export const VALUE_HEAD_BYTES = 32;
+
+/** Returns true if the page ended at one of the query's limits, so that the range may have more entries. */
+export function isPageFull(
+  { limit, bytesMax }: Pick<RangeQuery, 'limit' | 'bytesMax'>,
+  entries: readonly StorageEntry[],
+): boolean {
+  if (entries.length >= limit) return true;
+  if (bytesMax === undefined || entries.length === 0) return false;
+  let bytes = 0;
+  for (const { value } of entries) bytes += value.length;
+  return bytes >= bytesMax;
+}
 
 /**
  * Additional statistics of a file-based engine. Cumulative since startup, except `bytesLive` and `bytesDead`.
@@ -132,7 +149,7 @@ export interface Storage {
   put?(key: ByteString, value: Uint8Array): boolean;
   /**
    * Reads a key range in byte order. Sees every batch submitted before the call. Returns all entries up to
-   * the limit, or an error: unreadable entries are never skipped silently.
+   * the limits, or an error: unreadable entries are never skipped silently.
    */
   range(
     query: RangeQuery,

@@ -10,7 +10,13 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { type ByteString, byteString, bytesOf } from '../../src/base/bytes.ts';
 import type { CodedError } from '../../src/base/errors.ts';
-import type { Durability, Storage, StorageEntry, StorageWrite } from '../../src/ports/storage.ts';
+import {
+  type Durability,
+  isPageFull,
+  type Storage,
+  type StorageEntry,
+  type StorageWrite,
+} from '../../src/ports/storage.ts';
 
 export interface StorageOpened {
   readonly storage: Storage;
@@ -31,7 +37,12 @@ interface Engine {
   readonly opened: StorageOpened;
   storage: Storage;
   write(batch: readonly StorageWrite[], durability?: Durability): Promise<void>;
-  range(from: ByteString, to: ByteString, limit?: number): Promise<readonly StorageEntry[]>;
+  range(
+    from: ByteString,
+    to: ByteString,
+    limit?: number,
+    bytesMax?: number,
+  ): Promise<readonly StorageEntry[]>;
   close(): Promise<void>;
 }
 
@@ -70,12 +81,12 @@ function engineOf(opened: StorageOpened, settle: Settle): Engine {
       );
       if (error !== undefined) throw error;
     },
-    async range(from, to, limit = 10_000) {
+    async range(from, to, limit = 10_000, bytesMax = Number.POSITIVE_INFINITY) {
       const { error, entries } = await completion<{
         error: CodedError | undefined;
         entries: readonly StorageEntry[];
       }>(settle, (done) =>
-        engine.storage.range({ from, to, limit }, (error, entries) => done({ error, entries })),
+        engine.storage.range({ from, to, limit, bytesMax }, (error, entries) => done({ error, entries })),
       );
       if (error !== undefined) throw error;
       return entries;
@@ -289,6 +300,21 @@ function rangeTests({ withEngine }: SuiteContext): void {
         await engine.write([remove(keys[listed.length - 5]!), put(`${keys[0]}${listed.length}`, 'new')]);
       }
       assert.deepEqual(listed, keys);
+    }));
+
+  it('ends a page after the entry that reaches bytesMax', () =>
+    withEngine(async (engine) => {
+      const sizes = [400, 600, 5000, 999, 0, 1, 300];
+      await engine.write(sizes.map((size, i) => put(keyOf(1 + (i >> 2), `k${i}`), 'v'.repeat(size))));
+      const query = { limit: 100, bytesMax: 1000 };
+      const pages: number[][] = [];
+      for (let from = keyOf(1, ''); ; ) {
+        const page = await engine.range(from, keyOf(3, ''), query.limit, query.bytesMax);
+        pages.push(page.map(({ value }) => value.length));
+        if (!isPageFull(query, page)) break;
+        from = `${page.at(-1)!.key}\x00`;
+      }
+      assert.deepEqual(pages, [[400, 600], [5000], [999, 0, 1], [300]]);
     }));
 
   it('sees every batch handed in before', () =>

@@ -102,10 +102,14 @@ export class ManualStorage implements Storage {
       this.#sorted = [...this.entries.keys()].sort();
       this.#sortedAt = this.commits;
     }
+    let bytes = 0;
     for (const key of this.#sorted) {
       if (key < query.from || key >= query.to) continue;
       if (found.length === query.limit) break;
-      found.push({ key, value: this.entries.get(key)! });
+      const value = this.entries.get(key)!;
+      found.push({ key, value });
+      bytes += value.length;
+      if (bytes >= (query.bytesMax ?? Number.POSITIVE_INFINITY)) break;
     }
     done(undefined, found);
   }

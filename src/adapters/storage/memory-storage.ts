@@ -200,20 +200,26 @@ export class MemoryStorage implements Storage, StorageUsage {
     query: RangeQuery,
     done: (error: CodedError | undefined, entries: readonly StorageEntry[]) => void,
   ): void {
-    const { from, to, limit } = query;
+    const { from, to, limit, bytesMax = Number.POSITIVE_INFINITY } = query;
     assert(limit >= 1 && limit <= 10_000, 'a range asks for 1 to 10,000 entries');
     const entries: StorageEntry[] = [];
     const first = groupOf(from);
     const last = groupOf(to);
-    for (let at = first; at <= last && entries.length < limit; at++) {
+    let bytes = 0;
+    let isFull = false;
+    for (let at = first; at <= last && !isFull; at++) {
       const group = this.#groups[at];
       if (group === undefined || group.size === 0) continue;
       const keys = group.keys(this.#exists);
       for (let i = at === first ? lowerBound(keys, from) : 0; i < keys.length; i++) {
         const key = keys[i]!;
-        if (key >= to || entries.length === limit) break;
+        if (key >= to || isFull) break;
         const row = this.#find(key);
-        if (row !== 0) entries.push({ key, value: this.#arena.value(row) });
+        if (row === 0) continue;
+        const value = this.#arena.value(row);
+        entries.push({ key, value });
+        bytes += value.length;
+        isFull = entries.length === limit || bytes >= bytesMax;
       }
     }
     done(undefined, entries);
