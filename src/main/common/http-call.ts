@@ -103,7 +103,8 @@ function send(url: string, options: RequestOptions, text?: string): Promise<Inco
   });
 }
 
-async function probeTls(address: string, signal: AbortSignal | undefined): Promise<TlsOffer> {
+/** Asks a node, without credentials, whether it requires TLS. */
+export async function probeTls(address: string, signal: AbortSignal | undefined): Promise<TlsOffer> {
   const response = await send(`http://${address}${TLS_PROBE_PATH}`, { method: 'HEAD', agent: false, signal });
   const { statusCode, headers } = response.resume();
   return {
