@@ -1,0 +1,74 @@
+/** Helpers for the process tests of `dure backup`, `restore`, `import` and `export`. */
+
+import assert from 'node:assert/strict';
+import { type Cluster, openCluster } from '../../src/main/transfer/cluster.ts';
+import { type Argument, RespConnection } from '../../src/main/transfer/resp-connection.ts';
+import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.ts';
+import type { TestCluster } from './cluster.ts';
+import { DURE, type Finished, type RunOptions, Started } from './process.ts';
+import { RedisServer } from './redis-server.ts';
+
+/** Starts `dure ARGS` against a test cluster. */
+export function startDure(cluster: TestCluster, args: readonly string[], options?: RunOptions): Started {
+  return new Started([...DURE, ...args, '--data-dir', cluster.directory], options);
+}
+
+/** Runs `dure ARGS` against a test cluster, and waits for it to exit. */
+export function runDure(
+  cluster: TestCluster,
+  args: readonly string[],
+  options?: RunOptions,
+): Promise<Finished> {
+  return startDure(cluster, args, options).finished(options?.timeoutMs);
+}
+
+/** Like `runDure`, and asserts that the exit code is 0. */
+export async function runDureOk(
+  cluster: TestCluster,
+  args: readonly string[],
+  options?: RunOptions,
+): Promise<Finished> {
+  const finished = await runDure(cluster, args, options);
+  assert.equal(finished.code, 0, `dure ${args.join(' ')}:\n${finished.stdout}\n${finished.stderr}`);
+  return finished;
+}
+
+/** Opens a test cluster in this process, as the commands do. */
+export function openTestCluster(cluster: TestCluster, user = '', password = ''): Promise<Cluster> {
+  const environment = password === '' ? {} : { DURE_PASSWORD: password };
+  return openCluster({ node: '', config: '', dataDir: cluster.directory, user, environment }, 'test');
+}
+
+/** Starts a real `redis-server` that allows DEBUG, and sends a replica its RDB without delay. */
+export function startRedis(flags: readonly string[] = []): Promise<RedisServer> {
+  return RedisServer.start(['--enable-debug-command', 'yes', '--repl-diskless-sync-delay', '0', ...flags]);
+}
+
+/** Connects to Redis or to a node on loopback. */
+export function connectTo(port: number, password?: string): Promise<RespConnection> {
+  return RespConnection.open({ host: '127.0.0.1', port, password }, 60_000);
+}
+
+/** A reply with its strings as latin1 text. */
+export type PlainReply = null | number | bigint | string | PlainReply[];
+
+/** Runs a command. @throws Error on an error reply */
+export async function ask(connection: RespConnection, ...args: Argument[]): Promise<PlainReply> {
+  return (await askAll(connection, [args]))[0]!;
+}
+
+/** Runs commands in one pipeline. @throws Error on an error reply */
+export async function askAll(
+  connection: RespConnection,
+  commands: readonly (readonly Argument[])[],
+): Promise<PlainReply[]> {
+  return (await connection.pipeline(commands, 120_000)).map(plainReply);
+}
+
+function plainReply(reply: RespValue): PlainReply {
+  if (reply instanceof ErrorReply) throw new Error(reply.text);
+  if (reply instanceof SimpleString) return reply.text;
+  if (reply instanceof Uint8Array) return Buffer.from(reply).toString('latin1');
+  if (Array.isArray(reply)) return reply.map(plainReply);
+  return typeof reply === 'number' || typeof reply === 'bigint' ? reply : null;
+}
