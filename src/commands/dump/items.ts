@@ -46,6 +46,14 @@ export interface FunctionLibrary {
   readonly source: Uint8Array;
 }
 
+/** The name of the auxiliary fields that hold the older siblings of the next key. */
+export const AUX_SIBLING = 'dure-sibling';
+/**
+ * The name under which the parser reports that it skipped a module's data outside any value, such as the
+ * definition of a search index. The field's value is the name of the module type.
+ */
+export const AUX_MODULE_DATA = 'dure-module-data';
+
 /** An auxiliary field, such as `redis-ver` or `repl-stream-db`. */
 export interface AuxiliaryField {
   readonly type: 'aux';

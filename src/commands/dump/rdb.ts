@@ -35,18 +35,27 @@ export interface DumpPayload {
   readonly content: Uint8Array;
 }
 
+export function isKnownVersion(version: number): boolean {
+  return version <= VERSION_MAX || version === VERSION_VALKEY;
+}
+
+/** Returns the RDB version in a dump's footer, or undefined if the dump is too short to have one. */
+export function dumpVersionOf(dump: Uint8Array): number | undefined {
+  const end = dump.length - footerBytes;
+  return end < 0 ? undefined : dump[end]! + dump[end + 1]! * 256;
+}
+
 /** Verifies the footer and returns the content, or undefined if the dump is truncated, corrupt or too new. */
 export function openDump(dump: Uint8Array): DumpPayload | undefined {
   const end = dump.length - footerBytes;
-  if (end < 0) return undefined;
-  const version = dump[end]! + dump[end + 1]! * 256;
-  if (version > VERSION_MAX && version !== VERSION_VALKEY) return undefined;
+  const version = dumpVersionOf(dump);
+  if (version === undefined || !isKnownVersion(version)) return undefined;
   const sum = crc64(dump.subarray(0, end + 2));
   if (!sum.every((byte, at) => byte === dump[end + 2 + at])) return undefined;
   return { version, content: dump.subarray(0, end) };
 }
 
-/** A dump is malformed although its checksum is valid. */
+/** RDB data is malformed. */
 export class RdbError extends Error {
   override readonly name = 'RdbError';
 }
@@ -129,23 +138,34 @@ export class RdbReader {
   }
 }
 
-/** Decompresses LZF, a sequence of literal runs and back-references. */
-function decompressLzf(compressed: Uint8Array, length: number): Uint8Array {
+/** The longest back-reference takes three bytes and stands for 264. */
+const lzfRunBytesMax = 264;
+
+/**
+ * Decompresses LZF, a sequence of literal runs and back-references.
+ * @param part `prefix` returns only the first `length` bytes, and ignores the rest of the input
+ */
+export function decompressLzf(
+  compressed: Uint8Array,
+  length: number,
+  part: 'whole' | 'prefix' = 'whole',
+): Uint8Array {
+  if (length > (compressed.length * lzfRunBytesMax) / 3) throw new RdbError('invalid LZF data');
+  const isWhole = part === 'whole';
   const plain = new Uint8Array(length);
   let at = 0;
   let to = 0;
-  while (at < compressed.length) {
+  while (at < compressed.length && (isWhole || to < length)) {
     const control = compressed[at++]!;
     if (control < 32) {
-      const run = compressed.subarray(at, at + control + 1);
-      if (run.length <= control || to + run.length > length) throw new RdbError('invalid LZF data');
-      plain.set(run, to);
-      at += run.length;
-      to += run.length;
+      let count = isWhole ? control + 1 : Math.min(control + 1, length - to);
+      if (at + count > compressed.length || to + count > length) throw new RdbError('invalid LZF data');
+      for (; count > 0; count--) plain[to++] = compressed[at++]!;
       continue;
     }
     let count = (control >> 5) + 2;
     if (count === 9) count += compressed[at++] ?? 0;
+    if (!isWhole) count = Math.min(count, length - to);
     let from = to - ((control & 31) << 8) - 1 - (compressed[at++] ?? length);
     if (from < 0 || to + count > length) throw new RdbError('invalid LZF data');
     // Copy byte by byte, because the source may overlap the bytes being written.

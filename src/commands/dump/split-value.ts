@@ -1,0 +1,90 @@
+/** Cuts one serialized value, such as the reply of DUMP, into the same pieces as `file-parser.ts` does. */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { ChunkedInput, type Steps } from './chunked-input.ts';
+import type { KeyPiece, UnsupportedKey } from './items.ts';
+import { dumpVersionOf, isKnownVersion, openDump, RdbError } from './rdb.ts';
+import { isKnownType, PIECE_BYTES, type ValueProblem, ValueScanner } from './value-scanner.ts';
+
+export interface ValuePiece {
+  /** The RDB type byte and the value. */
+  readonly payload: Uint8Array;
+  readonly isLast: boolean;
+}
+
+/** How much of the value is scanned before its pieces are yielded. */
+const stepBytes = 64 * 1024;
+
+/** Yields the pieces of a value, and returns why it was skipped if it was. */
+function* scan(
+  version: number,
+  value: Uint8Array,
+  pieceBytes: number,
+): Generator<ValuePiece, ValueProblem | undefined> {
+  const input = new ChunkedInput();
+  const pieces: ValuePiece[] = [];
+  const scanner = new ValueScanner(input, pieceBytes, (payload, isLast) => pieces.push({ payload, isLast }));
+  const steps = (function* (): Steps<ValueProblem | undefined> {
+    const type = (yield* input.read(1))[0]!;
+    if (isKnownType(version, type)) return yield* scanner.value(version, type);
+    return { reason: 'unsupported', detail: `a value of the unknown RDB type ${type}` };
+  })();
+  for (let at = 0; at < value.length; at += stepBytes) {
+    input.feed(value.subarray(at, at + stepBytes));
+    const step = steps.next();
+    yield* pieces.splice(0);
+    if (step.done === true) return step.value;
+    input.release();
+  }
+  throw new RdbError('truncated');
+}
+
+/**
+ * Yields the pieces of a value. Like RESTORE, it ignores bytes after the value.
+ * @param value the type byte and the value
+ * @throws RdbError if the value is malformed, too large, or of a type that Dure lacks
+ */
+export function* splitValue(
+  version: number,
+  value: Uint8Array,
+  pieceBytes: number = PIECE_BYTES,
+): Generator<ValuePiece> {
+  const problem = yield* scan(version, value, pieceBytes);
+  if (problem !== undefined) throw new RdbError(problem.detail);
+}
+
+/** Yields the pieces of a key from the reply of DUMP. A dump that cannot be read yields an `UnsupportedKey`. */
+export function* piecesOfDump(
+  database: number,
+  key: ByteString,
+  expireAt: number,
+  dump: Uint8Array,
+): Generator<KeyPiece | UnsupportedKey> {
+  const unreadable = (detail: string): UnsupportedKey => ({
+    type: 'unsupported',
+    database,
+    key,
+    reason: 'unsupported',
+    detail,
+  });
+  const opened = openDump(dump);
+  if (opened === undefined) {
+    const version = dumpVersionOf(dump);
+    const isNewer = version !== undefined && !isKnownVersion(version);
+    yield unreadable(
+      isNewer ? `a dump of the unknown RDB version ${version}` : 'a dump with a wrong checksum',
+    );
+    return;
+  }
+  const { version, content } = opened;
+  const pieces = scan(version, content, PIECE_BYTES);
+  try {
+    let step = pieces.next();
+    for (let index = 0; step.done !== true; index++, step = pieces.next())
+      yield { type: 'key', database, key, expireAt, version, index, ...step.value };
+    if (step.value !== undefined) yield { type: 'unsupported', database, key, ...step.value };
+  } catch (error) {
+    if (!(error instanceof RdbError)) throw error;
+    yield unreadable(`a malformed dump (${error.message})`);
+  }
+}

@@ -1,0 +1,353 @@
+/**
+ * Finds the end of an RDB value without decoding it, and cuts a large collection into pieces on the way.
+ *
+ * RDB values have no length, so the scanner walks over their fields. Most are a count followed by that many
+ * items: elements, or nodes that hold many elements each. A piece is a run of items, copied unchanged behind a
+ * count of its own.
+ */
+
+import type { ChunkedInput, Steps } from './chunked-input.ts';
+import type { UnsupportedKey } from './items.ts';
+import { decompressLzf, RdbError, RdbReader, VERSION_VALKEY } from './rdb.ts';
+
+/** A piece ends after the item with which it reaches this size, uncompressed. */
+export const PIECE_BYTES: number = 256 * 1024;
+/** A piece also ends after the item with which it reaches this many elements. */
+export const PIECE_ELEMENTS = 2000;
+/** Longer strings are skipped without being buffered. */
+export const STRING_BYTES_MAX: number = 64 * 1024 * 1024;
+/** Limits what cannot be cut: one item, or the consumer groups of a stream. */
+const pieceBytesMax = STRING_BYTES_MAX + 1024 * 1024;
+
+/** Why a value is skipped. */
+export type ValueProblem = Pick<UnsupportedKey, 'reason' | 'detail'>;
+
+const stringTooLarge: ValueProblem = {
+  reason: 'too-large',
+  detail: 'a string or element of more than 64 MiB',
+};
+const pieceTooLarge: ValueProblem = {
+  reason: 'too-large',
+  detail: 'an element or consumer groups of more than 64 MiB',
+};
+
+/** A string that holds many values, and has their number in its header. */
+type Container = 'listpack' | 'ziplist' | 'intset';
+/** A list node is a container format followed by a listpack, or by one large element. */
+type Field = 'string' | 'length' | 'eight bytes' | 'text score' | 'list node' | Container;
+
+interface Layout {
+  /** The fields of one item. */
+  readonly item: readonly Field[];
+  /** False if the value is a single item, without a count. */
+  readonly isCounted: boolean;
+  /** The number of a container's values that make one element. */
+  readonly valuesPerElement: number;
+  /** The value starts with the earliest expiry of its fields, which each piece repeats. */
+  readonly hasTime?: true;
+  readonly isStream?: true;
+}
+
+const counted = (...item: Field[]): Layout => ({ item, isCounted: true, valuesPerElement: 1 });
+const single = (field: Field, valuesPerElement = 1): Layout => ({
+  item: [field],
+  isCounted: false,
+  valuesPerElement,
+});
+/** An entry takes at least five values: flags, two for its id, a field's value, and its size. */
+const stream: Layout = { ...counted('string', 'listpack'), valuesPerElement: 5, isStream: true };
+
+/** By RDB type, as in `values.ts`. */
+const layouts: Readonly<Record<number, Layout>> = {
+  0: single('string'),
+  1: counted('string'),
+  2: counted('string'),
+  3: counted('string', 'text score'),
+  4: counted('string', 'string'),
+  5: counted('string', 'eight bytes'),
+  10: single('ziplist'),
+  11: single('intset'),
+  12: single('ziplist', 2),
+  13: single('ziplist', 2),
+  14: counted('ziplist'),
+  15: stream,
+  16: single('listpack', 2),
+  17: single('listpack', 2),
+  18: counted('list node'),
+  19: stream,
+  20: single('listpack'),
+  21: stream,
+  22: counted('length', 'string', 'string'),
+  23: single('listpack', 3),
+  24: { ...counted('length', 'string', 'string'), hasTime: true },
+  25: { ...single('listpack', 3), hasTime: true },
+  26: stream,
+  27: stream,
+};
+/** Valkey 9 numbers its own types from 22. */
+const typeSharedMax = 21;
+const layoutsOfValkey: Readonly<Record<number, Layout>> = { 22: counted('string', 'string', 'eight bytes') };
+const [typeModule, typeZipmap, typeArray] = [7, 9, 28];
+/** The stream types of Redis 7.0, 7.2, 8.6 and 8.8. */
+const [type70, type72, type86, type88] = [19, 21, 26, 27];
+const streamIdBytes = 16;
+
+function layoutOf(version: number, type: number): Layout | undefined {
+  return version === VERSION_VALKEY && type > typeSharedMax ? layoutsOfValkey[type] : layouts[type];
+}
+
+/** Returns true if the scanner can find the end of a value of this type. */
+export function isKnownType(version: number, type: number): boolean {
+  if (type === typeArray) return version !== VERSION_VALKEY;
+  return type === typeModule || type === typeZipmap || layoutOf(version, type) !== undefined;
+}
+
+/** Enough for the header of any container. */
+const containerHeaderBytes = 10;
+
+/** Returns the number of values in a container of `length` bytes, or an upper bound. */
+function valueCountOf(container: Container, header: Uint8Array, length: number): number {
+  if (container === 'intset') return (length - 8) / (header[0] || 2);
+  const at = container === 'listpack' ? 4 : 8;
+  const count = (header[at] ?? 0) + (header[at + 1] ?? 0) * 256;
+  // The count saturates. A value takes at least two bytes.
+  return count === 0xffff ? length / 2 : count;
+}
+
+const nameCharacters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
+
+/** Decodes a name of six bits per character, which modules give to their data types. */
+export function moduleNameOf(bits: bigint, length: number): string {
+  let name = '';
+  for (let at = length - 1; at >= 0; at--) name += nameCharacters[Number((bits >> BigInt(6 * at)) & 63n)];
+  return name;
+}
+
+export class ValueScanner {
+  readonly #input: ChunkedInput;
+  readonly #pieceBytes: number;
+  readonly #onPiece: (payload: Uint8Array, isLast: boolean, elements: number) => void;
+  /** The offset at which the current piece starts, less the bytes that decompression would add to it. */
+  #origin = 0;
+  #problem: ValueProblem | undefined;
+
+  /** @param onPiece receives a type byte and a value, which it may keep, and about how many elements that has */
+  constructor(
+    input: ChunkedInput,
+    pieceBytes: number,
+    onPiece: (payload: Uint8Array, isLast: boolean, elements: number) => void,
+  ) {
+    this.#input = input;
+    this.#pieceBytes = Math.min(pieceBytes, STRING_BYTES_MAX);
+    this.#onPiece = onPiece;
+  }
+
+  /** Consumes a value of a known type. Returns why it was skipped, possibly after some of its pieces. */
+  *value(version: number, type: number): Steps<ValueProblem | undefined> {
+    const input = this.#input;
+    const layout = layoutOf(version, type);
+    if (layout === undefined) return { reason: 'unsupported', detail: yield* this.#unsupported(type) };
+    this.#problem = undefined;
+    const head = layout.hasTime ? [type, ...(yield* input.read(8))] : [type];
+    let left = layout.isCounted ? yield* input.readLength() : 1;
+    do {
+      this.#startPiece();
+      let items = 0;
+      let values = 0;
+      const valuesMax = PIECE_ELEMENTS * layout.valuesPerElement;
+      while (left > 0 && (items === 0 || (values < valuesMax && this.#size < this.#pieceBytes))) {
+        let inside = 0;
+        for (const field of layout.item) inside += yield* this.#field(field);
+        values += Math.max(1, inside);
+        items++;
+        left--;
+      }
+      if (layout.isStream && left === 0) yield* this.#streamMetadata(type);
+      this.#limit(0);
+      if (this.#problem !== undefined) continue;
+      const prefix = layout.isCounted ? [...head, ...lengthBytesOf(items)] : head;
+      const zeroCount = layout.isStream && left > 0 ? streamMetadataCountOf(type) : 0;
+      this.#onPiece(input.takeRecording(prefix, zeroCount), left === 0, values / layout.valuesPerElement);
+    } while (left > 0);
+    return this.#problem;
+  }
+
+  /** Reads and decodes a string. Returns undefined, having skipped it, if it is too long. */
+  *text(): Steps<Uint8Array | undefined> {
+    this.#problem = undefined;
+    this.#startPiece();
+    yield* this.#string();
+    if (this.#problem !== undefined) return undefined;
+    return new RdbReader(this.#input.takeRecording([]), STRING_BYTES_MAX).string();
+  }
+
+  /** Reads the id of a module's data type, and returns its name. The low ten bits are a version. */
+  *moduleName(): Steps<string> {
+    const input = this.#input;
+    while (!input.hasLength()) yield;
+    const id = new RdbReader(input.bytes.subarray(input.at), 0).u64();
+    input.length();
+    return moduleNameOf(id >> 10n, 9);
+  }
+
+  /** Skips what a module has stored: fields that each start with their type, up to a zero. */
+  *skipModuleData(): Steps {
+    const input = this.#input;
+    for (let kind = yield* input.readLength(); kind !== 0; kind = yield* input.readLength()) {
+      if (kind <= 2) yield* input.readLength();
+      else if (kind <= 4) yield* input.skip(kind === 3 ? 4 : 8);
+      else if (kind === 5) yield* this.#string();
+      else throw new RdbError('invalid module data');
+    }
+  }
+
+  /** The uncompressed size of the current piece. */
+  get #size(): number {
+    return this.#input.offset - this.#origin;
+  }
+
+  #startPiece(): void {
+    this.#origin = this.#input.offset;
+    if (this.#problem === undefined) this.#input.record();
+  }
+
+  #skipRest(problem: ValueProblem): void {
+    this.#problem ??= problem;
+    this.#input.discardRecording();
+  }
+
+  /** Stops recording if the piece cannot take `count` more bytes. */
+  #limit(count: number): void {
+    if (this.#size + count > pieceBytesMax) this.#skipRest(pieceTooLarge);
+  }
+
+  /** Consumes a field. Returns the number of values in it if it is a container, and otherwise 0. */
+  #field(field: Field): Steps<number> {
+    if (field === 'string') return this.#string();
+    if (field === 'listpack' || field === 'ziplist' || field === 'intset') return this.#string(field);
+    return this.#otherField(field);
+  }
+
+  *#otherField(field: Field): Steps<number> {
+    const input = this.#input;
+    if (field === 'list node')
+      return yield* this.#string((yield* input.readLength()) === 1 ? undefined : 'listpack');
+    if (field === 'length') yield* input.readLength();
+    else if (field === 'eight bytes') yield* input.skip(8);
+    else {
+      // Lengths from 253 stand for NaN and the infinities.
+      const length = (yield* input.read(1))[0]!;
+      if (length < 253) yield* input.skip(length);
+    }
+    return 0;
+  }
+
+  *#string(container?: Container): Steps<number> {
+    const input = this.#input;
+    while (!input.hasLength()) yield;
+    const first = input.bytes[input.at]!;
+    if (first > 0xc3) throw new RdbError('invalid string encoding');
+    if (first >= 0xc0) input.at++;
+    const isCompressed = first === 0xc3;
+    const stored = isCompressed
+      ? yield* input.readLength()
+      : first >= 0xc0
+        ? 1 << (first - 0xc0)
+        : input.length();
+    const length = isCompressed ? yield* input.readLength() : stored;
+    if (length > STRING_BYTES_MAX) this.#skipRest(stringTooLarge);
+    if (length > stored) this.#origin -= length - stored;
+    this.#limit(stored);
+    let count = 0;
+    if (container !== undefined) {
+      // LZF takes at most two bytes for one.
+      const needed = Math.min(stored, isCompressed ? 2 * containerHeaderBytes + 2 : containerHeaderBytes);
+      while (!input.has(needed)) yield;
+      const start = input.bytes.subarray(input.at, input.at + needed);
+      const header = isCompressed
+        ? decompressLzf(start, Math.min(length, containerHeaderBytes), 'prefix')
+        : start;
+      count = valueCountOf(container, header, length);
+    }
+    if (input.has(stored)) input.at += stored;
+    else yield* input.skip(stored);
+    return count;
+  }
+
+  /** Skips a count and that many stream ids. */
+  *#streamIds(): Steps {
+    const bytes = (yield* this.#input.readLength()) * streamIdBytes;
+    this.#limit(bytes);
+    yield* this.#input.skip(bytes);
+  }
+
+  /** Consumes what follows the entries of a stream; `streams.ts` decodes it. */
+  *#streamMetadata(type: number): Steps {
+    const input = this.#input;
+    yield* input.skipLengths(type >= type70 ? 8 : 3);
+    for (let groups = yield* input.readLength(); groups > 0; groups--) {
+      yield* this.#string();
+      yield* input.skipLengths(type >= type70 ? 3 : 2);
+      for (let pending = yield* input.readLength(); pending > 0; pending--) {
+        this.#limit(0);
+        yield* input.skip(streamIdBytes + 8);
+        yield* input.readLength();
+      }
+      for (let consumers = yield* input.readLength(); consumers > 0; consumers--) {
+        yield* this.#string();
+        yield* input.skip(type >= type72 ? 16 : 8);
+        yield* this.#streamIds();
+      }
+      if (type >= type88) yield* this.#streamIds();
+    }
+    if (type < type86) return;
+    yield* input.skipLengths(2);
+    for (let producers = yield* input.readLength(); producers > 0; producers--) {
+      yield* this.#string();
+      for (let entries = yield* input.readLength(); entries > 0; entries--) {
+        yield* this.#string();
+        yield* input.skipLengths(2);
+      }
+    }
+    yield* input.skipLengths(2);
+  }
+
+  /** Skips a value of a type that Dure lacks, and returns its description. */
+  *#unsupported(type: number): Steps<string> {
+    if (type === typeZipmap) {
+      yield* this.#string();
+      return 'a hash in the encoding of Redis 2.4';
+    }
+    if (type === typeArray) {
+      yield* this.#skipArray();
+      return 'an array of Redis 8.8';
+    }
+    const name = yield* this.moduleName();
+    yield* this.skipModuleData();
+    return `a value of the module type ${name}`;
+  }
+
+  /** An array is a count, an optional insertion index, and for each element an index, a tag and a value. */
+  *#skipArray(): Steps {
+    const input = this.#input;
+    let left = yield* input.readLength();
+    if ((yield* input.readLength()) !== 0) yield* input.readLength();
+    for (; left > 0; left--) {
+      yield* input.readLength();
+      const tag = yield* input.readLength();
+      if (tag > 3) throw new RdbError('invalid array element');
+      if (tag === 1 || tag === 2) yield* input.skip(8);
+      else yield* this.#string();
+    }
+  }
+}
+
+/** Encodes the item count of a piece, which is at most five times `PIECE_ELEMENTS`. */
+function lengthBytesOf(count: number): number[] {
+  return count < 0x40 ? [count] : [0x40 | (count >> 8), count & 0xff];
+}
+
+/** Returns the number of integers that follow the entries of a stream without groups and producers. */
+function streamMetadataCountOf(type: number): number {
+  return type >= type86 ? 14 : type >= type70 ? 9 : 4;
+}
