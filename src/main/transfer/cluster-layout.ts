@@ -21,6 +21,8 @@ export interface Member {
 
 export interface ClusterLayout {
   readonly name: string;
+  /** The replication factor N. */
+  readonly replicas: number;
   /** The members that accept Redis clients. */
   readonly members: ReadonlyMap<string, Member>;
   /** The replicas of each partition, in slot order. Empty if the data API is disabled (`http.api`). */
@@ -61,7 +63,7 @@ async function fetchLayoutAt(
     callNode<TopologyResponse>(node, { ...call, path: '/v1/topology?lists=true' }, { tls }),
   ]);
   if (!('body' in status)) throw new Error(status.problem);
-  const { cluster, members } = status.body ?? {};
+  const { cluster, replicas = 0, members } = status.body ?? {};
   if (typeof cluster !== 'string' || !Array.isArray(members)) {
     throw new Error(`${address}: it is not a Dure node, or runs an incompatible version`);
   }
@@ -69,6 +71,7 @@ async function fetchLayoutAt(
   const lists = 'body' in topology ? topology.body.lists : undefined;
   return {
     name: cluster,
+    replicas,
     members: membersOf(status.body as StatusResponse, address),
     partitions: lists?.read.map((list) => list.map((index) => lists.ids[index] ?? '')) ?? [],
   };

@@ -17,6 +17,8 @@ export interface Cluster {
   readonly name: string;
   /** The ids of the members, whether live or not. */
   readonly nodes: readonly string[];
+  /** The replication factor N. */
+  readonly replicas: number;
   /** The user that the connections are logged in as. */
   readonly user: string;
   /** Opens a private connection. @throws ConnectionError, or TransferError if the login is rejected */
@@ -129,6 +131,10 @@ class ClusterConnections implements Cluster {
 
   get nodes(): readonly string[] {
     return [...this.#layout.members.keys()];
+  }
+
+  get replicas(): number {
+    return this.#layout.replicas;
   }
 
   get user(): string {

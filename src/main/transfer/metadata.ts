@@ -99,7 +99,9 @@ export async function readPolicies(
     const [reply] = await cluster.pipeline([['DURE.POLICY', 'LIST']], database);
     for (const fields of itemsOf(reply, 'DURE.POLICY LIST').map(fieldsOf)) {
       const prefix = textOf(fields.get('prefix'));
-      const policy = textOf(fields.get('policy'));
+      const named = textOf(fields.get('policy'));
+      // With one replica, EL and EC are the same quorums. EC keeps their guarantees in a larger cluster.
+      const policy = cluster.replicas === 1 ? named.replace('/EL', '/EC') : named;
       const origin = textOf(fields.get('origin'));
       if (prefix === '') {
         // A database without a default of its own lists that of the cluster.
