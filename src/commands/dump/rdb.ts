@@ -230,6 +230,16 @@ export class RdbWriter {
     this.#writer.raw(bytes);
   }
 
+  /** The number of bytes written since the last `take`. */
+  get size(): number {
+    return this.#writer.length;
+  }
+
+  /** Returns the bytes written so far, without a footer, and empties the writer. */
+  take(): Uint8Array {
+    return this.#writer.take();
+  }
+
   /** Appends the footer and returns the payload. */
   finish(version: number): Uint8Array {
     this.#writer.u8(version);
