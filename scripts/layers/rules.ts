@@ -52,6 +52,7 @@ export const MODULES: ReadonlyMap<string, readonly string[]> = new Map([
       'repair',
       'topology',
       'rebalancing',
+      'snapshots',
       'status',
     ],
   ],

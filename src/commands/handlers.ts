@@ -9,6 +9,7 @@ import { CLIENT_HANDLERS } from './connection/client.ts';
 import { CONNECTION_HANDLERS } from './connection/commands.ts';
 import type { FastPathHandler, Handler, HandlerTable } from './core/command.ts';
 import { DUMP_HANDLERS } from './dump/commands.ts';
+import { SNAPSHOT_HANDLERS } from './dump/snapshot-command.ts';
 import { DURE_HANDLERS } from './dure/commands.ts';
 import { POLICY_HANDLERS } from './dure/policy.ts';
 import { TOPOLOGY_HANDLERS } from './dure/topology.ts';
@@ -82,6 +83,7 @@ const families: readonly HandlerTable[] = [
   CLUSTER_HANDLERS,
   SENTINEL_HANDLERS,
   DURE_HANDLERS,
+  SNAPSHOT_HANDLERS,
   POLICY_HANDLERS,
   TOPOLOGY_HANDLERS,
   HELP_HANDLERS,

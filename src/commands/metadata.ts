@@ -7,6 +7,7 @@ import { SENTINEL_COMMANDS } from './cluster/sentinel-metadata.ts';
 import { CONNECTION_COMMANDS } from './connection/metadata.ts';
 import type { CommandSpec } from './core/command.ts';
 import { DUMP_COMMANDS } from './dump/metadata.ts';
+import { SNAPSHOT_COMMANDS } from './dump/snapshot-command.ts';
 import { DURE_COMMANDS } from './dure/metadata.ts';
 import { GEO_COMMANDS } from './geo/metadata.ts';
 import { HASHES_COMMANDS } from './hashes/metadata.ts';
@@ -53,4 +54,5 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...CLUSTER_COMMANDS,
   ...SENTINEL_COMMANDS,
   ...DURE_COMMANDS,
+  ...SNAPSHOT_COMMANDS,
 ];

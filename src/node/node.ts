@@ -45,6 +45,7 @@ import type {
 import type { NodeOptions, NodePorts } from './api/options.ts';
 import type { RebalanceStats } from './api/rebalance-stats.ts';
 import type { RepairDone, RepairProgress, RepairRequest } from './api/repair.ts';
+import type { SnapshotDone, SnapshotReplyDone } from './api/snapshot.ts';
 import type { NodeStatus } from './api/status.ts';
 import { ClockRecovery } from './clocks/clock-recovery.ts';
 import { SlotConsensus } from './consensus/slot-consensus.ts';
@@ -77,6 +78,7 @@ import { NodeCounters } from './shared/counters.ts';
 import { nodeIdHex } from './shared/id-hex.ts';
 import { clockMark, Identity } from './shared/identity.ts';
 import { InFlightRequests } from './shared/in-flight-requests.ts';
+import { SnapshotHandler } from './snapshots/snapshot-handler.ts';
 import { NodeReporter } from './status/node-reporter.ts';
 import { HorizonHandler } from './tombstones/horizon-handler.ts';
 import { knownTopology, TopologyHandler } from './topology/topology-handler.ts';
@@ -112,6 +114,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #topologyHandler: TopologyHandler;
   readonly #rebalancing: RebalanceHandler;
   readonly #orphanMarks: OrphanMarks;
+  readonly #snapshots: SnapshotHandler;
   /** Handlers for the less frequent messages, one per message family. */
   readonly #handlers: readonly FamilyHandler[];
   readonly #context: MutableContext;
@@ -204,7 +207,9 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     const rebuild = new Rebuild(this.#context, this.#rebuildSource());
     this.#diskLoss = new DiskLossDetector(this.#context, random, storage, rebuild);
     this.#hints = new HintHandler(this.#context, this.#hintRegistry, storage, wake);
+    this.#snapshots = new SnapshotHandler(this.#context, this.#hintRegistry, random, wake);
     storage.onReopened = () => {
+      this.#snapshots.local.closeAll('storage was reopened');
       forest.markRange(0, SLOT_COUNT);
       this.#orphanMarks.storageReopened();
       this.#hintRegistry.recount();
@@ -245,6 +250,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.scripts,
       this.tracking,
       this.#context.collections,
+      this.#snapshots,
     ];
     this.#receiver = this.#makeReceiver();
   }
@@ -352,6 +358,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   #leaveCluster(): void {
     this.#updateAdmission();
     this.#policyHandler.stop();
+    this.#snapshots.local.closeAll('the node has left the cluster');
     this.#inFlight.expireAll();
     this.#links.leave();
     this.#starting?.(new CodedError('unavailable', 'none', 'this node is no longer a cluster member'));
@@ -437,6 +444,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#repair.open = false;
     this.#policyHandler.stop();
     this.#topologyHandler.stop();
+    this.#snapshots.local.closeAll('the node is stopping');
     this.#inFlight.expireAll();
     this.#links.leave();
     this.#links.flush();
@@ -500,6 +508,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     return (
       isIdle &&
       this.#cleaner.isIdle &&
+      this.#replica.snapshots.isIdle &&
       this.#repair.isQuiet &&
       this.#policyHandler.isQuiet &&
       this.#topologyHandler.isQuiet &&
@@ -652,6 +661,14 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   repair(request: RepairRequest, progress: (progress: RepairProgress) => void, done: RepairDone): void {
     this.#repair.request(request, progress, done);
+  }
+
+  readSnapshot(done: SnapshotDone): void {
+    this.#snapshots.read(done);
+  }
+
+  snapshotRequest(node: NodeId, request: Uint8Array, done: SnapshotReplyDone): void {
+    this.#snapshots.request(node, request, done);
   }
 
   /** For the simulation's oracles: see `RepairHandler.rootOf`. */

@@ -555,7 +555,8 @@ function encodeRecord(record: ConsensusRecord): Uint8Array {
   return appendChecksum(writer);
 }
 
-function decodeRecord(encoded: Uint8Array): ConsensusRecord | undefined {
+/** Returns undefined if the stored record is damaged. */
+export function decodeRecord(encoded: Uint8Array): ConsensusRecord | undefined {
   const body = verifiedBody(encoded);
   return body === undefined ? undefined : readRecord(new ByteReader(body));
 }

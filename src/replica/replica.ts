@@ -41,6 +41,7 @@ import { Horizons } from './horizons.ts';
 import { MetadataStore } from './metadata-store.ts';
 import type { MergeSource, ReadWaiter, ReplicaOptions } from './replica-options.ts';
 import { SlotMarks } from './slot-marks.ts';
+import { StorageSnapshots } from './storage-snapshot.ts';
 import { damagedStored, peekHeader, peekStored } from './stored-bytes.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
 import { emptyBatch, isBatchEmpty, isBatchFull, toStorageWrites } from './write-batch.ts';
@@ -96,6 +97,7 @@ export class Replica {
   readonly horizons: Horizons;
   /** Metadata records that are read back before they are durable, such as hints. */
   readonly metadata: MetadataStore;
+  readonly snapshots: StorageSnapshots;
 
   constructor(options: ReplicaOptions) {
     this.#options = options;
@@ -107,6 +109,7 @@ export class Replica {
       waitFor: (writeBatch, waiter) => this.#await(writeBatch, waiter),
       wake: options.wake,
     });
+    this.snapshots = new StorageSnapshots(options.storage);
     this.horizons = new Horizons(options.partitionCount ?? PARTITION_COUNT_DEFAULT, options.offset);
   }
 
@@ -390,6 +393,7 @@ export class Replica {
    */
   mayPut(rowKey: RowKey): boolean {
     if (this.#options.storage.put === undefined || this.#inFlightBatch !== undefined) return false;
+    if (this.snapshots.size > 0) return false;
     const { rows, blindWrites } = this.#writeBatch;
     return blindWrites.length === 0 && (rows.size === 0 || !rows.has(rowKey)) && this.#failure === undefined;
   }
@@ -658,10 +662,18 @@ export class Replica {
     return cleaned;
   }
 
-  /** Submits the open write batch to storage, unless one is in flight. Call at the end of each iteration. */
+  get hasUnsubmittedWrites(): boolean {
+    return !isBatchEmpty(this.#writeBatch);
+  }
+
+  /**
+   * Submits the open write batch to storage, unless one is in flight or a snapshot is starting. Call at the end of
+   * each iteration.
+   */
   commit(): void {
     const writeBatch = this.#writeBatch;
-    if (this.#inFlightBatch !== undefined || isBatchEmpty(writeBatch)) return;
+    if (this.#inFlightBatch !== undefined || isBatchEmpty(writeBatch) || this.snapshots.holds.size > 0)
+      return;
     this.#writeBatch = emptyBatch();
     this.#inFlightBatch = writeBatch;
     if (this.#failure !== undefined) {
@@ -675,6 +687,7 @@ export class Replica {
       this.#committed(writeBatch, undefined);
       return;
     }
+    if (this.snapshots.size > 0) this.snapshots.preserve(batch);
     const metadataWrite = this.#options.commitMetadata();
     if (metadataWrite !== undefined) batch.push(metadataWrite);
     const durability = writeBatch.isSynced ? 'always' : this.#options.durability;

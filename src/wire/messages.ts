@@ -163,6 +163,7 @@ export const FAMILY_TRACKING = 12;
 export const FAMILY_CONDITIONAL_WRITES = 13;
 export const FAMILY_PARTS = 14;
 export const FAMILY_CLOCKS = 15;
+export const FAMILY_SNAPSHOTS = 16;
 
 /** Begins a family message; `type` is ten times the family plus 0 to 9. The caller appends the body. */
 export function writeFamilyHeader(writer: ByteWriter, type: number, id: number): void {

@@ -38,6 +38,7 @@ import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import type { RebalanceStats } from '../../src/node/api/rebalance-stats.ts';
 import { NO_REBALANCING } from '../../src/node/api/rebalance-stats.ts';
 import type { RepairDone, RepairProgress, RepairRequest } from '../../src/node/api/repair.ts';
+import type { SnapshotDone, SnapshotReplyDone } from '../../src/node/api/snapshot.ts';
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { PubSubHandler } from '../../src/node/pubsub/pubsub-handler.ts';
 import { KeyState, TransactionView } from '../../src/node/requests/batches/transaction-view.ts';
@@ -469,6 +470,14 @@ export class FakeNode implements NodeApi {
   repair(_demand: RepairRequest, _progress: (progress: RepairProgress) => void, done: RepairDone): void {
     const nothing = { pairs: 0, equal: 0, failed: 0, failure: '', beganAt: 0, bytes: 0, rowBytes: 0 };
     done(undefined, { ...nothing, rowsDiffering: 0, rowsSent: 0, rowsTaken: 0, rowsDropped: 0 });
+  }
+
+  readSnapshot(done: SnapshotDone): void {
+    done(new CodedError('unsupported', 'none', 'this node has no snapshots'), undefined);
+  }
+
+  snapshotRequest(_node: string, _request: Uint8Array, done: SnapshotReplyDone): void {
+    done(new CodedError('unsupported', 'none', 'this node has no snapshots'), undefined);
   }
 
   members(): readonly MemberView[] {

@@ -22,6 +22,7 @@ import type { PubSubApi } from './pubsub.ts';
 import type { RebalanceStats } from './rebalance-stats.ts';
 import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from './repair.ts';
 import type { ScriptsApi } from './scripts.ts';
+import type { SnapshotDone, SnapshotReplyDone } from './snapshot.ts';
 import type { NodeStatus } from './status.ts';
 import type { TrackingApi } from './tracking.ts';
 
@@ -478,6 +479,10 @@ export interface NodeApi extends KeysApi {
   rebalanceStats(): RebalanceStats;
   /** Runs anti-entropy on demand. Calls `progress` periodically and `done` once. See `RepairRequest`. */
   repair(request: RepairRequest, progress: (progress: RepairProgress) => void, done: RepairDone): void;
+  /** Opens a snapshot of all keys in the cluster, to be read through this node. */
+  readSnapshot(done: SnapshotDone): void;
+  /** Passes a request of a snapshot's reader to a member, which may be this node. */
+  snapshotRequest(node: NodeId, request: Uint8Array, done: SnapshotReplyDone): void;
   members(): readonly MemberView[];
   /**
    * Returns true if this node may serve reads of a partition from its own rows. After a disk loss, that

@@ -1,7 +1,7 @@
 /** A snapshot of the cluster's keys at one instant, for backups and exports. See docs/internals/backups.md. */
 
 import type { ByteString } from '../../base/bytes.ts';
-import type { CodedError } from '../../base/errors.ts';
+import { CodedError } from '../../base/errors.ts';
 import type { Collection } from '../../rows/collection.ts';
 
 export interface SnapshotKey {
@@ -30,4 +30,15 @@ export interface SnapshotReader {
   next(done: (error: CodedError | undefined, keys: readonly SnapshotKey[] | undefined) => void): void;
   /** Releases the snapshot on all nodes. Must be called, also after an error. */
   close(): void;
+}
+
+export type SnapshotDone = (error: CodedError | undefined, reader: SnapshotReader | undefined) => void;
+
+export type SnapshotReplyDone = (error: CodedError | undefined, reply: Uint8Array | undefined) => void;
+
+/** The rest of a snapshot would not be consistent with what was delivered. A new snapshot can succeed. */
+export class SnapshotOutdated extends CodedError {
+  constructor(message: string) {
+    super('unavailable', 'none', message);
+  }
 }

@@ -1,0 +1,42 @@
+/** DURE.SNAPSHOT, through which `dure backup` and `dure export` read a snapshot (`src/node/snapshots/codec.ts`). */
+
+import { isOpenRequest } from '../../node/snapshots/codec.ts';
+import { ErrorReply } from '../../resp/value.ts';
+import { mayReadAll } from '../acl/authorization.ts';
+import { refuse } from '../core/arguments.ts';
+import type { Call, CommandSpec, HandlerTable } from '../core/command.ts';
+
+const errorKeys = new ErrorReply('NOPERM', 'a snapshot needs read access to all keys (%R~*)');
+
+function snapshot(call: Call): void {
+  const { node, session, context } = call;
+  const request = call.args[2]!;
+  const isAllowed = mayReadAll(call);
+  if (isOpenRequest(request)) {
+    const requester = { user: session.account.name, from: session.address };
+    context.audit?.logAction(requester, 'dure.snapshot', '', isAllowed ? 'done' : 'NOPERM');
+  }
+  if (!isAllowed) refuse(errorKeys);
+  node.snapshotRequest(call.text(1), request, (error, reply) => {
+    call.reply(reply ?? new ErrorReply(error!.code === 'invalid' ? 'ERR' : 'TRYAGAIN', error!.message));
+  });
+}
+
+export const SNAPSHOT_HANDLERS: HandlerTable = { 'dure.snapshot': snapshot };
+
+export const SNAPSHOT_COMMANDS: readonly CommandSpec[] = [
+  {
+    name: 'dure.snapshot',
+    arity: 3,
+    flags: 'admin noscript no_multi',
+    categories: 'admin slow dangerous',
+    group: 'dure',
+    since: '0.3.0',
+    summary: "Open, read or close a node's part of a snapshot",
+    complexity: 'O(N) for N rows in a page',
+    syntax: 'node request',
+    order: 'free',
+    differs:
+      'Internal to `dure backup` and `dure export`, and their permission. It also needs read access to all keys. The request and reply are binary, and may change between releases.',
+  },
+];

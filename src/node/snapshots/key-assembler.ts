@@ -1,0 +1,120 @@
+/**
+ * Turns a snapshot's merged rows into the keys that a client would have read. The parts of a large collection follow
+ * its head row, possibly over many pages. They go to a `PartStore`, and only their index stays in memory.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { FlushMarks } from '../../replica/flush-marks.ts';
+import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
+import { Collection } from '../../rows/collection.ts';
+import { isHeadKey, type RowKey, rowKeyUserKey } from '../../rows/key.ts';
+import type { IsAlive } from '../../rows/layout.ts';
+import { isAliveInPart } from '../../rows/parts.ts';
+import { isRowLive, KIND_STRING, type Row, rowExpireAt, rowValue } from '../../rows/row.ts';
+import { isSiblingsRow, liveVersions, versionsOfRow } from '../../rows/siblings.ts';
+import type { SnapshotKey } from '../api/snapshot.ts';
+
+/** Holds the part rows of one collection. */
+export interface PartStore {
+  /** @throws CodedError if there is no room */
+  put(element: ByteString, row: Row): void;
+  get(element: ByteString): Row | undefined;
+  clear(): void;
+}
+
+export class MemoryPartStore implements PartStore {
+  readonly #rows: Map<ByteString, Row> = new Map();
+  readonly #bytesMax: number;
+  #bytes = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  put(element: ByteString, row: Row): void {
+    this.#bytes += row.length;
+    if (this.#bytes > this.#bytesMax) {
+      const message = `a collection is larger than the ${this.#bytesMax} bytes that a node exports; use "dure export"`;
+      throw new CodedError('pair-too-large', 'none', message);
+    }
+    this.#rows.set(element, row);
+  }
+
+  get(element: ByteString): Row | undefined {
+    return this.#rows.get(element);
+  }
+
+  clear(): void {
+    this.#rows.clear();
+    this.#bytes = 0;
+  }
+}
+
+/** A collection whose parts are being read. */
+interface LargeCollection {
+  readonly rowKey: RowKey;
+  readonly collection: Collection;
+  readonly isAlive: IsAlive;
+}
+
+export class KeyAssembler {
+  readonly #wall: number;
+  readonly #flushes: FlushMarks;
+  readonly #parts: PartStore;
+  #large: LargeCollection | undefined = undefined;
+
+  constructor(wall: number, flushes: FlushMarks, parts: PartStore) {
+    this.#wall = wall;
+    this.#flushes = flushes;
+    this.#parts = parts;
+  }
+
+  /** Returns true if a large collection must be finished before the given row, or at the end if there is none. */
+  mustFinishBefore(rowKey: RowKey | undefined): boolean {
+    return this.#large !== undefined && rowKey?.startsWith(this.#large.rowKey) !== true;
+  }
+
+  /**
+   * Indexes the large collection a step further. When that is complete, adds it to `keys`; its values are readable
+   * until the next call of `add`.
+   */
+  finishStep(keys: SnapshotKey[]): void {
+    const { rowKey, collection } = this.#large!;
+    if (!collection.open()) return;
+    this.#large = undefined;
+    if (collection.size > 0) keys.push(keyOf(rowKey, collection, collection.expireAt));
+  }
+
+  /** Takes the next row, and adds its key to `keys` if it is live and complete. @throws CodedError */
+  add(rowKey: RowKey, row: Row, keys: SnapshotKey[]): void {
+    const large = this.#large;
+    if (large !== undefined) {
+      const element = rowKey.slice(large.rowKey.length);
+      this.#parts.put(element, row);
+      large.collection.loadPart(element, row, large.isAlive);
+    } else if (!isHeadKey(rowKey)) return;
+    else if (isSiblingsRow(row)) this.#addVersions(rowKey, row, keys);
+    else if (isRowLive(row, this.#wall)) keys.push(keyOf(rowKey, rowValue(row), rowExpireAt(row)));
+  }
+
+  #addVersions(rowKey: RowKey, row: Row, keys: SnapshotKey[]): void {
+    const flushedUpTo = this.#flushes.of(rowKey);
+    const versions = versionsOfRow(row);
+    const collection = new Collection(versions, this.#wall, flushedUpTo);
+    if (collection.kind === KIND_STRING) {
+      const [newest, ...siblings] = liveVersions(row, this.#wall, flushedUpTo).map(({ value }) => value);
+      const key = keyOf(rowKey, newest!.value, newest!.expireAt);
+      keys.push(siblings.length === 0 ? key : { ...key, siblings });
+    } else if (collection.hasParts) {
+      this.#parts.clear();
+      collection.readParts((element) => this.#parts.get(element));
+      this.#large = { rowKey, collection, isAlive: isAliveInPart(versions, this.#wall, flushedUpTo) };
+    } else if (collection.size > 0) keys.push(keyOf(rowKey, collection, collection.expireAt));
+  }
+}
+
+function keyOf(position: RowKey, content: SnapshotKey['content'], expireAt: number): SnapshotKey {
+  const stored = rowKeyUserKey(position);
+  return { position, database: databaseOf(stored), key: keyInDatabase(stored), expireAt, content };
+}
