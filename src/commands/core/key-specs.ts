@@ -46,7 +46,7 @@ export function argumentAfterKeys(args: readonly Uint8Array[], countAt: number):
 }
 
 /** Returns the keys among a command's arguments. The arity must have been checked. */
-export function keysOf(command: Command, args: readonly Uint8Array[]): readonly ByteString[] {
+export function keysOf(command: Pick<Command, 'spec'>, args: readonly Uint8Array[]): readonly ByteString[] {
   const spec = command.spec.keys;
   if (spec === undefined) return noKeys;
   const { countAt, after, halfAfter } = spec;

@@ -1,0 +1,69 @@
+/**
+ * The follower's connections to Dure, one per node and database. They override the keys' policies: a weaker policy
+ * can lose an increment without an error while a node fails, and a prefix's default TTL would expire keys that
+ * the source keeps.
+ */
+
+import { ErrorReply } from '../../resp/value.ts';
+import { type Cluster, PermissionError } from '../transfer/cluster.ts';
+import { TransferError } from '../transfer/errors.ts';
+import { ConnectionError, type RespConnection } from '../transfer/resp-connection.ts';
+import type { Pipeline, PipelineResult } from './write-batch.ts';
+
+export class LinearizableConnections {
+  readonly #cluster: Cluster;
+  readonly #warn: (message: string) => void;
+  readonly #connections = new Map<string, RespConnection>();
+
+  constructor(cluster: Cluster, warn: (message: string) => void) {
+    this.#cluster = cluster;
+    this.#warn = warn;
+  }
+
+  /** Sends a pipeline once. @throws TransferError if a permission is missing */
+  async send(pipeline: Pipeline): Promise<PipelineResult> {
+    let connection: RespConnection | undefined;
+    try {
+      connection = await this.#connectionOf(pipeline);
+      const replies = await connection.pipeline(pipeline.commands);
+      for (const reply of replies) {
+        if (reply instanceof ErrorReply && reply.code === 'NOPERM') {
+          throw new PermissionError(reply, this.#cluster.user);
+        }
+      }
+      return replies;
+    } catch (error) {
+      if (!(error instanceof ConnectionError)) throw error;
+      await this.#cluster.refresh();
+      if (connection === undefined || !error.wasSent) return 'not-sent';
+      if (error.message.includes('no answer')) {
+        this.#warn(
+          `${error.message}. If node ${pipeline.node} is frozen and resumes after the cut-over, it may still apply the writes that it was sent; restart it before the cut-over`,
+        );
+      }
+      return 'unknown';
+    }
+  }
+
+  close(): void {
+    for (const connection of this.#connections.values()) connection.close();
+    this.#connections.clear();
+  }
+
+  async #connectionOf({ node, database }: Pipeline): Promise<RespConnection> {
+    const name = `${database} ${node}`;
+    const known = this.#connections.get(name);
+    if (known?.isOpen) return known;
+    const connection = await this.#cluster.connect(node);
+    const select = database === 0 ? [] : [['SELECT', database]];
+    const replies = await connection.pipeline([['DURE.CONSISTENCY', 'PC/EC', 'LWW', 'TTL=0'], ...select]);
+    const error = replies.find((reply) => reply instanceof ErrorReply);
+    if (error === undefined) {
+      this.#connections.set(name, connection);
+      return connection;
+    }
+    connection.close();
+    if (error.code === 'NOPERM') throw new PermissionError(error, this.#cluster.user);
+    throw new TransferError(`node ${node} rejected a connection for following: ${error.text}`);
+  }
+}

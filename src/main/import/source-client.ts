@@ -1,0 +1,71 @@
+/** The follower's ordinary connection to the master, for its present offset and the keys of unknown commands. */
+
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { TransferError } from '../transfer/errors.ts';
+import {
+  type Argument,
+  ConnectionError,
+  type Endpoint,
+  RespConnection,
+} from '../transfer/resp-connection.ts';
+import { addressOf, type ReplicationPosition } from './replication-link.ts';
+
+const timeoutMs = 10_000;
+const retryableCodes: ReadonlySet<string> = new Set(['LOADING', 'BUSY', 'MASTERDOWN']);
+
+/** Its methods return undefined if the master cannot answer now, and throw `TransferError` if it refuses. */
+export class SourceClient {
+  readonly #source: Endpoint;
+  #connection: RespConnection | undefined;
+  #isClosed = false;
+
+  constructor(source: Endpoint) {
+    this.#source = source;
+  }
+
+  async position(): Promise<ReplicationPosition | undefined> {
+    const reply = (await this.#pipeline([['INFO', 'replication']]))?.[0];
+    if (reply === undefined) return undefined;
+    const text = reply instanceof Uint8Array ? byteString(reply) : '';
+    const id = /^master_replid:(\w+)/m.exec(text)?.[1];
+    const offset = /^master_repl_offset:(\d+)/m.exec(text)?.[1];
+    if (id === undefined || offset === undefined) throw this.#refusal('INFO replication', reply);
+    return { id, offset: Number(offset) };
+  }
+
+  async keysOf(commands: readonly (readonly Uint8Array[])[]): Promise<ByteString[][] | undefined> {
+    const replies = await this.#pipeline(commands.map((args) => ['COMMAND', 'GETKEYS', ...args]));
+    return replies?.map((reply) => {
+      if (Array.isArray(reply)) return reply.map((key: Uint8Array) => byteString(key));
+      const hasNoKeys = reply instanceof ErrorReply && /no key arguments|^Invalid /.test(reply.message);
+      if (!hasNoKeys) throw this.#refusal('COMMAND GETKEYS', reply);
+      return [];
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#connection?.close();
+  }
+
+  async #pipeline(commands: readonly (readonly Argument[])[]): Promise<RespValue[] | undefined> {
+    try {
+      if (this.#connection?.isOpen !== true) this.#connection = await RespConnection.open(this.#source);
+      if (this.#isClosed) this.#connection.close();
+      const replies = await this.#connection.pipeline(commands, timeoutMs);
+      const isBusy = replies.some((reply) => reply instanceof ErrorReply && retryableCodes.has(reply.code));
+      return isBusy ? undefined : replies;
+    } catch (error) {
+      if (error instanceof ConnectionError) return undefined;
+      throw error;
+    }
+  }
+
+  #refusal(command: string, reply: RespValue): TransferError {
+    const reason = reply instanceof ErrorReply ? reply.text : 'an unexpected reply';
+    return new TransferError(
+      `following needs ${command} at ${addressOf(this.#source)} (${reason}), so the import is incomplete; permit the command, or import without --follow`,
+    );
+  }
+}
