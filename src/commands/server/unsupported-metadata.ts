@@ -32,17 +32,19 @@ const replicaofSyntax = '(args=(host-port=host port:integer)|(no-one=(NO) ONE))'
 export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = [
   ...unsupported(
     'server',
-    'snapshots are not supported: a node persists each write according to storage.durability, and the memory engine persists nothing',
+    'a node writes no RDB or AOF file: use `dure backup` to back up the cluster, or `dure export` for one RDB file',
     [
       ['save', 1, `${adminFlags} no_multi`, '1.0.0', ''],
       ['bgsave', -1, adminFlags, '1.0.0', '[SCHEDULE]'],
       ['bgrewriteaof', 1, adminFlags, '1.0.0', ''],
-      ['lastsave', 1, 'loading stale fast', '1.0.0', '', 'nondeterministic_output'],
     ],
   ),
+  ...unsupported('server', 'a node writes no RDB file: `dure status` shows the age of the last backup', [
+    ['lastsave', 1, 'loading stale fast', '1.0.0', '', 'nondeterministic_output'],
+  ]),
   ...unsupported(
     'server',
-    'there is no master-replica replication: every node accepts writes and replicates them itself; use DUMP and RESTORE to move keys to or from Redis',
+    'there is no master-replica replication: every node accepts writes and replicates them itself; use `dure import` and `dure export` to move data from and to Redis',
     [
       ['replicaof', 3, replicationFlags, '5.0.0', replicaofSyntax],
       ['slaveof', 3, replicationFlags, '1.0.0', replicaofSyntax],
