@@ -6,6 +6,7 @@ import {
   type Entry,
   ID_MAX,
   ID_MIN,
+  idAfter,
   idParts,
   READ_UNKNOWN,
   Stream,
@@ -13,11 +14,16 @@ import {
 } from '../streams/data-model.ts';
 import { hasTwoBackLengths, ListpackWriter } from './listpack.ts';
 import type { RdbWriter } from './rdb.ts';
-import type { DumpTarget } from './target.ts';
+import { type DumpTarget, STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';
 
-/** The RDB type of streams in Redis 7.0, and the RDB version of that release. */
+/** The RDB types of streams in Redis 7.0 and 7.2, and the RDB versions of those releases. */
 const [type70, version70] = [19, 10];
+const [type72, version72] = [21, 11];
+/** A listpack ends at this many entries, or with the entry that reaches this size. */
 const entriesPerListpack = 100;
+const listpackBytes = 64 * 1024;
+/** An entry takes several times as long to encode as an element of another collection. */
+const stepEntries = STEP_ELEMENTS / 4;
 const flagSameFields = 2n;
 const u64Max = 2n ** 64n - 1n;
 
@@ -56,58 +62,121 @@ function listpackOf(
   return pack.take();
 }
 
+/** Returns the entries after an id, or from the start. */
+function entriesAfter(
+  stream: Stream,
+  after: StreamId | undefined,
+  upTo: StreamId,
+  countMax?: number,
+): Entry[] {
+  const from = after === undefined ? ID_MIN : idAfter(after);
+  return from === undefined ? [] : stream.range(from, upTo, countMax);
+}
+
 /**
- * Writes a stream with its type byte, and returns the RDB version for the footer.
+ * Divides the entries among listpacks, and returns the last id of each. Entries with the same id, which two nodes
+ * may assign, share a listpack, because Redis rejects two listpacks that start with the same id.
+ */
+function* listpackEnds(stream: Stream): Generator<void, StreamId[]> {
+  const ends: StreamId[] = [];
+  for (let read = 0; ; ) {
+    let end: StreamId | undefined;
+    let bytes = 0;
+    for (const entry of entriesAfter(stream, ends.at(-1), ID_MAX, entriesPerListpack)) {
+      end = entry.id;
+      read++;
+      for (const { length } of stream.fieldsOf(entry)) bytes += length + 2;
+      if (bytes >= listpackBytes) break;
+    }
+    if (end === undefined) return ends;
+    ends.push(end);
+    if (read < STEP_ELEMENTS) continue;
+    read = 0;
+    yield;
+  }
+}
+
+/**
+ * Writes a stream.
  *
  * A string with two possible back-lengths crashes every server that expects the other one (`target.ts`). If
  * the target is unknown, the payload uses the long form and carries two markers that older servers ignore and
  * newer ones reject: Valkey 9 rejects RDB version 0, and Redis 8.8 rejects an entry count that is stored as
  * text.
  */
-export function writeStream(writer: RdbWriter, collection: Collection, target: DumpTarget): number {
+export function* writeStream(writer: RdbWriter, collection: Collection, options: WriteOptions): WriteSteps {
+  const { target } = options;
+  const hasActiveTimes = target.hasActiveTimes === true;
   const stream = new Stream(collection);
-  const entries = stream.range(ID_MIN, ID_MAX);
-  let version = version70;
-  writer.u8(type70);
-  writer.length(Math.ceil(entries.length / entriesPerListpack));
-  for (let at = 0; at < entries.length; at += entriesPerListpack) {
-    const chunk = entries.slice(at, at + entriesPerListpack);
-    writer.text(chunk[0]!.id);
-    const isMarked = !target.isKnown && chunk.some((entry) => stream.fieldsOf(entry).some(hasTwoBackLengths));
-    if (isMarked) version = 0;
-    writer.string(listpackOf(stream, chunk, target, isMarked));
+  const ends = yield* listpackEnds(stream);
+  let version = hasActiveTimes ? version72 : version70;
+  options.begin(hasActiveTimes ? type72 : type70);
+  writer.length(ends.length);
+  let written = 0;
+  for (const [at, end] of ends.entries()) {
+    const entries = entriesAfter(stream, ends[at - 1], end);
+    const isMarked =
+      !target.isKnown && entries.some((entry) => stream.fieldsOf(entry).some(hasTwoBackLengths));
+    if (isMarked) {
+      options.onMismatch('back-length');
+      version = 0;
+    }
+    writer.text(entries[0]!.id);
+    writer.string(listpackOf(stream, entries, target, isMarked));
+    written += entries.length;
+    if (written < stepEntries && writer.size < STEP_BYTES) continue;
+    written = 0;
+    yield;
   }
   const { lastId, maxDeletedId, entriesAdded } = stream.metadata;
-  writer.length(entries.length);
+  writer.length(stream.length);
   for (const id of [lastId, stream.firstId, maxDeletedId]) writeId(writer, id);
   writer.length(entriesAdded);
   const groups = stream.groups();
   writer.length(groups.length);
-  for (const name of groups) writeGroup(writer, stream, name);
+  let records = 0;
+  for (const name of groups) {
+    for (const _ of writeGroup(writer, stream, name, hasActiveTimes))
+      if (++records % stepEntries === 0) yield;
+  }
   return version;
 }
 
-function writeGroup(writer: RdbWriter, stream: Stream, name: ByteString): void {
+/** Writes a consumer group. Yields after each of its records. */
+function* writeGroup(
+  writer: RdbWriter,
+  stream: Stream,
+  name: ByteString,
+  hasActiveTimes: boolean,
+): Generator<void> {
   const { lastId, entriesRead } = stream.group(name)!;
   writer.text(name);
   writeId(writer, lastId);
   writer.length(entriesRead === READ_UNKNOWN ? u64Max : entriesRead);
-  const pending = stream.pending(name);
-  writer.length(pending.length);
-  for (const { id, deliveredAt, deliveries } of pending) {
+  writer.length(stream.pendingCount(name));
+  yield;
+  const pendingOf = new Map<ByteString, StreamId[]>(stream.consumers(name).map((consumer) => [consumer, []]));
+  for (const { id, consumer, deliveredAt, deliveries } of stream.pendingFrom(name, ID_MIN)) {
     writer.rawText(id);
     writer.time(deliveredAt);
     writer.length(deliveries);
+    // Redis crashes on a pending entry without a consumer, so an entry released on Redis 8.8 is assigned to the
+    // consumer with the empty name.
+    if (!pendingOf.has(consumer)) pendingOf.set(consumer, []);
+    pendingOf.get(consumer)!.push(id);
+    yield;
   }
-  // Redis crashes on a pending entry without a consumer, so an entry released on Redis 8.8 is assigned to the
-  // consumer with the empty name.
-  const consumers = new Set([...stream.consumers(name), ...pending.map(({ consumer }) => consumer)]);
-  writer.length(consumers.size);
-  for (const consumer of consumers) {
+  writer.length(pendingOf.size);
+  for (const [consumer, ids] of pendingOf) {
+    const { seenAt = 0, activeAt = 0 } = stream.consumer(name, consumer) ?? {};
     writer.text(consumer);
-    writer.time(stream.consumer(name, consumer)?.seenAt ?? 0);
-    const own = pending.filter((one) => one.consumer === consumer);
-    writer.length(own.length);
-    for (const { id } of own) writer.rawText(id);
+    writer.time(seenAt);
+    if (hasActiveTimes) writer.time(activeAt === 0 ? -1 : activeAt);
+    writer.length(ids.length);
+    yield;
+    for (const id of ids) {
+      writer.rawText(id);
+      yield;
+    }
   }
 }

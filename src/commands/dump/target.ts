@@ -13,7 +13,33 @@ export interface DumpTarget {
   readonly backLength: 'long' | 'short';
   /** False for DUMP, whose payload may reach any server. */
   readonly isKnown: boolean;
+  /** Whether to write the active times of stream consumers, which needs Redis 7.2. Set for files only. */
+  readonly hasActiveTimes?: boolean;
 }
+
+/**
+ * Why a value does not suit a target: it is a hash with field expiry, which the target lacks, or a stream with a
+ * string of a boundary length, and the target is unknown.
+ */
+export type Mismatch = 'field-expiry' | 'back-length';
+
+export interface WriteOptions {
+  readonly target: DumpTarget;
+  /** Writes the RDB type byte, and whatever precedes the value. Called once, before any other output. */
+  begin(rdbType: number): void;
+  /** May throw. If it returns, field expiry is omitted, and a stream is marked (`stream-writer.ts`). */
+  onMismatch(mismatch: Mismatch): void;
+}
+
+/**
+ * Writes a value, and returns the RDB version of a dump of it. It yields after a bounded amount of work, so that
+ * the caller can take the output so far.
+ */
+export type WriteSteps = Generator<void, number>;
+
+/** A step ends after this many elements, or once the writer holds this many bytes. */
+export const STEP_ELEMENTS = 1024;
+export const STEP_BYTES: number = 256 * 1024;
 
 export const ANY_SERVER: DumpTarget = { fieldExpiry: 'redis', backLength: 'long', isKnown: false };
 

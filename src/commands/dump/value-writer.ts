@@ -1,24 +1,23 @@
 /**
- * Encodes values in RDB format. Uses the simplest RDB type of each data type, which Redis 5 can read. Streams
- * and hashes with field expiry need later versions.
+ * Encodes values in RDB format, for DUMP and for files (`file-writer.ts`). Uses the simplest RDB type of each data
+ * type, which Redis 5 can read. Streams and hashes with field expiry need later versions.
  */
 
-import type { Collection } from '../../rows/collection.ts';
+import type { ByteString } from '../../base/bytes.ts';
+import type { Collection, NamedValue } from '../../rows/collection.ts';
+import { scoreOfValue } from '../../rows/entry-index.ts';
 import { KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
 import { refuse } from '../core/arguments.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { scoreOf } from '../sorted-sets/score-order.ts';
 import { RdbWriter, VERSION_VALKEY } from './rdb.ts';
 import { writeStream } from './stream-writer.ts';
-import type { DumpTarget } from './target.ts';
+import { type DumpTarget, STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';
 
 /** The RDB versions written: those of Redis 5 to 6.2, and of Redis 7.4. */
 const [versionPlain, versionFieldExpiry] = [9, 12];
 /** The RDB types written. */
-const [typeString, typeList, typeSet, typeHash, typeSortedSet, typeExpiringHash] = [
-  ...[0, 1, 2, 4, 5],
-  ...[24],
-] as [number, number, number, number, number, number];
+export const TYPE_STRING = 0;
+const [typeList, typeSet, typeHash, typeSortedSet, typeExpiringHash] = [1, 2, 4, 5, 24];
 /** A hash with field expiry in Valkey 9. Redis uses the same number for another type. */
 const typeExpiringHashOfValkey = 22;
 
@@ -28,7 +27,7 @@ const errorNoFieldExpiry = errorReply(
 
 export function dumpOfString(value: Uint8Array): Uint8Array {
   const writer = new RdbWriter(value.length + 10);
-  writer.u8(typeString);
+  writer.u8(TYPE_STRING);
   writer.string(value);
   return writer.finish(versionPlain);
 }
@@ -36,46 +35,82 @@ export function dumpOfString(value: Uint8Array): Uint8Array {
 /** Serializes a collection, which must exist. */
 export function dumpOfCollection(collection: Collection, target: DumpTarget): Uint8Array {
   const writer = new RdbWriter(collection.bytes);
-  switch (collection.kind) {
-    case KIND_LIST:
-      writer.u8(typeList);
-      writer.length(collection.size);
-      for (const name of collection.names()) writer.string(collection.get(name)!.value);
-      break;
-    case KIND_SET:
-      writer.u8(typeSet);
-      writer.length(collection.size);
-      for (const member of collection.names()) writer.text(member);
-      break;
-    case KIND_SORTED_SET:
-      writer.u8(typeSortedSet);
-      writer.length(collection.size);
-      for (const member of collection.names()) {
-        writer.text(member);
-        writer.f64(scoreOf(collection, member)!);
-      }
-      break;
-    case KIND_STREAM:
-      return writer.finish(writeStream(writer, collection, target));
-    default:
-      return dumpOfHash(writer, collection, target);
-  }
-  return writer.finish(versionPlain);
+  const steps = writeCollection(writer, collection, {
+    target,
+    begin: (rdbType) => writer.u8(rdbType),
+    onMismatch: (mismatch) => {
+      if (mismatch === 'field-expiry') refuse(errorNoFieldExpiry);
+    },
+  });
+  let step = steps.next();
+  while (step.done !== true) step = steps.next();
+  return writer.finish(step.value);
 }
 
-function dumpOfHash(writer: RdbWriter, hash: Collection, { fieldExpiry }: DumpTarget): Uint8Array {
-  const fields = hash.names().map((field) => ({ field, ...hash.get(field)! }));
-  const first = fields.reduce((least, { expireAt }) => Math.min(least, expireAt || Infinity), Infinity);
-  const expiry = first === Infinity ? 'none' : (fieldExpiry ?? refuse(errorNoFieldExpiry));
-  writer.u8({ none: typeHash, redis: typeExpiringHash, valkey: typeExpiringHashOfValkey }[expiry]);
+/** Writes a collection, which must exist and must not change between the steps. */
+export function* writeCollection(
+  writer: RdbWriter,
+  collection: Collection,
+  options: WriteOptions,
+): WriteSteps {
+  switch (collection.kind) {
+    case KIND_LIST:
+      options.begin(typeList);
+      yield* writeElements(writer, collection, (_, { value }) => writer.string(value));
+      return versionPlain;
+    case KIND_SET:
+      options.begin(typeSet);
+      yield* writeElements(writer, collection, (member) => writer.text(member));
+      return versionPlain;
+    case KIND_SORTED_SET:
+      options.begin(typeSortedSet);
+      yield* writeElements(writer, collection, (member, value) => {
+        writer.text(member);
+        writer.f64(scoreOfValue(value));
+      });
+      return versionPlain;
+    case KIND_STREAM:
+      return yield* writeStream(writer, collection, options);
+    default:
+      return yield* writeHash(writer, collection, options);
+  }
+}
+
+type Visit = (name: ByteString, value: NamedValue) => void;
+
+/** Visits the elements in name order, in steps. */
+function* walk(writer: RdbWriter, collection: Collection, visit: Visit): Generator<void> {
+  for (let from = 0; from < collection.size; from += STEP_ELEMENTS) {
+    if (from > 0) yield;
+    for (const name of collection.namesBetween(from, from + STEP_ELEMENTS)) {
+      if (writer.size >= STEP_BYTES) yield;
+      visit(name, collection.get(name)!);
+    }
+  }
+}
+
+function writeElements(writer: RdbWriter, collection: Collection, write: Visit): Generator<void> {
+  writer.length(collection.size);
+  return walk(writer, collection, write);
+}
+
+function* writeHash(writer: RdbWriter, hash: Collection, options: WriteOptions): WriteSteps {
+  // The RDB type depends on whether any field expires, so the fields are read twice.
+  let first = Infinity;
+  yield* walk(writer, hash, (_, { expireAt }) => {
+    if (expireAt !== 0 && expireAt < first) first = expireAt;
+  });
+  const { fieldExpiry } = options.target;
+  if (first !== Infinity && fieldExpiry === undefined) options.onMismatch('field-expiry');
+  const expiry = first === Infinity ? 'none' : (fieldExpiry ?? 'none');
+  options.begin({ none: typeHash, redis: typeExpiringHash, valkey: typeExpiringHashOfValkey }[expiry]);
   if (expiry === 'redis') writer.time(first);
-  writer.length(fields.length);
-  for (const { field, value, expireAt } of fields) {
+  yield* writeElements(writer, hash, (field, { value, expireAt }) => {
     // Relative to the earliest expiry, plus 1. Zero means no expiry.
     if (expiry === 'redis') writer.length(expireAt === 0 ? 0 : expireAt - first + 1);
     writer.text(field);
     writer.string(value);
     if (expiry === 'valkey') writer.time(expireAt === 0 ? -1 : expireAt);
-  }
-  return writer.finish({ none: versionPlain, redis: versionFieldExpiry, valkey: VERSION_VALKEY }[expiry]);
+  });
+  return { none: versionPlain, redis: versionFieldExpiry, valkey: VERSION_VALKEY }[expiry];
 }
