@@ -136,6 +136,7 @@ const messages = {
   ],
   means: ['Means', '의미'],
   do: ['Do', '할 일'],
+  lastBackup: ['Last backup: {0} ago', '마지막 백업: {0} 전'],
   saidBy: ['reported by {0}', '{0}의 보고'],
   cluster: ['Cluster {0}', '클러스터 {0}'],
   copies: ['{0} replicas of each key', '키마다 복제본 {0}개'],

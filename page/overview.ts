@@ -36,7 +36,7 @@ export function Overview(props: ViewProps): VNode {
 }
 
 export function Verdict({ look, language, say }: ViewProps): VNode {
-  const { verdict, settled, reasons, advice, nodes } = look;
+  const { verdict, settled, reasons, advice, backup, nodes } = look;
   const answering = nodes.filter(({ own }) => own !== undefined).length;
   return html`<section class="verdict ${verdict}" role="status">
     <h2>${say(verdict === 'well' && settled ? 'settled' : verdict)}</h2>
@@ -58,6 +58,7 @@ export function Verdict({ look, language, say }: ViewProps): VNode {
         </dl>
       </article>`;
     })}
+    ${backup ? html`<p class="dim">${say('lastBackup', formatDuration(backup.ageMs))}</p>` : ''}
     ${advice === '' ? '' : html`<p class="dim">${language === 'ko' ? adviceInKorean(advice) : advice}</p>`}
   </section>`;
 }

@@ -265,6 +265,14 @@ export const STATUS_METRICS: readonly StatusMetric[] = [
     (s) => (s.policies === undefined ? undefined : Number.parseInt(s.policies.inForce.slice(0, 8), 16)),
   ),
   gauge(
+    'dure_backup_timestamp_seconds',
+    'Time of the snapshot of the last good backup; 0 if none is recorded',
+    (s) => (s.backup?.time ?? 0) / 1000,
+  ),
+  gauge('dure_backup_age_seconds', 'Age of the last good backup; absent if none is recorded', (s) =>
+    s.backup === undefined ? undefined : s.backup.ageMs / 1000,
+  ),
+  gauge(
     'dure_whole',
     'Whether the node is authoritative for all its partitions; 0 while it checks its disk or rebuilds',
     (s) => flag(s.past?.whole),

@@ -156,6 +156,7 @@ export const STATUS_SCHEMA: object = objectSchema(
       abandoned: INTEGER,
     }),
     policies: objectSchema({ atRunTime: INTEGER, changedAt: INTEGER, fingerprint: STRING, inForce: STRING }),
+    backup: objectSchema({ id: STRING, time: INTEGER, ageMs: NUMBER }),
     past: objectSchema({
       whole: BOOLEAN,
       state: enumSchema('sure', 'asking', 'new', 'lost'),

@@ -2,7 +2,7 @@
 
 import type { StatusResponse } from '../../src/http/status.ts';
 import type { ClusterReport, NodeReport } from '../../src/main/cli/status-fetch.ts';
-import type { ChangeStatus, HintTargetStatus, MemberStatus } from '../../src/node/api/status.ts';
+import type { HintTargetStatus, MemberStatus } from '../../src/node/api/status.ts';
 import { isSettled, reasonsOf, verdictOf } from '../../src/node/api/verdict.ts';
 
 const minuteMs = 60_000;
@@ -14,7 +14,9 @@ export type Draft<T> = T extends readonly (infer Item)[]
     ? { -readonly [Name in keyof T]: Draft<T[Name]> }
     : T;
 
-export type AnswerDraft = Draft<Required<Omit<StatusResponse, 'change'>>> & { change?: Draft<ChangeStatus> };
+export type AnswerDraft = Draft<
+  Required<Omit<StatusResponse, 'change' | 'backup'>> & Pick<StatusResponse, 'change' | 'backup'>
+>;
 
 /** A cluster of which each node answers, and all is well. */
 export class Statuses {

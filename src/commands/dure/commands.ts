@@ -26,6 +26,7 @@ import {
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { COLLECTION_COMMANDS, STEP_NAMES, type Step, transact } from '../transactions/conditional-batch.ts';
+import { BACKUP_HANDLERS } from './backup.ts';
 
 /** The longest causal context in base64url characters. */
 const contextTextMax = Math.ceil((CONTEXT_BYTES_MAX * 4) / 3);
@@ -203,4 +204,5 @@ export const DURE_HANDLERS: HandlerTable = {
   'dure.transact': transactSteps,
   'dure.consistency': consistency,
   'dure.with': withPolicy,
+  ...BACKUP_HANDLERS,
 };

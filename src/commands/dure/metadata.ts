@@ -1,6 +1,6 @@
 /**
- * Metadata of Dure's own commands: siblings, conditional batches, the topology, and policies per connection,
- * command or key prefix.
+ * Metadata of Dure's own commands: siblings, conditional batches, the topology, the last backup, and policies
+ * per connection, command or key prefix.
  */
 
 import type { CommandSpec } from '../core/command.ts';
@@ -108,6 +108,58 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     order: 'free',
     differs:
       'Returns a map with `epoch`, `phase` (`steady`, or `enrol`, `copy` or `switch` during a membership change), the `change` in progress with its `nodes` and `gone`, and `members`. Each member is a map with `state` (`owning`, `joining` or `leaving`), its address, `zone`, `weight`, `live`, and the partition counts `primaries`, `replicas` and `replicas-next`. With `KEY`, it returns the `slot`, `partition`, `owners` and `owners-next` (primary first) of that key in the selected database. Maps are flat arrays in RESP2.',
+  },
+  {
+    name: 'dure.backup',
+    arity: -2,
+    flags: '',
+    categories: 'slow',
+    group: 'dure',
+    since: '0.3.0',
+    summary: 'A container for commands on the record of the last good backup',
+    complexity: 'Depends on subcommand',
+    syntax: '',
+    subcommands: [
+      {
+        name: 'record',
+        arity: 5,
+        flags: 'admin noscript loading stale',
+        categories: 'admin slow dangerous',
+        group: 'dure',
+        since: '0.3.0',
+        summary: 'Record a completed backup on all nodes, unless a later one is recorded',
+        complexity: 'One commit per node',
+        syntax: 'unix-time-milliseconds location id',
+        order: 'barrier',
+        differs: '`dure backup` calls it last. It makes no backup.',
+      },
+      {
+        name: 'last',
+        arity: 2,
+        flags: 'admin noscript loading stale',
+        categories: 'admin slow dangerous',
+        group: 'dure',
+        since: '0.3.0',
+        summary: 'Return the last good backup',
+        complexity: 'O(1)',
+        syntax: '',
+        order: 'free',
+        differs:
+          'Returns a map with `time` (of its snapshot, in Unix milliseconds), `location` and `id`, or null.',
+      },
+      {
+        name: 'help',
+        arity: 2,
+        flags: 'loading stale',
+        categories: 'slow',
+        group: 'dure',
+        since: '0.3.0',
+        summary: 'Show helpful text about the different subcommands',
+        complexity: 'O(1)',
+        syntax: '',
+        order: 'free',
+      },
+    ],
   },
   {
     name: 'dure.policy',

@@ -29,6 +29,7 @@ export const HELP_HANDLERS: HandlerTable = {
   'cluster|help': help,
   'command|help': help,
   'config|help': help,
+  'dure.backup|help': help,
   'dure.policy|help': help,
   'function|help': help,
   'memory|help': help,

@@ -8,6 +8,7 @@
 import { byteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { NodeFigures } from '../../node/api/api.ts';
+import { lastBackupOf } from '../../node/api/last-backup.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
 import { VerbatimReply } from '../../resp/value.ts';
 import { recordInfoCall } from '../cluster/glide.ts';
@@ -120,12 +121,14 @@ function memory(_: CommandContext, { server: values, node: { storage } }: InfoSn
 }
 
 function persistence(
-  _: CommandContext,
+  { node }: CommandContext,
   { server: values, node: { storage } }: InfoSnapshot,
 ): readonly Field[] {
+  const backup = lastBackupOf(node);
   return [
     ['loading', 0],
     ['async_loading', 0],
+    ...(backup === undefined ? [] : [['rdb_last_save_time', Math.floor(backup.time / 1000)] as const]),
     ['aof_enabled', values.storageDurable ? 1 : 0],
     ['dure_storage_engine', values.storageEngine],
     ['dure_storage_durability', values.storageDurability],

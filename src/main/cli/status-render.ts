@@ -123,7 +123,12 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
   const visible = columnsFor(view, columns, options.width);
   const paint = options.color ? painted : unpainted;
   const textWidth = Math.max(textWidthMin, Math.min(textWidthMax, options.width));
-  const lines = [...wrapped(headline(view), textWidth), '', ...tableLines(view, visible, paint), ''];
+  const lines = wrapped(headline(view), textWidth);
+  if (view.backup !== null) {
+    const { ageMs, id } = view.backup;
+    lines.push(...wrapped(`Last backup: ${formatDuration(ageMs)} ago (${id})`, textWidth));
+  }
+  lines.push('', ...tableLines(view, visible, paint), '');
   lines.push(...wrapped(verdictLine(view), textWidth).map((line) => paint(line, verdictTones[view.verdict])));
   for (const reason of view.reasons.slice(0, reasonsMax)) {
     lines.push('', ...reasonLines(reason, textWidth, paint));

@@ -8,7 +8,14 @@
 import { plural } from '../../base/format.ts';
 import { HIDDEN_PREFIX } from '../../http/key-names.ts';
 import type { StatusResponse } from '../../http/status.ts';
-import type { MemberStatus, ReasonCode, StatusReason, UpdateFamily, Verdict } from '../../node/api/status.ts';
+import type {
+  BackupStatus,
+  MemberStatus,
+  ReasonCode,
+  StatusReason,
+  UpdateFamily,
+  Verdict,
+} from '../../node/api/status.ts';
 import { differencesOf } from './policy-view.ts';
 import type { ClusterReport, NodeReport } from './status-fetch.ts';
 
@@ -70,6 +77,8 @@ export interface ClusterView {
    * verdict.
    */
   readonly advice: string;
+  /** The latest backup that any node knows of. */
+  readonly backup: BackupStatus | null;
   readonly nodes: readonly NodeView[];
 }
 
@@ -104,6 +113,7 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
     settled: answers.length === nodes.length && answers.every(({ settled }) => settled),
     reasons: sorted.map((reason) => withHints(reason, views)),
     advice: adviceOf(answers),
+    backup: answers.flatMap(({ backup }) => backup ?? []).sort((a, b) => b.time - a.time)[0] ?? null,
     nodes: views,
   };
 }

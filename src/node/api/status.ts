@@ -309,6 +309,14 @@ export interface PoliciesStatus {
   readonly inForce: string;
 }
 
+/** The last good backup. Its location is left out, because the status needs no login. */
+export interface BackupStatus {
+  readonly id: string;
+  /** When its snapshot was taken, in Unix milliseconds. */
+  readonly time: number;
+  readonly ageMs: number;
+}
+
 export interface StorageStatus {
   readonly engine: string;
   /** Whether data outlives the process. */
@@ -407,6 +415,8 @@ export interface NodeStatus {
   readonly horizon?: HorizonView;
   readonly past?: RebuildStatus;
   readonly policies?: PoliciesStatus;
+  /** Omitted if no backup is recorded. */
+  readonly backup?: BackupStatus;
   /** Omitted until a key under the `siblings` policy has been accessed. */
   readonly siblings?: SiblingsStatus;
   /** Omitted if there were none. */

@@ -8,8 +8,10 @@ import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { memberState } from '../../topology/member-state.ts';
 import type { MemberView, NodeApi } from '../api/api.ts';
+import { lastBackupOf } from '../api/last-backup.ts';
 import { NO_REBALANCING } from '../api/rebalance-stats.ts';
 import type {
+  BackupStatus,
   ChangeStatus,
   HintsStatus,
   HorizonView,
@@ -81,6 +83,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     ...rebuildStatus(sources),
     ...siblingsStatus(sources),
     ...(policies === undefined ? {} : { policies }),
+    ...backupStatus(node),
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
   };
   const reasons = reasonsOf(findings, sources);
@@ -117,6 +120,12 @@ function changeStatus(node: NodeApi): { change?: ChangeStatus } {
       bytesPerSecond: rounded(bytesPerSecond),
     },
   };
+}
+
+function backupStatus(node: NodeApi): { backup?: BackupStatus } {
+  const last = lastBackupOf(node);
+  if (last === undefined) return {};
+  return { backup: { id: last.id, time: last.time, ageMs: rounded(Math.max(0, node.wall() - last.time)) } };
 }
 
 function horizonView({ horizon, horizonAlarmMs }: StatusSources): { horizon?: HorizonView } {

@@ -1,0 +1,54 @@
+/** DURE.BACKUP: records and returns the last good backup, for monitoring. `dure backup` makes the backups. */
+
+import { bytesOf } from '../../base/bytes.ts';
+import { BACKUP_AHEAD_MS_MAX, lastBackupOf, recordBackup } from '../../node/api/last-backup.ts';
+import { MapReply, OK } from '../../resp/value.ts';
+import { clampedIntegerOf, refuse } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+
+const locationBytesMax = 4096;
+/** `dure status` prints the id, so it has no control characters. */
+const idPattern = /^[!-~]{1,128}$/;
+
+const errorTime = errorReply(
+  "ERR the time must be in Unix milliseconds, and at most a minute ahead of this node's clock; nothing was recorded",
+);
+const errorLocation = errorReply(
+  `ERR the location must have 1 to ${locationBytesMax} bytes and no credentials; nothing was recorded`,
+);
+const errorId = errorReply(
+  'ERR the id must have 1 to 128 printable ASCII characters and no spaces; nothing was recorded',
+);
+
+function record(call: Call): void {
+  const { node, args } = call;
+  const time = clampedIntegerOf(args[2]!);
+  if (time <= 0 || time > node.wall() + BACKUP_AHEAD_MS_MAX) refuse(errorTime);
+  if (args[3]!.length === 0 || args[3]!.length > locationBytesMax) refuse(errorLocation);
+  const [location, id] = [call.text(3), call.text(4)];
+  if (/^\w+:\/\/[^/]*@/.test(location)) refuse(errorLocation);
+  if (!idPattern.test(id)) refuse(errorId);
+  recordBackup(node, { time, location, id }, (error) => {
+    if (error === undefined) call.reply(OK);
+    else call.fail(error);
+  });
+}
+
+function last(call: Call): void {
+  const backup = lastBackupOf(call.node);
+  call.reply(
+    backup === undefined
+      ? null
+      : new MapReply([
+          ['time', backup.time],
+          ['location', bytesOf(backup.location)],
+          ['id', backup.id],
+        ]),
+  );
+}
+
+export const BACKUP_HANDLERS: HandlerTable = {
+  'dure.backup|record': record,
+  'dure.backup|last': last,
+};
