@@ -2,7 +2,8 @@
  * Installs the third-party programs that the tests and benchmarks use, and exits with 1 if one is still missing.
  *
  * - Into a cache outside the checkout (`TOOLS_CACHE`), without root: Redis in the version that Dure announces, Helm,
- *   kube-apiserver, kubectl, etcd and Django from conda-forge (needs micromamba), and promtool from Debian's package.
+ *   kube-apiserver, kubectl, etcd, SeaweedFS and Django from conda-forge (needs micromamba), and promtool from
+ *   Debian's package.
  * - With apt-get, as root: redis-cli, redis-benchmark, python3-redis, python3-celery, Chromium, zsh and fish.
  */
 
@@ -118,6 +119,7 @@ const cachedTools: readonly CachedTool[] = [
   condaTool('kube-apiserver', 'kubernetes-server=1.34'),
   condaTool('kubectl', 'kubernetes-client=1.34'),
   condaTool('etcd', 'etcd'),
+  condaTool('weed', 'seaweedfs=4'),
   {
     what: 'promtool',
     isInstalled: () => findReference('promtool') !== undefined,

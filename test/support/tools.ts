@@ -19,7 +19,7 @@ export const PYTHON_PACKAGES: string = join(TOOLS_CACHE, 'python');
 export const REDIS_SERIES: string = REDIS_VERSION.split('.').slice(0, 2).join('.');
 
 /** The programs whose output the tests take as correct. */
-export type Reference = 'redis-server' | 'helm' | 'promtool' | 'kube-apiserver' | 'etcd' | 'kubectl';
+export type Reference = 'redis-server' | 'helm' | 'promtool' | 'kube-apiserver' | 'etcd' | 'kubectl' | 'weed';
 
 /** How to recognise a suitable version of each. */
 const references = {
@@ -33,6 +33,7 @@ const references = {
   'kube-apiserver': { title: 'kube-apiserver', args: ['--version'], prints: 'Kubernetes v' },
   etcd: { title: 'etcd', args: ['--version'], prints: 'etcd Version' },
   kubectl: { title: 'kubectl', args: ['version', '--client'], prints: 'Client Version' },
+  weed: { title: 'SeaweedFS 4', args: ['version'], prints: 'GB 4.' },
 } as const;
 
 const referencePaths = new Map<Reference, string | undefined>();
