@@ -215,6 +215,16 @@ export class EngineStorage implements Storage {
     return this.#get(key, true);
   }
 
+  sizeOf(key: ByteString): number {
+    if (this.#failure !== undefined) throw this.#failure;
+    for (const { memtable } of this.#unflushed) {
+      const row = memtable.find(key);
+      if (row !== undefined) return memtable.valueOf(row)?.length ?? 0;
+    }
+    const row = this.#checkedRead(() => this.#tree.find(key));
+    return row?.isDeleted === false ? row.valueLength : 0;
+  }
+
   #get(key: ByteString, headerOnly: boolean): Uint8Array | undefined {
     if (this.#failure !== undefined) throw this.#failure;
     this.#gets++;

@@ -51,6 +51,9 @@ export interface RangeQuery {
 
 export const VALUE_HEAD_BYTES = 32;
 
+/** The `bytesMax` of background scans. Reading such a page takes a few milliseconds. */
+export const PAGE_BYTES: number = 2 * 1024 * 1024;
+
 /** Returns true if the page ended at one of the query's limits, so that the range may have more entries. */
 export function isPageFull(
   { limit, bytesMax }: Pick<RangeQuery, 'limit' | 'bytesMax'>,
@@ -140,6 +143,11 @@ export interface Storage {
    * Implemented only where it is cheaper than `get`.
    */
   head?(key: ByteString): Uint8Array | undefined;
+  /**
+   * Returns the length of the value without reading it, or 0 if there is none. Omitted by engines that cannot.
+   * @throws CodedError as `get`
+   */
+  sizeOf?(key: ByteString): number;
   /** Applies `batch` atomically. Batches are applied in submission order. */
   write(batch: readonly StorageWrite[], durability: Durability, done: (error?: CodedError) => void): void;
   /**

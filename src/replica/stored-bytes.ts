@@ -26,6 +26,16 @@ export function peekHeader(storage: Storage, rowKey: RowKey): Uint8Array | undef
   }
 }
 
+/** Returns the stored size of a row, or 0 if it is missing, unreadable or unknown to the engine. */
+export function peekSize(storage: Storage, rowKey: RowKey): number {
+  try {
+    return storage.sizeOf?.(rowKey) ?? 0;
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    return 0;
+  }
+}
+
 /** Returns the bytes of a damaged row (empty if unreadable), or undefined if the row is not damaged. */
 export function damagedStored(storage: Storage, rowKey: RowKey): Uint8Array | undefined {
   try {

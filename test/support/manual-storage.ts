@@ -89,6 +89,10 @@ export class ManualStorage implements Storage {
     next.done(error);
   }
 
+  sizeOf(key: ByteString): number {
+    return this.entries.get(key)?.length ?? 0;
+  }
+
   range(
     query: RangeQuery,
     done: (error: CodedError | undefined, entries: readonly StorageEntry[]) => void,

@@ -162,6 +162,11 @@ export class MemoryStorage implements Storage, StorageUsage {
     return this.#arena.value(row, isBrief);
   }
 
+  sizeOf(key: ByteString): number {
+    const row = this.#find(key);
+    return row === 0 ? 0 : this.#arena.valueLength(row);
+  }
+
   write(batch: readonly StorageWrite[], _durability: Durability, done: (error?: CodedError) => void): void {
     assert(!this.#closed, 'nothing is written to a closed engine');
     if (this.#bytesMax > 0) {

@@ -3,6 +3,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
+import { isPageFull, PAGE_BYTES } from '../../ports/storage.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { elementsOf } from '../../rows/parts.ts';
@@ -50,7 +51,8 @@ export class PartScan {
     const { limit, headsOnly } = options;
     const [first, end] = elementsOf(series);
     const page = (from: RowKey): void => {
-      this.#storage.range({ from, to: rowKey + end, limit, headsOnly }, (error, entries) => {
+      const query = { from, to: rowKey + end, limit, bytesMax: PAGE_BYTES, headsOnly };
+      this.#storage.range(query, (error, entries) => {
         if (error !== undefined) {
           // Storage may fail synchronously, before the caller is ready for the callback.
           this.later(() => next(error, undefined));
@@ -61,7 +63,7 @@ export class PartScan {
           entries.map(({ key, value }) => [key.slice(rowKey.length), value]),
         );
         this.later(() => {
-          if (entries.length === limit) page(`${entries.at(-1)!.key}\0`);
+          if (isPageFull(query, entries)) page(`${entries.at(-1)!.key}\0`);
           else {
             // Add the rows that have not been submitted to storage yet.
             const unsubmitted = this.#replica().pendingRows(rowKey + series);

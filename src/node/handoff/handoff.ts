@@ -178,7 +178,7 @@ export class Handoff {
     }
     this.#reading = true;
     const from = this.#cursor!;
-    const query = { from, to: hintsEndOf(this.target), limit: pageRows };
+    const query = { from, to: hintsEndOf(this.target), limit: pageRows, headsOnly: true };
     this.#options.storage.range(query, (error, entries) => {
       this.#reading = false;
       // The target became unavailable meanwhile.

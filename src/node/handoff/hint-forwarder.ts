@@ -162,7 +162,7 @@ export class HintForwarder {
     const { storage, log, wake } = this.#options;
     const generation = this.#generation;
     this.#isReading = true;
-    const query = { from: this.#cursor, to: hintsEndOf(target.id), limit: pageRows };
+    const query = { from: this.#cursor, to: hintsEndOf(target.id), limit: pageRows, headsOnly: true };
     storage.range(query, (error, entries) => {
       if (generation !== this.#generation) return;
       this.#isReading = false;

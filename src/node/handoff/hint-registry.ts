@@ -16,6 +16,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
+import { isPageFull, PAGE_BYTES } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
@@ -126,7 +127,7 @@ export class HintRegistry {
     if (this.#reading || !this.isLoading) return;
     const count = this.#loadGeneration;
     this.#reading = true;
-    const query = { from: this.#loadedTo, to: HINTS_END, limit: this.#pageRows };
+    const query = { from: this.#loadedTo, to: HINTS_END, limit: this.#pageRows, bytesMax: PAGE_BYTES };
     this.#options.storage.range(query, (error, entries) => {
       if (count !== this.#loadGeneration) return;
       this.#reading = false;
@@ -134,7 +135,7 @@ export class HintRegistry {
         this.#options.log.write('warn', 'hints-not-loaded', { code: error.code });
         return;
       }
-      this.#loaded(entries);
+      this.#loaded(entries, isPageFull(query, entries));
       this.load();
     });
   }
@@ -152,9 +153,9 @@ export class HintRegistry {
     this.load();
   }
 
-  #loaded(entries: readonly StorageEntry[]): void {
+  #loaded(entries: readonly StorageEntry[], isFull: boolean): void {
     const last = entries.at(-1);
-    const to = last === undefined || entries.length < this.#pageRows ? HINTS_END : `${last.key}\0`;
+    const to = last === undefined || !isFull ? HINTS_END : `${last.key}\0`;
     for (const { key, value } of entries)
       if (!this.#changedWhileLoading.has(key)) this.#add(this.#makeTarget(hintTarget(key)), key, value);
     for (const key of this.#changedWhileLoading) {

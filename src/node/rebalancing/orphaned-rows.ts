@@ -17,6 +17,7 @@
 
 import type { CodedError } from '../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
+import { PAGE_BYTES } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { damagedStored, peekStored } from '../../replica/stored-bytes.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../rows/key.ts';
@@ -162,7 +163,7 @@ export class OrphanedRows {
   ): void {
     if (!this.#isStillValid(cleanup)) return;
     const { slotEnd } = this.#context.replica.horizons.slotsOf(cleanup.partition);
-    this.#storage.range({ from, to: slotStart(slotEnd), limit }, (error, entries) => {
+    this.#storage.range({ from, to: slotStart(slotEnd), limit, bytesMax: PAGE_BYTES }, (error, entries) => {
       if (error !== undefined) this.#retryLater(cleanup, retryMs);
       else if (this.#isStillValid(cleanup)) then(entries);
     });

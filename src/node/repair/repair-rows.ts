@@ -12,6 +12,7 @@ import type { Freshness, MerkleForest, NodeHash, SlotRange } from '../../merkle/
 import { BUCKETS_PER_SLOT } from '../../merkle/merkle-forest.ts';
 import { RowHash } from '../../merkle/row-hash.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
+import { isPageFull, PAGE_BYTES } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import type { Table } from '../../ring/table.ts';
@@ -310,13 +311,13 @@ export class RepairRows implements LocalRows {
     this.#reading = true;
     const requestedAt = this.now();
     const { from, end, headsOnly } = run;
-    const query = { from, to: slotStart(end), limit: pageEntries, headsOnly };
+    const query = { from, to: slotStart(end), limit: pageEntries, bytesMax: PAGE_BYTES, headsOnly };
     this.#storage.range(query, (error, entries) => {
       this.#reading = false;
       const began = this.now();
       let failure = error;
       if (failure === undefined) {
-        this.#hashPage(run, entries);
+        this.#hashPage(run, entries, isPageFull(query, entries));
         budget.spend(this.now() - requestedAt + entries.length * rowCostMs);
         if (this.#run === run && began >= run.job.scan.until) failure = scanTimeoutError();
       }
@@ -334,13 +335,13 @@ export class RepairRows implements LocalRows {
     this.#finish(run.job, error);
   }
 
-  #hashPage(run: Run, entries: readonly StorageEntry[]): void {
+  #hashPage(run: Run, entries: readonly StorageEntry[], isFull: boolean): void {
     this.rowsRead += entries.length;
     for (const { key, value } of entries) {
       this.#advanceTo(run, rowKeySlot(key));
       this.#hashRow(run, key, value);
     }
-    if (entries.length === pageEntries) {
+    if (isFull) {
       run.from = `${entries.at(-1)!.key}\x00`;
       this.#runSlotsMax = runSlotsMin;
       return;

@@ -8,6 +8,7 @@
 
 import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
+import { isPageFull, PAGE_BYTES } from '../../ports/storage.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { type RowKey, slotStart } from '../../rows/key.ts';
 import { isRowIntact, ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
@@ -75,12 +76,13 @@ export class RowCopier {
 
   #fetch(page: PendingPage): void {
     const { storage, now, spent } = this.#options;
-    storage.range({ from: page.from, to: page.to, limit: entriesMax }, (error, entries) => {
+    const query = { from: page.from, to: page.to, limit: entriesMax, bytesMax: PAGE_BYTES };
+    storage.range(query, (error, entries) => {
       const began = now();
       const isFull = error === undefined && entries.some(({ key, value }) => !this.#append(page, key, value));
       spent(page.urgent, entries.length, now() - began);
       this.#isReading = false;
-      const isComplete = error !== undefined || isFull || entries.length < entriesMax;
+      const isComplete = error !== undefined || isFull || !isPageFull(query, entries);
       if (!isComplete) {
         page.from = `${entries.at(-1)!.key}\x00`;
         this.#waiting.push(page);

@@ -17,6 +17,7 @@ import { CodedError } from '../../base/errors.ts';
 import { changeIn, contextOf } from '../../causality/version-set.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
+import { isPageFull, PAGE_BYTES } from '../../ports/storage.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { isHeadKey, isRowKey, type RowKey, rowKeyElement, rowKeySlot } from '../../rows/key.ts';
 import type { IsAlive } from '../../rows/layout.ts';
@@ -148,11 +149,12 @@ export class PartCleaner {
   }
 
   #cleanPage(name: RowKey, job: Job, head: Row | undefined): void {
-    this.#storage.range({ from: job.from, to: job.to, limit: rowsPerTick }, (error, entries) => {
+    const query = { from: job.from, to: job.to, limit: rowsPerTick, bytesMax: PAGE_BYTES };
+    this.#storage.range(query, (error, entries) => {
       this.#isReading = false;
       for (const { key, value } of entries) if (isRowIntact(key, value)) this.#clean(job, head, key, value);
       // The background scan will find unreadable parts again.
-      if (error !== undefined || entries.length < rowsPerTick) this.#jobs.delete(name);
+      if (error !== undefined || !isPageFull(query, entries)) this.#jobs.delete(name);
       else job.from = `${entries.at(-1)!.key}\0`;
     });
   }

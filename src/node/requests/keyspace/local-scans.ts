@@ -6,6 +6,7 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
+import { isPageFull, PAGE_BYTES } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { peekStored } from '../../../replica/stored-bytes.ts';
 import { DATABASE_COUNT, databaseOf, databasePrefix, slotOfCountPosition } from '../../../ring/databases.ts';
@@ -470,7 +471,8 @@ export class LocalScans {
     if (this.#sweeping || (!this.#sweepFast && now < this.#sweepAt)) return;
     const from = this.#sweepFrom;
     this.#sweeping = true;
-    this.#storage.range({ from, to: slotStart(SLOT_COUNT), limit: pageEntries }, (error, entries) => {
+    const query = { from, to: slotStart(SLOT_COUNT), limit: pageEntries, bytesMax: PAGE_BYTES };
+    this.#storage.range(query, (error, entries) => {
       this.#sweeping = false;
       this.#sweepAt = now + sweepPauseMs;
       // A flush during this read restarted the sweep, so leave its position alone.
@@ -484,7 +486,7 @@ export class LocalScans {
       this.onSwept(entries);
       const cleaned = this.#replica.cleanUp(entries, expiredBefore);
       if (cleaned === 0) this.#sweepAt = now + sweepIdlePauseMs;
-      const more = entries.length === pageEntries;
+      const more = isPageFull(query, entries);
       this.#sweepFrom = more ? `${entries.at(-1)!.key}\x00` : slotStart(0);
       if (!more) {
         this.#sweepFast = false;
