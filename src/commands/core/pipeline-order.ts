@@ -8,6 +8,9 @@
  *
  * On one key, reads run concurrently, and so do blind writes if the node preserves their order. All other
  * combinations run serially.
+ *
+ * The size of a reply is unknown until its row is read. A read that finds a large row while other commands run
+ * is deferred, and repeated alone once the client has read the earlier replies.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -52,6 +55,39 @@ export class PipelineOrder {
   /** The number of running commands that may write. */
   #writing = 0;
   #draining = false;
+  /** Running commands that wait to be repeated alone, in pipeline order. No command starts meanwhile. */
+  readonly #deferred: { readonly position: number; readonly resume: () => void }[] = [];
+  #isResuming = false;
+  readonly #whenWritable: (callback: () => void) => void;
+  #starting: Footprint | undefined;
+  #started = 0;
+
+  /** @param whenWritable runs its callback once the connection has room for a large reply */
+  constructor(whenWritable: (callback: () => void) => void = (callback) => callback()) {
+    this.#whenWritable = whenWritable;
+  }
+
+  /** Returns the position to pass to `defer` if the command is being started beside others, and otherwise 0. */
+  positionOf(command: Footprint): number {
+    return command === this.#starting && this.#running > 1 ? this.#started : 0;
+  }
+
+  /** Suspends a running command. `resume` is called when all others have completed or are deferred behind it. */
+  defer(position: number, resume: () => void): void {
+    const at = this.#deferred.findLastIndex((other) => other.position < position) + 1;
+    this.#deferred.splice(at, 0, { position, resume });
+    this.#resumeNext();
+  }
+
+  #resumeNext(): void {
+    if (this.#isResuming || this.#running > this.#deferred.length) return;
+    this.#isResuming = true;
+    this.#whenWritable(() => {
+      this.#isResuming = false;
+      this.#starting = undefined;
+      this.#deferred.shift()!.resume();
+    });
+  }
 
   /** The number of running and queued commands. */
   get pending(): number {
@@ -80,7 +116,8 @@ export class PipelineOrder {
     if (command === this.#alone) this.#alone = undefined;
     else if (command.barrier) this.#barrier = false;
     else for (const key of command.keys) this.#release(key, command.mode);
-    if (this.#queueAt < this.#queue.length) this.#drain();
+    if (this.#deferred.length > 0) this.#resumeNext();
+    else if (this.#queueAt < this.#queue.length) this.#drain();
   }
 
   /**
@@ -99,7 +136,10 @@ export class PipelineOrder {
 
   #run(command: Footprint): void {
     this.#begin(command);
+    this.#started++;
+    this.#starting = command;
     command.start();
+    this.#starting = undefined;
   }
 
   #begin(command: Footprint): void {
@@ -146,6 +186,7 @@ export class PipelineOrder {
 
   #canStart(command: Footprint): boolean {
     if (this.#running === 0) return true;
+    if (this.#deferred.length > 0) return false;
     this.#lockAlone();
     if (this.#barrier || command.barrier || this.#running >= runningMax) return false;
     if (command.afterWrites && this.#writing > 0) return false;
