@@ -24,6 +24,8 @@ import type { StoreOptions } from './store-options.ts';
 export interface Repository {
   /** An absolute path or an `s3://` URL. */
   readonly location: string;
+  /** Returns the IDs of the complete backups, newest first. */
+  backupIds(): Promise<string[]>;
   /** Opens a backup; by default the latest. An unreadable manifest is an error, and is never skipped. */
   backup(id?: string): Promise<Backup>;
   close(): void;
@@ -52,6 +54,7 @@ export async function openRepository(location: string, options: StoreOptions): P
   const store = await openStore(location, options);
   return {
     location: store.location,
+    backupIds: () => listBackupIds(store),
     backup: (id) => openBackup(store, id),
     close: () => store.close(),
   };
