@@ -42,7 +42,7 @@ import { MetadataStore } from './metadata-store.ts';
 import type { MergeSource, ReadWaiter, ReplicaOptions } from './replica-options.ts';
 import { SlotMarks } from './slot-marks.ts';
 import { StorageSnapshots } from './storage-snapshot.ts';
-import { damagedStored, peekHeader, peekStored } from './stored-bytes.ts';
+import { damagedStored, peekHeader, peekSize, peekStored } from './stored-bytes.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
 import { emptyBatch, isBatchEmpty, isBatchFull, toStorageWrites } from './write-batch.ts';
 
@@ -265,6 +265,11 @@ export class Replica {
   peek(rowKey: RowKey, isBrief = false): Row | undefined {
     const row = this.#lookupStored(rowKey, isBrief);
     return row !== undefined && this.isFlushed(rowKey, row) ? undefined : row;
+  }
+
+  /** Returns the size of the row without reading it, or 0 if that is unknown. */
+  sizeOf(rowKey: RowKey): number {
+    return this.#batchOf(rowKey)?.rows.get(rowKey)?.length ?? peekSize(this.#options.storage, rowKey);
   }
 
   /** Returns true if a change to the row, or a flush mark, is not durable yet. */

@@ -30,6 +30,8 @@ export interface SessionLink {
   push(message: Uint8Array): void;
   /** Runs a callback once the currently pending replies are written, or immediately if there are none. */
   afterReplies(callback: () => void): void;
+  /** Runs a callback once the client has read enough to make room for a large reply. One may wait at a time. */
+  whenWritable?(callback: () => void): void;
   /** Bytes received but not yet executed, and reply bytes that the client has not yet read. */
   readonly inputBytesQueued: number;
   readonly outputBytesQueued: number;
@@ -107,7 +109,10 @@ export class Session {
   /** Ends the blocked command as if it had timed out, or with an error. Undefined for WAIT. */
   unblock: ((isError: boolean) => void) | undefined = undefined;
   /** Decides which commands may run concurrently. */
-  readonly pipeline: PipelineOrder = new PipelineOrder();
+  readonly pipeline: PipelineOrder = new PipelineOrder((callback) => {
+    if (this.link.whenWritable === undefined) callback();
+    else this.link.whenWritable(callback);
+  });
   /**
    * True if more input follows the current command. It may hold commands on the same slot that can be batched
    * with it.
