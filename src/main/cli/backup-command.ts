@@ -1,7 +1,100 @@
-/** The options of `dure backup`. */
+/** The options of `dure backup` and its subcommands. */
 
-import { Command } from 'commander';
+import { Command, InvalidArgumentError } from 'commander';
+import { addStoreOptions, storeOptionsOf } from '../backup/store-options.ts';
+import { bytes, duration, integer, type ValueType } from '../config/values.ts';
+import { runTransfer } from '../transfer/errors.ts';
+import type * as Commands from './backup.ts';
+import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
+
+/** The minimum rejects `30` and `6m`, which mean milliseconds and minutes, not days and months. */
+const retention = duration(3_600_000, Number.MAX_SAFE_INTEGER);
+
+function parser(type: ValueType<number>, expected: string): (text: string) => number {
+  return (text) => {
+    const value = type.read(text);
+    if (value === undefined) throw new InvalidArgumentError(`Expected ${expected}.`);
+    return value;
+  };
+}
+
+function repositoryCommand(name: string, description: string): Command {
+  return addStoreOptions(new Command(name))
+    .description(description)
+    .argument('<location>', 'a directory, or s3://bucket/prefix')
+    .option('--json', 'print JSON');
+}
+
+/** `dure backup` parses its own options wherever they appear, so a subcommand finds the shared ones there. */
+function requestOf(command: Command, location: string): Commands.RepositoryRequest {
+  const given = command.optsWithGlobals<ParsedOptions>();
+  return { location, store: storeOptionsOf(given), json: given.json === true };
+}
+
+async function run(action: (commands: typeof Commands) => Promise<number>): Promise<void> {
+  const commands = await import('./backup.ts');
+  await runTransfer(() => action(commands));
+}
+
+function listCommand(): Command {
+  const command = repositoryCommand('list', 'list the backups, newest first');
+  return command.action((location: string) => {
+    exitOnBrokenPipe();
+    return run(({ runList }) => runList(requestOf(command, location)));
+  });
+}
+
+function verifyCommand(): Command {
+  const command = repositoryCommand('verify', 'read the backups and verify their checksums');
+  return command
+    .argument('[id]', 'verify only this backup')
+    .action((location: string, id: string | undefined) =>
+      run(({ runVerify }) => runVerify(requestOf(command, location), id)),
+    );
+}
+
+function pruneCommand(): Command {
+  const command = repositoryCommand(
+    'prune',
+    'delete old backups and unused files; keeps the last good backup',
+  )
+    .option(
+      '--keep <count>',
+      'keep this many of the newest good backups',
+      parser(integer(1), 'a number from 1'),
+    )
+    .option(
+      '--keep-within <duration>',
+      'keep every backup that is younger than this, such as 30d',
+      parser(retention, 'a duration of at least 1h, such as 36h or 30d'),
+    )
+    .option('--dry-run', 'only show what would be deleted');
+  return command.action((location: string, flags: { keep?: number; keepWithin?: number; dryRun?: true }) => {
+    const { keep, keepWithin, dryRun } = flags;
+    if (keep === undefined && keepWithin === undefined)
+      command.error('error: give --keep, --keep-within or both; nothing was deleted');
+    const keepSince = keepWithin === undefined ? Number.POSITIVE_INFINITY : Date.now() - keepWithin;
+    const rules = { keep: keep ?? 1, keepSince, isDryRun: dryRun === true };
+    return run(({ runPrune }) => runPrune(requestOf(command, location), rules));
+  });
+}
 
 export function backupCommand(): Command {
-  return new Command('backup').description('back up a running cluster to a directory or to S3');
+  const command = repositoryCommand('backup', 'back up a running cluster to a directory or to S3')
+    .usage('<location> [options]\n       dure backup list|verify|prune <location> [options]')
+    .option('--full', 'store every key again, instead of reusing the files of the previous backup')
+    .option(
+      '--rate <size>',
+      'read at most this much per second, such as 20MiB',
+      parser(bytes(1024), 'a size of at least 1KiB, such as 20MiB'),
+    );
+  return addSeedOptions(command)
+    .addCommand(listCommand())
+    .addCommand(verifyCommand())
+    .addCommand(pruneCommand())
+    .action((location: string, { full, rate }: { full?: true; rate?: number }) => {
+      const seeds = seedOptionsOf(command.opts<ParsedOptions>());
+      const options = { seeds, isFull: full === true, bytesPerSecond: rate };
+      return run(({ runBackup }) => runBackup(requestOf(command, location), options));
+    });
 }

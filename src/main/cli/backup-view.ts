@@ -1,0 +1,74 @@
+/** Formats the results of `dure backup` and its subcommands as lines of text. */
+
+import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
+import type { BackupSummary } from '../backup/catalog.ts';
+import { LEASE_MS } from '../backup/lease.ts';
+import type { PruneResult } from '../backup/prune.ts';
+import type { Verification } from '../backup/verify.ts';
+
+/** A backup with a damaged manifest has only an ID and problems. */
+export type ListEntry = Partial<BackupSummary> & {
+  readonly id: string;
+  readonly problems: readonly string[];
+};
+
+export function formatBackup(summary: BackupSummary & { location: string }, elapsedMs: number): string[] {
+  const { id, cluster, location, keys, bytes, newBytes } = summary;
+  return [
+    `Backed up ${plural(keys, 'key')} of cluster ${cluster} to ${location} in ${formatDuration(elapsedMs)}.`,
+    `Backup ${id} has ${formatBytes(bytes)}, of which ${formatBytes(newBytes)} are new.`,
+  ];
+}
+
+export function formatList(location: string, backups: readonly ListEntry[], now: number): string[] {
+  if (backups.length === 0) return [`There is no complete backup in ${location}.`];
+  const cell = (value: number | undefined, format: (value: number) => string): string =>
+    value === undefined ? '-' : format(value);
+  const titles = ['ID', 'AGE', 'CLUSTER', 'KEYS', 'SIZE', 'NEW', 'STATE'];
+  const rows = backups.map(({ id, time, cluster, keys, bytes, newBytes, omissions, problems }) => [
+    id,
+    cell(time, (at) => formatDuration(now - at)),
+    cluster ?? '-',
+    cell(keys, formatCount),
+    cell(bytes, formatBytes),
+    cell(newBytes, formatBytes),
+    problems.length > 0 ? 'damaged' : omissions?.length ? 'lacks metadata' : 'complete',
+  ]);
+  const widths = titles.map((title, i) => Math.max(title.length, ...rows.map((row) => row[i]!.length)));
+  const table = [titles, ...rows].map((row) =>
+    row
+      .map((text, i) => text.padEnd(widths[i]!))
+      .join('  ')
+      .trimEnd(),
+  );
+  const notes = new Set(backups.flatMap(({ problems, omissions = [] }) => [...problems, ...omissions]));
+  return notes.size === 0 ? table : [...table, '', ...notes];
+}
+
+export function formatVerification(location: string, { backups, files, bytes }: Verification): string[] {
+  const problems = new Set(backups.flatMap((backup) => backup.problems));
+  const checked = `Verified ${plural(backups.length, 'backup')}: ${plural(files, 'file')}, ${formatBytes(bytes)}.`;
+  if (problems.size === 0) return [`${checked} All checksums match.`];
+  return [
+    ...problems,
+    '',
+    ...backups.map(({ id, problems }) => `${id}  ${problems.length === 0 ? 'intact' : 'damaged'}`),
+    '',
+    `${checked} Later backups can share a damaged file: run "dure backup --full ${location}" for one that does not.`,
+  ];
+}
+
+export function formatPruned(location: string, result: PruneResult, isDryRun: boolean): string[] {
+  const { kept, deleted, files, bytes, running } = result;
+  const verb = isDryRun ? 'Would delete' : 'Deleted';
+  const lines = [
+    ...deleted.map(({ id }) => `${verb} backup ${id}.`),
+    `${verb} ${plural(files, 'unused file')} (${formatBytes(bytes)}), leaving ${plural(kept.length, 'backup')} in ${location}.`,
+  ];
+  if (running.length === 0) return lines;
+  return [
+    ...lines,
+    `Unused files stay until the next prune, because backup ${running.join(', ')} is running, or was killed less ` +
+      `than ${formatDuration(LEASE_MS)} ago.`,
+  ];
+}

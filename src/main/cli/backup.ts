@@ -1,0 +1,176 @@
+/** `dure backup`, and its subcommands `list`, `verify` and `prune`. Results go to stdout, progress and warnings to stderr. */
+
+import { formatBytes, plural } from '../../base/format.ts';
+import { ErrorReply } from '../../resp/value.ts';
+import { readCatalog, summaryOf } from '../backup/catalog.ts';
+import { type BackupProgress, createBackup } from '../backup/create.ts';
+import { listBackupIds, type Manifest } from '../backup/manifest.ts';
+import { openStore } from '../backup/open-store.ts';
+import { type PruneOptions, prune } from '../backup/prune.ts';
+import type { ObjectStore } from '../backup/store.ts';
+import type { StoreOptions } from '../backup/store-options.ts';
+import { verifyBackups } from '../backup/verify.ts';
+import { EXIT } from '../common/exit-codes.ts';
+import { type Cluster, openCluster } from '../transfer/cluster.ts';
+import { TransferError } from '../transfer/errors.ts';
+import { readClusterMetadata } from '../transfer/metadata.ts';
+import { withSnapshot } from '../transfer/snapshot.ts';
+import { formatBackup, formatList, formatPruned, formatVerification, type ListEntry } from './backup-view.ts';
+import type { SeedOptions } from './cluster-seeds.ts';
+import { bar, ProgressLine } from './progress-line.ts';
+
+export interface RepositoryRequest {
+  readonly location: string;
+  readonly store: StoreOptions;
+  readonly json: boolean;
+}
+
+export interface BackupOptions {
+  readonly seeds: SeedOptions;
+  readonly isFull: boolean;
+  readonly bytesPerSecond: number | undefined;
+}
+
+/** How long an interrupted backup may take to delete its files. */
+const cleanupMs = 10_000;
+const progress = new ProgressLine(process.stderr);
+
+export function runBackup(request: RepositoryRequest, options: BackupOptions): Promise<number> {
+  return withStore(request, async (store) => {
+    const startedAt = performance.now();
+    const cluster = await openCluster(options.seeds, 'backup');
+    try {
+      const manifest = await interruptible((signal) => backUp(cluster, store, options, signal));
+      await recordBackup(cluster, store.location, manifest);
+      const summary = { location: store.location, ...summaryOf(manifest) };
+      print(request, summary, formatBackup(summary, performance.now() - startedAt));
+      return 0;
+    } finally {
+      cluster.close();
+    }
+  });
+}
+
+async function backUp(
+  cluster: Cluster,
+  store: ObjectStore,
+  { isFull, bytesPerSecond }: BackupOptions,
+  signal: AbortSignal,
+): Promise<Manifest> {
+  const onProgress = ({ share, keys, recordBytes, storedBytes }: BackupProgress): void => {
+    showProgress(
+      share,
+      `${plural(keys, 'key')}, ${formatBytes(recordBytes)} read, ${formatBytes(storedBytes)} stored`,
+    );
+  };
+  try {
+    const omissions: string[] = [];
+    const metadata = await readClusterMetadata(cluster, (message) => omissions.push(message));
+    omissions.forEach(warn);
+    return await createBackup(
+      store,
+      {
+        cluster: cluster.name,
+        metadata,
+        omissions,
+        withSnapshot: (use) => withSnapshot(cluster, { bytesPerSecond, warn }, use),
+      },
+      { isFull, signal, warn, onProgress },
+    );
+  } catch (error) {
+    if (!(error instanceof TransferError)) throw error;
+    throw new TransferError(`${error.message}\nThe backup did not complete. Earlier backups are unchanged.`);
+  }
+}
+
+/** Aborts the signal on Ctrl-C or SIGTERM, and exits if `run` does not end soon afterwards. */
+async function interruptible<T>(run: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const controller = new AbortController();
+  let deadline: NodeJS.Timeout | undefined;
+  const interrupt = (name: NodeJS.Signals): void => {
+    controller.abort(new TransferError(`interrupted by ${name}`));
+    deadline ??= setTimeout(() => {
+      progress.clear();
+      process.stderr.write(`dure: interrupted by ${name}. A later prune deletes the files of this run.\n`);
+      process.exit(EXIT.failed);
+    }, cleanupMs);
+  };
+  process.on('SIGINT', interrupt).on('SIGTERM', interrupt);
+  try {
+    return await run(controller.signal);
+  } finally {
+    clearTimeout(deadline);
+    process.off('SIGINT', interrupt).off('SIGTERM', interrupt);
+  }
+}
+
+/** Reports the backup to the cluster, for its status and metrics. A failure does not affect the backup. */
+async function recordBackup(cluster: Cluster, location: string, { id, time }: Manifest): Promise<void> {
+  try {
+    const reply = await cluster.call(['DURE.BACKUP', 'RECORD', time, location, id]);
+    if (reply instanceof ErrorReply) throw new TransferError(reply.text);
+  } catch (error) {
+    if (!(error instanceof TransferError)) throw error;
+    warn(`the backup is complete, but "dure status" and the metrics will not show it: ${error.message}`);
+  }
+}
+
+export function runList(request: RepositoryRequest): Promise<number> {
+  return withStore(request, async (store) => {
+    const backups: ListEntry[] = [];
+    for await (const { id, manifest, problems } of readCatalog(store, await listBackupIds(store)))
+      backups.push({ id, ...(manifest && summaryOf(manifest)), problems });
+    const { location } = store;
+    print(request, { location, backups }, formatList(location, backups, Date.now()));
+    return 0;
+  });
+}
+
+export function runVerify(request: RepositoryRequest, id: string | undefined): Promise<number> {
+  return withStore(request, async (store) => {
+    const result = await verifyBackups(store, id, (share) => showProgress(share, 'verified'));
+    const { location } = store;
+    print(request, { location, ...result }, formatVerification(location, result));
+    return result.backups.some(({ problems }) => problems.length > 0) ? EXIT.failed : 0;
+  });
+}
+
+export function runPrune(request: RepositoryRequest, rules: Omit<PruneOptions, 'warn'>): Promise<number> {
+  return withStore(request, async (store) => {
+    const result = await prune(store, { ...rules, warn });
+    const { location } = store;
+    print(
+      request,
+      { location, dryRun: rules.isDryRun, ...result },
+      formatPruned(location, result, rules.isDryRun),
+    );
+    return 0;
+  });
+}
+
+async function withStore(
+  request: RepositoryRequest,
+  use: (store: ObjectStore) => Promise<number>,
+): Promise<number> {
+  const store = await openStore(request.location, request.store);
+  try {
+    return await use(store);
+  } finally {
+    progress.clear();
+    store.close();
+  }
+}
+
+function showProgress(share: number, text: string): void {
+  progress.show(`${bar(share)} ${Math.floor(share * 100)}% ${text}`);
+}
+
+function warn(message: string): void {
+  progress.clear();
+  process.stderr.write(`dure: warning: ${message}\n`);
+}
+
+function print({ json }: RepositoryRequest, result: object, lines: readonly string[]): void {
+  progress.clear();
+  process.stdout.write(`${json ? JSON.stringify(result) : lines.join('\n')}\n`);
+}
