@@ -266,6 +266,10 @@ export class QuorumPath implements CommitPath {
       state.outcome = outcome;
       if (--left === 0) done();
     };
+    // Collections and siblings are sent only once they are durable here. If the other rows went ahead, a replica
+    // would hold half of a transaction.
+    const isLocalFirst =
+      states.length > 1 && states.some((state) => isCollectionWrite(state) || state.seen !== undefined);
     context.links.inOneFrame(() => {
       for (let at = 0; at < states.length; at++) {
         const state = states[at]!;
@@ -274,7 +278,15 @@ export class QuorumPath implements CommitPath {
         else if (collection !== undefined) this.#writeCollection(state, collection, onKeyDone);
         else {
           const { rowKey, policy, seen } = state;
-          const request = { rowKey, body, plan: this.#plan, policy, deadline: this.#deadline, seen };
+          const request = {
+            rowKey,
+            body,
+            plan: this.#plan,
+            policy,
+            deadline: this.#deadline,
+            seen,
+            isLocalFirst,
+          };
           new QuorumWrite(context, request, (error, progress) => onKeyDone(state, { error, progress })).start(
             true,
           );

@@ -91,6 +91,8 @@ export interface WriteRequest {
    * (`src/node/requests/batches/conditional-write.ts`).
    */
   readonly accepted?: AcceptedRow | undefined;
+  /** Make the row durable locally before sending it, as with `seen`, so that it travels with such rows of its batch. */
+  readonly isLocalFirst?: boolean;
 }
 
 export interface AcceptedRow {
@@ -109,6 +111,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   readonly #encodedRow: Row | undefined;
   readonly #accepted: AcceptedRow | undefined;
   readonly #over: Timestamp | undefined;
+  readonly #isLocalFirst: boolean;
   /** True while the row waits to become durable locally before it is sent. */
   #isHeldBack = false;
   readonly #policy: Policy;
@@ -134,6 +137,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     this.#rowKey = rowKey;
     this.#body = body;
     this.#seen = seen;
+    this.#isLocalFirst = seen !== undefined || request.isLocalFirst === true;
     this.#encodedRow = accepted?.row ?? row;
     this.#accepted = accepted;
     this.#over = over;
@@ -230,7 +234,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     if (row === undefined) return;
     this.#row = row;
     context.inFlight.add(this);
-    if (this.#seen !== undefined && plan.selfIsReplica) {
+    if (this.#isLocalFirst && plan.selfIsReplica) {
       this.#localWaiting = true;
       this.#isHeldBack = true;
       context.replica.merge(this.#rowKey, row, this, 'request', this.#over);
