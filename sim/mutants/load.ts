@@ -22,6 +22,7 @@ import { REPAIR_MUTANTS } from './repair.ts';
 import { REPLICA_MUTANTS } from './replica.ts';
 import { REQUEST_MUTANTS } from './requests.ts';
 import { SIBLING_MUTANTS } from './siblings.ts';
+import { SNAPSHOT_MUTANTS } from './snapshots.ts';
 import { TOPOLOGY_MUTANTS } from './topology.ts';
 import { TRACKING_MUTANTS } from './tracking.ts';
 import { USER_MUTANTS } from './users.ts';
@@ -43,6 +44,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CLIENT_MUTANTS,
   ...CLOCK_MUTANTS,
   ...COMMAND_MUTANTS,
+  ...SNAPSHOT_MUTANTS,
 ];
 
 const root = new URL('../../', import.meta.url).href;

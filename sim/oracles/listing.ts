@@ -3,6 +3,7 @@
  * the cluster is idle and all replicas are equal. Keys that are about to expire are skipped.
  */
 
+import { databaseOf } from '../../src/ring/databases.ts';
 import { rowKeyElement } from '../../src/rows/key.ts';
 import { compareRowTimestamp, isRowLive, type Row, rowExpireAt } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions } from '../../src/rows/siblings.ts';
@@ -36,7 +37,8 @@ export function checkListing(run: RunRecord): Finding[] {
       uncertain++;
       continue;
     }
-    if (live) certain++;
+    // The count is that of database 0.
+    if (live && databaseOf(name) === 0) certain++;
     if (kind === 'counter' && hasTwins(run.plan) && live !== run.scanned.has(twinOf(name))) {
       findings.push({ oracle: 'listing', text: `only one of ${name} and its twin exists` });
     }

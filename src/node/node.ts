@@ -445,6 +445,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#policyHandler.stop();
     this.#topologyHandler.stop();
     this.#snapshots.local.closeAll('the node is stopping');
+    this.#replica.snapshots.stop();
     this.#inFlight.expireAll();
     this.#links.leave();
     this.#links.flush();

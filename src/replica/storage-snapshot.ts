@@ -153,6 +153,7 @@ export class StorageSnapshots {
   /** Where the removal continues; undefined if nothing is left. An earlier run may have left pre-images. */
   #cleanupFrom: ByteString | undefined = preImagesFirst;
   #isCleaning = false;
+  #isStopped = false;
   #closedCount = 0;
 
   constructor(storage: Storage) {
@@ -187,6 +188,11 @@ export class StorageSnapshots {
     this.#closedCount++;
   }
 
+  /** Ends the removal, because storage is about to be closed. The next start continues it. */
+  stop(): void {
+    this.#isStopped = true;
+  }
+
   preserve(batch: readonly StorageWrite[]): void {
     for (const snapshot of this.#open.values()) snapshot.preserve(batch);
   }
@@ -194,7 +200,7 @@ export class StorageSnapshots {
   /** Deletes one page of the pre-images of closed snapshots. */
   cleanUp(): void {
     const from = this.#cleanupFrom;
-    if (from === undefined || this.#isCleaning) return;
+    if (from === undefined || this.#isCleaning || this.#isStopped) return;
     this.#isCleaning = true;
     const closedCount = this.#closedCount;
     const continueAt = (next: ByteString | undefined): void => {
@@ -207,7 +213,7 @@ export class StorageSnapshots {
       { from, to: preImagesEnd, limit: cleanupEntries, headsOnly: true },
       (error, entries) => {
         // After a read error the rest stays until the next snapshot ends, or the node restarts.
-        if (error !== undefined || entries.length === 0) return continueAt(undefined);
+        if (error !== undefined || entries.length === 0 || this.#isStopped) return continueAt(undefined);
         const id = idOf(entries[0]!.key);
         // Stored keys are below two bytes of 0xff.
         if (this.#open.has(id)) return continueAt(`${preImagesFirst}${id}\xff\xff`);

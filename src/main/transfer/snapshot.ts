@@ -106,7 +106,7 @@ async function* batchesOf(
     const keys = await new Promise<readonly SnapshotKey[] | undefined>((resolve, reject) => {
       reader.next((error, batch) => (error === undefined ? resolve(batch) : reject(error)));
     });
-    for (const [node, reason] of reader.dropped) {
+    for (const [node, reason] of reader.missing) {
       if (reported.has(node)) continue;
       reported.add(node);
       warn(

@@ -2,6 +2,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import type { Collection } from '../../rows/collection.ts';
 
 export interface SnapshotKey {
@@ -23,6 +24,8 @@ export interface SnapshotReader {
   readonly time: number;
   /** The share of the slots that has been delivered, from 0 to 1. */
   readonly progress: number;
+  /** The members that take no part, or no longer, with the reasons. */
+  readonly missing: ReadonlyMap<NodeId, string>;
   /**
    * Delivers the next batch of keys, possibly empty, or undefined at the end. A batch is valid until the next call.
    * `done` may be called before this returns.

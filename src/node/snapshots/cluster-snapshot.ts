@@ -11,11 +11,12 @@ import { rowKeySlot } from '../../rows/key.ts';
 import type { SnapshotKey, SnapshotReader } from '../api/snapshot.ts';
 import { KeyAssembler, type PartStore } from './key-assembler.ts';
 import type { OpenedSnapshot } from './opening.ts';
-import { coverageError, PartitionReader } from './partition-reader.ts';
+import { coverageError, PartitionReader, unreadableReason } from './partition-reader.ts';
 
 /** How often the owner calls `renew`, in milliseconds. */
 export const RENEW_INTERVAL_MS = 2000;
 const partitionsAhead = 6;
+const pageRowsDefault = 1024;
 
 type KeysDone = Parameters<SnapshotReader['next']>[0];
 
@@ -29,6 +30,9 @@ export class ClusterSnapshot implements SnapshotReader {
   readonly #opened: OpenedSnapshot;
   readonly #parts: PartStore;
   readonly #assembler: KeyAssembler;
+  readonly #pageRows: number;
+  /** Replicas that serve no reads of some partition, or that the reader did not know of. */
+  readonly #unread: Map<NodeId, string> = new Map();
   readonly #ahead: ReadAhead[] = [];
   #nextPartition = 0;
   /** The page being assembled, and the index of its next row. */
@@ -40,11 +44,18 @@ export class ClusterSnapshot implements SnapshotReader {
   /** The size of the merged rows so far. */
   bytesRead = 0;
 
-  constructor(opened: OpenedSnapshot, parts: PartStore) {
+  constructor(opened: OpenedSnapshot, parts: PartStore, pageRows: number = pageRowsDefault) {
+    this.#pageRows = pageRows;
     this.#opened = opened;
     this.#parts = parts;
     this.#assembler = new KeyAssembler(opened.wall, opened.flushes, parts);
-    for (const partition of opened.replicas.keys()) this.#failure ??= coverageError(opened, partition);
+    for (const [partition, replicas] of opened.replicas.entries()) {
+      this.#failure ??= coverageError(opened, partition);
+      for (const node of replicas) {
+        const reason = unreadableReason(opened, partition, node);
+        if (reason !== undefined) this.#unread.set(node, reason);
+      }
+    }
   }
 
   get time(): number {
@@ -60,9 +71,8 @@ export class ClusterSnapshot implements SnapshotReader {
     return this.#failure;
   }
 
-  /** The members that take no part, or no longer, with the reasons. */
-  get dropped(): ReadonlyMap<NodeId, string> {
-    return this.#opened.participants.dropped;
+  get missing(): ReadonlyMap<NodeId, string> {
+    return new Map([...this.#unread, ...this.#opened.participants.dropped]);
   }
 
   /** The first slot that may still be read. */
@@ -104,7 +114,10 @@ export class ClusterSnapshot implements SnapshotReader {
 
   #readAhead(): void {
     while (this.#ahead.length < partitionsAhead && this.#nextPartition < this.#opened.replicas.length) {
-      const ahead = { reader: new PartitionReader(this.#opened, this.#nextPartition++), rows: undefined };
+      const ahead = {
+        reader: new PartitionReader(this.#opened, this.#nextPartition++, this.#pageRows),
+        rows: undefined,
+      };
       this.#ahead.push(ahead);
       this.#read(ahead);
     }

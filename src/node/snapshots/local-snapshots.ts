@@ -102,7 +102,8 @@ export class LocalSnapshots {
   }
 
   #start(id: ByteString, holdMs: number): void {
-    const { replica, now } = this.#context;
+    const { replica, inFlight, now } = this.#context;
+    if (inFlight.closed) throw new CodedError('unavailable', 'none', 'the node is stopping');
     if (this.#open.has(id)) throw new CodedError('invalid', 'none', 'the snapshot is already open');
     if (this.#open.size >= snapshotsMax) {
       const message = `${snapshotsMax} snapshots are open; an abandoned one ends within ${LEASE_MS / 1000} s`;
@@ -237,8 +238,9 @@ export class LocalSnapshots {
   tick(now: number): void {
     const { replica } = this.#context;
     for (const [id, snapshot] of this.#open) {
-      if (now >= snapshot.leaseUntil || snapshot.storage.failure !== undefined)
-        this.#close(id, 'its lease expired');
+      if (now >= snapshot.leaseUntil) this.#close(id, 'its lease expired');
+      // Its space is freed at once, and the reader still learns the cause.
+      else if (snapshot.storage.failure !== undefined) replica.snapshots.close(id, 'it failed');
       // A hold that delays no write may continue, so a slow reader succeeds on an idle node.
       else if (now >= snapshot.holdUntil && replica.hasUnsubmittedWrites && this.#endHold(snapshot))
         snapshot.isHoldBroken = true;

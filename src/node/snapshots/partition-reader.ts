@@ -19,8 +19,6 @@ import { decodePage, digestOf } from './codec.ts';
 import type { OpenedSnapshot } from './opening.ts';
 import type { Ask } from './participants.ts';
 
-const pageRows = 1024;
-
 export type RowsDone = (error: CodedError | undefined, rows: readonly StorageEntry[]) => void;
 
 /** A range of one node's storage that holds rows of the partition: its own, or hints for one member. */
@@ -32,6 +30,7 @@ interface Source {
 export class PartitionReader {
   readonly #snapshot: OpenedSnapshot;
   readonly #partition: number;
+  readonly #pageRows: number;
   readonly #to: RowKey;
   readonly #pendingRows: readonly StorageEntry[];
   /** The first row key that has not been delivered. */
@@ -42,8 +41,9 @@ export class PartitionReader {
    */
   #required: readonly NodeId[] = [];
 
-  constructor(snapshot: OpenedSnapshot, partition: number) {
+  constructor(snapshot: OpenedSnapshot, partition: number, pageRows: number) {
     this.#snapshot = snapshot;
+    this.#pageRows = pageRows;
     this.#partition = partition;
     const slots = SLOT_COUNT / snapshot.replicas.length;
     const [from, to] = [slotStart(partition * slots), slotStart((partition + 1) * slots)];
@@ -66,20 +66,23 @@ export class PartitionReader {
       return;
     }
     const [first, ...others] = replicas;
-    participants.ask([this.#ask('read', { node: first!, prefix: '' }, this.#to, pageRows)], ([reply]) => {
-      if (reply === undefined) return this.next(done);
-      const page = decodePage(reply);
-      const asks = others.map((node) =>
-        this.#ask('digest', { node, prefix: '' }, page.end, page.entries.length + 1),
-      );
-      const isIntact = page.entries.every(({ key, value }) => isRowIntact(key, value));
-      participants.ask(asks, (digests) => {
-        if (digests.includes(undefined)) return this.next(done);
-        const digest = digestOf(page.entries);
-        const differing = others.filter((_, at) => !isIntact || !equalBytes(digests[at]!, digest));
-        this.#complete(page, isIntact, replicas, differing, done);
-      });
-    });
+    participants.ask(
+      [this.#ask('read', { node: first!, prefix: '' }, this.#to, this.#pageRows)],
+      ([reply]) => {
+        if (reply === undefined) return this.next(done);
+        const page = decodePage(reply);
+        const asks = others.map((node) =>
+          this.#ask('digest', { node, prefix: '' }, page.end, page.entries.length + 1),
+        );
+        const isIntact = page.entries.every(({ key, value }) => isRowIntact(key, value));
+        participants.ask(asks, (digests) => {
+          if (digests.includes(undefined)) return this.next(done);
+          const digest = digestOf(page.entries);
+          const differing = others.filter((_, at) => !isIntact || !equalBytes(digests[at]!, digest));
+          this.#complete(page, isIntact, replicas, differing, done);
+        });
+      },
+    );
   }
 
   #ask(type: 'read' | 'digest', { node, prefix }: Source, to: RowKey, limit: number): Ask {
@@ -108,13 +111,12 @@ export class PartitionReader {
       views.get(node)!.hintTargets.map((target) => ({ node, prefix: hintKey(target, '') })),
     );
     const sources = [...differing.map((node) => ({ node, prefix: '' })), ...hints];
-    // One row more than the first replica's page usually covers the same range.
-    const asks = sources.map((source) => this.#ask('read', source, page.end, 2 * pageRows));
+    const asks = sources.map((source) => this.#ask('read', source, page.end, 2 * this.#pageRows));
     participants.ask(asks, (replies) => {
       // A node may also have been dropped because of another partition.
       if (replies.includes(undefined) || this.#outdatedError() !== undefined) return this.next(done);
       const pages = [page, ...replies.map((reply) => decodePage(reply!))];
-      const end = pages.reduce((least, other) => (other.end < least ? other.end : least), page.end);
+      const end = pages.map((each) => each.end).sort()[0]!;
       const inRange = ({ key }: StorageEntry): boolean => key >= this.from && key < end;
       const ofReplicas = pages.slice(0, 1 + differing.length).map(({ entries }) => entries.filter(inRange));
       const hinted = pages.slice(1 + differing.length).flatMap(({ entries }) => entries.filter(inRange));
@@ -188,9 +190,21 @@ function replicasNeeded(n: number): number {
   return Math.ceil(n / 2);
 }
 
-function readableReplicas({ replicas, views, participants }: OpenedSnapshot, partition: number): NodeId[] {
-  return replicas[partition]!.filter(
-    (node) => !participants.dropped.has(node) && views.get(node)?.isReady[partition],
+/** Returns why a replica's rows of a partition cannot be read, or undefined if they can. */
+export function unreadableReason(
+  { views, participants }: OpenedSnapshot,
+  partition: number,
+  node: NodeId,
+): string | undefined {
+  const view = views.get(node);
+  if (participants.dropped.has(node)) return participants.dropped.get(node);
+  if (view === undefined) return 'it has just joined';
+  return view.isReady[partition] ? undefined : 'it is starting or rebuilding';
+}
+
+function readableReplicas(snapshot: OpenedSnapshot, partition: number): NodeId[] {
+  return snapshot.replicas[partition]!.filter(
+    (node) => unreadableReason(snapshot, partition, node) === undefined,
   );
 }
 
@@ -200,10 +214,9 @@ export function coverageError(snapshot: OpenedSnapshot, partition: number): Code
   const readable = readableReplicas(snapshot, partition);
   const needed = replicasNeeded(all.length);
   if (readable.length >= needed) return undefined;
-  const reasonOf = (node: NodeId): string =>
-    snapshot.participants.dropped.get(node) ??
-    (snapshot.views.has(node) ? 'starting or rebuilding' : 'unknown member');
-  const reasons = all.filter((node) => !readable.includes(node)).map((node) => `${node}: ${reasonOf(node)}`);
+  const reasons = all
+    .filter((node) => !readable.includes(node))
+    .map((node) => `${node}: ${unreadableReason(snapshot, partition, node)}`);
   const message = `a snapshot needs ${needed} of the ${all.length} replicas of each partition, and only ${readable.length} of partition ${partition} can be read (${reasons.join('; ')})`;
   return new CodedError('quorum-unreachable', 'none', message);
 }

@@ -1,0 +1,215 @@
+/**
+ * Snapshots under faults (P12). Clients send numbered transactions, and snapshots are read meanwhile, by a simulated
+ * `dure backup` or through a node. Transaction k adds k to two sets of one database, and sets the string `item k`.
+ *
+ * A snapshot must contain every transaction that was acknowledged before it began, and before any that it contains was
+ * sent. It must contain none in part, and none that was sent after it was opened.
+ */
+
+import { byteString } from '../src/base/bytes.ts';
+import { CodedError } from '../src/base/errors.ts';
+import { Prng } from '../src/base/prng.ts';
+import type { SnapshotKey, SnapshotReader } from '../src/node/api/snapshot.ts';
+import { ClusterSnapshot } from '../src/node/snapshots/cluster-snapshot.ts';
+import { MemoryPartStore } from '../src/node/snapshots/key-assembler.ts';
+import { openSnapshot } from '../src/node/snapshots/opening.ts';
+import type { SnapshotSend } from '../src/node/snapshots/participants.ts';
+import { ErrorReply } from '../src/resp/value.ts';
+import type { Cluster } from './cluster.ts';
+import { hasDataLoss } from './faults.ts';
+import { isLinearizablePlan, type Plan } from './plan.ts';
+import { sendPipeline } from './resp.ts';
+import type { RunExtension } from './run.ts';
+import type { Micros, Schedule } from './schedule.ts';
+
+const databases = [2, 3, 4];
+const transactionsMax = 120;
+const replyTimeoutUs = 500_000;
+
+interface Transaction {
+  readonly database: number;
+  readonly sentAt: Micros;
+  acknowledgedAt: Micros;
+}
+
+/** What a snapshot holds of each transaction: the names of its keys, without the number. */
+type Contents = Map<number, string[]>;
+
+export class Backups implements RunExtension {
+  /** The snapshots that were read to their end, and how many of those lacked a node. */
+  completed = 0;
+  completedWithoutNode = 0;
+  readonly #plan: Plan;
+  readonly #random: Prng;
+  readonly #transactions: Transaction[] = [];
+  readonly #findings: string[] = [];
+  readonly #untilUs: Micros;
+  #cluster!: Cluster;
+  #schedule!: Schedule;
+
+  /** @param plan without flushes, which would delete the transactions */
+  constructor(plan: Plan) {
+    this.#plan = plan;
+    this.#random = new Prng(plan.seed ^ 0xbac);
+    this.#untilUs = (300 + Math.max(1000, ...plan.ops.map(({ atMs }) => atMs))) * 1000;
+  }
+
+  begin(cluster: Cluster, schedule: Schedule): void {
+    this.#cluster = cluster;
+    this.#schedule = schedule;
+    this.#repeat(this.#untilUs / transactionsMax, () => this.#transact());
+    this.#repeat(250_000, () => this.#snapshot(this.#random.chance(0.3)));
+  }
+
+  #repeat(meanUs: Micros, action: () => void): void {
+    this.#schedule.after(this.#random.between(1, Math.round(2 * meanUs)), () => {
+      if (this.#schedule.now > this.#untilUs) return;
+      action();
+      this.#repeat(meanUs, action);
+    });
+  }
+
+  #transact(): void {
+    const machine = this.#random.pick(this.#cluster.present);
+    if (!machine.ready) return;
+    const database = this.#random.pick(databases);
+    const transaction = { database, sentAt: this.#schedule.now, acknowledgedAt: Infinity };
+    const number = String(this.#transactions.push(transaction) - 1);
+    const writes = [
+      ['SADD', 'first', number],
+      ['SET', `item ${number}`, number],
+      ['SADD', 'last', number],
+    ];
+    const commands = [['SELECT', String(database)], ['MULTI'], ...writes, ['EXEC']];
+    this.#cluster.input(machine, (node) => {
+      const done = (replies: readonly unknown[]): void => {
+        const results = replies.at(-1);
+        if (Array.isArray(results) && !results.some((reply) => reply instanceof ErrorReply))
+          transaction.acknowledgedAt = this.#schedule.now;
+      };
+      sendPipeline(node, [{ commands, done }]);
+    });
+  }
+
+  /** The connections of `dure backup`: slow and uneven, with a timeout. */
+  readonly #send: SnapshotSend = (id, request, done) => {
+    let isAnswered = false;
+    const answer: typeof done = (error, reply) => {
+      if (!isAnswered) {
+        isAnswered = true;
+        done(error, reply);
+      }
+    };
+    const delay = (): Micros => this.#random.between(50, this.#random.chance(0.05) ? 40_000 : 2000);
+    const fail = (): void => answer(new CodedError('unavailable', 'none', 'no reply'), undefined);
+    this.#schedule.after(replyTimeoutUs, fail);
+    this.#schedule.after(delay(), () => {
+      const machine = this.#cluster.machines.find((each) => each.id === id)!;
+      if (!machine.ready) return fail();
+      this.#cluster.input(machine, (node) =>
+        node.snapshotRequest(id, request, (error, reply) =>
+          this.#schedule.after(delay(), () => answer(error, reply)),
+        ),
+      );
+    });
+  };
+
+  #snapshot(isThroughNode: boolean, onEnd: (error: CodedError | undefined) => void = () => {}): void {
+    const beganAt = this.#schedule.now;
+    const read = (reader: SnapshotReader, run: (step: () => void) => void): void => {
+      const openedAt = this.#schedule.now;
+      const contents: Contents = new Map();
+      const next = (): void =>
+        reader.next((error, keys) => {
+          for (const key of keys ?? []) this.#collect(key, contents);
+          if (keys !== undefined) return this.#schedule.after(0, () => run(next));
+          reader.close();
+          if (error === undefined) this.#verify(contents, beganAt, openedAt, reader.missing.size);
+          onEnd(error);
+        });
+      next();
+    };
+    if (isThroughNode) {
+      const machine = this.#random.pick(this.#cluster.present);
+      const { incarnation } = machine;
+      const run = (step: () => void): void => {
+        if (machine.incarnation === incarnation) this.#cluster.input(machine, step);
+      };
+      if (!machine.ready) return;
+      this.#cluster.input(machine, (node) =>
+        node.readSnapshot((error, reader) => (reader === undefined ? onEnd(error) : read(reader, run))),
+      );
+      return;
+    }
+    const nodes = this.#cluster.topology?.members.map(({ id }) => id) ?? [];
+    openSnapshot({ nodes, send: this.#send, random: this.#random }, (error, opened) => {
+      if (opened === undefined) return onEnd(error);
+      // Small pages, so that a slot takes several and nodes fail in between.
+      const pageRows = this.#random.pick([4, 16, 1024]);
+      read(new ClusterSnapshot(opened, new MemoryPartStore(Infinity), pageRows), (step) => step());
+    });
+  }
+
+  #collect({ database, key, content }: SnapshotKey, contents: Contents): void {
+    if (!databases.includes(database)) return;
+    const numbers = content instanceof Uint8Array ? [byteString(content)] : content.names();
+    for (const number of numbers.map(Number)) {
+      if (this.#transactions[number]?.database !== database)
+        this.#findings.push(
+          `a snapshot has ${number} in ${key} of database ${database}, where it was never written`,
+        );
+      contents.set(number, [...(contents.get(number) ?? []), key.split(' ')[0]!]);
+    }
+  }
+
+  /** @param missing the number of nodes that the snapshot could not read */
+  #verify(contents: Contents, beganAt: Micros, openedAt: Micros, missing: number): void {
+    const plan = this.#plan;
+    const report = (text: string): void => {
+      this.#findings.push(`P12: the snapshot of ${beganAt / 1000} ms, without ${missing} nodes, ${text}`);
+    };
+    this.completed++;
+    if (missing > 0) this.completedWithoutNode++;
+    // A disk that lost data counts as one more missing copy.
+    const copiesMissing = missing + (hasDataLoss(plan) ? 1 : 0);
+    const hasAllAcknowledged = copiesMissing < plan.w || (isLinearizablePlan(plan) && !hasDataLoss(plan));
+    let latestSentAt = beganAt;
+    for (const number of contents.keys())
+      latestSentAt = Math.max(latestSentAt, this.#transactions[number]!.sentAt);
+    if (latestSentAt > openedAt) report('has a transaction that was sent after it was opened');
+    for (const [number, { acknowledgedAt }] of this.#transactions.entries()) {
+      const found = contents.get(number) ?? [];
+      if (found.length === 3) continue;
+      if (hasAllAcknowledged && acknowledgedAt < latestSentAt)
+        report(`has only [${found}] of transaction ${number}, acknowledged at ${acknowledgedAt / 1000} ms`);
+      else if (
+        found.length > 0 &&
+        (copiesMissing === 0 || isLinearizablePlan(plan) || (hasAllAcknowledged && acknowledgedAt < Infinity))
+      )
+        report(`has only [${found}] of transaction ${number}`);
+    }
+  }
+
+  /** After recovery a snapshot must succeed, and its pre-images and those of all others must be removed. */
+  check(): readonly string[] {
+    const schedule = this.#schedule;
+    const runUntil = (isDone: () => boolean, forUs: Micros): boolean => {
+      const deadline = schedule.now + forUs;
+      while (!isDone() && schedule.now < deadline) schedule.runUntil(schedule.now + 1_000_000);
+      return isDone();
+    };
+    const isClean = (): boolean =>
+      this.#cluster.present.every(
+        ({ disk }) => ![...disk.entries()].some(([key]) => key.startsWith('\xffsnapshot')),
+      );
+    if (!runUntil(isClean, 70_000_000))
+      this.#findings.push('pre-images remain after every lease has expired');
+    let result: string | undefined;
+    this.#snapshot(false, (error) => {
+      result = error?.message ?? '';
+    });
+    runUntil(() => result !== undefined, 30_000_000);
+    if (result !== '') this.#findings.push(`after recovery a snapshot failed: ${result ?? 'it never ended'}`);
+    return this.#findings;
+  }
+}

@@ -1,0 +1,50 @@
+/** Mutants of snapshots that lose an acknowledged write or show half a transaction (`sim/backups.ts`). */
+
+import type { Mutant } from './mutant.ts';
+
+const reader = 'src/node/snapshots/partition-reader.ts';
+
+export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'snapshot-without-hold',
+    description: 'each node starts its snapshot at another instant',
+    patches: [
+      {
+        file: 'src/node/snapshots/local-snapshots.ts',
+        original: 'replica.snapshots.holds.add(storage);',
+        mutated: '',
+      },
+    ],
+  },
+  {
+    name: 'snapshot-without-pre-images',
+    description: 'a snapshot shows later writes',
+    patches: [{ file: 'src/replica/replica.ts', original: 'this.snapshots.preserve(batch);', mutated: ';' }],
+  },
+  {
+    name: 'snapshot-of-one-replica',
+    description: 'a snapshot ignores the rows that only later replicas hold',
+    patches: [{ file: reader, original: '!equalBytes(digests[at]!, digest)', mutated: 'false' }],
+  },
+  {
+    name: 'snapshot-without-hints',
+    description: 'a snapshot misses writes that only fallback nodes hold',
+    patches: [{ file: reader, original: 'isFullHint(value)', mutated: 'false' }],
+  },
+  {
+    name: 'snapshot-without-records',
+    description: 'a snapshot misses committed writes that are not applied yet',
+    patches: [{ file: reader, original: '...this.#pendingRows.filter(inRange)', mutated: '' }],
+  },
+  {
+    name: 'string-ahead-of-collection',
+    description: "a transaction's strings are sent before its collections are durable",
+    patches: [
+      {
+        file: 'src/node/requests/quorum/quorum-write.ts',
+        original: 'request.isLocalFirst === true',
+        mutated: 'false',
+      },
+    ],
+  },
+];
