@@ -9,7 +9,7 @@ import { RdbError } from '../../commands/dump/rdb.ts';
 import type { Cluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
 import type { Endpoint } from '../transfer/resp-connection.ts';
-import { LinearizableConnections } from './linearizable-connections.ts';
+import { PipelineSender } from './pipeline-sender.ts';
 import { Replica, type Synchronization } from './replica.ts';
 import { addressOf, type ReplicationPosition } from './replication-link.ts';
 import { SourceClient } from './source-client.ts';
@@ -68,11 +68,11 @@ export class Follower {
       this.#warnings.add(message);
       warn(message);
     };
-    const connections = new LinearizableConnections(cluster, warnOnce);
-    const unknownWrites = new UnknownWrites(cluster, connections);
+    const sender = new PipelineSender(cluster, warnOnce);
+    const unknownWrites = new UnknownWrites(cluster, sender);
     this.#options = options;
     this.#replica = new Replica(source, warn);
-    this.#context = { cluster, keys, connections, unknownWrites, source: new SourceClient(source), warnOnce };
+    this.#context = { cluster, keys, sender, unknownWrites, source: new SourceClient(source), warnOnce };
   }
 
   get state(): FollowerState {
@@ -127,7 +127,7 @@ export class Follower {
       this.#isStopped = true;
       this.#replica.stop(new Error('the follower has stopped'));
       this.#context.source.close();
-      this.#context.connections.close();
+      this.#context.sender.close();
     }
   }
 

@@ -19,7 +19,7 @@ import {
 } from '../transfer/resp-connection.ts';
 import { Spool } from './spool.ts';
 
-/** PSYNC is unknown, renamed or not permitted. The message is the source's reply. */
+/** PSYNC is unknown, renamed or not permitted. */
 export class ReplicationRefused extends Error {
   override readonly name = 'ReplicationRefused';
 }
@@ -89,7 +89,7 @@ export class ReplicationLink {
     await this.#logIn();
     const capabilities = await this.#call(['REPLCONF', 'capa', 'eof', 'capa', 'psync2']);
     // Without REPLCONF ACK, the master would drop the link.
-    if (capabilities !== '+OK' && from !== 'rdb-only') throw new ReplicationRefused(capabilities.slice(1));
+    if (capabilities !== '+OK' && from !== 'rdb-only') throw this.#refusal(capabilities);
     // Masters that lack these options reply with an error. Valkey chooses its RDB format by the version.
     await this.#call(['REPLCONF', 'version', '9.0.0']);
     if (from === 'rdb-only') await this.#call(['REPLCONF', 'rdb-only', '1']);
@@ -99,7 +99,7 @@ export class ReplicationLink {
     const full = /^\+FULLRESYNC (\w{40}) (\d{1,15})$/.exec(reply);
     if (full !== null) return { isFull: true, id: full[1]!, offset: Number(full[2]) };
     const partial = /^\+CONTINUE(?: (\w{40}))?$/.exec(reply);
-    if (partial === null || typeof from === 'string') throw new ReplicationRefused(reply.slice(1));
+    if (partial === null || typeof from === 'string') throw this.#refusal(reply);
     return { isFull: false, id: partial[1] ?? from.id, offset: from.offset };
   }
 
@@ -164,6 +164,11 @@ export class ReplicationLink {
     throw this.#loginError(reply.slice(1).split(' ')[0]!);
   }
 
+  #refusal(reply: string): ReplicationRefused {
+    const reason = reply.replace(/^-/, '').trim().slice(0, 200);
+    return new ReplicationRefused(`${addressOf(this.#source)} refuses replication (${reason}).`);
+  }
+
   #loginError(code: string): TransferError {
     return new TransferError(
       `the source ${addressOf(this.#source)} rejected the login (${code}); check its user and password`,
@@ -195,7 +200,7 @@ export class ReplicationLink {
         if (end > 0) return line.replace(/\r?\n$/, '');
         onWaiting?.();
       } else if (this.#unread.length > lineBytesMax) {
-        throw new ReplicationRefused('its reply is not in the Redis protocol');
+        throw this.#refusal('its reply is not in the Redis protocol');
       } else {
         await this.#fill();
       }

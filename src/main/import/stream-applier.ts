@@ -12,7 +12,7 @@ import { TransferError } from '../transfer/errors.ts';
 import { ExpiryProbes } from './expiry-probes.ts';
 import { applyFunctionCommand } from './function-commands.ts';
 import { type DatabaseKey, KeyLedger } from './key-ledger.ts';
-import type { LinearizableConnections } from './linearizable-connections.ts';
+import type { PipelineSender } from './pipeline-sender.ts';
 import type { Synchronization } from './replica.ts';
 import type { SourceClient } from './source-client.ts';
 import { type StreamCommand, StreamParser } from './stream-parser.ts';
@@ -22,7 +22,7 @@ import { WriteBatch } from './write-batch.ts';
 
 export interface ApplierContext {
   readonly cluster: Cluster;
-  readonly connections: LinearizableConnections;
+  readonly sender: PipelineSender;
   readonly source: SourceClient;
   readonly keys: {
     copy(keys: readonly DatabaseKey[]): Promise<readonly number[]>;
@@ -172,7 +172,7 @@ export class StreamApplier {
 
   async #applyBatch(commands: readonly StreamCommand[]): Promise<void> {
     if (commands.length === 0) return;
-    const { cluster, connections, unknownWrites } = this.#context;
+    const { cluster, sender, unknownWrites } = this.#context;
     const known = commands.map((command) => writesOf(command, this.#synchronization.timeline));
     const foreign = await this.#foreignWrites(commands.filter((_, at) => known[at] === undefined));
 
@@ -186,7 +186,7 @@ export class StreamApplier {
       }
     }
     const startedAt = performance.now();
-    const results = await Promise.all(batch.pipelines().map((pipeline) => connections.send(pipeline)));
+    const results = await Promise.all(batch.pipelines().map((pipeline) => sender.send(pipeline)));
     const now = performance.now();
     for (const key of batch.settle(results, now - startedAt)) {
       this.#ledger.markDirty(key, now + UNKNOWN_WRITE_DELAY_MS);

@@ -1,9 +1,9 @@
 /**
  * Keeps a write with an unknown outcome from taking effect after its key has been copied.
  *
- * The copy waits until the write's request has timed out on every node. A transaction in the key's slot then makes
- * the slot's leader commit or discard any record that is in doubt. In case a stalled node executes the write later
- * still, the key is copied once more at the cut-over.
+ * The copy waits for longer than a request lasts by default. A transaction in the key's slot then makes the slot's
+ * leader commit or discard any record that is in doubt. In case a stalled node executes the write later still, the
+ * key is copied once more at the cut-over.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,7 +13,7 @@ import type { Cluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
 import type { Argument } from '../transfer/resp-connection.ts';
 import { type DatabaseKey, idOf, keyOfId } from './key-ledger.ts';
-import type { LinearizableConnections } from './linearizable-connections.ts';
+import type { PipelineSender } from './pipeline-sender.ts';
 import { slotOfKey } from './write-batch.ts';
 
 /** Three times the default `limits.requestTimeoutMs`. */
@@ -26,16 +26,16 @@ const retryForMs = 60_000;
 
 export class UnknownWrites {
   readonly #cluster: Cluster;
-  readonly #connections: LinearizableConnections;
+  readonly #sender: PipelineSender;
   /** The ids of the keys to copy once more, oldest first. */
   readonly #remembered = new Set<string>();
   #rememberedBytes = 0;
   /** By key id, the time from which the write can be resolved. */
   readonly #unresolved = new Map<string, number>();
 
-  constructor(cluster: Cluster, connections: LinearizableConnections) {
+  constructor(cluster: Cluster, sender: PipelineSender) {
     this.#cluster = cluster;
-    this.#connections = connections;
+    this.#sender = sender;
   }
 
   /** Returns the keys that no longer fit, which must get their second copy now. */
@@ -86,7 +86,7 @@ export class UnknownWrites {
     const { database } = keys[0]!;
     const node = this.#cluster.nodeOfSlot(slotOfKey(keys[0]!));
     const commands = keys.flatMap(({ key }): Argument[][] => [['MULTI'], ['EXISTS', bytesOf(key)], ['EXEC']]);
-    const replies = await this.#connections.send({ node, database, commands });
+    const replies = await this.#sender.send({ node, database, commands });
     if (typeof replies === 'string') return `node ${node} does not answer`;
     let problem: string | undefined;
     for (const [at, key] of keys.entries()) {

@@ -1,22 +1,19 @@
-/**
- * The follower's connections to Dure, one per node and database. They override the keys' policies: a weaker policy
- * can lose an increment without an error while a node fails, and a prefix's default TTL would expire keys that
- * the source keeps.
- */
+/** Sends the follower's pipelines to Dure, over one linearizable connection per node and database. It never retries. */
 
 import { ErrorReply } from '../../resp/value.ts';
 import { type Cluster, PermissionError } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
 import { ConnectionError, type RespConnection } from '../transfer/resp-connection.ts';
+import { linearizableCluster } from './linearizable-cluster.ts';
 import type { Pipeline, PipelineResult } from './write-batch.ts';
 
-export class LinearizableConnections {
+export class PipelineSender {
   readonly #cluster: Cluster;
   readonly #warn: (message: string) => void;
   readonly #connections = new Map<string, RespConnection>();
 
   constructor(cluster: Cluster, warn: (message: string) => void) {
-    this.#cluster = cluster;
+    this.#cluster = linearizableCluster(cluster);
     this.#warn = warn;
   }
 
@@ -55,15 +52,13 @@ export class LinearizableConnections {
     const known = this.#connections.get(name);
     if (known?.isOpen) return known;
     const connection = await this.#cluster.connect(node);
-    const select = database === 0 ? [] : [['SELECT', database]];
-    const replies = await connection.pipeline([['DURE.CONSISTENCY', 'PC/EC', 'LWW', 'TTL=0'], ...select]);
-    const error = replies.find((reply) => reply instanceof ErrorReply);
-    if (error === undefined) {
+    const reply = database === 0 ? undefined : await connection.call(['SELECT', database]);
+    if (!(reply instanceof ErrorReply)) {
       this.#connections.set(name, connection);
       return connection;
     }
     connection.close();
-    if (error.code === 'NOPERM') throw new PermissionError(error, this.#cluster.user);
-    throw new TransferError(`node ${node} rejected a connection for following: ${error.text}`);
+    if (reply.code === 'NOPERM') throw new PermissionError(reply, this.#cluster.user);
+    throw new TransferError(`cannot select database ${database}: ${reply.text}`);
   }
 }
