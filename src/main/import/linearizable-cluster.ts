@@ -22,6 +22,7 @@ export function linearizableCluster(cluster: Cluster): Cluster {
   return {
     name: cluster.name,
     user: cluster.user,
+    replicas: cluster.replicas,
     get nodes() {
       return cluster.nodes;
     },
