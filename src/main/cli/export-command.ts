@@ -1,7 +1,58 @@
 /** The options of `dure export`. */
 
-import { Command } from 'commander';
+import { Command, InvalidArgumentError } from 'commander';
+import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { bytes } from '../config/values.ts';
+import { runTransfer } from '../transfer/errors.ts';
+import { addSeedOptions, type ParsedOptions, seedOptionsOf } from './options.ts';
+
+function parseDatabase(text: string): number {
+  if (/^\d+$/.test(text) && Number(text) < DATABASE_COUNT) return Number(text);
+  throw new InvalidArgumentError(`Expected a number from 0 to ${DATABASE_COUNT - 1}.`);
+}
+
+function parseRate(text: string): number {
+  const rate = bytes(1024).read(text);
+  if (rate !== undefined) return rate;
+  throw new InvalidArgumentError('Expected a size of at least 1KiB, such as 20MiB.');
+}
+
+interface Flags {
+  readonly for?: string;
+  readonly database?: number;
+  readonly rate?: number;
+  readonly dropFieldExpiry?: true;
+  readonly functions: boolean;
+  readonly force?: true;
+}
 
 export function exportCommand(): Command {
-  return new Command('export').description('write all keys to one RDB file');
+  const command = new Command('export')
+    .description('write all keys to one RDB file')
+    .argument('<file>', 'the file to create, or - for standard output')
+    .option(
+      '--for <server-version>',
+      'the server that will load the file, such as redis-7.4 or valkey-9.0; by default Redis 7.2 or later, or Valkey',
+    )
+    .option('--database <number>', 'export only this database', parseDatabase)
+    .option('--rate <size>', 'read at most this much per second, such as 20MiB', parseRate)
+    .option('--drop-field-expiry', 'keep hash fields without their expiry if the server has no field expiry')
+    .option('--no-functions', 'leave out the function libraries')
+    .option('--force', 'replace the file if it exists');
+  return addSeedOptions(command).action(async (file: string) => {
+    const flags = command.opts<Flags>();
+    const { runExport } = await import('../export/export.ts');
+    await runTransfer(() =>
+      runExport({
+        seeds: seedOptionsOf(command.opts<ParsedOptions>()),
+        file,
+        server: flags.for,
+        database: flags.database,
+        bytesPerSecond: flags.rate,
+        dropsFieldExpiry: flags.dropFieldExpiry === true,
+        withFunctions: flags.functions,
+        mayReplace: flags.force === true,
+      }),
+    );
+  });
 }
