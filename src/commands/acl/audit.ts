@@ -4,7 +4,7 @@
  *
  * | `log.audit` | Records |
  * |-------------|---------|
- * | `changes`   | changes to users, policies, members, settings and functions; FLUSHALL and FLUSHDB; failed logins |
+ * | `changes`   | changes to users, policies, members, settings and functions; FLUSHALL and FLUSHDB; snapshots; failed logins |
  * | `writes`    | the above, and every command that writes keys |
  * | `all`       | the above, and every command that reads keys |
  */
@@ -22,6 +22,7 @@ export type AuditLevel = (typeof AUDIT_LEVELS)[number];
 const adminCommands: ReadonlySet<string> = new Set([
   ...['acl|setuser', 'acl|deluser', 'dure.policy|set', 'dure.policy|unset', 'config|set', 'client|kill'],
   ...['flushall', 'flushdb', 'function|load', 'function|delete', 'function|flush', 'function|restore'],
+  'sync',
 ]);
 
 const namesMax = 10;

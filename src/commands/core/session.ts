@@ -8,6 +8,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { RequestOptions, WriteProgress } from '../../node/api/api.ts';
 import { REQUEST_DEFAULTS } from '../../node/api/api.ts';
+import type { LogFields } from '../../ports/log.ts';
 import { type Account, OWNER } from '../../users/account.ts';
 import type { WatchedKey } from '../transactions/codec.ts';
 import { ConnectionGate } from './connection-gate.ts';
@@ -23,6 +24,8 @@ export interface SessionLink {
    * than once.
    */
   close(when: 'after-replies' | 'at-once'): void;
+  /** Closes the connection at once for a server-side reason, and logs that. Omitted if there is no socket. */
+  disconnect?(event: string, fields: LogFields): void;
   /**
    * Sends an out-of-band message, after the replies already written and ahead of pending ones.
    * @param message encoded; the bytes are shared and must not be modified

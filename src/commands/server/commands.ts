@@ -1,9 +1,10 @@
-/** Server commands: TIME, ROLE, WAIT, WAITAOF, FLUSHDB and FLUSHALL. */
+/** Server commands: TIME, ROLE, WAIT, WAITAOF, FLUSHDB and FLUSHALL, and the handlers of `sync.ts`. */
 
 import { OK, type RespValue } from '../../resp/value.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
+import { SYNC_HANDLERS } from './sync.ts';
 
 const errorTimeout = errorReply('ERR timeout is not an integer or out of range');
 const errorLocal = errorReply('ERR value is out of range, value must between 0 and 1');
@@ -117,4 +118,5 @@ export const SERVER_HANDLERS: HandlerTable = {
   flushdb: (call) => flush(call, call.session.database),
   wait,
   waitaof,
+  ...SYNC_HANDLERS,
 };

@@ -28,6 +28,9 @@ const adminFlags = 'admin noscript no_async_loading';
 const replicationFlags = 'admin noscript stale no_async_loading';
 const replicaofSyntax = '(args=(host-port=host port:integer)|(no-one=(NO) ONE))';
 
+export const REPLICA_REFUSAL =
+  'there is no master-replica replication: every node accepts writes and replicates them itself; use `dure import` and `dure export` to move data from and to Redis';
+
 /** Unsupported top-level commands. */
 export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = [
   ...unsupported(
@@ -42,24 +45,18 @@ export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = [
   ...unsupported('server', 'a node writes no RDB file: `dure status` shows the age of the last backup', [
     ['lastsave', 1, 'loading stale fast', '1.0.0', '', 'nondeterministic_output'],
   ]),
-  ...unsupported(
-    'server',
-    'there is no master-replica replication: every node accepts writes and replicates them itself; use `dure import` and `dure export` to move data from and to Redis',
+  ...unsupported('server', REPLICA_REFUSAL, [
+    ['replicaof', 3, replicationFlags, '5.0.0', replicaofSyntax],
+    ['slaveof', 3, replicationFlags, '1.0.0', replicaofSyntax],
     [
-      ['replicaof', 3, replicationFlags, '5.0.0', replicaofSyntax],
-      ['slaveof', 3, replicationFlags, '1.0.0', replicaofSyntax],
-      [
-        'failover',
-        -1,
-        'admin noscript stale',
-        '6.2.0',
-        '[target=TO host port:integer [FORCE]] [ABORT] [TIMEOUT milliseconds]',
-      ],
-      ['sync', 1, `${adminFlags} no_multi`, '1.0.0', ''],
-      ['psync', -3, `${adminFlags} no_multi`, '2.8.0', 'replicationid:string offset:integer'],
-      ['replconf', -1, 'admin noscript loading stale allow_busy', '3.0.0', ''],
+      'failover',
+      -1,
+      'admin noscript stale',
+      '6.2.0',
+      '[target=TO host port:integer [FORCE]] [ABORT] [TIMEOUT milliseconds]',
     ],
-  ),
+    ['psync', -3, `${adminFlags} no_multi`, '2.8.0', 'replicationid:string offset:integer'],
+  ]),
   ...unsupported('server', 'to stop a node, send SIGTERM to its process', [
     [
       ...(['shutdown', -1, 'admin noscript loading stale no_multi allow_busy', '7.0.0'] as const),
