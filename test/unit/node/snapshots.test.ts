@@ -1,0 +1,356 @@
+/** Snapshots of a pumped cluster, in the schedules that each of their rules exists for. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { loadMutant } from '../../../sim/mutants/load.ts';
+import { OPERATIONS } from '../../../sim/resp.ts';
+import { byteString, bytesOf } from '../../../src/base/bytes.ts';
+import { CodedError } from '../../../src/base/errors.ts';
+import { Prng } from '../../../src/base/prng.ts';
+import { SnapshotOutdated } from '../../../src/node/api/snapshot.ts';
+import * as original from '../../../src/node/snapshots/cluster-snapshot.ts';
+import { decodeRequest, encodeRequest } from '../../../src/node/snapshots/codec.ts';
+import { MemoryPartStore } from '../../../src/node/snapshots/key-assembler.ts';
+import { HOLD_MS_MAX, LEASE_MS } from '../../../src/node/snapshots/local-snapshots.ts';
+import { openSnapshot } from '../../../src/node/snapshots/opening.ts';
+import type { SnapshotSend } from '../../../src/node/snapshots/participants.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
+import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
+
+const random = new Prng(1);
+const newCluster = (options: PumpedOptions = {}) =>
+  new PumpedCluster({ partitionCount: 16, updates: OPERATIONS, ...options });
+
+const readerWith = async (mutant: string | undefined): Promise<typeof original> =>
+  mutant === undefined ? original : loadMutant(mutant, 'src/node/snapshots/cluster-snapshot.ts');
+
+/** Reaches each node directly, as `dure backup` does. */
+function directly(cluster: PumpedCluster): SnapshotSend {
+  return (id, request, done) => {
+    if (cluster.seat(id).running) cluster.node(id).snapshotRequest(id, request, done);
+    else done(new CodedError('unavailable', 'none', 'it is down'), undefined);
+  };
+}
+
+function open(cluster: PumpedCluster, { send = directly(cluster), pageRows = 1024, module = original } = {}) {
+  const result: { reader?: original.ClusterSnapshot; error?: CodedError | undefined } = {};
+  openSnapshot({ nodes: cluster.ids, send, random }, (error, opened) => {
+    result.error = error;
+    if (opened) result.reader = new module.ClusterSnapshot(opened, new MemoryPartStore(1e6), pageRows);
+  });
+  cluster.pump();
+  return result;
+}
+
+/** Returns each key's string, or the names in its collection. @param afterBatch gets the number of keys so far */
+function readAll(
+  cluster: PumpedCluster,
+  reader: original.ClusterSnapshot,
+  afterBatch = (_keys: number) => {},
+) {
+  const found: Record<string, string | string[]> = {};
+  for (let isOver = false; !isOver; afterBatch(Object.keys(found).length)) {
+    let failure: CodedError | undefined;
+    reader.next((error, keys) => {
+      failure = error;
+      isOver = keys === undefined;
+      for (const { key, content } of keys ?? []) {
+        assert.ok(!(key in found));
+        found[key] = content instanceof Uint8Array ? byteString(content) : content.names();
+      }
+    });
+    cluster.pump();
+    if (failure !== undefined) throw failure;
+  }
+  reader.close();
+  return found;
+}
+
+const snapshotOf = (cluster: PumpedCluster, module = original) =>
+  readAll(cluster, open(cluster, { module }).reader!);
+
+const preImages = (cluster: PumpedCluster) =>
+  cluster.ids.flatMap((id) =>
+    [...cluster.seat(id).storage.entries.keys()].filter((key) => key.startsWith('\xffsnapshot')),
+  );
+
+/** Runs a scenario on the product, where it must return `expected`, and on a mutant, where it must not. */
+function itUnlessMutated(
+  title: string,
+  mutant: string,
+  expected: unknown,
+  run: (mutant?: string) => Promise<unknown>,
+) {
+  it(title, async () => assert.deepEqual(await run(), expected));
+  it(`… but not with mutant ${mutant}`, async () => assert.notDeepEqual(await run(mutant), expected));
+}
+
+describe('a snapshot', () => {
+  const members = Array.from({ length: 300 }, (_, at) => `member-${1000 + at}`);
+
+  itUnlessMutated(
+    'shows the keys as they were when it was opened',
+    'snapshot-without-pre-images',
+    { changed: 'old', deleted: 'old', large: members },
+    async (mutant) => {
+      const cluster = newCluster(await nodesWith(mutant));
+      const client = new PumpedClient(cluster, 'n1');
+      client.ask('SET changed old', 'SET deleted old', 'SET expired old PX 5', ['SADD', 'large', ...members]);
+      cluster.advance(10);
+      const { reader } = open(cluster, { pageRows: 2 });
+      client.ask(
+        'SET changed new',
+        'DEL deleted',
+        'SET created new',
+        'SREM large member-1000',
+        'SADD large new',
+      );
+      client.ask('SET changed newer');
+      client.ask('FLUSHALL');
+      cluster.advance(100);
+      return readAll(cluster, reader!);
+    },
+  );
+
+  it('is not bypassed by the synchronous writes of a single node', () => {
+    const cluster = newCluster({ nodes: 1, policy: 'PA/EL' });
+    cluster.seat('n1').storage.storeAtOnce();
+    const client = new PumpedClient(cluster, 'n1');
+    client.ask('SET key old');
+    const { reader } = open(cluster);
+    client.ask('SET key new');
+    assert.deepEqual(readAll(cluster, reader!), { key: 'old' });
+  });
+
+  itUnlessMutated(
+    'has what its first replica missed',
+    'snapshot-of-one-replica',
+    ['new', undefined],
+    async (mutant) => {
+      const cluster = newCluster();
+      const written = cluster.keyOf('n1');
+      const deleted = `{${written}}deleted`;
+      cluster.mustWrite('n2', deleted, 'old');
+      cluster.isolate('n1');
+      cluster.mustWrite('n2', written, 'new');
+      cluster.mustWrite('n2', deleted, undefined);
+      cluster.kill('n3');
+      const found = snapshotOf(cluster, await readerWith(mutant));
+      return [found[written], found[deleted]];
+    },
+  );
+
+  it('applies a flush that one replica missed', () => {
+    const cluster = newCluster();
+    cluster.mustWrite('n2', cluster.keyOf('n1'), 'old');
+    cluster.isolate('n1');
+    const client = new PumpedClient(cluster, 'n2');
+    assert.match(client.ask('FLUSHALL'), /OK/);
+    client.ask('SET later new');
+    assert.deepEqual(snapshotOf(cluster), { later: 'new' });
+  });
+
+  itUnlessMutated(
+    'has a write that only a fallback node holds',
+    'snapshot-without-hints',
+    ['hinted'],
+    async (mutant) => {
+      const cluster = newCluster({ nodes: 4 });
+      const key = cluster.keyNotAt('n4');
+      cluster.isolate('n2');
+      cluster.isolate('n3');
+      cluster.mustWrite('n1', key, 'hinted');
+      cluster.kill('n1');
+      return Object.values(snapshotOf(cluster, await readerWith(mutant)));
+    },
+  );
+
+  itUnlessMutated(
+    'has a committed write that is not applied yet',
+    'snapshot-without-records',
+    ['new'],
+    async (mutant) => {
+      const cluster = newCluster({ policy: 'PC/EC' });
+      const key = cluster.keyOf('n1');
+      cluster.mustWrite('n1', key, 'old');
+      cluster.advance(500, 50);
+      cluster.hold('n1', 'n3');
+      const write = cluster.write('n1', key, 'new');
+      cluster.endIteration('n1');
+      cluster.deliver('n1', 'n2');
+      cluster.hold('n1', 'n2');
+      cluster.pump();
+      assert.ok(write.isDone && write.error === undefined);
+      cluster.kill('n1');
+      return Object.values(snapshotOf(cluster, await readerWith(mutant)));
+    },
+  );
+
+  /** Delays the first `open` for n3 until the returned function is called. */
+  function delayingOpen(cluster: PumpedCluster): [SnapshotSend, () => void] {
+    let delayed: (() => void) | undefined;
+    const send: SnapshotSend = (id, request, done) => {
+      if (id !== 'n3' || delayed !== undefined || decodeRequest(request).request.type !== 'open')
+        directly(cluster)(id, request, done);
+      else delayed = () => directly(cluster)(id, request, done);
+    };
+    const release = (): void => {
+      delayed!();
+      cluster.pump();
+    };
+    return [send, release];
+  }
+
+  itUnlessMutated(
+    'never has a write without those acknowledged before it',
+    'snapshot-without-hold',
+    [],
+    async (mutant) => {
+      const cluster = newCluster({ replicas: 1, ...(await nodesWith(mutant)) });
+      const [data, pointer] = [cluster.keyOf('n1'), cluster.keyOf('n3')];
+      const [send, release] = delayingOpen(cluster);
+      const opening = open(cluster, { send });
+      const write = cluster.write('n1', data, 'data');
+      cluster.pump();
+      if (write.isDone) cluster.mustWrite('n3', pointer, 'pointer');
+      release();
+      assert.ok(write.isDone && write.error === undefined);
+      return Object.values(readAll(cluster, opening.reader!));
+    },
+  );
+
+  it('delays writes only briefly for a slow node, and then starts again', () => {
+    const cluster = newCluster();
+    const [send, release] = delayingOpen(cluster);
+    const opening = open(cluster, { send });
+    const write = cluster.write('n1', 'key', 'value');
+    cluster.advance(HOLD_MS_MAX + 10);
+    assert.ok(write.isDone && write.error === undefined);
+    cluster.mustWrite('n1', 'key', 'later');
+    release();
+    assert.deepEqual(readAll(cluster, opening.reader!), { key: 'later' });
+  });
+
+  itUnlessMutated(
+    'has no string of a transaction without its collection',
+    'string-ahead-of-collection',
+    [],
+    async (mutant) => {
+      const cluster = newCluster(await nodesWith(mutant));
+      const tag = `{${cluster.keyOf('n1')}}`;
+      const client = new PumpedClient(cluster, 'n1');
+      client.ask('MULTI', `SET ${tag}count 1`, `SADD ${tag}jobs 1`);
+      cluster.seat('n1').storage.automatic = false;
+      client.send('EXEC');
+      cluster.pump();
+      assert.equal(cluster.seat('n1').storage.pending.length, 1);
+      cluster.kill('n1');
+      return Object.keys(snapshotOf(cluster));
+    },
+  );
+
+  describe('that loses a node in the middle of a slot', () => {
+    function slotOfManyKeys() {
+      const cluster = newCluster();
+      const tag = `{${cluster.keyOf('n1')}}`;
+      for (let at = 10; at < 30; at++) cluster.mustWrite('n1', tag + at, 'old');
+      const read = () =>
+        readAll(cluster, open(cluster, { pageRows: 4 }).reader!, (keys) => {
+          if (keys > 0) cluster.kill('n1');
+        });
+      return { cluster, tag, read };
+    }
+
+    it('continues if the replicas agreed so far', () => {
+      assert.equal(Object.keys(slotOfManyKeys().read()).length, 20);
+    });
+
+    it('is outdated if it has delivered part of a transaction that only this node held', () => {
+      const { cluster, tag, read } = slotOfManyKeys();
+      cluster.hold('n1', 'n2');
+      cluster.hold('n1', 'n3');
+      new PumpedClient(cluster, 'n1').ask(`DURE.WITH PA/EL DO MSET ${tag}10 new ${tag}29 new`);
+      assert.throws(read, SnapshotOutdated);
+    });
+  });
+
+  it('takes a damaged row from the other replicas, and fails if too few hold it intact', () => {
+    const cluster = newCluster();
+    const key = cluster.keyOf('n1');
+    cluster.mustWrite('n1', key, 'value');
+    const damage = (id: string): void => {
+      cluster.seat(id).storage.entries.get(rowKeyOf(key))![33]! ^= 1;
+    };
+    damage('n1');
+    assert.deepEqual(snapshotOf(cluster), { [key]: 'value' });
+    damage('n2');
+    assert.throws(() => snapshotOf(cluster), /fails its checksum on 2 of the 3 readable replicas/);
+  });
+
+  it('fails, naming the nodes, if a majority could have acknowledged a write unseen', () => {
+    const cluster = newCluster();
+    cluster.kill('n2');
+    cluster.kill('n3');
+    assert.throws(
+      () => snapshotOf(cluster),
+      /needs 2 of the 3 replicas .* only 1 .*n[23]: it is down; n[23]: it is down/,
+    );
+  });
+
+  it('continues without a node that cannot store its pre-images', () => {
+    const cluster = newCluster();
+    cluster.mustWrite('n1', 'key', 'old');
+    const { reader } = open(cluster);
+    cluster.seat('n1').storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
+    cluster.mustWrite('n2', 'key', 'new');
+    cluster.seat('n1').storage.writeError = undefined;
+    cluster.mustWrite('n2', 'key', 'newer');
+    cluster.advance(10);
+    assert.deepEqual(readAll(cluster, reader!), { key: 'old' });
+    assert.match(reader!.missing.get('n1')!, /the disk is full/);
+  });
+
+  for (const end of ['close', 'lease', 'restart']) {
+    it(`leaves no pre-images after its ${end}, and removes none of another`, () => {
+      const cluster = newCluster({ nodes: 1 });
+      const { reader } = open(cluster);
+      cluster.mustWrite('n1', 'key', 'first');
+      assert.ok(preImages(cluster).length > 0);
+      if (end === 'restart') {
+        cluster.kill('n1');
+        cluster.restart('n1');
+      }
+      const other = open(cluster).reader!;
+      cluster.mustWrite('n1', 'key', 'second');
+      if (end === 'close') reader!.close();
+      for (let passed = 0; passed <= (end === 'lease' ? LEASE_MS : 0); passed += 10_000) {
+        other.renew();
+        cluster.advance(10_000, 1000);
+      }
+      assert.deepEqual(readAll(cluster, other), { key: 'first' });
+      cluster.advance(50);
+      assert.deepEqual(preImages(cluster), []);
+    });
+  }
+
+  it('serves no other metadata, and rejects malformed requests', () => {
+    const node = newCluster({ nodes: 1 }).node('n1');
+    const codeOf = (request: Uint8Array): string | undefined => {
+      let code: string | undefined;
+      node.snapshotRequest('n1', request, (error) => {
+        code = error?.code;
+      });
+      return code;
+    };
+    const id = '12345678';
+    assert.equal(codeOf(encodeRequest(id, { type: 'open', holdMs: 0 })), undefined);
+    for (const [prefix, to] of [
+      ['\xff', '\x40'],
+      ['', '\xff\xff'],
+    ] as const)
+      assert.equal(codeOf(encodeRequest(id, { type: 'read', prefix, from: '', to, limit: 10 })), 'invalid');
+    for (const text of ['', 'text', '\x01\x03\x00']) assert.notEqual(codeOf(bytesOf(text)), undefined);
+  });
+});
