@@ -12,7 +12,14 @@
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes } from '../../base/bytes.ts';
 import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { ChunkedInput, type Steps } from './chunked-input.ts';
-import { AUX_MODULE_DATA, AUX_SIBLING, type KeyPiece, type OlderSibling, type RdbItem } from './items.ts';
+import {
+  AUX_MODULE_DATA,
+  AUX_SIBLING,
+  type KeyPiece,
+  type OlderSibling,
+  type RdbItem,
+  type ValuePiece,
+} from './items.ts';
 import { Crc64, RdbError, RdbReader, VERSION_MAX, VERSION_VALKEY } from './rdb.ts';
 import { isKnownType, moduleNameOf, PIECE_BYTES, type ValueProblem, ValueScanner } from './value-scanner.ts';
 
@@ -91,9 +98,9 @@ export class RdbParser {
   constructor({ pieceBytes = PIECE_BYTES, verifyChecksum = true }: RdbParserOptions = {}) {
     this.#checksum = verifyChecksum ? new Crc64() : undefined;
     this.#input = new ChunkedInput(this.#checksum);
-    this.#scanner = new ValueScanner(this.#input, pieceBytes, (payload, isLast) =>
-      this.#onPiece(payload, isLast),
-    );
+    this.#scanner = new ValueScanner(this.#input, pieceBytes, (pieces) => {
+      for (const piece of pieces) this.#onPiece(piece);
+    });
     this.#steps = this.#file();
   }
 
@@ -140,7 +147,11 @@ export class RdbParser {
   end(): void {
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#isComplete) return;
-    if (this.offset + this.#input.bytes.length === 0) throw new RdbFormatError('it is empty');
+    if (this.offset === 0) {
+      const start = byteString(this.#input.bytes, 0, Math.min(5, this.#input.bytes.length));
+      if (start === '') throw new RdbFormatError('it is empty');
+      if (!'REDIS'.startsWith(start) && !'VALKE'.startsWith(start)) versionOf(this.#input.bytes);
+    }
     throw new RdbTruncatedError('truncated');
   }
 
@@ -188,7 +199,7 @@ export class RdbParser {
     this.#problem = undefined;
   }
 
-  #onPiece(payload: Uint8Array, isLast: boolean): void {
+  #onPiece({ payload, isLast }: ValuePiece): void {
     if (this.#problem !== undefined) return;
     const piece: KeyPiece = {
       type: 'key',

@@ -8,9 +8,17 @@ export interface OlderSibling {
   readonly expireAt: number;
 }
 
+/** A whole value, or a part of a large one; see `KeyPiece`. */
+export interface ValuePiece {
+  /** The RDB type byte and the value. */
+  readonly payload: Uint8Array;
+  readonly isLast: boolean;
+}
+
 /**
  * A key's whole value, or a consecutive run of the elements of a large collection. Each piece is a well-formed
- * RDB value of the key's data type. Only the last piece of a stream has its metadata and consumer groups; in the
+ * RDB value of the key's data type, though not all need have the same type byte.
+ * Only the last piece of a stream has its metadata and consumer groups; in the
  * others those fields are zero.
  */
 export interface KeyPiece {

@@ -107,6 +107,11 @@ export class RdbReader {
     return this.#bytes.subarray(at, at + count);
   }
 
+  /** Reads all remaining bytes without copying them. */
+  rest(): Uint8Array {
+    return this.raw(this.#bytes.length - this.#at);
+  }
+
   /** Reads a length-encoded integer. Redis also uses this encoding for stream ids and counters. */
   u64(): bigint {
     const first = this.u8();

@@ -2,16 +2,12 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { ChunkedInput, type Steps } from './chunked-input.ts';
-import type { KeyPiece, UnsupportedKey } from './items.ts';
+import type { KeyPiece, UnsupportedKey, ValuePiece } from './items.ts';
 import { dumpVersionOf, isKnownVersion, openDump, RdbError } from './rdb.ts';
 import { isKnownType, PIECE_BYTES, type ValueProblem, ValueScanner } from './value-scanner.ts';
 
-export interface ValuePiece {
-  /** The RDB type byte and the value. */
-  readonly payload: Uint8Array;
-  readonly isLast: boolean;
-}
-
+/** The opcode that precedes the type if a module has attached data to the key. */
+const keyMetadata = 243;
 /** How much of the value is scanned before its pieces are yielded. */
 const stepBytes = 64 * 1024;
 
@@ -22,17 +18,19 @@ function* scan(
   pieceBytes: number,
 ): Generator<ValuePiece, ValueProblem | undefined> {
   const input = new ChunkedInput();
-  const pieces: ValuePiece[] = [];
-  const scanner = new ValueScanner(input, pieceBytes, (payload, isLast) => pieces.push({ payload, isLast }));
+  const found: Iterable<ValuePiece>[] = [];
+  const scanner = new ValueScanner(input, pieceBytes, (pieces) => found.push(pieces));
   const steps = (function* (): Steps<ValueProblem | undefined> {
     const type = (yield* input.read(1))[0]!;
     if (isKnownType(version, type)) return yield* scanner.value(version, type);
-    return { reason: 'unsupported', detail: `a value of the unknown RDB type ${type}` };
+    const detail =
+      type === keyMetadata ? 'a key with metadata of a module' : `a value of the unknown RDB type ${type}`;
+    return { reason: 'unsupported', detail };
   })();
   for (let at = 0; at < value.length; at += stepBytes) {
     input.feed(value.subarray(at, at + stepBytes));
     const step = steps.next();
-    yield* pieces.splice(0);
+    for (const pieces of found.splice(0)) yield* pieces;
     if (step.done === true) return step.value;
     input.release();
   }

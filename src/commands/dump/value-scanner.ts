@@ -7,13 +7,16 @@
  */
 
 import type { ChunkedInput, Steps } from './chunked-input.ts';
-import type { UnsupportedKey } from './items.ts';
+import type { UnsupportedKey, ValuePiece } from './items.ts';
 import { decompressLzf, RdbError, RdbReader, VERSION_VALKEY } from './rdb.ts';
+import { type RepackLimits, repack } from './repack.ts';
 
 /** A piece ends after the item with which it reaches this size, uncompressed. */
 export const PIECE_BYTES: number = 256 * 1024;
 /** A piece also ends after the item with which it reaches this many elements. */
 export const PIECE_ELEMENTS = 2000;
+/** A container of more than this many pieces' worth is repacked. With Redis's default settings, few are. */
+const oversize = 3;
 /** Longer strings are skipped without being buffered. */
 export const STRING_BYTES_MAX: number = 64 * 1024 * 1024;
 /** Limits what cannot be cut: one item, or the consumer groups of a stream. */
@@ -126,20 +129,16 @@ export function moduleNameOf(bits: bigint, length: number): string {
 export class ValueScanner {
   readonly #input: ChunkedInput;
   readonly #pieceBytes: number;
-  readonly #onPiece: (payload: Uint8Array, isLast: boolean, elements: number) => void;
+  readonly #onPieces: (pieces: Iterable<ValuePiece>) => void;
   /** The offset at which the current piece starts, less the bytes that decompression would add to it. */
   #origin = 0;
   #problem: ValueProblem | undefined;
 
-  /** @param onPiece receives a type byte and a value, which it may keep, and about how many elements that has */
-  constructor(
-    input: ChunkedInput,
-    pieceBytes: number,
-    onPiece: (payload: Uint8Array, isLast: boolean, elements: number) => void,
-  ) {
+  /** @param onPieces may keep the pieces. Iterating over them may throw `RdbError` */
+  constructor(input: ChunkedInput, pieceBytes: number, onPieces: (pieces: Iterable<ValuePiece>) => void) {
     this.#input = input;
-    this.#pieceBytes = Math.min(pieceBytes, STRING_BYTES_MAX);
-    this.#onPiece = onPiece;
+    this.#pieceBytes = Math.max(1, Math.min(pieceBytes, STRING_BYTES_MAX));
+    this.#onPieces = onPieces;
   }
 
   /** Consumes a value of a known type. Returns why it was skipped, possibly after some of its pieces. */
@@ -154,10 +153,15 @@ export class ValueScanner {
       this.#startPiece();
       let items = 0;
       let values = 0;
+      // The values in the last item, if it has a container, and its size.
+      let inside = 0;
+      let lastItemBytes = 0;
       const valuesMax = PIECE_ELEMENTS * layout.valuesPerElement;
       while (left > 0 && (items === 0 || (values < valuesMax && this.#size < this.#pieceBytes))) {
-        let inside = 0;
+        const before = this.#size;
+        inside = 0;
         for (const field of layout.item) inside += yield* this.#field(field);
+        lastItemBytes = this.#size - before;
         values += Math.max(1, inside);
         items++;
         left--;
@@ -167,7 +171,11 @@ export class ValueScanner {
       if (this.#problem !== undefined) continue;
       const prefix = layout.isCounted ? [...head, ...lengthBytesOf(items)] : head;
       const zeroCount = layout.isStream && left > 0 ? streamMetadataCountOf(type) : 0;
-      this.#onPiece(input.takeRecording(prefix, zeroCount), left === 0, values / layout.valuesPerElement);
+      const piece = { payload: input.takeRecording(prefix, zeroCount), isLast: left === 0 };
+      const isOversized =
+        inside > layout.valuesPerElement &&
+        (inside > oversize * valuesMax || lastItemBytes > oversize * PIECE_BYTES);
+      this.#onPieces(isOversized ? repack(piece, this.#limitsOf(type)) : [piece]);
     } while (left > 0);
     return this.#problem;
   }
@@ -204,6 +212,14 @@ export class ValueScanner {
   /** The uncompressed size of the current piece. */
   get #size(): number {
     return this.#input.offset - this.#origin;
+  }
+
+  #limitsOf(type: number): RepackLimits {
+    return {
+      bytes: this.#pieceBytes,
+      elements: PIECE_ELEMENTS,
+      streamZeroCount: streamMetadataCountOf(type),
+    };
   }
 
   #startPiece(): void {
