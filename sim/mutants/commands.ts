@@ -29,4 +29,16 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
       },
     ],
   },
+  {
+    name: 'load-step-repeated',
+    description:
+      'a retried load step adds its elements again, although the load mark shows that it was applied',
+    patches: [
+      {
+        file: 'src/commands/dump/load-transaction.ts',
+        original: 'for (const { name } of elements) collection.reaffirm(name);',
+        mutated: 'for (const { name, value } of elements) collection.set(name, value);',
+      },
+    ],
+  },
 ];

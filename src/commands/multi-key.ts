@@ -23,6 +23,7 @@ import {
 } from './core/key-groups.ts';
 import { ERROR_TOO_MANY_VALUES, gather, performWith, VALUES_BYTES_MAX } from './core/node-requests.ts';
 import { readSnapshot } from './core/snapshot.ts';
+import { mayNeedSteps } from './dump/restore-steps.ts';
 import { replyBytes } from './monitoring/call-size.ts';
 import { executeBatch, sendTransaction } from './transactions/commands.ts';
 
@@ -88,6 +89,7 @@ export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Han
  */
 export function mayShareTransaction(call: Call): boolean {
   if (call.keys.length > 1) return !isBlind(call) && isOneGroup(call);
+  if (mayNeedSteps(call)) return false;
   // SET with an expiry is ordered as an update, but adds a sibling; a transaction would replace all siblings.
   return call.command.spec.order !== 'plain-write' || policyOf(call, call.key).conflicts !== 'siblings';
 }

@@ -42,6 +42,7 @@ import { encodeOutboxMessage, type OutboxMessage } from './core/outbox.ts';
 import type { ScriptsContext } from './core/scripts-context.ts';
 import type { ServerContext } from './core/server-context.ts';
 import { Session } from './core/session.ts';
+import { LOAD, LOAD_TRANSACTION } from './dump/load-transaction.ts';
 import { HANDLERS } from './handlers.ts';
 import { HYPERLOGLOG, HYPERLOGLOG_TRANSACTION } from './hyperloglog/commands.ts';
 import { FILL, FILL_TRANSACTION } from './keys/fill.ts';
@@ -334,6 +335,7 @@ export function operationsOf(
     [EXEC_TRANSACTION, execTransaction(scripts, script)],
     [SCRIPT_TRANSACTION, script],
     [CONDITIONAL_BATCH_TRANSACTION, conditionalBatchTransaction(commandRunner(scripts))],
+    [LOAD_TRANSACTION, LOAD],
     ...commandTransactions,
   ]);
 }

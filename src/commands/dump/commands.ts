@@ -14,17 +14,23 @@ import type { Call, HandlerTable } from '../core/command.ts';
 import { CommandError, errorReply } from '../core/error-replies.ts';
 import { readContent, silent } from '../core/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
+import { LOAD_HANDLERS } from './load-command.ts';
 import { openDump, RdbError, RdbReader } from './rdb.ts';
+import {
+  ERROR_BUSY_KEY,
+  ERROR_DATA_FORMAT,
+  mayNeedSteps,
+  type RestoreRequest,
+  restoreInSteps,
+} from './restore-steps.ts';
 import { ANY_SERVER, type DumpTarget, dumpTargetOf } from './target.ts';
 import { dumpOfCollection, dumpOfString } from './value-writer.ts';
 import { readValue } from './values.ts';
 
-const errorBusy = errorReply('BUSYKEY Target key name already exists.');
 const errorTtl = errorReply('ERR Invalid TTL value, must be >= 0');
 const errorIdleTime = errorReply('ERR Invalid IDLETIME value, must be >= 0');
 const errorFrequency = errorReply('ERR Invalid FREQ value, must be >= 0 and <= 255');
 const errorPayload = errorReply('ERR DUMP payload version or checksum are wrong');
-const errorFormat = errorReply('ERR Bad data format');
 const errorVersion = errorReply('ERR invalid server version; give it as INFO reports it, such as 9.1.0');
 /** Limits the decompressed size of a payload. */
 const decompressedBytesMax = 64 * 1024 * 1024;
@@ -77,15 +83,23 @@ function optionsOf(args: readonly Uint8Array[]): { readonly replace: boolean; re
   return { replace, isAbsolute };
 }
 
-function restore(call: Call, target: Collection): RespValue {
+/** Parses the arguments of RESTORE. Errors are in the order of Redis, which checks for the key in between. */
+function requestOf(call: Call, exists: boolean): RestoreRequest {
   const { args, data } = call;
   const { replace, isAbsolute } = optionsOf(args);
-  if (!replace && target.kind !== 0) refuse(errorBusy);
+  if (!replace && exists) refuse(ERROR_BUSY_KEY);
   const ttl = clampedIntegerOf(args[2]!);
   if (ttl < 0) refuse(errorTtl);
-  const { version, content } = openDump(args[3]!) ?? refuse(errorPayload);
+  const payload = openDump(args[3]!) ?? refuse(errorPayload);
   const expireAt = ttl === 0 ? 0 : Math.min(isAbsolute ? ttl : data.wall() + ttl, EXPIRE_AT_MAX);
+  return { ...payload, replace, expireAt };
+}
+
+/** Restores a key within a transaction. */
+function restoreAtomically(call: Call, target: Collection): RespValue {
+  const { data } = call;
   const isReplaced = target.kind !== 0;
+  const { version, content, expireAt } = requestOf(call, isReplaced);
   let text: Uint8Array | undefined;
   try {
     text = readValue(version, new RdbReader(content, decompressedBytesMax), (kind) => {
@@ -93,7 +107,7 @@ function restore(call: Call, target: Collection): RespValue {
       return target;
     });
   } catch (error) {
-    if (error instanceof RdbError) refuse(errorFormat);
+    if (error instanceof RdbError) refuse(ERROR_DATA_FORMAT);
     throw error;
   }
   if (expireAt !== 0 && expireAt <= data.wall()) {
@@ -104,6 +118,13 @@ function restore(call: Call, target: Collection): RespValue {
     if (isReplaced) data.notifyKeyspaceEvent(call.key, 'new');
   } else writeString(call, text, expireAt);
   return OK;
+}
+
+const restoreInTransaction = writingAny((call, target) => restoreAtomically(call, target!));
+
+function restore(call: Call): void {
+  if (call.isInTransaction || !mayNeedSteps(call)) restoreInTransaction(call);
+  else restoreInSteps(call, () => requestOf(call, false), restoreInTransaction);
 }
 
 /** Writes a string value. Valid only inside a transaction, where writes complete synchronously. */
@@ -121,6 +142,7 @@ function writeString(call: Call, value: Uint8Array, expireAt: number): void {
 export const DUMP_HANDLERS: HandlerTable = {
   dump: (call) => dump(call, ANY_SERVER),
   'dure.dump': (call) => dump(call, targetOf(call)),
-  restore: writingAny((call, target) => restore(call, target!)),
-  'restore-asking': writingAny((call, target) => restore(call, target!)),
+  restore,
+  'restore-asking': restore,
+  ...LOAD_HANDLERS,
 };

@@ -9,12 +9,26 @@
  * ```
  */
 
-import { type ByteString, byteString } from '../../base/bytes.ts';
+import { type ByteString, ByteWriter, byteString, readU48 } from '../../base/bytes.ts';
 import { parseInteger64 } from '../../resp/number.ts';
-import type { Collection } from '../../rows/collection.ts';
 import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { entriesUpTo } from '../streams/consumer-lag.ts';
-import { ID_MIN, idOf, idParts, READ_UNKNOWN, Stream, type StreamId } from '../streams/data-model.ts';
+import {
+  consumerRecord,
+  entryRecord,
+  groupRecord,
+  ID_MIN,
+  idOf,
+  idParts,
+  metadataRecord,
+  type PendingEntry,
+  pendingRecord,
+  READ_UNKNOWN,
+  restoredWriter,
+  type StreamId,
+  type StreamMetadata,
+  type StreamRecord,
+} from '../streams/data-model.ts';
 import { listpackValues } from './listpack.ts';
 import { RdbError, type RdbReader } from './rdb.ts';
 
@@ -34,7 +48,8 @@ function number48(value: bigint): number {
   return Number(value < BigInt(EXPIRE_AT_MAX) ? value : EXPIRE_AT_MAX);
 }
 
-function readListpack(stream: Stream, first: Uint8Array, pack: Uint8Array): void {
+/** Yields the id, fields and values of each entry that is not deleted. */
+function* entriesOf(first: Uint8Array, pack: Uint8Array): Generator<readonly [StreamId, Uint8Array[]]> {
   if (first.length !== idBytes) throw new RdbError('invalid id');
   const [firstTime, firstSequence] = idParts(byteString(first));
   const values = listpackValues(pack);
@@ -66,31 +81,54 @@ function readListpack(stream: Stream, first: Uint8Array, pack: Uint8Array): void
         ? shared.flatMap((field) => [field, text()])
         : Array.from({ length: 2 * count() }, text);
     integer();
-    if ((flags & flagDeleted) !== 0n) continue;
-    // Two nodes may have generated the same id.
-    stream.add(id, pairs, stream.range(id, id, 1).length > 0);
+    if ((flags & flagDeleted) === 0n) yield [id, pairs];
   }
   if (values.next().done !== true) throw new RdbError('trailing data');
 }
 
-/** Reads a stream into an empty collection. @param rdbType identifies the Redis version's encoding */
-export function readStream(collection: Collection, reader: RdbReader, rdbType: number): void {
-  const stream = new Stream(collection);
-  for (let left = reader.count(); left > 0; left--) readListpack(stream, reader.string(), reader.string());
-  const { length } = stream;
-  if (reader.u64() !== BigInt(length)) throw new RdbError('length mismatch');
-  const lastId = readId(reader);
-  let maxDeletedId = ID_MIN;
-  let entriesAdded = length;
-  if (rdbType >= type70) {
-    // Skip the first id, which follows from the entries.
-    readId(reader);
-    maxDeletedId = readId(reader);
-    entriesAdded = number48(reader.u64());
+/** Decodes one stream, which may arrive in several pieces. */
+export class StreamDecoder {
+  /** These three describe the entries and metadata decoded so far. */
+  length = 0;
+  firstId: StreamId = ID_MIN;
+  metadata: StreamMetadata = { lastId: ID_MIN, maxDeletedId: ID_MIN, entriesAdded: 0 };
+  #previousId: StreamId = ID_MIN;
+  /** How many earlier entries have the id of the latest. Two nodes may have generated the same id. */
+  #repeats = 0;
+
+  /** Yields the records of a piece. @param rdbType identifies the Redis version's encoding */
+  *records(reader: RdbReader, rdbType: number, isLast: boolean): Generator<StreamRecord> {
+    const lengthBefore = this.length;
+    for (let left = reader.count(); left > 0; left--) {
+      for (const [id, pairs] of entriesOf(reader.string(), reader.string())) yield this.#entry(id, pairs);
+    }
+    if (!isLast) return;
+    const declared = Number(reader.u64());
+    if (declared !== this.length && declared !== this.length - lengthBefore)
+      throw new RdbError('length mismatch');
+    const lastId = readId(reader);
+    let maxDeletedId = ID_MIN;
+    let entriesAdded = this.length;
+    if (rdbType >= type70) {
+      // Skip the first id, which follows from the entries.
+      readId(reader);
+      maxDeletedId = readId(reader);
+      entriesAdded = number48(reader.u64());
+    }
+    this.metadata = { lastId, maxDeletedId, entriesAdded };
+    yield metadataRecord('', this.metadata);
+    for (let left = reader.count(); left > 0; left--) yield* groupRecords(this, reader, rdbType);
+    if (rdbType >= type86) skipProducers(reader);
   }
-  stream.metadata = { lastId, maxDeletedId, entriesAdded };
-  for (let left = reader.count(); left > 0; left--) readGroup(stream, reader, rdbType);
-  if (rdbType >= type86) skipProducers(reader);
+
+  #entry(id: StreamId, pairs: readonly Uint8Array[]): StreamRecord {
+    const before = this.#previousId;
+    if (id < before) throw new RdbError('entries out of order');
+    this.#repeats = id === before && this.length > 0 ? this.#repeats + 1 : 0;
+    if (this.length++ === 0) this.firstId = id;
+    this.#previousId = id;
+    return entryRecord(id, restoredWriter(this.#repeats), pairs, this.#repeats === 0 ? before : ID_MIN);
+  }
 }
 
 /**
@@ -112,34 +150,82 @@ function skipProducers(reader: RdbReader): void {
   skip(2);
 }
 
-function readGroup(stream: Stream, reader: RdbReader, rdbType: number): void {
+/** The layout of an entry of `PendingList`: id, delivery time u48, deliveries u48, and 1 once it is taken. */
+const [deliveredAtOffset, deliveriesOffset, takenOffset, pendingBytes] = [16, 22, 28, 29];
+
+/** A group's pending entries, in id order. They share one buffer, because there may be millions. */
+class PendingList {
+  readonly #entries: Uint8Array;
+  /** The number of entries that no consumer has taken. */
+  untaken: number;
+
+  constructor(reader: RdbReader) {
+    const writer = new ByteWriter();
+    this.untaken = reader.count();
+    for (let index = 0; index < this.untaken; index++) {
+      const at = index * pendingBytes;
+      const id = reader.raw(idBytes);
+      if (index > 0 && compareId(id, writer.bytes, at - pendingBytes) <= 0)
+        throw new RdbError('pending entries out of order');
+      writer.raw(id);
+      writer.u48(number48(reader.integer(8)));
+      writer.u48(number48(reader.u64()));
+      writer.u8(0);
+    }
+    this.#entries = writer.view();
+  }
+
+  take(id: Uint8Array, consumer: ByteString): PendingEntry {
+    const entries = this.#entries;
+    for (let [low, high] = [0, entries.length / pendingBytes]; low < high; ) {
+      const middle = (low + high) >>> 1;
+      const at = middle * pendingBytes;
+      const order = compareId(id, entries, at);
+      if (order < 0) high = middle;
+      else if (order > 0) low = middle + 1;
+      else if (entries[at + takenOffset] === 1) break;
+      else {
+        entries[at + takenOffset] = 1;
+        this.untaken--;
+        const deliveredAt = readU48(entries, at + deliveredAtOffset);
+        return {
+          id: byteString(id),
+          consumer,
+          deliveredAt,
+          deliveries: readU48(entries, at + deliveriesOffset),
+        };
+      }
+    }
+    throw new RdbError('consumer entry is not pending in the group');
+  }
+}
+
+/** Compares an id with the one at an offset. */
+function compareId(id: Uint8Array, bytes: Uint8Array, at: number): number {
+  for (let i = 0; i < idBytes; i++) if (id[i] !== bytes[at + i]) return id[i]! - bytes[at + i]!;
+  return 0;
+}
+
+function* groupRecords(stream: StreamDecoder, reader: RdbReader, rdbType: number): Generator<StreamRecord> {
   const name = byteString(reader.string());
-  if (stream.group(name) !== undefined) throw new RdbError('duplicate group');
   const lastId = readId(reader);
   const counted = (read: bigint): number => (read === u64Max ? READ_UNKNOWN : number48(read));
   // Redis did not track entries read before 7.0.
   const entriesRead = rdbType >= type70 ? counted(reader.u64()) : entriesUpTo(stream, lastId);
-  stream.setGroup(name, { lastId, entriesRead });
-  const pending: Map<StreamId, { readonly deliveredAt: number; readonly deliveries: number }> = new Map();
-  for (let left = reader.count(); left > 0; left--) {
-    const id = byteString(reader.raw(idBytes));
-    pending.set(id, { deliveredAt: number48(reader.integer(8)), deliveries: number48(reader.u64()) });
+  yield groupRecord(name, { lastId, entriesRead });
+  const pending = new PendingList(reader);
+  function* pendingOf(consumer: ByteString): Generator<StreamRecord> {
+    for (let left = reader.count(); left > 0; left--)
+      yield pendingRecord(name, pending.take(reader.raw(idBytes), consumer));
   }
-  const assignPending = (consumer: ByteString): void => {
-    const id = byteString(reader.raw(idBytes));
-    const delivered = pending.get(id);
-    if (delivered === undefined) throw new RdbError('consumer entry is not pending in the group');
-    stream.setPending(name, { id, consumer, ...delivered });
-    pending.delete(id);
-  };
   for (let left = reader.count(); left > 0; left--) {
     const consumer = byteString(reader.string());
     const seenAt = number48(reader.integer(8));
     const activeAt = rdbType >= type72 ? number48(reader.integer(8)) : seenAt;
-    stream.setConsumer(name, consumer, { seenAt, activeAt });
-    for (let own = reader.count(); own > 0; own--) assignPending(consumer);
+    yield consumerRecord(name, consumer, { seenAt, activeAt });
+    yield* pendingOf(consumer);
   }
   // Entries that consumers released are pending without a consumer.
-  if (rdbType >= type88) for (let left = reader.count(); left > 0; left--) assignPending('');
-  if (pending.size > 0) throw new RdbError('pending entry without a consumer');
+  if (rdbType >= type88) yield* pendingOf('');
+  if (pending.untaken > 0) throw new RdbError('pending entry without a consumer');
 }

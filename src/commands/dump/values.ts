@@ -1,20 +1,36 @@
 /**
- * Decodes DUMP payloads: an RDB type byte, the value, and a footer (`rdb.ts`).
+ * Decodes an RDB type byte and its value into a string or the named values of a collection.
  *
  * Redis has several RDB types per data type, one for each in-memory encoding. The reader accepts all that
  * Redis 5 to 8.8 and Valkey write, except for data types that Dure lacks.
  */
 
-import { byteString } from '../../base/bytes.ts';
+import { type ByteString, byteString } from '../../base/bytes.ts';
 import { parseDouble, parseInteger64 } from '../../resp/number.ts';
 import type { Collection } from '../../rows/collection.ts';
+import { valueOfScore } from '../../rows/entry-index.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
+import { KIND_STRING } from '../../rows/row.ts';
 import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { push } from '../lists/commands.ts';
-import { setScore } from '../sorted-sets/score-order.ts';
+import { positionOfIndex } from '../lists/positions.ts';
 import { intsetValues, listpackValues, ziplistValues } from './listpack.ts';
 import { RdbError, type RdbReader, VERSION_VALKEY } from './rdb.ts';
-import { readStream } from './streams.ts';
+import { StreamDecoder } from './streams.ts';
+
+/** A named value of a collection, as `Collection.set` takes it. A string is one element with the empty name. */
+export interface Element {
+  readonly name: ByteString;
+  readonly value: Uint8Array;
+  /** Unix milliseconds; 0 or omitted for never. */
+  readonly expireAt?: number;
+}
+
+export interface DecodedValue {
+  readonly kind: number;
+  /** Decoded lazily, so iteration may throw an `RdbError`. Names are not checked for duplicates. */
+  readonly elements: Iterable<Element>;
+}
 
 /** The RDB types that `value-writer.ts` also writes. */
 const [typeString, typeList, typeSet, typeHash, typeSortedSet, typeStream, typeExpiringHash] = [
@@ -51,35 +67,26 @@ function next(values: Iterator<Uint8Array>): Uint8Array {
 }
 
 function time(value: bigint): number {
+  if (value < 0n) throw new RdbError('invalid expiry time');
   return Number(value < BigInt(EXPIRE_AT_MAX) ? value : EXPIRE_AT_MAX);
 }
 
-function add(collection: Collection, name: Uint8Array, value: Uint8Array, expireAt = 0): void {
-  const text = byteString(name);
-  if (collection.get(text) !== undefined) throw new RdbError('duplicate element');
-  collection.set(text, value, expireAt);
+function field(name: Uint8Array, value: Uint8Array, expireAt = 0): Element {
+  return { name: byteString(name), value, expireAt };
 }
 
-/** Adds alternating members and scores, with the scores as text. */
-function addScored(collection: Collection, values: Iterable<Uint8Array>): void {
-  const iterator = values[Symbol.iterator]();
-  for (let member = iterator.next(); member.done !== true; member = iterator.next()) {
-    const score = parseDouble(byteString(next(iterator)));
-    addScore(collection, member.value, score ?? Number.NaN);
-  }
+/** Yields alternating members and scores, with the scores as text. */
+function* textScored(values: Generator<Uint8Array>): Generator<Element> {
+  for (const member of values) yield scored(member, parseDouble(byteString(next(values))) ?? Number.NaN);
 }
 
-function addScore(collection: Collection, member: Uint8Array, score: number): void {
-  const name = byteString(member);
-  if (Number.isNaN(score) || collection.get(name) !== undefined)
-    throw new RdbError('invalid sorted set member');
-  setScore(collection, name, score);
+function scored(member: Uint8Array, score: number): Element {
+  if (Number.isNaN(score)) throw new RdbError('invalid sorted set member');
+  return field(member, valueOfScore(score).value);
 }
 
-function addFields(collection: Collection, values: Iterable<Uint8Array>): void {
-  const iterator = values[Symbol.iterator]();
-  for (let field = iterator.next(); field.done !== true; field = iterator.next())
-    add(collection, field.value, next(iterator));
+function* fields(values: Generator<Uint8Array>): Generator<Element> {
+  for (const name of values) yield field(name, next(values));
 }
 
 /** Reads a score stored as length-prefixed text. Lengths 253 to 255 stand for NaN, +inf and -inf. */
@@ -89,104 +96,127 @@ function textScore(reader: RdbReader): number {
   return length === 253 ? Number.NaN : length === 254 ? Infinity : -Infinity;
 }
 
-/**
- * Adds hash fields with expiry. @param first the earliest expiry; each field's is stored relative to it, plus
- * 1
- */
-function addExpiring(hash: Collection, reader: RdbReader, first: bigint): void {
+/** Yields hash fields with expiry. @param first the earliest expiry; each field's is relative to it, plus 1 */
+function* expiringFields(reader: RdbReader, first: bigint): Generator<Element> {
   for (let left = reader.count(); left > 0; left--) {
     const after = reader.u64();
-    const expireAt = after === 0n ? 0 : time(after + first - 1n);
-    add(hash, reader.string(), reader.string(), expireAt);
+    yield field(reader.string(), reader.string(), after === 0n ? 0 : time(after + first - 1n));
   }
 }
 
-/** Adds a listpack of (field, value, expiry time) triples. */
-function addExpiringListpack(hash: Collection, reader: RdbReader): void {
+/** Yields a listpack of (field, value, expiry time) triples. */
+function* expiringListpack(reader: RdbReader): Generator<Element> {
   const values = listpackValues(reader.string());
-  for (let field = values.next(); field.done !== true; field = values.next()) {
+  for (const name of values) {
     const value = next(values);
     const expireAt = parseInteger64(next(values));
     if (expireAt === undefined) throw new RdbError('invalid expiry time');
-    add(hash, field.value, value, time(expireAt));
+    yield field(name, value, time(expireAt));
   }
 }
 
-/** Adds hash fields in Valkey 9's encoding: each has an absolute expiry time, or -1. */
-function addExpiringOfValkey(hash: Collection, reader: RdbReader): void {
+/** Yields hash fields in Valkey 9's encoding: each has an absolute expiry time, or -1. */
+function* expiringFieldsOfValkey(reader: RdbReader): Generator<Element> {
   for (let left = reader.count(); left > 0; left--) {
-    const [field, value, expireAt] = [reader.string(), reader.string(), reader.integer(8)];
-    add(hash, field, value, expireAt < 0n ? 0 : time(expireAt));
+    const [name, value, expireAt] = [reader.string(), reader.string(), reader.integer(8)];
+    yield field(name, value, expireAt < 0n ? 0 : time(expireAt));
   }
 }
 
-function pushAll(list: Collection, values: Iterable<Uint8Array>): void {
-  for (const value of values) push(list, 'right', [value]);
+function* positioned(values: Iterable<Uint8Array>, state: KeyState): Generator<Element> {
+  for (const value of values) yield { name: positionOfIndex(state.listLength++), value };
 }
 
-function addMembers(set: Collection, values: Iterable<Uint8Array>): void {
-  for (const member of values) add(set, member, noBytes);
+function* members(values: Iterable<Uint8Array>): Generator<Element> {
+  for (const member of values) yield field(member, noBytes);
 }
 
-function addEachScore(set: Collection, reader: RdbReader, score: () => number): void {
-  for (let left = reader.count(); left > 0; left--) addScore(set, reader.string(), score());
+function* countedScored(reader: RdbReader, score: () => number): Generator<Element> {
+  for (let left = reader.count(); left > 0; left--) yield scored(reader.string(), score());
 }
 
-/** Reads a value into an empty collection. */
-type Read = (into: Collection, reader: RdbReader) => void;
+/** What a piece needs to know about the earlier pieces of its key. */
+interface KeyState {
+  listLength: number;
+  stream?: StreamDecoder;
+}
+
+type Read = (reader: RdbReader, state: KeyState, isLast: boolean) => Iterable<Element>;
 
 interface Decoder {
   readonly kind: number;
   readonly read: Read;
 }
 
-const hashOfValkey: Decoder = { kind: KIND_HASH, read: addExpiringOfValkey };
+function streamReader(rdbType: number): Read {
+  return (reader, state, isLast) => {
+    state.stream ??= new StreamDecoder();
+    return state.stream.records(reader, rdbType, isLast);
+  };
+}
+
+const hashOfValkey: Decoder = { kind: KIND_HASH, read: expiringFieldsOfValkey };
 
 /** The decoder for each RDB type that Redis writes. */
 const decoders: ReadonlyMap<number, Decoder> = new Map(
   (
     [
-      [KIND_LIST, typeList, (list, reader) => pushAll(list, countedStrings(reader))],
-      [KIND_LIST, 10, (list, reader) => pushAll(list, ziplistValues(reader.string()))],
-      [KIND_LIST, 14, (list, reader) => pushAll(list, quicklistValues(reader, false))],
-      [KIND_LIST, 18, (list, reader) => pushAll(list, quicklistValues(reader, true))],
-      [KIND_SET, typeSet, (set, reader) => addMembers(set, countedStrings(reader))],
-      [KIND_SET, 11, (set, reader) => addMembers(set, intsetValues(reader.string()))],
-      [KIND_SET, 20, (set, reader) => addMembers(set, listpackValues(reader.string()))],
-      [KIND_SORTED_SET, 3, (set, reader) => addEachScore(set, reader, () => textScore(reader))],
-      [KIND_SORTED_SET, typeSortedSet, (set, reader) => addEachScore(set, reader, () => reader.f64())],
-      [KIND_SORTED_SET, 12, (set, reader) => addScored(set, ziplistValues(reader.string()))],
-      [KIND_SORTED_SET, 17, (set, reader) => addScored(set, listpackValues(reader.string()))],
-      [KIND_HASH, typeHash, (hash, reader) => addFields(hash, countedStrings(reader, 2))],
-      [KIND_HASH, 13, (hash, reader) => addFields(hash, ziplistValues(reader.string()))],
-      [KIND_HASH, 16, (hash, reader) => addFields(hash, listpackValues(reader.string()))],
-      [KIND_HASH, 22, (hash, reader) => addExpiring(hash, reader, 1n)],
-      [KIND_HASH, 23, (hash, reader) => addExpiringListpack(hash, reader)],
-      [KIND_HASH, typeExpiringHash, (hash, reader) => addExpiring(hash, reader, reader.integer(8))],
+      [KIND_STRING, typeString, (reader) => [{ name: '', value: reader.string() }]],
+      [KIND_LIST, typeList, (reader, state) => positioned(countedStrings(reader), state)],
+      [KIND_LIST, 10, (reader, state) => positioned(ziplistValues(reader.string()), state)],
+      [KIND_LIST, 14, (reader, state) => positioned(quicklistValues(reader, false), state)],
+      [KIND_LIST, 18, (reader, state) => positioned(quicklistValues(reader, true), state)],
+      [KIND_SET, typeSet, (reader) => members(countedStrings(reader))],
+      [KIND_SET, 11, (reader) => members(intsetValues(reader.string()))],
+      [KIND_SET, 20, (reader) => members(listpackValues(reader.string()))],
+      [KIND_SORTED_SET, 3, (reader) => countedScored(reader, () => textScore(reader))],
+      [KIND_SORTED_SET, typeSortedSet, (reader) => countedScored(reader, () => reader.f64())],
+      [KIND_SORTED_SET, 12, (reader) => textScored(ziplistValues(reader.string()))],
+      [KIND_SORTED_SET, 17, (reader) => textScored(listpackValues(reader.string()))],
+      [KIND_HASH, typeHash, (reader) => fields(countedStrings(reader, 2))],
+      [KIND_HASH, 13, (reader) => fields(ziplistValues(reader.string()))],
+      [KIND_HASH, 16, (reader) => fields(listpackValues(reader.string()))],
+      [KIND_HASH, 22, (reader) => expiringFields(reader, 1n)],
+      [KIND_HASH, 23, expiringListpack],
+      [KIND_HASH, typeExpiringHash, (reader) => expiringFields(reader, reader.integer(8))],
       [
         KIND_HASH,
         25,
-        (hash, reader) => {
+        (reader) => {
           // Skip the earliest expiry: each field carries its own.
           reader.integer(8);
-          addExpiringListpack(hash, reader);
+          return expiringListpack(reader);
         },
       ],
       ...[15, typeStream, 21, 26, 27].map(
-        (rdbType) =>
-          [
-            KIND_STREAM,
-            rdbType,
-            (into: Collection, reader: RdbReader) => readStream(into, reader, rdbType),
-          ] as const,
+        (rdbType) => [KIND_STREAM, rdbType, streamReader(rdbType)] as const,
       ),
     ] as readonly (readonly [kind: number, form: number, read: Read])[]
   ).map(([kind, rdbType, read]) => [rdbType, { kind, read }]),
 );
 
+/** Decodes the value of one key, whole or in consecutive pieces (`KeyPiece`). */
+export class ValueDecoder {
+  readonly #state: KeyState = { listLength: 0 };
+
+  /**
+   * Reads a type byte and its value. The elements of the previous piece must have been consumed.
+   * @param version the RDB version of the dump or file
+   * @throws RdbError
+   */
+  decode(version: number, reader: RdbReader, isLast = true): DecodedValue {
+    const rdbType = reader.u8();
+    const decoder =
+      version === VERSION_VALKEY && rdbType === typeExpiringHashOfValkey
+        ? hashOfValkey
+        : decoders.get(rdbType);
+    if (decoder === undefined) throw new RdbError('unknown RDB type');
+    return { kind: decoder.kind, elements: decoder.read(reader, this.#state, isLast) };
+  }
+}
+
 /**
- * Reads a type byte and its value.
- * @param version the RDB version of the dump
+ * Reads a type byte and its whole value.
  * @param begin returns an empty collection of the given kind to fill
  * @returns the string value, or undefined for a collection
  * @throws RdbError
@@ -196,13 +226,14 @@ export function readValue(
   reader: RdbReader,
   begin: (kind: number) => Collection,
 ): Uint8Array | undefined {
-  const rdbType = reader.u8();
-  if (rdbType === typeString) return reader.string();
-  const decoder =
-    version === VERSION_VALKEY && rdbType === typeExpiringHashOfValkey ? hashOfValkey : decoders.get(rdbType);
-  if (decoder === undefined) throw new RdbError('unknown RDB type');
-  const collection = begin(decoder.kind);
-  decoder.read(collection, reader);
+  const { kind, elements } = new ValueDecoder().decode(version, reader);
+  if (kind === KIND_STRING) return [...elements][0]!.value;
+  const collection = begin(kind);
+  for (const { name, value, expireAt } of elements) {
+    if (kind === KIND_LIST) push(collection, 'right', [value]);
+    else if (collection.get(name) === undefined) collection.set(name, value, expireAt);
+    else throw new RdbError('duplicate element');
+  }
   if (collection.size === 0) throw new RdbError('empty');
   return undefined;
 }

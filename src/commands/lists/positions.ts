@@ -22,6 +22,7 @@ const sideRight = 0xc0;
 const actorAt = 7;
 const createdAt = 13;
 const stepLength = 21;
+const loadedRun = String.fromCharCode(sideRight).padEnd(createdAt, '\0');
 
 function mirrored(step: ByteString): ByteString {
   const bytes = bytesOf(step);
@@ -64,6 +65,16 @@ function stepBeyond(last: ByteString, side: Side, mark: WriterMark): ByteString 
  */
 export function positionAtEnd(outermost: ByteString = '', side: Side, mark: WriterMark): ByteString {
   return stepBeyond(outermost.slice(0, stepLength), side, mark) + terminator;
+}
+
+/**
+ * Returns the position of a loaded element. It depends only on the index, so an element that is loaded twice is
+ * stored once. Its run starts at time 0 and has no writer, so that pushes start their own runs on either side.
+ */
+export function positionOfIndex(index: number): ByteString {
+  const [high, low] = [Math.floor(index / 2 ** 24), index % 2 ** 24];
+  const digits = [high >> 16, (high >> 8) & 0xff, high & 0xff, low >> 16, (low >> 8) & 0xff, low & 0xff];
+  return loadedRun + String.fromCharCode(...digits, 0, 0) + terminator;
 }
 
 /** Returns a new position between two neighbours, derived from the deeper one. */

@@ -14,7 +14,7 @@ export function hasGaps(stream: Stream, from: StreamId): boolean {
 }
 
 /** Returns the number of entries ever added up to an ID, or `READ_UNKNOWN` if it cannot be determined. */
-export function entriesUpTo(stream: Stream, id: StreamId): number {
+export function entriesUpTo(stream: Pick<Stream, 'metadata' | 'length' | 'firstId'>, id: StreamId): number {
   const { entriesAdded, lastId, maxDeletedId } = stream.metadata;
   const { length, firstId } = stream;
   if (entriesAdded === 0) return 0;

@@ -28,6 +28,7 @@ export type StreamId = ByteString;
 
 const u64Max = 2n ** 64n - 1n;
 const idBytes = 16;
+const writerBytes = 12;
 const idCharsMax = 127;
 /** Counts are stored in 48 bits, and saturate. */
 const storedMax = 2 ** 48 - 1;
@@ -193,6 +194,116 @@ function groupPrefix(tag: string, group: ByteString): ByteString {
   return `${tag}${String.fromCharCode(group.length >> 8, group.length & 0xff)}${group}`;
 }
 
+/** One named value of a stream; see the table above. */
+export interface StreamRecord {
+  readonly name: ByteString;
+  readonly value: Uint8Array;
+}
+
+/** @param before the ID of the writer's previous entry */
+export function entryRecord(
+  id: StreamId,
+  writer: ByteString,
+  fields: readonly Uint8Array[],
+  before: StreamId,
+): StreamRecord {
+  const value = encoded((own) => {
+    for (const field of fields) own.blob(field);
+    own.blob(bytesOf(before));
+  });
+  return { name: `e${id}${writer}`, value };
+}
+
+export function metadataRecord(
+  writer: ByteString,
+  { lastId, maxDeletedId, entriesAdded }: StreamMetadata,
+): StreamRecord {
+  const value = encoded((own) => {
+    own.rawText(lastId + maxDeletedId);
+    own.u48(Math.min(entriesAdded, storedMax));
+  });
+  return { name: `m${writer}`, value };
+}
+
+export function groupRecord(name: ByteString, { lastId, entriesRead, progress }: Group): StreamRecord {
+  const value = encoded((writer) => {
+    writer.rawText(lastId);
+    writer.f64(entriesRead);
+    writer.text(progress?.start ?? lastId);
+    for (const [own, id] of progress?.byWriter ?? []) {
+      writer.text(own);
+      writer.text(id);
+    }
+    for (const gap of progress?.gaps ?? []) {
+      writer.text(gap.writer);
+      writer.text(gap.after + gap.upTo);
+    }
+  });
+  return { name: `g${name}`, value };
+}
+
+export function consumerRecord(
+  group: ByteString,
+  name: ByteString,
+  { seenAt, activeAt }: Consumer,
+): StreamRecord {
+  const value = encoded((writer) => {
+    writer.u48(seenAt);
+    writer.u48(activeAt);
+  });
+  return { name: groupPrefix('c', group) + name, value };
+}
+
+export function pendingRecord(
+  group: ByteString,
+  { id, consumer, deliveredAt, deliveries }: PendingEntry,
+): StreamRecord {
+  const value = encoded((writer) => {
+    writer.u48(deliveredAt);
+    writer.u48(Math.min(deliveries, storedMax));
+    writer.text(consumer);
+  });
+  return { name: groupPrefix('p', group) + id, value };
+}
+
+/**
+ * Returns true if a record has the layout of a restored stream, so that `Stream` can read it.
+ * @throws CodedError `protocol` if the value is truncated
+ */
+export function isRestoredRecord({ name, value }: StreamRecord): boolean {
+  const reader = new ByteReader(value);
+  const afterGroup = name.length - 3 - (name.charCodeAt(1) * 256 + name.charCodeAt(2));
+  switch (name[0]) {
+    case 'e': {
+      let [blobs, lastBytes] = [0, 0];
+      for (; reader.remaining > 0; blobs++) lastBytes = reader.blob().length;
+      const hasWriter = name.length === 1 + idBytes || name.length === 1 + idBytes + writerBytes;
+      return hasWriter && blobs % 2 === 1 && lastBytes === idBytes;
+    }
+    case 'm':
+      return name === 'm' && value.length === 2 * idBytes + 6;
+    case 'g': {
+      reader.skip(idBytes);
+      const entriesRead = reader.f64();
+      const isCount = Number.isSafeInteger(entriesRead) && entriesRead >= READ_UNKNOWN;
+      return isCount && reader.text().length === idBytes && reader.remaining === 0;
+    }
+    case 'c':
+      return afterGroup >= 0 && value.length === 12;
+    case 'p':
+      reader.skip(12);
+      reader.text();
+      return afterGroup === idBytes && reader.remaining === 0;
+    default:
+      return false;
+  }
+}
+
+/** Returns the writer of a restored entry that repeats the ID of the `repeats` entries before it. */
+export function restoredWriter(repeats: number): ByteString {
+  return repeats === 0 ? '' : u64Text(BigInt(repeats)).padStart(writerBytes, '\0');
+}
+
 export class Stream {
   readonly #values: Collection;
 
@@ -216,11 +327,7 @@ export class Stream {
     };
   }
 
-  #setMetadata(name: ByteString, { lastId, maxDeletedId, entriesAdded }: StreamMetadata): void {
-    const value = encoded((writer) => {
-      writer.rawText(lastId + maxDeletedId);
-      writer.u48(Math.min(entriesAdded, storedMax));
-    });
+  #set({ name, value }: StreamRecord): void {
     this.#values.set(name, value);
   }
 
@@ -238,12 +345,12 @@ export class Stream {
   /** Replaces the metadata of all writers. */
   set metadata(metadata: StreamMetadata) {
     for (const name of this.#names('m')) if (name !== 'm') this.#values.delete(name);
-    this.#setMetadata('m', metadata);
+    this.#set(metadataRecord('', metadata));
   }
 
   recordDeleted(id: StreamId): void {
     const metadata = this.#metadataAt('m');
-    if (id > metadata.maxDeletedId) this.#setMetadata('m', { ...metadata, maxDeletedId: id });
+    if (id > metadata.maxDeletedId) this.#set(metadataRecord('', { ...metadata, maxDeletedId: id }));
   }
 
   // Entries.
@@ -303,12 +410,8 @@ export class Stream {
   add(id: StreamId, fields: readonly Uint8Array[], isOwn: boolean): void {
     const writer = isOwn ? this.#ownWriter() : '';
     const metadata = this.#metadataAt(`m${writer}`);
-    const value = encoded((own) => {
-      for (const field of fields) own.blob(field);
-      own.blob(bytesOf(metadata.lastId));
-    });
-    this.#values.set(`e${id}${writer}`, value);
-    this.#setMetadata(`m${writer}`, { ...metadata, lastId: id, entriesAdded: metadata.entriesAdded + 1 });
+    this.#set(entryRecord(id, writer, fields, metadata.lastId));
+    this.#set(metadataRecord(writer, { ...metadata, lastId: id, entriesAdded: metadata.entriesAdded + 1 }));
   }
 
   /**
@@ -359,21 +462,8 @@ export class Stream {
     };
   }
 
-  setGroup(name: ByteString, { lastId, entriesRead, progress }: Group): void {
-    const value = encoded((writer) => {
-      writer.rawText(lastId);
-      writer.f64(entriesRead);
-      writer.text(progress?.start ?? lastId);
-      for (const [own, id] of progress?.byWriter ?? []) {
-        writer.text(own);
-        writer.text(id);
-      }
-      for (const gap of progress?.gaps ?? []) {
-        writer.text(gap.writer);
-        writer.text(gap.after + gap.upTo);
-      }
-    });
-    this.#values.set(`g${name}`, value);
+  setGroup(name: ByteString, group: Group): void {
+    this.#set(groupRecord(name, group));
   }
 
   /**
@@ -481,12 +571,8 @@ export class Stream {
     return { seenAt: reader.u48(), activeAt: reader.u48() };
   }
 
-  setConsumer(group: ByteString, name: ByteString, { seenAt, activeAt }: Consumer): void {
-    const value = encoded((writer) => {
-      writer.u48(seenAt);
-      writer.u48(activeAt);
-    });
-    this.#values.set(groupPrefix('c', group) + name, value);
+  setConsumer(group: ByteString, name: ByteString, consumer: Consumer): void {
+    this.#set(consumerRecord(group, name, consumer));
   }
 
   removeConsumer(group: ByteString, name: ByteString): void {
@@ -525,13 +611,8 @@ export class Stream {
     return { id: name.slice(-idBytes), consumer: reader.text(), deliveredAt, deliveries };
   }
 
-  setPending(group: ByteString, { id, consumer, deliveredAt, deliveries }: PendingEntry): void {
-    const value = encoded((writer) => {
-      writer.u48(deliveredAt);
-      writer.u48(Math.min(deliveries, storedMax));
-      writer.text(consumer);
-    });
-    this.#values.set(groupPrefix('p', group) + id, value);
+  setPending(group: ByteString, entry: PendingEntry): void {
+    this.#set(pendingRecord(group, entry));
   }
 
   /** Removes a pending entry. Returns true if it existed. */

@@ -1,0 +1,252 @@
+/**
+ * DURE.LOAD, the command behind `dure restore` and `dure import`. It takes load steps (`load-step.ts`) for keys of
+ * any slots and databases, and runs one transaction per slot and policy.
+ */
+
+import { type ByteString, bytesOf, writeU48 } from '../../base/bytes.ts';
+import { CodedError, type ErrorCode } from '../../base/errors.ts';
+import type { Policy } from '../../coordinator/policy.ts';
+import type { RequestOptions } from '../../node/api/api.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { databasePrefix } from '../../ring/databases.ts';
+import { slotOf } from '../../ring/slots.ts';
+import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
+import { BODY_TOMBSTONE, KIND_STRING } from '../../rows/row.ts';
+import { clampedIntegerOf, EXPIRE_AT_MAX, refuse, syntaxError } from '../core/arguments.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { errorReply, replyOfError } from '../core/error-replies.ts';
+import { policyOf } from '../core/key-groups.ts';
+import { gather } from '../core/node-requests.ts';
+import {
+  encodeStep,
+  markRetry,
+  OUTCOME_WRITTEN,
+  parseStep,
+  STEP_ABORT,
+  STEP_LAST,
+  type Step,
+} from './load-step.ts';
+import { ERROR_LATE_STEP, isExpired, LOAD_TRANSACTION } from './load-transaction.ts';
+import type { LoadLimits } from './step-encoder.ts';
+import type { Element } from './values.ts';
+
+/** Bounds the duration of a request, on which tombstone horizons rely. */
+const timeoutMsMax = 10_000;
+/** Errors that one key of a transaction causes, and that a retry would repeat. */
+const errorsOfOneKey: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'siblings-full', 'invalid']);
+const errorStep = errorReply(
+  'ERR a load step is malformed; nothing was written; use the dure tool of the same release as the nodes',
+);
+
+/** A step and its key. */
+export interface KeyStep {
+  /** With the database prefix. */
+  readonly key: ByteString;
+  readonly bytes: Uint8Array;
+}
+
+interface PreparedStep extends KeyStep {
+  readonly step: Step;
+  readonly policy: Policy;
+  /** The step's position in the reply. */
+  readonly at: number;
+}
+
+export function loadLimitsOf({ context, node }: Call): LoadLimits {
+  const evicts = context.server.stats().storageEviction !== 'noeviction';
+  return {
+    pairBytesMax: node.pairBytesMax,
+    elementBytesMax: COLLECTION_BYTES_MAX,
+    collectionBytesMax: evicts ? COLLECTION_BYTES_MAX : Number.POSITIVE_INFINITY,
+  };
+}
+
+/** Returns the options of a request that must end by a wall-clock deadline. */
+function optionsUntil({ requestOptions, node }: Call, deadline: number): RequestOptions {
+  return { ...requestOptions, isSilent: true, timeoutMs: Math.min(deadline - node.wall(), timeoutMsMax) };
+}
+
+/**
+ * Runs steps for distinct keys of one slot as a transaction.
+ * @param deadline Unix milliseconds after which the transaction does nothing
+ */
+export function sendSteps(
+  call: Call,
+  steps: readonly KeyStep[],
+  deadline: number,
+  done: (error: CodedError | undefined, outcomes: readonly number[]) => void,
+): void {
+  const options = optionsUntil(call, deadline);
+  if (options.timeoutMs! <= 0) {
+    done(ERROR_LATE_STEP, []);
+    return;
+  }
+  const args: Uint8Array[] = [new Uint8Array(6)];
+  writeU48(args[0]!, 0, deadline);
+  for (const { key, bytes } of steps) args.push(bytesOf(key), bytes);
+  call.node.update(steps[0]!.key, LOAD_TRANSACTION, args, options, (error, reply, progress) => {
+    if (progress !== undefined) call.session.recordWrite(progress);
+    if (error === undefined) done(undefined, reply as readonly number[]);
+    else done(error.code === 'unsupported' ? outdatedMemberError(call, steps[0]!.key) : error, []);
+  });
+}
+
+/** The transaction went to the slot's first live replica, which does not know it. */
+function outdatedMemberError({ node }: Call, key: ByteString): CodedError {
+  const live = new Set(node.members().flatMap(({ id, live }) => (live && id !== node.id ? [id] : [])));
+  const member = node.table.preferenceList(slotOf(key)).find((id) => live.has(id)) ?? 'a member';
+  const message = `${member} uses peer protocol 6, which cannot load keys; nothing was written; upgrade it and try again`;
+  return new CodedError('unsupported', 'fail', message);
+}
+
+export function replyOfLoadError(error: CodedError): ErrorReply {
+  return error.code === 'unsupported' ? new ErrorReply('TRYAGAIN', error.message) : replyOfError(error);
+}
+
+export function notifyRestored({ node }: Call, key: ByteString): void {
+  if (node.eventClasses === 0) return;
+  node.notifyKeyspaceEvent(key, 'new');
+  node.notifyKeyspaceEvent(key, 'restore');
+}
+
+/** Validates the step at an argument, and drops the siblings that the key cannot have. */
+function prepareStep(call: Call, at: number): PreparedStep {
+  const bytes = call.args[4 + 2 * at]!;
+  const step = parseStep(bytes) ?? refuse(errorStep);
+  const key = databasePrefix(step.database) + call.text(3 + 2 * at);
+  const policy = policyOf(call, key);
+  if (step.kind !== KIND_STRING || step.elements.length <= 1) return { key, bytes, step, policy, at };
+  const live = step.elements.filter((element) => !isExpired(element, call.node.wall()));
+  const elements = live.length === 0 ? step.elements : live;
+  const reduced = { ...step, elements: policy.conflicts === 'siblings' ? elements : elements.slice(0, 1) };
+  return { key, bytes: encodeStep(reduced), step: reduced, policy, at };
+}
+
+/** Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. */
+function groupsOf(steps: readonly PreparedStep[]): PreparedStep[][] {
+  const groups: PreparedStep[][] = [];
+  const bySlot = new Map<number, PreparedStep[][]>();
+  for (const step of steps) {
+    const slot = slotOf(step.key);
+    const inSlot = bySlot.get(slot) ?? [];
+    const group = inSlot.find(([first]) => first!.policy === step.policy);
+    if (group !== undefined) group.push(step);
+    else {
+      const created = [step];
+      groups.push(created);
+      inSlot.push(created);
+      bySlot.set(slot, inSlot);
+    }
+  }
+  return groups;
+}
+
+/** One DURE.LOAD STEPS. */
+class StepBatch {
+  readonly #call: Call;
+  readonly #deadline: number;
+  readonly #outcomes: RespValue[];
+
+  constructor(call: Call, deadline: number, stepCount: number) {
+    this.#call = call;
+    this.#deadline = deadline;
+    this.#outcomes = new Array(stepCount).fill(null);
+  }
+
+  /** Runs the groups concurrently, and replies with this node's time and the outcome or error of each step. */
+  run(groups: readonly PreparedStep[][]): void {
+    const call = this.#call;
+    gather<undefined>(
+      call,
+      groups.map(([first]) => first!.key),
+      (_, at, done) => this.#runGroup(groups[at]!, () => done(undefined, undefined)),
+      () => call.reply([Math.floor(call.node.wall()), this.#outcomes]),
+    );
+  }
+
+  #runGroup(group: readonly PreparedStep[], done: () => void): void {
+    sendSteps(this.#call, group, this.#deadline, (error, outcomes) => {
+      let left = group.length;
+      const stepDone = (): void => {
+        if (--left === 0) done();
+      };
+      for (const [index, step] of group.entries()) {
+        if (error === undefined) this.#finish(step, outcomes[index]!, stepDone);
+        else if (group.length > 1 && errorsOfOneKey.has(error.code)) {
+          // Find the key that failed the transaction.
+          if (error.outcome === 'unknown') markRetry(step.bytes);
+          this.#runGroup([step], stepDone);
+        } else this.#fail(step, error, stepDone);
+      }
+    });
+  }
+
+  #finish(prepared: PreparedStep, outcome: number, done: () => void): void {
+    const { key, step, at } = prepared;
+    this.#outcomes[at] = outcome;
+    if (outcome !== OUTCOME_WRITTEN || (step.flags & (STEP_LAST | STEP_ABORT)) !== STEP_LAST) done();
+    else if (step.kind === KIND_STRING && step.elements.length > 1) this.#addSiblings(prepared, done);
+    else {
+      notifyRestored(this.#call, key);
+      done();
+    }
+  }
+
+  #fail({ at }: PreparedStep, error: CodedError, done: () => void): void {
+    const isTooLarge = error.code === 'pair-too-large' || error.code === 'siblings-full';
+    this.#outcomes[at] = isTooLarge ? new ErrorReply('TOOLARGE', error.message) : replyOfLoadError(error);
+    done();
+  }
+
+  /** Adds the newer siblings to the oldest, in order. If one does not fit, the key is deleted again. */
+  #addSiblings(prepared: PreparedStep, done: () => void): void {
+    const call = this.#call;
+    const { key, step, policy } = prepared;
+    const options = (): RequestOptions => ({
+      ...optionsUntil(call, this.#deadline),
+      policy: { ...policy, ttlMs: 0 },
+    });
+    const failed = ({ code, message }: CodedError): void =>
+      this.#fail(prepared, new CodedError(code, 'unknown', message), done);
+    const deleteKey = (cause: CodedError): void =>
+      call.node.readVersions(key, options(), (error, read) => {
+        if (error !== undefined) return failed(error);
+        call.node.write(key, BODY_TOMBSTONE, { ...options(), context: read!.context }, (failure) =>
+          failed(failure ?? cause),
+        );
+      });
+    const add = (newer: Element[]): void => {
+      const sibling = newer.pop();
+      if (sibling === undefined) {
+        notifyRestored(call, key);
+        done();
+      } else if (call.node.wall() >= this.#deadline) failed(ERROR_LATE_STEP);
+      else {
+        const body = { kind: KIND_STRING, value: sibling.value, expireAt: sibling.expireAt ?? 0 };
+        call.node.write(key, body, options(), (error) => {
+          if (error === undefined) add(newer);
+          else if (errorsOfOneKey.has(error.code)) deleteKey(error);
+          else failed(error);
+        });
+      }
+    };
+    add(step.elements.slice(0, -1));
+  }
+}
+
+function loadSteps(call: Call): void {
+  const { args } = call;
+  if (args.length % 2 === 0) syntaxError();
+  const deadline = Math.max(0, Math.min(clampedIntegerOf(args[2]!), EXPIRE_AT_MAX));
+  const steps = call.keys.map((_, at) => prepareStep(call, at));
+  new StepBatch(call, deadline, steps.length).run(groupsOf(steps));
+}
+
+/** Replies with the time and `LoadLimits`. Zero stands for no limit. */
+function limits(call: Call): void {
+  const { pairBytesMax, elementBytesMax, collectionBytesMax } = loadLimitsOf(call);
+  const wholeBytesMax = Number.isFinite(collectionBytesMax) ? collectionBytesMax : 0;
+  call.reply([Math.floor(call.node.wall()), pairBytesMax, elementBytesMax, wholeBytesMax]);
+}
+
+export const LOAD_HANDLERS: HandlerTable = { 'dure.load|steps': loadSteps, 'dure.load|limits': limits };

@@ -1,0 +1,202 @@
+/**
+ * RESTORE of a large collection. One transaction would block the coordinator beyond its deadline, so the node
+ * validates the payload in slices, and then writes it in load steps (`load-transaction.ts`).
+ */
+
+import { CodedError } from '../../base/errors.ts';
+import { ErrorReply, OK } from '../../resp/value.ts';
+import { keyInDatabase } from '../../ring/databases.ts';
+import type { Call, Handler } from '../core/command.ts';
+import { CommandError, errorReply } from '../core/error-replies.ts';
+import { performWith } from '../core/node-requests.ts';
+import { loadLimitsOf, notifyRestored, replyOfLoadError, sendSteps } from './load-command.ts';
+import {
+  markRetry,
+  OUTCOME_CONFLICT,
+  OUTCOME_EXPIRED,
+  OUTCOME_WRITTEN,
+  STEP_EXCLUSIVE,
+  STEP_REPLACE,
+} from './load-step.ts';
+import { type DumpPayload, RdbError } from './rdb.ts';
+import { type EncodedStep, StepEncoder } from './step-encoder.ts';
+
+export const ERROR_BUSY_KEY: ErrorReply = errorReply('BUSYKEY Target key name already exists.');
+export const ERROR_DATA_FORMAT: ErrorReply = errorReply('ERR Bad data format');
+const errorChanged = errorReply(
+  'UNKNOWN another client deleted, replaced or expired the key while it was being restored; read the key to check',
+);
+
+export interface RestoreRequest extends DumpPayload {
+  readonly replace: boolean;
+  /** Unix milliseconds; 0 for never. */
+  readonly expireAt: number;
+}
+
+/** A collection within both limits is restored by one transaction. This much is also validated at a time. */
+const atomicElementsMax = 10_000;
+const atomicBytesMax = 4 * 1024 * 1024;
+/** A payload of this size has few elements, even if it is compressed. */
+const smallPayloadBytes = 512;
+const rdbTypeString = 0;
+
+/** The deadline of one attempt, and how long a step is retried. Milliseconds. */
+const attemptMs = 5000;
+const retryForMs = 30_000;
+const retryDelayMs = 100;
+/** Allows for the clock of the coordinator being behind. */
+const clockMarginMs = 1000;
+
+/** Returns true for a RESTORE that must not be batched into a transaction before its payload is examined. */
+export function mayNeedSteps({ command: { fullName }, args }: Call): boolean {
+  if (fullName !== 'restore' && fullName !== 'restore-asking') return false;
+  return args[3]!.length > smallPayloadBytes && args[3]![0] !== rdbTypeString;
+}
+
+/**
+ * @param parse returns the request, or throws a `CommandError`
+ * @param atomically the handler for a collection that turns out to be small
+ */
+export function restoreInSteps(call: Call, parse: () => RestoreRequest, atomically: Handler): void {
+  let request: RestoreRequest;
+  try {
+    request = parse();
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    reject(call, error.reply);
+    return;
+  }
+  new SteppedRestore(call, request).validate(atomically);
+}
+
+/** Replies with an error in the arguments, unless the key is busy: Redis checks that first. */
+function reject(call: Call, reply: ErrorReply): void {
+  const withoutPayload = call.args.with(3, new Uint8Array(0));
+  const answer = (first: unknown): void =>
+    call.reply(first instanceof ErrorReply && first.code === ERROR_BUSY_KEY.code ? first : reply);
+  performWith(call, call.command.handler!, answer, { args: withoutPayload });
+}
+
+class SteppedRestore {
+  readonly #call: Call;
+  readonly #request: RestoreRequest;
+  readonly #encoder: StepEncoder;
+  /** True once a step may have changed the key. */
+  #mayHaveWritten = false;
+  /** True once a step has certainly changed the key. */
+  #hasWritten = false;
+
+  constructor(call: Call, request: RestoreRequest) {
+    this.#call = call;
+    this.#request = request;
+    this.#encoder = this.#newEncoder();
+  }
+
+  #newEncoder(): StepEncoder {
+    const call = this.#call;
+    const { replace, expireAt } = this.#request;
+    const key = { database: call.session.database, key: keyInDatabase(call.key), expireAt };
+    const flags = STEP_EXCLUSIVE | (replace ? STEP_REPLACE : 0);
+    return new StepEncoder(key, flags, call.context.server.random.u32(), loadLimitsOf(call));
+  }
+
+  *#stepsOf(encoder: StepEncoder): Generator<EncodedStep> {
+    const { version, content } = this.#request;
+    yield* encoder.steps({ version, payload: content, isLast: true });
+  }
+
+  /** Decodes the whole payload without writing, a slice per tick, and then starts to write. */
+  validate(atomically: Handler): void {
+    const call = this.#call;
+    const steps = this.#stepsOf(this.#newEncoder());
+    let isSmall = true;
+    const validateSlice = (): boolean => {
+      try {
+        if (!reachesEnd(steps)) {
+          isSmall = false;
+          return false;
+        }
+      } catch (error) {
+        if (!(error instanceof RdbError || error instanceof CodedError)) throw error;
+        reject(call, error instanceof RdbError ? ERROR_DATA_FORMAT : replyOfLoadError(error));
+        return true;
+      }
+      if (isSmall) performWith(call, atomically, (reply) => call.reply(reply));
+      else this.#writeNext(this.#stepsOf(this.#encoder));
+      return true;
+    };
+    if (!validateSlice()) call.context.server.poll(validateSlice);
+  }
+
+  #writeNext(steps: Iterator<EncodedStep>): void {
+    const call = this.#call;
+    const step: EncodedStep = steps.next().value;
+    this.#send(step, (result) => {
+      if (result instanceof CodedError) this.#abort(replyOfLoadError(result));
+      else if (result === OUTCOME_EXPIRED) call.reply(OK);
+      else if (result === OUTCOME_CONFLICT && !this.#hasWritten) call.reply(ERROR_BUSY_KEY);
+      else if (result === OUTCOME_CONFLICT) this.#abort(errorChanged);
+      else if (step.isLast) {
+        notifyRestored(call, call.key);
+        call.reply(OK);
+      } else {
+        this.#hasWritten ||= result === OUTCOME_WRITTEN;
+        this.#writeNext(steps);
+      }
+    });
+  }
+
+  /** Sends a step until it has an outcome. Before the key may have changed, an error is not retried. */
+  #send(step: EncodedStep, done: (result: number | CodedError) => void): void {
+    const { node, context, key } = this.#call;
+    const giveUpAt = node.monotonic() + retryForMs;
+    const attempt = (): void =>
+      sendSteps(this.#call, [{ key, bytes: step.bytes }], node.wall() + attemptMs, (error, [outcome]) => {
+        const isUnknown = error?.outcome === 'unknown';
+        this.#mayHaveWritten ||= isUnknown || outcome === OUTCOME_WRITTEN;
+        const isFinal =
+          !this.#mayHaveWritten || error?.code === 'pair-too-large' || node.monotonic() > giveUpAt;
+        if (error === undefined || isFinal) return done(error ?? outcome!);
+        if (isUnknown) markRetry(step.bytes);
+        // The unanswered attempt must have passed its deadline before the key can be finished.
+        const retryAt =
+          node.monotonic() + (isUnknown && step.mayCreate ? attemptMs + clockMarginMs : retryDelayMs);
+        context.server.poll(() => {
+          if (node.monotonic() < retryAt) return false;
+          attempt();
+          return true;
+        });
+      });
+    attempt();
+  }
+
+  /** Deletes the unfinished key, and replies with the reason. */
+  #abort(reason: ErrorReply): void {
+    const call = this.#call;
+    if (!this.#mayHaveWritten) {
+      call.reply(reason);
+      return;
+    }
+    this.#send(this.#encoder.abortStep(), (result) => {
+      const cause = reason.message.split(';')[0];
+      if (reason === errorChanged) call.reply(reason);
+      else if (result === OUTCOME_WRITTEN)
+        call.reply(new ErrorReply('ERR', `${cause}; the key was not restored, and does not exist now`));
+      else
+        call.reply(
+          new ErrorReply('UNKNOWN', `${cause}; the key may be incomplete; restore it again with REPLACE`),
+        );
+    });
+  }
+}
+
+/** Consumes steps up to the limits of one transaction. Returns true if the last step was among them. */
+function reachesEnd(steps: Iterator<EncodedStep>): boolean {
+  for (let [count, bytes] = [0, 0]; count < atomicElementsMax && bytes < atomicBytesMax; ) {
+    const step: EncodedStep = steps.next().value;
+    if (step.isLast) return true;
+    count += step.count;
+    bytes += step.bytes.length;
+  }
+  return false;
+}

@@ -1,0 +1,175 @@
+/** Turns the RDB pieces of one key into load steps (`load-step.ts`) of bounded size, and checks them against the limits. */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import { databasePrefix } from '../../ring/databases.ts';
+import { bytesOfEntry } from '../../rows/parts.ts';
+import { KIND_STRING } from '../../rows/row.ts';
+import { EXPIRE_AT_MAX } from '../core/arguments.ts';
+import type { KeyPiece } from './items.ts';
+import { bytesOfElement, encodeStep, STEP_ABORT, STEP_LAST } from './load-step.ts';
+import { RdbError, RdbReader } from './rdb.ts';
+import { type Element, ValueDecoder } from './values.ts';
+
+/** What a cluster can store, in bytes. */
+export interface LoadLimits {
+  /** A key and its string value. */
+  readonly pairBytesMax: number;
+  /** One element of a collection, with its overhead. */
+  readonly elementBytesMax: number;
+  /** A whole collection. Infinite unless storage evicts. */
+  readonly collectionBytesMax: number;
+}
+
+export interface EncodedStep {
+  readonly bytes: Uint8Array;
+  /** The number of elements. */
+  readonly count: number;
+  readonly isLast: boolean;
+  /** True if the step can create or replace the key. A delayed attempt of any other step changes nothing. */
+  readonly mayCreate: boolean;
+}
+
+/** A step blocks its coordinator for some milliseconds. A single element may exceed the byte limit. */
+export const STEP_ELEMENTS_MAX = 1000;
+const stepBytesMax = 256 * 1024;
+/** The limit of `Collection.set`. */
+const nameBytesMax = 65_000;
+/** Limits the decompressed size of a piece. */
+const decompressedBytesMax = 512 * 1024 * 1024;
+
+/** The parts of a `KeyPiece` that differ among the pieces of a key. */
+export type ValuePiece = Pick<KeyPiece, 'version' | 'payload' | 'isLast' | 'siblings'>;
+
+export class StepEncoder {
+  readonly #database: number;
+  readonly #keyBytes: number;
+  readonly #expireAt: number;
+  readonly #flags: number;
+  readonly #token: number;
+  readonly #limits: LoadLimits;
+  readonly #decoder = new ValueDecoder();
+  #kind = 0;
+  #index = 0;
+  #earlierCount = 0;
+  #earlierUntil = 0;
+  /** The elements of the next step, by name. */
+  #next: Map<ByteString, Element> | undefined = undefined;
+  #nextBytes = 0;
+  #storedBytes = 0;
+
+  /** @param token see `StepHeader` */
+  constructor(
+    { database, key, expireAt }: Pick<KeyPiece, 'database' | 'key' | 'expireAt'>,
+    flags: number,
+    token: number,
+    limits: LoadLimits,
+  ) {
+    this.#database = database;
+    this.#keyBytes = databasePrefix(database).length + key.length;
+    this.#expireAt = clamped(expireAt);
+    this.#flags = flags;
+    this.#token = token;
+    this.#limits = limits;
+  }
+
+  /**
+   * Returns the steps that a piece completes. They are encoded lazily, and must be consumed before the next call.
+   * @throws RdbError, or CodedError `pair-too-large`; also during iteration
+   */
+  steps({ version, payload, isLast, siblings = [] }: ValuePiece): Iterable<EncodedStep> {
+    const { kind, elements } = this.#decoder.decode(
+      version,
+      new RdbReader(payload, decompressedBytesMax),
+      isLast,
+    );
+    if (this.#kind !== 0 && this.#kind !== kind) throw new RdbError('pieces of different types');
+    this.#kind = kind;
+    if (kind !== KIND_STRING) return this.#collectionSteps(elements, isLast);
+    if (!isLast) throw new RdbError('a string in several pieces');
+    const versions: Element[] = [];
+    for (const { value } of elements) versions.push({ name: '', value, expireAt: this.#expireAt });
+    for (const { value, expireAt } of siblings)
+      versions.push({ name: '', value, expireAt: clamped(expireAt) });
+    for (const { value } of versions)
+      checkSize('the key and its value are', this.#keyBytes + value.length, this.#limits.pairBytesMax);
+    return [this.#encode(versions, STEP_LAST)];
+  }
+
+  /** Returns the step that deletes what the steps so far have written. */
+  abortStep(): EncodedStep {
+    return { ...this.#encode([], STEP_ABORT), mayCreate: false };
+  }
+
+  *#collectionSteps(elements: Iterable<Element>, isLast: boolean): Generator<EncodedStep> {
+    this.#next ??= new Map();
+    const next = this.#next;
+    for (const element of elements) {
+      this.#checkSizes(element);
+      const bytes = bytesOfElement(element);
+      const isFull = next.size === STEP_ELEMENTS_MAX || this.#nextBytes + bytes > stepBytesMax;
+      if (isFull && next.size > 0) yield this.#takeNext(next, 0);
+      if (next.has(element.name)) throw new RdbError('duplicate element');
+      next.set(element.name, element);
+      this.#nextBytes += bytes;
+    }
+    if (isLast && next.size === 0) throw new RdbError('empty');
+    if (isLast) yield this.#takeNext(next, STEP_LAST);
+    // The caller may reuse the memory of the piece.
+    else for (const [name, held] of next) next.set(name, { ...held, value: new Uint8Array(held.value) });
+  }
+
+  #checkSizes({ name, value }: Element): void {
+    const bytes = bytesOfEntry({ name, value: { value, expireAt: 0 }, part: undefined });
+    this.#storedBytes += bytes;
+    checkSize('a field or member is', name.length, nameBytesMax);
+    checkSize('an element is', bytes, this.#limits.elementBytesMax);
+    checkSize(
+      'storage evicts, and the collection is at least',
+      this.#storedBytes,
+      this.#limits.collectionBytesMax,
+    );
+  }
+
+  #takeNext(next: Map<ByteString, Element>, flags: number): EncodedStep {
+    const elements = [...next.values()];
+    const step = this.#encode(elements, flags);
+    next.clear();
+    this.#nextBytes = 0;
+    this.#index++;
+    this.#earlierCount += elements.length;
+    for (const { expireAt } of elements)
+      this.#earlierUntil = Math.max(this.#earlierUntil, expireAt || EXPIRE_AT_MAX);
+    return step;
+  }
+
+  #encode(elements: readonly Element[], flags: number): EncodedStep {
+    const bytes = encodeStep({
+      flags: this.#flags | flags,
+      database: this.#database,
+      kind: this.#kind,
+      expireAt: this.#expireAt,
+      token: this.#token,
+      index: this.#index,
+      earlierCount: this.#earlierCount,
+      earlierUntil: this.#earlierUntil,
+      elements,
+    });
+    return {
+      bytes,
+      count: elements.length,
+      isLast: flags !== 0,
+      mayCreate: this.#earlierUntil < EXPIRE_AT_MAX,
+    };
+  }
+}
+
+/** Fits an expiry time into 48 bits. A negative one is in the past. */
+function clamped(expireAt: number): number {
+  return expireAt < 0 ? 1 : Math.min(expireAt, EXPIRE_AT_MAX);
+}
+
+function checkSize(subject: string, bytes: number, bytesMax: number): void {
+  if (bytes > bytesMax)
+    throw new CodedError('pair-too-large', 'fail', `${subject} ${bytes} bytes, and the limit is ${bytesMax}`);
+}
