@@ -15,7 +15,9 @@ import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
 import { OPERATIONS } from './scripts.ts';
 
 /** The RDB types of collections that are a count followed by strings. */
-export const [RDB_LIST, RDB_SET, RDB_HASH] = [1, 2, 4] as [number, number, number];
+export const RDB_LIST = 1;
+export const RDB_SET = 2;
+export const RDB_HASH = 4;
 
 /** Returns an RDB type byte and value: a string, or the strings of a list, set or hash. */
 export function rdbValue(content: string | readonly string[], type: number = RDB_LIST): Uint8Array {
