@@ -25,7 +25,7 @@ const marginMs = 1000;
 const fieldExpiryTypeMin = 22;
 
 const expirySetters: ReadonlySet<string> = new Set(
-  'setex psetex expire pexpire expireat pexpireat hpexpireat restore'.split(' '),
+  'setex psetex expire pexpire expireat pexpireat hpexpireat'.split(' '),
 );
 /** These give the expiry of their first key to their second. */
 const expiryMovers: ReadonlySet<string> = new Set(['rename', 'renamenx', 'copy']);
@@ -57,11 +57,8 @@ export class ExpiryProbes {
     if (expireAt !== 0 || hasFieldExpiry) this.#add(key);
   }
 
-  /**
-   * Must see every write of the stream, skipped ones included, after `probesOf`.
-   * @param isOpaque true for a script or a command that Dure lacks, which may set any expiry
-   */
-  observeWrite({ command: { name, args }, keys, written }: Write, isOpaque: boolean): void {
+  /** Must see every write of the stream, skipped ones included, after `probesOf`. */
+  observeWrite({ command: { name, args }, keys, written, isOpaque }: Write): void {
     this.#hasFieldExpiry ||=
       name === 'hpexpireat' ||
       (isOpaque && name.startsWith('h')) ||

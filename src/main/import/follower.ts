@@ -4,6 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ByteString } from '../../base/bytes.ts';
 import { RdbParser } from '../../commands/dump/file-parser.ts';
 import { RdbError } from '../../commands/dump/rdb.ts';
 import type { Cluster } from '../transfer/cluster.ts';
@@ -21,6 +22,8 @@ export interface FollowerOptions {
   readonly cluster: Cluster;
   readonly keys: ApplierContext['keys'];
   warn(message: string): void;
+  /** Returns true for a key that Dure could not hold. Replaying a write would create a part of its value. */
+  isLeftOut?(database: number, key: ByteString): boolean;
   /**
    * Loads an RDB, and settles only when none of its writes is in flight. `chunks` throws if the link breaks; the
    * call is then repeated with a new RDB.
@@ -72,7 +75,15 @@ export class Follower {
     const unknownWrites = new UnknownWrites(cluster, sender);
     this.#options = options;
     this.#replica = new Replica(source, warn);
-    this.#context = { cluster, keys, sender, unknownWrites, source: new SourceClient(source), warnOnce };
+    this.#context = {
+      cluster,
+      keys,
+      sender,
+      unknownWrites,
+      source: new SourceClient(source),
+      warnOnce,
+      isLeftOut: ({ database, key }) => options.isLeftOut?.(database, key) ?? false,
+    };
   }
 
   get state(): FollowerState {
@@ -107,8 +118,9 @@ export class Follower {
   }
 
   async #run(): Promise<void> {
-    this.#replica.start();
     try {
+      await this.#context.source.checkOffsetReads();
+      this.#replica.start();
       for (let isAgain = false; ; isAgain = true) {
         const synchronization = await this.#replica.synchronization();
         if (!isAgain) this.#pollSource().catch((error: unknown) => this.#replica.stop(error));

@@ -9,7 +9,7 @@ import {
   type Endpoint,
   RespConnection,
 } from '../transfer/resp-connection.ts';
-import { addressOf, type ReplicationPosition } from './replication-link.ts';
+import { addressOf, type ReplicationPosition, ReplicationRefused } from './replication-link.ts';
 
 const timeoutMs = 10_000;
 const retryableCodes: ReadonlySet<string> = new Set(['LOADING', 'BUSY', 'MASTERDOWN']);
@@ -22,6 +22,16 @@ export class SourceClient {
 
   constructor(source: Endpoint) {
     this.#source = source;
+  }
+
+  /** @throws ReplicationRefused if a key cannot be copied together with the offset, so that following is unsafe */
+  async checkOffsetReads(): Promise<void> {
+    const replies = await this.#pipeline([['MULTI'], ['INFO', 'replication'], ['EXEC']]);
+    const error = replies?.find((reply) => reply instanceof ErrorReply);
+    if (error === undefined) return;
+    throw new ReplicationRefused(
+      `${addressOf(this.#source)} refuses INFO in a transaction, which following by replication needs (${error.text.trim()}).`,
+    );
   }
 
   async position(): Promise<ReplicationPosition | undefined> {

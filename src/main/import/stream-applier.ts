@@ -4,11 +4,12 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { byteString, bytesOf } from '../../base/bytes.ts';
+import { byteString } from '../../base/bytes.ts';
 import type { RdbItem } from '../../commands/dump/items.ts';
 import { ProtocolError } from '../../resp/parser.ts';
 import type { Cluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
+import { quotedKey } from '../transfer/quoted-key.ts';
 import { ExpiryProbes } from './expiry-probes.ts';
 import { applyFunctionCommand } from './function-commands.ts';
 import { type DatabaseKey, KeyLedger } from './key-ledger.ts';
@@ -29,6 +30,7 @@ export interface ApplierContext {
     deleteAll(database: number | undefined): Promise<void>;
   };
   readonly unknownWrites: UnknownWrites;
+  isLeftOut(key: DatabaseKey): boolean;
   /** Each message is shown once. */
   warnOnce(message: string): void;
 }
@@ -172,17 +174,17 @@ export class StreamApplier {
 
   async #applyBatch(commands: readonly StreamCommand[]): Promise<void> {
     if (commands.length === 0) return;
-    const { cluster, sender, unknownWrites } = this.#context;
+    const { cluster, sender, unknownWrites, isLeftOut } = this.#context;
     const known = commands.map((command) => writesOf(command, this.#synchronization.timeline));
     const foreign = await this.#foreignWrites(commands.filter((_, at) => known[at] === undefined));
 
     const batch = new WriteBatch(this.#ledger, this.#expiry, (slot) => cluster.nodeOfSlot(slot));
     for (const [at, command] of commands.entries()) {
-      const isScript = command.name === 'eval' || command.name === 'evalsha';
-      if (isScript) this.#warnOfScript();
+      if (command.name === 'eval' || command.name === 'evalsha') this.#warnOfScript();
       for (const write of known[at] ?? [foreign.get(command)!]) {
-        batch.add(this.#mayHideExpiry(write) ? { ...write, replay: undefined } : write);
-        this.#expiry.observeWrite(write, isScript || known[at] === undefined);
+        const needsCopy = write.keys.some(isLeftOut) || this.#mayHideExpiry(write);
+        batch.add(needsCopy ? { ...write, replay: undefined } : write);
+        this.#expiry.observeWrite(write);
       }
     }
     const startedAt = performance.now();
@@ -260,6 +262,6 @@ export class StreamApplier {
 
 function offsetMissing({ database, key }: DatabaseKey): TransferError {
   return new TransferError(
-    `cannot read key ${JSON.stringify(Buffer.from(bytesOf(key)).toString())} of database ${database} together with the source's offset, so the import is incomplete; permit MULTI, EXEC and INFO at the source, or import without --follow`,
+    `cannot read key ${quotedKey(key)} of database ${database} together with the source's offset, so the import is incomplete; permit MULTI, EXEC and INFO at the source, or import without --follow`,
   );
 }

@@ -20,6 +20,8 @@ export interface Write {
   readonly written: readonly DatabaseKey[];
   /** The command to send, or undefined if the written keys must be copied instead. */
   readonly replay: readonly Argument[] | undefined;
+  /** True if its effect is not modelled here, as for a script: it may set any expiry. */
+  readonly isOpaque: boolean;
 }
 
 /**
@@ -46,7 +48,7 @@ const specs = new Map(COMMANDS.map((spec) => [spec.name, spec]));
 export function writesOf(command: StreamCommand, timeline: SourceTimeline): Write[] | undefined {
   const { name, args, database } = command;
   const spec = specOf(command);
-  if (spec?.keys === undefined) return undefined;
+  if (spec?.keys === undefined || spec.refusal !== undefined) return undefined;
   const keys = keysOf({ spec }, args).map((key) => ({ database, key }));
   const isSelectable = database < DATABASE_COUNT;
   const isDelete = name === 'del' || name === 'unlink';
@@ -54,20 +56,26 @@ export function writesOf(command: StreamCommand, timeline: SourceTimeline): Writ
     // The keys are independent, so one that is dirty does not affect the others.
     return keys.map((key, at) => {
       const replay = isDelete ? ['DEL', args[1 + at]!] : ['SET', args[1 + 2 * at]!, args[2 + 2 * at]!];
-      return { command, keys: [key], written: [key], replay: isSelectable ? replay : undefined };
+      return {
+        command,
+        keys: [key],
+        written: [key],
+        replay: isSelectable ? replay : undefined,
+        isOpaque: false,
+      };
     });
   }
   if (name === 'move') keys.push({ database: numberOf(args[2]), key: keys[0]!.key });
   if (name === 'copy') keys[1] = { database: numberOf(optionOf(args, 3, 'DB'), database), key: keys[1]!.key };
   const canReplay = isSelectable && replayable.has(name) && shareSlot(keys);
   const replay = canReplay ? withAbsoluteExpiry(command, timeline) : undefined;
-  return [{ command, keys, written: writtenKeys(spec, keys), replay }];
+  return [{ command, keys, written: writtenKeys(spec, keys), replay, isOpaque: !replayable.has(name) }];
 }
 
 /** Returns the write of a command that Dure lacks. */
 export function foreignWrite(command: StreamCommand, names: readonly ByteString[]): Write {
   const keys = names.map((key) => ({ database: command.database, key }));
-  return { command, keys, written: keys, replay: undefined };
+  return { command, keys, written: keys, replay: undefined, isOpaque: true };
 }
 
 function specOf({ name, args }: StreamCommand): CommandSpec | undefined {

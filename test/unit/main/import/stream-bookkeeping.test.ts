@@ -31,7 +31,7 @@ class Stream {
     for (const command of this.#parser.push(encode(...lines))) {
       for (const write of writesOf(command, this.timeline)!) {
         this.#batch.add(write);
-        this.#expiry.observeWrite(write, false);
+        this.#expiry.observeWrite(write);
       }
     }
     return this.#batch.pipelines().flatMap(({ commands }) => commands.map(textOf));
