@@ -34,7 +34,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
     name: 'snapshot-without-records',
     description: 'a snapshot misses committed writes that are not applied yet',
-    patches: [{ file: reader, original: '...this.#pendingRows.filter(inRange)', mutated: '' }],
+    patches: [{ file: reader, original: 'this.#pendingRows.filter(inRange)', mutated: '[]' }],
   },
   {
     name: 'string-ahead-of-collection',
