@@ -320,7 +320,7 @@ export class Dispatcher implements CallRunner {
       if (isScript(next)) scripts++;
       return bytes <= TRANSACTION_BYTES_MAX && scripts <= batchedScriptsMax;
     };
-    const others = session.pipeline.takeNext(joins) as Call[];
+    const others = session.pipeline.takeBatch(call, joins) as Call[];
     for (const other of others) {
       if (session.subscriptions !== undefined) holdMessagesBehind(other);
       other.muted = takeMuted(session);

@@ -134,6 +134,28 @@ export class PipelineOrder {
     return taken;
   }
 
+  /**
+   * Like `takeNext`, for a transaction that begins with the running command `first`. It stops at a command that
+   * waits for a running command outside the transaction, which it would otherwise overtake.
+   */
+  takeBatch(first: Footprint, joins: (next: Footprint) => boolean): Footprint[] {
+    this.#lockAlone();
+    const own = new Map<ByteString, number>();
+    const count = ({ keys, mode }: Footprint): void => {
+      for (const key of keys) own.set(key, (own.get(key) ?? 0) + weights[mode]);
+    };
+    count(first);
+    return this.takeNext((next) => {
+      for (const key of next.keys) {
+        const others = (this.#keys.get(key) ?? 0) - (own.get(key) ?? 0);
+        if (others < 0 || (others > 0 && next.mode !== 'read')) return false;
+      }
+      if (!joins(next)) return false;
+      count(next);
+      return true;
+    });
+  }
+
   #run(command: Footprint): void {
     this.#begin(command);
     this.#started++;
