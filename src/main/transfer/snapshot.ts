@@ -27,6 +27,8 @@ export interface Snapshot {
 export interface SnapshotOptions {
   /** Limits the size of the rows read per second, counting each once. */
   readonly bytesPerSecond?: number | undefined;
+  /** Makes the batches throw its reason, also while they wait for the rate limit. */
+  readonly signal?: AbortSignal;
   warn(message: string): void;
 }
 
@@ -97,11 +99,12 @@ async function open(cluster: Cluster, requests: SnapshotRequests): Promise<Clust
 
 async function* batchesOf(
   reader: ClusterSnapshot,
-  { bytesPerSecond, warn }: SnapshotOptions,
+  { bytesPerSecond, signal, warn }: SnapshotOptions,
 ): AsyncGenerator<readonly SnapshotKey[]> {
   const reported = new Set<string>();
   let dueAt = performance.now();
   for (;;) {
+    signal?.throwIfAborted();
     const bytesBefore = reader.bytesRead;
     const keys = await new Promise<readonly SnapshotKey[] | undefined>((resolve, reject) => {
       reader.next((error, batch) => (error === undefined ? resolve(batch) : reject(error)));
@@ -119,7 +122,7 @@ async function* batchesOf(
     // Time lost to a slow consumer is not made up in a burst.
     const now = performance.now();
     dueAt = Math.max(dueAt, now - 100) + ((reader.bytesRead - bytesBefore) * 1000) / bytesPerSecond;
-    if (dueAt > now) await sleep(dueAt - now);
+    if (dueAt > now) await sleep(dueAt - now, undefined, { signal }).catch(() => {});
   }
 }
 
