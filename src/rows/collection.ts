@@ -172,6 +172,11 @@ export class Collection {
     return entry === undefined ? undefined : this.#layout.valueOf(entry);
   }
 
+  /** False if certainly no value has an expiry of its own. Reads no part row. */
+  get mayHaveExpiringValues(): boolean {
+    return this.changes > 0 || this.#layout.mayHaveExpiry;
+  }
+
   /** Returns all names and values in byte order. @throws CodedError as `get` */
   pairs(): [Uint8Array, Uint8Array][] {
     const layout = this.#layout;

@@ -161,6 +161,12 @@ export class Layout {
     return this.#expiring === undefined && set.siblings.length === part.entries.length;
   }
 
+  /** False if no value in a row has an expiry of its own. Reads no part row. */
+  get mayHaveExpiry(): boolean {
+    const expires = ({ value }: Entry): boolean => typeof value === 'object' && value.expireAt > 0;
+    return this.#expiring !== undefined || this.head.entries.some(expires);
+  }
+
   /** Returns what the index caches of a value in a part: a score, a set's empty value, or nothing. */
   #cachedValue(value: NamedValue): Entry['value'] {
     if (this.kind === KIND_SORTED_SET) return scoreOfValue(value);

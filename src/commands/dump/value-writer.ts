@@ -95,11 +95,13 @@ function writeElements(writer: RdbWriter, collection: Collection, write: Visit):
 }
 
 function* writeHash(writer: RdbWriter, hash: Collection, options: WriteOptions): WriteSteps {
-  // The RDB type depends on whether any field expires, so the fields are read twice.
+  // The RDB type depends on whether any field expires, so the fields may have to be read twice.
   let first = Infinity;
-  yield* walk(writer, hash, (_, { expireAt }) => {
-    if (expireAt !== 0 && expireAt < first) first = expireAt;
-  });
+  if (hash.mayHaveExpiringValues) {
+    yield* walk(writer, hash, (_, { expireAt }) => {
+      if (expireAt !== 0 && expireAt < first) first = expireAt;
+    });
+  }
   const { fieldExpiry } = options.target;
   if (first !== Infinity && fieldExpiry === undefined) options.onMismatch('field-expiry');
   const expiry = first === Infinity ? 'none' : (fieldExpiry ?? 'none');

@@ -15,6 +15,8 @@ import type { SnapshotKey } from '../../../src/node/api/snapshot.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { KIND_HASH, KIND_STREAM } from '../../../src/rows/names.ts';
 import { TIMESTAMP_NONE } from '../../../src/rows/row.ts';
+import { versionsOfRow } from '../../../src/rows/siblings.ts';
+import { openFrom } from '../../support/parts.ts';
 
 function collectionOf(kind: number): Collection {
   const collection = new Collection(emptySet(), 0, TIMESTAMP_NONE);
@@ -77,6 +79,26 @@ describe('an RDB record', () => {
     assert.ok(
       Buffer.concat(chunks).subarray(3).equals(dumpOfCollection(hash, BACKUP_TARGET).subarray(1, -10)),
     );
+  });
+
+  it('finds an expiring field in the head row or in a part, as written and as loaded', () => {
+    for (const [fields, expireAt] of [
+      [3, 5000],
+      [300, 5000],
+      [300, 0],
+    ] as const) {
+      const written = collectionOf(KIND_HASH);
+      for (let at = 0; at < fields; at++) written.set(`f${at}`, new Uint8Array(50), at === 2 ? expireAt : 0);
+      const event = { actor: 1, counter: 1, time: 1, logical: 0 };
+      const rows = written.rowsOfChange('k', emptySet(), emptySet(), event);
+      written.readParts((element) => rows.get(`k${element}`));
+      const head = versionsOfRow(rows.get('k'));
+      const loaded = openFrom(new Collection(head, 0, TIMESTAMP_NONE), head, 'k', rows);
+      for (const hash of [written, loaded]) {
+        assert.deepEqual([hash.hasParts, hash.mayHaveExpiringValues], [fields > 3, expireAt > 0]);
+        assert.equal(decode(encodeRecord(keyOf(hash), backup)).get('f2')!.expireAt, expireAt);
+      }
+    }
   });
 
   it('drops field expiry only after reporting it', () => {
