@@ -28,6 +28,14 @@ function golden(actual: string, expected: string): void {
 }
 
 describe('dure status, as text', () => {
+  it('with the latest backup that any node knows of', () => {
+    const statuses = new Statuses();
+    assert.equal(clusterView(statuses.look()).backup, null);
+    statuses.of('n1').backup = { id: 'older', time: 1000, ageMs: 27 * hourMs };
+    statuses.of('n3').backup = { id: 'newer', time: 2000, ageMs: 3 * hourMs };
+    assert.equal(picture(statuses.look()).split('\n')[1], 'Last backup: 3h ago (newer)');
+  });
+
   it('of storage, beside a node that has no such figures and one that has done nothing', () => {
     const statuses = new Statuses();
     const idle = {

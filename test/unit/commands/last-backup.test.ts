@@ -1,0 +1,87 @@
+/** `DURE.BACKUP`, and the last backup in the status and INFO. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { mergeRegisters } from '../../../src/coordinator/multi-value-register.ts';
+import { STATUS_METRICS } from '../../../src/http/status-metrics.ts';
+import { fakeServer } from '../../support/fake-facts.ts';
+import { FakeNode } from '../../support/fake-node.ts';
+
+const hourMs = 3_600_000;
+
+function metricsOf(node: FakeNode): string[] {
+  const metrics = STATUS_METRICS.filter(({ name }) => name.startsWith('dure_backup_'));
+  return metrics.flatMap(({ name, samples }) =>
+    samples(node.status()).map(([, value]) => `${name} ${value}`),
+  );
+}
+
+describe('DURE.BACKUP', () => {
+  it('LAST, the status, the metrics and INFO report what was recorded', () => {
+    const node = new FakeNode();
+    const { client } = fakeServer(node);
+    assert.equal(client.ask('dure.backup last'), '$-1|');
+    assert.equal(node.status().backup, undefined);
+    assert.deepEqual(metricsOf(node), ['dure_backup_timestamp_seconds 0']);
+    assert.doesNotMatch(client.ask('info persistence'), /rdb_last_save_time/);
+
+    const time = node.now - hourMs;
+    assert.equal(client.ask(`dure.backup record ${time} s3://b/p one`), '+OK|');
+    assert.equal(client.ask('dure.backup last'), `*6|$4|time|:${time}|$8|location|$8|s3://b/p|$2|id|$3|one|`);
+    assert.deepEqual(node.status().backup, { id: 'one', time, ageMs: hourMs });
+    assert.deepEqual(metricsOf(node), [
+      `dure_backup_timestamp_seconds ${time / 1000}`,
+      'dure_backup_age_seconds 3600',
+    ]);
+    assert.match(
+      client.ask('info persistence'),
+      new RegExp(`rdb_last_save_time:${Math.floor(time / 1000)}\\b`),
+    );
+  });
+
+  it('an older backup does not replace a newer one, even through a node that missed it', () => {
+    const node = new FakeNode();
+    const { client } = fakeServer(node);
+    client.ask(`dure.backup record ${node.now} /b new`);
+    assert.equal(client.ask(`dure.backup record ${node.now - 1} /b old`), '+OK|');
+    assert.equal(node.status().backup?.id, 'new');
+
+    const other = Object.assign(new FakeNode(), { id: 'n2', now: node.now + 1000 });
+    fakeServer(other).client.ask(`dure.backup record ${node.now - 1} /b old`);
+    const [name, register] = [...other.metadata][0]!;
+    node.metadata = new Map([[name, mergeRegisters(node.metadata.get(name)!, register)]]);
+    assert.equal(node.status().backup?.id, 'new');
+    client.ask(`dure.backup record ${node.now + 1} /b newest`);
+    assert.equal(node.status().backup?.id, 'newest');
+  });
+
+  it('a record from a clock that was far ahead is ignored and replaced', () => {
+    const node = new FakeNode();
+    const { client } = fakeServer(node);
+    client.ask(`dure.backup record ${node.now} /b future`);
+    node.now -= hourMs;
+    assert.equal(node.status().backup, undefined);
+    client.ask(`dure.backup record ${node.now} /b present`);
+    assert.equal(node.status().backup?.id, 'present');
+  });
+
+  it('rejects invalid records, and users who are not administrators', () => {
+    const node = new FakeNode();
+    const { client } = fakeServer(node);
+    for (const [args, error] of [
+      [['0', '/b', 'id'], /the time must/],
+      [[`${node.now + hourMs}`, '/b', 'id'], /the time must/],
+      [['soon', '/b', 'id'], /not an integer/],
+      [['1', '', 'id'], /the location must/],
+      [['1', 'x'.repeat(70_000), 'id'], /the location must/],
+      [['1', 's3://key:secret@bucket/p', 'id'], /the location must/],
+      [['1', '/b', '\x1b[2J'], /the id must/],
+    ] as const)
+      assert.match(client.askArgs(['dure.backup', 'record', ...args]), error);
+    client.ask('acl setuser app on nopass ~* +@all -@dangerous');
+    client.ask('auth app x');
+    for (const command of ['last', 'record 1 /b id'])
+      assert.match(client.ask(`dure.backup ${command}`), /^-NOPERM/);
+    assert.equal(node.status().backup, undefined);
+  });
+});
