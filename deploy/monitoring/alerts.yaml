@@ -153,6 +153,20 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "A certificate of {{ $labels.instance }}, or its CA, expires soon or has expired: dure status names it"
+      # For daily backups. A cluster that never had a backup has no such metric.
+      - alert: DureBackupOld
+        expr: min by (cluster, namespace, job) (dure_backup_age_seconds) > 26 * 3600
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The last good backup of {{ $labels.job }} is over 26 hours old: check the output of dure backup"
+      # Only for targets with the label backup="required", since a cache needs no backup.
+      - alert: DureBackupMissing
+        expr: max by (cluster, namespace, job) (dure_backup_timestamp_seconds{backup="required"}) == 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }} has never been backed up: run dure backup, and schedule it"
       - alert: DureNotWell
         expr: max by (cluster, namespace, job) (dure_verdict) > 0
         for: 15m

@@ -268,6 +268,33 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     );
   });
 
+  test('an old backup raises an alert, and none at all only where one is required', () => {
+    const hourly = (labels: Labels, hours: readonly number[]): Series[] =>
+      hours.map((age, i) =>
+        series('dure_backup_age_seconds', { ...labels, instance: `n${i + 1}` }, `${age * 3600}+60x30`),
+      );
+    const stamps = (labels: Labels, times: readonly number[]): Series[] =>
+      times.map((time, i) =>
+        series('dure_backup_timestamp_seconds', { ...labels, instance: `n${i + 1}` }, `${time}x30`),
+      );
+    const [us, test, mail] = others as [Labels, Labels, Labels];
+    // One node of the second cluster has missed the latest record.
+    assertFiring(
+      [...neighbours, ...hourly(shop, [26, 26]), ...hourly(us, [25, 49])],
+      [{ alertname: 'DureBackupOld', ...shop }],
+    );
+    const backup = 'required';
+    assertFiring(
+      [
+        ...neighbours,
+        ...stamps(us, [0, 0]),
+        ...stamps({ ...test, backup }, [0, 5]),
+        ...stamps({ ...mail, backup }, [0, 0]),
+      ],
+      [{ alertname: 'DureBackupMissing', ...mail }],
+    );
+  });
+
   test('every panel shows the selected cluster and no other', () => {
     const expressions = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
     const metrics = new Set(expressions.flatMap((expr) => expr.match(/\bdure_\w+/g) ?? []));
