@@ -4,9 +4,10 @@
 FROM node:24-slim AS packages
 WORKDIR /app
 COPY package.json package-lock.json ./
-# The client of Kubernetes is installed by those who need it: the autoscaler and the hooks of pods do.
+# Two optional peer dependencies: the Kubernetes client for the autoscaler and the pod hooks, the S3 client for backups.
 RUN npm pkg set "dependencies.@kubernetes/client-node=$(npm pkg get 'peerDependencies.@kubernetes/client-node' | tr -d '"')" \
-  && npm pkg delete 'devDependencies.@kubernetes/client-node' \
+  && npm pkg set "dependencies.@aws-sdk/client-s3=$(npm pkg get 'peerDependencies.@aws-sdk/client-s3' | tr -d '"')" \
+  && npm pkg delete 'devDependencies.@kubernetes/client-node' 'devDependencies.@aws-sdk/client-s3' \
   && npm ci --omit=dev --ignore-scripts
 
 FROM node:24-slim

@@ -8,7 +8,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import type { V1ConfigMap, V1Secret, V1StatefulSet } from '@kubernetes/client-node';
+import type { V1ConfigMap, V1Job, V1Secret, V1StatefulSet } from '@kubernetes/client-node';
 import { loadConfig, type NodeConfig } from '../../src/main/config/config.ts';
 import { ApiServer, skipWithoutApiServer } from '../support/api-server.ts';
 
@@ -114,6 +114,17 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
       { restarts: true, required: false },
       { restarts: true, required: true },
     ]);
+  });
+
+  test('the documented steps add backups to a release of 0.2.0', async (context) => {
+    context.after(() => sh('helm uninstall shop -n data'));
+    await install('shop', releasedChart('cfb33fa1'));
+    await sh(commandsUnder('Backups').join(' && '));
+    const { initContainers, containers } = (await get<V1Job>('job', 'first-backup')).spec!.template.spec!;
+    assert.deepEqual(
+      [...initContainers!, ...containers].map(({ args }) => args!.join(' ')),
+      ['backup s3://bucket/shop --node=shop.data.svc:8371', 'backup prune s3://bucket/shop --keep=7'],
+    );
   });
 
   for (const commit of ['cfb33fa1', '37bd41f']) {

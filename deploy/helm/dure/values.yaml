@@ -155,6 +155,43 @@ autoscaler:
     limits:
       memory: 384Mi
 
+# A CronJob that runs "dure backup" and then "dure backup prune" (docs/operating/backups.md). Set s3.url or volume.
+backup:
+  enabled: false
+  # The alert DureBackupOld expects a backup every day.
+  schedule: "0 3 * * *"
+  # Empty: the time zone of the controller manager.
+  timeZone: ""
+  # Number of backups to keep.
+  keep: 7
+  s3:
+    # s3://bucket/prefix
+    url: ""
+    # The URL of an S3-compatible server. Empty: AWS.
+    endpoint: ""
+    region: ""
+    # A secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and any other of the AWS SDK.
+    secretName: ""
+  # A volume source in Kubernetes syntax, such as persistentVolumeClaim: { claimName: backups }.
+  volume: {}
+  # A user and a secret with its password. Empty: the default user, with the password of the cluster.
+  user: ""
+  password:
+    secretName: ""
+    secretKey: password
+  # A service account that grants access to S3, instead of s3.secretName.
+  serviceAccountName: ""
+  # Further options of "dure backup".
+  extraArgs: []
+  # A job that runs for longer is stopped.
+  deadlineSeconds: 72000
+  resources:
+    requests:
+      cpu: 500m
+      memory: 384Mi
+    limits:
+      memory: 768Mi
+
 # Additional volumes and mounts for the node pods, in Kubernetes syntax, for files that config refers to.
 extraVolumes: []
 extraVolumeMounts: []

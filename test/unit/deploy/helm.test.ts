@@ -11,12 +11,14 @@ import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import * as client from '@kubernetes/client-node';
 import * as apps from 'kubernetes-models/apps/v1';
+import * as batch from 'kubernetes-models/batch/v1';
 import * as networking from 'kubernetes-models/networking.k8s.io/v1';
 import * as policy from 'kubernetes-models/policy/v1';
 import * as rbac from 'kubernetes-models/rbac.authorization.k8s.io/v1';
 import * as core from 'kubernetes-models/v1';
 import { parse } from 'yaml';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../../../src/main/autoscale/settings.ts';
+import { backupCommand } from '../../../src/main/cli/backup-command.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import { CHART, type Manifest, renderChart as render, type Values } from '../../support/helm.ts';
 import { skipWithout } from '../../support/tools.ts';
@@ -53,6 +55,7 @@ type Kinds = Readonly<Record<string, (new (data: object) => { validate(): void }
 const schemas = {
   v1: core,
   'apps/v1': apps,
+  'batch/v1': batch,
   'networking.k8s.io/v1': networking,
   'policy/v1': policy,
   'rbac.authorization.k8s.io/v1': rbac,
@@ -74,6 +77,13 @@ function faults(manifest: Manifest): string[] {
 
 const everything = {
   autoscaler: { enabled: true, dryRun: true, settings: { operationsTarget: 2000, p99TargetMs: '20ms' } },
+  backup: {
+    enabled: true,
+    timeZone: 'Etc/UTC',
+    keep: 30,
+    serviceAccountName: 'backups',
+    s3: { url: 's3://bucket/shop', endpoint: 'https://s3.example', region: 'eu', secretName: 'shop-s3' },
+  },
   networkPolicy: { enabled: true, clients: [{ namespaceSelector: {} }] },
   password: { secretName: 'dure-password' },
   peers: { secretName: 'dure-peers' },
@@ -95,7 +105,10 @@ const everything = {
   config: { policy: 'PC/EC', limits: { requestTimeoutMs: '2s' } },
 };
 
+const toVolume = { enabled: true, volume: { persistentVolumeClaim: { claimName: 'backups' } } };
+
 const withTls = (tls: Values): Values => ({
+  backup: toVolume,
   autoscaler: { enabled: true },
   tls: { secretName: 'shop-tls' },
   config: { tls },
@@ -423,6 +436,76 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     );
   });
 
+  function backupJob(values: Values): {
+    job: client.V1CronJobSpec;
+    pod: client.V1PodSpec;
+    steps: client.V1Container[];
+  } {
+    const job = one<client.V1CronJob>(render(values), 'CronJob', 'shop-backup').spec!;
+    const pod = job.jobTemplate.spec!.template.spec!;
+    return { job, pod, steps: [...pod.initContainers!, ...pod.containers] };
+  }
+
+  const variablesOf = ({ env = [] }: client.V1Container): Record<string, string | undefined> =>
+    Object.fromEntries(
+      env.map(({ name, value, valueFrom }) => [name, value ?? valueFrom?.secretKeyRef?.name]),
+    );
+
+  test('the backup job runs alone, prunes after a backup to S3, and passes the network policy', () => {
+    assert.ok(!render().some(({ kind }) => kind === 'CronJob'));
+    const { job, steps } = backupJob(everything);
+    assert.equal(job.concurrencyPolicy, 'Forbid');
+    assert.deepEqual(
+      steps.map(({ args }) => args!.join(' ')),
+      ['backup s3://bucket/shop --node=shop.data.svc:8371', 'backup prune s3://bucket/shop --keep=30'],
+    );
+    const prune = backupCommand().commands.find((command) => command.name() === 'prune')!;
+    for (const [command, args] of [
+      [backupCommand(), steps[0]!.args!.slice(1)],
+      [prune, steps[1]!.args!.slice(2)],
+    ] as const)
+      assert.deepEqual(command.parseOptions([...args]), { operands: ['s3://bucket/shop'], unknown: [] });
+    const shared = { TMPDIR: '/tmp', AWS_ENDPOINT_URL: 'https://s3.example', AWS_REGION: 'eu' };
+    assert.deepEqual(steps.map(variablesOf), [{ ...shared, DURE_PASSWORD: 'dure-password' }, shared]);
+    for (const { envFrom, volumeMounts } of steps) {
+      assert.deepEqual(envFrom, [{ secretRef: { name: 'shop-s3' } }]);
+      assert.deepEqual(volumeMounts, [{ name: 'scratch', mountPath: '/tmp' }]);
+    }
+    const manifests = render(everything);
+    const labels = job.jobTemplate.spec!.template.metadata!.labels!;
+    const matches = (selector: object): boolean =>
+      Object.entries(selector).every(([name, value]) => labels[name] === value);
+    type Policy = { spec: { ingress: { from: { podSelector: { matchLabels: object } }[] }[] } };
+    assert.ok(
+      matches(one<Policy>(manifests, 'NetworkPolicy').spec.ingress[0]!.from[0]!.podSelector.matchLabels),
+    );
+    assert.ok(!matches(one<client.V1Service>(manifests, 'Service').spec!.selector!));
+  });
+
+  test('the backup job writes to a volume, as a user of its own, over TLS', () => {
+    const backup = { ...toVolume, user: 'backup', password: { secretName: 'backup-password' } };
+    const { pod, steps } = backupJob({
+      ...withTls({ required: true }),
+      backup,
+      password: { secretName: 'cluster' },
+    });
+    assert.equal(steps[0]!.args!.join(' '), 'backup /backups --node=shop.data.svc:8371 --user=backup');
+    assert.deepEqual(variablesOf(steps[0]!), {
+      TMPDIR: '/tmp',
+      DURE_TLS_AUTHORITY_FILE: '/etc/dure-tls/ca.crt',
+      DURE_PASSWORD: 'backup-password',
+    });
+    assert.deepEqual(
+      steps.map(({ volumeMounts }) => volumeMounts!.map(({ mountPath }) => mountPath).join(' ')),
+      ['/tmp /backups /etc/dure-tls', '/tmp /backups'],
+    );
+    assert.deepEqual(pod.volumes![1], { name: 'backups', ...toVolume.volume });
+    assert.deepEqual(pod.volumes![2]!.secret!.items, [{ key: 'ca.crt', path: 'ca.crt' }]);
+    const mutual = backupJob(withTls({ required: true, clientAuthorityFile: '/etc/dure-tls/ca.crt' }));
+    assert.equal(variablesOf(mutual.steps[0]!).DURE_TLS_KEY_FILE, '/etc/dure-tls/tls.key');
+    assert.equal(mutual.pod.volumes![2]!.secret!.items, undefined);
+  });
+
   test('values that cannot be meant are refused, in words', () => {
     const refused = (values: Values, words: RegExp): void => assert.throws(() => render(values), words);
     refused({ founder: 3 }, /additional propert.*founder/i);
@@ -435,6 +518,9 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     refused({ peers: { secretName: 'ca' }, config: { peers: { authorityFile: '/a' } } }, /only one of them/);
     refused({ zone: { fromPodLabel: true } }, /needs founders: 1/);
     refused({ nodes: 2 }, /nodes must not be less than founders/);
+    refused({ backup: { enabled: true } }, /need one destination/);
+    refused({ backup: { ...toVolume, s3: { url: 's3://bucket' } } }, /need one destination/);
+    refused({ backup: { ...toVolume, user: 'backup' } }, /must be set together/);
     const scaled = { enabled: true };
     refused({ autoscaler: { ...scaled, settings: { nodesMin: 2 } } }, /nodesMin must not be less/);
     refused({ autoscaler: scaled, persistence: { enabled: false } }, /needs persistence/);

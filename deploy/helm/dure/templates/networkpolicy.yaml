@@ -13,7 +13,7 @@ spec:
       app.kubernetes.io/component: node
   policyTypes: [Ingress]
   ingress:
-    # Traffic between nodes, and from the autoscaler.
+    # Traffic between nodes, and from the autoscaler and the backup job.
     - from:
         - podSelector:
             matchLabels:

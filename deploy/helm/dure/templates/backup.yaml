@@ -1,0 +1,134 @@
+{{- if (.Values.backup).enabled }}
+{{- $backup := .Values.backup }}
+{{- $name := printf "%s-backup" (include "dure.name" . | trunc 45 | trimSuffix "-") }}
+{{- $s3 := default (dict) $backup.s3 }}
+{{- $destination := default "/backups" $s3.url }}
+{{- $usesTls := include "dure.tlsRequired" . }}
+{{- $needsCertificate := and $usesTls ((.Values.config).tls).clientAuthorityFile }}
+{{- $password := ternary $backup.password .Values.password (not (empty $backup.user)) }}
+{{- if eq (empty $s3.url) (empty $backup.volume) }}
+{{- fail "backups need one destination: set either backup.s3.url or backup.volume" }}
+{{- end }}
+{{- if ne (empty $backup.user) (empty ($backup.password).secretName) }}
+{{- fail "backup.user and backup.password.secretName must be set together" }}
+{{- end }}
+{{- $node := printf "--node=%s.%s.svc:%d" (include "dure.name" .) .Release.Namespace (int .Values.ports.http) }}
+{{- $login := ternary (list $node) (list $node (printf "--user=%v" $backup.user)) (empty $backup.user) }}
+{{- $backupArgs := concat (list "backup" $destination) $login (default (list) $backup.extraArgs) }}
+{{- $pruneArgs := list "backup" "prune" $destination (printf "--keep=%d" (int (default 7 $backup.keep))) }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "dure.labels" . | nindent 4 }}
+spec:
+  schedule: {{ default "0 3 * * *" $backup.schedule | quote }}
+  {{- with $backup.timeZone }}
+  timeZone: {{ . | quote }}
+  {{- end }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      # A job that hangs would otherwise block all later ones.
+      activeDeadlineSeconds: {{ int (default 72000 $backup.deadlineSeconds) }}
+      template:
+        metadata:
+          labels:
+            {{- include "dure.selector" . | nindent 12 }}
+            app.kubernetes.io/component: backup
+        spec:
+          restartPolicy: Never
+          {{- with $backup.serviceAccountName }}
+          serviceAccountName: {{ . }}
+          {{- end }}
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          {{- with .Values.imagePullSecrets }}
+          imagePullSecrets:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          {{- with .Values.podSecurityContext }}
+          securityContext:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          # The backup is an init container, so old backups are pruned only after it has succeeded.
+          {{- range list (list "initContainers" "backup" $backupArgs) (list "containers" "prune" $pruneArgs) }}
+          {{- $logsIn := eq (index . 1) "backup" }}
+          {{ index . 0 }}:
+            - name: {{ index . 1 }}
+              image: {{ include "dure.image" $ | quote }}
+              imagePullPolicy: {{ $.Values.image.pullPolicy }}
+              args:
+                {{- toYaml (index . 2) | nindent 16 }}
+              {{- with $s3.secretName }}
+              envFrom:
+                - secretRef:
+                    name: {{ . }}
+              {{- end }}
+              env:
+                - name: TMPDIR
+                  value: /tmp
+                {{- with $s3.endpoint }}
+                - name: AWS_ENDPOINT_URL
+                  value: {{ . | quote }}
+                {{- end }}
+                {{- with $s3.region }}
+                - name: AWS_REGION
+                  value: {{ . | quote }}
+                {{- end }}
+                {{- if and $logsIn $usesTls }}
+                {{- include "dure.tlsAuthorityEnv" $ | nindent 16 }}
+                {{- end }}
+                {{- if and $logsIn $needsCertificate }}
+                {{- include "dure.tlsCertificateEnv" $ | nindent 16 }}
+                {{- end }}
+                {{- if and $logsIn $password.secretName }}
+                - name: DURE_PASSWORD
+                  valueFrom:
+                    secretKeyRef:
+                      name: {{ $password.secretName }}
+                      key: {{ default "password" $password.secretKey }}
+                {{- end }}
+              {{- with $backup.resources }}
+              resources:
+                {{- toYaml . | nindent 16 }}
+              {{- end }}
+              {{- with $.Values.containerSecurityContext }}
+              securityContext:
+                {{- toYaml . | nindent 16 }}
+              {{- end }}
+              volumeMounts:
+                - name: scratch
+                  mountPath: /tmp
+                {{- if $backup.volume }}
+                - name: backups
+                  mountPath: /backups
+                {{- end }}
+                {{- if and $logsIn $usesTls }}
+                - name: tls
+                  mountPath: /etc/dure-tls
+                  readOnly: true
+                {{- end }}
+          {{- end }}
+          volumes:
+            - name: scratch
+              emptyDir: {}
+            {{- with $backup.volume }}
+            - name: backups
+              {{- toYaml . | nindent 14 }}
+            {{- end }}
+            {{- if $usesTls }}
+            - name: tls
+              secret:
+                secretName: {{ .Values.tls.secretName }}
+                defaultMode: 0440
+                {{- if not $needsCertificate }}
+                items:
+                  - key: ca.crt
+                    path: ca.crt
+                {{- end }}
+            {{- end }}
+{{- end }}
