@@ -277,7 +277,7 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
       times.map((time, i) =>
         series('dure_backup_timestamp_seconds', { ...labels, instance: `n${i + 1}` }, `${time}x30`),
       );
-    const [us, test, mail] = others as [Labels, Labels, Labels];
+    const [us, test, mail] = [others[0]!, others[1]!, others[2]!];
     // One node of the second cluster has missed the latest record.
     assertFiring(
       [...neighbours, ...hourly(shop, [26, 26]), ...hourly(us, [25, 49])],
