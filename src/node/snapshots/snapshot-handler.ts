@@ -89,7 +89,7 @@ export class SnapshotHandler implements FamilyHandler {
     else if (link.version < SNAPSHOT_PROTOCOL) {
       const message = `${node} runs a release without snapshots; try again after upgrading it`;
       done(new CodedError('unavailable', 'none', message), undefined);
-    } else if (inFlight.isFull(limits.requestsMax))
+    } else if (inFlight.unanswered >= limits.requestsMax)
       done(new CodedError('overloaded', 'none', 'too many requests are in flight'), undefined);
     else {
       const writer = links.writer(link);
