@@ -1,7 +1,75 @@
 /** The options of `dure import`. */
 
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
+import type { ImportOptions } from '../import/import.ts';
+import { runTransfer } from '../transfer/errors.ts';
+import { addSeedOptions, type ParsedOptions, seedOptionsOf } from './options.ts';
+
+const notes = `
+SOURCE is an RDB file, plain or compressed with gzip or zstd, or a server:
+  redis://[user:password@]host[:port]    all databases; any node of a Redis Cluster
+  redis://host:6379/3                    only database 3, into database 3
+  rediss://host:6380                     with TLS; valkey:// and valkeys:// also work
+If the URL has no password, it is read from DURE_SOURCE_PASSWORD.
+
+The exit code is 1 if the import fails, leaves something out, or finds a difference.`;
 
 export function importCommand(): Command {
-  return new Command('import').description('copy keys from Redis, Valkey or an RDB file');
+  const command = new Command('import')
+    .description('copy keys from Redis, Valkey or an RDB file')
+    .argument('<source>', 'an RDB file, or a redis:// or rediss:// URL')
+    .addOption(
+      new Option('--check', 'write nothing, and report what would not fit').conflicts([
+        'follow',
+        'replace',
+        'compare',
+      ]),
+    )
+    .option('--follow', "apply the source's writes until Ctrl-C or SIGTERM, which starts the cut-over")
+    .option(
+      '--replace',
+      'overwrite existing keys and libraries; with --follow, first empty each database in which the source has keys',
+    )
+    .addOption(
+      new Option('--compare <keys>', 'which keys to compare at the end')
+        .choices(['sample', 'full', 'none'])
+        .default('sample'),
+    )
+    .option('--report <file>', 'write each key that is left out or differs to this file, as JSON lines')
+    .addOption(
+      new Option('--source-user <name>', 'user at the source, if the URL has none').env('DURE_SOURCE_USER'),
+    )
+    .option(
+      '--source-tls-authority-file <file>',
+      'verify the source against the CA certificates in this file',
+    )
+    .option('--source-tls-certificate-file <file>', 'client certificate for the source')
+    .option('--source-tls-key-file <file>', 'private key of that certificate');
+  return addSeedOptions(command)
+    .addHelpText('after', notes)
+    .action(async (source: string, given: ParsedOptions) => {
+      const { runImport } = await import('../import/import.ts');
+      await runTransfer(() => runImport(importOptionsOf(source, given)));
+      // After a failure, a replication link or a retry may still be pending.
+      setTimeout(() => process.exit(), 1000).unref();
+    });
+}
+
+function importOptionsOf(source: string, given: ParsedOptions): ImportOptions {
+  const text = (name: string): string | undefined => (given[name] ? String(given[name]) : undefined);
+  return {
+    source,
+    login: {
+      user: text('sourceUser'),
+      password: process.env.DURE_SOURCE_PASSWORD,
+      authorityFile: text('sourceTlsAuthorityFile'),
+      certificateFile: text('sourceTlsCertificateFile'),
+      keyFile: text('sourceTlsKeyFile'),
+    },
+    seeds: seedOptionsOf(given),
+    mode: given.check ? 'check' : given.follow ? 'follow' : 'copy',
+    replace: given.replace === true,
+    compare: given.compare as ImportOptions['compare'],
+    report: text('report'),
+  };
 }

@@ -1,0 +1,251 @@
+/** A running Redis or Valkey: finds its masters, counts its keys, and checks that its slots stay where they are. */
+
+import { isIP } from 'node:net';
+import type { ByteString } from '../../base/bytes.ts';
+import { plural } from '../../base/format.ts';
+import { ErrorReply } from '../../resp/value.ts';
+import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
+import { formatAddress } from '../common/http-call.ts';
+import { TransferError } from '../transfer/errors.ts';
+import { ConnectionError, type Endpoint, RespConnection } from '../transfer/resp-connection.ts';
+import { type ClusterNode, parseClusterNodes, slotAssignmentOf } from './cluster-nodes.ts';
+import { CommandRefused, Session, type Side, textOf } from './session.ts';
+import type { SourceAddress } from './source-address.ts';
+
+export interface Master {
+  /** `host:port`. */
+  readonly name: string;
+  readonly endpoint: Endpoint;
+  readonly session: Session;
+  /** In Redis Cluster, 1 for each slot that it owns. */
+  readonly slots: Uint8Array | undefined;
+  /** PEXPIRETIME, which Redis 7.0 added. */
+  readonly hasExpireTime: boolean;
+}
+
+export interface KeyCount {
+  keys: number;
+  /** Keys that can disappear by expiry. */
+  expiring: number;
+}
+
+export function ownsKey({ slots }: Master, key: ByteString): boolean {
+  return slots === undefined || slots[slotOf(key)] === 1;
+}
+
+/** Returns a field of an INFO reply. */
+export function infoField(info: string, name: string): string | undefined {
+  return new RegExp(`^${name}:(.*?)\r?$`, 'm').exec(info)?.[1];
+}
+
+/** Returns the empty string if INFO is not permitted. */
+async function infoOf(session: Session, ...section: string[]): Promise<string> {
+  const [reply] = await session.attempt(0, [['INFO', ...section]]);
+  return reply instanceof ErrorReply ? '' : textOf(reply);
+}
+
+export async function keyCountsOf({ session, slots }: Master): Promise<Map<number, KeyCount>> {
+  const counts: Map<number, KeyCount> = new Map();
+  const info = await infoOf(session, 'keyspace');
+  for (const [, database, keys, expiring, rest] of info.matchAll(/^db(\d+):keys=(\d+),expires=(\d+)(.*)/gm)) {
+    const withExpiringFields = /(?:subexpiry|keys_with_volatile_items)=(\d+)/.exec(rest!)?.[1] ?? 0;
+    counts.set(Number(database), {
+      keys: Number(keys),
+      expiring: Number(expiring) + Number(withExpiringFields),
+    });
+  }
+  if (info !== '') return counts;
+  // Without INFO, the databases are tried until SELECT is refused.
+  for (let database = 0; ; database++) {
+    try {
+      const keys = Number(await session.call(database, ['DBSIZE']));
+      if (keys > 0) counts.set(database, { keys, expiring: keys });
+      else session.release(database);
+    } catch (error) {
+      const isPastLast = error instanceof CommandRefused && error.reply.code === 'ERR';
+      if (database > 0 && (isPastLast || slots !== undefined)) return counts;
+      throw error;
+    }
+  }
+}
+
+export class Source implements Side {
+  /** For the user, such as `Redis 7.2.4 at 10.0.0.1:6379`. */
+  readonly title: string;
+  readonly masters: readonly Master[];
+  /** The only database to import; undefined for all. */
+  readonly database: number | undefined;
+  readonly #slotAssignment: string | undefined;
+
+  private constructor(
+    title: string,
+    masters: readonly Master[],
+    database: number | undefined,
+    nodes?: ClusterNode[],
+  ) {
+    this.title = title;
+    this.masters = masters;
+    this.database = database;
+    this.#slotAssignment = nodes && slotAssignmentOf(nodes);
+  }
+
+  static async open({ endpoint, database }: SourceAddress, warn: (message: string) => void): Promise<Source> {
+    const seed = await connect(endpoint);
+    const masters: Master[] = [];
+    try {
+      const info = await infoOf(seed.session);
+      await refuseOtherServers(seed, info);
+      const valkey = infoField(info, 'valkey_version');
+      const product =
+        valkey === undefined ? `Redis ${infoField(info, 'redis_version') ?? ''}` : `Valkey ${valkey}`;
+      const title = `${product.trim()} at ${seed.name}`;
+      const nodes = await clusterNodesOf(seed, info);
+      if (nodes === undefined) {
+        if (infoField(info, 'master_link_status') === 'down')
+          warn(`${seed.name} is a replica that has lost its master, so its data may be stale.`);
+        else if (infoField(info, 'role') === 'slave')
+          warn(`${seed.name} is a replica. Writes that have not reached it are not imported.`);
+        return new Source(title, [seed], database);
+      }
+      for (const node of mastersOf(nodes)) {
+        const slots = new Uint8Array(SLOT_COUNT);
+        for (const [first, last] of node.slots) slots.fill(1, first, last + 1);
+        masters.push({ ...(await connect(endpointOf(node, endpoint))), slots });
+      }
+      seed.session.close();
+      const source = new Source(
+        `${title}, a cluster of ${plural(masters.length, 'master')}`,
+        masters,
+        database,
+        nodes,
+      );
+      await source.checkSlots();
+      return source;
+    } catch (error) {
+      for (const { session } of [seed, ...masters]) session.close();
+      throw error;
+    }
+  }
+
+  includes(database: number): boolean {
+    return this.database === undefined || this.database === database;
+  }
+
+  sessionOf(_database: number, key: ByteString): Session {
+    return this.masters.find((master) => ownsKey(master, key))!.session;
+  }
+
+  /** By database, including those that are not imported. */
+  async keyCounts(): Promise<Map<number, KeyCount>> {
+    const sums: Map<number, KeyCount> = new Map();
+    for (const counts of await Promise.all(this.masters.map(keyCountsOf))) {
+      for (const [database, { keys, expiring }] of counts) {
+        const sum = sums.get(database) ?? { keys: 0, expiring: 0 };
+        sums.set(database, { keys: sum.keys + keys, expiring: sum.expiring + expiring });
+      }
+    }
+    return sums;
+  }
+
+  /**
+   * Returns a function that reports whether the source has accepted writes since this call. It relies on the count of
+   * unsaved changes, so it misses writes that a save has followed. It reports none where expiry also raises that count:
+   * at a replica, and if hash fields have expired.
+   */
+  async watchWrites(): Promise<() => Promise<boolean>> {
+    const read = (): Promise<string[]> => Promise.all(this.masters.map(({ session }) => infoOf(session)));
+    const before = await read();
+    const unsaved = 'rdb_changes_since_last_save';
+    return async () =>
+      (await read()).some((info, at) => {
+        const hasChanged = (name: string): boolean => infoField(info, name) !== infoField(before[at]!, name);
+        if (infoField(info, 'role') === 'slave' || hasChanged('expired_(?:subkeys|fields)')) return false;
+        return hasChanged(unsaved) && infoField(info, unsaved) !== '0';
+      });
+  }
+
+  /** The masters are read at different times, so a key that moves between two of them could be missed at both. */
+  async checkSlots(): Promise<void> {
+    if (this.#slotAssignment === undefined) return;
+    for (const { name, session } of this.masters) {
+      const nodes = parseClusterNodes(textOf(await session.call(0, ['CLUSTER', 'NODES'])));
+      if (nodes.some(({ isResharding }) => isResharding))
+        throw new TransferError(
+          `the source is being resharded at ${name}, so keys could be missed. Let the resharding finish, or run "redis-cli --cluster fix"`,
+        );
+      if (slotAssignmentOf(nodes) !== this.#slotAssignment)
+        throw new TransferError(
+          `slots of the source have moved to another master, according to ${name}, so keys could be missed. Wait until the resharding or failover is over`,
+        );
+    }
+  }
+
+  close(): void {
+    for (const { session } of this.masters) session.close();
+  }
+}
+
+/** Fails at once if the server is unreachable; later failures are retried. */
+async function connect(endpoint: Endpoint): Promise<Master> {
+  const name = formatAddress(endpoint.host, endpoint.port);
+  try {
+    const connection = await RespConnection.open(endpoint);
+    const reply = await connection.call(['PING']).finally(() => connection.close());
+    if (reply instanceof ErrorReply && reply.code === 'NOAUTH')
+      throw new TransferError('it requires a password. Put it in DURE_SOURCE_PASSWORD');
+    if (reply instanceof ErrorReply && reply.code === 'DENIED') throw new TransferError(reply.text);
+  } catch (error) {
+    if (!(error instanceof ConnectionError || error instanceof TransferError)) throw error;
+    throw new TransferError(`cannot use the source ${name}: ${error.message}`);
+  }
+  const session = new Session(`the source ${name}`, () => RespConnection.open(endpoint));
+  const [reply] = await session.attempt(0, [['PEXPIRETIME', '']]);
+  const hasExpireTime = !(reply instanceof ErrorReply) || reply.code === 'MOVED';
+  return { name, endpoint, session, slots: undefined, hasExpireTime };
+}
+
+async function refuseOtherServers({ name, session }: Master, info: string): Promise<void> {
+  if (/^(redis|server)_mode:sentinel/m.test(info))
+    throw new TransferError(`${name} is a Sentinel. Give the address of the master that it monitors`);
+  // Redis rejects an unknown command before it checks permissions.
+  const [probe] = info === '' ? await session.attempt(0, [['DURE.TOPOLOGY']]) : [];
+  const knowsDureCommands =
+    probe !== undefined && !(probe instanceof ErrorReply && /unknown command/i.test(probe.text));
+  if (knowsDureCommands || infoField(info, 'dure_version') !== undefined)
+    throw new TransferError(
+      `${name} is a Dure node, but SOURCE must be Redis or Valkey; --node selects the target. To copy between Dure clusters, use "dure backup" and "dure restore"`,
+    );
+}
+
+/** Returns undefined for a standalone server. */
+async function clusterNodesOf({ session }: Master, info: string): Promise<ClusterNode[] | undefined> {
+  if (info !== '' && infoField(info, 'cluster_enabled') !== '1') return undefined;
+  try {
+    return parseClusterNodes(textOf(await session.call(0, ['CLUSTER', 'NODES'])));
+  } catch (error) {
+    if (info === '' && error instanceof CommandRefused && error.reply.code === 'ERR') return undefined;
+    throw error;
+  }
+}
+
+function mastersOf(nodes: readonly ClusterNode[]): ClusterNode[] {
+  const masters = nodes.filter(({ slots }) => slots.length > 0);
+  const covered = masters
+    .filter(({ flags }) => !flags.includes('fail') && !flags.includes('noaddr'))
+    .flatMap(({ slots }) => slots)
+    .reduce((sum, [first, last]) => sum + last - first + 1, 0);
+  if (covered < SLOT_COUNT)
+    throw new TransferError(
+      `the source has no live master for ${plural(SLOT_COUNT - covered, 'slot')}, so keys would be missing. See "redis-cli --cluster check"`,
+    );
+  return masters.sort((a, b) => a.slots[0]![0] - b.slots[0]![0]);
+}
+
+function endpointOf({ flags, hostname, ip, port }: ClusterNode, seed: Endpoint): Endpoint {
+  // The name in the URL may resolve to another node each time, so it is used only if the node has no address.
+  if (ip === '' && flags.includes('myself')) return seed;
+  if (hostname !== '') return { ...seed, host: hostname, port };
+  // Certificates rarely list IP addresses, so a node without a hostname must present one for the name in the URL.
+  const tls = seed.tls && isIP(seed.host) === 0 ? { ...seed.tls, servername: seed.host } : seed.tls;
+  return { ...seed, host: ip, port, tls };
+}
