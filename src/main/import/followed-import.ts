@@ -131,6 +131,7 @@ export class FollowedImport {
         source: master.endpoint,
         cluster: target.cluster,
         keys,
+        isLeftOut: (database, key) => this.#context.findings.isLeftOut(database, key),
         warn: (message) => terminal.warn(message),
         loadRdb: (chunks, _bytes, isAgain) => {
           const load = this.#loads.then(() => this.#load(master, chunks, isAgain));

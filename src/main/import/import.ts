@@ -15,6 +15,7 @@ import { FileSample } from './file-sample.ts';
 import { Findings } from './findings.ts';
 import { FollowedImport, mirroredDatabases } from './followed-import.ts';
 import { Intake, type Sink, TYPE_NAMES } from './intake.ts';
+import { linearizableCluster } from './linearizable-cluster.ts';
 import { readRdbFile } from './rdb-file.ts';
 import { CommandRefused } from './session.ts';
 import { type KeyCount, Source } from './source.ts';
@@ -152,7 +153,8 @@ class Import {
   }
 
   async #openTarget(): Promise<Target> {
-    this.#target = new Target(await openCluster(this.#options.seeds, 'import'));
+    const cluster = await openCluster(this.#options.seeds, 'import');
+    this.#target = new Target(this.#options.mode === 'follow' ? linearizableCluster(cluster) : cluster);
     return this.#target;
   }
 
