@@ -1,7 +1,78 @@
 /** The options of `dure restore`. */
 
-import { Command } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { byteString, utf8Bytes } from '../../base/bytes.ts';
+import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { addStoreOptions, storeOptionsOf } from '../backup/store-options.ts';
+import { type RestoreOptions, SECTIONS } from '../restore/options.ts';
+import { runTransfer } from '../transfer/errors.ts';
+import { addSeedOptions, type ParsedOptions, seedOptionsOf } from './options.ts';
+
+interface Flags {
+  readonly backup?: string;
+  readonly database?: number;
+  readonly prefix?: string;
+  readonly keys: boolean;
+  readonly policies?: true;
+  readonly functions?: true;
+  readonly users?: true;
+  readonly replace?: true;
+  readonly skipExisting?: true;
+  readonly resume?: true;
+  readonly json?: true;
+}
+
+function parseDatabase(text: string): number {
+  if (/^\d+$/.test(text) && Number(text) < DATABASE_COUNT) return Number(text);
+  throw new InvalidArgumentError(`Expected a number from 0 to ${DATABASE_COUNT - 1}.`);
+}
+
+/** An unset shell variable must not select every key. */
+function parsePrefix(text: string): string {
+  if (text !== '') return byteString(utf8Bytes(text));
+  throw new InvalidArgumentError('Expected a prefix; omit the option to restore all keys.');
+}
+
+function restoreOptionsOf(flags: Flags): RestoreOptions {
+  const { database, prefix = '', keys, replace, skipExisting, resume } = flags;
+  const unlessReplaced = skipExisting ? 'skip' : resume ? 'report' : 'refuse';
+  return {
+    selection: keys ? { database, prefix } : undefined,
+    sections: SECTIONS.filter((section) => flags[section]),
+    existing: replace ? 'replace' : unlessReplaced,
+  };
+}
 
 export function restoreCommand(): Command {
-  return new Command('restore').description('load a backup into a running cluster');
+  const command = new Command('restore')
+    .description('load a backup into a running cluster')
+    .argument('<location>', 'a directory, or s3://bucket/prefix')
+    .option('--backup <id>', 'the backup to restore (default: the latest)')
+    .option('--database <number>', 'restore only the keys of this database', parseDatabase)
+    .option('--prefix <prefix>', 'restore only the keys with this prefix', parsePrefix)
+    .option('--policies', 'also restore the policies that were set at run time')
+    .option('--functions', 'also restore the function libraries')
+    .option('--users', 'also restore the users')
+    .addOption(
+      new Option('--no-keys', 'restore only policies, functions or users').conflicts(['database', 'prefix']),
+    )
+    .addOption(
+      new Option('--replace', 'overwrite existing keys, policies, functions and users').conflicts(
+        'skipExisting',
+      ),
+    )
+    .option('--skip-existing', 'keep existing ones, and restore the others')
+    .option('--resume', 'continue an interrupted restore; repeat its other options')
+    .option('--json', 'print the summary as JSON');
+  return addSeedOptions(addStoreOptions(command)).action(async (location: string, flags: Flags) => {
+    const options = restoreOptionsOf(flags);
+    if (options.selection === undefined && options.sections.length === 0) {
+      command.error('error: --no-keys needs --policies, --functions or --users');
+    }
+    const given = command.opts<ParsedOptions>();
+    const { runRestore } = await import('./restore.ts');
+    const source = { location, store: storeOptionsOf(given), id: flags.backup };
+    const modes = { isResumed: flags.resume === true, json: flags.json === true };
+    await runTransfer(() => runRestore({ ...source, ...modes, seeds: seedOptionsOf(given), options }));
+  });
 }

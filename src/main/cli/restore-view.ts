@@ -1,0 +1,143 @@
+/** The output of `dure restore`. */
+
+import { bytesOf } from '../../base/bytes.ts';
+import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
+import { strictUtf8Text } from '../../base/json.ts';
+import type { Backup } from '../backup/repository.ts';
+import type { KeyName } from '../restore/existing-keys.ts';
+import { type RestoreOptions, SECTIONS, type Section } from '../restore/options.ts';
+import type { KeyCounts, RestoreProgress, RestoreResult } from '../restore/restore.ts';
+import type { SkippedKey } from '../transfer/loader.ts';
+import { quotedKey } from '../transfer/quoted-key.ts';
+import { bar } from './progress-line.ts';
+
+/** The output of `--json`. */
+export interface RestoreSummary extends RestoreResult {
+  readonly backup: string;
+  /** False if anything requested was left out, other than by `--skip-existing`. */
+  readonly complete: boolean;
+  readonly durationMs: number;
+  /** The first keys that were left out. A key that is not UTF-8 has `keyBase64` instead of `key`. */
+  readonly leftOut: readonly object[];
+  /** How many policies, libraries and users the backup has in the sections that were not requested. */
+  readonly notRequested: Partial<Record<Section, number>>;
+}
+
+const nouns: Readonly<Record<Section, readonly [string, string]>> = {
+  policies: ['policy', 'policies'],
+  functions: ['function library', 'function libraries'],
+  users: ['user', 'users'],
+};
+
+const namedKeysMax = 5;
+
+export function summaryOf(
+  { id, metadata }: Backup,
+  options: RestoreOptions,
+  { keys, sections }: RestoreResult,
+  leftOut: readonly SkippedKey[],
+  durationMs: number,
+): RestoreSummary {
+  const results = Object.values(sections);
+  const hasFailed = keys.failed > 0 || results.some(({ failed }) => failed.length > 0);
+  const hasKept = keys.skipped > 0 || results.some(({ kept }) => kept.length > 0);
+  const notRequested: RestoreSummary['notRequested'] = {};
+  for (const section of SECTIONS) {
+    const count = metadata[section]?.length ?? 0;
+    // Every cluster has the default user.
+    const countMin = section === 'users' ? 2 : 1;
+    if (count >= countMin && !options.sections.includes(section)) notRequested[section] = count;
+  }
+  return {
+    backup: id,
+    complete: !hasFailed && (!hasKept || options.existing === 'skip') && !matchesNothing(options, keys),
+    durationMs: Math.round(durationMs),
+    keys,
+    leftOut: leftOut.map(skippedJson),
+    sections,
+    notRequested,
+  };
+}
+
+/** Returns true if `--database` or `--prefix` selects no key, which suggests a typing error. */
+function matchesNothing(
+  { selection }: RestoreOptions,
+  { loaded, expired, skipped, failed }: KeyCounts,
+): boolean {
+  const isPartial = selection !== undefined && (selection.database !== undefined || selection.prefix !== '');
+  return isPartial && loaded + expired + skipped + failed === 0;
+}
+
+function skippedJson({ database, key, reason, detail }: SkippedKey): object {
+  const text = strictUtf8Text(bytesOf(key));
+  const name =
+    text === undefined ? { keyBase64: Buffer.from(key, 'latin1').toString('base64') } : { key: text };
+  return { database, ...name, reason, detail };
+}
+
+export function formatStart({ id, cluster, keys, time }: Backup, target: string): string {
+  const age = formatDuration(Date.now() - time);
+  return `Restoring backup ${id} (${plural(keys, 'key')} of cluster ${cluster}, ${age} old) into cluster ${target}`;
+}
+
+export function formatProgress(progress: RestoreProgress): string {
+  const share = `${bar(progress.share)} ${Math.floor(progress.share * 100)}%`;
+  if (progress.phase === 'loading') {
+    return `${share} loading: ${plural(progress.keys.loaded, 'key')}, ${formatBytes(progress.keys.bytes)}`;
+  }
+  return `${share} ${progress.phase === 'verifying' ? 'verifying checksums' : 'looking for existing keys'}`;
+}
+
+function formatKey({ database, key }: KeyName): string {
+  return database === 0 ? quotedKey(key) : `${quotedKey(key)} in database ${database}`;
+}
+
+export function formatSkipped(key: SkippedKey): string {
+  return `left out ${formatKey(key)}: ${key.detail}`;
+}
+
+export function formatRefusal(keys: readonly KeyName[], id: string): string {
+  return [
+    'keys of this backup already exist in the cluster, such as:',
+    ...keys.slice(0, namedKeysMax).map((key) => `  ${formatKey(key)}`),
+    'Nothing was written. Repeat the command with one of:',
+    '  --skip-existing  to keep existing keys, and restore the others',
+    '  --replace        to overwrite them',
+    `  --resume --backup ${id}  if a restore of this backup was interrupted`,
+  ].join('\n');
+}
+
+export function formatSummary(summary: RestoreSummary, options: RestoreOptions): string {
+  const { backup, complete, durationMs, keys, sections, notRequested } = summary;
+  const lines = [
+    `Restored backup ${backup}${complete ? '' : ' only in part'} in ${formatDuration(durationMs)}`,
+  ];
+  if (options.selection !== undefined) lines.push(`  keys: ${formatKeyCounts(keys)}`);
+  if (matchesNothing(options, keys)) lines.push('    no key of the backup matches --database and --prefix');
+  let hasKept = keys.skipped > 0;
+  for (const section of SECTIONS) {
+    const result = sections[section];
+    if (result === undefined) continue;
+    hasKept ||= result.kept.length > 0;
+    lines.push(
+      `  ${section}: ${formatCount(result.restored)} restored`,
+      ...result.kept.map((label) => `    skipped ${label}: it differs in this cluster`),
+      ...result.failed.map((problem) => `    failed: ${problem}`),
+    );
+  }
+  if (hasKept && options.existing !== 'skip') lines.push('To overwrite what was skipped, add --replace.');
+  const others = SECTIONS.filter((section) => section in notRequested);
+  if (others.length > 0) {
+    const counts = others.map((section) => plural(notRequested[section]!, ...nouns[section]));
+    const flags = others.map((section) => `--${section}`).join(' ');
+    lines.push(`Not requested: ${counts.join(', ')}. To restore them, use --no-keys ${flags}`);
+  }
+  return `${lines.join('\n')}\n`;
+}
+
+function formatKeyCounts({ loaded, bytes, expired, skipped, failed }: KeyCounts): string {
+  return (
+    `${formatCount(loaded)} loaded (${formatBytes(bytes)}), ${formatCount(expired)} expired, ` +
+    `${formatCount(skipped)} skipped because they exist${failed > 0 ? `, ${formatCount(failed)} failed` : ''}`
+  );
+}
