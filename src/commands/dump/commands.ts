@@ -15,6 +15,7 @@ import { CommandError, errorReply } from '../core/error-replies.ts';
 import { readContent, silent } from '../core/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
 import { LOAD_HANDLERS } from './load-command.ts';
+import { LOAD_PROBE_HANDLERS } from './load-probes.ts';
 import { openDump, RdbError, RdbReader } from './rdb.ts';
 import {
   ERROR_BUSY_KEY,
@@ -145,4 +146,5 @@ export const DUMP_HANDLERS: HandlerTable = {
   restore,
   'restore-asking': restore,
   ...LOAD_HANDLERS,
+  ...LOAD_PROBE_HANDLERS,
 };
