@@ -33,13 +33,14 @@ export interface FileLimits {
   readonly recordBytes: number;
 }
 
-export const FILE_LIMITS: FileLimits = { fileBytes: 16 * 1024 * 1024, recordBytes: 4 * 1024 * 1024 };
+/** Their sum bounds a buffer, and keeps most files within one S3 request. */
+export const FILE_LIMITS: FileLimits = { fileBytes: 6 * 1024 * 1024, recordBytes: 2 * 1024 * 1024 };
 
 const uploadsMax = 2;
 const recordOptions = { target: BACKUP_TARGET, withSiblings: true };
 const zstdOptions = {
   // Each output chunk waits for one iteration of the event loop, which is busy reading the snapshot.
-  chunkSize: 2 * 1024 * 1024,
+  chunkSize: 1024 * 1024,
   params: { [constants.ZSTD_c_compressionLevel]: 1, [constants.ZSTD_c_checksumFlag]: 1 },
 };
 

@@ -61,9 +61,10 @@ export function formatVerification(location: string, { backups, files, bytes }: 
 export function formatPruned(location: string, result: PruneResult, isDryRun: boolean): string[] {
   const { kept, deleted, files, bytes, running } = result;
   const verb = isDryRun ? 'Would delete' : 'Deleted';
+  const size = files === 0 ? '' : ` (${formatBytes(bytes)})`;
   const lines = [
     ...deleted.map(({ id }) => `${verb} backup ${id}.`),
-    `${verb} ${plural(files, 'unused file')} (${formatBytes(bytes)}), leaving ${plural(kept.length, 'backup')} in ${location}.`,
+    `${verb} ${plural(files, 'unused file')}${size}, leaving ${plural(kept.length, 'backup')} in ${location}.`,
   ];
   if (running.length === 0) return lines;
   return [

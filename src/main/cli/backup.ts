@@ -73,7 +73,7 @@ async function backUp(
         cluster: cluster.name,
         metadata,
         omissions,
-        withSnapshot: (use) => withSnapshot(cluster, { bytesPerSecond, warn }, use),
+        withSnapshot: (use) => withSnapshot(cluster, { bytesPerSecond, signal, warn }, use),
       },
       { isFull, signal, warn, onProgress },
     );
