@@ -1,0 +1,116 @@
+/** Backups in a real S3 server, with failing requests and a listing of several pages. */
+
+import assert from 'node:assert/strict';
+import { after, afterEach, before, describe, it } from 'node:test';
+import { openStore } from '../../src/main/backup/open-store.ts';
+import type { ObjectStore } from '../../src/main/backup/store.ts';
+import { noise, objectStoreTests } from '../conformance/object-store.ts';
+import { backUp, pruneTo, readBack } from '../support/backups.ts';
+import { TestCluster } from '../support/cluster.ts';
+import { DURE, run } from '../support/process.ts';
+import { BUCKET, S3Server } from '../support/s3-server.ts';
+import { skipWithout } from '../support/tools.ts';
+import { ask, connectTo, runDure, runDureOk } from '../support/transfer.ts';
+
+describe('backups in S3', { skip: skipWithout('weed') }, () => {
+  let server: S3Server;
+  const stores: ObjectStore[] = [];
+  const small = new Map([['0/small', 'value']]);
+  /** The large value takes two parts. */
+  const large = new Map([...small, ['0/large', noise(9 * 1024 * 1024).toString('latin1')]]);
+
+  before(async () => {
+    server = await S3Server.start();
+    Object.assign(process.env, server.env);
+  });
+  afterEach(() => {
+    server.fault = () => false;
+    for (const store of stores) store.close();
+  });
+  after(() => server?.end());
+
+  async function open(prefix = `a b+ü/${stores.length}`): Promise<ObjectStore> {
+    stores.push(await openStore(`s3://${BUCKET}/${prefix}/`, { s3Endpoint: server.endpoint }));
+    return stores.at(-1)!;
+  }
+
+  objectStoreTests(open);
+
+  for (const fault of ['reject', 'reset', 'truncate'] as const) {
+    it(`succeeds if each transfer meets one fault: ${fault}`, async () => {
+      const store = await open();
+      const failed = new Set<string>();
+      const pattern = fault === 'truncate' ? /^GET .*(zst|json)\?/ : /./;
+      server.fault = (request) =>
+        pattern.test(request) && !failed.has(request) && failed.add(request) && fault;
+      await backUp(store, large);
+      assert.ok((await readBack(store)).get('0/large') === large.get('0/large'));
+      assert.ok(failed.size >= 3);
+    });
+  }
+
+  it('an upload that keeps failing names the file, and prune deletes what it left', async () => {
+    const store = await open();
+    await backUp(store, small);
+    // The request that aborts the upload fails too.
+    server.fault = (request) => /partNumber=2|^DELETE .*uploadId/.test(request) && 'reject';
+    await assert.rejects(backUp(store, large), /cannot write s3:\/\/backups\/.*-0\.rdb\.zst: .*HTTP 503/);
+    server.fault = () => false;
+    assert.deepEqual(await readBack(store), small);
+    assert.equal((await store.listUnfinished('data')).length, 1);
+    await pruneTo(store, 1);
+    assert.deepEqual(await store.listUnfinished('data'), []);
+    assert.deepEqual(await readBack(store), small);
+  });
+
+  it('finds its files on the third page of a listing', async () => {
+    const store = await open('pages');
+    const foreign = Array.from({ length: 2010 }, (_, i) => `pages/data/0-${i}`);
+    for (let at = 0; at < foreign.length; at += 30) {
+      const put = (Key: string): Promise<unknown> =>
+        server.client.putObject({ Bucket: BUCKET, Key, Body: Buffer.of(0) });
+      await Promise.all(foreign.slice(at, at + 30).map(put));
+    }
+    const first = await backUp(store, small);
+    assert.equal((await backUp(store, small)).files[0]!.stem, first.files[0]!.stem);
+    await backUp(store, small, { isFull: true });
+    assert.equal((await pruneTo(store, 1)).files, 2);
+    let pages = 0;
+    server.fault = () => ++pages < 0 && 'reject';
+    assert.equal((await store.list('data')).length, foreign.length + 2);
+    assert.equal(pages, 3);
+    assert.deepEqual(await readBack(store), small);
+  });
+
+  it('the commands back up a cluster, and explain what is wrong', async (t) => {
+    const cluster = await TestCluster.start({ nodes: 1, isPatient: true });
+    t.after(() => cluster.close());
+    const connection = await connectTo(cluster.respPort(0));
+    await ask(connection, 'SET', 'small', 'value');
+    connection.close();
+    const location = `s3://${BUCKET}/cli`;
+    const { id } = JSON.parse((await runDureOk(cluster, ['backup', location, '--json'])).stdout) as {
+      id: string;
+    };
+    assert.deepEqual(await readBack(await open('cli')), small);
+
+    await server.client.putObject({ Bucket: BUCKET, Key: `cli/data/${id}-0.rdb.zst`, Body: 'short' });
+    // The flag overrides the variable.
+    const verified = await run([...DURE, 'backup', 'verify', location, '--s3-endpoint', server.endpoint], {
+      env: { AWS_ENDPOINT_URL: 'not a URL' },
+    });
+    assert.equal(verified.code, 1);
+    assert.ok(verified.stdout.includes(`${location}/data/${id}-0.rdb.zst is truncated`), verified.stderr);
+
+    const missing = await runDure(cluster, ['backup', 's3://no-such-bucket']);
+    assert.match(
+      missing.stderr,
+      /^dure: cannot list s3:\/\/no-such-bucket\/backups: the bucket does not exist/,
+    );
+    const denied = await runDure(cluster, ['backup', location], {
+      env: { AWS_SECRET_ACCESS_KEY: 'mistyped' },
+    });
+    assert.match(denied.stderr, /^dure: cannot list .*HTTP 403, SignatureDoesNotMatch/);
+    assert.deepEqual([missing.code, denied.code], [1, 1]);
+  });
+});
