@@ -1,6 +1,7 @@
 /** Encodes the keys of a snapshot as one RDB file for Redis or Valkey, for `dure export` and SYNC. */
 
-import { type ByteString, ByteWriter } from '../../base/bytes.ts';
+import { ByteWriter } from '../../base/bytes.ts';
+import { quotedKey } from '../../base/quoted-key.ts';
 import type { SnapshotKey } from '../../node/api/snapshot.ts';
 import {
   auxiliaryField,
@@ -119,19 +120,8 @@ export class ExportEncoder {
 
 /** Names a key in a message, and says why it does not suit the file. */
 export function describeMismatch(mismatch: Mismatch, { database, key }: SnapshotKey): string {
-  const name = `${quoteKey(key)} in database ${database}`;
+  const name = `${quotedKey(key)} in database ${database}`;
   return mismatch === 'field-expiry'
     ? `the hash ${name} has fields that expire, which Redis 7.4 and Valkey 9.0 each store in a format of their own`
     : `the stream ${name} has a field or value of a length that Redis 8.8 and Valkey 9.1 store differently from earlier versions`;
-}
-
-const quotedCharsMax = 200;
-
-function quoteKey(key: ByteString): string {
-  const escaped = key
-    .slice(0, quotedCharsMax)
-    .replace(/[^ -~]|["\\]/g, (char) =>
-      char === '"' || char === '\\' ? `\\${char}` : `\\x${char.charCodeAt(0).toString(16).padStart(2, '0')}`,
-    );
-  return `"${escaped}"${key.length > quotedCharsMax ? '…' : ''}`;
 }

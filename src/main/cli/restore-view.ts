@@ -3,12 +3,12 @@
 import { bytesOf } from '../../base/bytes.ts';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import { strictUtf8Text } from '../../base/json.ts';
+import { quotedKey } from '../../base/quoted-key.ts';
 import type { Backup } from '../backup/repository.ts';
 import type { KeyName } from '../restore/existing-keys.ts';
 import { type RestoreOptions, SECTIONS, type Section } from '../restore/options.ts';
 import type { KeyCounts, RestoreProgress, RestoreResult } from '../restore/restore.ts';
 import type { SkippedKey } from '../transfer/loader.ts';
-import { quotedKey } from '../transfer/quoted-key.ts';
 import { bar } from './progress-line.ts';
 
 /** The output of `--json`. */

@@ -5,10 +5,10 @@ import { closeSync, openSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { quotedKey } from '../../base/quoted-key.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { TransferError } from '../transfer/errors.ts';
 import type { SkippedKey } from '../transfer/loader.ts';
-import { quotedKey } from '../transfer/quoted-key.ts';
 
 export interface Finding {
   /** `function`: a library was refused, and `key` is its first line. */

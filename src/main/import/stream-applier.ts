@@ -5,11 +5,11 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { byteString } from '../../base/bytes.ts';
+import { quotedKey } from '../../base/quoted-key.ts';
 import type { RdbItem } from '../../commands/dump/items.ts';
 import { ProtocolError } from '../../resp/parser.ts';
 import type { Cluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
-import { quotedKey } from '../transfer/quoted-key.ts';
 import { ExpiryProbes } from './expiry-probes.ts';
 import { applyFunctionCommand } from './function-commands.ts';
 import { type DatabaseKey, KeyLedger } from './key-ledger.ts';

@@ -5,6 +5,7 @@
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { quotedKey } from '../../base/quoted-key.ts';
 import { isSamePolicy } from '../../coordinator/policy.ts';
 import { policyFromText } from '../../coordinator/policy-text.ts';
 import { ErrorReply } from '../../resp/value.ts';
@@ -18,7 +19,6 @@ import {
   readUsers,
   type UserRecord,
 } from '../transfer/metadata.ts';
-import { quotedKey } from '../transfer/quoted-key.ts';
 import type { Argument } from '../transfer/resp-connection.ts';
 import type { Section } from './options.ts';
 

@@ -1,6 +1,6 @@
 /** Shows a user's key in a message. */
 
-import type { ByteString } from '../../base/bytes.ts';
+import type { ByteString } from './bytes.ts';
 
 /** Quotes a key as redis-cli does, so that it can be pasted there. */
 export function quotedKey(key: ByteString, bytesMax = 100): string {
