@@ -1,6 +1,6 @@
 /** Summarizes the backups in a repository, for `list`, `verify` and `prune`. */
 
-import { listSizes, sizeProblems } from './integrity.ts';
+import { knownProblems, listSizes } from './integrity.ts';
 import { writerOf } from './layout.ts';
 import { keyCountOf, type Manifest, objectsOf, readManifest } from './manifest.ts';
 import { DamagedObject, MissingObject, type ObjectStore } from './store.ts';
@@ -23,7 +23,7 @@ export interface CatalogEntry {
   readonly id: string;
   /** Undefined if the manifest is damaged. */
   readonly manifest: Manifest | undefined;
-  /** Describes a damaged manifest, or each file that is missing or has the wrong size. */
+  /** Describes a damaged manifest, or each file that is known to be missing or damaged. */
   readonly problems: readonly string[];
 }
 
@@ -47,7 +47,7 @@ export async function* readCatalog(store: ObjectStore, ids: readonly string[]): 
   for (const id of ids) {
     try {
       const manifest = await readManifest(store, id);
-      yield { id, manifest, problems: sizeProblems(store, sizes, manifest.files.flatMap(objectsOf)) };
+      yield { id, manifest, problems: knownProblems(store, sizes, manifest.files.flatMap(objectsOf)) };
     } catch (error) {
       if (error instanceof DamagedObject) yield { id, manifest: undefined, problems: [error.message] };
       else if (!(error instanceof MissingObject)) throw error;

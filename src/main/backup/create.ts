@@ -9,7 +9,7 @@ import type { ClusterMetadata } from '../transfer/metadata.ts';
 import type { Snapshot } from '../transfer/snapshot.ts';
 import { VERSION } from '../version.ts';
 import { DataWriter, FILE_LIMITS, type FileLimits } from './data-writer.ts';
-import { listSizes, sizeProblems } from './integrity.ts';
+import { knownProblems, listSizes } from './integrity.ts';
 import { fingerprintsName, manifestName, nextId, recordsName } from './layout.ts';
 import { Lease } from './lease.ts';
 import {
@@ -147,14 +147,14 @@ async function presentFiles(
 ): Promise<FileUse[]> {
   const sizes = await listSizes(store);
   return files.filter((file) => {
-    const [problem] = sizeProblems(store, sizes, objectsOf(file));
+    const [problem] = knownProblems(store, sizes, objectsOf(file));
     if (problem !== undefined) warn(`${problem}; the keys of that file are stored again`);
     return problem === undefined;
   });
 }
 
 async function checkPresent(store: ObjectStore, { files }: Manifest): Promise<void> {
-  const [problem, ...others] = sizeProblems(store, await listSizes(store), files.flatMap(objectsOf));
+  const [problem, ...others] = knownProblems(store, await listSizes(store), files.flatMap(objectsOf));
   if (problem === undefined) return;
   const more = others.length === 0 ? '' : ` (and ${formatCount(others.length)} more)`;
   throw new TransferError(`files changed while the backup ran: ${problem}${more}`);

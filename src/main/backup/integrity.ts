@@ -1,8 +1,8 @@
-/** Checks of the objects that a manifest refers to: quickly by their sizes, or fully by their checksums. */
+/** Checks of the objects that a manifest refers to: quickly by a listing, or fully by their checksums. */
 
 import { createHash } from 'node:crypto';
 import { formatCount } from '../../base/format.ts';
-import { DATA } from './layout.ts';
+import { DATA, damageMarkerName } from './layout.ts';
 import type { ExpectedObject } from './manifest.ts';
 import { DamagedObject, MissingObject, type ObjectStore, pathOf } from './store.ts';
 
@@ -16,9 +16,17 @@ export async function listSizes(store: ObjectStore): Promise<Sizes> {
   return new Map((await store.list(DATA)).map(({ name, bytes }) => [name, bytes]));
 }
 
-/** Describes each object that is missing or has the wrong size. */
-export function sizeProblems(store: ObjectStore, sizes: Sizes, objects: readonly ExpectedObject[]): string[] {
-  return objects.flatMap((object) => sizeProblem(store, object, sizes.get(object.name)) ?? []);
+/** Describes each object that is missing, has the wrong size, or is marked as damaged. */
+export function knownProblems(
+  store: ObjectStore,
+  sizes: Sizes,
+  objects: readonly ExpectedObject[],
+): string[] {
+  return objects.flatMap((object) => {
+    const problem = sizeProblem(store, object, sizes.get(object.name));
+    if (problem !== undefined || !sizes.has(damageMarkerName(object.name))) return problem ?? [];
+    return `${pathOf(store, object.name)} is damaged: its checksum did not match at the last verify`;
+  });
 }
 
 function sizeProblem(

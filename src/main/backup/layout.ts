@@ -4,6 +4,7 @@
  *     backups/ID.json            the manifest, written last
  *     data/ID-N.rdb.zst          records that backup ID stored; later backups may refer to them
  *     data/ID-N.fingerprints     one fingerprint per record of that file
+ *     data/….damaged             marks a file whose checksum did not match at the last verify
  *     leases/ID.lease            exists while backup ID runs
  *
  * An ID is a UTC time and a random suffix, such as `20260301T020000Z-3f9a1c`. IDs sort by age.
@@ -19,13 +20,14 @@ const id = String.raw`\d{8}T\d{6}Z-[0-9a-f]{6}`;
 /** Matches the part of the name that a data file and its fingerprints share. */
 export const STEM_PATTERN: RegExp = new RegExp(String.raw`^${id}-\d+$`);
 const ownPattern = new RegExp(
-  String.raw`^(?:${MANIFESTS}/(${id})\.json|${DATA}/(${id})-\d+\.(?:rdb\.zst|fingerprints)|${LEASES}/(${id})\.lease)$`,
+  String.raw`^(?:${MANIFESTS}/(${id})\.json|${DATA}/(${id})-\d+\.(?:rdb\.zst|fingerprints)(?:\.damaged)?|${LEASES}/(${id})\.lease)$`,
 );
 
 export const manifestName = (backup: string): string => `${MANIFESTS}/${backup}.json`;
 export const leaseName = (backup: string): string => `${LEASES}/${backup}.lease`;
 export const recordsName = (stem: string): string => `${DATA}/${stem}.rdb.zst`;
 export const fingerprintsName = (stem: string): string => `${DATA}/${stem}.fingerprints`;
+export const damageMarkerName = (name: string): string => `${name}.damaged`;
 
 /** Returns the ID of the backup that wrote an object, or undefined for a foreign object. */
 export function writerOf(name: string): string | undefined {

@@ -5,6 +5,7 @@
 
 import { hash } from 'node:crypto';
 import { z } from 'zod';
+import { assert } from '../../base/assert.ts';
 import { TransferError } from '../transfer/errors.ts';
 import { type ClusterMetadata, clusterMetadataSchema } from '../transfer/metadata.ts';
 import { fingerprintsName, MANIFESTS, manifestName, recordsName, STEM_PATTERN, writerOf } from './layout.ts';
@@ -114,6 +115,7 @@ export async function listBackupIds(store: ObjectStore): Promise<string[]> {
 }
 
 export async function writeManifest(store: ObjectStore, backup: Manifest): Promise<void> {
+  assert(manifestSchema.safeParse(backup).success, 'a manifest that is written can be read');
   const envelope = { format, sha256: hash('sha256', JSON.stringify(backup)), backup };
   const bytes = Buffer.from(`${JSON.stringify(envelope, undefined, 1)}\n`);
   if (bytes.length > manifestBytesMax) throw new TransferError('the manifest would be larger than 256 MiB');

@@ -8,13 +8,13 @@
 
 import { TransferError } from '../transfer/errors.ts';
 import { type BackupSummary, readCatalog, summaryOf } from './catalog.ts';
-import { DATA, LEASES, leaseName, MANIFESTS, manifestName, writerOf } from './layout.ts';
+import { DATA, damageMarkerName, LEASES, leaseName, MANIFESTS, manifestName, writerOf } from './layout.ts';
 import { listLeases } from './lease.ts';
 import { listBackupIds, type Manifest, objectsOf } from './manifest.ts';
 import type { ObjectStore, UnfinishedWrite } from './store.ts';
 
 export interface PruneOptions {
-  /** Keep this many of the newest good backups: those whose files all exist with the right sizes. At least 1. */
+  /** Keep this many of the newest good backups: those with no file known to be missing or damaged. At least 1. */
   readonly keep: number;
   /** Also keep every backup from this time on, in Unix milliseconds. */
   readonly keepSince: number;
@@ -59,7 +59,10 @@ async function deleteUnusedFiles(
   const before = await listLeases(store);
   for await (const { manifest } of readableBackups(store, 'No data file was deleted')) {
     if (deletedIds.has(manifest.id)) continue;
-    for (const { name } of manifest.files.flatMap(objectsOf)) unused.delete(name);
+    for (const { name } of manifest.files.flatMap(objectsOf)) {
+      unused.delete(name);
+      unused.delete(damageMarkerName(name));
+    }
   }
   const { live, expired } = await listLeases(store);
   const running = [...new Set([...before.live, ...live])];

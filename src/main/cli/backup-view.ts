@@ -54,7 +54,7 @@ export function formatVerification(location: string, { backups, files, bytes }: 
     '',
     ...backups.map(({ id, problems }) => `${id}  ${problems.length === 0 ? 'intact' : 'damaged'}`),
     '',
-    `${checked} Later backups can share a damaged file: run "dure backup --full ${location}" for one that does not.`,
+    `${checked} Make a new backup now: "dure backup --full ${location}" shares no file with these.`,
   ];
 }
 

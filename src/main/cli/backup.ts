@@ -128,7 +128,7 @@ export function runList(request: RepositoryRequest): Promise<number> {
 
 export function runVerify(request: RepositoryRequest, id: string | undefined): Promise<number> {
   return withStore(request, async (store) => {
-    const result = await verifyBackups(store, id, (share) => showProgress(share, 'verified'));
+    const result = await verifyBackups(store, id, (share) => showProgress(share, 'verified'), warn);
     const { location } = store;
     print(request, { location, ...result }, formatVerification(location, result));
     return result.backups.some(({ problems }) => problems.length > 0) ? EXIT.failed : 0;

@@ -11,7 +11,7 @@ import { LEASE_MS } from '../../../src/main/backup/lease.ts';
 import { openStore } from '../../../src/main/backup/open-store.ts';
 import { openBackup } from '../../../src/main/backup/repository.ts';
 import { OVERLAP_MAX } from '../../../src/main/backup/reuse.ts';
-import { verifyBackups } from '../../../src/main/backup/verify.ts';
+import { type Verification, verifyBackups } from '../../../src/main/backup/verify.ts';
 import { TransferError } from '../../../src/main/transfer/errors.ts';
 import { backUp, MemoryStore, pruneTo, readBack, snapshotOf } from '../../support/backups.ts';
 
@@ -27,6 +27,14 @@ function failsWith(promise: Promise<unknown>, ...parts: string[]): Promise<void>
     for (const part of parts) assert.ok(error.message.includes(part), `${error.message} lacks ${part}`);
     return true;
   });
+}
+
+function verify(
+  store: MemoryStore,
+  id?: string,
+  warn: (text: string) => void = assert.fail,
+): Promise<Verification> {
+  return verifyBackups(store, id, () => {}, warn);
 }
 
 function change(store: MemoryStore, name: string, edit: (content: Buffer) => Buffer): void {
@@ -149,7 +157,7 @@ describe('damage', () => {
       });
       assert.equal(warnings.filter((text) => text.startsWith(problem)).length, state === 'damaged' ? 0 : 1);
       assert.deepEqual(await readBack(store), keys(50));
-      const { backups } = await verifyBackups(store, undefined, () => {});
+      const { backups } = await verify(store);
       assert.deepEqual(
         backups.map(({ problems }) => problems.map((text) => text.startsWith(problem))),
         [[], [true]],
@@ -157,19 +165,43 @@ describe('damage', () => {
     });
   }
 
+  it('found by verify is avoided by later backups and by prune, until the file is repaired', async () => {
+    const store = new MemoryStore();
+    const good = await backUp(store, keys(5, 'old'));
+    const name = `data/${(await backUp(store, keys(5))).id}-0.rdb.zst`;
+    const warnings: string[] = [];
+    const warn = (text: string): void => void warnings.push(text);
+    damages.damaged!(store, name);
+    await verify(store);
+    for (const _ of [1, 2]) assert.equal((await pruneTo(store, 1, { warn })).kept.at(-1)!.id, good.id);
+    await backUp(store, keys(5), { warn });
+    assert.deepEqual(await readBack(store), keys(5));
+    assert.equal(warnings.filter((text) => text.includes(`${name} is damaged`)).length, 3);
+    // This flips the same bit back.
+    damages.damaged!(store, name);
+    await verify(store);
+    assert.equal((await pruneTo(store, 3)).kept.length, 3);
+  });
+
+  it('is reported even if the store is read-only', async () => {
+    const store = new MemoryStore();
+    damages.damaged!(store, `data/${(await backUp(store, keys(5))).id}-0.rdb.zst`);
+    store.write = () => Promise.reject(new TransferError('read-only'));
+    const warnings: string[] = [];
+    const { backups } = await verify(store, undefined, (text) => warnings.push(text));
+    assert.deepEqual([backups[0]!.problems.length, warnings.length], [1, 1]);
+  });
+
   it('damaged fingerprints do not prevent a restore, and are not used', async () => {
     const store = new MemoryStore();
     const { id } = await backUp(store, keys(50), { limits });
     damages.damaged!(store, `data/${id}-0.fingerprints`);
     await (await openBackup(store)).verify(() => {});
-    assert.match(
-      (await verifyBackups(store, id, () => {})).backups[0]!.problems.join(),
-      /-0\.fingerprints is damaged/,
-    );
     const warnings: string[] = [];
     const second = await backUp(store, keys(50), { limits, warn: (text) => warnings.push(text) });
     assert.equal(warnings.length, 1);
-    assert.deepEqual((await verifyBackups(store, second.id, () => {})).backups[0]!.problems, []);
+    assert.match((await verify(store, id)).backups[0]!.problems.join(), /-0\.fingerprints is damaged/);
+    assert.deepEqual((await verify(store, second.id)).backups[0]!.problems, []);
     assert.deepEqual(await readBack(store), keys(50));
   });
 
@@ -336,7 +368,7 @@ describe('prune', () => {
         store.before = () => operations++ === pauseAt && other();
         await (paused === 'prune' ? pruneTo(store, 1) : backup());
         if (operations <= pauseAt) return assert.ok(pauseAt > 8);
-        const { backups } = await verifyBackups(store, undefined, () => {});
+        const { backups } = await verify(store);
         assert.deepEqual(
           backups.flatMap(({ problems }) => problems),
           [],
