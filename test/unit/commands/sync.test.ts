@@ -16,6 +16,7 @@ const MiB = 1024 * 1024;
 class FakeReader implements SnapshotReader {
   readonly time = 1_700_000_000_000;
   readonly progress = 0;
+  readonly missing: ReadonlyMap<string, string> = new Map();
   batches: (readonly SnapshotKey[] | CodedError)[] = [];
   closes = 0;
 
