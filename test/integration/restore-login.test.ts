@@ -149,6 +149,7 @@ describe('backup and restore of a cluster with a password and TLS', () => {
       ['DURE.POLICY', 'UNSET', 'lock:'],
       ['FUNCTION', 'FLUSH'],
       ['ACL', 'DELUSER', 'saver'],
+      ['ACL', 'SETUSER', 'default', '-lolwut', '(+get ~a)'],
     ]);
     // The backup's `loader` lacks these, and precedes `saver` in the list of users.
     await addUser('loader', metadataRules.flat(2));

@@ -147,13 +147,17 @@ async function loadKeys(
     skipped,
     failed,
   });
-  for await (const { pieces, share } of selectedKeys(backup, selection)) {
-    const losing = new Set(await keysLosingSiblings(cluster, pieces));
-    for (const { database, key } of losing)
-      onSkipped({ database, key, reason: 'unsupported', detail: detailSiblings });
-    await loader.add(losing.size === 0 ? pieces : pieces.filter((piece) => !losing.has(piece)));
-    listener.onProgress({ phase: 'loading', share, keys: counts() });
+  try {
+    for await (const { pieces, share } of selectedKeys(backup, selection)) {
+      const losing = new Set(await keysLosingSiblings(cluster, pieces));
+      for (const { database, key } of losing)
+        onSkipped({ database, key, reason: 'unsupported', detail: detailSiblings });
+      await loader.add(losing.size === 0 ? pieces : pieces.filter((piece) => !losing.has(piece)));
+      listener.onProgress({ phase: 'loading', share, keys: counts() });
+    }
+  } finally {
+    // Also if a file cannot be read, so that no request is still being retried when the connections close.
+    await loader.flush();
   }
-  await loader.flush();
   return counts();
 }

@@ -54,7 +54,9 @@ export class PermissionError extends TransferError {
 
   constructor(denial: ErrorReply, user: string) {
     const command = /to run the '(.+)' command/.exec(denial.message)?.[1];
-    const rule = command === undefined ? '~*' : `+${command}`;
+    // The transfer commands use several subcommands of these.
+    const needed = command?.replace(/^(dure\.(?:load|snapshot|backup))\|.*/, '$1');
+    const rule = needed === undefined ? '~*' : `+${needed}`;
     super(`${denial.message}. To grant it: ACL SETUSER ${user} ${rule}`);
     this.rule = rule;
   }
@@ -75,6 +77,7 @@ export function isRetryable(reply: RespValue): boolean {
 }
 
 const connectTimeoutMs = 5000;
+const openAttemptsMax = 3;
 const callTimeoutMs = 10_000;
 const retryForMs = 45_000;
 const retryDelayMsMax = 1000;
@@ -93,11 +96,19 @@ export async function openCluster(options: SeedOptions, command: string): Promis
   const seeds = findSeeds(options, { write: (text) => (message += text) });
   if (seeds === undefined) throw errorOfOutput(message);
   const login = loginOf(options);
-  const layout = await fetchLayout(seeds, login);
-  if ('problems' in layout) throw errorOfOutput(formatNoResponse(layout, command));
-  const cluster = new ClusterConnections(seeds, login, layout);
-  await cluster.checkLogin();
-  return cluster;
+  for (let attempt = 1; ; attempt++) {
+    const startedAt = performance.now();
+    try {
+      const layout = await fetchLayout(seeds, login);
+      if ('problems' in layout) throw errorOfOutput(formatNoResponse(layout, command));
+      const cluster = new ClusterConnections(seeds, login, layout);
+      await cluster.checkLogin();
+      return cluster;
+    } catch (error) {
+      // Only a timeout is retried: busy nodes may answer the next attempt.
+      if (attempt === openAttemptsMax || performance.now() - startedAt < connectTimeoutMs * 0.9) throw error;
+    }
+  }
 }
 
 function errorOfOutput(text: string): TransferError {
