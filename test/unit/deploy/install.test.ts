@@ -98,7 +98,7 @@ describe('installing', () => {
     assert.equal(readFileSync(module, 'utf8'), 'made\n');
   });
 
-  test('the image has the client of Kubernetes, an installed package has not', { skip }, async () => {
+  test('the image has the Kubernetes and S3 clients, an installed package has not', { skip }, async () => {
     const folder = copy('image', ['package.json', 'package-lock.json']);
     const dockerfile = readFileSync(join(root, 'deploy', 'Dockerfile'), 'utf8').replaceAll('\\\n', ' ');
     const line = /^RUN (.*npm ci.*)$/m.exec(dockerfile)![1]!;
@@ -110,6 +110,7 @@ describe('installing', () => {
     assert.ok(installed.includes('classic-level') && !installed.includes(client), installed.join(' '));
     const image = await names(line);
     assert.ok(image.includes('classic-level') && image.includes(client), image.join(' '));
+    assert.ok(image.includes('@aws-sdk/client-s3') && !installed.includes('@aws-sdk/client-s3'));
     assert.ok(!image.includes('typescript'));
   });
 
