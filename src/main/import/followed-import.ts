@@ -197,6 +197,7 @@ export class FollowedImport {
     this.#hasLoaded = true;
     try {
       await readSnapshot(master, chunks, intake);
+      for (const warning of intake.warnings) this.#context.terminal.warn(warning);
     } finally {
       intake.abortUnfinished();
       await sink.loader.flush();

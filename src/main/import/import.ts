@@ -166,6 +166,7 @@ class Import {
     } finally {
       intake.abortUnfinished();
     }
+    for (const warning of intake.warnings) this.#terminal.warn(warning);
     return intake;
   }
 

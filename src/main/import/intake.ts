@@ -1,7 +1,12 @@
 /** Takes the items of an RDB or of DUMP payloads: counts the keys by database and type, and passes on those that are to be imported. */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
-import type { KeyPiece, RdbItem } from '../../commands/dump/items.ts';
+import {
+  AUX_MODULE_DATA,
+  type AuxiliaryField,
+  type KeyPiece,
+  type RdbItem,
+} from '../../commands/dump/items.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { Findings } from './findings.ts';
 import { type KeyCount, type Master, ownsKey } from './source.ts';
@@ -32,6 +37,8 @@ const typeNames: ReadonlyMap<number, TypeName> = new Map(
   TYPE_NAMES.flatMap((name) => rdbTypes[name].map((type) => [type, name] as const)),
 );
 
+const warningsMax = 20;
+
 export interface DatabaseTally extends KeyCount {
   readonly byType: Record<TypeName, number>;
 }
@@ -40,6 +47,8 @@ export class Intake {
   /** Without the keys that have expired. */
   readonly databases: Map<number, DatabaseTally> = new Map();
   readonly libraries: Set<ByteString> = new Set();
+  /** What an RDB lacks or has beside its keys, and the import therefore misses. */
+  readonly warnings: Set<string> = new Set();
   keys = 0;
   expired = 0;
   bytes = 0;
@@ -61,8 +70,8 @@ export class Intake {
     const pieces: KeyPiece[] = [];
     const now = Date.now();
     for (const item of items) {
-      if (item.type === 'aux') continue;
-      if (item.type === 'function') {
+      if (item.type === 'aux') this.#noteField(item);
+      else if (item.type === 'function') {
         // Every master of a cluster has the same libraries.
         const text = byteString(item.source);
         if (!this.libraries.has(text)) await this.#sink.addLibrary(item.source);
@@ -82,6 +91,18 @@ export class Intake {
   abortUnfinished(): void {
     if (this.#unfinished !== undefined) this.#sink.abort(this.#unfinished.database, this.#unfinished.key);
     this.#unfinished = undefined;
+  }
+
+  #noteField({ name, value }: AuxiliaryField): void {
+    if (this.warnings.size >= warningsMax) return;
+    if (name === AUX_MODULE_DATA) {
+      const module = byteString(value);
+      this.warnings.add(`data of the module type ${module} outside values, such as indexes, is not imported`);
+    } else if (name === 'aof-base' && byteString(value) === '1') {
+      this.warnings.add(
+        'this is the base of an append-only file, so the writes in its incr files are not imported; import the server, or the file that SAVE writes',
+      );
+    }
   }
 
   #accepts(item: Extract<RdbItem, { key: ByteString }>, master: Master | undefined, now: number): boolean {
