@@ -1,4 +1,4 @@
-/** DURE.BACKUP: records and returns the last good backup, for monitoring. `dure backup` makes the backups. */
+/** DURE.BACKUP and LASTSAVE: the record of the last good backup, which `dure backup` leaves for monitoring. */
 
 import { bytesOf } from '../../base/bytes.ts';
 import { BACKUP_AHEAD_MS_MAX, lastBackupOf, recordBackup } from '../../node/api/last-backup.ts';
@@ -51,4 +51,5 @@ function last(call: Call): void {
 export const BACKUP_HANDLERS: HandlerTable = {
   'dure.backup|record': record,
   'dure.backup|last': last,
+  lastsave: (call) => call.reply(Math.floor((lastBackupOf(call.node)?.time ?? 0) / 1000)),
 };

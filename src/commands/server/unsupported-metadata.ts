@@ -42,9 +42,6 @@ export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = [
       ['bgrewriteaof', 1, adminFlags, '1.0.0', ''],
     ],
   ),
-  ...unsupported('server', 'a node writes no RDB file: `dure status` shows the age of the last backup', [
-    ['lastsave', 1, 'loading stale fast', '1.0.0', '', 'nondeterministic_output'],
-  ]),
   ...unsupported('server', REPLICA_REFUSAL, [
     ['replicaof', 3, replicationFlags, '5.0.0', replicaofSyntax],
     ['slaveof', 3, replicationFlags, '1.0.0', replicaofSyntax],

@@ -21,6 +21,7 @@ describe('DURE.BACKUP', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     assert.equal(client.ask('dure.backup last'), '$-1|');
+    assert.equal(client.ask('lastsave'), ':0|');
     assert.equal(node.status().backup, undefined);
     assert.deepEqual(metricsOf(node), ['dure_backup_timestamp_seconds 0']);
     assert.doesNotMatch(client.ask('info persistence'), /rdb_last_save_time/);
@@ -28,6 +29,7 @@ describe('DURE.BACKUP', () => {
     const time = node.now - hourMs;
     assert.equal(client.ask(`dure.backup record ${time} s3://b/p one`), '+OK|');
     assert.equal(client.ask('dure.backup last'), `*6|$4|time|:${time}|$8|location|$8|s3://b/p|$2|id|$3|one|`);
+    assert.equal(client.ask('lastsave'), `:${Math.floor(time / 1000)}|`);
     assert.deepEqual(node.status().backup, { id: 'one', time, ageMs: hourMs });
     assert.deepEqual(metricsOf(node), [
       `dure_backup_timestamp_seconds ${time / 1000}`,
