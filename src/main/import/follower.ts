@@ -10,6 +10,7 @@ import { RdbError } from '../../commands/dump/rdb.ts';
 import type { Cluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
 import type { Endpoint } from '../transfer/resp-connection.ts';
+import type { KeyCopier } from './key-copier.ts';
 import { PipelineSender } from './pipeline-sender.ts';
 import { Replica, type Synchronization } from './replica.ts';
 import { addressOf, type ReplicationPosition } from './replication-link.ts';
@@ -20,7 +21,7 @@ import { UnknownWrites } from './unknown-writes.ts';
 export interface FollowerOptions {
   readonly source: Endpoint;
   readonly cluster: Cluster;
-  readonly keys: ApplierContext['keys'];
+  readonly keys: KeyCopier;
   warn(message: string): void;
   /** Returns true for a key that Dure could not hold. Replaying a write would create a part of its value. */
   isLeftOut?(database: number, key: ByteString): boolean;

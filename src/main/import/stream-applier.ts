@@ -12,6 +12,7 @@ import type { Cluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
 import { ExpiryProbes } from './expiry-probes.ts';
 import { applyFunctionCommand } from './function-commands.ts';
+import type { KeyCopier } from './key-copier.ts';
 import { type DatabaseKey, KeyLedger } from './key-ledger.ts';
 import type { PipelineSender } from './pipeline-sender.ts';
 import type { Synchronization } from './replica.ts';
@@ -25,10 +26,7 @@ export interface ApplierContext {
   readonly cluster: Cluster;
   readonly sender: PipelineSender;
   readonly source: SourceClient;
-  readonly keys: {
-    copy(keys: readonly DatabaseKey[]): Promise<readonly number[]>;
-    deleteAll(database: number | undefined): Promise<void>;
-  };
+  readonly keys: KeyCopier;
   readonly unknownWrites: UnknownWrites;
   isLeftOut(key: DatabaseKey): boolean;
   /** Each message is shown once. */
