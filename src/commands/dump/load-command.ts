@@ -1,6 +1,7 @@
 /**
  * DURE.LOAD, the command behind `dure restore` and `dure import`. It takes load steps (`load-step.ts`) for keys of
- * any slots and databases, and runs one transaction per slot and policy.
+ * any slots and databases, and runs one transaction per slot and policy. Strings that replace their keys are
+ * written blindly where that has the same effect, at half the cost.
  */
 
 import { type ByteString, bytesOf, writeU48 } from '../../base/bytes.ts';
@@ -24,6 +25,7 @@ import {
   parseStep,
   STEP_ABORT,
   STEP_LAST,
+  STEP_REPLACE,
   type Step,
 } from './load-step.ts';
 import { ERROR_LATE_STEP, isExpired, LOAD_TRANSACTION } from './load-transaction.ts';
@@ -48,6 +50,7 @@ export interface KeyStep {
 interface PreparedStep extends KeyStep {
   readonly step: Step;
   readonly policy: Policy;
+  readonly slot: number;
   /** The step's position in the reply. */
   readonly at: number;
 }
@@ -115,19 +118,35 @@ function prepareStep(call: Call, at: number): PreparedStep {
   const step = parseStep(bytes) ?? refuse(errorStep);
   const key = databasePrefix(step.database) + call.text(3 + 2 * at);
   const policy = policyOf(call, key);
-  if (step.kind !== KIND_STRING || step.elements.length <= 1) return { key, bytes, step, policy, at };
+  const prepared = { key, bytes, step, policy, slot: slotOf(key), at };
+  if (step.kind !== KIND_STRING || step.elements.length <= 1) return prepared;
   const live = step.elements.filter((element) => !isExpired(element, call.node.wall()));
   const elements = live.length === 0 ? step.elements : live;
   const reduced = { ...step, elements: policy.conflicts === 'siblings' ? elements : elements.slice(0, 1) };
-  return { key, bytes: encodeStep(reduced), step: reduced, policy, at };
+  return { ...prepared, bytes: encodeStep(reduced), step: reduced };
 }
 
-/** Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. */
-function groupsOf(steps: readonly PreparedStep[]): PreparedStep[][] {
+/**
+ * Returns true if a blind write can replace the step's transaction. This node must timestamp it, which a replica
+ * does at once under a sloppy quorum; a forwarded write could get its timestamp after the deadline.
+ */
+function mayWriteBlindly({ node }: Call, { step, policy, slot }: PreparedStep): boolean {
+  if (step.kind !== KIND_STRING || (step.flags & (STEP_REPLACE | STEP_ABORT)) !== STEP_REPLACE) return false;
+  if (policy.strict || policy.conflicts === 'siblings' || isExpired(step.elements[0]!, node.wall()))
+    return false;
+  return node.table.isReplica(slot, node.id);
+}
+
+/** Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. Blind writes stay alone. */
+function groupsOf(call: Call, steps: readonly PreparedStep[]): PreparedStep[][] {
   const groups: PreparedStep[][] = [];
   const bySlot = new Map<number, PreparedStep[][]>();
   for (const step of steps) {
-    const slot = slotOf(step.key);
+    if (mayWriteBlindly(call, step)) {
+      groups.push([step]);
+      continue;
+    }
+    const { slot } = step;
     const inSlot = bySlot.get(slot) ?? [];
     const group = inSlot.find(([first]) => first!.policy === step.policy);
     if (group !== undefined) group.push(step);
@@ -165,6 +184,14 @@ class StepBatch {
   }
 
   #runGroup(group: readonly PreparedStep[], done: () => void): void {
+    const [first] = group as [PreparedStep];
+    if (group.length === 1 && mayWriteBlindly(this.#call, first)) {
+      this.#write(first, first.step.elements[0]!, (error) => {
+        if (error === undefined) this.#finish(first, OUTCOME_WRITTEN, done);
+        else this.#fail(first, error, done);
+      });
+      return;
+    }
     sendSteps(this.#call, group, this.#deadline, (error, outcomes) => {
       let left = group.length;
       const stepDone = (): void => {
@@ -198,39 +225,47 @@ class StepBatch {
     done();
   }
 
+  /** Writes a string blindly, without the default TTL of its policy. */
+  #write(
+    { key, policy }: PreparedStep,
+    { value, expireAt = 0 }: Element,
+    done: (error?: CodedError) => void,
+  ): void {
+    const { node, session } = this.#call;
+    const options = optionsUntil(this.#call, this.#deadline);
+    if (options.timeoutMs! <= 0) {
+      done(ERROR_LATE_STEP);
+      return;
+    }
+    const own = policy.ttlMs === undefined ? options : { ...options, policy: { ...policy, ttlMs: 0 } };
+    node.write(key, { kind: KIND_STRING, value, expireAt }, own, (error, progress) => {
+      if (progress !== undefined) session.recordWrite(progress);
+      done(error);
+    });
+  }
+
   /** Adds the newer siblings to the oldest, in order. If one does not fit, the key is deleted again. */
   #addSiblings(prepared: PreparedStep, done: () => void): void {
-    const call = this.#call;
-    const { key, step, policy } = prepared;
-    const options = (): RequestOptions => ({
-      ...optionsUntil(call, this.#deadline),
-      policy: { ...policy, ttlMs: 0 },
-    });
+    const { node, requestOptions } = this.#call;
+    const { key, step } = prepared;
     const failed = ({ code, message }: CodedError): void =>
       this.#fail(prepared, new CodedError(code, 'unknown', message), done);
     const deleteKey = (cause: CodedError): void =>
-      call.node.readVersions(key, options(), (error, read) => {
+      node.readVersions(key, requestOptions, (error, read) => {
         if (error !== undefined) return failed(error);
-        call.node.write(key, BODY_TOMBSTONE, { ...options(), context: read!.context }, (failure) =>
-          failed(failure ?? cause),
-        );
+        const options = { ...requestOptions, context: read!.context };
+        node.write(key, BODY_TOMBSTONE, options, (failure) => failed(failure ?? cause));
       });
-    const add = (newer: Element[]): void => {
-      const sibling = newer.pop();
-      if (sibling === undefined) {
-        notifyRestored(call, key);
-        done();
-      } else if (call.node.wall() >= this.#deadline) failed(ERROR_LATE_STEP);
+    const newer = step.elements.slice(0, -1);
+    const addNext = (error?: CodedError): void => {
+      if (error !== undefined) (errorsOfOneKey.has(error.code) ? deleteKey : failed)(error);
+      else if (newer.length > 0) this.#write(prepared, newer.pop()!, addNext);
       else {
-        const body = { kind: KIND_STRING, value: sibling.value, expireAt: sibling.expireAt ?? 0 };
-        call.node.write(key, body, options(), (error) => {
-          if (error === undefined) add(newer);
-          else if (errorsOfOneKey.has(error.code)) deleteKey(error);
-          else failed(error);
-        });
+        notifyRestored(this.#call, key);
+        done();
       }
     };
-    add(step.elements.slice(0, -1));
+    addNext();
   }
 }
 
@@ -239,7 +274,7 @@ function loadSteps(call: Call): void {
   if (args.length % 2 === 0) syntaxError();
   const deadline = Math.max(0, Math.min(clampedIntegerOf(args[2]!), EXPIRE_AT_MAX));
   const steps = call.keys.map((_, at) => prepareStep(call, at));
-  new StepBatch(call, deadline, steps.length).run(groupsOf(steps));
+  new StepBatch(call, deadline, steps.length).run(groupsOf(call, steps));
 }
 
 /** Replies with the time and `LoadLimits`. Zero stands for no limit. */

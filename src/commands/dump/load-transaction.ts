@@ -126,6 +126,7 @@ function loadCollection(view: KeysView, key: ByteString, step: Step, current: Ro
     !isOwn && step.earlierUntil <= view.wall && (current === undefined || mayDiscard(current, step));
   if (isExpired(step, view.wall)) {
     if (current !== undefined && (isOwn || begins)) remove(view, key, current);
+    else if (current !== undefined && !mayBeEqual(step)) return OUTCOME_CONFLICT;
     return OUTCOME_EXPIRED;
   }
   if (applied === step.index + 1) {

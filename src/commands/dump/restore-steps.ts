@@ -19,7 +19,7 @@ import {
   STEP_REPLACE,
 } from './load-step.ts';
 import { type DumpPayload, RdbError } from './rdb.ts';
-import { type EncodedStep, StepEncoder } from './step-encoder.ts';
+import { type EncodedStep, type LoadLimits, StepEncoder } from './step-encoder.ts';
 
 export const ERROR_BUSY_KEY: ErrorReply = errorReply('BUSYKEY Target key name already exists.');
 export const ERROR_DATA_FORMAT: ErrorReply = errorReply('ERR Bad data format');
@@ -80,6 +80,7 @@ function reject(call: Call, reply: ErrorReply): void {
 class SteppedRestore {
   readonly #call: Call;
   readonly #request: RestoreRequest;
+  readonly #limits: LoadLimits;
   readonly #encoder: StepEncoder;
   /** True once a step may have changed the key. */
   #mayHaveWritten = false;
@@ -89,6 +90,7 @@ class SteppedRestore {
   constructor(call: Call, request: RestoreRequest) {
     this.#call = call;
     this.#request = request;
+    this.#limits = loadLimitsOf(call);
     this.#encoder = this.#newEncoder();
   }
 
@@ -97,7 +99,7 @@ class SteppedRestore {
     const { replace, expireAt } = this.#request;
     const key = { database: call.session.database, key: keyInDatabase(call.key), expireAt };
     const flags = STEP_EXCLUSIVE | (replace ? STEP_REPLACE : 0);
-    return new StepEncoder(key, flags, call.context.server.random.u32(), loadLimitsOf(call));
+    return new StepEncoder(key, flags, call.context.server.random.u32(), this.#limits);
   }
 
   *#stepsOf(encoder: StepEncoder): Generator<EncodedStep> {

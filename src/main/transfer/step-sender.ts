@@ -48,6 +48,8 @@ export interface StepListener<Request> {
 const deadlineMs = 5000;
 /** Allows for the offsets among the nodes' clocks. */
 const clockMarginMs = 1000;
+/** An older reading is replaced by any new one, in case the clocks were set back. */
+const clockReadingMsMax = 10_000;
 const replyTimeoutMs = 2 * deadlineMs;
 const retryForMs = 60_000;
 const [retryDelayMsMin, retryDelayMsMax] = [50, 1000];
@@ -81,6 +83,7 @@ export class StepSender<Request extends StepRequest> {
   readonly #lanes: Map<string, Lane<Request>> = new Map();
   /** The cluster's wall time minus `clock.now()`. It comes from replies, so it is never too high. */
   #clockOffsetMs: number;
+  #clockReadAt: number;
   #hasFailed = false;
 
   /** @param time the cluster's present time, in Unix milliseconds */
@@ -88,7 +91,8 @@ export class StepSender<Request extends StepRequest> {
     this.#cluster = cluster;
     this.#clock = clock;
     this.#listener = listener;
-    this.#clockOffsetMs = time - clock.now();
+    this.#clockReadAt = clock.now();
+    this.#clockOffsetMs = time - this.#clockReadAt;
   }
 
   /** Queues a step for the next `dispatch`. */
@@ -154,7 +158,7 @@ export class StepSender<Request extends StepRequest> {
   /** Returns the outcome of each step of a command. @throws TransferError if the command can never succeed */
   #outcomesOf(reply: RespValue, node: string, count: number): readonly (number | ErrorReply)[] {
     if (Array.isArray(reply)) {
-      this.#clockOffsetMs = Number(reply[0]) - this.#clock.now();
+      this.#observeTime(Number(reply[0]));
       return reply[1];
     }
     let error = reply instanceof ErrorReply ? reply : new ErrorReply('ERR', 'unexpected reply');
@@ -163,6 +167,14 @@ export class StepSender<Request extends StepRequest> {
       error = new ErrorReply('TRYAGAIN', 'its release cannot load keys; upgrade it');
     if (isRetryable(error)) return new Array(count).fill(error);
     throw new TransferError(`${node} refused to load keys: ${error.text}. Some keys may have been loaded`);
+  }
+
+  /** A delayed reply understates the time, and would shorten the next deadlines. So the best recent reading counts. */
+  #observeTime(time: number): void {
+    const now = this.#clock.now();
+    if (time - now < this.#clockOffsetMs && now - this.#clockReadAt < clockReadingMsMax) return;
+    this.#clockOffsetMs = time - now;
+    this.#clockReadAt = now;
   }
 
   /** Additive increase, multiplicative decrease. */

@@ -4,13 +4,15 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { loadMutant } from '../../../sim/mutants/load.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
+import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { encodeStep, STEP_LAST } from '../../../src/commands/dump/load-step.ts';
-import { LOAD_TRANSACTION } from '../../../src/commands/dump/load-transaction.ts';
+import { decodeStep, encodeStep, STEP_LAST } from '../../../src/commands/dump/load-step.ts';
+import { LOAD, LOAD_TRANSACTION } from '../../../src/commands/dump/load-transaction.ts';
 import { openDump, RdbWriter } from '../../../src/commands/dump/rdb.ts';
 import { STEP_ELEMENTS_MAX } from '../../../src/commands/dump/step-encoder.ts';
 import { policyFor } from '../../../src/coordinator/policy.ts';
 import { problemOfPiece } from '../../../src/main/transfer/load-limits.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../../src/rows/names.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
@@ -55,6 +57,8 @@ describe('the loader', () => {
       world.ask('PEXPIRETIME', key),
     );
     assert.deepEqual(times, [-1, -1, -1, expireAt, expireAt, -2]);
+    await world.load(piecesOf('set', rdbValue('blind')), world.loader(true));
+    assert.deepEqual([world.ask('GET', 'set'), world.ask('PTTL', 'set')], ['blind', -1]);
     world.ask('LPUSH', 'list', 'first');
     world.ask('RPUSH', 'list', 'last');
     world.ask('LINSERT', 'list', 'AFTER', '0', 'between');
@@ -242,9 +246,9 @@ describe('the loader', () => {
   it('applies a step once, which the mutant load-step-repeated does not', async () => {
     assert.equal(await headAfterRetry({}), '1001');
     type Module = typeof import('../../../src/commands/dump/load-transaction.ts');
-    const { LOAD } = await loadMutant<Module>('load-step-repeated', 'src/commands/dump/load-transaction.ts');
+    const mutant = await loadMutant<Module>('load-step-repeated', 'src/commands/dump/load-transaction.ts');
     assert.equal(
-      await headAfterRetry({ updates: new Map([...OPERATIONS, [LOAD_TRANSACTION, LOAD]]) }),
+      await headAfterRetry({ updates: new Map([...OPERATIONS, [LOAD_TRANSACTION, mutant.LOAD]]) }),
       '1000',
     );
   });
@@ -252,10 +256,11 @@ describe('the loader', () => {
   it('is not overtaken by its own delayed attempt', async () => {
     const world = new PumpedLoad(oneNode);
     world.fault = (command) => (command === 0 ? 'delayed' : 'none');
-    await world.load(piecesOf('k', rdbValue('loaded')), world.loader(true));
-    world.ask('SET', 'k', 'later');
+    const pieces = [...piecesOf('text', rdbValue('loaded')), ...piecesOf('list', rdbValue(['loaded']))];
+    await world.load(pieces, world.loader(true));
+    world.ask('MSET', 'text', 'later', 'list', 'later');
     world.deliverDelayed();
-    assert.equal(world.ask('GET', 'k'), 'later');
+    assert.deepEqual(world.ask('MGET', 'text', 'list'), ['later', 'later']);
   });
 
   it('gives up after a minute without a quorum', async () => {
@@ -341,9 +346,30 @@ describe('RESTORE of a large collection', () => {
     const truncated = dumpOfValue(rdbValue(many).subarray(0, -1));
     assert.equal(world.ask('RESTORE', 'k', 0, truncated, 'REPLACE'), 'ERR Bad data format');
     assert.match(String(world.ask('RESTORE', 'k', 0, dump)), /^BUSYKEY/);
+    assert.match(String(world.ask('RESTORE', 'k', 1, dump, 'ABSTTL')), /^BUSYKEY/);
     assert.match(String(world.ask('RESTORE', 'k', -1, dump)), /^BUSYKEY/);
     assert.match(String(world.ask('RESTORE', 'other', -1, dump)), /^ERR Invalid TTL/);
     assert.equal(world.ask('GET', 'k'), 'old');
+  });
+
+  it('deletes the incomplete key when a step fails', () => {
+    const failing: TransactionFunction = {
+      keysOf: LOAD.keysOf,
+      run(view, args) {
+        const { index, elements } = decodeStep(args[2]!);
+        if (index === 2 && elements.length > 0) throw new CodedError('pair-too-large', 'fail', 'too large');
+        return LOAD.run(view, args);
+      },
+    };
+    const world = new PumpedLoad({
+      ...oneNode,
+      updates: new Map([...OPERATIONS, [LOAD_TRANSACTION, failing]]),
+    });
+    assert.equal(
+      world.ask('RESTORE', 'k', 0, dump),
+      'ERR too large; the key was not restored, and does not exist now',
+    );
+    assert.equal(world.ask('EXISTS', 'k'), 0);
   });
 
   it('runs in steps, also in a pipeline, and outlives the coordinator', () => {
