@@ -149,12 +149,12 @@ describe('dure restore', () => {
     const bytes = readFileSync(join(copy, name));
     bytes[statSync(join(copy, name)).size - 1]! ^= 1;
     writeFileSync(join(copy, name), bytes);
-    await ask(client, 'FLUSHALL');
-    const { code, stderr } = await runDure(cluster, ['restore', copy, '--policies']);
+    await askAll(client, [['FLUSHALL'], ['FUNCTION', 'FLUSH']]);
+    const { code, stderr } = await runDure(cluster, ['restore', copy, '--functions']);
     assert.equal(code, 1);
     assert.ok(stderr.includes(join(copy, name)), stderr);
     assert.match(stderr, /Nothing was written/);
-    assert.ok(!JSON.stringify(await ask(client, 'DURE.POLICY', 'LIST')).includes('lock:'));
+    assert.deepEqual(await askAll(client, [['DBSIZE'], ['FUNCTION', 'LIST']]), [0, []]);
   });
 
   it('overwrites differing policies, functions and users only with --replace', async () => {
