@@ -67,6 +67,11 @@ export class MemoryStore implements ObjectStore {
 /** String values by `database/key`, which also serves as the position. */
 export type Contents = ReadonlyMap<ByteString, ByteString>;
 
+/** Returns numbered keys with one value. */
+export function keys(count: number, value = 'value'): Map<string, string> {
+  return new Map(Array.from({ length: count }, (_, i) => [`0/key${String(i).padStart(5, '0')}`, value]));
+}
+
 export function snapshotOf(contents: Contents, batchKeys = 1000): Snapshot {
   const keys = [...contents.keys()].sort().map((position): SnapshotKey => {
     const slash = position.indexOf('/');

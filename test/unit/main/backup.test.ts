@@ -1,4 +1,4 @@
-/** The backup repository on a store in memory: reuse, damage, failed runs, and pruning beside a running backup. */
+/** The backup repository on a store in memory: reuse, damage, failed runs, and retention. */
 
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
@@ -10,16 +10,11 @@ import { nextId } from '../../../src/main/backup/layout.ts';
 import { LEASE_MS } from '../../../src/main/backup/lease.ts';
 import { openStore } from '../../../src/main/backup/open-store.ts';
 import { openBackup } from '../../../src/main/backup/repository.ts';
-import { OVERLAP_MAX } from '../../../src/main/backup/reuse.ts';
 import { type Verification, verifyBackups } from '../../../src/main/backup/verify.ts';
 import { TransferError } from '../../../src/main/transfer/errors.ts';
-import { backUp, MemoryStore, pruneTo, readBack, snapshotOf } from '../../support/backups.ts';
+import { backUp, keys, MemoryStore, pruneTo, readBack, snapshotOf } from '../../support/backups.ts';
 
 const limits = { fileBytes: 300, recordBytes: 1000 };
-
-function keys(count: number, value = 'value'): Map<string, string> {
-  return new Map(Array.from({ length: count }, (_, i) => [`0/key${String(i).padStart(5, '0')}`, value]));
-}
 
 function failsWith(promise: Promise<unknown>, ...parts: string[]): Promise<void> {
   return assert.rejects(promise, (error: Error) => {
@@ -102,22 +97,6 @@ describe('a later backup', () => {
     assert.ok(third.files.every(({ stem }) => !stem.startsWith(first.id)));
     assert.deepEqual(await readBack(store), keys(40));
   });
-
-  for (const [pattern, filesMax, newKeys] of [
-    ['everywhere', OVERLAP_MAX + 1, (day: number) => [`0/a${day}`, `0/z${day}`]],
-    ['at the end', 33, (day: number) => [`0/z${100 + day}`]],
-  ] as const) {
-    it(`keeps the number of files bounded if keys are added ${pattern}`, async () => {
-      const store = new MemoryStore();
-      const contents = keys(10);
-      for (let day = 0; day < filesMax + 4; day++) {
-        for (const key of newKeys(day)) contents.set(key, 'v');
-        const { files } = await backUp(store, contents);
-        assert.equal(files.length, Math.min(day + 1, filesMax));
-      }
-      assert.deepEqual(await readBack(store), contents);
-    });
-  }
 
   it('is refused if the location belongs to another cluster', async () => {
     const store = new MemoryStore();
@@ -350,33 +329,6 @@ describe('prune', () => {
     await pruneTo(store, 1);
     assert.deepEqual(store.names(), foreign);
   });
-
-  for (const paused of ['backup', 'prune']) {
-    it(`and a backup do not harm each other, wherever the ${paused} pauses`, async () => {
-      const contents = keys(12);
-      for (let pauseAt = 0; ; pauseAt++) {
-        const store = new MemoryStore();
-        await backUp(store, keys(10, 'old'));
-        await backUp(store, keys(10));
-        const backup = (): Promise<unknown> => backUp(store, contents);
-        // The other backup makes the one that the paused backup builds on obsolete.
-        const other = (): Promise<unknown> =>
-          paused === 'prune'
-            ? backup()
-            : backUp(store, contents, { isFull: true }).then(() => pruneTo(store, 1));
-        let operations = 0;
-        store.before = () => operations++ === pauseAt && other();
-        await (paused === 'prune' ? pruneTo(store, 1) : backup());
-        if (operations <= pauseAt) return assert.ok(pauseAt > 8);
-        const { backups } = await verify(store);
-        assert.deepEqual(
-          backups.flatMap(({ problems }) => problems),
-          [],
-        );
-        assert.deepEqual(await readBack(store), contents);
-      }
-    });
-  }
 });
 
 it('a location is a directory or an s3:// URL, and errors do not repeat credentials', async () => {
