@@ -34,6 +34,8 @@ export interface Transport {
    * omits this method, buffers are never reused.
    */
   isDrained?(peer: NodeId): boolean;
+  /** Returns the bytes that wait to be sent to `peer`. Omitted by transports without a queue. */
+  queuedBytes?(peer: NodeId): number;
   /** Drops the connection to an unresponsive peer and reconnects. */
   reset(peer: NodeId, reason: string): void;
   /**

@@ -40,12 +40,12 @@ export interface RequestLimits {
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** The limits of Redis 7, plus a limit on the size of the whole command. */
+/** The limits of Redis 7, plus a limit on the whole command that admits RESTORE of a large collection. */
 export const REQUEST_LIMITS_DEFAULT: RequestLimits = {
   argumentsMax: MiB,
   bulkBytesMax: 512 * MiB,
   inlineBytesMax: 64 * KiB,
-  commandBytesMax: 64 * MiB,
+  commandBytesMax: 192 * MiB,
 };
 
 /** The limits of Redis 7 for an unauthenticated client. */

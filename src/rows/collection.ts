@@ -54,7 +54,7 @@ import { liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './s
 export type { NamedValue } from './part.ts';
 
 /** The size limit of a collection that must fit one row, and of a single value in any collection. */
-export const COLLECTION_BYTES_MAX: number = 4 * 1024 * 1024;
+export const COLLECTION_BYTES_MAX: number = 9 * 1024 * 1024;
 /** The size limit of a field, member or position; the same as for a key. */
 const nameBytesMax = 65_000;
 

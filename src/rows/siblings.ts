@@ -78,10 +78,13 @@ export const ORIGIN_BIT = 0x8000;
 export const ORIGIN_BYTES = 8;
 
 /**
- * The maximum size of a siblings row that a write may produce. Merging adds up concurrent rows, and the
- * result must still fit a frame: 15 rows of this size do (`FRAME_BYTES_MAX`).
+ * Returns the maximum size of a siblings row that a write may produce: two values of `pairBytesMax`, within 4
+ * to 18 MiB. Merging adds up concurrent rows, and the result must still fit a frame: 14 rows of 18 MiB do
+ * (`FRAME_BYTES_MAX`).
  */
-export const SIBLINGS_BYTES_MAX: number = 4 * 1024 * 1024;
+export function siblingsBytesMax(pairBytesMax: number): number {
+  return Math.min(18 * 1024 * 1024, Math.max(4 * 1024 * 1024, 2 * pairBytesMax));
+}
 
 /** The top bit of the actor field: set in derived timestamps, and never in real actors. */
 const derivedBit = 0x8000_0000_0000;

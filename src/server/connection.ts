@@ -14,6 +14,7 @@
 import type { Socket } from 'node:net';
 import { type ByteWriter, WriterFull } from '../base/bytes.ts';
 import { Session, type SessionLink, type SessionOptions } from '../commands/core/session.ts';
+import { LARGE_BYTES } from '../node/api/large-values.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 import { encodeReply, writeError } from '../resp/encoder.ts';
 import { ProtocolError, RequestParser } from '../resp/parser.ts';
@@ -30,8 +31,8 @@ export interface Executor {
   /** Called about once a second with the monotonic time in milliseconds, to measure rates. */
   readonly statistics?: { sampleRate(now: number, inputBytes: number, outputBytes: number): void };
   /**
-   * The largest possible GET reply. A new connection is assumed to have replies of this size until its
-   * traffic shows otherwise.
+   * The largest possible GET reply. A new connection is assumed to have replies of this size, up to
+   * `LARGE_BYTES`, until its traffic shows otherwise.
    */
   readonly replyBytesMax?: number;
   /**
@@ -96,6 +97,8 @@ export class Connection implements SessionLink, ReplySink {
    * blocking command.
    */
   #following: (() => void)[] = [];
+  /** See `whenWritable`. */
+  #onWritable: (() => void) | undefined;
   /** The amount last reported through `host.buffered`. */
   #bufferedBytes = 0;
 
@@ -106,6 +109,7 @@ export class Connection implements SessionLink, ReplySink {
   #paused = false;
   /** The expected size of a command or reply: a decaying maximum of recent ones. */
   #expectedBytes: number;
+  #largestReplyBytes = 0;
   readonly #stall: StallDetector = new StallDetector(() => this.#onStallCheck());
   /** True once no more commands are accepted: after QUIT, a protocol error or a kill. */
   #closing = false;
@@ -136,7 +140,7 @@ export class Connection implements SessionLink, ReplySink {
       options.authenticated ? host.limits.request : host.limits.requestUnauthenticated,
     );
     this.#replies = new ReplyQueue(host.tickets, this);
-    this.#expectedBytes = host.executor.replyBytesMax ?? 0;
+    this.#expectedBytes = Math.min(host.executor.replyBytesMax ?? 0, LARGE_BYTES);
     this.#unauthenticatedSince = now;
     this.#arrivedAt = now;
     this.#commandAt = now;
@@ -359,9 +363,10 @@ export class Connection implements SessionLink, ReplySink {
   #mayBufferMore(): boolean {
     if (!this.#stall.stalled) return false;
     this.#account();
-    return (
-      !this.#host.isUnderMemoryPressure && this.outputBytesQueued < this.#host.limits.outputBytesHard * 0.75
-    );
+    const { outputBytesHard } = this.#host.limits;
+    // The rest is for the replies in flight: a quarter, or one large reply.
+    const reserve = Math.max(outputBytesHard / 4, Math.min(outputBytesHard / 2, this.#largestReplyBytes));
+    return !this.#host.isUnderMemoryPressure && this.outputBytesQueued < outputBytesHard - reserve;
   }
 
   /** Returns true if the queued output allows parsing to resume. */
@@ -384,7 +389,12 @@ export class Connection implements SessionLink, ReplySink {
 
   /** Resumes parsing once the backlog has halved, or if the client has stalled. */
   #resume(): void {
-    if (!this.#isBelowPendingLimits(0.5) || !this.#hasRoom()) return;
+    const onWritable = this.#onWritable;
+    if (onWritable !== undefined && this.#hasRoom()) {
+      this.#onWritable = undefined;
+      onWritable();
+    }
+    if (this.#onWritable !== undefined || !this.#isBelowPendingLimits(0.5) || !this.#hasRoom()) return;
     this.#paused = false;
     this.#parse();
     if (this.#paused) return;
@@ -426,8 +436,10 @@ export class Connection implements SessionLink, ReplySink {
     const length = writer.length - before;
     const surplus = this.#expectedBytes - length;
     // The estimate rises immediately and decays slowly. Only replies lower it, since the size of pending ones
-    // is unknown.
-    this.#expectedBytes = surplus > 0 ? this.#expectedBytes - surplus / 64 : length;
+    // is unknown. It forgets a large value quickly, or one such value would serialize hundreds of commands.
+    const decay = surplus > LARGE_BYTES ? 2 : 64;
+    this.#expectedBytes = surplus > 0 ? this.#expectedBytes - surplus / decay : length;
+    if (length > this.#largestReplyBytes) this.#largestReplyBytes = length;
     if (!this.#parsing) this.#markDirty();
     if (writer.length > writeBytes || !this.#authenticated) this.#write();
   }
@@ -466,6 +478,16 @@ export class Connection implements SessionLink, ReplySink {
     else if (this.session.blocked) callback();
     else if (this.#replies.length < followersMax) this.#replies.follow(callback);
     else this.disconnectForOutput('client-invalidations-over-limit');
+  }
+
+  whenWritable(callback: () => void): void {
+    if (this.session.closed) return;
+    if (this.#hasRoom()) callback();
+    else {
+      this.#onWritable = callback;
+      this.#pause();
+      this.#markDirty();
+    }
   }
 
   /** Returns this iteration's writer, after appending any earlier push messages to it. */
@@ -591,6 +613,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#messages = [];
     this.#messageBytes = 0;
     this.#following = [];
+    this.#onWritable = undefined;
     this.#stall.stop();
     this.#output.clear();
     const writer = this.#writer;

@@ -36,8 +36,11 @@ const epochAt = 19;
 /** Bytes before the first message of a frame. */
 export const FRAME_HEADER_BYTES = 23;
 
-/** A larger frame indicates a broken or hostile peer, and closes the connection. */
-export const FRAME_BYTES_MAX: number = 64 * 1024 * 1024;
+/**
+ * A larger frame indicates a broken or hostile peer, and closes the connection. The largest message is a
+ * PROMISE, with a record for each of 16 slots. Members on protocol 6 accept 64 MiB.
+ */
+export const FRAME_BYTES_MAX: number = 256 * 1024 * 1024;
 
 /**
  * Begins a frame, reserving the header that `sealFrame` fills in.

@@ -18,7 +18,7 @@ export interface LinkFault {
 
 const noFault: LinkFault = { isCut: false, delayMs: 0 };
 /** Maximum bytes queued per direction of a link; beyond that the connection is reset. */
-const queuedBytesMax = 16 * 1024 * 1024;
+const queuedBytesMax = 64 * 1024 * 1024;
 const stepMs = 5;
 
 /** Frames delayed in one direction of the link to a peer. */
@@ -115,6 +115,10 @@ export class FaultInjectingTransport implements Transport {
 
   send(peer: NodeId, frame: Uint8Array): boolean {
     return this.#enqueue(this.#outgoing, peer, frame) || this.#inner.send(peer, frame);
+  }
+
+  queuedBytes(peer: NodeId): number {
+    return this.#inner.queuedBytes(peer) + (this.#outgoing.get(peer)?.bytes ?? 0);
   }
 
   isDrained(peer: NodeId): boolean {

@@ -118,6 +118,10 @@ export class OutboundConnection {
     return true;
   }
 
+  get queuedBytes(): number {
+    return this.#socket?.writableLength ?? 0;
+  }
+
   /** True if the operating system has accepted all bytes sent. */
   get isDrained(): boolean {
     return this.#state === 'up' && this.#socket?.writableLength === 0;

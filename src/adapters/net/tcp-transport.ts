@@ -15,7 +15,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Log, LogLevel } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../ports/transport.ts';
-import { PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from '../../wire/frame.ts';
+import { FRAME_BYTES_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from '../../wire/frame.ts';
 import { checkHello, type HandshakeIdentity, type Hello } from '../../wire/handshake.ts';
 import { InboundConnection, type ReadFrom } from './inbound-connection.ts';
 import { type DialTarget, OutboundConnection, type TransportTimes } from './outbound-connection.ts';
@@ -66,7 +66,7 @@ export interface TcpTransportOptions {
   readonly tls?: PeerTls | undefined;
   /** How accepted sockets are read. Defaults to 'data' events. */
   readonly readFrom?: ReadFrom;
-  /** Bytes queued per peer above which `send` returns false. Defaults to 64 MiB. */
+  /** Bytes queued per peer above which `send` returns false. Defaults to `FRAME_BYTES_MAX`. */
   readonly queueBytesMax?: number;
   /** Overrides a member's address, so that a test can insert a proxy. */
   readonly dialTarget?: (peer: NodeId) => DialTarget | undefined;
@@ -147,6 +147,10 @@ export class TcpTransport implements Transport {
     return this.#identity.bootId;
   }
 
+  queuedBytes(peer: NodeId): number {
+    return this.#outbound.get(peer)?.queuedBytes ?? 0;
+  }
+
   isDrained(peer: NodeId): boolean {
     return this.#outbound.get(peer)?.isDrained ?? false;
   }
@@ -213,7 +217,7 @@ export class TcpTransport implements Transport {
       target: () => dialTarget?.(peer) ?? this.#addresses.get(peer)!,
       identity: () => this.#identity,
       times: this.#times,
-      queueBytesMax: queueBytesMax ?? 64 * 1024 * 1024,
+      queueBytesMax: queueBytesMax ?? FRAME_BYTES_MAX,
       clock,
       random,
       log,

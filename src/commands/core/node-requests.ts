@@ -6,7 +6,8 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { CollectionDone, RequestOptions, UpdateReply } from '../../node/api/api.ts';
-import { UpdateError } from '../../node/api/api.ts';
+import { REQUEST_DEFAULTS, UpdateError } from '../../node/api/api.ts';
+import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../../rows/row.ts';
@@ -16,14 +17,31 @@ import { WRONG_TYPE } from './update-results.ts';
 
 export const ERROR_WRONG_TYPE: ErrorReply = errorReply(WRONG_TYPE);
 
-/** Reads the first key and passes its live row, or undefined, to `then`. Replies itself on an error. */
+const smallOnlyDefaults: ReadOptions = { isSmallOnly: true };
+
+/**
+ * Reads the first key and passes its live row, or undefined, to `then`. Replies itself on an error. Large rows
+ * of a pipeline are read one at a time (`pipeline-order.ts`).
+ */
 export function readRow(
   call: Call,
   then: (row: Row | undefined) => void,
   options: RequestOptions = call.requestOptions,
 ): void {
   const { statistics } = call.context;
-  call.data.read(call.key, options, (error, row) => {
+  const { pipeline } = call.session;
+  const position = pipeline.positionOf(call);
+  let own: ReadOptions = options;
+  if (position > 0)
+    own = options === REQUEST_DEFAULTS ? smallOnlyDefaults : { ...options, isSmallOnly: true };
+  call.data.read(call.key, own, (error, row) => {
+    if (
+      position > 0 &&
+      (error?.code === 'pair-too-large' || (row !== undefined && row.length > LARGE_BYTES))
+    ) {
+      pipeline.defer(position, () => readRow(call, then, options));
+      return;
+    }
     if (error !== undefined) {
       call.fail(error);
       return;

@@ -12,8 +12,11 @@ export interface QueuedCommand {
   readonly keys: readonly ByteString[];
 }
 
-/** The most argument bytes in one transaction, which must fit in one peer message. */
-export const TRANSACTION_BYTES_MAX: number = 7 * 1024 * 1024;
+/**
+ * The most argument bytes in one transaction, which must fit in one peer message. It admits a compare-and-set
+ * of two values of the default maximum size.
+ */
+export const TRANSACTION_BYTES_MAX: number = 20 * 1024 * 1024;
 
 export class QueuedCommands {
   readonly list: QueuedCommand[] = [];

@@ -102,7 +102,7 @@ export interface ScriptResult {
 }
 
 /** A script's result must fit in one frame. */
-const resultBytesMax = 16 * 1024 * 1024;
+const resultBytesMax = 20 * 1024 * 1024;
 
 /** @throws CodedError `invalid` if the result is too large */
 export function encodeScriptResult({ reply, published }: ScriptResult): Uint8Array {

@@ -94,7 +94,7 @@ export type CommandRunner = (
 ) => { readonly reply: RespValue; readonly events: readonly UpdateReply[] };
 
 /** Limits the total size of the values that one batch returns. */
-const resultBytesMax = 8 * 1024 * 1024;
+const resultBytesMax = 20 * 1024 * 1024;
 
 function encodeSteps(steps: readonly Step[]): readonly Uint8Array[] {
   return steps.flatMap(({ key, name, argument }) => [bytesOf(key), bytesOf(name), argument]);

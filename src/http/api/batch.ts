@@ -33,7 +33,7 @@ import { type Fields, keyFields, objectText, siblingsText, valueFields } from '.
 /** Limit on the concurrent operations of one batch. */
 const concurrencyMax = 16;
 /** Limit on the response size in bytes. Reads that would exceed it fail. */
-const responseBytesMax = 8 * 1024 * 1024;
+const responseBytesMax = 32 * 1024 * 1024;
 export function addBatchRoute(app: FastifyInstance, authenticator: Authenticator, log: Log): void {
   app.post('/batch', { bodyLimit: operationsBytesMax(authenticator.pairBytesMax) }, (request, reply) =>
     run(authenticator.nodeFor(request), log, request, reply),

@@ -22,8 +22,8 @@ export type Member = TopologyMember;
 
 export interface NodeLimits {
   /**
-   * Maximum combined size of a key and its value, in bytes. The default fits sessions and cached pages. A
-   * node is single-threaded, so larger values delay other requests.
+   * Maximum combined size of a key and its value, in bytes. The default admits a value of 8 MiB with any key,
+   * and a serializer's envelope around it.
    */
   readonly pairBytesMax: number;
   /** Maximum siblings per key under the `siblings` policy. A write that would exceed it is rejected. */
@@ -70,7 +70,7 @@ export interface NodeLimits {
 }
 
 export const NODE_LIMITS_DEFAULT: NodeLimits = {
-  pairBytesMax: 256 * 1024,
+  pairBytesMax: 9 * 1024 * 1024,
   siblingsMax: 32,
   requestsMax: 20_000,
   requestTimeoutMs: 1000,

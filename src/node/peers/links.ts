@@ -211,6 +211,15 @@ export class Links implements Liveness, MembershipActions {
     return id === this.#self.id || this.#links.get(id)?.live === true;
   }
 
+  /** The length in bytes of the longest queue to a live peer. */
+  get queuedBytesMax(): number {
+    let bytes = 0;
+    for (const { live, member, writer } of this.#links.values()) {
+      if (live) bytes = Math.max(bytes, writer.length + (this.#transport.queuedBytes?.(member.id) ?? 0));
+    }
+    return bytes;
+  }
+
   zoneOf(id: NodeId): string {
     return id === this.#self.id ? this.#self.zone : (this.#links.get(id)?.member.zone ?? '');
   }

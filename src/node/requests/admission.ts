@@ -4,6 +4,7 @@
  * share.
  */
 
+import { LARGE_BYTES } from '../api/large-values.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
@@ -14,7 +15,11 @@ import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import { clockDoubtedError, type NodeContext } from '../shared/context.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
+import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
+
+/** The lowest rate at which a large write is expected to reach the replicas' disks: 4 MiB/s. */
+const transferBytesPerMs = 4096;
 
 export class Admission {
   readonly #context: NodeContext;
@@ -106,9 +111,13 @@ export class Admission {
     return forwarded && policy !== undefined ? policy : this.#policies.of(key, policy);
   }
 
-  /** Returns the monotonic deadline of a request that arrives now. */
-  deadline(options: RequestOptions): number {
-    return this.#context.now() + (options.timeoutMs ?? this.#context.limits.requestTimeoutMs);
+  /**
+   * Returns the monotonic deadline of a request that arrives now.
+   * @param bytes the size of a write. If it is large, the default timeout is extended by its transfer time
+   */
+  deadline(options: RequestOptions, bytes = 0): number {
+    const transferMs = bytes > LARGE_BYTES ? Math.ceil(bytes / transferBytesPerMs) : 0;
+    return this.#context.now() + (options.timeoutMs ?? this.#context.limits.requestTimeoutMs + transferMs);
   }
 
   /** Returns true if this node is a fallback node for the key and can reach a sloppy quorum. */
@@ -156,4 +165,5 @@ export interface RequestDependencies {
   readonly admission: Admission;
   readonly batches: UpdateBatches;
   readonly consensus: SlotConsensus;
+  readonly large: LargeRequests;
 }

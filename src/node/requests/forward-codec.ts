@@ -162,3 +162,13 @@ export function readReply(reader: ByteReader, depth = 0): UpdateReply {
   }
   throw new CodedError('protocol', 'unknown', `update reply with tag ${tag} at depth ${depth}`);
 }
+
+/** Writes the body of a forwarded read: empty, or one byte for `ReadOptions.isSmallOnly`. Protocol 6 ignores it. */
+export function writeReadCall(writer: ByteWriter, isSmallOnly: boolean): void {
+  if (isSmallOnly) writer.u8(1);
+}
+
+/** Returns `isSmallOnly` of a forwarded read. */
+export function readReadCall(reader: ByteReader): boolean {
+  return reader.remaining > 0 && reader.u8() === 1;
+}

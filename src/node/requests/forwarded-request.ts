@@ -4,6 +4,7 @@
  * from a client with a stale slot map.
  */
 
+import { olderLimitError } from './size-limit.ts';
 import type { ByteReader, ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { reachableNodes } from '../../coordinator/plan.ts';
@@ -102,7 +103,7 @@ export class ForwardedRequest extends InFlightRequest {
 
   override forwardReply(peer: NodeId, status: number, body: ByteReader): void {
     if (peer !== this.#target) return;
-    if (status === STATUS_ERROR) this.#refused(readError(body));
+    if (status === STATUS_ERROR) this.#refused(this.#explained(peer, readError(body)));
     else if (status === STATUS_SCRIPT_UNKNOWN) this.#resendWithSources();
     else if (status === STATUS_ROW) this.#finish(undefined, readRowBlob(body));
     else {
@@ -111,6 +112,12 @@ export class ForwardedRequest extends InFlightRequest {
       const progress = body.remaining === 0 ? undefined : { acknowledgements: body.u8(), settled: true };
       this.#finish(undefined, undefined, reply, progress);
     }
+  }
+
+  /** Replaces a size error of a member that has not been upgraded yet. */
+  #explained(peer: NodeId, error: CodedError): CodedError {
+    const { links, limits } = this.#context;
+    return olderLimitError(error, peer, links.get(peer)?.version ?? 0, limits.pairBytesMax) ?? error;
   }
 
   /** Resends to the same target, with the scripts' sources. */

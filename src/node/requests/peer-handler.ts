@@ -49,6 +49,7 @@ import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from '../s
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { ConditionalWriteHandler } from './batches/conditional-write-handler.ts';
 import {
+  readReadCall,
   readUpdateCall,
   readWriteCall,
   STATUS_ERROR,
@@ -380,10 +381,12 @@ export class PeerHandler implements MessageHandler<Link> {
 
   forward(link: Link, header: ForwardHeader, body: ByteReader): void {
     const { timeoutMs, key } = header;
-    const options: RequestOptions = { policy: policyOfHeader(header), timeoutMs };
+    const policy = policyOfHeader(header);
+    const options: RequestOptions = { policy, timeoutMs };
     const answer = this.#answerForward(link, header.id);
     if (header.kind === FORWARD_READ) {
-      this.#requests.reads.read(key, options, true, (error, row) => answer(error, STATUS_ROW, row));
+      const readOptions = { policy, timeoutMs, isSmallOnly: readReadCall(body) };
+      this.#requests.reads.read(key, readOptions, true, (error, row) => answer(error, STATUS_ROW, row));
     } else if (header.kind === FORWARD_WRITE) {
       const { context, ...written } = readWriteCall(body);
       const withContext = context.length === 0 ? options : { ...options, context };

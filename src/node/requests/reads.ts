@@ -3,7 +3,7 @@
  * in the same event-loop iteration share a quorum read: they are concurrent, so one result is valid for all.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
+import type { ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
@@ -24,6 +24,7 @@ import type {
   ValuesDone,
   VersionsDone,
 } from '../api/api.ts';
+import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { RequestDependencies } from './admission.ts';
@@ -35,7 +36,9 @@ import {
   FETCH_COLLECTION_NAME,
   fetchCollectionArguments,
 } from './fetch-collection.ts';
+import { writeReadCall } from './forward-codec.ts';
 import { ForwardedRequest, withRedirect } from './forwarded-request.ts';
+import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 import type { Updates } from './updates.ts';
@@ -44,22 +47,34 @@ import { visibleFlushMark, visibleRow, visibleVersions } from './visible-value.t
 /** Reads share a quorum read only if their deadlines are this close, in milliseconds. */
 const sharedDeadlineMs = 20;
 
+/** See `ReadOptions.isSmallOnly`. */
+const errorLargeRow = new CodedError(
+  'pair-too-large',
+  'none',
+  'the value is large and must be read separately',
+);
+
 export class Reads {
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #admission: Admission;
   readonly #batches: UpdateBatches;
   readonly #consensus: SlotConsensus;
+  readonly #large: LargeRequests;
   readonly #updates: Updates;
   /** The reads started in this iteration, which other reads of the same key may join. */
   #shared: Map<RowKey, QuorumRead> = new Map();
 
-  constructor({ context, policies, admission, batches, consensus }: RequestDependencies, updates: Updates) {
+  constructor(
+    { context, policies, admission, batches, consensus, large }: RequestDependencies,
+    updates: Updates,
+  ) {
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
     this.#batches = batches;
     this.#consensus = consensus;
+    this.#large = large;
     this.#updates = updates;
   }
 
@@ -76,11 +91,50 @@ export class Reads {
    */
   read(
     key: ByteString,
-    options: RequestOptions,
+    options: ReadOptions,
     forwarded: boolean,
     done: ReadDone,
     raw: boolean = forwarded,
   ): void {
+    const bytes = this.#queuedBytesOf(key);
+    if (bytes === undefined) this.#read(key, options, forwarded, done, raw);
+    else if (options.isSmallOnly === true && bytes > LARGE_BYTES) done(errorLargeRow, undefined);
+    else this.#submitLarge(key, bytes, options, forwarded, done, raw);
+  }
+
+  /** Returns the size of the local row if its read must go through `LargeRequests`, and otherwise undefined. */
+  #queuedBytesOf(key: ByteString): number | undefined {
+    if (!this.#large.isActive) return undefined;
+    const bytes = this.#context.replica.sizeOf(rowKeyOf(key));
+    return bytes > LARGE_BYTES || this.#large.holdsWriteOf(key) ? bytes : undefined;
+  }
+
+  #submitLarge(
+    key: ByteString,
+    bytes: number,
+    options: ReadOptions,
+    forwarded: boolean,
+    done: ReadDone,
+    raw: boolean,
+  ): void {
+    const start = (left: RequestOptions, release: () => void): void => {
+      const onRow: ReadDone = (error, row) => {
+        release();
+        done(error, row);
+      };
+      this.#read(key, left, forwarded, onRow, raw);
+    };
+    this.#large.submit({
+      key,
+      bytes,
+      isWrite: false,
+      options,
+      start,
+      fail: (error) => done(error, undefined),
+    });
+  }
+
+  #read(key: ByteString, options: ReadOptions, forwarded: boolean, done: ReadDone, raw: boolean): void {
     const context = this.#context;
     const refusal = this.#admission.refusal(key, false);
     if (refusal !== undefined) {
@@ -98,7 +152,7 @@ export class Reads {
         this.#admission.canCoordinateAsFallback(plan, policy, policy.r)
       ) {
         this.#readByQuorum(rowKey, plan, policy, this.#admission.deadline(options), done, raw);
-      } else this.#forwardRead(key, rowKey, plan, policy, this.#admission.deadline(options), done, raw);
+      } else this.#forwardRead(key, rowKey, plan, policy, options, done, raw);
       return;
     }
     const localRow = raw && !forwarded ? undefined : this.#tryReadLocal(rowKey, plan, policy);
@@ -210,6 +264,7 @@ export class Reads {
     const request = new QuorumRead(context, { rowKey, plan, policy, deadline }, onResult);
     this.#shared.set(rowKey, request);
     request.start();
+    if (request.localRowBytes > LARGE_BYTES) this.#large.noteLargeRow();
   }
 
   /** See `NodeApi.readNow`. */
@@ -217,6 +272,7 @@ export class Reads {
     const policy = this.#policies.of(key, options.policy);
     if ((policy.r > 1 && this.#context.n > 1) || this.#admission.refusal(key, false) !== undefined)
       return undefined;
+    if (this.#queuedBytesOf(key) !== undefined) return undefined;
     const rowKey = rowKeyOf(key);
     const row = this.#tryReadLocal(rowKey, this.#context.plans.of(rowKeySlot(rowKey)), policy, isBrief);
     if (row !== undefined) this.#context.counters.reads++;
@@ -243,6 +299,7 @@ export class Reads {
       return undefined;
     }
     if (row !== undefined && isSiblingsRow(row)) return undefined;
+    if (row !== undefined && row.length > LARGE_BYTES) this.#large.noteLargeRow();
     // Read the clock only if the row can expire.
     const neverExpires = row !== undefined && rowExpireAt(row) === 0;
     return isRowLive(row, neverExpires ? 0 : context.wall()) ? row : null;
@@ -253,12 +310,13 @@ export class Reads {
     rowKey: RowKey,
     plan: Plan,
     policy: Policy,
-    deadline: number,
+    options: ReadOptions,
     done: ReadDone,
     raw: boolean,
   ): void {
-    const targets = plan.remotesLive;
-    const request = { kind: FORWARD_READ, key, policy, targets, idempotent: true, body: () => {} };
+    const deadline = this.#admission.deadline(options);
+    const body = (writer: ByteWriter): void => writeReadCall(writer, options.isSmallOnly === true);
+    const request = { kind: FORWARD_READ, key, policy, targets: plan.remotesLive, idempotent: true, body };
     new ForwardedRequest(this.#context, request, deadline, (error, row) => {
       const now = this.#admission.fallbackPlanAfter(error, rowKeySlot(rowKey), policy, policy.r);
       if (now !== undefined) this.#readByQuorum(rowKey, now, policy, deadline, done, raw);

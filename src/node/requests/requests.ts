@@ -10,6 +10,7 @@ import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { Admission } from './admission.ts';
 import { UpdateBatches } from './batches/update-batches.ts';
+import { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { Reads } from './reads.ts';
 import { SupersededWrites } from './superseded-writes.ts';
@@ -22,6 +23,7 @@ export class Requests {
   readonly writes: Writes;
   readonly updates: Updates;
   readonly #batches: UpdateBatches;
+  readonly #large: LargeRequests;
   readonly #superseded: SupersededWrites;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
@@ -35,7 +37,15 @@ export class Requests {
     this.#batches = new UpdateBatches(context, consensus, wake);
     this.#superseded = new SupersededWrites(context);
     this.admission = new Admission(context, policies, this.#batches);
-    const dependencies = { context, policies, admission: this.admission, batches: this.#batches, consensus };
+    this.#large = new LargeRequests(context, wake);
+    const dependencies = {
+      context,
+      policies,
+      admission: this.admission,
+      batches: this.#batches,
+      consensus,
+      large: this.#large,
+    };
     this.writes = new Writes(dependencies);
     this.updates = new Updates(dependencies, updateTable);
     this.reads = new Reads(dependencies, this.updates);
@@ -43,6 +53,7 @@ export class Requests {
 
   /** Starts the queued update batches. Call this at the end of each event-loop iteration. */
   endIteration(): void {
+    this.#large.endIteration();
     this.reads.endIteration();
     this.#batches.endIteration();
   }
@@ -53,6 +64,7 @@ export class Requests {
   }
 
   tick(now: number): void {
+    this.#large.tick();
     this.#batches.tick(now);
     this.#superseded.tick(now);
   }

@@ -23,6 +23,7 @@ import type {
   UpdateFunction,
   UpdateReply,
 } from '../api/api.ts';
+import { LARGE_BYTES } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError } from '../shared/context.ts';
@@ -34,10 +35,11 @@ import type { UpdateBatches } from './batches/update-batches.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { type UpdateCall, writeUpdateCall } from './forward-codec.ts';
 import { type ForwardDone, ForwardedRequest } from './forwarded-request.ts';
+import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 
 /** The limit on the total size of an update's arguments, well below the frame limit. */
-const argumentBytesMax = 8 * 1024 * 1024;
+const argumentBytesMax = 24 * 1024 * 1024;
 
 /** Reserved: it must not collide with the update names of embedding applications. */
 const finishName = '@finish';
@@ -57,14 +59,19 @@ export class Updates {
   readonly #admission: Admission;
   readonly #batches: UpdateBatches;
   readonly #consensus: SlotConsensus;
+  readonly #large: LargeRequests;
   readonly #table: UpdateTable;
 
-  constructor({ context, policies, admission, batches, consensus }: RequestDependencies, known: UpdateTable) {
+  constructor(
+    { context, policies, admission, batches, consensus, large }: RequestDependencies,
+    known: UpdateTable,
+  ) {
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
     this.#batches = batches;
     this.#consensus = consensus;
+    this.#large = large;
     this.#table = known;
     consensus.finishRecord = (rowKey, done) => this.#finish(rowKey, done);
     consensus.alwaysUsesConsensus = (rowKey) =>
@@ -87,10 +94,47 @@ export class Updates {
     forwarded: boolean,
     done: UpdateDone,
   ): void {
+    const bytes = bytesOfArguments(args);
+    if (bytes > argumentBytesMax) done(argumentsError(bytes), null, undefined);
+    // See `Writes.write`.
+    else if (forwarded || (bytes <= LARGE_BYTES && !this.#large.holdsWriteOf(key))) {
+      this.#update(key, operation, args, options, forwarded, done);
+    } else this.#submitLarge(key, operation, args, bytes, options, done);
+  }
+
+  #submitLarge(
+    key: ByteString,
+    operation: string,
+    args: readonly Uint8Array[],
+    bytes: number,
+    options: RequestOptions,
+    done: UpdateDone,
+  ): void {
+    this.#large.submit({
+      key,
+      bytes,
+      isWrite: true,
+      options,
+      start: (left, release) =>
+        this.#update(key, operation, args, left, false, (error, reply, progress) => {
+          release();
+          done(error, reply, progress);
+        }),
+      fail: (error) => done(error, null, undefined),
+    });
+  }
+
+  #update(
+    key: ByteString,
+    operation: string,
+    args: readonly Uint8Array[],
+    options: RequestOptions,
+    forwarded: boolean,
+    done: UpdateDone,
+  ): void {
     const context = this.#context;
     const known = this.#table.get(operation) ?? internalTransactions.get(operation);
-    const refusal =
-      this.#admission.refusal(key, true) ?? argumentsError(args) ?? unknownError(known, operation);
+    const refusal = this.#admission.refusal(key, true) ?? unknownError(known, operation);
     if (refusal !== undefined || known === undefined) {
       done(refusal, null, undefined);
       return;
@@ -100,7 +144,7 @@ export class Updates {
     const plan = context.plans.of(slot);
     const policy = this.#admission.policyOf(key, options, forwarded);
     if (!forwarded) context.unsafeUpdates.record(key, policy, context.n, operation, args);
-    const deadline = this.#admission.deadline(options) + extraTimeMs(options, args);
+    const deadline = this.#admission.deadline(options, bytesOfArguments(args)) + extraTimeMs(options, args);
     const needed = Math.max(policy.r, policy.w);
     const isFallbackOnly =
       plan.primary === undefined && this.#admission.canCoordinateAsFallback(plan, policy, needed);
@@ -263,11 +307,14 @@ function unknownError(
   return new CodedError('unsupported', 'fail', message);
 }
 
-/** Returns an error if the arguments are too large for a frame. */
-function argumentsError(args: readonly Uint8Array[]): CodedError | undefined {
-  let size = 0;
-  for (const arg of args) size += arg.length;
-  if (size <= argumentBytesMax) return undefined;
+function bytesOfArguments(args: readonly Uint8Array[]): number {
+  let bytes = 0;
+  for (const arg of args) bytes += arg.length;
+  return bytes;
+}
+
+/** Returns the error for arguments that are too large for a frame. */
+function argumentsError(size: number): CodedError {
   return new CodedError(
     'pair-too-large',
     'fail',

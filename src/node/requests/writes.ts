@@ -16,6 +16,7 @@ import type { RowBody } from '../../rows/row.ts';
 import { encodeRowTransient } from '../../rows/row.ts';
 import { FORWARD_WRITE } from '../../wire/messages.ts';
 import type { RequestOptions, UpdateDone, WriteDone, WriteProgress } from '../api/api.ts';
+import { LARGE_BYTES } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { RequestDependencies } from './admission.ts';
@@ -24,6 +25,7 @@ import type { TransactionView } from './batches/transaction-view.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
 import { writeWriteCall } from './forward-codec.ts';
 import { type ForwardDone, ForwardedRequest, withRedirect } from './forwarded-request.ts';
+import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
 import { pairError } from './size-limit.ts';
@@ -38,19 +40,21 @@ export class Writes {
   readonly #admission: Admission;
   readonly #batches: UpdateBatches;
   readonly #consensus: SlotConsensus;
+  readonly #large: LargeRequests;
 
-  constructor({ context, policies, admission, batches, consensus }: RequestDependencies) {
+  constructor({ context, policies, admission, batches, consensus, large }: RequestDependencies) {
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
     this.#batches = batches;
     this.#consensus = consensus;
+    this.#large = large;
   }
 
   /** See `NodeApi.writeNow`. */
   writeNow(key: ByteString, given: RowBody, options: RequestOptions): WriteProgress | undefined {
     const context = this.#context;
-    if (context.n > 1 || options.context !== undefined) return undefined;
+    if (context.n > 1 || options.context !== undefined || this.#large.holdsWriteOf(key)) return undefined;
     if (this.#admission.refusal(key, true) !== undefined) return undefined;
     if (pairError(key, given, context.limits.pairBytesMax) !== undefined) return undefined;
     const rowKey = rowKeyOf(key);
@@ -79,9 +83,40 @@ export class Writes {
     }
   }
 
-  write(key: ByteString, given: RowBody, options: RequestOptions, forwarded: boolean, done: WriteDone): void {
+  write(key: ByteString, body: RowBody, options: RequestOptions, forwarded: boolean, done: WriteDone): void {
+    const bytes = body.value.length;
+    const tooLarge = pairError(key, body, this.#context.limits.pairBytesMax);
+    if (tooLarge !== undefined) done(this.#admission.refusal(key, true) ?? tooLarge, undefined);
+    // A forwarded write has waited at its sender. Waiting again could make two nodes wait for each other.
+    else if (forwarded || (bytes <= LARGE_BYTES && !this.#large.holdsWriteOf(key))) {
+      this.#write(key, body, options, forwarded, done);
+    } else this.#submitLarge(key, body, options, done);
+  }
+
+  #submitLarge(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
+    this.#large.submit({
+      key,
+      bytes: body.value.length,
+      isWrite: true,
+      options,
+      start: (left, release) =>
+        this.#write(key, body, left, false, (error, progress) => {
+          release();
+          done(error, progress);
+        }),
+      fail: (error) => done(error, undefined),
+    });
+  }
+
+  #write(
+    key: ByteString,
+    given: RowBody,
+    options: RequestOptions,
+    forwarded: boolean,
+    done: WriteDone,
+  ): void {
     const context = this.#context;
-    const refusal = this.#admission.refusal(key, true) ?? pairError(key, given, context.limits.pairBytesMax);
+    const refusal = this.#admission.refusal(key, true);
     if (refusal !== undefined) {
       done(refusal, undefined);
       return;
@@ -91,7 +126,7 @@ export class Writes {
     const plan = context.plans.of(rowKeySlot(rowKey));
     const policy = this.#admission.policyOf(key, options, forwarded);
     const body = policy.ttlMs === undefined ? given : withDefaultExpiry(given, policy, context.wall());
-    const deadline = this.#admission.deadline(options);
+    const deadline = this.#admission.deadline(options, body.value.length);
     let seen: CausalContext | undefined;
     if (options.context !== undefined || isSiblingsPolicy(policy)) {
       try {

@@ -43,7 +43,7 @@ import {
   KIND_TOMBSTONE,
   rowTimestamp,
 } from '../../rows/row.ts';
-import { type RowVersions, rowOfVersions, SIBLINGS_BYTES_MAX, versionsOfRow } from '../../rows/siblings.ts';
+import { type RowVersions, rowOfVersions, siblingsBytesMax, versionsOfRow } from '../../rows/siblings.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeLimits } from '../api/options.ts';
 import type { SiblingsStatus } from '../api/status.ts';
@@ -318,13 +318,14 @@ export class SiblingComposer {
     const { limits, log, counters } = context;
     const { values, actors, rowBytes } = written;
     counters.siblingWrites++;
+    const rowBytesMax = siblingsBytesMax(limits.pairBytesMax);
     let why = '';
     const hasTooManyActors = actors > VECTOR_ENTRIES_MAX && actors > before.actors;
     if (hasTooManyActors) why = `it was written by more than ${VECTOR_ENTRIES_MAX} actors`;
     else if (values > limits.siblingsMax && values > before.values) {
       why = `it has ${before.values} siblings and the limit is ${limits.siblingsMax}`;
-    } else if (rowBytes > SIBLINGS_BYTES_MAX && rowBytes > before.rowBytes) {
-      why = `its siblings would be ${rowBytes} bytes together and the limit is ${SIBLINGS_BYTES_MAX}`;
+    } else if (rowBytes > rowBytesMax && rowBytes > before.rowBytes) {
+      why = `its siblings would be ${rowBytes} bytes together and the limit is ${rowBytesMax}`;
     }
     if (why === '') {
       this.siblingsMost = Math.max(this.siblingsMost, values);
@@ -332,7 +333,7 @@ export class SiblingComposer {
       return;
     }
     if (values === 1 && before.values <= 1 && !hasTooManyActors) {
-      const message = `the value and its causal metadata are ${rowBytes} bytes and the limit under policy siblings is ${SIBLINGS_BYTES_MAX}; nothing was written`;
+      const message = `the value and its causal metadata are ${rowBytes} bytes and the limit under policy siblings is ${rowBytesMax}; nothing was written`;
       throw new CodedError('pair-too-large', 'fail', message);
     }
     counters.siblingsRefused++;

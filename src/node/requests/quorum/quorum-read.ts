@@ -126,6 +126,8 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   /** The tombstone horizon of a replica that replied with the reconciled row; 0 if unknown. */
   #horizon = 0;
   #finished = false;
+  /** The size of the local row, once it has been read. */
+  localRowBytes = 0;
 
   constructor(context: NodeContext, request: ReadRequest, done: QuorumReadDone) {
     super(request.deadline);
@@ -275,6 +277,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
       this.#askEnough();
       return;
     }
+    if (row !== undefined) this.localRowBytes = row.length;
     if (this.#waiting.length === 0) this.#timestampSent = timestamp;
     const { replica, self } = this.#context;
     // Only a blocking write-back needs the horizon.
