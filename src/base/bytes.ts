@@ -157,6 +157,14 @@ export function writeF64(bytes: Uint8Array, offset: number, value: number): void
 }
 
 /**
+ * Returns the capacity of a buffer that must hold `needed` bytes of an announced `total`. It doubles, and jumps
+ * to the total once a sixteenth has arrived, because writing to fresh memory costs several times a copy.
+ */
+export function gatherCapacity(needed: number, total: number): number {
+  return 16 * needed >= total ? total : 2 * needed;
+}
+
+/**
  * A growable byte buffer. `take` returns the contents and switches to a new buffer, so returned bytes are
  * never overwritten.
  */
@@ -176,7 +184,8 @@ export class ByteWriter {
     const needed = this.length + count;
     if (needed <= this.bytes.length) return;
     if (needed > this.bytesMax) throw new WriterFull();
-    const larger = new Uint8Array(Math.max(needed, this.bytes.length * 2));
+    // The spare room keeps a few bytes after a large value from doubling the buffer.
+    const larger = new Uint8Array(Math.max(needed + (count >>> 10), this.bytes.length * 2));
     larger.set(this.bytes.subarray(0, this.length));
     this.bytes = larger;
   }

@@ -15,6 +15,7 @@ import { byteString, utf8Bytes, utf8Text } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { Slab } from '../base/slab.ts';
 import { KEY_BYTES_MAX, type KeysApi, type NodeApi, type RequestOptions } from '../node/api/api.ts';
+import { isOwnedBulk } from '../resp/feed.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../resp/value.ts';
 import { databaseOf, databasePrefix } from '../ring/databases.ts';
 import { slotOf } from '../ring/slots.ts';
@@ -534,15 +535,16 @@ function noPolicy({ fullName }: Command): ErrorReply {
 const slab = new Slab();
 
 /**
- * Copies the arguments into one buffer, because the command may have to wait.
+ * Copies the arguments into one buffer, because the command may have to wait. Large ones need no copy.
  * @param from the slab to allocate from, for a short-lived command
  */
 function copyArguments(args: readonly Uint8Array[], from?: Slab): Uint8Array[] {
   let length = 0;
-  for (const arg of args) length += arg.length;
+  for (const arg of args) if (!isOwnedBulk(arg)) length += arg.length;
   const bytes = from === undefined ? new Uint8Array(length) : from.take(length);
   let at = bytes.byteOffset;
   return args.map((arg) => {
+    if (isOwnedBulk(arg)) return arg;
     const own = new Uint8Array(bytes.buffer, at, arg.length);
     own.set(arg);
     at += arg.length;

@@ -7,7 +7,7 @@
 import type { Cache } from './cache.ts';
 
 /** A larger block gets a temporary buffer. */
-const retainedBytesMax = 64 * 1024;
+export const SCRATCH_BYTES_MAX: number = 64 * 1024;
 
 export class ScratchBlock {
   /** The cache key of the current block, or -1. */
@@ -29,8 +29,8 @@ export class ScratchBlock {
   /** Returns the buffer for the next block, invalidating the current one. */
   allocate(bytes: number): Uint8Array {
     this.cacheKey = -1;
-    if (bytes > retainedBytesMax) return new Uint8Array(bytes);
-    if (this.#buffer.length < bytes) this.#buffer = new Uint8Array(Math.min(retainedBytesMax, 2 * bytes));
+    if (bytes > SCRATCH_BYTES_MAX) return new Uint8Array(bytes);
+    if (this.#buffer.length < bytes) this.#buffer = new Uint8Array(Math.min(SCRATCH_BYTES_MAX, 2 * bytes));
     return this.#buffer.subarray(0, bytes);
   }
 

@@ -40,6 +40,7 @@ import { readEntries } from './range-reader.ts';
 import { openStore, type UnflushedWal } from './recovery.ts';
 import { RowCache } from './row-cache.ts';
 import { countMemtableRows, countRows } from './row-count.ts';
+import { SCRATCH_BYTES_MAX } from './scratch-block.ts';
 import { TaskDispatcher } from './task-dispatcher.ts';
 import type { Compression } from './value-log-file.ts';
 import { WAL_ROW_HEADER_BYTES, type WalEnd } from './wal-format.ts';
@@ -240,8 +241,10 @@ export class EngineStorage implements Storage {
     if (row?.isDeleted === false) value = headerOnly ? row.inlineValue : this.#tree.valueOf(row, true);
     if (this.#tree.fileReads > reads) this.#getsFromFiles++;
     if (value === undefined || headerOnly) return value;
-    // Copy the value, because the scratch buffer is reused.
-    return this.#rowCache.offer(key, value) ?? this.#slab.copy(value);
+    // Copy the value if it may be in the scratch buffer, which is reused.
+    return (
+      this.#rowCache.offer(key, value) ?? (value.length > SCRATCH_BYTES_MAX ? value : this.#slab.copy(value))
+    );
   }
 
   write(batch: readonly StorageWrite[], durability: Durability, done: Done): void {

@@ -5,10 +5,10 @@
  * its progress, so no byte is scanned twice, however small the chunks are.
  *
  * Data within one chunk is returned as a view of that chunk. Only data that spans chunks is copied. The
- * buffers grow with the bytes received, never with an announced length.
+ * buffers grow with the bytes received, never with an announced length alone.
  */
 
-import { BYTES_EMPTY } from '../base/bytes.ts';
+import { BYTES_EMPTY, gatherCapacity } from '../base/bytes.ts';
 
 const CR = 13;
 const LF = 10;
@@ -29,6 +29,15 @@ const uncoalescedPiecesMax = 8;
 const pieceBytesMin = 4096;
 const blockBytes = 16_384;
 const lineBufferBytesMax = 1024;
+
+/** A longer bulk moves into its final buffer before it is complete, which saves copying it twice. */
+const largeBulkBytes = 256 * 1024;
+const ownedBulks: WeakSet<Uint8Array> = new WeakSet();
+
+/** Returns true for a large bulk in a buffer of its own, which is never reused and so need not be copied. */
+export function isOwnedBulk(bytes: Uint8Array): boolean {
+  return bytes.length >= largeBulkBytes && ownedBulks.has(bytes);
+}
 
 export class ByteFeed {
   /** The current chunk. Its bytes `[at, end)` are unread. */
@@ -62,6 +71,8 @@ export class ByteFeed {
   #block: Uint8Array = BYTES_EMPTY;
   #blockLength = 0;
   #gathered = 0;
+  /** The final buffer of a large bulk, which replaces the pieces. */
+  #whole: Uint8Array | undefined;
 
   /** Adds a chunk. It may be read in place, so call `detach` before reusing its memory. */
   push(chunk: Uint8Array): void {
@@ -224,17 +235,28 @@ export class ByteFeed {
     while (this.#gathered < count) {
       if (this.at === this.end && !this.advance()) return undefined;
       const stop = Math.min(this.end, this.at + count - this.#gathered);
+      if (
+        this.#whole === undefined &&
+        length >= largeBulkBytes &&
+        gatherCapacity(this.#gathered, count) === count
+      ) {
+        this.#whole = this.#concatenate(count);
+      }
       this.#gather(this.chunk, this.at, stop);
       this.at = stop;
     }
     const bytes = this.#join();
     if (bytes[length] !== CR || bytes[length + 1] !== LF) return BULK_BROKEN;
-    return new Uint8Array(bytes.buffer, bytes.byteOffset, length);
+    const bulk = new Uint8Array(bytes.buffer, bytes.byteOffset, length);
+    if (length >= largeBulkBytes) ownedBulks.add(bulk);
+    return bulk;
   }
 
   #gather(chunk: Uint8Array, start: number, end: number): void {
     const length = end - start;
+    this.#whole?.set(chunk.subarray(start, end), this.#gathered);
     this.#gathered += length;
+    if (this.#whole !== undefined) return;
     if (length >= pieceBytesMin || this.#pieces.length < uncoalescedPiecesMax) {
       this.#closeBlock();
       this.#pieces.push(new Uint8Array(chunk.subarray(start, end)));
@@ -260,21 +282,27 @@ export class ByteFeed {
 
   #join(): Uint8Array {
     this.#closeBlock();
-    const first = this.#pieces[0]!;
-    let bytes = first;
-    if (this.#pieces.length > 1) {
-      bytes = new Uint8Array(this.#gathered);
-      let at = 0;
-      for (const piece of this.#pieces) {
-        bytes.set(piece, at);
-        at += piece.length;
-      }
-    }
+    const bytes =
+      this.#whole ?? (this.#pieces.length > 1 ? this.#concatenate(this.#gathered) : this.#pieces[0]!);
     this.#resetPieces();
     return bytes;
   }
 
+  /** Moves the pieces to the start of a new buffer. */
+  #concatenate(capacity: number): Uint8Array {
+    this.#closeBlock();
+    const bytes = new Uint8Array(capacity);
+    let at = 0;
+    for (const piece of this.#pieces) {
+      bytes.set(piece, at);
+      at += piece.length;
+    }
+    this.#pieces = [];
+    return bytes;
+  }
+
   #resetPieces(): void {
+    this.#whole = undefined;
     this.#pieces = [];
     this.#block = BYTES_EMPTY;
     this.#blockLength = 0;

@@ -16,7 +16,7 @@
  */
 
 import { BYTES_EMPTY } from '../base/bytes.ts';
-import { BULK_BROKEN, ByteFeed, LINE_PARTIAL, LINE_TOO_LONG } from './feed.ts';
+import { BULK_BROKEN, ByteFeed, isOwnedBulk, LINE_PARTIAL, LINE_TOO_LONG } from './feed.ts';
 import { splitInline } from './inline.ts';
 import { parseInteger } from './number.ts';
 import { ProtocolError } from './protocol-error.ts';
@@ -118,7 +118,8 @@ export class RequestParser {
     this.#feed.detach();
     const args = this.#args;
     for (; this.#copiedCount < args.length; this.#copiedCount++) {
-      args[this.#copiedCount] = new Uint8Array(args[this.#copiedCount]!);
+      const arg = args[this.#copiedCount]!;
+      if (!isOwnedBulk(arg)) args[this.#copiedCount] = new Uint8Array(arg);
     }
   }
 

@@ -2,12 +2,11 @@
  * Splits a byte stream into frames (see `src/wire/frame.ts`).
  *
  * A frame contained in one chunk is returned as a view, without copying. A frame that spans chunks is
- * collected in a buffer that doubles as bytes arrive. The declared length is never allocated in advance, so a
- * peer that lies about it costs only what it actually sends, and each byte is copied a bounded number of
- * times.
+ * collected in a buffer that grows as bytes arrive (`gatherCapacity`). The declared length is never allocated
+ * in advance, so a peer that lies about it costs only a multiple of what it actually sends.
  */
 
-import { readU32 } from '../base/bytes.ts';
+import { gatherCapacity, readU32 } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { FRAME_BYTES_MAX } from './frame.ts';
 
@@ -36,6 +35,12 @@ export class FrameSplitter {
   /** Bytes held for a frame that is not complete. */
   get bytesHeld(): number {
     return this.#gatheredLength;
+  }
+
+  /** Returns true if `push` would copy all of the next `length` bytes, and retain no view of them. */
+  copies(length: number): boolean {
+    const gathered = this.#gatheredLength;
+    return gathered >= lengthBytes && gathered + length <= readU32(this.#gathered!, 0);
   }
 
   /**
@@ -79,7 +84,11 @@ export class FrameSplitter {
   #keep(chunk: Uint8Array, start: number, end: number): void {
     const needed = this.#gatheredLength + end - start;
     if (this.#gathered === undefined || needed > this.#gathered.length) {
-      const larger = new Uint8Array(Math.max(needed, this.#gatheredLength * 2, gatherBytesMin));
+      const declared =
+        this.#gatheredLength < lengthBytes ? Number.POSITIVE_INFINITY : readU32(this.#gathered!, 0);
+      const larger = new Uint8Array(
+        gatherCapacity(Math.max(needed, gatherBytesMin), Math.max(needed, declared)),
+      );
       if (this.#gathered !== undefined) larger.set(this.#gathered.subarray(0, this.#gatheredLength));
       this.#gathered = larger;
     }

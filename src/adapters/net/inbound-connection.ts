@@ -121,7 +121,7 @@ export class InboundConnection {
       return;
     }
     try {
-      this.#splitter.push(slab.copy(chunk));
+      this.#splitter.push(this.#splitter.copies(chunk.length) ? chunk : slab.copy(chunk));
     } catch (error) {
       // An exception from the node is a bug and must not be mistaken for a corrupt stream.
       if (this.#handling || !(error instanceof CodedError)) throw error;
