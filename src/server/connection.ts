@@ -161,6 +161,10 @@ export class Connection implements SessionLink, ReplySink {
     return this.#output.queuedBytes + (this.#writer?.length ?? 0) + this.#messageBytes;
   }
 
+  get replyBytesMax(): number {
+    return this.#host.limits.outputBytesHard;
+  }
+
   get bufferedBytes(): number {
     return this.#bufferedBytes;
   }

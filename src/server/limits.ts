@@ -61,7 +61,7 @@ export const SERVER_LIMITS_DEFAULT: ServerLimits = {
   pendingBytesMax: 2 * MiB,
   outputBytesPause: MiB,
   outputStallMs: 200,
-  outputBytesHard: 32 * MiB,
+  outputBytesHard: 128 * MiB,
   outputBytesSoft: 8 * MiB,
   outputSoftMs: 30_000,
   outputBytesUnauthenticated: KiB,

@@ -12,6 +12,7 @@
 
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { sendTransaction } from '../transactions/commands.ts';
 import type { Call, Handler } from './command.ts';
@@ -55,12 +56,13 @@ export function readSnapshot(call: Call, byKey: Handler): void {
 export function isLocalRead(call: Call, keys: readonly ByteString[]): boolean {
   const { node } = call;
   const isAlone = node.table.members.length === 1;
-  const options = silent(call);
+  // Reads of large rows take turns, so only the first would be synchronous.
+  const options: ReadOptions = { ...silent(call), isSmallOnly: true };
   return keys.every((key) => {
     if (!isAlone && (policyOf(call, key).r > 1 || isLinearizable(call, key))) return false;
     let isAnswered = false;
-    node.read(key, options, (error) => {
-      isAnswered = error === undefined;
+    node.read(key, options, (error, row) => {
+      isAnswered = error === undefined && (row?.length ?? 0) <= LARGE_BYTES;
     });
     return isAnswered;
   });

@@ -97,7 +97,7 @@ export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): voi
 }
 
 function addHooks(scope: FastifyInstance, { authenticator, limits, log }: DataApiDependencies): void {
-  const counts = { requests: 0, batches: 0 };
+  const counts = { requests: 0, batches: 0, bodyBytes: 0 };
   scope.addHook('onRequest', async (request, reply) => {
     reply.header('x-content-type-options', 'nosniff');
     // Authenticate first, so that requests waiting for the login throttle do not count against the limit.
@@ -116,6 +116,9 @@ function addHooks(scope: FastifyInstance, { authenticator, limits, log }: DataAp
 /** A transaction with a body up to this size counts as an ordinary request, not as a batch. */
 const smallBodyBytes = 64 * 1024;
 
+/** The limit on the declared body sizes of all in-flight requests. */
+const bodyBytesMax = 256 * 1024 * 1024;
+
 function countsAsBatch({ routeOptions, headers }: FastifyRequest): boolean {
   if (routeOptions.url === '/v1/batch') return true;
   // A body without `Content-Length` counts as large.
@@ -127,11 +130,15 @@ function countsAsBatch({ routeOptions, headers }: FastifyRequest): boolean {
 function countRequest(
   request: FastifyRequest,
   reply: FastifyReply,
-  counts: { requests: number; batches: number },
+  counts: { requests: number; batches: number; bodyBytes: number },
   { requestsMax, batchesMax, responseMsMax }: DataApiLimits,
 ): void {
   const batches = countsAsBatch(request) ? 1 : 0;
-  if (counts.requests >= requestsMax || counts.batches + batches > batchesMax) {
+  // A longer body is rejected unread.
+  const declared = Number(request.headers['content-length'] ?? 0);
+  const bodyBytes = declared <= request.routeOptions.bodyLimit ? declared : 0;
+  const isFull = counts.requests >= requestsMax || counts.bodyBytes + bodyBytes > bodyBytesMax;
+  if (isFull || counts.batches + batches > batchesMax) {
     const detail = 'this node has reached its limit of in-flight HTTP requests; nothing was done';
     throw new Problem('overloaded', detail, 'fail');
   }
@@ -139,11 +146,13 @@ function countRequest(
   if (request.method === 'GET' && request.routeOptions.url === `/v1${MESSAGES_ROUTE}`) return;
   counts.requests++;
   counts.batches += batches;
+  counts.bodyBytes += bodyBytes;
   const timer = setTimeout(() => request.raw.socket.destroy(), responseMsMax).unref();
   reply.raw.once('close', () => {
     clearTimeout(timer);
     counts.requests--;
     counts.batches -= batches;
+    counts.bodyBytes -= bodyBytes;
   });
 }
 

@@ -4,7 +4,6 @@
  * share.
  */
 
-import { LARGE_BYTES } from '../api/large-values.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
@@ -12,6 +11,7 @@ import { reachableNodes } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { quorumOf } from '../../coordinator/policy.ts';
 import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
+import { LARGE_BYTES } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import { clockDoubtedError, type NodeContext } from '../shared/context.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';

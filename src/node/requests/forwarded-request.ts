@@ -4,7 +4,6 @@
  * from a client with a stale slot map.
  */
 
-import { olderLimitError } from './size-limit.ts';
 import type { ByteReader, ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { reachableNodes } from '../../coordinator/plan.ts';
@@ -19,6 +18,7 @@ import { deadlineError, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
 import { InternalRedirect } from '../shared/internal-redirect.ts';
 import { readReply, STATUS_ERROR, STATUS_REPLY, STATUS_ROW, STATUS_SCRIPT_UNKNOWN } from './forward-codec.ts';
+import { olderLimitError } from './size-limit.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
 
 /** Receives a read's row, an update's reply, or neither (an absent key or a completed write). */

@@ -264,7 +264,7 @@ export class Reads {
     const request = new QuorumRead(context, { rowKey, plan, policy, deadline }, onResult);
     this.#shared.set(rowKey, request);
     request.start();
-    if (request.localRowBytes > LARGE_BYTES) this.#large.noteLargeRow();
+    if (request.localRowBytes > LARGE_BYTES && !request.isFinished) this.#large.noteLargeRow();
   }
 
   /** See `NodeApi.readNow`. */
@@ -299,10 +299,11 @@ export class Reads {
       return undefined;
     }
     if (row !== undefined && isSiblingsRow(row)) return undefined;
-    if (row !== undefined && row.length > LARGE_BYTES) this.#large.noteLargeRow();
     // Read the clock only if the row can expire.
     const neverExpires = row !== undefined && rowExpireAt(row) === 0;
-    return isRowLive(row, neverExpires ? 0 : context.wall()) ? row : null;
+    if (!isRowLive(row, neverExpires ? 0 : context.wall())) return null;
+    if (row.length > LARGE_BYTES) this.#large.noteLargeRow();
+    return row;
   }
 
   #forwardRead(

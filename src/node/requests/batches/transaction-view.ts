@@ -35,7 +35,7 @@ import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
 
 /** The most bytes that one transaction may write, since its writes travel in one frame. */
-const writtenBytesMax = 20 * 1024 * 1024;
+const writtenBytesMax = 24 * 1024 * 1024;
 
 /** A transaction's write to a key. */
 interface KeyWrite {
