@@ -18,7 +18,7 @@ const JSON_TYPE = { 'content-type': 'application/json' };
 const shortLifeMs = 3000;
 
 describe('the data API of three nodes', async () => {
-  const cluster = await TestCluster.start({ isPatient: true });
+  const cluster = await TestCluster.start({ isPatient: true, flags: ['--limits-pair-bytes-max', '256KiB'] });
   const redis = new Redis({ port: cluster.respPort(1), lazyConnect: false, maxRetriesPerRequest: 2 });
   redis.on('error', () => {});
   after(async () => {

@@ -171,10 +171,10 @@ describe('large commands', () => {
 
     it(`work with more bytes than one program takes, under ${policy}`, () => {
       const { cluster, client } = scene({ policy });
-      const keys = Array.from({ length: 36 }, (_, at) => `k${at}{t}`);
+      const keys = Array.from({ length: 102 }, (_, at) => `k${at}{t}`);
       const value = 'v'.repeat(250_000);
       assert.equal(client.ask(['mset', ...keys.flatMap((key) => [key, value])]), '+OK|');
-      const answer = client.send(['mget', ...keys, ...keys, ...keys, ...keys]);
+      const answer = client.send(['mget', ...keys, ...keys.slice(0, 42)]);
       cluster.pump();
       assert.deepEqual(
         (answer.reply as Uint8Array[]).map(({ length }) => length),

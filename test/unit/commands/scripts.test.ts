@@ -152,12 +152,12 @@ describe('a script', () => {
   it('is refused when it is too large', () => {
     const { client } = fakeServer(new FakeNode());
     assert.match(
-      evaluate(client, 'return 1', '1', 'a', 'x'.repeat(7 * 1024 * 1024)),
+      evaluate(client, 'return 1', '1', 'a', 'x'.repeat(20 * 1024 * 1024)),
       /^-ERR a script, its keys and arguments may/,
     );
     assert.match(
-      evaluate(client, 'local s = ("x"):rep(6e6) return {s, s, s}', '1', 'a'),
-      /^-ERR the reply would be more than 16777216 bytes/,
+      evaluate(client, 'local s = ("x"):rep(6e6) return {s, s, s, s}', '1', 'a'),
+      /^-ERR the reply would be more than 20971520 bytes/,
     );
     assert.equal(evaluate(client, 'return {ok = ("x"):rep(1e5)}', '1', 'a').length, 1e5 + 2);
   });

@@ -121,7 +121,7 @@ describe('what is no transaction', () => {
     }
     const crossed = transact(client, 'a', 'set', '1', 'b', 'set', '1');
     assert.match(crossed, /'a' and 'b' are not: give them a common \{tag\}.*; nothing was written\|$/);
-    const large = 'x'.repeat(4 * 1024 * 1024);
+    const large = 'x'.repeat(10 * 1024 * 1024);
     assert.match(
       transact(client, 'a', 'set', large, 'a', 'set', large),
       /^-ERR a transaction may have at most \d+ bytes/,
@@ -163,10 +163,10 @@ describe('what is no transaction', () => {
   it('is ended where it would read too much', () => {
     const { client } = fakeServer(new FakeNode());
     client.askArgs(['set', 'k', 'x'.repeat(1_000_000)]);
-    const reads = Array.from({ length: 9 }, () => ['k', 'get', '']).flat();
+    const reads = Array.from({ length: 21 }, () => ['k', 'get', '']).flat();
     assert.match(
       transact(client, 'k2{k}', 'absent', '', ...reads),
-      /^-ERR .* 9000000 bytes of values, and the limit/,
+      /^-ERR .* 21000000 bytes of values, and the limit/,
     );
   });
 });

@@ -146,9 +146,9 @@ describe('a transaction', () => {
   });
 
   it('refuses more arguments than a message between nodes holds', () => {
-    const { client } = fakeServer(new FakeNode(3, 2 ** 23));
+    const { client } = fakeServer(new FakeNode(3, 2 ** 24));
     client.ask('multi');
-    const half = 'x'.repeat(4_000_000);
+    const half = 'x'.repeat(11_000_000);
     assert.equal(client.askArgs(['set', 'a', half]), '+QUEUED|');
     assert.match(
       client.askArgs(['set', 'a', half]),

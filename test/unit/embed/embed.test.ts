@@ -209,7 +209,7 @@ test('deadline, signal and consistency are those of the client, and errors say w
     const beyond = await failure(one!.put('k', 4, { consistency: { r: 1, w: 3 } }));
     assert.deepEqual([beyond.code, beyond.outcome], ['invalid', 'none']);
     assert.match(beyond.message, /1 to 2/);
-    const large = await failure(one!.put('k', 'x'.repeat(300_000)));
+    const large = await failure(one!.put('k', 'x'.repeat(10_000_000)));
     assert.deepEqual([large.code, large.outcome, large.retryable], ['pair-too-large', 'fail', false]);
 
     const members: { id: string; live: boolean }[] = [];

@@ -247,17 +247,17 @@ test('a value too large to be looked into is refused, and the others are done', 
     assert.deepEqual([...api.node.rows.keys()], ['small']);
   }));
 
-test('an answer has room for 8 MiB: what does not fit says so, and is neither shown nor lost', () =>
+test('an answer has room for 32 MiB: what does not fit says so, and is neither shown nor lost', () =>
   withHttpApi(async (api) => {
     const bytes = Buffer.alloc(1000 * 1000, 0xff);
-    for (let i = 0; i < 10; i++) {
+    for (let i = 0; i < 28; i++) {
       api.node.write(`large${i}`, { kind: KIND_STRING, value: bytes, expireAt: 0 }, {}, () => {});
     }
-    const gets = Array.from({ length: 10 }, (_, i) => ({ op: 'get', key: `large${i}` }));
+    const gets = Array.from({ length: 28 }, (_, i) => ({ op: 'get', key: `large${i}` }));
     const { results } = await batch(api, ...gets, { op: 'put', key: 'small', text: 'x' });
     const statuses = results.map(({ status }) => status);
-    assert.deepEqual(statuses, [...new Array(6).fill(200), ...new Array(4).fill(413), 204]);
-    const { code, outcome } = results[9]!.problem as Json;
+    assert.deepEqual(statuses, [...new Array(25).fill(200), ...new Array(3).fill(413), 204]);
+    const { code, outcome } = results[27]!.problem as Json;
     assert.deepEqual([code, outcome], ['answer-too-large', 'none']);
   }));
 

@@ -79,7 +79,7 @@ describe('compare-and-set by context', () => {
 
   test('one that failed its own limit changes nothing for the next of its round', () =>
     withKey((cluster, key, context) => {
-      const large = cluster.update('n1', key, 'putmatch', [context, 'x'.repeat(2 ** 21), '0']);
+      const large = cluster.update('n1', key, 'putmatch', [context, 'x'.repeat(9 * 2 ** 20), '0']);
       const small = cluster.update('n1', key, 'putmatch', [context, 'small', '0']);
       cluster.pump();
       assert.equal(large.error?.code, 'pair-too-large');

@@ -67,11 +67,11 @@ describe('limits', () => {
   test('a pair above the limit, and a key above its own', () => {
     const cluster = new PumpedCluster();
     const login = cluster.write('n1', 'login', 'x'.repeat(12_000));
-    const page = cluster.write('n1', 'page', 'x'.repeat(250_000));
+    const page = cluster.write('n1', 'page', 'x'.repeat(8 * 1024 * 1024));
     cluster.pump();
     assert.ok(login.isDone && page.isDone);
     assert.deepEqual([login.error, page.error], [undefined, undefined], 'sessions and cached pages fit');
-    const pair = cluster.write('n1', 'plum', 'x'.repeat(256 * 1024));
+    const pair = cluster.write('n1', 'plum', 'x'.repeat(9 * 1024 * 1024));
     assert.equal(pair.error?.code, 'pair-too-large');
     assert.equal(pair.error?.outcome, 'fail');
     const key = cluster.read('n1', 'x'.repeat(40_000));

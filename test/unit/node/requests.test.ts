@@ -230,7 +230,7 @@ describe('updates', () => {
     assert.equal(small.error, undefined);
     assert.equal(large.error?.code, 'pair-too-large');
     assert.equal(after.reply, 2);
-    const absurd = cluster.update('n1', key, 'append', ['x'.repeat(9 * 1024 * 1024)]);
+    const absurd = cluster.update('n1', key, 'append', ['x'.repeat(25 * 1024 * 1024)]);
     assert.equal(absurd.error?.code, 'pair-too-large', 'never sent: it would not fit a frame');
     cluster.finish();
   });

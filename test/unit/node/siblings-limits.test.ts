@@ -11,7 +11,6 @@ import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import { encodeContext, VECTOR_ENTRIES_MAX } from '../../../src/rows/causal-context.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_STRING } from '../../../src/rows/row.ts';
-import { SIBLINGS_BYTES_MAX } from '../../../src/rows/siblings.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 const siblings: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
@@ -70,13 +69,13 @@ function foreign(cluster: PumpedCluster, key: string, actors: number, first = 1)
 
 describe('limits of siblings', () => {
   test('a write that would make a row of more than 4 MiB is refused; one with the context of all is not', () => {
-    const cluster = new PumpedCluster({ limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: 16 * mebi } });
+    const cluster = new PumpedCluster({ limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: 2 * mebi } });
     for (const letter of ['a', 'b', 'c'])
       assert.equal(put(cluster, 'n1', 'k', [letter, 1.2 * mebi]), undefined);
     const refused = put(cluster, 'n2', 'k', ['d', 1.2 * mebi]);
     assert.equal(refused?.code, 'siblings-full');
     assert.equal(refused.outcome, 'fail');
-    assert.match(refused.message, new RegExp(`limit is ${SIBLINGS_BYTES_MAX}; nothing was written`));
+    assert.match(refused.message, new RegExp(`limit is ${4 * mebi}; nothing was written`));
     assert.equal(letters(cluster, 'n3', 'k'), 'abc');
     const { context } = versions(cluster, 'n2', 'k');
     assert.equal(put(cluster, 'n2', 'k', ['e', 1.2 * mebi], { context }), undefined);
@@ -88,12 +87,12 @@ describe('limits of siblings', () => {
   });
 
   test('a single value too large for a row of siblings is a pair too large, and no alarm', () => {
-    const cluster = new PumpedCluster({ limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: 16 * mebi } });
-    const refused = put(cluster, 'n1', 'k', ['a', 5 * mebi]);
+    const cluster = new PumpedCluster({ limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: 20 * mebi } });
+    const refused = put(cluster, 'n1', 'k', ['a', 19 * mebi]);
     assert.equal(refused?.code, 'pair-too-large');
     assert.match(refused.message, /nothing was written/);
     assert.equal(
-      put(cluster, 'n1', 'k', ['a', 5 * mebi], { policy: plain }),
+      put(cluster, 'n1', 'k', ['a', 19 * mebi], { policy: plain }),
       undefined,
       'without siblings it may',
     );

@@ -1,0 +1,118 @@
+/** Flow control for large values: in the node's queue, and in a connection's pipeline. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { CodedError } from '../../../src/base/errors.ts';
+import { policyFor } from '../../../src/coordinator/policy.ts';
+import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
+import { olderLimitError } from '../../../src/node/requests/size-limit.ts';
+import { fakeServer, showReply } from '../../support/fake-facts.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+
+const large = 'x'.repeat(LARGE_BYTES + 1);
+
+describe('large requests', () => {
+  it('take turns, and are overtaken by small requests for other keys only', () => {
+    const cluster = new PumpedCluster();
+    const calls = [
+      cluster.write('n1', 'a', large),
+      cluster.write('n1', 'b', large),
+      cluster.write('n1', 'b', 'later'),
+      cluster.write('n1', 'c', 'small'),
+    ];
+    cluster.endIteration('n1');
+    const isStored = (key: string): boolean => cluster.stored('n1', key) !== undefined;
+    assert.deepEqual(['a', 'b', 'c'].map(isStored), [true, false, true]);
+    cluster.pump();
+    for (const call of calls) assert.deepEqual([call.isDone, call.error], [true, undefined]);
+    assert.equal(cluster.mustRead('n2', 'b'), 'later');
+    cluster.finish();
+  });
+
+  it('fail without effect if their own timeout passes in the queue, or the node stops', () => {
+    const cluster = new PumpedCluster();
+    cluster.write('n1', 'a', large);
+    const timed = cluster.write('n1', 'b', large, { timeoutMs: 5 });
+    const stopped = cluster.write('n1', 'c', large);
+    const { clock, node } = cluster.seat('n1');
+    clock.monotonicMs += 5;
+    node.tick();
+    assert.deepEqual(
+      [timed.error?.code, timed.error?.outcome, stopped.isDone],
+      ['overloaded', 'fail', false],
+    );
+    node.stop();
+    assert.equal(stopped.error?.outcome, 'fail');
+    cluster.pump();
+    for (const key of ['b', 'c']) assert.equal(cluster.stored('n2', key), undefined);
+  });
+
+  it('get time for their transfer beyond the request timeout', () => {
+    const cluster = new PumpedCluster({ limits: { requestTimeoutMs: 100 } });
+    for (const peer of ['n2', 'n3']) cluster.hold('n1', peer);
+    const [small, big] = [cluster.write('n1', 'a', 'v'), cluster.write('n1', 'b', large)];
+    cluster.advance(130);
+    assert.deepEqual([small.error?.code, big.isDone], ['deadline-exceeded', false]);
+    cluster.releaseAll();
+    cluster.pump();
+    assert.deepEqual([big.isDone, big.error], [true, undefined]);
+    cluster.finish();
+  });
+
+  it('do not split a local MGET, which must be a snapshot', () => {
+    const cluster = new PumpedCluster({ policy: policyFor('PA/EL', 3) });
+    const { client } = fakeServer(cluster.node('n1'));
+    const keys = ['{t}a', '{t}b'];
+    const other = fakeServer(cluster.node('n1')).client;
+    const mset = (value: string): unknown => other.send(['mset', ...keys.flatMap((key) => [key, value])]);
+    mset(large);
+    cluster.pump();
+    const read = client.send(['mget', ...keys]);
+    mset('small');
+    cluster.pump();
+    const [first, second] = read.reply as Uint8Array[];
+    assert.equal(first!.length, second!.length);
+    cluster.finish();
+  });
+});
+
+describe('a pipeline of reads', () => {
+  it('fetches large rows one at a time, local or forwarded, and keeps its order', () => {
+    const cluster = new PumpedCluster({ nodes: 5 });
+    const keys = Array.from({ length: 12 }, (_, at) => `k${at}`);
+    for (const key of keys) cluster.mustWrite('n2', key, large);
+    const { client } = fakeServer(cluster.node('n1'));
+    let resume: (() => void) | undefined;
+    Object.assign(client.session.link, { whenWritable: (callback: () => void) => (resume = callback) });
+    const reads = keys.map((key) => client.send(['get', key]));
+    const write = client.send(['set', 'k11', 'later']);
+    for (let done = 1; done <= keys.length; done++) {
+      cluster.pump();
+      const lengths = reads.map(({ reply }) => (reply as Uint8Array | undefined)?.length);
+      assert.deepEqual(
+        lengths,
+        keys.map((_, at) => (at < done ? large.length : undefined)),
+      );
+      const next = resume;
+      resume = undefined;
+      next?.();
+    }
+    assert.equal(showReply(write.reply!), '+OK|');
+    cluster.finish();
+  });
+});
+
+describe('a size error of a member', () => {
+  const error = (bytes: number): CodedError =>
+    new CodedError(
+      'pair-too-large',
+      'fail',
+      `key and value together are ${bytes} bytes and the limit is 100`,
+    );
+
+  it('is retryable only if an upgrade would lift the limit', () => {
+    assert.match(olderLimitError(error(500), 'n2', 6, 500)!.message, /^n2 .* 500 bytes until it is upgraded/);
+    assert.equal(olderLimitError(error(501), 'n2', 6, 500), undefined);
+    assert.equal(olderLimitError(error(500), 'n2', 7, 500), undefined);
+  });
+});
