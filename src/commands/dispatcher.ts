@@ -15,6 +15,7 @@ import { byteString, utf8Bytes, utf8Text } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { Slab } from '../base/slab.ts';
 import { KEY_BYTES_MAX, type KeysApi, type NodeApi, type RequestOptions } from '../node/api/api.ts';
+import { LARGE_BYTES } from '../node/api/large-values.ts';
 import { isOwnedBulk } from '../resp/feed.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../resp/value.ts';
 import { databaseOf, databasePrefix } from '../ring/databases.ts';
@@ -106,9 +107,9 @@ export class Dispatcher implements CallRunner {
     return this.context.statistics;
   }
 
-  /** The largest reply to GET, for sizing the server's buffers. */
+  /** The largest reply to a GET that runs beside others, for sizing the server's buffers. */
   get replyBytesMax(): number {
-    return this.context.node.pairBytesMax;
+    return Math.min(this.context.node.pairBytesMax, LARGE_BYTES);
   }
 
   /**

@@ -31,8 +31,8 @@ export interface Executor {
   /** Called about once a second with the monotonic time in milliseconds, to measure rates. */
   readonly statistics?: { sampleRate(now: number, inputBytes: number, outputBytes: number): void };
   /**
-   * The largest possible GET reply. A new connection is assumed to have replies of this size, up to
-   * `LARGE_BYTES`, until its traffic shows otherwise.
+   * The largest concurrent GET reply. A new connection is assumed to have replies of this size until its
+   * traffic shows otherwise.
    */
   readonly replyBytesMax?: number;
   /**
@@ -140,7 +140,7 @@ export class Connection implements SessionLink, ReplySink {
       options.authenticated ? host.limits.request : host.limits.requestUnauthenticated,
     );
     this.#replies = new ReplyQueue(host.tickets, this);
-    this.#expectedBytes = Math.min(host.executor.replyBytesMax ?? 0, LARGE_BYTES);
+    this.#expectedBytes = host.executor.replyBytesMax ?? 0;
     this.#unauthenticatedSince = now;
     this.#arrivedAt = now;
     this.#commandAt = now;

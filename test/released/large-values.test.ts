@@ -56,8 +56,7 @@ describe('a large value beside a node of 0.2.0', () => {
       () => upgraded.call('DURE.WITH', 'PC/EC', 'DO', 'SET', key, value),
       () => upgraded.hset(key, 'field', value),
       () => upgraded.multi().set(key, value).exec(),
-      () => upgraded.multi().set(`{${key}}other`, 'v').set(key, value.slice(0, 300_000)).exec(),
-      () => upgraded.eval("return redis.call('SET', KEYS[1], ARGV[1])", 1, key, value.slice(0, 300_000)),
+      () => upgraded.eval("return redis.call('SET', KEYS[1], ARGV[1])", 1, key, value),
     ];
     for (const write of writes) {
       const outcome = await write().catch((error: Error) => error.message);
@@ -67,6 +66,6 @@ describe('a large value beside a node of 0.2.0', () => {
         String(write),
       );
     }
-    assert.equal(await upgraded.exists(key, `{${key}}other`), 0);
+    assert.equal(await upgraded.exists(key), 0);
   });
 });

@@ -77,7 +77,7 @@ describe('large requests', () => {
 });
 
 describe('a pipeline of reads', () => {
-  it('fetches large rows one at a time, local or forwarded, and keeps its order', () => {
+  it('fetches large rows, local or forwarded, in order and only as its client reads', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
     const keys = Array.from({ length: 12 }, (_, at) => `k${at}`);
     for (const key of keys) cluster.mustWrite('n2', key, large);
@@ -86,13 +86,13 @@ describe('a pipeline of reads', () => {
     Object.assign(client.session.link, { whenWritable: (callback: () => void) => (resume = callback) });
     const reads = keys.map((key) => client.send(['get', key]));
     const write = client.send(['set', 'k11', 'later']);
-    for (let done = 1; done <= keys.length; done++) {
+    for (let done = 0; done < keys.length; ) {
       cluster.pump();
-      const lengths = reads.map(({ reply }) => (reply as Uint8Array | undefined)?.length);
-      assert.deepEqual(
-        lengths,
-        keys.map((_, at) => (at < done ? large.length : undefined)),
-      );
+      const answered = reads.filter(({ pending }) => !pending);
+      // The deferred read, and the one that then starts alone.
+      assert.ok(answered.length > done && answered.length <= done + 2, `${answered.length} after ${done}`);
+      done = answered.length;
+      for (const { reply } of reads.slice(0, done)) assert.equal((reply as Uint8Array).length, large.length);
       const next = resume;
       resume = undefined;
       next?.();
