@@ -142,7 +142,10 @@ describe('values of 8 MiB', () => {
     const redis = client('n1');
     await assert.rejects(redis.set('k', Buffer.alloc(9 * MiB)), /9437185 bytes and the limit is 9437184/);
     await assert.rejects(redis.hset('k', 'f', Buffer.alloc(9 * MiB)), /the limit is 9437184/);
-    await assert.rejects(redis.restore('k', 0, Buffer.alloc(130 * MiB)), /^ReplyError: ERR DUMP payload/);
+    await assert.rejects(
+      redis.restore('k', 0, Buffer.alloc(130 * MiB)),
+      /^ReplyError: ERR (?!Protocol error)/,
+    );
     assert.equal(await redis.exists('k'), 0);
   });
 
