@@ -21,7 +21,7 @@ import {
   isOneGroup,
   policyOf,
 } from './core/key-groups.ts';
-import { ERROR_TOO_MANY_VALUES, gather, performWith, VALUES_BYTES_MAX } from './core/node-requests.ts';
+import { gather, performWith, replyValuesBytesMax, tooManyValuesError } from './core/node-requests.ts';
 import { readSnapshot } from './core/snapshot.ts';
 import { mayNeedSteps } from './dump/restore-steps.ts';
 import { replyBytes } from './monitoring/call-size.ts';
@@ -167,6 +167,7 @@ function performParts(
 ): void {
   const { args, keys, command } = call;
   const { step } = command.spec.keys!;
+  const bytesMax = replyValuesBytesMax(call);
   let bytes = 0;
   const runPart = (
     _: ByteString,
@@ -180,7 +181,7 @@ function performParts(
     };
     const answered = (reply: RespValue): void => {
       bytes += replyBytes(reply);
-      done(bytes > VALUES_BYTES_MAX ? ERROR_TOO_MANY_VALUES : undefined, reply);
+      done(bytes > bytesMax ? tooManyValuesError(bytesMax) : undefined, reply);
     };
     performWith(call, part === singles ? byKey : (group) => performInSlot(group, byKey), answered, own);
   };

@@ -243,29 +243,32 @@ export function gather<T>(
   begin();
 }
 
-/**
- * Bounds the memory of one multi-key read, which buffers all values before it replies. This is far above a
- * client's output limit.
- */
-export const VALUES_BYTES_MAX: number = 512 * 1024 * 1024;
-export const ERROR_TOO_MANY_VALUES: CodedError = new CodedError(
-  'invalid',
-  'none',
-  `the values are more than ${VALUES_BYTES_MAX} bytes in total; request less data at a time`,
-);
+/** Bounds the memory of one multi-key read, which buffers all values before it replies. */
+const valuesBytesMax = 512 * 1024 * 1024;
 
-/** Like `gather`, for values or rows. Fails if they exceed `VALUES_BYTES_MAX` in total. */
+/** Returns the limit on the values of a read that replies with all of them. */
+export function replyValuesBytesMax({ session }: Call): number {
+  return Math.min(valuesBytesMax, session.link.replyBytesMax ?? valuesBytesMax);
+}
+
+export function tooManyValuesError(bytesMax: number): CodedError {
+  const message = `the values are more than ${bytesMax} bytes in total; request less data at a time`;
+  return new CodedError('invalid', 'none', message);
+}
+
+/** Like `gather`, for values or rows. Fails if they exceed `bytesMax` in total. */
 export function gatherValues<T extends Uint8Array | undefined>(
   call: Call,
   keys: readonly ByteString[],
   request: Parameters<typeof gather<T>>[2],
   then: (results: readonly T[]) => void,
+  bytesMax: number = valuesBytesMax,
 ): void {
   let bytes = 0;
   const counting: typeof request = (key, index, done) =>
     request(key, index, (error, value) => {
       bytes += value?.length ?? 0;
-      done(bytes > VALUES_BYTES_MAX ? ERROR_TOO_MANY_VALUES : error, value);
+      done(bytes > bytesMax ? tooManyValuesError(bytesMax) : error, value);
     });
   gather(call, keys, counting, then);
 }

@@ -27,6 +27,7 @@ import {
   oneOrZero,
   readString,
   replyOfUpdate,
+  replyValuesBytesMax,
   silent,
   update,
   updateKey,
@@ -202,6 +203,7 @@ function mget(call: Call): void {
         rows.map((row) => (row === undefined || rowKind(row) !== KIND_STRING ? null : rowValue(row))),
       );
     },
+    replyValuesBytesMax(call),
   );
 }
 
