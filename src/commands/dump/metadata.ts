@@ -87,7 +87,7 @@ export const DUMP_COMMANDS: readonly CommandSpec[] = [
         summary: 'Return for each key whether it exists in a database',
         complexity: 'O(N) where N is the number of keys',
         syntax: 'database:integer key...',
-        order: 'free',
+        order: 'read',
       },
       {
         name: 'siblings',
@@ -100,7 +100,7 @@ export const DUMP_COMMANDS: readonly CommandSpec[] = [
         summary: 'Return for each key whether its policy in a database keeps siblings',
         complexity: 'O(N) where N is the number of keys',
         syntax: 'database:integer key...',
-        order: 'free',
+        order: 'read',
       },
       {
         name: 'isempty',

@@ -111,10 +111,10 @@ describe('commands of several keys in one slot', () => {
     const specs = COMMANDS.flatMap((spec) => [spec, ...(spec.subcommands ?? [])]);
     const missing = specs.filter((spec) => namesSeveralKeys(spec) && !sampled.has(spec.name));
     // WATCH returns no data, and EXEC checks all watched keys in one program.
-    // DURE.LOAD STEPS loads each key independently.
+    // The subcommands of DURE.LOAD treat each key independently.
     assert.deepEqual(
       missing.map(({ name }) => name),
-      ['steps', 'watch'],
+      ['siblings', 'steps', 'watch'],
     );
   });
 
