@@ -40,7 +40,6 @@ describe('values of 8 MiB', () => {
       silenceMaxMs: '20s',
       moveBytesPerSecond: '256MiB',
       repairShareMax: 0.5,
-      scriptTimeMs: '10s',
     },
   });
   const clients: Redis[] = [];

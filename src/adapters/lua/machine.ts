@@ -37,6 +37,10 @@ const fuelPerTick = 50_000;
 const stepsPerTick = 10_000;
 /** Number of bytes that count as one step. */
 const bytesPerStep = 100;
+/** See `allowTransfer`: a value above 256 KiB earns 8 ms per MiB, up to 250 ms in one run. */
+const transferBytesMin = 256 * 1024;
+const transferBytesPerMs = 128 * 1024;
+const transferMsMax = 250;
 
 const wrapPlain = wrapperOf(0, 0);
 const wrapFunction = wrapperOf(1, 1);
@@ -92,6 +96,8 @@ export class LuaMachine {
   /** CPU time at the first clock check; 0 before it. */
   #cpuStartMs = 0;
   #spent = 0;
+  /** What remains of `transferMsMax` in this run. */
+  #transferMsLeft = 0;
   #snapshot: { readonly at: number; readonly bytes: Uint8Array }[] = [];
   #snapshotBytes = 0;
 
@@ -192,12 +198,24 @@ export class LuaMachine {
   }
 
   /**
+   * Extends the time limit for a large value that enters or leaves the machine. Copying a few of them takes
+   * the whole default limit, however little the script does.
+   */
+  allowTransfer(bytes: number): void {
+    if (bytes <= transferBytesMin) return;
+    const milliseconds = Math.min(this.#transferMsLeft, bytes / transferBytesPerMs);
+    this.#transferMsLeft -= milliseconds;
+    this.#timeLimitMs += milliseconds;
+  }
+
+  /**
    * Calls `run` with a limit on its CPU time.
    * @throws LuaTimeout
    */
   withTimeLimit<T>(milliseconds: number, run: () => T): T {
     this.#deadline = performance.now() + milliseconds;
     this.#timeLimitMs = milliseconds;
+    this.#transferMsLeft = transferMsMax;
     this.#cpuStartMs = 0;
     this.#spent = 0;
     try {

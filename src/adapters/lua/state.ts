@@ -132,6 +132,7 @@ export class LuaState {
   }
 
   pushBytes(L: number, bytes: Uint8Array): void {
+    this.machine.allowTransfer(bytes.length);
     this.withBytes(bytes, (pointer) => this.api.lua_pushlstring(L, pointer, bytes.length));
   }
 
@@ -158,7 +159,9 @@ export class LuaState {
   }
 
   bytesAt(L: number, index: number): Uint8Array {
-    return this.#slab.copy(this.viewAt(L, index));
+    const view = this.viewAt(L, index);
+    this.machine.allowTransfer(view.length);
+    return this.#slab.copy(view);
   }
 
   textAt(L: number, index: number): ByteString {
