@@ -49,24 +49,24 @@ export function importCommand(): Command {
     .addHelpText('after', notes)
     .action(async (source: string, given: ParsedOptions) => {
       const { runImport } = await import('../import/import.ts');
-      await runTransfer(() => runImport(importOptionsOf(source, given)));
+      await runTransfer(() => runImport(importOptionsOf(source, given, process.env), process));
       // After a failure, a replication link or a retry may still be pending.
       setTimeout(() => process.exit(), 1000).unref();
     });
 }
 
-function importOptionsOf(source: string, given: ParsedOptions): ImportOptions {
+export function importOptionsOf(source: string, given: ParsedOptions, environment: NodeJS.ProcessEnv): ImportOptions {
   const text = (name: string): string | undefined => (given[name] ? String(given[name]) : undefined);
   return {
     source,
     login: {
       user: text('sourceUser'),
-      password: process.env.DURE_SOURCE_PASSWORD,
+      password: environment.DURE_SOURCE_PASSWORD,
       authorityFile: text('sourceTlsAuthorityFile'),
       certificateFile: text('sourceTlsCertificateFile'),
       keyFile: text('sourceTlsKeyFile'),
     },
-    seeds: seedOptionsOf(given),
+    seeds: { ...seedOptionsOf(given), environment },
     mode: given.check ? 'check' : given.follow ? 'follow' : 'copy',
     replace: given.replace === true,
     compare: given.compare as ImportOptions['compare'],

@@ -90,7 +90,7 @@ export class FollowedImport {
     } catch (error) {
       if (!(error instanceof ReplicationRefused)) throw error;
       this.#context.terminal.warn(
-        `the source refuses PSYNC (${error.message}).\nFollowing by repeated passes of SCAN and DUMP instead. Each pass reads every key, Dure is no snapshot meanwhile, and the cut-over takes one whole pass.`,
+        `${error.message}\nFollowing by repeated passes of SCAN and DUMP instead. Each pass reads every key, Dure is no snapshot meanwhile, and the cut-over takes one whole pass.`,
       );
       await this.#repeatPasses();
     }

@@ -4,7 +4,7 @@ import { statSync } from 'node:fs';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
-import type { SeedOptions } from '../cli/cluster-seeds.ts';
+import type { Output, SeedOptions } from '../cli/cluster-seeds.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { openCluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
@@ -53,16 +53,24 @@ const defaultLimits: LoadLimits = {
 
 /** npx and some supervisors forward a signal that the terminal has already delivered. */
 const repeatedSignalMs = 300;
-const signals = ['SIGINT', 'SIGTERM'] as const;
 
-/** Returns the exit code. */
-export function runImport(options: ImportOptions): Promise<number> {
-  return new Import(options).run();
+/** What an import uses of its process. */
+export interface ImportProcess {
+  readonly stdout: Output;
+  readonly stderr: Output;
+  on(signal: 'SIGINT' | 'SIGTERM', listener: () => void): unknown;
+  exit(code: number): void;
+}
+
+/** Returns the exit code. @throws TransferError */
+export function runImport(options: ImportOptions, host: ImportProcess): Promise<number> {
+  return new Import(options, host).run();
 }
 
 class Import {
   readonly #options: ImportOptions;
-  readonly #terminal = new Terminal(process.stdout, process.stderr);
+  readonly #host: ImportProcess;
+  readonly #terminal: Terminal;
   readonly #findings: Findings;
   /** Undefined for a file. */
   #source: Source | undefined;
@@ -74,13 +82,15 @@ class Import {
   #signalledAt = -Infinity;
   #hasSourceWrites: () => Promise<boolean> = async () => false;
 
-  constructor(options: ImportOptions) {
+  constructor(options: ImportOptions, host: ImportProcess) {
+    this.#host = host;
+    this.#terminal = new Terminal(host.stdout, host.stderr);
     this.#options = options;
     this.#findings = new Findings(options.report);
   }
 
   async run(): Promise<number> {
-    for (const signal of signals) process.on(signal, () => this.#signalled());
+    for (const signal of ['SIGINT', 'SIGTERM'] as const) this.#host.on(signal, () => this.#signalled());
     try {
       await this.#openSource();
       const { mode } = this.#options;
@@ -115,8 +125,8 @@ class Import {
       return;
     }
     this.#close();
-    process.stderr.write(`dure: interrupted. ${this.#consequence}\n`);
-    process.exit(EXIT.failed);
+    this.#host.stderr.write(`dure: interrupted. ${this.#consequence}\n`);
+    this.#host.exit(EXIT.failed);
   }
 
   async #openSource(): Promise<void> {

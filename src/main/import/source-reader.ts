@@ -45,7 +45,7 @@ export async function readServer(source: Source, intake: Intake, terminal: Termi
       if (!(error instanceof ReplicationRefused)) throw error;
       if (!isScanning) {
         terminal.warn(
-          `${master.name} refuses PSYNC (${error.message}).\nReading the keys with SCAN and DUMP instead. That is no snapshot: writes during the copy may be missed, so stop the writers first.`,
+          `${error.message}\nReading the keys with SCAN and DUMP instead. That is no snapshot: writes during the copy may be missed, so stop the writers first.`,
         );
       }
       isScanning = true;

@@ -199,8 +199,9 @@ async function connect(endpoint: Endpoint): Promise<Master> {
     throw new TransferError(`cannot use the source ${name}: ${error.message}`);
   }
   const session = new Session(`the source ${name}`, () => RespConnection.open(endpoint));
-  const [reply] = await session.attempt(0, [['PEXPIRETIME', '']]);
-  const hasExpireTime = !(reply instanceof ErrorReply) || reply.code === 'MOVED';
+  // Without a key, so that the reply does not depend on the slots.
+  const [reply] = await session.attempt(0, [['PEXPIRETIME']]);
+  const hasExpireTime = reply instanceof ErrorReply && /wrong number of arguments/.test(reply.text);
   return { name, endpoint, session, slots: undefined, hasExpireTime };
 }
 
