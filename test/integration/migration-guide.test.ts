@@ -1,0 +1,80 @@
+/** Runs the commands of docs/operating/migrating-from-redis.md, from a real Redis to Dure and back. */
+
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { it } from 'node:test';
+import { Prng } from '../../src/base/prng.ts';
+import { TestCluster } from '../support/cluster.ts';
+import { textOf } from '../support/guide.ts';
+import { ask, LIBRARY, randomKeys, send, writeKeys } from '../support/import-data.ts';
+import { DURE, Started } from '../support/process.ts';
+import { RedisServer } from '../support/redis-server.ts';
+import { seed } from '../support/seed.ts';
+import { skipWithout } from '../support/tools.ts';
+
+const skip = skipWithout('redis-server') || skipWithout('redis-cli');
+
+it('the migration guide leads from Redis to Dure and back', { skip }, async (t) => {
+  const guide = textOf('docs/operating/migrating-from-redis.md');
+  const lines = [...guide.matchAll(/```sh\n(.*?)```/gs)].flatMap(([, block]) => block!.trim().split('\n'));
+  const [check, follow, copy, exportFile, startRedis, fetchFile, ...rest] = lines.map((line) => line.trim());
+  assert.deepEqual(rest, [], 'every command of the guide is run');
+
+  const directory = mkdtempSync(join(tmpdir(), 'dure-migration-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const flags = ['--dir', directory, '--enable-debug-command', 'local'];
+  const redis = await RedisServer.start([...flags, '--repl-diskless-sync-delay', '0']);
+  t.after(() => redis.end());
+  const cluster = await TestCluster.start({ isPatient: true });
+  t.after(() => cluster.close());
+  symlinkSync(cluster.directory, join(directory, '.dure'));
+
+  const start = (line: string): Started => {
+    const [program, ...words] = line
+      .replace(/\b(6379|6371)\b/, (port) => String(port === '6379' ? redis.port : cluster.respPort(0)))
+      .split(' ');
+    const started = new Started([...(program === 'dure' ? DURE : [program!]), ...words], { cwd: directory });
+    t.after(() => started.end('SIGKILL'));
+    return started;
+  };
+  const succeeds = async (started: Started): Promise<string> => {
+    const { code, stdout, stderr } = await started.finished();
+    assert.equal(code, 0, stdout + stderr);
+    return stdout;
+  };
+  const assertRedisLoadsEqualData = async (): Promise<void> => {
+    const back = await RedisServer.start([...flags, ...startRedis!.split(' ').slice(1)]);
+    t.after(() => back.end());
+    assert.equal(await ask(back.port, ['DEBUG', 'DIGEST']), await ask(redis.port, ['DEBUG', 'DIGEST']));
+    assert.equal(await ask(back.port, ['FCALL', 'greet', 0]), '"hello"');
+  };
+
+  const random = new Prng(seed);
+  for (const database of [0, 1]) await writeKeys(redis.port, database, randomKeys(random, 24));
+  await send(redis.port, [['FUNCTION', 'LOAD', LIBRARY]]);
+  assert.match(await succeeds(start(check!)), /Every key fits/);
+
+  const [caughtUp, switchNow] = [/wait for `(.*?)`/, /prints `(.*?)`/].map(
+    (quote) => new RegExp(quote.exec(guide)![1]!),
+  );
+  const following = start(follow!);
+  await following.says(caughtUp!);
+  await send(
+    redis.port,
+    Array.from({ length: 100 }, () => ['INCR', 'visits']),
+  );
+  following.child.kill('SIGINT');
+  assert.match(await succeeds(following), switchNow!);
+  assert.equal(await ask(cluster.respPort(1), ['GET', 'visits']), '"100"');
+
+  await succeeds(start(exportFile!));
+  await assertRedisLoadsEqualData();
+
+  await send(redis.port, [['SET', 'late', 1], ['SAVE']]);
+  await send(cluster.respPort(0), [['FLUSHALL'], ['FUNCTION', 'FLUSH']]);
+  assert.match(await succeeds(start(copy!)), /all 50 keys: no differences/);
+  await succeeds(start(fetchFile!));
+  await assertRedisLoadsEqualData();
+});
