@@ -48,7 +48,11 @@ export class ImportRun {
   }
 
   async finished(): Promise<Finished> {
-    await until(() => this.#code !== undefined, () => `the end of\n${this.#stdout}${this.#stderr}`, 180_000);
+    await until(
+      () => this.#code !== undefined,
+      () => `the end of\n${this.#stdout}${this.#stderr}`,
+      180_000,
+    );
     return { code: this.#code!, signal: null, stdout: this.#stdout, stderr: this.#stderr };
   }
 }

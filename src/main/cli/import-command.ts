@@ -55,7 +55,11 @@ export function importCommand(): Command {
     });
 }
 
-export function importOptionsOf(source: string, given: ParsedOptions, environment: NodeJS.ProcessEnv): ImportOptions {
+export function importOptionsOf(
+  source: string,
+  given: ParsedOptions,
+  environment: NodeJS.ProcessEnv,
+): ImportOptions {
   const text = (name: string): string | undefined => (given[name] ? String(given[name]) : undefined);
   return {
     source,
