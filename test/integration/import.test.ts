@@ -9,6 +9,7 @@ import { gzipSync, zstdCompressSync } from 'node:zlib';
 import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { slotOf } from '../../src/ring/slots.ts';
+import { COLLECTION_BYTES_MAX } from '../../src/rows/collection.ts';
 import { Authority, writeSigned } from '../support/certificates.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { ask, contentsOf, LIBRARY, randomKeys, send, writeKeys } from '../support/import-data.ts';
@@ -200,7 +201,7 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
         'RPUSH',
         'list',
         ...Array.from({ length: 3000 }, (_, at) => `${at}`.padEnd(500, '.')),
-        'x'.repeat(5_000_000),
+        'x'.repeat(COLLECTION_BYTES_MAX + 1),
       ],
       ['SELECT', 16],
       ...Array.from({ length: 12 }, (_, at) => ['SET', `far${at}`, 1]),
