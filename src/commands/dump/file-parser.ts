@@ -1,5 +1,5 @@
 /**
- * An incremental parser of RDB files, as Redis 5 to 8.8 and Valkey up to 9.1 write them.
+ * An incremental parser of RDB files, as Redis 5 to 8.12 and Valkey up to 9.2 write them.
  *
  * ```
  * file:   "REDIS" and 4 digits · "VALKEY" and 3 digits, records…, 0xff, u64 CRC-64 (0 for none)
@@ -10,6 +10,7 @@
  */
 
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes } from '../../base/bytes.ts';
+import { quotedKey } from '../../base/quoted-key.ts';
 import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { ChunkedInput, type Steps } from './chunked-input.ts';
 import {
@@ -20,10 +21,29 @@ import {
   type RdbItem,
   type ValuePiece,
 } from './items.ts';
-import { Crc64, RdbError, RdbReader, VERSION_MAX, VERSION_VALKEY } from './rdb.ts';
-import { isKnownType, moduleNameOf, PIECE_BYTES, type ValueProblem, ValueScanner } from './value-scanner.ts';
+import {
+  Crc64,
+  isValkeyVersion,
+  OPCODE_NO_EVICTION,
+  RdbError,
+  RdbFormatError,
+  RdbReader,
+  VERSION_MAX,
+  VERSION_VALKEY_MAX,
+} from './rdb.ts';
+import {
+  isKnownType,
+  moduleNameOf,
+  newerTypeOf,
+  PIECE_BYTES,
+  type ValueProblem,
+  ValueScanner,
+} from './value-scanner.ts';
 
 const opcodes = {
+  noEviction: OPCODE_NO_EVICTION,
+  /** In Valkey's files, a write command instead. */
+  hashTemplate: 242,
   /** In Valkey's files, a slot import instead. */
   keyMetadata: 243,
   slotInfo: 244,
@@ -56,9 +76,6 @@ const otherFormats: readonly (readonly [start: RegExp, message: string])[] = [
     'it is an append-only file or its manifest; load it into Redis, and import that server or the file that SAVE writes',
   ],
 ];
-
-/** The input is not an RDB file that this parser reads. Any other `RdbError` means damage. */
-export class RdbFormatError extends RdbError {}
 
 /** The input ends before the checksum. */
 export class RdbTruncatedError extends RdbError {}
@@ -247,9 +264,25 @@ export class RdbParser {
         return yield* this.#moduleData(yield* this.#scanner.moduleName());
       case opcodes.keyMetadata:
         return yield* this.#keyMetadata();
+      case opcodes.hashTemplate:
+        if (!isValkeyVersion(this.#version)) return yield* this.#scanner.templates.template();
+        throw new RdbFormatError(
+          'it has write commands between its keys, as a forkless synchronization sends them; import the file that SAVE writes',
+        );
       default:
-        throw new RdbError(`unknown type or opcode ${opcode}`);
+        if (opcode !== opcodes.noEviction || isValkeyVersion(this.#version))
+          yield* this.#rejectRecord(opcode);
     }
+  }
+
+  /** Values have no length, so nothing after one of an unknown layout can be read. */
+  *#rejectRecord(type: number): Steps {
+    const description = newerTypeOf(this.#version, type);
+    if (description === undefined) throw new RdbError(`unknown type or opcode ${type}`);
+    const key = byteString((yield* this.#scanner.text()) ?? BYTES_EMPTY);
+    throw new RdbFormatError(
+      `key ${quotedKey(key)} of database ${this.#database} is ${description}, which this release can neither load nor skip, so the keys after it were not read; convert or delete such keys at the source`,
+    );
   }
 
   *#auxiliaryField(): Steps {
@@ -281,7 +314,7 @@ export class RdbParser {
 
   /** Skips what modules have attached to the next key: for each class, its name and flags, and its data. */
   *#keyMetadata(): Steps {
-    if (this.#version === VERSION_VALKEY)
+    if (isValkeyVersion(this.#version))
       throw new RdbFormatError(
         'it was saved during a slot migration, and has only some keys of those slots; wait until the migration has ended',
       );
@@ -301,8 +334,8 @@ function versionOf(header: Uint8Array): number {
   }
   const isValkey = match[1] === undefined;
   const version = Number(match[1] ?? match[2]);
-  if (isValkey ? version === VERSION_VALKEY : version >= 1 && version <= VERSION_MAX) return version;
+  if (isValkey ? isValkeyVersion(version) : version >= 1 && version <= VERSION_MAX) return version;
   throw new RdbFormatError(
-    `it has RDB version ${version}, and this release reads up to version ${VERSION_MAX} (Redis 8.8) and version ${VERSION_VALKEY} (Valkey 9.1)`,
+    `it has RDB version ${version}, and this release reads up to version ${VERSION_MAX} (Redis 8.12) and version ${VERSION_VALKEY_MAX} (Valkey 9.2)`,
   );
 }

@@ -25,18 +25,28 @@ function crc64(bytes: Uint8Array): Uint8Array {
   return sum.digest();
 }
 
-/** The newest supported RDB version, that of Redis 8.8. */
-export const VERSION_MAX = 14;
-/** The RDB version of Valkey 9, which diverged from Redis's numbering. */
+/** The newest supported RDB version, that of Redis 8.12. */
+export const VERSION_MAX = 17;
+/** The RDB version of Valkey 9.0, which diverged from Redis's numbering. */
 export const VERSION_VALKEY = 80;
+/** The newest supported RDB version of Valkey, that of 9.2. */
+export const VERSION_VALKEY_MAX = 81;
+/** Valkey 9 and Redis give different meanings to the types above this one. */
+export const TYPE_SHARED_MAX = 21;
+/** Marks the next key as exempt from eviction (`BLESS` in Redis 8.12), in a file or a dump. It has no fields. */
+export const OPCODE_NO_EVICTION = 241;
 
 export interface DumpPayload {
   readonly version: number;
   readonly content: Uint8Array;
 }
 
+export function isValkeyVersion(version: number): boolean {
+  return version >= VERSION_VALKEY && version <= VERSION_VALKEY_MAX;
+}
+
 export function isKnownVersion(version: number): boolean {
-  return version <= VERSION_MAX || version === VERSION_VALKEY;
+  return version <= VERSION_MAX || isValkeyVersion(version);
 }
 
 /** Returns the RDB version in a dump's footer, or undefined if the dump is too short to have one. */
@@ -59,6 +69,9 @@ export function openDump(dump: Uint8Array): DumpPayload | undefined {
 export class RdbError extends Error {
   override readonly name = 'RdbError';
 }
+
+/** The input is not RDB data that this release reads. Any other `RdbError` means damage. */
+export class RdbFormatError extends RdbError {}
 
 export class RdbReader {
   readonly #bytes: Uint8Array;

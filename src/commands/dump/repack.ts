@@ -88,7 +88,8 @@ function contentOf(type: number, reader: RdbReader): readonly [Values, Encoding]
   return inListpack === undefined ? undefined : [listpackValues(reader.string()), inListpack];
 }
 
-function payloadOf(type: number, count: number, ...parts: readonly Uint8Array[]): Uint8Array {
+/** Returns a value that is a count followed by its items. */
+export function payloadOf(type: number, count: number, ...parts: readonly Uint8Array[]): Uint8Array {
   const writer = new RdbWriter(parts.reduce((sum, { length }) => sum + length, 0));
   writer.u8(type);
   writer.length(count);

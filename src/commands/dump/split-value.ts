@@ -3,8 +3,8 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { ChunkedInput, type Steps } from './chunked-input.ts';
 import type { KeyPiece, UnsupportedKey, ValuePiece } from './items.ts';
-import { dumpVersionOf, isKnownVersion, openDump, RdbError } from './rdb.ts';
-import { isKnownType, PIECE_BYTES, type ValueProblem, ValueScanner } from './value-scanner.ts';
+import { dumpVersionOf, isKnownVersion, OPCODE_NO_EVICTION, openDump, RdbError } from './rdb.ts';
+import { isKnownType, newerTypeOf, PIECE_BYTES, type ValueProblem, ValueScanner } from './value-scanner.ts';
 
 /** The opcode that precedes the type if a module has attached data to the key. */
 const keyMetadata = 243;
@@ -21,11 +21,12 @@ function* scan(
   const found: Iterable<ValuePiece>[] = [];
   const scanner = new ValueScanner(input, pieceBytes, (pieces) => found.push(pieces));
   const steps = (function* (): Steps<ValueProblem | undefined> {
-    const type = (yield* input.read(1))[0]!;
+    let type = (yield* input.read(1))[0]!;
+    if (type === OPCODE_NO_EVICTION) type = (yield* input.read(1))[0]!;
     if (isKnownType(version, type)) return yield* scanner.value(version, type);
     const detail =
       type === keyMetadata ? 'a key with metadata of a module' : `a value of the unknown RDB type ${type}`;
-    return { reason: 'unsupported', detail };
+    return { reason: 'unsupported', detail: newerTypeOf(version, type) ?? detail };
   })();
   for (let at = 0; at < value.length; at += stepBytes) {
     input.feed(value.subarray(at, at + stepBytes));

@@ -7,8 +7,9 @@
  */
 
 import type { ChunkedInput, Steps } from './chunked-input.ts';
+import { isTemplateType, TemplateScanner } from './hash-templates.ts';
 import type { UnsupportedKey, ValuePiece } from './items.ts';
-import { decompressLzf, RdbError, RdbReader, VERSION_VALKEY } from './rdb.ts';
+import { decompressLzf, isValkeyVersion, RdbError, RdbReader, TYPE_SHARED_MAX } from './rdb.ts';
 import { type RepackLimits, repack } from './repack.ts';
 
 /** A piece ends after the item with which it reaches this size, uncompressed. */
@@ -87,8 +88,6 @@ const layouts: Readonly<Record<number, Layout>> = {
   26: stream,
   27: stream,
 };
-/** Valkey 9 numbers its own types from 22. */
-const typeSharedMax = 21;
 const layoutsOfValkey: Readonly<Record<number, Layout>> = { 22: counted('string', 'string', 'eight bytes') };
 const [typeModule, typeZipmap, typeArray] = [7, 9, 28];
 /** The stream types of Redis 7.0, 7.2, 8.6 and 8.8. */
@@ -96,13 +95,31 @@ const [type70, type72, type86, type88] = [19, 21, 26, 27];
 const streamIdBytes = 16;
 
 function layoutOf(version: number, type: number): Layout | undefined {
-  return version === VERSION_VALKEY && type > typeSharedMax ? layoutsOfValkey[type] : layouts[type];
+  return isValkeyVersion(version) && type > TYPE_SHARED_MAX ? layoutsOfValkey[type] : layouts[type];
 }
 
 /** Returns true if the scanner can find the end of a value of this type. */
 export function isKnownType(version: number, type: number): boolean {
-  if (type === typeArray) return version !== VERSION_VALKEY;
+  if (type === typeArray || isTemplateType(type)) return !isValkeyVersion(version);
   return type === typeModule || type === typeZipmap || layoutOf(version, type) !== undefined;
+}
+
+const setWithExpiry = 'a set whose members expire';
+/** The types of Redis 8.12 and Valkey 9.2 that Dure lacks, and whose end the scanner cannot find. */
+const newerTypes: Readonly<Record<number, string>> = {
+  33: 'a Roaring bitmap',
+  34: setWithExpiry,
+  35: setWithExpiry,
+  36: 'a GCRA rate limiter',
+};
+const newerTypesOfValkey: Readonly<Record<number, string>> = { 23: 'a path hash' };
+/** The RDB versions from which those types exist. */
+const [newerVersion, newerVersionOfValkey] = [16, 81];
+
+/** Describes a type that is not known to `isKnownType`. Returns undefined if no server writes it in this version. */
+export function newerTypeOf(version: number, type: number): string | undefined {
+  if (isValkeyVersion(version)) return version >= newerVersionOfValkey ? newerTypesOfValkey[type] : undefined;
+  return version >= newerVersion ? newerTypes[type] : undefined;
 }
 
 /** Enough for the header of any container. */
@@ -127,6 +144,7 @@ export function moduleNameOf(bits: bigint, length: number): string {
 }
 
 export class ValueScanner {
+  readonly templates: TemplateScanner;
   readonly #input: ChunkedInput;
   readonly #pieceBytes: number;
   readonly #onPieces: (pieces: Iterable<ValuePiece>) => void;
@@ -139,11 +157,18 @@ export class ValueScanner {
     this.#input = input;
     this.#pieceBytes = Math.max(1, Math.min(pieceBytes, STRING_BYTES_MAX));
     this.#onPieces = onPieces;
+    this.templates = new TemplateScanner(input, {
+      text: () => this.text(),
+      onPiece: (piece) => onPieces([piece]),
+      pieceBytes: this.#pieceBytes,
+      pieceElements: PIECE_ELEMENTS,
+    });
   }
 
   /** Consumes a value of a known type. Returns why it was skipped, possibly after some of its pieces. */
   *value(version: number, type: number): Steps<ValueProblem | undefined> {
     const input = this.#input;
+    if (isTemplateType(type)) return (yield* this.templates.hash(type)) ? undefined : stringTooLarge;
     const layout = layoutOf(version, type);
     if (layout === undefined) return { reason: 'unsupported', detail: yield* this.#unsupported(type) };
     this.#problem = undefined;

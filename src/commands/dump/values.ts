@@ -2,7 +2,7 @@
  * Decodes an RDB type byte and its value into a string or the named values of a collection.
  *
  * Redis has several RDB types per data type, one for each in-memory encoding. The reader accepts all that
- * Redis 5 to 8.8 and Valkey write, except for data types that Dure lacks.
+ * Redis 5 to 8.12 and Valkey write, except for data types that Dure lacks.
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
@@ -14,8 +14,9 @@ import { KIND_STRING } from '../../rows/row.ts';
 import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { push } from '../lists/commands.ts';
 import { positionOfIndex } from '../lists/positions.ts';
+import { TYPES_WITH_INLINE_NAMES, templateHashStrings } from './hash-templates.ts';
 import { intsetValues, listpackValues, ziplistValues } from './listpack.ts';
-import { RdbError, type RdbReader, VERSION_VALKEY } from './rdb.ts';
+import { isValkeyVersion, OPCODE_NO_EVICTION, RdbError, type RdbReader, TYPE_SHARED_MAX } from './rdb.ts';
 import { StreamDecoder } from './streams.ts';
 
 /** A named value of a collection, as `Collection.set` takes it. A string is one element with the empty name. */
@@ -155,7 +156,9 @@ function streamReader(rdbType: number): Read {
   };
 }
 
-const hashOfValkey: Decoder = { kind: KIND_HASH, read: expiringFieldsOfValkey };
+const decodersOfValkey: ReadonlyMap<number, Decoder> = new Map([
+  [typeExpiringHashOfValkey, { kind: KIND_HASH, read: expiringFieldsOfValkey }],
+]);
 
 /** The decoder for each RDB type that Redis writes. */
 const decoders: ReadonlyMap<number, Decoder> = new Map(
@@ -188,6 +191,10 @@ const decoders: ReadonlyMap<number, Decoder> = new Map(
           return expiringListpack(reader);
         },
       ],
+      ...TYPES_WITH_INLINE_NAMES.map(
+        (rdbType) =>
+          [KIND_HASH, rdbType, (reader: RdbReader) => fields(templateHashStrings(reader, rdbType))] as const,
+      ),
       ...[15, typeStream, 21, 26, 27].map(
         (rdbType) => [KIND_STREAM, rdbType, streamReader(rdbType)] as const,
       ),
@@ -205,11 +212,10 @@ export class ValueDecoder {
    * @throws RdbError
    */
   decode(version: number, reader: RdbReader, isLast = true): DecodedValue {
-    const rdbType = reader.u8();
-    const decoder =
-      version === VERSION_VALKEY && rdbType === typeExpiringHashOfValkey
-        ? hashOfValkey
-        : decoders.get(rdbType);
+    let rdbType = reader.u8();
+    if (rdbType === OPCODE_NO_EVICTION) rdbType = reader.u8();
+    const isOfValkey = isValkeyVersion(version) && rdbType > TYPE_SHARED_MAX;
+    const decoder = (isOfValkey ? decodersOfValkey : decoders).get(rdbType);
     if (decoder === undefined) throw new RdbError('unknown RDB type');
     return { kind: decoder.kind, elements: decoder.read(reader, this.#state, isLast) };
   }

@@ -1,13 +1,8 @@
 /** Reads an RDB file from a stream of chunks, and turns the parser's errors into messages for the user. */
 
-import {
-  RdbFormatError,
-  RdbParser,
-  type RdbParserOptions,
-  RdbTruncatedError,
-} from '../../commands/dump/file-parser.ts';
+import { RdbParser, type RdbParserOptions, RdbTruncatedError } from '../../commands/dump/file-parser.ts';
 import type { RdbItem } from '../../commands/dump/items.ts';
-import { RdbError } from '../../commands/dump/rdb.ts';
+import { RdbError, RdbFormatError } from '../../commands/dump/rdb.ts';
 import { TransferError } from './errors.ts';
 
 /** The delimiter of a diskless synchronization, which `redis-cli --rdb -` leaves at the end of its output. */

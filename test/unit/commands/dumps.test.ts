@@ -102,7 +102,7 @@ describe('RESTORE', () => {
     }
     const writer = new RdbWriter(10);
     writer.raw(dump.subarray(0, -10));
-    assert.equal(client.askArgs(['restore', 'k', '0', writer.finish(15)]), wrong, 'a later version');
+    assert.equal(client.askArgs(['restore', 'k', '0', writer.finish(18)]), wrong, 'a later version');
     assert.equal(node.rows.size, 0);
   });
 

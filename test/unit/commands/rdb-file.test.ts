@@ -9,8 +9,9 @@ import { Prng } from '../../../src/base/prng.ts';
 import { RdbParser } from '../../../src/commands/dump/file-parser.ts';
 import type { RdbItem } from '../../../src/commands/dump/items.ts';
 import { ListpackWriter } from '../../../src/commands/dump/listpack.ts';
-import { Crc64, RdbError, RdbWriter } from '../../../src/commands/dump/rdb.ts';
+import { Crc64, RdbError, RdbReader, RdbWriter } from '../../../src/commands/dump/rdb.ts';
 import { piecesOfDump, splitValue } from '../../../src/commands/dump/split-value.ts';
+import { ValueDecoder } from '../../../src/commands/dump/values.ts';
 import { readRdb } from '../../../src/main/transfer/rdb-input.ts';
 import { assertMatchesDumps, parseRdb, piecesByKey } from '../../support/rdb-pieces.ts';
 import { seed } from '../../support/seed.ts';
@@ -271,6 +272,93 @@ describe('RdbParser', () => {
   });
 });
 
+describe('RDB versions 15 to 17 and 81', () => {
+  function listpack(...values: readonly string[]): string {
+    const pack = new ListpackWriter('short');
+    for (const value of values) pack.text(bytesOf(value));
+    return byteString(pack.take());
+  }
+
+  function fieldsOf(version: number, payload: Uint8Array): string[] {
+    const { elements } = new ValueDecoder().decode(version, new RdbReader(payload, 0));
+    return Array.from(elements, ({ name, value }) => `${name}=${byteString(value)}`);
+  }
+
+  function contentsOf(items: Iterable<RdbItem>): string[] {
+    return Array.from(items, (item) =>
+      item.type === 'key'
+        ? `${lineOf(item)} ${fieldsOf(item.version, item.payload)} ${item.isLast}`
+        : lineOf(item),
+    );
+  }
+
+  const versioned = (magic: string, ...parts: readonly Part[]): Uint8Array =>
+    joined(bytesOf(magic), ...parts, footer);
+  const templates = [242, 5, 2, 'a', 'bb', 242, 0, 1, 'other'];
+  const inline = [
+    joined(29, 0, listpack('a', 'bb'), listpack('9', '1', 'x')),
+    joined(29, 1, 2, 'a', 'bb', listpack('9', '1', 'x')),
+    joined(31, 0, listpack('a', 'bb'), 0xc0, 1, 'x'),
+    joined(31, 1, 2, 'a', 'bb', 0xc0, 1, 'x'),
+  ];
+
+  it('converts hashes with templates to plain ones, in pieces', () => {
+    for (const value of [joined(30, listpack('5', '1', 'x')), joined(32, 5, 0xc0, 1, 'x'), ...inline]) {
+      const file = versioned(
+        'REDIS0015',
+        ...templates,
+        252,
+        time(7),
+        value[0]!,
+        'h',
+        value.subarray(1),
+        0,
+        'k',
+        'v',
+      );
+      assert.deepEqual(contentsOf(parseRdb(file, () => 1)), ['0 h 7 a=1,bb=x true', '0 k 0 =v true']);
+      assert.deepEqual(contentsOf(parseRdb(file, () => 99, { pieceBytes: 1 })).slice(0, 2), [
+        '0 h 7 a=1 false',
+        '0 h 7 bb=x true',
+      ]);
+    }
+  });
+
+  it('reads them from dumps, also behind the mark of BLESS', () => {
+    for (const value of [...inline, joined(241, inline[0]!)]) {
+      assert.deepEqual(fieldsOf(17, value), ['a=1', 'bb=x']);
+      assert.deepEqual(contentsOf(piecesOfDump(0, 'h', 0, dumpOf(17, value))), ['0 h 0 a=1,bb=x true']);
+    }
+  });
+
+  it('rejects a hash that does not match its template', () => {
+    for (const [parts, message] of [
+      [[30, 'h', listpack('4', '1', 'x')], /unknown hash template/],
+      [[32, 'h', 4, '1', 'x'], /unknown hash template/],
+      [[30, 'h', listpack('5', '1')], /does not match/],
+      [[30, 'h', listpack('5', '1', 'x', 'y')], /does not match/],
+      [[31, 'h', 2, 1, 'a', 'x'], /invalid hash template/],
+      [[31, 'h', 0, listpack()], /empty hash template/],
+      [[242, 5, 1, 'a'], /duplicate hash template/],
+    ] as const)
+      assert.throws(() => parseRdb(versioned('REDIS0015', ...templates, ...parts)), message);
+    assert.throws(
+      () => fieldsOf(15, joined(29, 0, listpack('a', 'bb'), listpack('0', '1'))),
+      /does not match/,
+    );
+  });
+
+  it('keeps the expiry that precedes the mark of BLESS', () => {
+    assert.deepEqual(linesOf(versioned('REDIS0017', 252, time(7), 241, 0, 'k', 'v')), ['0 k 7']);
+  });
+
+  it("gives Valkey's own types their meaning in version 81", () => {
+    const file = versioned('VALKEY081', 22, 'h', 1, 'a', 'x', time(-1));
+    assert.deepEqual(contentsOf(parseRdb(file)), ['0 h 0 a=x true']);
+    assert.throws(() => fieldsOf(81, joined(23, listpack('a', 'x', '0'))), /unknown RDB type/);
+  });
+});
+
 describe('piecesOfDump', () => {
   const lines = (dump: Uint8Array): string[] => [...piecesOfDump(2, 'key', 7, dump)].map(lineOf);
 
@@ -282,7 +370,9 @@ describe('piecesOfDump', () => {
 
   it('reports a dump that it cannot read, where splitValue throws', () => {
     for (const [dump, detail] of [
-      [dumpOf(15, 0, 'v'), 'a dump of the unknown RDB version 15'],
+      [dumpOf(18, 0, 'v'), 'a dump of the unknown RDB version 18'],
+      [dumpOf(17, 34, 'v'), 'a set whose members expire'],
+      [dumpOf(81, 23, 'v'), 'a path hash'],
       [dumpOf(9, 0, 'v').with(2, 0), 'a dump with a wrong checksum'],
       [dumpOf(9, 1, 2, 'v'), 'a malformed dump (truncated)'],
       [dumpOf(80, 24, time(1), 0), 'a value of the unknown RDB type 24'],
@@ -323,10 +413,20 @@ describe('readRdb', () => {
       [joined(redis72, commands), `my.rdb is an append-only file: the commands from offset ${end} on`],
       [joined(redis72, redis72), `my.rdb has unexpected data after its end at offset ${end}`],
       [
-        bytesOf('REDIS0015'),
-        'cannot read my.rdb: it has RDB version 15, and this release reads up to version 14',
+        bytesOf('REDIS0018'),
+        'cannot read my.rdb: it has RDB version 18, and this release reads up to version 17',
       ],
-      [bytesOf('VALKEY081'), 'cannot read my.rdb: it has RDB version 81'],
+      [bytesOf('VALKEY082'), 'cannot read my.rdb: it has RDB version 82'],
+      [
+        joined(bytesOf('REDIS0017'), 254, 3, 33, 'seen'),
+        'cannot read my.rdb: key "seen" of database 3 is a Roaring bitmap, which',
+      ],
+      [
+        joined(bytesOf('VALKEY081'), 23, 'tree'),
+        'cannot read my.rdb: key "tree" of database 0 is a path hash, which',
+      ],
+      [joined(bytesOf('VALKEY081'), 242), 'cannot read my.rdb: it has write commands between its keys'],
+      [fileOf(33, 'k'), 'my.rdb is damaged at or before offset 10 (unknown type or opcode 33)'],
     ] as const) {
       await assert.rejects(read(file), (error: Error) => {
         assert.deepEqual([error.name, error.message.slice(0, start.length)], ['TransferError', start]);
