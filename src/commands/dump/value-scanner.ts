@@ -20,8 +20,13 @@ export const PIECE_ELEMENTS = 2000;
 const oversize = 3;
 /** Longer strings are skipped without being buffered. */
 export const STRING_BYTES_MAX: number = 64 * 1024 * 1024;
-/** Limits what cannot be cut: one item, or the consumer groups of a stream. */
+/** Limits what cannot be cut: one item. */
 const pieceBytesMax = STRING_BYTES_MAX + 1024 * 1024;
+/**
+ * Limits the last piece of a stream, which has its consumer groups whole: a group lists all its pending entries
+ * before their consumers. An entry takes about 41 bytes here, and several times as much in a node's heap.
+ */
+const groupsBytesMax = 2 * 1024 * 1024 * 1024;
 
 /** Why a value is skipped. */
 export type ValueProblem = Pick<UnsupportedKey, 'reason' | 'detail'>;
@@ -32,7 +37,7 @@ const stringTooLarge: ValueProblem = {
 };
 const pieceTooLarge: ValueProblem = {
   reason: 'too-large',
-  detail: 'an element or consumer groups of more than 64 MiB',
+  detail: 'an element of more than 64 MiB, or consumer groups of more than 2 GiB',
 };
 
 /** A string that holds many values, and has their number in its header. */
@@ -150,6 +155,7 @@ export class ValueScanner {
   readonly #onPieces: (pieces: Iterable<ValuePiece>) => void;
   /** The offset at which the current piece starts, less the bytes that decompression would add to it. */
   #origin = 0;
+  #sizeMax = pieceBytesMax;
   #problem: ValueProblem | undefined;
 
   /** @param onPieces may keep the pieces. Iterating over them may throw `RdbError` */
@@ -249,6 +255,7 @@ export class ValueScanner {
 
   #startPiece(): void {
     this.#origin = this.#input.offset;
+    this.#sizeMax = pieceBytesMax;
     if (this.#problem === undefined) this.#input.record();
   }
 
@@ -259,7 +266,7 @@ export class ValueScanner {
 
   /** Stops recording if the piece cannot take `count` more bytes. */
   #limit(count: number): void {
-    if (this.#size + count > pieceBytesMax) this.#skipRest(pieceTooLarge);
+    if (this.#size + count > this.#sizeMax) this.#skipRest(pieceTooLarge);
   }
 
   /** Consumes a field. Returns the number of values in it if it is a container, and otherwise 0. */
@@ -325,6 +332,7 @@ export class ValueScanner {
   /** Consumes what follows the entries of a stream; `streams.ts` decodes it. */
   *#streamMetadata(type: number): Steps {
     const input = this.#input;
+    this.#sizeMax = groupsBytesMax;
     yield* input.skipLengths(type >= type70 ? 8 : 3);
     for (let groups = yield* input.readLength(); groups > 0; groups--) {
       yield* this.#string();

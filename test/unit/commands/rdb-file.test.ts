@@ -206,6 +206,15 @@ describe('RdbParser', () => {
     assert.equal(items[0]!.type === 'key' && items[0]!.isLast, false);
   });
 
+  it('keeps consumer groups of more than 64 MiB', () => {
+    const parser = new RdbParser({ verifyChecksum: false });
+    const consumer = joined(length(2 ** 20), new Uint8Array(2 ** 20), time(1), 0);
+    parser.push(joined(header, 15, 'stream', 0, 0, 0, 0, 1, 'group', 0, 0, 0, length(66)));
+    const items = Array.from({ length: 66 }, () => parser.push(consumer)).flat();
+    assert.deepEqual(items.map(lineOf), ['0 stream 0']);
+    assert.ok(items[0]!.type === 'key' && items[0]!.payload.length > 66 * consumer.length);
+  });
+
   it('takes linear time for a long string in small chunks', () => {
     const cpuMs = (bytes: number): number => {
       const file = fileOf(0, 'key', length(bytes), new Uint8Array(bytes));
