@@ -79,7 +79,10 @@ async function readAtomically(
     ['INFO', 'replication'],
     ['EXEC'],
   ]);
-  const replies = await master.session.attempt(database, requests);
+  master.transactions.sent += groups.length;
+  const replies = await master.session
+    .attempt(database, requests)
+    .finally(() => (master.transactions.answered += groups.length));
   if (replies.some((reply) => reply instanceof ErrorReply)) {
     // If EXEC itself was refused, the connection may still be in the transaction.
     master.session.release(database);

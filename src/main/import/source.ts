@@ -21,6 +21,8 @@ export interface Master {
   readonly slots: Uint8Array | undefined;
   /** PEXPIRETIME, which Redis 7.0 added. */
   readonly hasExpireTime: boolean;
+  /** Counts the transactions in which this tool reads keys together with INFO. */
+  readonly transactions: { sent: number; answered: number };
 }
 
 export interface KeyCount {
@@ -42,6 +44,20 @@ export function infoField(info: string, name: string): string | undefined {
 async function infoOf(session: Session, ...section: string[]): Promise<string> {
   const [reply] = await session.attempt(0, [['INFO', ...section]]);
   return reply instanceof ErrorReply ? '' : textOf(reply);
+}
+
+/**
+ * Returns INFO, and how many of the changes that it counts are transactions of this tool. Before 6.2, Redis counts
+ * one that contains INFO as a change.
+ */
+async function changesOf({ session, transactions }: Master): Promise<{ info: string; own: number }> {
+  for (;;) {
+    const own = transactions.answered;
+    const info = await infoOf(session);
+    if (!/^redis_version:(5|6\.0)\./m.test(info)) return { info, own: 0 };
+    // Otherwise a transaction was in flight, and INFO may or may not have counted it.
+    if (transactions.sent === own) return { info, own };
+  }
 }
 
 export async function keyCountsOf({ session, slots }: Master): Promise<Map<number, KeyCount>> {
@@ -153,14 +169,16 @@ export class Source implements Side {
    * at a replica, and if hash fields have expired.
    */
   async watchWrites(): Promise<() => Promise<boolean>> {
-    const read = (): Promise<string[]> => Promise.all(this.masters.map(({ session }) => infoOf(session)));
-    const before = await read();
-    const unsaved = 'rdb_changes_since_last_save';
+    const read = () => Promise.all(this.masters.map(changesOf));
+    const first = await read();
+    const unsavedOf = (info: string): number => Number(infoField(info, 'rdb_changes_since_last_save') ?? 0);
     return async () =>
-      (await read()).some((info, at) => {
-        const hasChanged = (name: string): boolean => infoField(info, name) !== infoField(before[at]!, name);
+      (await read()).some(({ info, own }, at) => {
+        const before = first[at]!;
+        const hasChanged = (name: string): boolean => infoField(info, name) !== infoField(before.info, name);
         if (infoField(info, 'role') === 'slave' || hasChanged('expired_(?:subkeys|fields)')) return false;
-        return hasChanged(unsaved) && infoField(info, unsaved) !== '0';
+        const unsaved = unsavedOf(info) - (own - before.own);
+        return unsaved > 0 && unsaved !== unsavedOf(before.info);
       });
   }
 
@@ -202,7 +220,7 @@ async function connect(endpoint: Endpoint): Promise<Master> {
   // Without a key, so that the reply does not depend on the slots.
   const [reply] = await session.attempt(0, [['PEXPIRETIME']]);
   const hasExpireTime = reply instanceof ErrorReply && /wrong number of arguments/.test(reply.text);
-  return { name, endpoint, session, slots: undefined, hasExpireTime };
+  return { name, endpoint, session, slots: undefined, hasExpireTime, transactions: { sent: 0, answered: 0 } };
 }
 
 async function refuseOtherServers({ name, session }: Master, info: string): Promise<void> {
