@@ -347,7 +347,7 @@ ${three}  - {id: n3, respPort: 6371, peerPort: 7374, httpPort: 8374}
 policy: {r: 5, w: 2}
 policies: [{prefix: x, policy: PA/EL}, {prefix: x, policy: PC/EC}]
 storage: {evictionPolicy: lru, memoryBytesMax: 1MiB}
-limits: {silenceMaxMs: 210, outputBytesSoft: 64MiB, horizonMarginMs: 1s, horizonAlarmMs: 5m}
+limits: {silenceMaxMs: 210, outputBytesSoft: 256MiB, horizonMarginMs: 1s, horizonAlarmMs: 5m}
 `),
     });
     const expected = [
