@@ -86,19 +86,23 @@ const testFiles = (names: readonly string[]): string[] =>
 
 /** In-process tests that take long and that few changes can break. Only `npm test all` runs them. */
 const slowUnitTests = testFiles([
+  'property/backups',
   'property/http',
   'property/large-collections',
   'property/pages',
   'property/strict-model',
+  'sim/backups',
   'sim/caches',
   'sim/ordinary-plans',
   'sim/scenarios',
   'sim/simulation',
   'sim/targeted-search',
+  'unit/commands/load',
   'unit/deploy/helm',
   'unit/deploy/install',
   'unit/engine/memory',
   'unit/engine/model',
+  'unit/node/large-values',
   'unit/node/merge-rules',
   'unit/resp/fuzz',
   'unit/scripts/membership-table',
