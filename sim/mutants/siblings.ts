@@ -88,7 +88,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        original: 'if (this.#seen !== undefined && plan.selfIsReplica) {',
+        original: 'if (this.#isLocalFirst && plan.selfIsReplica) {',
         mutated: 'if (false) {',
       },
       // A sibling that is sent early is no evidence of what the sender's disk holds.

@@ -164,8 +164,9 @@ export class StorageSnapshots {
     return this.#open.size;
   }
 
+  /** True unless a snapshot of this run is open or being removed. */
   get isIdle(): boolean {
-    return this.#open.size === 0 && this.#cleanupFrom === undefined;
+    return this.#open.size === 0 && (this.#closedCount === 0 || this.#cleanupFrom === undefined);
   }
 
   /**

@@ -225,11 +225,27 @@ describe('the package', {
     }
   });
 
+  const installAdvice = (name: string): string =>
+    `run "npm install ${name}@${manifest.peerDependencies[name]![1]}" where Dure is installed`;
+
   test('without the client of Kubernetes it says how to get it', async () => {
     const words = ['autoscale', '--kubernetes', 'shop', '--through', '127.0.0.1:1'];
     const { code, stderr } = await run([process.execPath, join(installed, manifest.bin.dure!), ...words]);
     assert.equal(code, 1);
-    const wanted = Object.entries(manifest.peerDependencies).map(([name, range]) => `${name}@${range[1]}`);
-    assert.ok(stderr.includes(`run "npm install ${wanted}" where Dure is installed`), stderr);
+    assert.ok(stderr.includes(installAdvice('@kubernetes/client-node')), stderr);
+  });
+
+  test('without the S3 client it says how to get it', async () => {
+    const words = ['backup', 'list', 's3://bucket/prefix', '--s3-endpoint', 'http://127.0.0.1:1'];
+    const env = {
+      AWS_ACCESS_KEY_ID: 'id',
+      AWS_SECRET_ACCESS_KEY: 'secret',
+      AWS_EC2_METADATA_DISABLED: 'true',
+    };
+    const { code, stderr } = await run([process.execPath, join(installed, manifest.bin.dure!), ...words], {
+      env,
+    });
+    assert.equal(code, 1);
+    assert.ok(stderr.includes(installAdvice('@aws-sdk/client-s3')), stderr);
   });
 });
