@@ -22,9 +22,9 @@ const { NODE_OPTIONS: given = '' } = process.env;
 const isChosen = [given, ...process.execArgv].some((flags) => /max.semi.space.size/.test(flags));
 // Child processes inherit the flag through the environment.
 if (!isChosen) process.env.NODE_OPTIONS = `${given} ${young}`.trim();
-/** `dure start` re-executes itself to apply the flag, unless that would lose an IPC channel to its parent. */
-const beginsAgain =
-  !isChosen && process.argv[2] === 'start' && process.channel === undefined && process.platform !== 'win32';
+const movesData = ['start', 'backup', 'restore', 'import', 'export'].includes(process.argv[2]);
+/** These commands re-execute themselves to apply the flag, unless that would lose an IPC channel to the parent. */
+const beginsAgain = !isChosen && movesData && process.channel === undefined && process.platform !== 'win32';
 
 if (!existsSync(cli)) {
   process.stderr.write(

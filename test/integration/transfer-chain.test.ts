@@ -1,6 +1,6 @@
 /**
  * Redis → import → backup → restore into a cluster of another size → export → Redis must keep every value.
- * `DURE_TEST_ELEMENTS` sets the size of the large hash and sorted set, 1,000,000 by default.
+ * `DURE_TEST_ELEMENTS` sets the size of the large hash and sorted set, 100,000 by default.
  */
 
 import assert from 'node:assert/strict';
