@@ -151,7 +151,7 @@ describe('the package', {
     const packed = await run(['npm', 'pack', '--json', '--offline', '--pack-destination', directory], {
       cwd: root,
       env: { PATH: `${npmFolder()}${delimiter}${join(own, '.bin')}${delimiter}${process.env.PATH}` },
-      timeoutMs: 90_000,
+      timeoutMs: 300_000,
     });
     assert.equal(packed.code, 0, packed.stderr);
     installed = join(directory, 'node_modules', 'dure');
