@@ -18,6 +18,7 @@ import type { NodeId, TransportHandler } from '../src/ports/transport.ts';
 import type { Topology } from '../src/topology/topology.ts';
 import { type ClockFaults, SimClock } from './clock.ts';
 import { type DiskProfile, type DiskSnapshot, SimDisk, type SimStorage } from './disk.ts';
+import { hintBytesOf } from './history.ts';
 import { type NetworkProfile, SimNetwork } from './network.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
@@ -90,6 +91,8 @@ export class Machine {
   busyUntil = 0;
   /** When the process began waiting for storage to complete a write batch. */
   writingSince: Micros | undefined = undefined;
+  /** The most bytes of hints in one write batch, of any of its processes. */
+  hintBatchBytesMax = 0;
 
   constructor(index: number, id: NodeId, clock: SimClock, disk: SimDisk) {
     this.index = index;
@@ -205,7 +208,8 @@ export class Cluster {
     const storage = this.#read(machine, () => machine.disk.open({ complete, log }));
     if (storage === undefined) return;
     machine.writingSince = undefined;
-    storage.onWrite = () => {
+    storage.onWrite = (batch) => {
+      machine.hintBatchBytesMax = Math.max(machine.hintBatchBytesMax, hintBytesOf(batch));
       machine.writingSince ??= this.#schedule.now;
     };
     storage.onDone = (entries, failed) => {

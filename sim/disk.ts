@@ -240,7 +240,7 @@ export class SimDisk {
 
 export class SimStorage extends EngineStorage {
   /** Called when a batch is submitted. */
-  onWrite: (() => void) | undefined;
+  onWrite: ((batch: readonly StorageWrite[]) => void) | undefined;
   /** Called at each completion, for the trace. */
   onDone: ((entries: number, failed: boolean) => void) | undefined;
   /** Incomplete batches in submission order. Failed batches stay, because they may be partly stored. */
@@ -268,7 +268,7 @@ export class SimStorage extends EngineStorage {
     durability: Durability,
     done: (error?: CodedError) => void,
   ): void {
-    this.onWrite?.();
+    this.onWrite?.(batch);
     this.batches.add(batch);
     if (durability === 'interval' && this.#disk !== undefined) this.#disk.mayHaveUnsyncedWrites = true;
     super.write(batch, durability, (error) => {

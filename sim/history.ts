@@ -9,6 +9,7 @@
 import { type ByteString, byteString, bytesOf } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import type { Sibling, WriteEvent } from '../src/causality/version-set.ts';
+import type { StorageWrite } from '../src/ports/storage.ts';
 import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../src/replica/consensus-log.ts';
 import { META_PREFIX, type RowKey, rowKeyUserKey } from '../src/rows/key.ts';
 import {
@@ -156,6 +157,15 @@ export function idOf(bytes: Uint8Array, start: number): number {
 export const FLUSH_MARK_KEY: ByteString = `${META_PREFIX}floor`;
 export const FLUSH_MARKS_KEY: ByteString = `${META_PREFIX}flushes`;
 export const HINT_PREFIX: ByteString = `${META_PREFIX}hint`;
+
+/** Returns the size of the hints among some entries: for one member, or for all. */
+export function hintBytesOf(entries: readonly StorageWrite[], target?: string): number {
+  const prefix = target === undefined ? HINT_PREFIX : `${HINT_PREFIX}${target}\0`;
+  let bytes = 0;
+  for (const { key, value } of entries)
+    if (value !== undefined && key.startsWith(prefix)) bytes += key.length + value.length;
+  return bytes;
+}
 
 /** Observes every write to every disk. Each sibling of a row is treated as a row of its own. */
 export class Witness {

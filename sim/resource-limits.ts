@@ -7,6 +7,7 @@
 
 import { COMPARISONS_MAX } from '../src/node/recovery/rebuild.ts';
 import type { Machine } from './cluster.ts';
+import { hintBytesOf } from './history.ts';
 import type { Plan } from './plan.ts';
 
 /** Returns a message for each resource of the node that currently exceeds its limit. */
@@ -26,11 +27,15 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   // of each partition that it compares.
   const inFlightMax = (inFlightFactor + 4) * plan.requestsMax + COMPARISONS_MAX;
   check('requests and unsettled writes in flight', requestsInFlight + writesUnsettled, inFlightMax);
+  // The rest of a transaction may exceed the quota, by no more than the hints of its write batch.
+  const hintBytesMax = plan.upkeep.hintBytesMax + machine.hintBatchBytesMax;
   // `status` is expensive, so call it only if the total of all hints exceeds the limit for one member.
-  if (hintBytes <= plan.upkeep.hintBytesMax) return over;
-  const { hints } = node.status();
-  for (const { target, bytes } of hints?.targets ?? []) {
-    check(`hints for ${target}`, bytes, plan.upkeep.hintBytesMax);
+  if (hintBytes <= hintBytesMax) return over;
+  for (const { target, bytes } of node.status().hints?.targets ?? []) {
+    if (bytes <= hintBytesMax) continue;
+    // The count includes the open write batch, whose size is not known yet.
+    const stored = [...machine.disk.entries()].map(([key, value]) => ({ key, value }));
+    check(`bytes of hints for ${target}`, hintBytesOf(stored, target), hintBytesMax);
   }
   return over;
 }

@@ -20,7 +20,7 @@ export interface BatchHolder {
   /** Returns the write batch that storage has not acknowledged yet, if any. */
   inFlightBatch(): WriteBatch | undefined;
   /** Returns the reason why writes are currently rejected, if any. */
-  rejection(): CodedError | undefined;
+  rejection(slot: number | undefined): CodedError | undefined;
   waitFor(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void;
   wake(): void;
 }
@@ -70,15 +70,17 @@ export class MetadataStore {
   /**
    * Adds a change to the open write batch; an undefined `value` deletes the record. Notifies `waiter` once it
    * is durable.
+   * @param slot the slot of a hinted row, so that backpressure treats the rows of a transaction alike
    * @returns the error if the change is rejected, in which case `waiter` is not called
    */
   put(
     key: ByteString,
     value: Uint8Array | undefined,
     waiter: StoredWaiter | undefined,
+    slot?: number,
   ): CodedError | undefined {
     const holder = this.#holder;
-    const rejection = holder.rejection();
+    const rejection = holder.rejection(slot);
     if (rejection !== undefined) return rejection;
     const writeBatch = holder.writeBatch();
     writeBatch.metadata ??= new Map();

@@ -40,6 +40,7 @@ import { FlushMarks } from './flush-marks.ts';
 import { Horizons } from './horizons.ts';
 import { MetadataStore } from './metadata-store.ts';
 import type { MergeSource, ReadWaiter, ReplicaOptions } from './replica-options.ts';
+import { SlotAdmission } from './slot-admission.ts';
 import { SlotMarks } from './slot-marks.ts';
 import { StorageSnapshots } from './storage-snapshot.ts';
 import { damagedStored, peekHeader, peekSize, peekStored } from './stored-bytes.ts';
@@ -93,6 +94,7 @@ export class Replica {
   /** Rows rejected by backpressure since startup. */
   rowsRejectedFull = 0;
   readonly #marks: SlotMarks = new SlotMarks();
+  readonly #admission: SlotAdmission = new SlotAdmission();
   /** The tombstone fence and horizon of each partition. */
   readonly horizons: Horizons;
   /** Metadata records that are read back before they are durable, such as hints. */
@@ -105,7 +107,7 @@ export class Replica {
       storage: options.storage,
       writeBatch: () => this.#writeBatch,
       inFlightBatch: () => this.#inFlightBatch,
-      rejection: () => this.#failure ?? (this.#isFull ? fullError() : undefined),
+      rejection: (slot) => this.#failure ?? (this.#admits(slot) ? undefined : fullError()),
       waitFor: (writeBatch, waiter) => this.#await(writeBatch, waiter),
       wake: options.wake,
     });
@@ -318,12 +320,13 @@ export class Replica {
       else this.#await(this.#batchOfFlush(), waiter);
       return;
     }
-    if (this.#isFull) {
+    const slot = rowKeySlot(rowKey);
+    if (!this.#admits(slot)) {
       this.rowsRejectedFull++;
       waiter?.stored(fullError());
       return;
     }
-    const isAboveMark = this.#marks.raise(rowKeySlot(rowKey), row);
+    const isAboveMark = this.#marks.raise(slot, row);
     // A last-write-wins row above its slot's mark supersedes anything stored, including siblings.
     if (isAboveMark && !isSiblingsRow(row)) {
       if (this.#options.types?.isLate(row))
@@ -602,6 +605,11 @@ export class Replica {
     return isBatchFull(this.#writeBatch, this.#inFlightBatch);
   }
 
+  /** Applies backpressure to a change. @param slot its slot, if it may belong to a transaction */
+  #admits(slot: number | undefined): boolean {
+    return slot === undefined ? !this.#isFull : this.#admission.admits(slot, !this.#isFull);
+  }
+
   #await(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void {
     if (waiter !== undefined) writeBatch.waiters.push(waiter);
   }
@@ -676,6 +684,7 @@ export class Replica {
    * each iteration.
    */
   commit(): void {
+    this.#admission.endIteration();
     const writeBatch = this.#writeBatch;
     if (this.#inFlightBatch !== undefined || isBatchEmpty(writeBatch) || this.snapshots.holds.size > 0)
       return;

@@ -130,6 +130,7 @@ test('rows, bytes and full hints of each target are exact at any time', () => {
           const { accepted, isLoading } = house.book;
           const id = targets[one.target]!;
           house.book.accept(id, rowKey, encodeRow(rowKey, body, stamp), { stored: () => {} });
+          house.book.endIteration();
           // While the book is read back it takes hints in without knowing of all there are.
           if (!isLoading && house.book.accepted > accepted) {
             assert.ok(house.book.target(id)!.bytes <= bytesMax, 'within the bound');

@@ -201,6 +201,7 @@ export class HintHandler implements FamilyHandler {
 
   endIteration(): void {
     if (this.#pumpScheduled) this.#pump(this.#context.now());
+    this.#registry.endIteration();
   }
 
   #pump(now: number): void {

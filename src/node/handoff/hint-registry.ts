@@ -35,7 +35,7 @@ export interface HintRegistryOptions {
   readonly storage: Storage;
   readonly store: HintStore;
   readonly log: Log;
-  /** Quota per target, in bytes of keys and values. */
+  /** Quota per target, in bytes of keys and values. The rest of a transaction may exceed it (`SlotAdmission`). */
   readonly bytesMax: number;
   /** How far the hint watermark stays behind the clock, in milliseconds. */
   readonly marginMs: number;
@@ -276,12 +276,14 @@ export class HintRegistry {
       return;
     }
     const before = old === undefined ? 0 : key.length + old.length;
-    if (target.bytes - before + key.length + merged.length > this.#options.bytesMax) {
+    const hasRoom = target.bytes - before + key.length + merged.length <= this.#options.bytesMax;
+    const slot = rowKeySlot(rowKey);
+    if (!target.admission.admits(slot, hasRoom)) {
       this.rejected++;
       waiter.stored(new CodedError('overloaded', 'fail', `the hint quota for ${id} is full`));
       return;
     }
-    const rejection = this.#store.metadata.put(key, merged, waiter);
+    const rejection = this.#store.metadata.put(key, merged, waiter, slot);
     if (rejection !== undefined) {
       waiter.stored(rejection);
       return;
@@ -289,6 +291,10 @@ export class HintRegistry {
     this.accepted++;
     this.#changed(target, key, old, merged);
     target.onChanged?.(rowKey);
+  }
+
+  endIteration(): void {
+    for (const { admission } of this.#targets.values()) admission.endIteration();
   }
 
   /**

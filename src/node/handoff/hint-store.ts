@@ -17,6 +17,7 @@ export interface HintStore {
       key: ByteString,
       value: Uint8Array | undefined,
       waiter: HintWaiter | undefined,
+      slot?: number,
     ): CodedError | undefined;
     whenDurable(key: ByteString, waiter: HintWaiter): void;
     onLost: ((lost: ReadonlyMap<ByteString, Uint8Array | undefined>) => void) | undefined;

@@ -1,6 +1,7 @@
 /** Per-target hint accounting: size, age and damaged hints. */
 
 import type { NodeId } from '../../ports/transport.ts';
+import { SlotAdmission } from '../../replica/slot-admission.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { OldestTime } from './oldest-time.ts';
 
@@ -27,6 +28,8 @@ export class HintTarget {
   /** Number of hints, and the size of their keys and values. */
   rows = 0;
   bytes = 0;
+  /** Applies the quota to hinted rows. */
+  readonly admission: SlotAdmission = new SlotAdmission();
   /** Timestamp times of the hinted rows, and of the first missed write of each reference hint. */
   readonly full: OldestTime = new OldestTime();
   readonly references: OldestTime = new OldestTime();

@@ -32,7 +32,7 @@ export type { Link } from './link.ts';
 
 /** A frame larger than this is sent before the iteration ends. */
 const frameBytesFull = 1024 * 1024;
-/** The same limit within `inOneFrame`. It leaves room for the largest row below the maximum frame size. */
+/** The same limit within a transaction. It leaves room for the largest row below the maximum frame size. */
 const atomicFrameBytesFull = 48 * 1024 * 1024;
 
 export interface LinkEvents {
@@ -67,7 +67,6 @@ export class Links implements Liveness, MembershipActions {
   readonly #majority: ClockMajority;
   readonly #offset: TimestampOffset;
   #dirty: Link[] = [];
-  #isInOneFrame = false;
   #pingSequence = 0;
   /** The highest frame number sent to any removed member in this run. */
   #frameSequenceDropped = 0;
@@ -227,15 +226,17 @@ export class Links implements Liveness, MembershipActions {
   /**
    * Returns the writer for the next message to a member, or undefined if its connection is down. The message
    * is sent at the end of the iteration and may still be lost.
+   * @param staysWithPrevious put the message in the frame of the previous one, so that the peer receives both in
+   *   one iteration, or neither
    */
-  writerTo(id: NodeId): ByteWriter | undefined {
+  writerTo(id: NodeId, staysWithPrevious = false): ByteWriter | undefined {
     const link = this.#links.get(id);
-    return link === undefined ? undefined : this.writer(link);
+    return link === undefined ? undefined : this.writer(link, staysWithPrevious);
   }
 
-  writer(link: Link): ByteWriter | undefined {
+  writer(link: Link, staysWithPrevious = false): ByteWriter | undefined {
     link.awaitsReply = true;
-    return this.#writer(link);
+    return this.#writer(link, false, staysWithPrevious);
   }
 
   /** Like `writer`, for a message that is not urgent. It is sent with the next urgent message or tick. */
@@ -244,7 +245,7 @@ export class Links implements Liveness, MembershipActions {
   }
 
   /** Like `writer`, for messages that need no reply or have their own timeout. */
-  #writer(link: Link, isDeferred = false): ByteWriter | undefined {
+  #writer(link: Link, isDeferred = false, staysWithPrevious = false): ByteWriter | undefined {
     if (!link.up) return undefined;
     const writer = link.writer;
     const isNew = writer.length === 0;
@@ -252,7 +253,7 @@ export class Links implements Liveness, MembershipActions {
     if (!isDeferred && (isNew || link.isDeferred)) this.#scheduleSend(link);
     if (isNew) {
       openFrame(writer, link.version);
-    } else if (writer.length > (this.#isInOneFrame ? atomicFrameBytesFull : frameBytesFull)) {
+    } else if (writer.length > (staysWithPrevious ? atomicFrameBytesFull : frameBytesFull)) {
       this.#send(link);
       // A full send queue resets the connection, possibly synchronously.
       if (!link.up) return undefined;
@@ -267,21 +268,6 @@ export class Links implements Liveness, MembershipActions {
     link.isDeferred = false;
     this.#dirty.push(link);
     this.#wake();
-  }
-
-  /**
-   * Puts all messages that `write` produces for a peer into one frame, so that the peer receives all of them
-   * in one iteration, or none.
-   */
-  inOneFrame(write: () => void): void {
-    // Send full frames first, to make room.
-    for (const link of this.#dirty) if (link.writer.length > frameBytesFull) this.#send(link);
-    this.#isInOneFrame = true;
-    try {
-      write();
-    } finally {
-      this.#isInOneFrame = false;
-    }
   }
 
   /** Sends the frames of this iteration. */

@@ -275,6 +275,20 @@ describe('a storage that refuses or fails', () => {
     assert.ok(taken >= 64 && taken <= 66, `${taken} rows of 1 MiB were taken`);
     assert.equal(read().error?.code, 'overloaded', 'a read that must wait is refused too');
   });
+
+  test('backpressure admits the rows of a transaction together, or rejects them together', () => {
+    const { replica, merge } = handler();
+    const transaction = (time: number): string[] =>
+      ['{tag}1', '{tag}2'].map(rowKeyOf).map((key) => merge(row(time, 'value', key), key).state);
+    merge(row(1));
+    replica.commit();
+    // With the batch in flight, exactly as many waiters as are allowed.
+    const waiter = { stored: () => {} };
+    for (let at = 1; at < 200_000; at++) replica.writeMetadata('\xffkey', undefined, waiter);
+    assert.deepEqual(transaction(2), ['waiting', 'waiting']);
+    replica.commit();
+    assert.deepEqual(transaction(3), ['overloaded', 'overloaded']);
+  });
 });
 
 describe('the floor', () => {

@@ -270,33 +270,33 @@ export class QuorumPath implements CommitPath {
     // would hold half of a transaction.
     const isLocalFirst =
       states.length > 1 && states.some((state) => isCollectionWrite(state) || state.seen !== undefined);
-    context.links.inOneFrame(() => {
-      for (let at = 0; at < states.length; at++) {
-        const state = states[at]!;
-        const { body = BODY_TOMBSTONE, collection } = state.written!;
-        if (newRows !== undefined) this.#writeAccepted(state, newRows[at]!, by!, onKeyDone);
-        else if (collection !== undefined) this.#writeCollection(state, collection, onKeyDone);
-        else {
-          const { rowKey, policy, seen } = state;
-          const request = {
-            rowKey,
-            body,
-            plan: this.#plan,
-            policy,
-            deadline: this.#deadline,
-            seen,
-            isLocalFirst,
-          };
-          new QuorumWrite(context, request, (error, progress) => onKeyDone(state, { error, progress })).start(
-            true,
-          );
-        }
+    for (let at = 0; at < states.length; at++) {
+      const state = states[at]!;
+      const { body = BODY_TOMBSTONE, collection } = state.written!;
+      const staysWithPrevious = at > 0;
+      if (newRows !== undefined) this.#writeAccepted(state, newRows[at]!, by!, staysWithPrevious, onKeyDone);
+      else if (collection !== undefined)
+        this.#writeCollection(state, collection, staysWithPrevious, onKeyDone);
+      else {
+        const { rowKey, policy, seen } = state;
+        const [plan, deadline] = [this.#plan, this.#deadline];
+        new QuorumWrite(
+          context,
+          { rowKey, body, plan, policy, deadline, seen, isLocalFirst, staysWithPrevious },
+          (error, progress) => onKeyDone(state, { error, progress }),
+        ).start(true);
       }
-    });
+    }
   }
 
   /** Writes a row that one replica has accepted to this node and the remaining replicas. */
-  #writeAccepted(state: KeyState, { row, over }: NewRow, by: NodeId, onKeyDone: KeyDone): void {
+  #writeAccepted(
+    state: KeyState,
+    { row, over }: NewRow,
+    by: NodeId,
+    staysWithPrevious: boolean,
+    onKeyDone: KeyDone,
+  ): void {
     const context = this.#context;
     const { rowKey, policy } = state;
     const missed = isCollectionWrite(state)
@@ -306,7 +306,7 @@ export class QuorumPath implements CommitPath {
     const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
     new QuorumWrite(
       context,
-      { rowKey, body, plan, policy, deadline, seen: undefined, over, accepted },
+      { rowKey, body, plan, policy, deadline, seen: undefined, over, accepted, staysWithPrevious },
       (error, progress) => {
         if (error !== undefined) missed?.();
         onKeyDone(state, { error, progress });
@@ -315,7 +315,7 @@ export class QuorumPath implements CommitPath {
   }
 
   /** Writes the changed rows of a collection individually, each to this node first. */
-  #writeCollection(state: KeyState, collection: Collection, onKeyDone: KeyDone): void {
+  #writeCollection(state: KeyState, collection: Collection, followsKey: boolean, onKeyDone: KeyDone): void {
     const context = this.#context;
     const { rowKey, policy } = state;
     let changed: ChangedRows;
@@ -332,16 +332,19 @@ export class QuorumPath implements CommitPath {
     const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
     const seen = contextOf(state.versions);
     const outcomes: KeyWriteResult[] = [];
+    let staysWithPrevious = followsKey;
     for (const [changedKey, row] of rows) {
+      const over = bases.get(changedKey);
       new QuorumWrite(
         context,
-        { rowKey: changedKey, body, plan, policy, deadline, seen, row, over: bases.get(changedKey) },
+        { rowKey: changedKey, body, plan, policy, deadline, seen, row, over, staysWithPrevious },
         (error, progress) => {
           if (error !== undefined) context.collections.evict(rowKey);
           outcomes.push({ error, progress });
           if (outcomes.length === rows.size) onKeyDone(state, combineOutcomes(outcomes));
         },
       ).start(true);
+      staysWithPrevious = true;
     }
   }
 }

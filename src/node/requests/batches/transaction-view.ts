@@ -9,7 +9,8 @@
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { type CausalContext, contextOf } from '../../../causality/version-set.ts';
-import { isLinearizablePolicy, type Policy } from '../../../coordinator/policy.ts';
+import { reachableNodes, reachableOthers } from '../../../coordinator/plan.ts';
+import { isLinearizablePolicy, type Policy, quorumOf } from '../../../coordinator/policy.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { encodeContext } from '../../../rows/causal-context.ts';
 import { Collection, type WriterMark } from '../../../rows/collection.ts';
@@ -30,7 +31,7 @@ import {
 import { type RowVersions, versionsOfBody, versionsOfRow } from '../../../rows/siblings.ts';
 import { KeyNotLoaded, type KeysView, type Versions, type WriteProgress } from '../../api/api.ts';
 import { newestOf, type PendingRows } from '../../shared/collections.ts';
-import { isTooFarAhead, type NodeContext } from '../../shared/context.ts';
+import { isTooFarAhead, type NodeContext, quorumError } from '../../shared/context.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
 
@@ -377,8 +378,37 @@ export class TransactionView implements KeysView {
     this.#opened?.delete(state);
   }
 
-  /** Makes the transaction's writes visible to the later transactions of the batch. */
+  /**
+   * Each key is written with its own quorum. If the quorums differ, some keys might be written and others rejected.
+   * @throws CodedError if one of them is unreachable
+   */
+  #checkWriteQuorums(): void {
+    let first: Policy | undefined;
+    let isMixed = false;
+    for (const { policy } of this.touched) {
+      first ??= policy;
+      isMixed ||= policy.w !== first.w || policy.strict !== first.strict;
+    }
+    if (!isMixed) return;
+    const plan = this.#context.plans.of(this.#keys.slot);
+    for (const state of this.touched) {
+      const opened = this.#opened?.get(state);
+      if (!this.#written?.has(state) && (opened === undefined || !isChanged(opened))) continue;
+      const { w, strict } = state.policy;
+      for (const [reachable, needed] of [
+        [reachableNodes(plan, !strict), quorumOf(w, plan.replicas.length)],
+        [reachableOthers(plan, !strict), quorumOf(w, plan.otherLength)],
+      ] as const)
+        if (reachable < needed) throw quorumError(this.#context, 'write', reachable, needed, 'fail');
+    }
+  }
+
+  /**
+   * Makes the transaction's writes visible to the later transactions of the batch.
+   * @throws CodedError if only some of them could be written
+   */
   commit(): void {
+    if (this.touched.size > 1) this.#checkWriteQuorums();
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;
     this.hasWritten = this.#written !== undefined;

@@ -21,6 +21,7 @@
  * parallel.
  */
 
+import type { ByteWriter } from '../../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import type { CausalContext } from '../../../causality/version-set.ts';
 import { AcknowledgementTracker } from '../../../coordinator/acknowledgement-tracker.ts';
@@ -93,6 +94,11 @@ export interface WriteRequest {
   readonly accepted?: AcceptedRow | undefined;
   /** Make the row durable locally before sending it, as with `seen`, so that it travels with such rows of its batch. */
   readonly isLocalFirst?: boolean;
+  /**
+   * True for all rows of an update batch but the first. Whenever they are sent, at once, when durable locally or to a
+   * fallback node, they follow each other, and so share a frame.
+   */
+  readonly staysWithPrevious?: boolean;
 }
 
 export interface AcceptedRow {
@@ -112,6 +118,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   readonly #accepted: AcceptedRow | undefined;
   readonly #over: Timestamp | undefined;
   readonly #isLocalFirst: boolean;
+  readonly #staysWithPrevious: boolean;
   /** True while the row waits to become durable locally before it is sent. */
   #isHeldBack = false;
   readonly #policy: Policy;
@@ -138,6 +145,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     this.#body = body;
     this.#seen = seen;
     this.#isLocalFirst = seen !== undefined || request.isLocalFirst === true;
+    this.#staysWithPrevious = request.staysWithPrevious === true;
     this.#encodedRow = accepted?.row ?? row;
     this.#accepted = accepted;
     this.#over = over;
@@ -280,10 +288,15 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     for (const peer of this.#tracker.plan.targets) if (peer !== self) this.#sendTo(peer, row);
   }
 
-  #sendTo(peer: NodeId, row: Row): void {
+  /** Returns the writer for a message with the row, or undefined if the peer is not live. */
+  #writerTo(peer: NodeId): ByteWriter | undefined {
     const { links } = this.#context;
+    return links.isLive(peer) ? links.writerTo(peer, this.#staysWithPrevious) : undefined;
+  }
+
+  #sendTo(peer: NodeId, row: Row): void {
     if (this.#accepted !== undefined && this.#tracker.holds(peer)) return;
-    const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;
+    const writer = this.#writerTo(peer);
     if (writer !== undefined) {
       this.#tracker.sent(peer);
       if (this.#over === undefined) writeWrite(writer, this.id, this.#rowKey, row);
@@ -323,7 +336,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     if (!this.#sloppy || this.#done === undefined || row === undefined) return false;
     for (let peer = tracker.nextFallback(); peer !== undefined; peer = tracker.nextFallback()) {
       const here = peer === context.self;
-      const writer = here || !context.links.isLive(peer) ? undefined : context.links.writerTo(peer);
+      const writer = here ? undefined : this.#writerTo(peer);
       if (!here && writer === undefined) continue;
       tracker.assignFallback(peer, target);
       context.counters.standIns++;
@@ -463,7 +476,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
 
   override peerRecovered(peer: NodeId): void {
     if (!this.#tracker.takeResend(peer)) return;
-    const writer = this.#context.links.writerTo(peer);
+    const writer = this.#context.links.writerTo(peer, this.#staysWithPrevious);
     if (writer === undefined) {
       this.peerLost(peer);
       return;

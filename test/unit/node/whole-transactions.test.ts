@@ -1,0 +1,99 @@
+/** Without consensus, no limit and no frame boundary may leave a node with part of a transaction (P9, P12). */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { OPERATIONS } from '../../../sim/resp.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
+
+const newCluster = (options: PumpedOptions) =>
+  new PumpedCluster({ partitionCount: 16, updates: OPERATIONS, ...options });
+
+const oneCopy = { replicas: 1, policy: { r: 1, w: 1, strict: false } };
+
+describe('a transaction at the hint quota', () => {
+  const [small, medium, large] = ['x', 'x'.repeat(200), 'x'.repeat(400)];
+  const cases = [
+    { title: 'is stored entirely if its first row fits', values: [medium, medium, small], isStored: true },
+    { title: 'is not stored at all if its first row does not fit', values: [large, small], isStored: false },
+  ];
+  // With three nodes, the fallback node that coordinates also asks the other one.
+  for (const nodes of [2, 3]) {
+    for (const { title, values, isStored } of cases) {
+      it(`${title}, with ${nodes} nodes`, () => {
+        const cluster = newCluster({ ...oneCopy, nodes, limits: { hintBytesMax: 300 } });
+        const keys = values.map((_, at) => `{${cluster.keyOf('n2')}}${at}`);
+        cluster.kill('n2');
+        cluster.pump();
+        const client = new PumpedClient(cluster, 'n1');
+        const reply = client.ask('MULTI', ...keys.map((key, at) => ['SET', key, values[at]!]), 'EXEC');
+        assert.match(reply, isStored ? /OK/ : /TRYAGAIN/);
+        cluster.restart('n2');
+        cluster.advance(300, 20);
+        for (const key of keys) assert.equal(cluster.stored('n2', key) !== undefined, isStored, key);
+      });
+    }
+  }
+
+  it('is the last that exceeds it', () => {
+    const cluster = newCluster({ ...oneCopy, nodes: 2, limits: { hintBytesMax: 300 } });
+    const tag = `{${cluster.keyOf('n2')}}`;
+    cluster.kill('n2');
+    cluster.pump();
+    const client = new PumpedClient(cluster, 'n1');
+    assert.match(client.ask(['MSET', `${tag}1`, medium, `${tag}2`, medium]), /OK/);
+    assert.match(client.ask(['MSET', `${tag}3`, small, `${tag}4`, small]), /TRYAGAIN/);
+  });
+});
+
+describe('a transaction larger than a frame is sent in one', () => {
+  const value = 'x'.repeat(600_000);
+  const writes = (tag: string) => ['1', '2', '3', '4'].map((name) => ['SET', tag + name, value]);
+
+  /** Collects the receiver of each of n1's frames that holds a value. */
+  function watchReceivers(cluster: PumpedCluster): string[] {
+    const receivers: string[] = [];
+    cluster.watch = (from, to, frame) => {
+      if (from === 'n1' && frame.length > value.length) receivers.push(to);
+    };
+    return receivers;
+  }
+
+  it('after it was held back for its collection', () => {
+    const cluster = newCluster({});
+    const tag = `{${cluster.keyOf('n1')}}`;
+    const receivers = watchReceivers(cluster);
+    const reply = new PumpedClient(cluster, 'n1').ask('MULTI', ...writes(tag), `SADD ${tag}set 1`, 'EXEC');
+    assert.match(reply, /OK/);
+    assert.deepEqual(receivers.sort(), ['n2', 'n3']);
+  });
+
+  it('to the fallback node of a replica that fails', () => {
+    const cluster = newCluster({ nodes: 3, replicas: 2, policy: { r: 1, w: 2, strict: false } });
+    const tag = `{${cluster.keyOf('n1', 'n2')}}`;
+    cluster.hold('n1', 'n2');
+    const client = new PumpedClient(cluster, 'n1');
+    client.ask('MULTI', ...writes(tag));
+    const answer = client.send('EXEC');
+    cluster.pump();
+    const receivers = watchReceivers(cluster);
+    cluster.kill('n2');
+    cluster.pump();
+    assert.equal(answer.pending, false);
+    assert.deepEqual(receivers, ['n3']);
+  });
+});
+
+describe('a transaction on keys with different write quorums', () => {
+  it('writes nothing if one of them is unreachable', () => {
+    const rules = [{ prefix: 'all', policy: { r: 1, w: 3, strict: false } }];
+    const cluster = newCluster({ rules });
+    const tag = `{${cluster.keyOf('n1')}}`;
+    const client = new PumpedClient(cluster, 'n1');
+    cluster.kill('n3');
+    cluster.pump();
+    assert.match(client.ask('MULTI', `SET most${tag} 1`, `SET all${tag} 1`, 'EXEC'), /TRYAGAIN/);
+    assert.equal(cluster.stored('n1', `most${tag}`), undefined);
+    assert.match(client.ask('MULTI', `SET most${tag} 1`, `GET all${tag}`, 'EXEC'), /OK/);
+  });
+});
