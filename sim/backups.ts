@@ -11,19 +11,22 @@ import { CodedError } from '../src/base/errors.ts';
 import { Prng } from '../src/base/prng.ts';
 import type { SnapshotKey, SnapshotReader } from '../src/node/api/snapshot.ts';
 import { ClusterSnapshot } from '../src/node/snapshots/cluster-snapshot.ts';
+import { decodeRequest } from '../src/node/snapshots/codec.ts';
 import { MemoryPartStore } from '../src/node/snapshots/key-assembler.ts';
 import { openSnapshot } from '../src/node/snapshots/opening.ts';
 import type { SnapshotSend } from '../src/node/snapshots/participants.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import type { Cluster } from './cluster.ts';
+import type { Coverage } from './coverage.ts';
 import { hasDataLoss } from './faults.ts';
+import type { Finding } from './oracles/oracle.ts';
 import { isLinearizablePlan, type Plan } from './plan.ts';
 import { sendPipeline } from './resp.ts';
-import type { RunExtension } from './run.ts';
 import type { Micros, Schedule } from './schedule.ts';
+import type { Trace } from './trace.ts';
 
-const databases = [2, 3, 4];
-const transactionsMax = 120;
+/** Their slots have different replicas in clusters of every simulated size. */
+const databases = [1, 2, 3, 10, 11];
 const replyTimeoutUs = 500_000;
 
 interface Transaction {
@@ -35,30 +38,32 @@ interface Transaction {
 /** What a snapshot holds of each transaction: the names of its keys, without the number. */
 type Contents = Map<number, string[]>;
 
-export class Backups implements RunExtension {
-  /** The snapshots that were read to their end, and how many of those lacked a node. */
-  completed = 0;
-  completedWithoutNode = 0;
+export class Backups {
+  readonly #schedule: Schedule;
+  readonly #trace: Trace;
+  readonly #cluster: Cluster;
   readonly #plan: Plan;
+  readonly #coverage: Coverage;
   readonly #random: Prng;
   readonly #transactions: Transaction[] = [];
   readonly #findings: string[] = [];
-  readonly #untilUs: Micros;
-  #cluster!: Cluster;
-  #schedule!: Schedule;
+  #untilUs: Micros = 0;
 
-  /** @param plan without flushes, which would delete the transactions */
-  constructor(plan: Plan) {
+  /** @param plan must have `backups` */
+  constructor(schedule: Schedule, trace: Trace, cluster: Cluster, plan: Plan, coverage: Coverage) {
+    this.#schedule = schedule;
+    this.#trace = trace;
+    this.#cluster = cluster;
     this.#plan = plan;
+    this.#coverage = coverage;
     this.#random = new Prng(plan.seed ^ 0xbac);
-    this.#untilUs = (300 + Math.max(1000, ...plan.ops.map(({ atMs }) => atMs))) * 1000;
   }
 
-  begin(cluster: Cluster, schedule: Schedule): void {
-    this.#cluster = cluster;
-    this.#schedule = schedule;
-    this.#repeat(this.#untilUs / transactionsMax, () => this.#transact());
-    this.#repeat(250_000, () => this.#snapshot(this.#random.chance(0.3)));
+  begin(startMs: number): void {
+    const { forMs, transactions, snapshots } = this.#plan.backups!;
+    this.#untilUs = (startMs + forMs) * 1000;
+    this.#repeat(this.#untilUs / transactions, () => this.#transact(1));
+    this.#repeat(this.#untilUs / snapshots, () => this.#snapshot(this.#random.chance(0.3)));
   }
 
   #repeat(meanUs: Micros, action: () => void): void {
@@ -69,7 +74,13 @@ export class Backups implements RunExtension {
     });
   }
 
-  #transact(): void {
+  #log(line: () => string): void {
+    this.#trace.log(this.#schedule.now, line);
+  }
+
+  /** Sends `count` transactions, each after the previous one was acknowledged. */
+  #transact(count: number): void {
+    if (count === 0 || this.#schedule.now > this.#untilUs) return;
     const machine = this.#random.pick(this.#cluster.present);
     if (!machine.ready) return;
     const database = this.#random.pick(databases);
@@ -81,11 +92,18 @@ export class Backups implements RunExtension {
       ['SADD', 'last', number],
     ];
     const commands = [['SELECT', String(database)], ['MULTI'], ...writes, ['EXEC']];
+    this.#log(() => `${machine.id} ← transaction ${number} in database ${database}`);
     this.#cluster.input(machine, (node) => {
       const done = (replies: readonly unknown[]): void => {
         const results = replies.at(-1);
-        if (Array.isArray(results) && !results.some((reply) => reply instanceof ErrorReply))
-          transaction.acknowledgedAt = this.#schedule.now;
+        const isAcknowledged =
+          Array.isArray(results) && !results.some((reply) => reply instanceof ErrorReply);
+        this.#log(
+          () => `${machine.id} → transaction ${number} ${isAcknowledged ? 'ok' : 'not acknowledged'}`,
+        );
+        if (!isAcknowledged) return;
+        transaction.acknowledgedAt = this.#schedule.now;
+        this.#schedule.after(1, () => this.#transact(count - 1));
       };
       sendPipeline(node, [{ commands, done }]);
     });
@@ -100,7 +118,8 @@ export class Backups implements RunExtension {
         done(error, reply);
       }
     };
-    const delay = (): Micros => this.#random.between(50, this.#random.chance(0.05) ? 40_000 : 2000);
+    const slowShare = decodeRequest(request).request.type === 'open' ? 0.3 : 0.05;
+    const delay = (): Micros => this.#random.between(50, this.#random.chance(slowShare) ? 40_000 : 2000);
     const fail = (): void => answer(new CodedError('unavailable', 'none', 'no reply'), undefined);
     this.#schedule.after(replyTimeoutUs, fail);
     this.#schedule.after(delay(), () => {
@@ -116,6 +135,8 @@ export class Backups implements RunExtension {
 
   #snapshot(isThroughNode: boolean, onEnd: (error: CodedError | undefined) => void = () => {}): void {
     const beganAt = this.#schedule.now;
+    // These race with the opening, which follows one round trip.
+    this.#schedule.after(this.#random.between(1, 8000), () => this.#transact(4));
     const read = (reader: SnapshotReader, run: (step: () => void) => void): void => {
       const openedAt = this.#schedule.now;
       const contents: Contents = new Map();
@@ -165,11 +186,11 @@ export class Backups implements RunExtension {
   /** @param missing the number of nodes that the snapshot could not read */
   #verify(contents: Contents, beganAt: Micros, openedAt: Micros, missing: number): void {
     const plan = this.#plan;
+    const name = `the snapshot of ${beganAt / 1000} ms, without ${missing} nodes,`;
+    this.#log(() => `${name} has ${contents.size} transactions`);
     const report = (text: string): void => {
-      this.#findings.push(`P12: the snapshot of ${beganAt / 1000} ms, without ${missing} nodes, ${text}`);
+      this.#findings.push(`${name} ${text}`);
     };
-    this.completed++;
-    if (missing > 0) this.completedWithoutNode++;
     // A disk that lost data counts as one more missing copy.
     const copiesMissing = missing + (hasDataLoss(plan) ? 1 : 0);
     const hasAllAcknowledged = copiesMissing < plan.w || (isLinearizablePlan(plan) && !hasDataLoss(plan));
@@ -179,37 +200,47 @@ export class Backups implements RunExtension {
     if (latestSentAt > openedAt) report('has a transaction that was sent after it was opened');
     for (const [number, { acknowledgedAt }] of this.#transactions.entries()) {
       const found = contents.get(number) ?? [];
+      const isRequired = hasAllAcknowledged && acknowledgedAt < latestSentAt;
+      // Handoff and repair copy row by row, so the rest of a transaction may be only on a missing node.
+      const isAtomic =
+        copiesMissing === 0 || isLinearizablePlan(plan) || (hasAllAcknowledged && acknowledgedAt < Infinity);
+      this.#coverage.count('backups', isAtomic || found.length === 3);
       if (found.length === 3) continue;
-      if (hasAllAcknowledged && acknowledgedAt < latestSentAt)
+      if (isRequired)
         report(`has only [${found}] of transaction ${number}, acknowledged at ${acknowledgedAt / 1000} ms`);
-      else if (
-        found.length > 0 &&
-        (copiesMissing === 0 || isLinearizablePlan(plan) || (hasAllAcknowledged && acknowledgedAt < Infinity))
-      )
-        report(`has only [${found}] of transaction ${number}`);
+      else if (found.length > 0 && isAtomic) report(`has only [${found}] of transaction ${number}`);
     }
   }
 
-  /** After recovery a snapshot must succeed, and its pre-images and those of all others must be removed. */
-  check(): readonly string[] {
-    const schedule = this.#schedule;
-    const runUntil = (isDone: () => boolean, forUs: Micros): boolean => {
-      const deadline = schedule.now + forUs;
-      while (!isDone() && schedule.now < deadline) schedule.runUntil(schedule.now + 1_000_000);
-      return isDone();
-    };
-    const isClean = (): boolean =>
-      this.#cluster.present.every(
-        ({ disk }) => ![...disk.entries()].some(([key]) => key.startsWith('\xffsnapshot')),
-      );
-    if (!runUntil(isClean, 70_000_000))
-      this.#findings.push('pre-images remain after every lease has expired');
-    let result: string | undefined;
+  /** Call after recovery. A snapshot must then succeed, at the latest when abandoned ones have expired. */
+  check(): Finding[] {
+    if (this.#plan.backups!.awaitsLeases || this.#finalSnapshot() !== undefined) {
+      const isClean = (): boolean =>
+        this.#cluster.present.every(
+          ({ disk }) => ![...disk.entries()].some(([key]) => key.startsWith('\xffsnapshot')),
+        );
+      if (!this.#runUntil(isClean, 70_000_000, 1_000_000))
+        this.#findings.push('pre-images remain after every lease has expired');
+      const failure = this.#finalSnapshot();
+      if (failure !== undefined) this.#findings.push(`after recovery a snapshot failed: ${failure}`);
+    }
+    return this.#findings.map((text) => ({ oracle: 'P12', text }));
+  }
+
+  /** Reads a snapshot to its end. Returns why it failed, if it did. */
+  #finalSnapshot(): string | undefined {
+    let result: { readonly error: CodedError | undefined } | undefined;
     this.#snapshot(false, (error) => {
-      result = error?.message ?? '';
+      result = { error };
     });
-    runUntil(() => result !== undefined, 30_000_000);
-    if (result !== '') this.#findings.push(`after recovery a snapshot failed: ${result ?? 'it never ended'}`);
-    return this.#findings;
+    this.#runUntil(() => result !== undefined, 30_000_000, 50_000);
+    return result === undefined ? 'it never ended' : result.error?.message;
+  }
+
+  #runUntil(isDone: () => boolean, forUs: Micros, stepUs: Micros): boolean {
+    const schedule = this.#schedule;
+    const deadline = schedule.now + forUs;
+    while (!isDone() && schedule.now < deadline) schedule.runUntil(schedule.now + stepUs);
+    return isDone();
   }
 }

@@ -20,6 +20,7 @@ export const SHARES_MIN = {
   convergence: 0.8,
   restart: 0.8,
   listing: 0.8,
+  backups: 0.8,
 } as const;
 
 export type CoveredOracle = keyof typeof SHARES_MIN;

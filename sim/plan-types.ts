@@ -107,6 +107,16 @@ export interface SiblingsPlan {
   readonly max: number;
 }
 
+/** The workload of `backups.ts`. */
+export interface BackupsPlan {
+  readonly forMs: number;
+  /** Expected numbers of snapshots, and of transactions besides those that race with their opening. */
+  readonly snapshots: number;
+  readonly transactions: number;
+  /** If true, the run lasts until abandoned snapshots have expired, which takes a minute of virtual time. */
+  readonly awaitsLeases: boolean;
+}
+
 /** Settings of anti-entropy, hinted handoff and tombstone collection, as in `NodeLimits`. */
 export interface Maintenance {
   readonly repairIntervalMs: number;
@@ -133,6 +143,8 @@ export interface Plan {
   readonly churn?: ChurnPlan;
   /** Present if keyspace notifications are on. */
   readonly notifications?: NotificationsPlan;
+  /** Present if snapshots are taken. */
+  readonly backups?: BackupsPlan;
   readonly durability: 'always' | 'interval';
   readonly requestTimeoutMs: number;
   readonly requestsMax: number;

@@ -9,6 +9,7 @@
 
 import { Prng } from '../src/base/prng.ts';
 import type { Policy } from '../src/coordinator/policy.ts';
+import { mayTakeBackups, withBackups } from './backup-plan.ts';
 import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
 import { withWrongDate } from './clock-plan.ts';
 import { type CollectionBias, drawCollectionOps, drawReAddOps } from './collection-plan.ts';
@@ -63,6 +64,8 @@ export interface PlanBias {
   readonly collections?: CollectionBias;
   /** Whether keys use policy `siblings`. Defaults to false in a bias, and is random in unbiased plans. */
   readonly siblings?: boolean;
+  /** If true, snapshots are taken. The bias must exclude flushes and variations. */
+  readonly backups?: boolean;
   /** If true, `withVariations` is applied, as in unbiased plans. */
   readonly isVaried?: boolean;
 }
@@ -93,6 +96,7 @@ function drawCollections(seed: number): CollectionBias {
 /** Generates the plan of a seed. */
 export function drawPlan(seed: number, bias?: PlanBias): Plan {
   const plan = drawBasePlan(seed, bias);
+  if (bias?.backups) return withBackups(new Prng(seed ^ 0xbac5), plan);
   return bias === undefined || bias.isVaried ? withVariations(plan) : plan;
 }
 
@@ -109,6 +113,7 @@ function withVariations(base: Plan): Plan {
     [mayReadStale(base) ? 0.6 : 0.12, withSessions],
     [0.5, withExplicitPolicies],
     [base.faults.length > 0 ? 0.08 : 0, withWrongDate],
+    [mayTakeBackups(base) ? 0.12 : 0, withBackups],
   ];
   const generator = new Prng(base.seed ^ 0x7a41);
   return variations.reduce((plan, [chance, vary]) => {

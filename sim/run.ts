@@ -18,6 +18,7 @@ import { Node } from '../src/node/node.ts';
 import { place } from '../src/ring/placement.ts';
 import { SLOT_COUNT } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
+import { Backups } from './backups.ts';
 import { Churn, zonesOf } from './churn.ts';
 import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
@@ -166,6 +167,8 @@ class Run {
   readonly #nemesis: Nemesis;
   readonly #recovery: Recovery;
   readonly #churn: Churn;
+  readonly #backups: Backups | undefined;
+  readonly #coverage = new Coverage();
   /** The number of register keys in use, and the keys of collections. */
   #keys: number;
   readonly #collections: ReadonlySet<number>;
@@ -203,6 +206,8 @@ class Run {
       plan,
       simMembers(plan.nodes + (plan.churn?.spares ?? 0), zonesOf(plan)),
     );
+    this.#backups =
+      plan.backups && new Backups(this.#schedule, this.#trace, this.#cluster, plan, this.#coverage);
     this.#recovery = new Recovery(
       this.#schedule,
       this.#cluster,
@@ -219,12 +224,13 @@ class Run {
     this.#nemesis.begin(START_MS);
     this.#churn.begin(START_MS);
     this.#workload.begin(START_MS);
+    this.#backups?.begin(START_MS);
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
     this.#watchBounds();
     const lastMs = Math.max(
-      0,
+      plan.backups?.forMs ?? 0,
       ...plan.ops.map((op) => op.atMs),
       ...(plan.churn?.changes ?? []).map(({ atMs }) => atMs + 300),
       ...plan.faults.map(awaitedUntilMs),
@@ -251,6 +257,7 @@ class Run {
     this.#quiesce();
     const afterRepair = this.#states();
     leftovers.push(...(this.#extension?.check() ?? []));
+    const backupFindings = this.#backups?.check() ?? [];
     const scannedAtMs = this.#cluster.present[0]!.clock.wall();
     const { scanned, counted } = this.#list();
     this.#awaitIdle();
@@ -269,7 +276,7 @@ class Run {
       history: this.#workload.history,
       witness: this.#witness,
       expiryEvents,
-      coverage: new Coverage(),
+      coverage: this.#coverage,
       chaosEndedAt,
       chaosEnded,
       recovered,
@@ -286,7 +293,7 @@ class Run {
       epochConflicts: [...this.#cluster.epochConflicts],
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
-    const findings = ORACLES.flatMap((oracle) => oracle(record));
+    const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings];
     return {
       plan,
       findings,

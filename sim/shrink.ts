@@ -109,6 +109,7 @@ function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
     (p) => ({ ...p, network: { ...p.network, delayMeanUs: 50, delayMinUs: 100 } }),
     (p) => ({ ...p, disk: { ...p.disk, writeLaterShare: 0, writeBackShare: 0 } }),
     (p) => ({ ...p, iterationUs: 0 }),
+    ({ backups: _, ...p }) => p,
     (p) => (p.churn === undefined ? p : { ...p, churn: { ...p.churn, zones: 1 } }),
     (p) => ({ ...p, ops: p.ops.map(({ padBytes: _, ...op }) => op) }),
   ];

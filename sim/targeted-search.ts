@@ -54,6 +54,8 @@ const ONE_COPY: PlanBias = {
   keys: 6,
   opKinds: { read: 1, write: 2 },
 };
+/** Snapshots of transactions whose databases have different replicas. */
+const BACKUPS: PlanBias = { ...ONE_COPY, nodes: [5], ops: 20, durationMs: 1500, calm: true, backups: true };
 /** Deletes whose tombstones are collected within the run. */
 const DELETES: PlanBias = {
   ...SLOPPY,
@@ -512,6 +514,13 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'live-values-uncounted', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
   { mutant: 'log-memory-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
+  { mutant: 'snapshot-without-hold', bias: BACKUPS, seedsMax: 60 },
+  { mutant: 'snapshot-without-pre-images', bias: BACKUPS, seedsMax: 60 },
+  {
+    mutant: 'hint-quota-splits-transaction',
+    bias: { ...BACKUPS, calm: false, faultKinds: ['crash'], faults: [4, 8], upkeep: { hintBytesMax: 300 } },
+    seedsMax: 60,
+  },
 ];
 
 export interface TargetedSearchResult {

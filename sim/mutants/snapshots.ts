@@ -47,4 +47,15 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
       },
     ],
   },
+  {
+    name: 'hint-quota-splits-transaction',
+    description: 'a fallback node at its quota stores some rows of a transaction',
+    patches: [
+      {
+        file: 'src/node/handoff/hint-registry.ts',
+        original: 'target.admission.admits(slot, hasRoom)',
+        mutated: 'hasRoom',
+      },
+    ],
+  },
 ];

@@ -1,37 +1,30 @@
-/** Snapshots in simulated clusters, under the faults and topology changes of ordinary plans (P12). */
+/** Snapshots in ordinary plans (P12). Sweeps run many more, and `targeted-search.test.ts` runs the mutants. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Backups } from '../../sim/backups.ts';
-import { drawPlan, type PlanBias } from '../../sim/plan.ts';
+import { drawPlan } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
-import { mutantRunner } from '../../sim/targeted-search.ts';
 
-function run(seed: number, bias?: PlanBias, runner = runPlan) {
-  const drawn = drawPlan(seed, bias);
-  const plan = { ...drawn, ops: drawn.ops.filter(({ kind }) => kind !== 'flush') };
-  const extension = new Backups(plan);
-  return { extension, findings: runner(plan, { extension }).findings.map(({ text }) => text) };
-}
+describe('ordinary plans', () => {
+  const plans = Array.from({ length: 500 }, (_, at) => drawPlan(at + 1)).filter(({ backups }) => backups);
 
-describe('snapshots in simulated clusters', () => {
-  it('hold every acknowledged transaction, and none in part', () => {
-    const first = Number(process.env.DURE_TEST_SEED ?? 1) * 100;
-    let [completed, withoutNode] = [0, 0];
-    for (let seed = first; seed < first + 40; seed++) {
-      const { extension, findings } = run(seed);
-      assert.deepEqual(findings, [], `seed ${seed}`);
-      completed += extension.completed;
-      withoutNode += extension.completedWithoutNode;
-    }
-    assert.ok(completed > 200 && withoutNode > 10, `${completed} snapshots, ${withoutNode} without a node`);
+  it('take snapshots with topology changes, siblings and consensus', () => {
+    assert.ok(plans.length > 25, `${plans.length} of 500 plans`);
+    assert.ok(plans.some(({ churn }) => churn));
+    assert.ok(plans.some(({ siblings }) => siblings));
+    assert.ok(plans.some(({ strict, siblings }) => strict && !siblings));
+    assert.ok(plans.some(({ backups }) => backups!.awaitsLeases));
   });
 
-  // The other mutants need rare schedules, which test/unit/node/snapshots.test.ts provides.
-  it('do not with mutant snapshot-without-pre-images', async () => {
-    const runner = await mutantRunner('snapshot-without-pre-images');
-    const bias: PlanBias = { nodes: [5], n: 1, r: 1, w: 1, strict: false, calm: true, ops: 20 };
-    const seeds = Array.from({ length: 60 }, (_, at) => at + 1);
-    assert.ok(seeds.some((seed) => run(seed, bias, runner).findings.some((text) => text.startsWith('P12'))));
+  it('complete snapshots that lack a node', () => {
+    let withoutNode = 0;
+    const sink = (line: string): void => {
+      if (/without [1-9] nodes, has [1-9]/.test(line)) withoutNode++;
+    };
+    for (const plan of plans) {
+      assert.deepEqual(runPlan(plan, { sink }).findings, [], `seed ${plan.seed}`);
+      if (withoutNode >= 3) return;
+    }
+    assert.fail(`only ${withoutNode} did`);
   });
 });
