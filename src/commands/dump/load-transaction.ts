@@ -4,7 +4,7 @@
  * A collection that needs several steps carries a *load mark* until its last one: an expiry time in the year
  * 10889 that encodes the load's token plus the number of steps applied. A step applies only to the mark that the
  * previous step left, so it takes effect at most once, and never on a key that was deleted or replaced meanwhile.
- * The mark also tells a later load that the key is unfinished.
+ * The mark also tells a later load, and a snapshot, that the key is unfinished.
  *
  * The first step has no mark to check. It is fenced by a deadline instead, after which the sender may assume that
  * an unanswered attempt will not run.
@@ -16,9 +16,9 @@ import { type ByteString, byteString, equalBytes, readU48 } from '../../base/byt
 import { CodedError } from '../../base/errors.ts';
 import type { KeysView, PreparedTransaction, TransactionFunction } from '../../node/api/api.ts';
 import type { Collection } from '../../rows/collection.ts';
+import { isLoadMark, LOAD_MARK_COUNT, LOAD_MARK_FIRST } from '../../rows/load-mark.ts';
 import { KIND_LIST } from '../../rows/names.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
-import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import {
   decodeStep,
   OUTCOME_CONFLICT,
@@ -37,10 +37,6 @@ import type { Element } from './values.ts';
 /** The transaction's name in the peer protocol, since version 7. */
 export const LOAD_TRANSACTION = 'load';
 
-const markCount = 2 ** 32;
-/** The marks end below `EXPIRE_AT_MAX`, which clients get by asking for any later time. */
-const markFirst = EXPIRE_AT_MAX - markCount;
-
 const emptyString: RowBody = { kind: KIND_STRING, value: new Uint8Array(0), expireAt: 0 };
 
 export const ERROR_LATE_STEP: CodedError = new CodedError(
@@ -58,13 +54,13 @@ export function isExpired({ expireAt = 0 }: Pick<Element, 'expireAt'>, wall: num
 }
 
 function isUnfinished({ kind, expireAt }: RowBody): boolean {
-  return kind !== KIND_STRING && expireAt >= markFirst && expireAt < EXPIRE_AT_MAX;
+  return kind !== KIND_STRING && isLoadMark(expireAt);
 }
 
 /** Returns how many steps of this load the key has had, or a larger number if it has no mark of this load. */
 function stepsApplied(current: RowBody | undefined, { token }: Step): number {
-  if (current === undefined || !isUnfinished(current)) return markCount;
-  return (current.expireAt - markFirst - token) >>> 0;
+  if (current === undefined || !isUnfinished(current)) return LOAD_MARK_COUNT;
+  return (current.expireAt - LOAD_MARK_FIRST - token) >>> 0;
 }
 
 /** Returns the key's value; one of them if it has siblings, whatever its policy says about reading those. */
@@ -136,7 +132,9 @@ function loadCollection(view: KeysView, key: ByteString, step: Step, current: Ro
   if (!begins && applied !== step.index) return compare(view, key, step, current);
   if (begins && current !== undefined) remove(view, key, current);
   const collection = view.collection(key);
-  const expireAt = has(step, STEP_LAST) ? step.expireAt : markFirst + ((step.token + step.index + 1) >>> 0);
+  const expireAt = has(step, STEP_LAST)
+    ? step.expireAt
+    : LOAD_MARK_FIRST + ((step.token + step.index + 1) >>> 0);
   collection.kindNew = step.kind;
   collection.expireAtNew = expireAt;
   if (collection.kind !== 0) collection.expireAt = expireAt;

@@ -10,6 +10,7 @@ import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
 import { Collection } from '../../rows/collection.ts';
 import { isHeadKey, type RowKey, rowKeyUserKey } from '../../rows/key.ts';
 import type { IsAlive } from '../../rows/layout.ts';
+import { isLoadMark } from '../../rows/load-mark.ts';
 import { isAliveInPart } from '../../rows/parts.ts';
 import { isRowLive, KIND_STRING, type Row, rowExpireAt, rowValue } from '../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../rows/siblings.ts';
@@ -106,7 +107,11 @@ export class KeyAssembler {
       const [newest, ...siblings] = liveVersions(row, this.#wall, flushedUpTo).map(({ value }) => value);
       const key = keyOf(rowKey, newest!.value, newest!.expireAt);
       keys.push(siblings.length === 0 ? key : { ...key, siblings });
-    } else if (collection.hasParts) {
+      return;
+    }
+    // A collection that is still being loaded is incomplete. `add` skips its parts.
+    if (isLoadMark(collection.expireAt)) return;
+    if (collection.hasParts) {
       this.#parts.clear();
       collection.readParts((element) => this.#parts.get(element));
       this.#large = { rowKey, collection, isAlive: isAliveInPart(versions, this.#wall, flushedUpTo) };
