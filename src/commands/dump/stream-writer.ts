@@ -1,6 +1,6 @@
 /** Encodes streams in RDB format. `streams.ts` describes the layout of the listpacks. */
 
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
 import type { Collection } from '../../rows/collection.ts';
 import {
   type Entry,
@@ -24,6 +24,7 @@ const entriesPerListpack = 100;
 const listpackBytes = 64 * 1024;
 /** An entry takes several times as long to encode as an element of another collection. */
 const stepEntries = STEP_ELEMENTS / 4;
+const idBytes = 16;
 const flagSameFields = 2n;
 const u64Max = 2n ** 64n - 1n;
 
@@ -155,15 +156,16 @@ function* writeGroup(
   writer.length(entriesRead === READ_UNKNOWN ? u64Max : entriesRead);
   writer.length(stream.pendingCount(name));
   yield;
-  const pendingOf = new Map<ByteString, StreamId[]>(stream.consumers(name).map((consumer) => [consumer, []]));
+  // The ids of each consumer share one buffer, because there may be millions.
+  const pendingOf = new Map(stream.consumers(name).map((consumer) => [consumer, new ByteWriter(idBytes)]));
   for (const { id, consumer, deliveredAt, deliveries } of stream.pendingFrom(name, ID_MIN)) {
     writer.rawText(id);
     writer.time(deliveredAt);
     writer.length(deliveries);
     // Redis crashes on a pending entry without a consumer, so an entry released on Redis 8.8 is assigned to the
     // consumer with the empty name.
-    if (!pendingOf.has(consumer)) pendingOf.set(consumer, []);
-    pendingOf.get(consumer)!.push(id);
+    if (!pendingOf.has(consumer)) pendingOf.set(consumer, new ByteWriter(idBytes));
+    pendingOf.get(consumer)!.rawText(id);
     yield;
   }
   writer.length(pendingOf.size);
@@ -172,10 +174,10 @@ function* writeGroup(
     writer.text(consumer);
     writer.time(seenAt);
     if (hasActiveTimes) writer.time(activeAt === 0 ? -1 : activeAt);
-    writer.length(ids.length);
+    writer.length(ids.length / idBytes);
     yield;
-    for (const id of ids) {
-      writer.rawText(id);
+    for (let at = 0; at < ids.length; at += idBytes) {
+      writer.raw(ids.bytes.subarray(at, at + idBytes));
       yield;
     }
   }

@@ -1,9 +1,8 @@
 /**
  * Turns a snapshot's merged rows into the keys that a client would have read. The parts of a large collection follow
- * its head row, possibly over many pages. They go to a `PartStore`, and only their index stays in memory.
+ * its head row, possibly over many pages. Their elements are sorted in a `PartStore`.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { FlushMarks } from '../../replica/flush-marks.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
@@ -15,39 +14,44 @@ import { isAliveInPart } from '../../rows/parts.ts';
 import { isRowLive, KIND_STRING, type Row, rowExpireAt, rowValue } from '../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../rows/siblings.ts';
 import type { SnapshotKey } from '../api/snapshot.ts';
+import type { PartStore } from './external-sort.ts';
+import { SortedCollection } from './sorted-collection.ts';
 
-/** Holds the part rows of one collection. */
-export interface PartStore {
-  /** @throws CodedError if there is no room */
-  put(element: ByteString, row: Row): void;
-  get(element: ByteString): Row | undefined;
-  clear(): void;
-}
+export type { PartStore };
 
 export class MemoryPartStore implements PartStore {
-  readonly #rows: Map<ByteString, Row> = new Map();
+  readonly #blocks: Map<number, Uint8Array> = new Map();
   readonly #bytesMax: number;
   #bytes = 0;
+  #nextHandle = 0;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
-  put(element: ByteString, row: Row): void {
-    this.#bytes += row.length;
+  put(bytes: Uint8Array): number {
+    this.#bytes += bytes.length;
     if (this.#bytes > this.#bytesMax) {
       const message = `a collection is larger than the ${this.#bytesMax} bytes that a node exports; use "dure export"`;
       throw new CodedError('pair-too-large', 'none', message);
     }
-    this.#rows.set(element, row);
+    this.#blocks.set(this.#nextHandle, new Uint8Array(bytes));
+    return this.#nextHandle++;
   }
 
-  get(element: ByteString): Row | undefined {
-    return this.#rows.get(element);
+  get(handle: number): Uint8Array {
+    const bytes = this.#blocks.get(handle);
+    if (bytes === undefined) throw new CodedError('unavailable', 'none', 'the snapshot was closed');
+    return bytes;
+  }
+
+  release(handle: number): void {
+    this.#bytes -= this.get(handle).length;
+    this.#blocks.delete(handle);
   }
 
   clear(): void {
-    this.#rows.clear();
+    this.#blocks.clear();
     this.#bytes = 0;
   }
 }
@@ -77,7 +81,7 @@ export class KeyAssembler {
   }
 
   /**
-   * Indexes the large collection a step further. When that is complete, adds it to `keys`; its values are readable
+   * Sorts the large collection a step further. When that is complete, adds it to `keys`; its values are readable
    * until the next call of `add`.
    */
   finishStep(keys: SnapshotKey[]): void {
@@ -90,11 +94,8 @@ export class KeyAssembler {
   /** Takes the next row, and adds its key to `keys` if it is live and complete. @throws CodedError */
   add(rowKey: RowKey, row: Row, keys: SnapshotKey[]): void {
     const large = this.#large;
-    if (large !== undefined) {
-      const element = rowKey.slice(large.rowKey.length);
-      this.#parts.put(element, row);
-      large.collection.loadPart(element, row, large.isAlive);
-    } else if (!isHeadKey(rowKey)) return;
+    if (large !== undefined) large.collection.loadPart(rowKey.slice(large.rowKey.length), row, large.isAlive);
+    else if (!isHeadKey(rowKey)) return;
     else if (isSiblingsRow(row)) this.#addVersions(rowKey, row, keys);
     else if (isRowLive(row, this.#wall)) keys.push(keyOf(rowKey, rowValue(row), rowExpireAt(row)));
   }
@@ -113,8 +114,11 @@ export class KeyAssembler {
     if (isLoadMark(collection.expireAt)) return;
     if (collection.hasParts) {
       this.#parts.clear();
-      collection.readParts((element) => this.#parts.get(element));
-      this.#large = { rowKey, collection, isAlive: isAliveInPart(versions, this.#wall, flushedUpTo) };
+      this.#large = {
+        rowKey,
+        collection: new SortedCollection(versions, this.#wall, flushedUpTo, this.#parts),
+        isAlive: isAliveInPart(versions, this.#wall, flushedUpTo),
+      };
     } else if (collection.size > 0) keys.push(keyOf(rowKey, collection, collection.expireAt));
   }
 }

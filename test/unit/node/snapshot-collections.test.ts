@@ -2,8 +2,20 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { bytesOf } from '../../../src/base/bytes.ts';
+import { Prng } from '../../../src/base/prng.ts';
+import { FilePartStore } from '../../../src/main/transfer/file-part-store.ts';
+import { MemoryPartStore, type PartStore } from '../../../src/node/snapshots/key-assembler.ts';
+import { SortedCollection } from '../../../src/node/snapshots/sorted-collection.ts';
 import { Collection } from '../../../src/rows/collection.ts';
+import { mergeRows } from '../../../src/rows/merge.ts';
+import { KIND_HASH } from '../../../src/rows/names.ts';
+import { isAliveInPart } from '../../../src/rows/parts.ts';
+import { type Row, TIMESTAMP_NONE } from '../../../src/rows/row.ts';
+import { versionsOfRow } from '../../../src/rows/siblings.ts';
+import { openFrom } from '../../support/parts.ts';
 import { numbered, PumpedLoad, piecesOf, rdbValue } from '../../support/pumped-loader.ts';
+import { seed } from '../../support/seed.ts';
 
 /** Returns the size of each collection in a snapshot, and `string` for the other keys. */
 function sizesIn({ cluster }: PumpedLoad): Record<string, number | 'string'> {
@@ -40,5 +52,99 @@ describe('a snapshot', () => {
     assert.deepEqual(sizesIn(world), { text: 'string', '{list}set': 1 });
     await world.load([last!], loader);
     assert.deepEqual(sizesIn(world), { text: 'string', '{list}set': 1, list: 2100 });
+  });
+});
+
+type Rows = ReadonlyMap<string, Row>;
+
+/** Returns the hash `k` as a node reads it. */
+function indexed(rows: Rows): Collection {
+  const head = versionsOfRow(rows.get('k'));
+  return openFrom(new Collection(head, 0, TIMESTAMP_NONE), head, 'k', rows);
+}
+
+function sorted(rows: Rows, store: PartStore): Collection {
+  const head = versionsOfRow(rows.get('k'));
+  const collection = new SortedCollection(head, 0, TIMESTAMP_NONE, store, {
+    runBytes: 5000,
+    blockBytes: 200,
+  });
+  const isAlive = isAliveInPart(head, 0, TIMESTAMP_NONE);
+  for (const [key, row] of rows) if (key !== 'k') collection.loadPart(key.slice(1), row, isAlive);
+  while (!collection.open());
+  return collection;
+}
+
+/** Returns the rows after a write by a new actor. */
+function written(rows: Rows, actor: number, time: number, change: (hash: Collection) => void): Rows {
+  const hash = indexed(rows);
+  hash.kindNew = KIND_HASH;
+  hash.maySplit = true;
+  change(hash);
+  const head = versionsOfRow(rows.get('k'));
+  return new Map([...rows, ...hash.rowsOfChange('k', head, head, { actor, counter: 1, time, logical: 0 })]);
+}
+
+function merged(...sides: Rows[]): Rows {
+  const rows = new Map<string, Row>();
+  for (const [key, row] of sides.flatMap((side) => [...side]))
+    rows.set(key, mergeRows(key, rows.get(key) ?? row, row));
+  return rows;
+}
+
+describe('a sorted collection', () => {
+  it('equals the index of a node after deletions and concurrent writes', () => {
+    const random = new Prng(seed);
+    const names = ['', ...numbered(299)];
+    const write = (rows: Rows, actor: number, time: number, count: number): Rows =>
+      written(rows, actor, time, (hash) => {
+        for (let at = 0; at < count; at++) {
+          const value = bytesOf(`${actor} ${at}`.padEnd(random.chance(0.02) ? 5000 : 30));
+          hash.set(random.pick(names), value, random.pick([0, 9000]));
+          if (at % 8 === 7) hash.delete(random.pick(names));
+        }
+      });
+    const cleared = written(write(new Map(), 1, 1, 200), 2, 2, (hash) => hash.clear());
+    const base = write(cleared, 3, 10, 200);
+    // Two writers change the parts, and two that never saw them write to the head row, earlier and later.
+    const rows = merged(
+      write(base, 4, 30, 200),
+      write(base, 5, 20, 200),
+      write(cleared, 6, 5, 20),
+      write(cleared, 7, 40, 20),
+    );
+    const contentsOf = (hash: Collection): unknown[] => [
+      hash.size,
+      hash.mayHaveExpiringValues,
+      hash.pairs(),
+      hash.namesBetween(-5, 50),
+      [-1000, -1, 7, hash.size].map((rank) => hash.nameAt(rank)),
+      [...names, '\xff'].map((name) => [hash.rankOf(name), hash.get(name)?.expireAt]),
+    ];
+    assert.deepEqual(contentsOf(sorted(rows, new MemoryPartStore(1e6))), contentsOf(indexed(rows)));
+  });
+
+  it('counts once against the limit of a node, although it is copied when its runs are merged', () => {
+    const rows = written(new Map(), 1, 1, (hash) => {
+      for (const name of numbered(100)) hash.set(name, new Uint8Array(1000));
+    });
+    assert.equal(sorted(rows, new MemoryPartStore(110_000)).size, 100);
+    assert.throws(() => sorted(rows, new MemoryPartStore(100_000)), /use "dure export"/);
+  });
+});
+
+describe('the part store of the commands', () => {
+  it('returns what it keeps in memory and in its file, also after it was cleared', (t) => {
+    const store = new FilePartStore();
+    t.after(() => store.clear());
+    for (const lengths of [
+      [5, 5_000_000, 4_000_000, 7, 0, 9],
+      [9_000_000, 3],
+    ]) {
+      store.clear();
+      const blocks = lengths.map((length, at) => Buffer.alloc(length, at + 1));
+      const handles = blocks.map((block) => store.put(block));
+      for (const [at, block] of blocks.entries()) assert.ok(block.equals(store.get(handles[at]!)));
+    }
   });
 });
