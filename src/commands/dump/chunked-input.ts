@@ -115,6 +115,11 @@ export class ChunkedInput {
     this.#recorded = undefined;
   }
 
+  /** Makes room for `count` more bytes in a recording that spans chunks, so that they are not copied as it grows. */
+  reserveRecording(count: number): void {
+    this.#recorded?.reserve(this.at - this.#recordFrom + count);
+  }
+
   discardRecording(): void {
     this.#recordFrom = -1;
     this.#recorded = undefined;

@@ -74,32 +74,32 @@ export class RdbError extends Error {
 export class RdbFormatError extends RdbError {}
 
 export class RdbReader {
-  readonly #bytes: Uint8Array;
+  readonly bytes: Uint8Array;
+  offset = 0;
   readonly #view: DataView;
-  #at = 0;
   /** Remaining budget for decompressed strings, in bytes. */
   #decompressedBytesLeft: number;
 
   /** @param decompressedBytesMax limits the total decompressed size of all strings */
   constructor(bytes: Uint8Array, decompressedBytesMax: number) {
-    this.#bytes = bytes;
+    this.bytes = bytes;
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     this.#decompressedBytesLeft = decompressedBytesMax;
   }
 
   get isAtEnd(): boolean {
-    return this.#at === this.#bytes.length;
+    return this.offset === this.bytes.length;
   }
 
   #advance(count: number): number {
-    const at = this.#at;
-    if (at + count > this.#bytes.length) throw new RdbError('truncated');
-    this.#at = at + count;
+    const at = this.offset;
+    if (at + count > this.bytes.length) throw new RdbError('truncated');
+    this.offset = at + count;
     return at;
   }
 
   u8(): number {
-    return this.#bytes[this.#advance(1)]!;
+    return this.bytes[this.#advance(1)]!;
   }
 
   /** Reads a signed little-endian integer of 1, 2, 4 or 8 bytes. */
@@ -117,12 +117,12 @@ export class RdbReader {
   /** Reads `count` bytes without copying them. */
   raw(count: number): Uint8Array {
     const at = this.#advance(count);
-    return this.#bytes.subarray(at, at + count);
+    return this.bytes.subarray(at, at + count);
   }
 
   /** Reads all remaining bytes without copying them. */
   rest(): Uint8Array {
-    return this.raw(this.#bytes.length - this.#at);
+    return this.raw(this.bytes.length - this.offset);
   }
 
   /** Reads a length-encoded integer. Redis also uses this encoding for stream ids and counters. */
@@ -138,14 +138,14 @@ export class RdbReader {
   /** Reads an element count. Each element takes at least one byte, which bounds the count. */
   count(): number {
     const count = Number(this.u64());
-    if (count > this.#bytes.length - this.#at) throw new RdbError('truncated');
+    if (count > this.bytes.length - this.offset) throw new RdbError('truncated');
     return count;
   }
 
   string(): Uint8Array {
-    const first = this.#bytes[this.#at];
+    const first = this.bytes[this.offset];
     if (first === undefined || first < 0xc0) return this.raw(this.count());
-    this.#at++;
+    this.offset++;
     if (first < 0xc3) return bytesOf(this.integer(2 ** (first - 0xc0)).toString());
     if (first > 0xc3) throw new RdbError('invalid string');
     const compressedLength = this.count();
@@ -193,6 +193,10 @@ export function decompressLzf(
   return plain;
 }
 
+/** Shared, because a buffer for each number would cost more than the rest of its element. */
+const scratch = new Uint8Array(8);
+const scratchView = new DataView(scratch.buffer);
+
 export class RdbWriter {
   readonly #writer: ByteWriter;
 
@@ -236,16 +240,14 @@ export class RdbWriter {
   }
 
   f64(value: number): void {
-    const bytes = new Uint8Array(8);
-    new DataView(bytes.buffer).setFloat64(0, value, true);
-    this.#writer.raw(bytes);
+    scratchView.setFloat64(0, value, true);
+    this.#writer.raw(scratch);
   }
 
   /** Writes a Unix time in milliseconds, little-endian. */
   time(value: number): void {
-    const bytes = new Uint8Array(8);
-    new DataView(bytes.buffer).setBigInt64(0, BigInt(value), true);
-    this.#writer.raw(bytes);
+    scratchView.setBigInt64(0, BigInt(value), true);
+    this.#writer.raw(scratch);
   }
 
   /** The number of bytes written since the last `take`. */

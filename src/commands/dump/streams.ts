@@ -9,13 +9,15 @@
  * ```
  */
 
-import { type ByteString, ByteWriter, byteString, readU48 } from '../../base/bytes.ts';
+import { type ByteString, byteString } from '../../base/bytes.ts';
 import { parseInteger64 } from '../../resp/number.ts';
 import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { entriesUpTo } from '../streams/consumer-lag.ts';
 import {
+  type Consumer,
   consumerRecord,
   entryRecord,
+  type Group,
   groupRecord,
   ID_MIN,
   idOf,
@@ -30,7 +32,7 @@ import {
   type StreamRecord,
 } from '../streams/data-model.ts';
 import { listpackValues } from './listpack.ts';
-import { RdbError, type RdbReader } from './rdb.ts';
+import { RdbError, RdbReader } from './rdb.ts';
 
 /** RDB types of streams in Redis 7.0, 7.2, 8.6 and 8.8. Redis 5 uses type 15. */
 const [type70, type72, type86, type88] = [19, 21, 26, 27] as const;
@@ -86,6 +88,25 @@ function* entriesOf(first: Uint8Array, pack: Uint8Array): Generator<readonly [St
   if (values.next().done !== true) throw new RdbError('trailing data');
 }
 
+/** A decoded part of a stream. `before` is the id of the writer's previous entry. */
+export type StreamItem =
+  | { type: 'entry'; id: StreamId; writer: ByteString; pairs: readonly Uint8Array[]; before: StreamId }
+  | { type: 'metadata'; metadata: StreamMetadata }
+  | { type: 'group'; name: ByteString; group: Group }
+  | { type: 'consumer'; group: ByteString; name: ByteString; consumer: Consumer }
+  | { type: 'pending'; group: ByteString; entry: PendingEntry };
+
+/** Converts items to the named values that store them. */
+export function* recordsOf(items: Iterable<StreamItem>): Generator<StreamRecord> {
+  for (const item of items) {
+    if (item.type === 'entry') yield entryRecord(item.id, item.writer, item.pairs, item.before);
+    else if (item.type === 'metadata') yield metadataRecord('', item.metadata);
+    else if (item.type === 'group') yield groupRecord(item.name, item.group);
+    else if (item.type === 'consumer') yield consumerRecord(item.group, item.name, item.consumer);
+    else yield pendingRecord(item.group, item.entry);
+  }
+}
+
 /** Decodes one stream, which may arrive in several pieces. */
 export class StreamDecoder {
   /** These three describe the entries and metadata decoded so far. */
@@ -96,8 +117,8 @@ export class StreamDecoder {
   /** How many earlier entries have the id of the latest. Two nodes may have generated the same id. */
   #repeats = 0;
 
-  /** Yields the records of a piece. @param rdbType identifies the Redis version's encoding */
-  *records(reader: RdbReader, rdbType: number, isLast: boolean): Generator<StreamRecord> {
+  /** Yields the items of a piece. @param rdbType identifies the Redis version's encoding */
+  *items(reader: RdbReader, rdbType: number, isLast: boolean): Generator<StreamItem> {
     const lengthBefore = this.length;
     for (let left = reader.count(); left > 0; left--) {
       for (const [id, pairs] of entriesOf(reader.string(), reader.string())) yield this.#entry(id, pairs);
@@ -116,18 +137,19 @@ export class StreamDecoder {
       entriesAdded = number48(reader.u64());
     }
     this.metadata = { lastId, maxDeletedId, entriesAdded };
-    yield metadataRecord('', this.metadata);
-    for (let left = reader.count(); left > 0; left--) yield* groupRecords(this, reader, rdbType);
+    yield { type: 'metadata', metadata: this.metadata };
+    for (let left = reader.count(); left > 0; left--) yield* groupItems(this, reader, rdbType);
     if (rdbType >= type86) skipProducers(reader);
   }
 
-  #entry(id: StreamId, pairs: readonly Uint8Array[]): StreamRecord {
+  #entry(id: StreamId, pairs: readonly Uint8Array[]): StreamItem {
     const before = this.#previousId;
     if (id < before) throw new RdbError('entries out of order');
     this.#repeats = id === before && this.length > 0 ? this.#repeats + 1 : 0;
     if (this.length++ === 0) this.firstId = id;
     this.#previousId = id;
-    return entryRecord(id, restoredWriter(this.#repeats), pairs, this.#repeats === 0 ? before : ID_MIN);
+    const writer = restoredWriter(this.#repeats);
+    return { type: 'entry', id, writer, pairs, before: this.#repeats === 0 ? before : ID_MIN };
   }
 }
 
@@ -150,50 +172,45 @@ function skipProducers(reader: RdbReader): void {
   skip(2);
 }
 
-/** The layout of an entry of `PendingList`: id, delivery time u48, deliveries u48, and 1 once it is taken. */
-const [deliveredAtOffset, deliveriesOffset, takenOffset, pendingBytes] = [16, 22, 28, 29];
-
-/** A group's pending entries, in id order. They share one buffer, because there may be millions. */
+/** A group's pending entries, in id order. They stay in the payload, because there may be millions. */
 class PendingList {
-  readonly #entries: Uint8Array;
+  readonly #reader: RdbReader;
+  /** The offset of each entry: its id, delivery time and delivery count. */
+  readonly #offsets: Uint32Array;
+  readonly #isTaken: Uint8Array;
   /** The number of entries that no consumer has taken. */
   untaken: number;
 
   constructor(reader: RdbReader) {
-    const writer = new ByteWriter();
+    this.#reader = new RdbReader(reader.bytes, 0);
     this.untaken = reader.count();
+    this.#offsets = new Uint32Array(this.untaken);
+    this.#isTaken = new Uint8Array(this.untaken);
     for (let index = 0; index < this.untaken; index++) {
-      const at = index * pendingBytes;
+      this.#offsets[index] = reader.offset;
       const id = reader.raw(idBytes);
-      if (index > 0 && compareId(id, writer.bytes, at - pendingBytes) <= 0)
+      if (index > 0 && compareId(id, reader.bytes, this.#offsets[index - 1]!) <= 0)
         throw new RdbError('pending entries out of order');
-      writer.raw(id);
-      writer.u48(number48(reader.integer(8)));
-      writer.u48(number48(reader.u64()));
-      writer.u8(0);
+      reader.integer(8);
+      reader.u64();
     }
-    this.#entries = writer.view();
   }
 
   take(id: Uint8Array, consumer: ByteString): PendingEntry {
-    const entries = this.#entries;
-    for (let [low, high] = [0, entries.length / pendingBytes]; low < high; ) {
+    const reader = this.#reader;
+    for (let [low, high] = [0, this.#offsets.length]; low < high; ) {
       const middle = (low + high) >>> 1;
-      const at = middle * pendingBytes;
-      const order = compareId(id, entries, at);
+      const at = this.#offsets[middle]!;
+      const order = compareId(id, reader.bytes, at);
       if (order < 0) high = middle;
       else if (order > 0) low = middle + 1;
-      else if (entries[at + takenOffset] === 1) break;
+      else if (this.#isTaken[middle] === 1) break;
       else {
-        entries[at + takenOffset] = 1;
+        this.#isTaken[middle] = 1;
         this.untaken--;
-        const deliveredAt = readU48(entries, at + deliveredAtOffset);
-        return {
-          id: byteString(id),
-          consumer,
-          deliveredAt,
-          deliveries: readU48(entries, at + deliveriesOffset),
-        };
+        reader.offset = at + idBytes;
+        const deliveredAt = number48(reader.integer(8));
+        return { id: byteString(id), consumer, deliveredAt, deliveries: number48(reader.u64()) };
       }
     }
     throw new RdbError('consumer entry is not pending in the group');
@@ -206,23 +223,23 @@ function compareId(id: Uint8Array, bytes: Uint8Array, at: number): number {
   return 0;
 }
 
-function* groupRecords(stream: StreamDecoder, reader: RdbReader, rdbType: number): Generator<StreamRecord> {
+function* groupItems(stream: StreamDecoder, reader: RdbReader, rdbType: number): Generator<StreamItem> {
   const name = byteString(reader.string());
   const lastId = readId(reader);
   const counted = (read: bigint): number => (read === u64Max ? READ_UNKNOWN : number48(read));
   // Redis did not track entries read before 7.0.
   const entriesRead = rdbType >= type70 ? counted(reader.u64()) : entriesUpTo(stream, lastId);
-  yield groupRecord(name, { lastId, entriesRead });
+  yield { type: 'group', name, group: { lastId, entriesRead } };
   const pending = new PendingList(reader);
-  function* pendingOf(consumer: ByteString): Generator<StreamRecord> {
+  function* pendingOf(consumer: ByteString): Generator<StreamItem> {
     for (let left = reader.count(); left > 0; left--)
-      yield pendingRecord(name, pending.take(reader.raw(idBytes), consumer));
+      yield { type: 'pending', group: name, entry: pending.take(reader.raw(idBytes), consumer) };
   }
   for (let left = reader.count(); left > 0; left--) {
     const consumer = byteString(reader.string());
     const seenAt = number48(reader.integer(8));
     const activeAt = rdbType >= type72 ? number48(reader.integer(8)) : seenAt;
-    yield consumerRecord(name, consumer, { seenAt, activeAt });
+    yield { type: 'consumer', group: name, name: consumer, consumer: { seenAt, activeAt } };
     yield* pendingOf(consumer);
   }
   // Entries that consumers released are pending without a consumer.

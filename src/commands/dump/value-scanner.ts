@@ -98,6 +98,8 @@ const [typeModule, typeZipmap, typeArray] = [7, 9, 28];
 /** The stream types of Redis 7.0, 7.2, 8.6 and 8.8. */
 const [type70, type72, type86, type88] = [19, 21, 26, 27];
 const streamIdBytes = 16;
+/** A pending entry has an id, a time and a count in its group, and the id again in its consumer. */
+const pendingBytesMax = 2 * streamIdBytes + 8 + 9;
 
 function layoutOf(version: number, type: number): Layout | undefined {
   return isValkeyVersion(version) && type > TYPE_SHARED_MAX ? layoutsOfValkey[type] : layouts[type];
@@ -337,7 +339,11 @@ export class ValueScanner {
     for (let groups = yield* input.readLength(); groups > 0; groups--) {
       yield* this.#string();
       yield* input.skipLengths(type >= type70 ? 3 : 2);
-      for (let pending = yield* input.readLength(); pending > 0; pending--) {
+      const pending = yield* input.readLength();
+      for (let read = 0; read < pending; read++) {
+        // The count may be damaged, so it is trusted only after a sixteenth of the entries.
+        if (read === Math.ceil(pending / 16))
+          input.reserveRecording(Math.min(pending * pendingBytesMax, groupsBytesMax));
         this.#limit(0);
         yield* input.skip(streamIdBytes + 8);
         yield* input.readLength();

@@ -17,7 +17,7 @@ import { positionOfIndex } from '../lists/positions.ts';
 import { TYPES_WITH_INLINE_NAMES, templateHashStrings } from './hash-templates.ts';
 import { intsetValues, listpackValues, ziplistValues } from './listpack.ts';
 import { isValkeyVersion, OPCODE_NO_EVICTION, RdbError, type RdbReader, TYPE_SHARED_MAX } from './rdb.ts';
-import { StreamDecoder } from './streams.ts';
+import { recordsOf, StreamDecoder, type StreamItem } from './streams.ts';
 
 /** A named value of a collection, as `Collection.set` takes it. A string is one element with the empty name. */
 export interface Element {
@@ -31,13 +31,12 @@ export interface DecodedValue {
   readonly kind: number;
   /** Decoded lazily, so iteration may throw an `RdbError`. Names are not checked for duplicates. */
   readonly elements: Iterable<Element>;
+  /** The same content of a stream, before it is encoded as elements. Iterate over only one of the two. */
+  readonly streamItems?: Iterable<StreamItem>;
 }
 
 /** The RDB types that `value-writer.ts` also writes. */
-const [typeString, typeList, typeSet, typeHash, typeSortedSet, typeStream, typeExpiringHash] = [
-  ...[0, 1, 2, 4, 5],
-  ...[19, 24],
-] as [number, number, number, number, number, number, number];
+const [typeString, typeList, typeSet, typeHash, typeSortedSet, typeExpiringHash] = [0, 1, 2, 4, 5, 24];
 /** A hash with field expiry in Valkey 9. Redis uses the same number for another type. */
 const typeExpiringHashOfValkey = 22;
 
@@ -139,28 +138,22 @@ function* countedScored(reader: RdbReader, score: () => number): Generator<Eleme
 /** What a piece needs to know about the earlier pieces of its key. */
 interface KeyState {
   listLength: number;
-  stream?: StreamDecoder;
 }
 
-type Read = (reader: RdbReader, state: KeyState, isLast: boolean) => Iterable<Element>;
+type Read = (reader: RdbReader, state: KeyState) => Iterable<Element>;
 
 interface Decoder {
   readonly kind: number;
   readonly read: Read;
 }
 
-function streamReader(rdbType: number): Read {
-  return (reader, state, isLast) => {
-    state.stream ??= new StreamDecoder();
-    return state.stream.records(reader, rdbType, isLast);
-  };
-}
+const streamTypes: readonly number[] = [15, 19, 21, 26, 27];
 
 const decodersOfValkey: ReadonlyMap<number, Decoder> = new Map([
   [typeExpiringHashOfValkey, { kind: KIND_HASH, read: expiringFieldsOfValkey }],
 ]);
 
-/** The decoder for each RDB type that Redis writes. */
+/** The decoder for each RDB type that Redis writes, except for streams. */
 const decoders: ReadonlyMap<number, Decoder> = new Map(
   (
     [
@@ -195,9 +188,6 @@ const decoders: ReadonlyMap<number, Decoder> = new Map(
         (rdbType) =>
           [KIND_HASH, rdbType, (reader: RdbReader) => fields(templateHashStrings(reader, rdbType))] as const,
       ),
-      ...[15, typeStream, 21, 26, 27].map(
-        (rdbType) => [KIND_STREAM, rdbType, streamReader(rdbType)] as const,
-      ),
     ] as readonly (readonly [kind: number, form: number, read: Read])[]
   ).map(([kind, rdbType, read]) => [rdbType, { kind, read }]),
 );
@@ -205,6 +195,7 @@ const decoders: ReadonlyMap<number, Decoder> = new Map(
 /** Decodes the value of one key, whole or in consecutive pieces (`KeyPiece`). */
 export class ValueDecoder {
   readonly #state: KeyState = { listLength: 0 };
+  #stream: StreamDecoder | undefined = undefined;
 
   /**
    * Reads a type byte and its value. The elements of the previous piece must have been consumed.
@@ -215,9 +206,14 @@ export class ValueDecoder {
     let rdbType = reader.u8();
     if (rdbType === OPCODE_NO_EVICTION) rdbType = reader.u8();
     const isOfValkey = isValkeyVersion(version) && rdbType > TYPE_SHARED_MAX;
+    if (!isOfValkey && streamTypes.includes(rdbType)) {
+      this.#stream ??= new StreamDecoder();
+      const streamItems = this.#stream.items(reader, rdbType, isLast);
+      return { kind: KIND_STREAM, elements: recordsOf(streamItems), streamItems };
+    }
     const decoder = (isOfValkey ? decodersOfValkey : decoders).get(rdbType);
     if (decoder === undefined) throw new RdbError('unknown RDB type');
-    return { kind: decoder.kind, elements: decoder.read(reader, this.#state, isLast) };
+    return { kind: decoder.kind, elements: decoder.read(reader, this.#state) };
   }
 }
 

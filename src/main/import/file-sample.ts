@@ -1,7 +1,6 @@
 /** Digests of the keys of an RDB file, for the comparison: of a uniform sample while the file is loaded, or of all keys. */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
 import type { KeyPiece } from '../../commands/dump/items.ts';
 import { RdbError } from '../../commands/dump/rdb.ts';
 import { ValueDecoder } from '../../commands/dump/values.ts';
@@ -26,7 +25,7 @@ export class PieceDigester {
       addPiece(digest, decoder, piece);
     } catch (error) {
       // Dure cannot hold the value either, so the loader reports the key.
-      if (!(error instanceof RdbError || error instanceof CodedError)) throw error;
+      if (!(error instanceof RdbError)) throw error;
       digest.type = 'an unreadable value';
     }
     return piece.isLast ? { database, key, digest } : undefined;

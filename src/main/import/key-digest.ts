@@ -5,16 +5,15 @@
 
 import { hash } from 'node:crypto';
 import { type ByteString, byteString, isTextAt } from '../../base/bytes.ts';
-import { emptySet } from '../../causality/version-set.ts';
 import { EXPIRE_AT_MAX } from '../../commands/core/arguments.ts';
 import type { KeyPiece } from '../../commands/dump/items.ts';
 import { RdbReader } from '../../commands/dump/rdb.ts';
-import type { Element, ValueDecoder } from '../../commands/dump/values.ts';
-import { ID_MAX, ID_MIN, idText, Stream } from '../../commands/streams/data-model.ts';
-import { Collection } from '../../rows/collection.ts';
+import type { StreamItem } from '../../commands/dump/streams.ts';
+import type { ValueDecoder } from '../../commands/dump/values.ts';
+import { idText } from '../../commands/streams/data-model.ts';
 import { scoreOfValue } from '../../rows/entry-index.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
-import { KIND_STRING, TIMESTAMP_NONE } from '../../rows/row.ts';
+import { KIND_STRING } from '../../rows/row.ts';
 
 const sumModulus = 2 ** 52;
 const decompressedBytesMax = 512 * 1024 * 1024;
@@ -96,17 +95,18 @@ const typeNames: ReadonlyMap<number, string> = new Map([
 /**
  * Adds a piece to the digest of its key. Hash fields that have expired are omitted.
  * @param decoder the same for all pieces of the key
- * @throws RdbError or CodedError
+ * @throws RdbError
  */
 export function addPiece(
   digest: KeyDigest,
   decoder: ValueDecoder,
   { version, payload, isLast }: KeyPiece,
 ): void {
-  const { kind, elements } = decoder.decode(version, new RdbReader(payload, decompressedBytesMax), isLast);
+  const reader = new RdbReader(payload, decompressedBytesMax);
+  const { kind, elements, streamItems } = decoder.decode(version, reader, isLast);
   digest.type = typeNames.get(kind)!;
-  if (kind === KIND_STREAM) {
-    addStream(digest, streamOf(elements), isLast);
+  if (streamItems !== undefined) {
+    for (const item of streamItems) addStreamItem(digest, item);
     return;
   }
   const now = Date.now();
@@ -121,28 +121,18 @@ export function addPiece(
   if (isLast && digest.length === 0 && kind !== KIND_STRING) digest.type = 'none';
 }
 
-function streamOf(records: Iterable<Element>): Stream {
-  const collection = new Collection(emptySet(), 0, TIMESTAMP_NONE);
-  collection.maySplit = true;
-  collection.kindNew = KIND_STREAM;
-  for (const { name, value } of records) collection.set(name, value);
-  return new Stream(collection);
-}
-
-function addStream(digest: KeyDigest, stream: Stream, isLast: boolean): void {
-  for (const entry of stream.range(ID_MIN, ID_MAX)) {
+function addStreamItem(digest: KeyDigest, item: StreamItem): void {
+  if (item.type === 'entry') {
     digest.length++;
     digest.addStreamEntry(
-      idText(entry.id),
-      stream.fieldsOf(entry).map((field) => byteString(field)),
+      idText(item.id),
+      item.pairs.map((field) => byteString(field)),
     );
-  }
-  if (!isLast) return;
-  digest.addLastId(idText(stream.metadata.lastId));
-  for (const group of stream.groups()) {
-    digest.addGroup(group, idText(stream.group(group)!.lastId));
-    for (const { id, consumer, deliveries } of stream.pending(group))
-      digest.addPending(group, idText(id), consumer, deliveries);
+  } else if (item.type === 'metadata') digest.addLastId(idText(item.metadata.lastId));
+  else if (item.type === 'group') digest.addGroup(item.name, idText(item.group.lastId));
+  else if (item.type === 'pending') {
+    const { id, consumer, deliveries } = item.entry;
+    digest.addPending(item.group, idText(id), consumer, deliveries);
   }
 }
 
