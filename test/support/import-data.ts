@@ -1,30 +1,11 @@
 /** Seeded random data of every type and encoding in a real Redis, and a comparison of two servers that shares no code with `dure import`. */
 
-import assert from 'node:assert/strict';
 import type { Prng } from '../../src/base/prng.ts';
-import { type Argument, RespConnection } from '../../src/main/transfer/resp-connection.ts';
-import { ErrorReply, type RespValue } from '../../src/resp/value.ts';
+import type { Argument } from '../../src/main/transfer/resp-connection.ts';
 import { show } from './redis-client.ts';
+import { type Commands, send } from './transfer.ts';
 
-export type Commands = readonly (readonly Argument[])[];
-
-/** Runs commands on a new connection, and fails on an error reply. */
-export async function send(port: number, commands: Commands): Promise<RespValue[]> {
-  const connection = await RespConnection.open({ host: '127.0.0.1', port });
-  try {
-    const replies = await connection.pipeline(commands, 600_000);
-    for (const [at, reply] of replies.entries())
-      if (reply instanceof ErrorReply) assert.fail(`${commands[at]![0]}: ${reply.text}`);
-    return replies;
-  } finally {
-    connection.close();
-  }
-}
-
-/** Returns the reply of the last command as text. */
-export async function ask(port: number, ...commands: Commands): Promise<string> {
-  return show((await send(port, commands)).at(-1)!);
-}
+export { askAt as ask, type Commands, send } from './transfer.ts';
 
 export const LIBRARY =
   "#!lua name=greetings\nredis.register_function('greet', function() return 'hello' end)";

@@ -6,6 +6,7 @@ import { type Argument, RespConnection } from '../../src/main/transfer/resp-conn
 import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.ts';
 import type { TestCluster } from './cluster.ts';
 import { DURE, type Finished, type RunOptions, Started } from './process.ts';
+import { show } from './redis-client.ts';
 import { RedisServer } from './redis-server.ts';
 
 /** Starts `dure ARGS` against a test cluster. */
@@ -57,12 +58,30 @@ export async function ask(connection: RespConnection, ...args: Argument[]): Prom
   return (await askAll(connection, [args]))[0]!;
 }
 
+export type Commands = readonly (readonly Argument[])[];
+
 /** Runs commands in one pipeline. @throws Error on an error reply */
-export async function askAll(
-  connection: RespConnection,
-  commands: readonly (readonly Argument[])[],
-): Promise<PlainReply[]> {
-  return (await connection.pipeline(commands, 120_000)).map(plainReply);
+export async function askAll(connection: RespConnection, commands: Commands): Promise<PlainReply[]> {
+  return (await repliesOf(connection, commands)).map(plainReply);
+}
+
+/** Like `askAll`, on a new connection, and returns the replies unconverted. */
+export async function send(port: number, commands: Commands): Promise<RespValue[]> {
+  const connection = await connectTo(port);
+  return repliesOf(connection, commands).finally(() => connection.close());
+}
+
+/** Like `send`, and returns the last reply as `show` formats it. */
+export async function askAt(port: number, ...commands: Commands): Promise<string> {
+  return show((await send(port, commands)).at(-1)!);
+}
+
+async function repliesOf(connection: RespConnection, commands: Commands): Promise<RespValue[]> {
+  const replies = await connection.pipeline(commands, 600_000);
+  const failure = replies.find((reply) => reply instanceof ErrorReply);
+  if (failure !== undefined)
+    throw new Error(failure.text, { cause: `the reply to ${commands[replies.indexOf(failure)]![0]}` });
+  return replies;
 }
 
 function plainReply(reply: RespValue): PlainReply {
