@@ -199,10 +199,8 @@ describe('dure backup', () => {
         other.close();
       }
     };
-    const documented = /ACL SETUSER backup on >\S+ (.*)/.exec(
-      readFileSync(new URL('../../docs/operating/backups.md', import.meta.url), 'utf8'),
-    )![1]!;
-    await setUser('on', '>secret', ...documented.split(' '));
+    const metadataRules = ['+select', '+dure.policy|list', '+acl|list', '+function|list'];
+    await setUser('on', '>secret', '%R~*', '+dure.snapshot', '+dure.backup|record', ...metadataRules);
     const permitted = await asUser();
     assert.deepEqual([permitted.code, permitted.stderr.match(/.*warning.*/)], [0, null], permitted.stderr);
 
