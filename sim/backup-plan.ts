@@ -1,7 +1,6 @@
 /** The variation of a plan that adds transactions and snapshots (`backups.ts`). */
 
 import type { Prng } from '../src/base/prng.ts';
-import { isDiskSlow } from './oracles/fault-free.ts';
 import type { Plan } from './plan-types.ts';
 
 /** A flush would delete the transactions. */
@@ -16,8 +15,5 @@ export function withBackups(prng: Prng, plan: Plan): Plan {
     snapshots: prng.pick([3, 6, 12]),
     awaitsLeases: prng.chance(0.2),
   };
-  // A slow disk stores a few KiB a second. Writing and deleting the pre-images of overlapping snapshots, 25 of its WAL
-  // files, would keep it busy beyond the time limit of recovery.
-  const disk = isDiskSlow(plan.disk) ? { ...plan.disk, logBytes: 16 * 1024 } : plan.disk;
-  return { ...plan, disk, backups };
+  return { ...plan, backups };
 }

@@ -215,12 +215,9 @@ export class Backups {
   /** Call after recovery. A snapshot must then succeed, at the latest when abandoned ones have expired. */
   check(): Finding[] {
     if (this.#plan.backups!.awaitsLeases || this.#finalSnapshot() !== undefined) {
-      const isClean = (): boolean =>
-        this.#cluster.present.every(
-          ({ disk }) => ![...disk.entries()].some(([key]) => key.startsWith('\xffsnapshot')),
-        );
+      const isClean = (): boolean => this.#cluster.present.every(({ disk }) => disk.openSnapshots === 0);
       if (!this.#runUntil(isClean, 70_000_000, 1_000_000))
-        this.#findings.push('pre-images remain after every lease has expired');
+        this.#findings.push('an engine snapshot is open after every lease has expired');
       const failure = this.#finalSnapshot();
       if (failure !== undefined) this.#findings.push(`after recovery a snapshot failed: ${failure}`);
     }

@@ -13,7 +13,7 @@ import type { Prng } from '../src/base/prng.ts';
 import { type EngineOptions, EngineStorage } from '../src/engine/storage.ts';
 import type { Compression } from '../src/engine/value-log-file.ts';
 import { LOG_SILENT, type Log } from '../src/ports/log.ts';
-import type { Durability, StorageWrite } from '../src/ports/storage.ts';
+import type { Durability, StorageSnapshot, StorageWrite } from '../src/ports/storage.ts';
 import { type Complete, SimVolume, VOLUME_PROFILE_IDLE, type VolumeProfile } from './disk-volume.ts';
 import type { Micros, Schedule } from './schedule.ts';
 
@@ -152,6 +152,11 @@ export class SimDisk {
     this.#storage = undefined;
   }
 
+  /** The engine snapshots that the running process has not closed. */
+  get openSnapshots(): number {
+    return this.#storage?.openSnapshots.size ?? 0;
+  }
+
   /** Makes the disk full, or lifts the limit. */
   set full(isFull: boolean) {
     this.volume.bytesMax = isFull ? 0 : Number.POSITIVE_INFINITY;
@@ -247,6 +252,7 @@ export class SimStorage extends EngineStorage {
   readonly batches: Set<readonly StorageWrite[]> = new Set();
   /** True once the engine accepts no more writes. */
   isClosing = false;
+  readonly openSnapshots: Set<StorageSnapshot> = new Set();
   readonly #disk: SimDisk | undefined;
 
   constructor(disk: SimDisk | undefined, options: EngineOptions) {
@@ -279,6 +285,18 @@ export class SimStorage extends EngineStorage {
       this.onDone?.(batch.length, error !== undefined);
       done(error);
     });
+  }
+
+  override snapshot(): StorageSnapshot {
+    const snapshot = super.snapshot();
+    this.openSnapshots.add(snapshot);
+    return {
+      range: (query) => snapshot.range(query),
+      close: () => {
+        this.openSnapshots.delete(snapshot);
+        snapshot.close();
+      },
+    };
   }
 
   override close(done: (error?: CodedError) => void): void {

@@ -515,7 +515,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'log-memory-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
   { mutant: 'snapshot-without-hold', bias: BACKUPS, seedsMax: 60 },
-  { mutant: 'snapshot-without-pre-images', bias: BACKUPS, seedsMax: 60 },
+  { mutant: 'snapshot-shares-memtable', bias: BACKUPS, seedsMax: 60 },
   {
     mutant: 'hint-quota-splits-transaction',
     bias: { ...BACKUPS, calm: false, faultKinds: ['crash'], faults: [4, 8], upkeep: { hintBytesMax: 300 } },

@@ -28,8 +28,8 @@ import { Prng } from '../../src/base/prng.ts';
 import { EngineStorage } from '../../src/engine/storage.ts';
 import { collectByGrowth, disablePretenuring } from '../../src/main/process/gc-tuning.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
-import type { Storage, StorageEntry, StorageWrite } from '../../src/ports/storage.ts';
-import { LevelDbStorage } from './leveldb-storage.ts';
+import type { StorageEntry, StorageWrite } from '../../src/ports/storage.ts';
+import { LevelDbStorage, type MeasuredStorage } from './leveldb-storage.ts';
 
 interface Measured {
   readonly what: string;
@@ -85,7 +85,7 @@ function rowOf(n: number, version: number): StorageWrite {
   return { key: keyOf(n), value: source.subarray(at % (source.length - valueBytes)).subarray(0, valueBytes) };
 }
 
-async function open(name: string, directory: string): Promise<Storage> {
+async function open(name: string, directory: string): Promise<MeasuredStorage> {
   if (name === 'leveldb') {
     const database = new LevelDbStorage(directory);
     await database.open();
@@ -102,7 +102,7 @@ async function open(name: string, directory: string): Promise<Storage> {
 }
 
 /** Writes rows in batches, some under way at a time. Each lane gives way to the event loop, as a server does. */
-function write(storage: Storage, count: number, rowAt: (i: number) => StorageWrite): Promise<void> {
+function write(storage: MeasuredStorage, count: number, rowAt: (i: number) => StorageWrite): Promise<void> {
   let next = 0;
   let active = lanes;
   return new Promise((resolve, reject) => {
@@ -119,14 +119,14 @@ function write(storage: Storage, count: number, rowAt: (i: number) => StorageWri
   });
 }
 
-function readAll(storage: Storage, count: number, below: number): void {
+function readAll(storage: MeasuredStorage, count: number, below: number): void {
   const prng = new Prng(3);
   for (let i = 0; i < count; i++) {
     if (storage.get(keyOf(prng.below(below)))?.length !== valueBytes) throw new Error('a row is missing');
   }
 }
 
-async function scan(storage: Storage, count: number): Promise<void> {
+async function scan(storage: MeasuredStorage, count: number): Promise<void> {
   let rows = 0;
   for (let from = '', size = 1000; size === 1000 && rows < count; ) {
     const page = await new Promise<readonly StorageEntry[]>((resolve, reject) =>
@@ -155,7 +155,7 @@ function sizeOf(path: string): number {
 const batchesAtOnce = 4;
 
 /** Writes `rate` rows a second, in batches, as far as the storage keeps up. @returns the longest time a batch took, ms */
-function offer(storage: Storage, count: number, rowAt: (i: number) => StorageWrite): Promise<number> {
+function offer(storage: MeasuredStorage, count: number, rowAt: (i: number) => StorageWrite): Promise<number> {
   const began = performance.now();
   const rate = Number(flags.rate);
   let next = 0;
@@ -229,7 +229,7 @@ async function measure(name: string, directory: string): Promise<Figures> {
     const sizes = `memory at most ${memory.toFixed(0)} MiB, disk at most ${spaceMax.toFixed(2)} x`;
     process.stdout.write(`${what}: ${times}; ${sizes}${more === undefined ? '' : `; ${more}`}\n`);
   };
-  let storage: Storage | undefined;
+  let storage: MeasuredStorage | undefined;
   await step('open', 1, async () => {
     storage = await open(name, directory);
     const constructed = performance.now();

@@ -20,7 +20,9 @@ interface Waiting {
 
 const failed = (error: unknown): CodedError => new CodedError('storage-failed', 'unknown', String(error));
 
-export class LevelDbStorage implements Storage {
+export type MeasuredStorage = Omit<Storage, 'snapshot'>;
+
+export class LevelDbStorage implements MeasuredStorage {
   readonly engine = 'leveldb';
   readonly durable = true;
   readonly #database: ClassicLevel<Uint8Array, Uint8Array>;

@@ -11,15 +11,15 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/snapshots/local-snapshots.ts',
-        original: 'replica.snapshots.holds.add(storage);',
+        original: 'replica.holds.add(snapshot);',
         mutated: '',
       },
     ],
   },
   {
-    name: 'snapshot-without-pre-images',
+    name: 'snapshot-shares-memtable',
     description: 'a snapshot shows later writes',
-    patches: [{ file: 'src/replica/replica.ts', original: 'this.snapshots.preserve(batch);', mutated: ';' }],
+    patches: [{ file: 'src/engine/storage.ts', original: 'log.memtable.copy()', mutated: 'log.memtable' }],
   },
   {
     name: 'snapshot-of-one-replica',

@@ -1,7 +1,7 @@
 /** Identifies fault-free plans, which the oracles check more strictly. */
 
 import type { DiskProfile } from '../disk.ts';
-import type { Plan } from '../plan-types.ts';
+import type { Plan } from '../plan.ts';
 
 /** Returns true if the plan has no faults, and nothing slow enough to look like one. */
 export function isFaultFree(plan: Plan): boolean {
@@ -20,6 +20,6 @@ export function isFaultFree(plan: Plan): boolean {
  * flush and value-log garbage collection, which take dozens of disk operations. Such writes were measured at
  * 350 ms, and a request may need several.
  */
-export function isDiskSlow({ delayMeanUs, logBytes }: DiskProfile): boolean {
+function isDiskSlow({ delayMeanUs, logBytes }: DiskProfile): boolean {
   return delayMeanUs > 2000 && logBytes <= 4096;
 }

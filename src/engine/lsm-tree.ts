@@ -13,6 +13,7 @@ import { murmur3 } from '../base/murmur3.ts';
 import type { Disk } from '../ports/disk.ts';
 import { Cache } from './cache.ts';
 import { fileName, parseFileName } from './file-output.ts';
+import { FilePins } from './file-pins.ts';
 import type { Job } from './job.ts';
 import {
   type Manifest,
@@ -71,6 +72,7 @@ export class LsmTree implements SSTableHost {
   readonly blocks: Cache<number, Uint8Array>;
   readonly #disk: Disk;
   readonly tables: TableCache;
+  readonly pins: FilePins = new FilePins();
   /** A number above that of every existing job file. */
   fileNumberLeast: number;
   /** A description of lost data, kept until the node has recorded the loss. */
@@ -79,7 +81,7 @@ export class LsmTree implements SSTableHost {
   lostCommits: readonly [number, number];
   /** True while a loss has not been reported to the node. Until then, reads that hit a damaged block fail. */
   isLossUnreported = false;
-  /** The number of reads that hit a damaged block while a loss was unreported. */
+  /** The number of reads that hit a damaged block while a loss was unreported, or in an obsolete table. */
   damagedReadCount = 0;
   /**
    * True once SSTable rows have been lost. Older versions of their keys reappear and are subtracted a second
@@ -117,7 +119,7 @@ export class LsmTree implements SSTableHost {
     this.compression = options.compression;
     this.blocks = new Cache(options.cacheBytes, SSTABLE_BLOCK_BYTES);
     this.#blockScratch = new ScratchBlock(this.blocks);
-    this.tables = new TableCache(options.disk, this);
+    this.tables = new TableCache(options.disk, this, (file) => this.pins.close(file));
     this.fileNumberLeast = options.fileNumberLeast;
     this.#manifests = options.manifests;
     this.#onLoss = options.onLoss;
@@ -165,12 +167,14 @@ export class LsmTree implements SSTableHost {
     return { ...state, runs: state.runs.map(({ info }) => info), valueLogFiles };
   }
 
-  reportDamage({ info }: SSTable, _at: number | undefined, isNew: boolean): void {
-    if (isNew) {
+  reportDamage({ info, file }: SSTable, _at: number | undefined, isNew: boolean): void {
+    // Only a snapshot reads an obsolete table, so the store has lost nothing.
+    const isObsolete = this.pins.isObsolete(file);
+    if (isNew && !isObsolete) {
       this.isAccountingUnreliable = true;
       this.addLoss(`rows in SSTable ${info.number} are damaged`);
     }
-    if (this.isLossUnreported) this.damagedReadCount++;
+    if (this.isLossUnreported || isObsolete) this.damagedReadCount++;
   }
 
   addLoss(description: string): void {
@@ -196,10 +200,10 @@ export class LsmTree implements SSTableHost {
    * @param isPointRead read through the scratch buffer; the value is then valid only until the next lookup
    * @throws CodedError `corrupt`
    */
-  valueOf(row: SSTableRow, isPointRead = false): Uint8Array {
+  valueOf(row: SSTableRow, isPointRead = false, state: TreeState = this.state): Uint8Array {
     if (!row.isSeparated) return row.inlineValue;
     const { pointer } = row;
-    const file = this.state.valueLogFiles.get(pointer.file);
+    const file = state.valueLogFiles.get(pointer.file);
     if (file === undefined) {
       throw new CodedError('corrupt', 'none', `value log file ${pointer.file} is missing`);
     }
@@ -286,7 +290,7 @@ export class LsmTree implements SSTableHost {
     this.#bytesLastInstalled = this.bytesUninstalled;
     this.bytesUninstalled = 0;
     this.tables.retainOnly(this.info.runs);
-    for (const [number, { file }] of before) if (!this.state.valueLogFiles.has(number)) file.close();
+    for (const [number, { file }] of before) if (!this.state.valueLogFiles.has(number)) this.pins.close(file);
   }
 
   /**

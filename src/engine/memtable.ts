@@ -40,23 +40,37 @@ interface Sorted {
 /** The order of fewer rows than this is not cached. */
 const sortedMin = 32;
 
+export type OrderedMemtable = Pick<Memtable, 'cursor'>;
+
 export class Memtable {
   readonly log: number;
   /** The known change to the tree's row counts, by prefix. */
   readonly counts: Map<number, number> = new Map();
   /** The number of rows whose effect on the counts is not known yet. */
   uncounted = 0;
+  /** The same by prefix, indexed by its first and second byte. */
+  readonly #uncounted: (Int32Array | undefined)[] = new Array(256).fill(undefined);
   readonly #keys: PackedKey;
   /** Maps key hashes to row numbers plus one. */
   readonly #index: RowIndex = new RowIndex();
-  readonly #rows: PackedRows = new PackedRows(5);
-  readonly #buffers: WalBuffer[] = [];
+  readonly #rows: PackedRows;
+  readonly #buffers: WalBuffer[];
   readonly #sorted: Map<number, Sorted> = new Map();
 
-  /** @param log the number of the WAL file */
-  constructor(log: number, keys: PackedKey) {
+  /**
+   * @param log the number of the WAL file
+   * @param original see `copy`
+   */
+  constructor(log: number, keys: PackedKey, original?: Memtable) {
     this.log = log;
     this.#keys = keys;
+    this.#rows = new PackedRows(5, original === undefined ? undefined : original.#rows);
+    this.#buffers = original === undefined ? [] : [...original.#buffers];
+  }
+
+  /** Returns a copy that later writes do not change. It shares the keys and values, and has no hash index. */
+  copy(): OrderedMemtable {
+    return new Memtable(this.log, this.#keys, this);
   }
 
   /** The number of rows. Rows are numbered from 0. */
@@ -79,6 +93,13 @@ export class Memtable {
   keyOf(row: number): ByteString {
     const end = this.#rows.get(row, AT);
     return byteString(this.#bytesOf(row), end - this.#rows.get(row, KEY_LENGTH), end);
+  }
+
+  prefixOf(row: number): number {
+    const end = this.#rows.get(row, AT);
+    const start = end - this.#rows.get(row, KEY_LENGTH);
+    const bytes = this.#bytesOf(row);
+    return (start < end ? bytes[start]! << 8 : 0) | (start + 1 < end ? bytes[start + 1]! : 0);
   }
 
   #bytesOf(row: number): Uint8Array {
@@ -124,11 +145,11 @@ export class Memtable {
     if (row === undefined) {
       row = rows.add(prefixOf(key));
       this.#index.insert(this.#keys.hashOf(key), row + 1);
-      this.uncounted++;
+      this.#addUncounted(key, 1);
     } else {
       const counted = rows.get(row, COUNTED);
       if (counted !== 0) {
-        this.uncounted++;
+        this.#addUncounted(key, 1);
         this.#count(key, 2 - counted);
         rows.set(row, COUNTED, 0);
       }
@@ -140,8 +161,20 @@ export class Memtable {
   /** Records the row's effect on the row count. */
   setCountDelta(row: number, counted: number): void {
     this.#rows.set(row, COUNTED, counted + 2);
-    this.uncounted--;
-    this.#count(this.keyOf(row), counted);
+    const key = this.keyOf(row);
+    this.#addUncounted(key, -1);
+    this.#count(key, counted);
+  }
+
+  uncountedOf(prefix: number): number {
+    return this.#uncounted[prefix >>> 8]?.[prefix & 0xff] ?? 0;
+  }
+
+  #addUncounted(key: ByteString, change: number): void {
+    const prefix = prefixOf(key);
+    this.uncounted += change;
+    this.#uncounted[prefix >>> 8] ??= new Int32Array(256);
+    this.#uncounted[prefix >>> 8]![prefix & 0xff]! += change;
   }
 
   /**

@@ -11,19 +11,27 @@ const pageMask = (1 << pageBits) - 1;
 
 /** A table of rows with 32-bit fields, numbered in insertion order. */
 export class PackedRows {
-  size = 0;
-  readonly prefixes: PrefixSet = new PrefixSet();
+  size: number;
+  readonly prefixes: PrefixSet;
   readonly #width: number;
-  readonly #pages: Uint32Array[] = [];
+  readonly #pages: Uint32Array[];
   /**
    * The head of each prefix's linked list (row number plus one), indexed by first and second byte. Field 0 of
    * a row links to the previous one.
    */
-  readonly #last: (Uint32Array | undefined)[] = new Array(256).fill(undefined);
+  readonly #last: (Uint32Array | undefined)[];
 
-  /** @param fields the number of fields per row */
-  constructor(fields: number) {
+  /**
+   * @param fields the number of fields per row
+   * @param original a table to copy
+   */
+  constructor(fields: number, original?: PackedRows) {
     this.#width = fields + 1;
+    this.size = original?.size ?? 0;
+    this.prefixes = new PrefixSet(original?.prefixes);
+    this.#pages = original === undefined ? [] : original.#pages.map((page) => page.slice());
+    this.#last =
+      original === undefined ? new Array(256).fill(undefined) : original.#last.map((last) => last?.slice());
   }
 
   /** Adds a zeroed row for a key with the given two-byte prefix, and returns its number. */

@@ -4,18 +4,20 @@ import { BYTES_EMPTY, type ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { RangeQuery, StorageEntry } from '../ports/storage.ts';
 import { type Direction, nextCursor } from './cursor.ts';
-import type { LsmTree } from './lsm-tree.ts';
-import { type Memtable, MemtableCursor } from './memtable.ts';
+import type { LsmTree, TreeState } from './lsm-tree.ts';
+import { MemtableCursor, type OrderedMemtable } from './memtable.ts';
 import type { RunCursor } from './sorted-run.ts';
 
 /**
  * Returns the first entries of a range in key order, or going `backward`, the last ones. A damaged value is
  * returned empty, so that the caller can repair the row and still sees the others.
  * @param memtables newest first
+ * @param state the tree's current state, or that of a snapshot
  */
 export function readEntries(
-  memtables: readonly Memtable[],
+  memtables: readonly OrderedMemtable[],
   tree: LsmTree,
+  state: TreeState,
   { from, to, limit, bytesMax = Number.POSITIVE_INFINITY, headsOnly = false }: RangeQuery,
   direction: Direction,
 ): StorageEntry[] {
@@ -23,7 +25,7 @@ export function readEntries(
   const start = isForward ? from : to;
   const cursors: (MemtableCursor | RunCursor)[] = [
     ...memtables.map((memtable) => memtable.cursor(start, direction)),
-    ...tree.state.runs.map((run) => run.cursor(start, direction)),
+    ...state.runs.map((run) => run.cursor(start, direction)),
   ];
   const entries: StorageEntry[] = [];
   let bytes = 0;
@@ -31,7 +33,7 @@ export function readEntries(
     const next = nextCursor(cursors, direction);
     const key = next?.key;
     if (next === undefined || key === undefined || (isForward ? key >= to : key < from)) break;
-    const value = valueAt(next, tree, headsOnly);
+    const value = valueAt(next, tree, state, headsOnly);
     if (value !== undefined) {
       entries.push({ key, value });
       bytes += value.length;
@@ -46,13 +48,14 @@ export function readEntries(
 function valueAt(
   cursor: MemtableCursor | RunCursor,
   tree: LsmTree,
+  state: TreeState,
   headsOnly: boolean,
 ): Uint8Array | undefined {
   if (cursor instanceof MemtableCursor) return cursor.value;
   if (cursor.row.isDeleted) return undefined;
   if (headsOnly) return cursor.row.inlineValue;
   try {
-    return tree.valueOf(cursor.row);
+    return tree.valueOf(cursor.row, false, state);
   } catch (error) {
     if (error instanceof CodedError && error.code === 'corrupt') return BYTES_EMPTY;
     throw error;

@@ -21,6 +21,7 @@ import type {
   RowCount,
   Storage,
   StorageEntry,
+  StorageSnapshot,
   StorageStats,
   StorageWrite,
 } from '../ports/storage.ts';
@@ -41,6 +42,7 @@ import { openStore, type UnflushedWal } from './recovery.ts';
 import { RowCache } from './row-cache.ts';
 import { countMemtableRows, countRows } from './row-count.ts';
 import { SCRATCH_BYTES_MAX } from './scratch-block.ts';
+import { EngineSnapshot } from './snapshot.ts';
 import { TaskDispatcher } from './task-dispatcher.ts';
 import type { Compression } from './value-log-file.ts';
 import { WAL_ROW_HEADER_BYTES, type WalEnd } from './wal-format.ts';
@@ -110,6 +112,7 @@ export class EngineStorage implements Storage {
   readonly #rowCache: RowCache;
   readonly #keys: PackedKey;
   readonly #slab: Slab = new Slab();
+  readonly #snapshots: Set<EngineSnapshot> = new Set();
   /** The unflushed WAL files with their memtables, newest first. */
   #unflushed: UnflushedWal[];
   /** The active WAL file. */
@@ -289,7 +292,22 @@ export class EngineStorage implements Storage {
   readRange(query: RangeQuery, direction: Direction = 'forward'): StorageEntry[] {
     assert(query.limit >= 1 && query.limit <= 10_000, 'a range asks for 1 to 10,000 entries');
     if (this.#failure !== undefined) throw this.#failure;
-    return this.#checkedRead(() => readEntries(this.#memtables(), this.#tree, query, direction));
+    const tree = this.#tree;
+    return this.#checkedRead(() => readEntries(this.#memtables(), tree, tree.state, query, direction));
+  }
+
+  snapshot(): StorageSnapshot {
+    if (this.#failure !== undefined) throw this.#failure;
+    const memtables = this.#unflushed.map((log) =>
+      log === this.#active ? log.memtable.copy() : log.memtable,
+    );
+    const snapshot = new EngineSnapshot(this.#tree, memtables, () => this.#snapshots.delete(snapshot));
+    this.#snapshots.add(snapshot);
+    return snapshot;
+  }
+
+  #failSnapshots(error: CodedError): void {
+    for (const snapshot of this.#snapshots) snapshot.fail(error);
   }
 
   countRows(ranges: readonly number[]): RowCount {
@@ -300,6 +318,10 @@ export class EngineStorage implements Storage {
   tick(): void {
     if (this.#failure !== undefined || this.#isClosing) return;
     this.#wal.tick();
+    if ((this.#wal.bytesRejected > 0 || this.#isOutOfSpace) && this.#tree.pins.bytesObsolete > 0)
+      this.#failSnapshots(
+        new CodedError('storage-full', 'none', 'the disk is full, so the snapshot was given up'),
+      );
     this.#probeForSpace();
     this.#isIdle = this.#rowsOfTick === 0;
     this.#rowsOfTick = 0;
@@ -335,7 +357,7 @@ export class EngineStorage implements Storage {
     return {
       bytesMemory:
         this.#tree.bytesMemory + this.#rowCache.bytes + this.#wal.bytesQueued + this.#unflushedBytes(),
-      bytesDisk: this.#bytesDisk(),
+      bytesDisk: this.#bytesDisk() + this.#tree.pins.bytesObsolete,
       evictions: 0,
       commits: this.#wal.commits,
       syncs: this.#wal.syncs,
@@ -370,6 +392,7 @@ export class EngineStorage implements Storage {
   #closeFiles(error: CodedError | undefined): void {
     // The callback of an earlier operation may issue another one before `close` completes.
     this.#failure ??= new CodedError('unavailable', 'fail', 'the store is closed');
+    this.#failSnapshots(this.#failure);
     this.#wal.close();
     this.#tree.close();
     for (const { file } of this.#unflushed) file.close();
@@ -434,6 +457,7 @@ export class EngineStorage implements Storage {
     this.#events.write('alarm', 'storage-failed', { error: error.message });
     this.#jobs.stop();
     this.#dispatcher.stop();
+    this.#failSnapshots(this.#failure);
     this.#wal.fail(this.#failure);
     this.#onFail(error.message);
   }

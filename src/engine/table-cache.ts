@@ -4,7 +4,7 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import type { Disk } from '../ports/disk.ts';
+import type { Disk, DiskFile } from '../ports/disk.ts';
 import { type Job, READ_COST } from './job.ts';
 import type { RunInfo } from './manifest.ts';
 import { SortedRun } from './sorted-run.ts';
@@ -13,13 +13,15 @@ import { type DamagedBlock, SSTable, type SSTableHost, type SSTableInfo } from '
 export class TableCache {
   readonly #disk: Disk;
   readonly #host: SSTableHost;
+  readonly #close: (file: DiskFile) => void;
   readonly #tables = new Map<number, SSTable>();
   /** Includes blocks of tables that are not open yet. */
   #damaged: readonly DamagedBlock[] = [];
 
-  constructor(disk: Disk, host: SSTableHost) {
+  constructor(disk: Disk, host: SSTableHost, close = (file: DiskFile): void => file.close()) {
     this.#disk = disk;
     this.#host = host;
+    this.#close = close;
   }
 
   /** Returns a table, opening it if needed. @throws CodedError if it cannot be opened */
@@ -72,7 +74,7 @@ export class TableCache {
     for (const [number, { file }] of this.#tables) {
       if (retained.has(number)) continue;
       this.#tables.delete(number);
-      file.close();
+      this.#close(file);
     }
   }
 }

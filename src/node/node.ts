@@ -445,7 +445,6 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#policyHandler.stop();
     this.#topologyHandler.stop();
     this.#snapshots.local.closeAll('the node is stopping');
-    this.#replica.snapshots.stop();
     this.#inFlight.expireAll();
     this.#links.leave();
     this.#links.flush();
@@ -509,7 +508,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     return (
       isIdle &&
       this.#cleaner.isIdle &&
-      this.#replica.snapshots.isIdle &&
+      this.#snapshots.local.isIdle &&
       this.#repair.isQuiet &&
       this.#policyHandler.isQuiet &&
       this.#topologyHandler.isQuiet &&

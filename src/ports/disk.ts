@@ -26,7 +26,10 @@ export interface Disk {
    * CodedError
    */
   create(name: string): DiskFile;
-  /** Removes a closed file. It may reappear after a power loss until `syncNames` completes. */
+  /**
+   * Removes a file. If it is open, it stays readable and keeps its space until it is closed. It may reappear after a
+   * power loss until `syncNames` completes.
+   */
   remove(name: string, done: DiskDone): void;
   /** Fsyncs the directory, making earlier creations and removals durable. */
   syncNames(done: DiskDone): void;

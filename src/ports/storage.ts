@@ -109,6 +109,17 @@ export interface RowCount {
   readonly isExact: boolean;
 }
 
+/** The content of a store at one instant. It does not survive a restart. */
+export interface StorageSnapshot {
+  /**
+   * Like `Storage.range`.
+   * @throws CodedError if the rows are unreadable, or the engine has given up the snapshot to make room for writes
+   */
+  range(query: RangeQuery): readonly StorageEntry[];
+  /** Releases the memory and disk space that the snapshot holds. */
+  close(): void;
+}
+
 export interface Storage {
   /** Name of the engine, for INFO: `memory`, `disk`, … */
   readonly engine: string;
@@ -163,6 +174,11 @@ export interface Storage {
     query: RangeQuery,
     done: (error: CodedError | undefined, entries: readonly StorageEntry[]) => void,
   ): void;
+  /**
+   * Returns a snapshot of all acknowledged batches. No batch may be in flight.
+   * @throws CodedError `storage-failed`
+   */
+  snapshot(): StorageSnapshot;
   /**
    * Returns the number of keys without a scan. Omitted by engines that keep no counts.
    * @param ranges sorted (start, end) pairs over the first two bytes of the key

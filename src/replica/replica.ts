@@ -15,7 +15,7 @@
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { HlcReading } from '../causality/hlc.ts';
-import type { StorageWrite } from '../ports/storage.ts';
+import type { StorageSnapshot, StorageWrite } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { PARTITION_COUNT_DEFAULT } from '../ring/table.ts';
 import type { RowKey } from '../rows/key.ts';
@@ -42,7 +42,6 @@ import { MetadataStore } from './metadata-store.ts';
 import type { MergeSource, ReadWaiter, ReplicaOptions } from './replica-options.ts';
 import { SlotAdmission } from './slot-admission.ts';
 import { SlotMarks } from './slot-marks.ts';
-import { StorageSnapshots } from './storage-snapshot.ts';
 import { damagedStored, peekHeader, peekSize, peekStored } from './stored-bytes.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
 import { emptyBatch, isBatchEmpty, isBatchFull, toStorageWrites } from './write-batch.ts';
@@ -99,7 +98,8 @@ export class Replica {
   readonly horizons: Horizons;
   /** Metadata records that are read back before they are durable, such as hints. */
   readonly metadata: MetadataStore;
-  readonly snapshots: StorageSnapshots;
+  /** While this set has a member, no write batch is submitted. See "Snapshots" in docs/internals/backups.md. */
+  readonly holds: Set<object> = new Set();
 
   constructor(options: ReplicaOptions) {
     this.#options = options;
@@ -111,7 +111,6 @@ export class Replica {
       waitFor: (writeBatch, waiter) => this.#await(writeBatch, waiter),
       wake: options.wake,
     });
-    this.snapshots = new StorageSnapshots(options.storage);
     this.horizons = new Horizons(options.partitionCount ?? PARTITION_COUNT_DEFAULT, options.offset);
   }
 
@@ -401,7 +400,7 @@ export class Replica {
    */
   mayPut(rowKey: RowKey): boolean {
     if (this.#options.storage.put === undefined || this.#inFlightBatch !== undefined) return false;
-    if (this.snapshots.size > 0) return false;
+    if (this.holds.size > 0) return false;
     const { rows, blindWrites } = this.#writeBatch;
     return blindWrites.length === 0 && (rows.size === 0 || !rows.has(rowKey)) && this.#failure === undefined;
   }
@@ -675,6 +674,22 @@ export class Replica {
     return cleaned;
   }
 
+  /** Takes a snapshot of all write batches submitted so far, once they are stored. */
+  snapshot(done: (snapshot: StorageSnapshot | CodedError) => void): void {
+    const stored = (): void => done(this.#failure ?? this.#takeSnapshot());
+    if (this.#inFlightBatch === undefined) stored();
+    else this.#inFlightBatch.waiters.unshift({ stored });
+  }
+
+  #takeSnapshot(): StorageSnapshot | CodedError {
+    try {
+      return this.#options.storage.snapshot();
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      return error;
+    }
+  }
+
   get hasUnsubmittedWrites(): boolean {
     return !isBatchEmpty(this.#writeBatch);
   }
@@ -686,8 +701,7 @@ export class Replica {
   commit(): void {
     this.#admission.endIteration();
     const writeBatch = this.#writeBatch;
-    if (this.#inFlightBatch !== undefined || isBatchEmpty(writeBatch) || this.snapshots.holds.size > 0)
-      return;
+    if (this.#inFlightBatch !== undefined || isBatchEmpty(writeBatch) || this.holds.size > 0) return;
     this.#writeBatch = emptyBatch();
     this.#inFlightBatch = writeBatch;
     if (this.#failure !== undefined) {
@@ -701,7 +715,6 @@ export class Replica {
       this.#committed(writeBatch, undefined);
       return;
     }
-    if (this.snapshots.size > 0) this.snapshots.preserve(batch);
     const metadataWrite = this.#options.commitMetadata();
     if (metadataWrite !== undefined) batch.push(metadataWrite);
     const durability = writeBatch.isSynced ? 'always' : this.#options.durability;

@@ -73,6 +73,16 @@ export function diskConformance(name: string, open: () => Promise<DiskOpened>, s
         file.close();
       }));
 
+    it('keeps a removed file readable while it is open', () =>
+      withDisk(async (disk) => {
+        const file = disk.create('a');
+        await write(file, 0, 'kept');
+        await done((end) => disk.remove('a', end));
+        await done((end) => disk.syncNames(end));
+        assert.deepEqual([disk.list(), textAt(file, 0, 10)], [[], 'kept']);
+        file.close();
+      }));
+
     it('refuses to make a file that is there, and to open or remove one that is not', () =>
       withDisk(async (disk) => {
         const file = disk.create('a');

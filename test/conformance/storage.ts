@@ -15,6 +15,7 @@ import {
   isPageFull,
   type Storage,
   type StorageEntry,
+  type StorageSnapshot,
   type StorageWrite,
 } from '../../src/ports/storage.ts';
 
@@ -330,6 +331,7 @@ function rangeTests({ withEngine }: SuiteContext): void {
 
 type Step =
   | { readonly kind: 'write'; readonly batch: readonly StorageWrite[]; readonly durability: Durability }
+  | { readonly kind: 'snapshot' }
   | { readonly kind: 'get'; readonly key: ByteString }
   | { readonly kind: 'range'; readonly from: ByteString; readonly to: ByteString; readonly limit: number };
 
@@ -356,7 +358,8 @@ function stepsArbitrary(): fc.Arbitrary<Step[]> {
     to: key,
     limit: fc.integer({ min: 1, max: 20 }),
   });
-  return fc.array(fc.oneof({ arbitrary: write, weight: 3 }, { arbitrary: get, weight: 3 }, range), {
+  const snapshot = fc.constant({ kind: 'snapshot' as const });
+  return fc.array(fc.oneof({ arbitrary: write, weight: 3 }, { arbitrary: get, weight: 3 }, range, snapshot), {
     maxLength: 40,
   });
 }
@@ -370,17 +373,26 @@ function modelRange(model: Map<ByteString, string>, from: ByteString, to: ByteSt
 }
 
 function modelTests({ withEngine, runs }: SuiteContext): void {
-  it('agrees with a Map on any sequence of operations', async () => {
+  it('agrees with a Map on any sequence of operations, and each snapshot with a copy of it', async () => {
     await fc.assert(
       fc.asyncProperty(stepsArbitrary(), (steps) =>
         withEngine(async (engine) => {
           const model = new Map<ByteString, string>();
+          const snapshots: [StorageSnapshot, typeof model][] = [];
           for (const step of steps) {
-            if (step.kind === 'get') {
+            if (step.kind === 'snapshot') {
+              snapshots.push([engine.storage.snapshot(), new Map(model)]);
+              if (snapshots.length > 3) snapshots.shift()![0].close();
+            } else if (step.kind === 'get') {
               assert.equal(textOf(engine.storage.get(step.key)), model.get(step.key));
             } else if (step.kind === 'range') {
               const entries = await engine.range(step.from, step.to, step.limit);
               assert.deepEqual(pairs(entries), modelRange(model, step.from, step.to, step.limit));
+              for (const [snapshot, copy] of snapshots)
+                assert.deepEqual(
+                  pairs(snapshot.range(step)),
+                  modelRange(copy, step.from, step.to, step.limit),
+                );
             } else {
               await engine.write(step.batch, step.durability);
               for (const { key, value } of step.batch) {
@@ -390,6 +402,12 @@ function modelTests({ withEngine, runs }: SuiteContext): void {
             }
           }
           assert.deepEqual(pairs(await engine.range('', '\xff')), modelRange(model, '', '\xff', 10_000));
+          const all = { from: '', to: '\xff', limit: 10_000 };
+          for (const [snapshot, copy] of snapshots) {
+            assert.deepEqual(pairs(snapshot.range(all)), modelRange(copy, all.from, all.to, all.limit));
+            snapshot.close();
+            assert.throws(() => snapshot.range(all), /closed/);
+          }
         }),
       ),
       { numRuns: runs },

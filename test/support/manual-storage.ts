@@ -11,6 +11,7 @@ import type {
   RangeQuery,
   Storage,
   StorageEntry,
+  StorageSnapshot,
   StorageStats,
   StorageWrite,
 } from '../../src/ports/storage.ts';
@@ -41,6 +42,8 @@ export class ManualStorage implements Storage {
   /** Set by `storeAtOnce`. */
   put?: NonNullable<Storage['put']>;
   commits = 0;
+  /** The number of snapshots that have not been closed. */
+  snapshots = 0;
   /** The keys in order, made when a range asks for them. */
   #sorted: ByteString[] = [];
   #sortedAt = -1;
@@ -116,6 +119,23 @@ export class ManualStorage implements Storage {
       if (bytes >= (query.bytesMax ?? Number.POSITIVE_INFINITY)) break;
     }
     done(undefined, found);
+  }
+
+  snapshot(): StorageSnapshot {
+    assert.equal(this.pending.length, 0, 'no batch is in flight');
+    const copy = new ManualStorage(true, this.entries);
+    this.snapshots++;
+    return {
+      range: (query) => {
+        if (this.rangeError !== undefined) throw this.rangeError;
+        let found: readonly StorageEntry[] = [];
+        copy.range(query, (_, entries) => {
+          found = entries;
+        });
+        return found;
+      },
+      close: () => void this.snapshots--,
+    };
   }
 
   figures(): StorageStats {

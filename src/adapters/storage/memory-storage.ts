@@ -5,10 +5,8 @@
  * number, and a table (`row-table.ts`) maps that to the record. A random `get` is bound by memory latency,
  * and touches three cache lines: index, table and record. None of these structures has a heap object per row.
  *
- * For range reads, keys are also listed per slot. A slot is sorted on its first range read and keeps the
- * result; later ones merge in new keys and skip deleted ones, so writes never pay for ordering.
- *
- * Eviction uses Redis's sampling (`eviction.ts`). `done` is always called before `write` returns.
+ * For range reads, keys are also listed per slot (`key-groups.ts`). Eviction uses Redis's sampling (`eviction.ts`).
+ * `done` is always called before `write` returns.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -23,12 +21,15 @@ import type {
   RangeQuery,
   Storage,
   StorageEntry,
+  StorageSnapshot,
   StorageStats,
   StorageUsage,
   StorageWrite,
 } from '../../ports/storage.ts';
 import { ByteArena } from './byte-arena.ts';
 import { type EvictionPolicy, Evictor, tickMs } from './eviction.ts';
+import { groupOf, type KeyExists, KeyGroup, type OrderedRows, readRange } from './key-groups.ts';
+import { MemorySnapshot } from './memory-snapshot.ts';
 import { RowTable } from './row-table.ts';
 
 export interface MemoryStorageOptions {
@@ -49,68 +50,7 @@ export const rowOverheadBytes = 140;
 /** The first byte of metadata keys, which are never evicted. */
 const metaCode = 0xff;
 
-/** Returns true if the key exists. */
-type KeyExists = (key: ByteString) => boolean;
-
-/** The keys with one two-byte prefix, which for row keys is the slot. */
-class KeyGroup {
-  /** Sorted keys; may include deleted ones. */
-  #sorted: ByteString[] = [];
-  /** Keys added since the last sort; may include deleted ones and duplicates. */
-  #added: ByteString[] = [];
-  /** The number of live keys. */
-  size = 0;
-
-  keyAdded(key: ByteString, exists: KeyExists): void {
-    this.size++;
-    this.#added.push(key);
-    // Bound the lists when keys churn and no range read prunes them.
-    if (this.#sorted.length + this.#added.length > this.size * 2 + 64) this.keys(exists);
-  }
-
-  /** Returns the keys in order. */
-  keys(exists: KeyExists): readonly ByteString[] {
-    if (this.#added.length > 0) {
-      this.#sorted = mergeSorted(this.#sorted, this.#added.sort(compareText));
-      this.#added = [];
-    }
-    if (this.#sorted.length > this.size) this.#sorted = this.#sorted.filter(exists);
-    return this.#sorted;
-  }
-}
-
-function compareText(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
-}
-
-/** Merges two sorted lists, removing duplicates. */
-function mergeSorted(a: readonly ByteString[], b: readonly ByteString[]): ByteString[] {
-  const out: ByteString[] = [];
-  let i = 0;
-  let j = 0;
-  while (i < a.length || j < b.length) {
-    const key = j === b.length || (i < a.length && a[i]! <= b[j]!) ? a[i++]! : b[j++]!;
-    if (out.length === 0 || out[out.length - 1] !== key) out.push(key);
-  }
-  return out;
-}
-
-/** Index of the first key not less than `from`. */
-function lowerBound(keys: readonly ByteString[], from: ByteString): number {
-  let low = 0;
-  let high = keys.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (keys[middle]! < from) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
-
-/** Returns the key's two-byte prefix. A missing byte counts as 0, which preserves the order. */
-function groupOf(key: ByteString): number {
-  return (key.charCodeAt(0) << 8) | key.charCodeAt(1);
-}
+const noKeys: readonly ByteString[] = [];
 
 function costOf(key: ByteString, valueLength: number): number {
   return key.length + valueLength + rowOverheadBytes;
@@ -134,6 +74,14 @@ export class MemoryStorage implements Storage, StorageUsage {
   /** The time of tick 0. */
   readonly #origin: number;
   readonly #groups: (KeyGroup | undefined)[] = new Array(65_536).fill(undefined);
+  readonly #ordered: OrderedRows = {
+    keysOf: (group) => this.#groups[group]?.keys(this.#exists) ?? noKeys,
+    rowOf: (key) => {
+      const row = this.#find(key);
+      return row === 0 ? undefined : this.#arena.value(row);
+    },
+  };
+  readonly #snapshots: Set<MemorySnapshot> = new Set();
   #bytes = 0;
   /** The part of `#bytes` that cannot be evicted. */
   #metaBytes = 0;
@@ -179,6 +127,7 @@ export class MemoryStorage implements Storage, StorageUsage {
     }
     const now = this.#now();
     for (const { key, value } of batch) {
+      if (this.#snapshots.size > 0) this.#preserve(key);
       if (value === undefined) this.#delete(key);
       else this.#put(key, value, now);
     }
@@ -190,6 +139,7 @@ export class MemoryStorage implements Storage, StorageUsage {
     assert(!this.#closed, 'nothing is written to a closed engine');
     if (this.#bytesMax > 0 && this.#checkCapacity([{ key, value }]) !== undefined) return false;
     const now = this.#now();
+    if (this.#snapshots.size > 0) this.#preserve(key);
     this.#put(key, value, now);
     this.#afterWrite(now);
     return true;
@@ -205,29 +155,31 @@ export class MemoryStorage implements Storage, StorageUsage {
     query: RangeQuery,
     done: (error: CodedError | undefined, entries: readonly StorageEntry[]) => void,
   ): void {
-    const { from, to, limit, bytesMax = Number.POSITIVE_INFINITY } = query;
-    assert(limit >= 1 && limit <= 10_000, 'a range asks for 1 to 10,000 entries');
-    const entries: StorageEntry[] = [];
-    const first = groupOf(from);
-    const last = groupOf(to);
-    let bytes = 0;
-    let isFull = false;
-    for (let at = first; at <= last && !isFull; at++) {
-      const group = this.#groups[at];
-      if (group === undefined || group.size === 0) continue;
-      const keys = group.keys(this.#exists);
-      for (let i = at === first ? lowerBound(keys, from) : 0; i < keys.length; i++) {
-        const key = keys[i]!;
-        if (key >= to || isFull) break;
-        const row = this.#find(key);
-        if (row === 0) continue;
-        const value = this.#arena.value(row);
-        entries.push({ key, value });
-        bytes += value.length;
-        isFull = entries.length === limit || bytes >= bytesMax;
-      }
+    done(undefined, readRange(this.#ordered, query));
+  }
+
+  snapshot(): StorageSnapshot {
+    const snapshot = new MemorySnapshot(this.#ordered, () => {
+      this.#snapshots.delete(snapshot);
+      this.#charge(snapshot, -snapshot.bytes);
+    });
+    this.#snapshots.add(snapshot);
+    return snapshot;
+  }
+
+  /** Call before a key is written or deleted. An evicted row is not preserved. */
+  #preserve(key: ByteString): void {
+    for (const snapshot of this.#snapshots) {
+      const preImage = snapshot.preserve(key);
+      if (preImage !== undefined) this.#charge(snapshot, costOf(key, preImage.length));
     }
-    done(undefined, entries);
+  }
+
+  /** Counts pre-images towards the memory limit. */
+  #charge(snapshot: MemorySnapshot, bytes: number): void {
+    snapshot.bytes += bytes;
+    this.#bytes += bytes;
+    this.#metaBytes += bytes;
   }
 
   figures(): StorageStats {
@@ -243,6 +195,7 @@ export class MemoryStorage implements Storage, StorageUsage {
 
   close(done: (error?: CodedError) => void): void {
     this.#closed = true;
+    for (const snapshot of this.#snapshots) snapshot.close();
     this.#groups.fill(undefined);
     this.#index.clear();
     this.#table.clear();
@@ -337,7 +290,7 @@ export class MemoryStorage implements Storage, StorageUsage {
     }
   }
 
-  /** Returns an error if the batch would exceed the limit and eviction cannot make room. */
+  /** Returns an error if the batch would exceed the limit, and neither eviction nor giving up snapshots makes room. */
   #checkCapacity(batch: readonly StorageWrite[]): CodedError | undefined {
     let puts = 0;
     for (const { key, value } of batch) if (value !== undefined) puts += costOf(key, value.length);
@@ -345,6 +298,11 @@ export class MemoryStorage implements Storage, StorageUsage {
     if (puts === 0 || pinnedBytes + puts <= this.#bytesMax) return undefined;
     const growth = this.#growth(batch);
     if (growth <= 0 || pinnedBytes + growth <= this.#bytesMax) return undefined;
+    const snapshot = [...this.#snapshots].find(({ bytes }) => bytes > 0);
+    if (snapshot !== undefined) {
+      snapshot.fail(new CodedError('storage-full', 'none', 'memory is full, so the snapshot was given up'));
+      return this.#checkCapacity(batch);
+    }
     return new CodedError(
       'storage-full',
       'fail',

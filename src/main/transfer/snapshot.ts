@@ -1,9 +1,7 @@
 /** Reads a snapshot of a cluster over its Redis ports, for `dure backup` and `dure export`. The logic is in `src/node/snapshots/`. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { crc32 } from 'node:zlib';
 import { SecureRandom } from '../../adapters/random.ts';
-import { accelerateCrc32 } from '../../base/crc32.ts';
 import { CodedError } from '../../base/errors.ts';
 import { type SnapshotKey, SnapshotOutdated } from '../../node/api/snapshot.ts';
 import { ClusterSnapshot, RENEW_INTERVAL_MS } from '../../node/snapshots/cluster-snapshot.ts';
@@ -34,6 +32,8 @@ export interface SnapshotOptions {
 
 const requestTimeoutMs = 10_000;
 const snapshotsMax = 4;
+/** Under a rate limit, small pages spread the nodes' work evenly, so that no client request waits behind a burst. */
+const limitedPageRows = 128;
 /** A node that has just started, or is overloaded, may take part a moment later. */
 const openingAttemptsMax = 5;
 const openingDelayMs = 1000;
@@ -51,10 +51,13 @@ export async function withSnapshot<T>(
   options: SnapshotOptions,
   use: (snapshot: Snapshot) => Promise<T>,
 ): Promise<T> {
-  accelerateCrc32((bytes, seed) => crc32(bytes, seed));
   for (let attempt = 1; ; attempt++) {
     const requests = new SnapshotRequests(cluster);
-    const reader = await open(cluster, requests);
+    const reader = await open(
+      cluster,
+      requests,
+      options.bytesPerSecond === undefined ? undefined : limitedPageRows,
+    );
     const renewal = setInterval(() => reader.renew(), RENEW_INTERVAL_MS);
     try {
       return await use({
@@ -76,13 +79,17 @@ export async function withSnapshot<T>(
   }
 }
 
-async function open(cluster: Cluster, requests: SnapshotRequests): Promise<ClusterSnapshot> {
+async function open(
+  cluster: Cluster,
+  requests: SnapshotRequests,
+  pageRows: number | undefined,
+): Promise<ClusterSnapshot> {
   for (let attempt = 1; ; attempt++) {
     const result = await new Promise<ClusterSnapshot | CodedError>((resolve) => {
       openSnapshot(
         { nodes: cluster.nodes, send: requests.send, random: new SecureRandom() },
         (error, opened) => {
-          resolve(opened === undefined ? error! : new ClusterSnapshot(opened, new FilePartStore()));
+          resolve(opened === undefined ? error! : new ClusterSnapshot(opened, new FilePartStore(), pageRows));
         },
       );
     });

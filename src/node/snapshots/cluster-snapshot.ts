@@ -160,9 +160,9 @@ export class ClusterSnapshot implements SnapshotReader {
     return keys;
   }
 
-  /** Extends the nodes' leases, and lets them stop preserving the slots that have been read. */
+  /** Extends the nodes' leases. */
   renew(): void {
-    this.#opened.participants.askAll({ type: 'renew', slot: this.#slot }, () => {});
+    this.#opened.participants.askAll({ type: 'renew' }, () => {});
   }
 
   close(): void {

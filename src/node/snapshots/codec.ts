@@ -9,7 +9,7 @@
  * | `resume` | lets write batches continue | `NodeView`, or empty if the hold had ended early |
  * | `read` | | a page of rows, hinted rows or consensus records |
  * | `digest` | | the digest of a page of rows; empty if it has more than `limit` |
- * | `renew` | extends the lease, and releases the slots below `slot` | empty |
+ * | `renew` | extends the lease | empty |
  * | `close` | ends the snapshot | empty |
  */
 
@@ -18,10 +18,10 @@ import { CodedError } from '../../base/errors.ts';
 import type { StorageEntry } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type FlushMark, readFlushMarks, writeFlushMarks } from '../../replica/flush-marks.ts';
-import { type Page, SNAPSHOT_ID_BYTES } from '../../replica/storage-snapshot.ts';
 import { ROW_HEADER_BYTES } from '../../rows/row.ts';
 
 const formatVersion = 1;
+export const SNAPSHOT_ID_BYTES = 8;
 const types = ['ping', 'open', 'resume', 'read', 'digest', 'renew', 'close'] as const;
 
 export interface RangeRequest {
@@ -34,9 +34,8 @@ export interface RangeRequest {
 }
 
 export type SnapshotRequest =
-  | { readonly type: 'ping' | 'resume' | 'close' }
+  | { readonly type: 'ping' | 'resume' | 'renew' | 'close' }
   | { readonly type: 'open'; readonly holdMs: number }
-  | { readonly type: 'renew'; readonly slot: number }
   | RangeRequest;
 
 export function encodeRequest(id: ByteString, request: SnapshotRequest): Uint8Array {
@@ -45,7 +44,6 @@ export function encodeRequest(id: ByteString, request: SnapshotRequest): Uint8Ar
   writer.u8(types.indexOf(request.type));
   writer.text(id);
   if (request.type === 'open') writer.u16(request.holdMs);
-  else if (request.type === 'renew') writer.u16(request.slot);
   else if (request.type === 'read' || request.type === 'digest') {
     for (const text of [request.prefix, request.from, request.to]) writer.text(text);
     writer.u16(request.limit);
@@ -72,7 +70,6 @@ export function decodeRequest(bytes: Uint8Array): {
       "not a snapshot request of this release; use the nodes' own dure",
     );
   if (type === 'open') return { id, request: { type, holdMs: reader.u16() } };
-  if (type === 'renew') return { id, request: { type, slot: reader.u16() } };
   if (type !== 'read' && type !== 'digest') return { id, request: { type } };
   const request = {
     type,
@@ -126,6 +123,12 @@ export function decodeView(bytes: Uint8Array): NodeView {
     replicas.push(readIds());
   }
   return { wall, epoch, replicas, isReady, flushes, hintTargets };
+}
+
+/** Consecutive entries. The range is covered up to `end`, exclusive. */
+export interface Page {
+  readonly entries: readonly StorageEntry[];
+  readonly end: ByteString;
 }
 
 export function encodePage({ entries, end }: Page, prefixLength: number): Uint8Array {

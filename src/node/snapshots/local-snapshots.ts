@@ -5,9 +5,8 @@
 
 import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { StorageEntry } from '../../ports/storage.ts';
+import { isPageFull, type StorageEntry, type StorageSnapshot } from '../../ports/storage.ts';
 import { CONSENSUS_RECORD_PREFIX } from '../../replica/consensus-log.ts';
-import type { PageDone, StorageSnapshot } from '../../replica/storage-snapshot.ts';
 import { DATABASE_COUNT, databasePrefix } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowKeyOf, slotStart } from '../../rows/key.ts';
@@ -21,10 +20,11 @@ import {
   encodePage,
   encodeView,
   type NodeView,
+  type Page,
   type RangeRequest,
 } from './codec.ts';
 
-/** Each open snapshot adds a read and a write to the first change of every key. */
+/** Each open snapshot holds memory and disk space. */
 const snapshotsMax = 8;
 /** A snapshot is closed if its reader sends nothing for this many milliseconds. */
 export const LEASE_MS = 60_000;
@@ -32,11 +32,12 @@ export const LEASE_MS = 60_000;
 export const HOLD_MS_MAX = 250;
 const readsMax = 64;
 const pageBytesMax = 1024 * 1024;
-/** Rows and bytes read in one event-loop iteration. A step takes about a millisecond. */
-const step = { rows: 64, headers: 512, bytes: 256 * 1024 };
+/** Rows and bytes read in one event-loop iteration. A step takes about half a millisecond. */
+const step = { rows: 32, headers: 256, bytes: 256 * 1024 };
 
 interface OpenSnapshot {
-  readonly storage: StorageSnapshot;
+  /** Undefined while a write batch from before the snapshot is in flight; an error if it failed or was closed. */
+  storage: StorageSnapshot | CodedError | undefined;
   readonly view: NodeView;
   /** Monotonic milliseconds. */
   readonly holdUntil: number;
@@ -45,19 +46,32 @@ interface OpenSnapshot {
   isHoldBroken: boolean;
 }
 
+interface PageRead {
+  readonly snapshot: OpenSnapshot;
+  readonly request: RangeRequest;
+  readonly done: SnapshotReplyDone;
+  readonly entries: StorageEntry[];
+  /** The storage key up to which the range has been read, exclusive. */
+  end: ByteString;
+  bytes: number;
+}
+
 export class LocalSnapshots {
   readonly #context: NodeContext;
   readonly #hints: HintRegistry;
   readonly #wake: () => void;
   readonly #open: Map<ByteString, OpenSnapshot> = new Map();
-  /** The next step of each read in progress. */
-  #steps: (() => void)[] = [];
-  #reads = 0;
+  /** The reads in progress, oldest first. */
+  readonly #reads: PageRead[] = [];
 
   constructor(context: NodeContext, hints: HintRegistry, wake: () => void) {
     this.#context = context;
     this.#hints = hints;
     this.#wake = wake;
+  }
+
+  get isIdle(): boolean {
+    return this.#open.size === 0;
   }
 
   serve(bytes: Uint8Array, done: SnapshotReplyDone): void {
@@ -85,17 +99,14 @@ export class LocalSnapshots {
         this.#endHold(snapshot);
         return snapshot.isHoldBroken ? BYTES_EMPTY : encodeView(snapshot.view);
       }
-      case 'renew': {
-        const { storage } = this.#renewed(id);
-        const from = slotStart(Math.min(request.slot, SLOT_COUNT));
-        if (from > storage.neededFrom) storage.neededFrom = from;
+      case 'renew':
+        this.#renewed(id);
         break;
-      }
       case 'close':
         this.#close(id, 'the snapshot was closed');
         break;
       default:
-        this.#read(this.#renewed(id).storage, request, done);
+        this.#read(this.#renewed(id), request, done);
         return undefined;
     }
     return BYTES_EMPTY;
@@ -110,15 +121,19 @@ export class LocalSnapshots {
       throw new CodedError('overloaded', 'none', message);
     }
     if (replica.failure !== undefined) throw replica.failure;
-    const storage = replica.snapshots.open(id);
-    replica.snapshots.holds.add(storage);
-    const holdUntil = now() + Math.min(holdMs, HOLD_MS_MAX);
-    this.#open.set(id, {
-      storage,
+    const snapshot: OpenSnapshot = {
+      storage: undefined,
       view: this.#view(),
-      holdUntil,
+      holdUntil: now() + Math.min(holdMs, HOLD_MS_MAX),
       leaseUntil: now() + LEASE_MS,
       isHoldBroken: false,
+    };
+    this.#open.set(id, snapshot);
+    replica.holds.add(snapshot);
+    replica.snapshot((storage) => {
+      if (snapshot.storage === undefined) snapshot.storage = storage;
+      else if (!(storage instanceof CodedError)) storage.close();
+      this.#wake();
     });
   }
 
@@ -154,21 +169,24 @@ export class LocalSnapshots {
         'none',
         'the snapshot is gone: the node restarted, or its lease expired',
       );
-    if (snapshot.storage.failure !== undefined) throw snapshot.storage.failure;
+    if (snapshot.storage instanceof CodedError) throw snapshot.storage;
     snapshot.leaseUntil = this.#context.now() + LEASE_MS;
     return snapshot;
   }
 
   /** Returns false if the hold had already ended. */
-  #endHold({ storage }: OpenSnapshot): boolean {
+  #endHold(snapshot: OpenSnapshot): boolean {
     this.#wake();
-    return this.#context.replica.snapshots.holds.delete(storage);
+    return this.#context.replica.holds.delete(snapshot);
   }
 
   #close(id: ByteString, reason: string): void {
+    const snapshot = this.#open.get(id);
+    if (snapshot === undefined) return;
     this.#open.delete(id);
-    this.#context.replica.snapshots.close(id, reason);
-    this.#wake();
+    this.#endHold(snapshot);
+    if (!(snapshot.storage instanceof CodedError)) snapshot.storage?.close();
+    snapshot.storage = new CodedError('unavailable', 'none', reason);
   }
 
   /** Ends all snapshots, because storage was reopened or the node stops. */
@@ -177,74 +195,65 @@ export class LocalSnapshots {
   }
 
   /** @throws CodedError */
-  #read(snapshot: StorageSnapshot, request: RangeRequest, done: SnapshotReplyDone): void {
-    const { type, prefix, from, to, limit } = request;
+  #read(snapshot: OpenSnapshot, request: RangeRequest, done: SnapshotReplyDone): void {
+    const { prefix, from, to, limit } = request;
     // Other metadata, such as the users' password hashes, is not part of a snapshot.
     const isData = prefix === '' || prefix === CONSENSUS_RECORD_PREFIX || prefix.startsWith(HINTS_FIRST);
     if (!isData || from > to || to > slotStart(SLOT_COUNT) || limit === 0)
       throw new CodedError('invalid', 'none', 'an invalid range of a snapshot');
-    if (this.#reads >= readsMax)
+    if (this.#reads.length >= readsMax)
       throw new CodedError('overloaded', 'none', 'too many snapshot reads at once');
-    this.#reads++;
-    this.#readInSteps(snapshot, request, (error, page) => {
-      this.#reads--;
-      if (page === undefined) done(error, undefined);
-      else if (type === 'read') done(undefined, encodePage(page, prefix.length));
-      else done(undefined, page.end === prefix + to ? digestOf(page.entries) : BYTES_EMPTY);
-    });
-  }
-
-  #readInSteps(
-    snapshot: StorageSnapshot,
-    { type, prefix, from, to, limit }: RangeRequest,
-    done: PageDone,
-  ): void {
-    const headsOnly = type === 'digest';
-    const entries: StorageEntry[] = [];
-    let bytes = 0;
-    const readFrom = (start: ByteString): void => {
-      const rows = Math.min(limit - entries.length, headsOnly ? step.headers : step.rows);
-      const range = { from: start, to: prefix + to, limit: rows };
-      snapshot.read(
-        headsOnly ? { ...range, headsOnly } : { ...range, bytesMax: step.bytes },
-        (error, page) => {
-          if (page === undefined) return done(error, undefined);
-          for (const entry of page.entries) {
-            entries.push(entry);
-            if (!headsOnly) bytes += entry.key.length + entry.value.length;
-          }
-          const { end } = page;
-          if (end === range.to || entries.length >= limit || bytes >= pageBytesMax)
-            done(undefined, { entries, end });
-          else this.#later(() => readFrom(end));
-        },
-      );
-    };
-    this.#later(() => readFrom(prefix + from));
-  }
-
-  #later(next: () => void): void {
-    this.#steps.push(next);
+    this.#reads.push({ snapshot, request, done, entries: [], end: prefix + from, bytes: 0 });
     this.#wake();
   }
 
-  /** Runs one step, however many reads are in progress. */
+  /** Runs one step of the oldest read whose snapshot has been taken. */
   endIteration(): void {
-    if (this.#steps.length === 0) return;
-    this.#steps.shift()!();
-    if (this.#steps.length > 0) this.#wake();
+    if (this.#reads.length === 0) return;
+    const at = this.#reads.findIndex(({ snapshot }) => snapshot.storage !== undefined);
+    if (at < 0) return;
+    this.#wake();
+    const read = this.#reads[at]!;
+    let error: CodedError | undefined;
+    try {
+      if (!readStep(read)) return;
+    } catch (thrown) {
+      if (!(thrown instanceof CodedError)) throw thrown;
+      error = thrown;
+    }
+    this.#reads.splice(at, 1);
+    read.done(error, error === undefined ? replyOf(read.request, read) : undefined);
   }
 
   tick(now: number): void {
     const { replica } = this.#context;
     for (const [id, snapshot] of this.#open) {
       if (now >= snapshot.leaseUntil) this.#close(id, 'its lease expired');
-      // Its space is freed at once, and the reader still learns the cause.
-      else if (snapshot.storage.failure !== undefined) replica.snapshots.close(id, 'it failed');
       // A hold that delays no write may continue, so a slow reader succeeds on an idle node.
       else if (now >= snapshot.holdUntil && replica.hasUnsubmittedWrites && this.#endHold(snapshot))
         snapshot.isHoldBroken = true;
     }
-    replica.snapshots.cleanUp();
   }
+}
+
+/** Reads the next rows of a page. Returns true if it is complete. @throws CodedError */
+function readStep(read: PageRead): boolean {
+  const { snapshot, request, entries } = read;
+  if (snapshot.storage instanceof CodedError) throw snapshot.storage;
+  const headsOnly = request.type === 'digest';
+  const limit = Math.min(request.limit - entries.length, headsOnly ? step.headers : step.rows);
+  const range = { from: read.end, to: request.prefix + request.to, limit };
+  const query = headsOnly ? { ...range, headsOnly } : { ...range, bytesMax: step.bytes };
+  const found = snapshot.storage!.range(query);
+  for (const entry of found) {
+    entries.push(entry);
+    if (!headsOnly) read.bytes += entry.key.length + entry.value.length;
+  }
+  read.end = isPageFull(query, found) ? `${found.at(-1)!.key}\0` : range.to;
+  return read.end === range.to || entries.length >= request.limit || read.bytes >= pageBytesMax;
+}
+
+function replyOf({ type, prefix, to }: RangeRequest, page: Page): Uint8Array {
+  if (type === 'read') return encodePage(page, prefix.length);
+  return page.end === prefix + to ? digestOf(page.entries) : BYTES_EMPTY;
 }

@@ -16,11 +16,10 @@ import {
   decodeRecord,
 } from '../../replica/consensus-log.ts';
 import { FlushMarks, isLaterFlush } from '../../replica/flush-marks.ts';
-import { SNAPSHOT_ID_BYTES } from '../../replica/storage-snapshot.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowKeySlot, slotStart } from '../../rows/key.ts';
-import { decodePage, decodeView, type NodeView } from './codec.ts';
+import { decodePage, decodeView, type NodeView, SNAPSHOT_ID_BYTES } from './codec.ts';
 import { HOLD_MS_MAX } from './local-snapshots.ts';
 import { Participants, type SnapshotSend } from './participants.ts';
 

@@ -7,7 +7,6 @@ import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { StorageEntry } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { Page } from '../../replica/storage-snapshot.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
@@ -15,7 +14,7 @@ import { compareRowTimestamp, isRowIntact, type Row } from '../../rows/row.ts';
 import { SnapshotOutdated } from '../api/snapshot.ts';
 import { hintKey } from '../handoff/hint-keys.ts';
 import { isFullHint } from '../handoff/hint-value.ts';
-import { decodePage, digestOf } from './codec.ts';
+import { decodePage, digestOf, type Page } from './codec.ts';
 import type { OpenedSnapshot } from './opening.ts';
 import type { Ask } from './participants.ts';
 

@@ -243,3 +243,19 @@ describe('memory engine: usage', () => {
     assert.equal(rig.storage.frequency(key(1)), 0);
   });
 });
+
+describe('a snapshot of the memory engine', () => {
+  it('counts towards the memory limit, and is given up before a write is refused', () => {
+    const { storage, put } = rigOf({ memoryBytesMax: 3.5 * (1001 + rowOverheadBytes) });
+    const all = { from: '', to: '\xff', limit: 10 };
+    for (const key of ['a', 'b']) put(key, 1000);
+    const before = storage.figures().bytesMemory;
+    const snapshot = storage.snapshot();
+    put('a', 999);
+    assert.equal(snapshot.range(all)[0]!.value.length, 1000);
+    assert.ok(storage.figures().bytesMemory > before + 1000);
+    assert.equal(put('c', 1000), undefined);
+    assert.throws(() => snapshot.range(all), /memory is full/);
+    assert.equal(put('d', 1000)?.code, 'storage-full');
+  });
+});

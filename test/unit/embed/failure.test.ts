@@ -41,6 +41,7 @@ function breakable(onFail: (failure: string) => void): { storage: Storage; break
     durable: true,
     get: (key) => memory.get(key),
     range: (query, done) => memory.range(query, done),
+    snapshot: () => memory.snapshot(),
     figures: () => memory.figures(),
     write,
     close,

@@ -71,11 +71,6 @@ function readAll(
 const snapshotOf = (cluster: PumpedCluster, module = original) =>
   readAll(cluster, open(cluster, { module }).reader!);
 
-const preImages = (cluster: PumpedCluster) =>
-  cluster.ids.flatMap((id) =>
-    [...cluster.seat(id).storage.entries.keys()].filter((key) => key.startsWith('\xffsnapshot')),
-  );
-
 /** Runs a scenario on the product, where it must return `expected`, and on a mutant, where it must not. */
 function itUnlessMutated(
   title: string,
@@ -90,29 +85,24 @@ function itUnlessMutated(
 describe('a snapshot', () => {
   const members = Array.from({ length: 300 }, (_, at) => `member-${1000 + at}`);
 
-  itUnlessMutated(
-    'shows the keys as they were when it was opened',
-    'snapshot-without-pre-images',
-    { changed: 'old', deleted: 'old', large: members },
-    async (mutant) => {
-      const cluster = newCluster(await nodesWith(mutant));
-      const client = new PumpedClient(cluster, 'n1');
-      client.ask('SET changed old', 'SET deleted old', 'SET expired old PX 5', ['SADD', 'large', ...members]);
-      cluster.advance(10);
-      const { reader } = open(cluster, { pageRows: 2 });
-      client.ask(
-        'SET changed new',
-        'DEL deleted',
-        'SET created new',
-        'SREM large member-1000',
-        'SADD large new',
-      );
-      client.ask('SET changed newer');
-      client.ask('FLUSHALL');
-      cluster.advance(100);
-      return readAll(cluster, reader!);
-    },
-  );
+  it('shows the keys as they were when it was opened', () => {
+    const cluster = newCluster();
+    const client = new PumpedClient(cluster, 'n1');
+    client.ask('SET changed old', 'SET deleted old', 'SET expired old PX 5', ['SADD', 'large', ...members]);
+    cluster.advance(10);
+    const { reader } = open(cluster, { pageRows: 2 });
+    client.ask(
+      'SET changed new',
+      'DEL deleted',
+      'SET created new',
+      'SREM large member-1000',
+      'SADD large new',
+    );
+    client.ask('SET changed newer');
+    client.ask('FLUSHALL');
+    cluster.advance(100);
+    assert.deepEqual(readAll(cluster, reader!), { changed: 'old', deleted: 'old', large: members });
+  });
 
   it('is not bypassed by the synchronous writes of a single node', () => {
     const cluster = newCluster({ nodes: 1, policy: 'PA/EL' });
@@ -299,39 +289,34 @@ describe('a snapshot', () => {
     );
   });
 
-  it('continues without a node that cannot store its pre-images', () => {
+  it('continues without a node whose engine has given up its snapshot', () => {
     const cluster = newCluster();
     cluster.mustWrite('n1', 'key', 'old');
     const { reader } = open(cluster);
-    cluster.seat('n1').storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
     cluster.mustWrite('n2', 'key', 'new');
-    cluster.seat('n1').storage.writeError = undefined;
-    cluster.mustWrite('n2', 'key', 'newer');
-    cluster.advance(10);
+    cluster.seat('n1').storage.rangeError = new CodedError('storage-full', 'none', 'the disk is full');
     assert.deepEqual(readAll(cluster, reader!), { key: 'old' });
     assert.match(reader!.missing.get('n1')!, /the disk is full/);
   });
 
-  for (const end of ['close', 'lease', 'restart']) {
-    it(`leaves no pre-images after its ${end}, and removes none of another`, () => {
+  for (const end of ['close', 'lease']) {
+    it(`is released after its ${end}, and another is not`, () => {
       const cluster = newCluster({ nodes: 1 });
       const { reader } = open(cluster);
       cluster.mustWrite('n1', 'key', 'first');
-      assert.ok(preImages(cluster).length > 0);
-      if (end === 'restart') {
-        cluster.kill('n1');
-        cluster.restart('n1');
-      }
+      const { storage } = cluster.seat('n1');
       const other = open(cluster).reader!;
       cluster.mustWrite('n1', 'key', 'second');
+      assert.equal(storage.snapshots, 2);
       if (end === 'close') reader!.close();
       for (let passed = 0; passed <= (end === 'lease' ? LEASE_MS : 0); passed += 10_000) {
         other.renew();
         cluster.advance(10_000, 1000);
       }
+      assert.equal(storage.snapshots, 1);
       assert.deepEqual(readAll(cluster, other), { key: 'first' });
       cluster.advance(50);
-      assert.deepEqual(preImages(cluster), []);
+      assert.equal(storage.snapshots, 0);
     });
   }
 
