@@ -8,7 +8,6 @@ import type { IsCounted } from './flush.ts';
 import { type Job, READ_COST } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import type { Memtable } from './memtable.ts';
-import { prefixOf } from './prefix.ts';
 
 /** The number of memtable rows to sample for the estimate, across all memtables. */
 const sampleRows = 100;
@@ -25,29 +24,33 @@ export function countRows(
   isCounted: IsCounted,
   ranges: readonly number[],
 ): RowCount {
-  let [rows, uncounted, sampled, added] = [0, 0, 0, 0];
+  let [rows, sampled, added] = [0, 0, 0];
+  const uncountedByMemtable = memtables.map(() => 0);
   const { numbers } = tree.state.counts;
   // Visit only the requested prefixes: INFO asks twice for the slot of each database.
   for (let i = 0; i < ranges.length; i += 2) {
     for (let prefix = ranges[i]!; prefix < ranges[i + 1]!; prefix++) {
       rows += numbers[prefix]!;
-      for (const { counts } of memtables) rows += counts.get(prefix) ?? 0;
+      for (let at = 0; at < memtables.length; at++) {
+        rows += memtables[at]!.counts.get(prefix) ?? 0;
+        uncountedByMemtable[at]! += memtables[at]!.uncountedOf(prefix);
+      }
     }
   }
+  const uncounted = uncountedByMemtable.reduce((sum, count) => sum + count, 0);
+  if (uncounted === 0) return { rows, isExact: true };
   const readsMax = sampleReads / memtables.length;
   for (const [i, memtable] of memtables.entries()) {
-    uncounted += memtable.uncounted;
-    let left = Math.min(memtable.uncounted, Math.ceil(sampleRows / memtables.length));
+    let left = Math.min(uncountedByMemtable[i]!, Math.ceil(sampleRows / memtables.length));
     const reads = tree.fileReads;
     for (let row = 0; row < memtable.size && left > 0 && tree.fileReads - reads < readsMax; row++) {
-      if (memtable.isCounted(row)) continue;
+      if (memtable.isCounted(row) || !isIn(ranges, memtable.prefixOf(row))) continue;
       left--;
       sampled++;
-      if (isIn(ranges, prefixOf(memtable.keyOf(row))))
-        added += countDeltaOf(row, memtables.slice(i), tree, isCounted);
+      added += countDeltaOf(row, memtables.slice(i), tree, isCounted);
     }
   }
-  if (uncounted === 0) return { rows, isExact: true };
+  // The mean effect of the sampled rows stands for all. So a load of new keys is counted exactly.
   return { rows: Math.max(0, Math.round(rows + (uncounted * added) / sampled)), isExact: false };
 }
 

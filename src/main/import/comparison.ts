@@ -19,7 +19,7 @@ export const SAMPLE_ELEMENTS_MAX = 10_000;
 const sampleKeysMin = 20;
 /** Allows for the clock offsets between the source, Dure and this process. */
 const expiryMarginMs = 2000;
-/** DBSIZE counts at one replica, which may not have the last writes yet, and a large count is cached. */
+/** DBSIZE counts at one replica, which may not have the last writes yet, and it is an estimate just after overwrites. */
 const countSettleMs = 5000;
 
 export interface CountComparison {
@@ -72,22 +72,23 @@ export class Comparison {
     for (const database of databases) {
       const count = counts.get(database) ?? { keys: 0, expiring: 0 };
       const absent = this.#findings.absent.get(database) ?? 0;
-      for (;;) {
-        const row = compareCount(
-          database,
-          count,
-          await this.#target.count(database),
-          absent,
-          before.get(database) ?? 0,
-        );
-        if (row.isExplained || performance.now() > deadline) {
-          if (row.source > 0 || row.dure > 0) rows.push(row);
-          break;
-        }
+      const compare = (dure: number): CountComparison =>
+        compareCount(database, count, dure, absent, before.get(database) ?? 0);
+      let row = compare(await this.#target.count(database));
+      while (!row.isExplained && performance.now() < deadline) {
         await delay(250);
+        row = compare(await this.#target.count(database));
       }
+      if (!row.isExplained) row = compare(await this.#countByScan(database));
+      if (row.source > 0 || row.dure > 0) rows.push(row);
     }
     return rows;
+  }
+
+  async #countByScan(database: number): Promise<number> {
+    let count = 0;
+    for await (const page of this.#target.scan(database)) count += page.length;
+    return count;
   }
 
   /** @param exclusive the databases in which Dure should have no keys besides those of the source */
