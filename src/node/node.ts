@@ -25,7 +25,9 @@ import type {
   CollectionDone,
   CountDone,
   FlushDone,
+  InsertDone,
   MemberView,
+  NewKey,
   NodeApi,
   NodeFigures,
   PolicyDone,
@@ -604,6 +606,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined {
     if (this.#events.classes !== 0) return undefined;
     return this.#requests.writes.writeNow(key, body, options);
+  }
+
+  insert(keys: readonly NewKey[], options: RequestOptions, done: InsertDone): void {
+    this.#requests.inserts.insert(keys, options, done);
   }
 
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {

@@ -15,8 +15,10 @@ import {
   type CollectionDone,
   type CountDone,
   type FlushDone,
+  type InsertDone,
   KeyNotLoaded,
   type MemberView,
+  type NewKey,
   type NodeApi,
   type NodeFigures,
   type PolicyDone,
@@ -304,6 +306,10 @@ export class FakeNode implements NodeApi {
     this.log.push(`write ${key}`);
     this.#put(key, body);
     return this.progress();
+  }
+
+  insert(keys: readonly NewKey[], _options: RequestOptions, done: InsertDone): void {
+    for (const at of keys.keys()) done(at, 'declined', undefined);
   }
 
   write(key: ByteString, body: RowBody, _options: RequestOptions, done: WriteDone): void {

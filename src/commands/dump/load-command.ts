@@ -1,7 +1,7 @@
 /**
  * DURE.LOAD, the command behind `dure restore` and `dure import`. It takes load steps (`load-step.ts`) for keys of
- * any slots and databases, and runs one transaction per slot and policy. Strings that replace their keys are
- * written blindly where that has the same effect, at half the cost.
+ * any slots and databases, and runs one transaction per slot and policy. Where that has the same effect, strings take
+ * cheaper paths: new ones are inserted together, and those that replace their keys are written blindly.
  */
 
 import { type ByteString, bytesOf, writeU48 } from '../../base/bytes.ts';
@@ -34,6 +34,8 @@ import type { Element } from './values.ts';
 
 /** Bounds the duration of a request, on which tombstone horizons rely. */
 const timeoutMsMax = 10_000;
+/** The most keys in one `NodeApi.insert`, and the most such calls of one command at a time. */
+const [insertKeysMax, insertsInFlightMax] = [128, 2];
 /** Errors that one key of a transaction causes, and that a retry would repeat. */
 const errorsOfOneKey: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'siblings-full', 'invalid']);
 const errorStep = errorReply(
@@ -137,6 +139,12 @@ function mayWriteBlindly({ node }: Call, { step, policy, slot }: PreparedStep): 
   return node.table.isReplica(slot, node.id);
 }
 
+/** Returns true if the step is a first attempt to create a string without siblings. */
+function mayInsert({ node }: Call, { step }: PreparedStep): boolean {
+  if (step.kind !== KIND_STRING || step.flags !== STEP_LAST || step.elements.length > 1) return false;
+  return step.elements[0]!.expireAt === 0 || !isExpired(step.elements[0]!, node.wall());
+}
+
 /** Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. Blind writes stay alone. */
 function groupsOf(call: Call, steps: readonly PreparedStep[]): PreparedStep[][] {
   const groups: PreparedStep[][] = [];
@@ -172,8 +180,53 @@ class StepBatch {
     this.#outcomes = new Array(stepCount).fill(null);
   }
 
-  /** Runs the groups concurrently, and replies with this node's time and the outcome or error of each step. */
-  run(groups: readonly PreparedStep[][]): void {
+  /** Runs the steps, and replies with this node's time and the outcome or error of each. */
+  run(steps: readonly PreparedStep[]): void {
+    const call = this.#call;
+    const strings = steps.filter((step) => mayInsert(call, step));
+    const chunks: PreparedStep[][] = [];
+    for (let at = 0; at < strings.length; at += insertKeysMax)
+      chunks.push(strings.slice(at, at + insertKeysMax));
+    gather<undefined>(
+      call,
+      chunks.map(([first]) => first!.key),
+      (_, at, done) => this.#insert(chunks[at]!, () => done(undefined, undefined)),
+      () =>
+        this.#runGroups(
+          groupsOf(
+            call,
+            steps.filter(({ at }) => this.#outcomes[at] === null),
+          ),
+        ),
+      insertsInFlightMax,
+    );
+  }
+
+  /** Leaves the steps that the node declines without an outcome. */
+  #insert(steps: readonly PreparedStep[], done: () => void): void {
+    const { node, session } = this.#call;
+    const options = optionsUntil(this.#call, this.#deadline);
+    if (options.timeoutMs! <= 0) {
+      done();
+      return;
+    }
+    const keys = steps.map(({ key, step }) => {
+      const { value, expireAt = 0 } = step.elements[0]!;
+      return { key, body: { kind: KIND_STRING, value, expireAt } };
+    });
+    let left = steps.length;
+    const stepDone = (): void => {
+      if (--left === 0) done();
+    };
+    node.insert(keys, options, (at, failure, progress) => {
+      if (progress !== undefined) session.recordWrite(progress);
+      if (failure === 'declined') stepDone();
+      else if (failure === undefined) this.#finish(steps[at]!, OUTCOME_WRITTEN, stepDone);
+      else this.#fail(steps[at]!, failure, stepDone);
+    });
+  }
+
+  #runGroups(groups: readonly PreparedStep[][]): void {
     const call = this.#call;
     gather<undefined>(
       call,
@@ -274,7 +327,7 @@ function loadSteps(call: Call): void {
   if (args.length % 2 === 0) syntaxError();
   const deadline = Math.max(0, Math.min(clampedIntegerOf(args[2]!), EXPIRE_AT_MAX));
   const steps = call.keys.map((_, at) => prepareStep(call, at));
-  new StepBatch(call, deadline, steps.length).run(groupsOf(call, steps));
+  new StepBatch(call, deadline, steps.length).run(steps);
 }
 
 /** Replies with the time and `LoadLimits`. Zero stands for no limit. */

@@ -94,6 +94,18 @@ export interface WriteProgress {
 
 export type WriteDone = (error: CodedError | undefined, progress: WriteProgress | undefined) => void;
 
+export interface NewKey {
+  readonly key: ByteString;
+  readonly body: RowBody;
+}
+
+/** @param at the key's position in the request */
+export type InsertDone = (
+  at: number,
+  failure: CodedError | 'declined' | undefined,
+  progress: WriteProgress | undefined,
+) => void;
+
 /** An error reply from an update function, with the text of a Redis error (`WRONGTYPE Operation …`). */
 export class UpdateError {
   readonly message: string;
@@ -453,6 +465,11 @@ export interface NodeApi extends KeysApi {
    * `write`.
    */
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined;
+  /**
+   * Fast path for loading: writes keys of any slots that do not exist, without a default TTL or keyspace events. Calls
+   * `done` once for each. A key that exists, or that needs a transaction for another reason, is `declined` and unchanged.
+   */
+  insert(keys: readonly NewKey[], options: RequestOptions, done: InsertDone): void;
   /**
    * Lists the cluster's live keys in pages of about `count`. Start with cursor 0 and continue until it is 0
    * again.

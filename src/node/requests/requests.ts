@@ -10,6 +10,7 @@ import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { Admission } from './admission.ts';
 import { UpdateBatches } from './batches/update-batches.ts';
+import { Inserts } from './inserts.ts';
 import { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { Reads } from './reads.ts';
@@ -21,6 +22,7 @@ export class Requests {
   readonly admission: Admission;
   readonly reads: Reads;
   readonly writes: Writes;
+  readonly inserts: Inserts;
   readonly updates: Updates;
   readonly #batches: UpdateBatches;
   readonly #large: LargeRequests;
@@ -47,6 +49,7 @@ export class Requests {
       large: this.#large,
     };
     this.writes = new Writes(dependencies);
+    this.inserts = new Inserts(dependencies);
     this.updates = new Updates(dependencies, updateTable);
     this.reads = new Reads(dependencies, this.updates);
   }

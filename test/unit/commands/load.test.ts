@@ -14,7 +14,9 @@ import { policyFor } from '../../../src/coordinator/policy.ts';
 import { problemOfPiece } from '../../../src/main/transfer/load-limits.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../../src/rows/names.ts';
+import { KIND_STRING } from '../../../src/rows/row.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
 import {
   dumpOfValue,
@@ -102,6 +104,42 @@ describe('the loader', () => {
     assert.deepEqual(state(), [1000, 2, 'hash', 'string', 'string']);
     assert.equal((await world.load(pieces.slice(2), world.loader(true))).keys, 4);
     assert.deepEqual(state(), [elements.length, 1, 'string', 'list', 'none']);
+  });
+
+  it('inserts the new strings that a node coordinates on all replicas, and declines the others', async () => {
+    const world = new PumpedLoad();
+    const keys = numbered(300, 'k');
+    const newKeys = keys.map((key) => ({
+      key,
+      body: { kind: KIND_STRING, value: bytesOf(key), expireAt: 0 },
+    }));
+    const outcomes: unknown[] = [];
+    world.cluster.node('n1').insert(newKeys, {}, (at, failure) => {
+      outcomes[at] = failure;
+    });
+    world.cluster.pump();
+    const isOwn = (key: string): boolean => world.cluster.table.preferenceList(slotOf(key))[0] === 'n1';
+    assert.deepEqual(
+      outcomes,
+      keys.map((key) => (isOwn(key) ? undefined : 'declined')),
+    );
+    for (const id of world.cluster.ids)
+      assert.deepEqual(
+        keys.filter((key) => world.cluster.stored(id, key) !== undefined),
+        keys.filter(isOwn),
+      );
+  });
+
+  it('keeps a string that its coordinator has missed, and loads the keys beside it', async () => {
+    const world = new PumpedLoad();
+    const { cluster } = world;
+    const missed = cluster.keyOf('n1');
+    const others = numbered(20, `{${missed}}`);
+    cluster.mustWrite('n1', missed, 'old');
+    cluster.seat('n1').storage.entries.delete(rowKeyOf(missed));
+    const loader = await world.load([missed, ...others].flatMap((key) => piecesOf(key, rdbValue('new'))));
+    assert.deepEqual([loader.keys, world.skipped.map(({ key }) => key)], [20, [missed]]);
+    assert.deepEqual(world.ask('MGET', missed, ...others), ['old', ...others.map(() => 'new')]);
   });
 
   it('skips what does not fit, as the check predicts, and leaves none of it behind', async () => {

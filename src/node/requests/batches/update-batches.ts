@@ -111,6 +111,11 @@ export class UpdateBatches {
     if (!queue.isBusy) this.#schedule(queue);
   }
 
+  /** Returns true if updates of the slot's keys that are not linearizable are queued or running. */
+  isBusy(slot: number): boolean {
+    return this.#queues.has(slot);
+  }
+
   #schedule(queue: SlotQueue): void {
     queue.isBusy = true;
     this.#ready.push(queue);
