@@ -16,7 +16,7 @@ import { CodedError } from '../base/errors.ts';
 import { Slab } from '../base/slab.ts';
 import { KEY_BYTES_MAX, type KeysApi, type NodeApi, type RequestOptions } from '../node/api/api.ts';
 import { LARGE_BYTES } from '../node/api/large-values.ts';
-import { isOwnedBulk } from '../resp/feed.ts';
+import { copyArguments } from '../resp/feed.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../resp/value.ts';
 import { databaseOf, databasePrefix } from '../ring/databases.ts';
 import { slotOf } from '../ring/slots.ts';
@@ -534,24 +534,6 @@ function noPolicy({ fullName }: Command): ErrorReply {
 
 /** Holds the arguments of short-lived commands. */
 const slab = new Slab();
-
-/**
- * Copies the arguments into one buffer, because the command may have to wait. Large ones need no copy.
- * @param from the slab to allocate from, for a short-lived command
- */
-function copyArguments(args: readonly Uint8Array[], from?: Slab): Uint8Array[] {
-  let length = 0;
-  for (const arg of args) if (!isOwnedBulk(arg)) length += arg.length;
-  const bytes = from === undefined ? new Uint8Array(length) : from.take(length);
-  let at = bytes.byteOffset;
-  return args.map((arg) => {
-    if (isOwnedBulk(arg)) return arg;
-    const own = new Uint8Array(bytes.buffer, at, arg.length);
-    own.set(arg);
-    at += arg.length;
-    return own;
-  });
-}
 
 function wrongArity(command: Command): ErrorReply {
   return errorReply(`ERR wrong number of arguments for '${command.fullName}' command`);

@@ -5,6 +5,7 @@
 
 import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
+import { Slab } from '../base/slab.ts';
 import type { DiskFile } from '../ports/disk.ts';
 import { type Cache, cacheBaseOfFile } from './cache.ts';
 import { readFrame, saltOf } from './frame.ts';
@@ -35,6 +36,7 @@ export interface ValueHost {
 
 /** Holds a compressed frame until it is decompressed. */
 const compressed = new ScratchBlock();
+const slab = new Slab();
 
 export class ValueLogFile {
   readonly info: ValueLogFileInfo;
@@ -83,7 +85,7 @@ export class ValueLogFile {
       return new Uint8Array(block.buffer, block.byteOffset + check, length);
     }
     host.fileReads++;
-    const value = (into ?? scratch?.allocate(length))?.subarray(0, length) ?? new Uint8Array(length);
+    const value = (into ?? scratch?.allocate(length))?.subarray(0, length) ?? slab.take(length);
     if (this.file.read(at, value) !== length || crc32(value) !== check) throw this.#corruptionError(at);
     return value;
   }

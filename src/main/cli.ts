@@ -6,7 +6,9 @@
  */
 
 import { resolve } from 'node:path';
+import { crc32 } from 'node:zlib';
 import { Argument, Command, CommanderError, Option } from 'commander';
+import { accelerateCrc32 } from '../base/crc32.ts';
 import {
   addAutoscaleSettings,
   autoscaleCommand,
@@ -31,6 +33,7 @@ import { formatProblems, loadConfig } from './config/config.ts';
 import { configJsonSchema, SETTINGS, type SettingInfo } from './config/schema.ts';
 import { type ConfigProblem, suggestion } from './config/sources.ts';
 import { DEV_NODES_DEFAULT, DEV_OWN_SETTINGS, DEV_PORT_DEFAULT, runDev } from './dev/dev-cluster.ts';
+import { collectByGrowth, disablePretenuring } from './process/gc-tuning.ts';
 import { VERSION } from './version.ts';
 
 const nodeSettings: readonly SettingInfo[] = SETTINGS;
@@ -299,6 +302,15 @@ function completionCommand(): Command {
   });
 }
 
+/** Gives a command that streams a cluster's data the runtime settings of a node, which bound its memory. */
+function tuned(command: Command): Command {
+  return command.hook('preAction', () => {
+    accelerateCrc32((bytes, seed) => crc32(bytes, seed));
+    disablePretenuring();
+    collectByGrowth();
+  });
+}
+
 async function main(): Promise<void> {
   const program = new Command('dure')
     .description('Dure: a distributed key-value store that speaks the Redis protocol')
@@ -309,10 +321,10 @@ async function main(): Promise<void> {
     .addCommand(statusCommand())
     .addCommand(repairCommand())
     .addCommand(policyCommand())
-    .addCommand(backupCommand())
-    .addCommand(restoreCommand())
-    .addCommand(importCommand())
-    .addCommand(exportCommand())
+    .addCommand(tuned(backupCommand()))
+    .addCommand(tuned(restoreCommand()))
+    .addCommand(tuned(importCommand()))
+    .addCommand(tuned(exportCommand()))
     .addCommand(nodeCommand())
     .addCommand(ringCommand())
     .addCommand(autoscaleCommand())

@@ -9,6 +9,7 @@
  */
 
 import { BYTES_EMPTY, gatherCapacity } from '../base/bytes.ts';
+import type { Slab } from '../base/slab.ts';
 
 const CR = 13;
 const LF = 10;
@@ -35,8 +36,26 @@ const largeBulkBytes = 256 * 1024;
 const ownedBulks: WeakSet<Uint8Array> = new WeakSet();
 
 /** Returns true for a large bulk in a buffer of its own, which is never reused and so need not be copied. */
-export function isOwnedBulk(bytes: Uint8Array): boolean {
+function isOwnedBulk(bytes: Uint8Array): boolean {
   return bytes.length >= largeBulkBytes && ownedBulks.has(bytes);
+}
+
+/**
+ * Copies arguments into one buffer, so that they outlive their chunk. Large ones need no copy.
+ * @param from the slab to allocate from, for a short-lived command
+ */
+export function copyArguments(args: readonly Uint8Array[], from?: Slab): Uint8Array[] {
+  let length = 0;
+  for (const arg of args) if (!isOwnedBulk(arg)) length += arg.length;
+  const bytes = from === undefined ? new Uint8Array(length) : from.take(length);
+  let at = bytes.byteOffset;
+  return args.map((arg) => {
+    if (isOwnedBulk(arg)) return arg;
+    const own = new Uint8Array(bytes.buffer, at, arg.length);
+    own.set(arg);
+    at += arg.length;
+    return own;
+  });
 }
 
 export class ByteFeed {

@@ -16,7 +16,7 @@
  */
 
 import { BYTES_EMPTY } from '../base/bytes.ts';
-import { BULK_BROKEN, ByteFeed, isOwnedBulk, LINE_PARTIAL, LINE_TOO_LONG } from './feed.ts';
+import { BULK_BROKEN, ByteFeed, copyArguments, LINE_PARTIAL, LINE_TOO_LONG } from './feed.ts';
 import { splitInline } from './inline.ts';
 import { parseInteger } from './number.ts';
 import { ProtocolError } from './protocol-error.ts';
@@ -117,10 +117,8 @@ export class RequestParser {
   detach(): void {
     this.#feed.detach();
     const args = this.#args;
-    for (; this.#copiedCount < args.length; this.#copiedCount++) {
-      const arg = args[this.#copiedCount]!;
-      if (!isOwnedBulk(arg)) args[this.#copiedCount] = new Uint8Array(arg);
-    }
+    if (this.#copiedCount === args.length) return;
+    for (const copy of copyArguments(args.slice(this.#copiedCount))) args[this.#copiedCount++] = copy;
   }
 
   /**

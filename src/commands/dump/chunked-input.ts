@@ -7,6 +7,7 @@
  */
 
 import { BYTES_EMPTY, ByteWriter, readU32 } from '../../base/bytes.ts';
+import { Slab } from '../../base/slab.ts';
 import { type Crc64, RdbError } from './rdb.ts';
 
 /** A reader that yields whenever it needs the next chunk. */
@@ -14,6 +15,8 @@ export type Steps<T = void> = Generator<void, T, void>;
 
 /** Space in front of a recording that spans chunks, so that adding a prefix does not copy it again. */
 const prefixBytesMax = 32;
+
+const slab = new Slab();
 
 export class ChunkedInput {
   bytes: Uint8Array = BYTES_EMPTY;
@@ -129,7 +132,8 @@ export class ChunkedInput {
   takeRecording(prefix: readonly number[], zeroCount = 0): Uint8Array {
     let taken: Uint8Array;
     if (this.#recorded === undefined) {
-      taken = new Uint8Array(prefix.length + this.at - this.#recordFrom + zeroCount);
+      taken = slab.take(prefix.length + this.at - this.#recordFrom + zeroCount);
+      if (zeroCount > 0) taken.fill(0, -zeroCount);
       taken.set(this.bytes.subarray(this.#recordFrom, this.at), prefix.length);
     } else {
       this.#saveRecorded();

@@ -13,6 +13,7 @@
  */
 
 import { type ByteString, ByteWriter, bytesOf } from '../../base/bytes.ts';
+import { Slab } from '../../base/slab.ts';
 import { Crc64 } from './crc64.ts';
 
 export { Crc64 };
@@ -158,6 +159,7 @@ export class RdbReader {
 
 /** The longest back-reference takes three bytes and stands for 264. */
 const lzfRunBytesMax = 264;
+const slab = new Slab();
 
 /**
  * Decompresses LZF, a sequence of literal runs and back-references.
@@ -170,7 +172,7 @@ export function decompressLzf(
 ): Uint8Array {
   if (length > (compressed.length * lzfRunBytesMax) / 3) throw new RdbError('invalid LZF data');
   const isWhole = part === 'whole';
-  const plain = new Uint8Array(length);
+  const plain = slab.take(length);
   let at = 0;
   let to = 0;
   while (at < compressed.length && (isWhole || to < length)) {

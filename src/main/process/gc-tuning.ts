@@ -1,4 +1,4 @@
-/** V8 garbage collector flags for a process that runs only a node (docs/internals/runtime.md). */
+/** V8 garbage collector flags for a process that runs only a node or a transfer (docs/internals/runtime.md). */
 
 import { setFlagsFromString } from 'node:v8';
 
@@ -7,7 +7,7 @@ const versionKnown = '13.6.';
 
 /**
  * Triggers a major collection when the heap and buffers together have grown by 70 %. By default V8 goes by
- * buffer allocations, and under writes collects about once a second. Used with the disk engine.
+ * buffer allocations, and under writes collects about once a second. Not for the memory engine.
  */
 export function collectByGrowth(): void {
   if (!process.versions.v8.startsWith(versionKnown)) return;

@@ -45,7 +45,7 @@ export interface LoaderOptions {
 }
 
 /** The most steps that are queued or in transit, in the units of `weightOf`. */
-const bufferedMax = 24 * 1024 * 1024;
+const bufferedMax = 4 * 1024 * 1024;
 
 const problemExists: LoadProblem = { reason: 'exists', detail: 'the key exists with another value' };
 const problemChanged: LoadProblem = {

@@ -56,7 +56,7 @@ const [retryDelayMsMin, retryDelayMsMax] = [50, 1000];
 /** A reply that takes longer halves the window. */
 const slowReplyMs = 500;
 /** In the units of `weightOf`. */
-const [windowMin, windowMax] = [32 * 1024, 2 * 1024 * 1024];
+const [windowMin, windowMax] = [32 * 1024, 1024 * 1024];
 const commandsPerWindow = 4;
 /** A node may recover from these, besides the errors of `isRetryable`. */
 const storageErrors: ReadonlySet<string> = new Set(['OOM', 'MISCONF']);
