@@ -16,6 +16,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { PRIVATE_FILE } from './private-files.ts';
 
@@ -76,5 +77,15 @@ function syncDirectory(path: string): void {
     if (!directorySyncUnsupported.includes((error as NodeJS.ErrnoException).code)) throw error;
   } finally {
     if (descriptor !== undefined) closeSync(descriptor);
+  }
+}
+
+/** Fsyncs one directory in the thread pool. */
+export async function syncDirectoryInPool(path: string): Promise<void> {
+  try {
+    const directory = await open(path, 'r');
+    await directory.sync().finally(() => directory.close());
+  } catch (error) {
+    if (!directorySyncUnsupported.includes((error as NodeJS.ErrnoException).code)) throw error;
   }
 }

@@ -2,7 +2,7 @@
 
 import { mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { syncPath } from '../../adapters/storage/durable-file.ts';
+import { syncDirectoryInPool, syncPath } from '../../adapters/storage/durable-file.ts';
 import { PRIVATE_FILE } from '../../adapters/storage/private-files.ts';
 import { TransferError } from '../transfer/errors.ts';
 import {
@@ -27,6 +27,8 @@ const causes: Readonly<Record<string, string>> = {
 
 export class DirectoryStore implements ObjectStore {
   readonly location: string;
+  /** The folders whose own names, and those of their ancestors, are known to be durable. */
+  readonly #durableFolders: Set<string> = new Set();
 
   constructor(directory: string) {
     this.location = resolve(directory);
@@ -69,7 +71,7 @@ export class DirectoryStore implements ObjectStore {
         await file.close();
       }
       await rename(temporary, path);
-      syncPath(dirname(path));
+      await this.#sync(dirname(path));
     } catch (error) {
       await rm(temporary, { force: true }).catch(() => {});
       throw failure('write', path, error);
@@ -88,6 +90,12 @@ export class DirectoryStore implements ObjectStore {
   }
 
   close(): void {}
+
+  async #sync(folder: string): Promise<void> {
+    if (this.#durableFolders.has(folder)) return syncDirectoryInPool(folder);
+    syncPath(folder);
+    this.#durableFolders.add(folder);
+  }
 
   async #files(folder: string): Promise<StoredObject[]> {
     const directory = join(this.location, folder);
