@@ -1,8 +1,8 @@
 /**
  * Large values on three nodes: the CPU time of one SET and one GET, and the latency of small requests with and
- * without a client that writes and reads such values beside them. Takes about half a minute.
+ * without a client that writes and reads such values beside them. A replicated Redis gets the same load. Takes a minute.
  *
- * `npx node bench/values/main.ts [--value-bytes 8388608] [--per-second 2] [--seconds 5] [--rounds 20] [--profile]`
+ * `npx node bench/values/main.ts [--value-bytes 8388608] [--per-second 2] [--seconds 10] [--rounds 20] [--profile]`
  */
 
 import { randomBytes } from 'node:crypto';
@@ -18,6 +18,7 @@ import { Latencies } from '../cluster/latency.ts';
 import { endAll, memoryOf, threadTimes } from '../cluster/processes.ts';
 import { describe, summarise } from '../cluster/profile.ts';
 import { ms } from '../cluster/report.ts';
+import { startRedis } from '../cluster/system-redis.ts';
 
 interface SmallLoad {
   readonly port: number;
@@ -25,7 +26,7 @@ interface SmallLoad {
 }
 
 const smallIntervalMs = 2;
-const largeKeys = 8;
+const largeKey = (round: number): string => `large:${round % 8}`;
 
 /**
  * Sends small GETs and SETs on a fixed schedule, so that a pause of the node counts for every request that it
@@ -88,17 +89,40 @@ async function measureCpu(
   );
 }
 
+/** Prints the latency of small requests without and beside large ones. */
+async function measureLatency(
+  name: string,
+  load: SmallLoad,
+  value: Buffer,
+  perSecond: number,
+): Promise<void> {
+  const client = new Redis(load.port, '127.0.0.1');
+  try {
+    await smallLoad({ ...load, seconds: 2 });
+    console.log(`${name}, small requests alone: ${await smallLoad(load)}`);
+    const beside = smallLoad(load);
+    for (let round = 0; round < load.seconds * perSecond; round++) {
+      await Promise.all([sleep(500 / perSecond), client.set(largeKey(round), value)]);
+      await Promise.all([sleep(500 / perSecond), client.getBuffer(largeKey(round))]);
+    }
+    console.log(`${name}, beside ${perSecond} large SETs and GETs a second: ${await beside}`);
+  } finally {
+    client.disconnect();
+  }
+}
+
 async function main(): Promise<void> {
   const { values: flags } = parseArgs({
     options: {
       'value-bytes': { type: 'string', default: String(8 * 1024 * 1024) },
       'per-second': { type: 'string', default: '2' },
-      seconds: { type: 'string', default: '5' },
+      seconds: { type: 'string', default: '10' },
       rounds: { type: 'string', default: '20' },
       profile: { type: 'boolean', default: false },
     },
   });
   const value = randomBytes(Number(flags['value-bytes']));
+  const perSecond = Number(flags['per-second']);
   const directory = mkdtempSync(join(tmpdir(), 'dure-values-'));
   try {
     // A slow request is a measurement, not a failure.
@@ -106,28 +130,29 @@ async function main(): Promise<void> {
     const nodes = await startNodes({ count: 3, directory, settings, isProfiled: flags.profile });
     const load = { port: nodes.respPorts[0]!, seconds: Number(flags.seconds) };
     const client = new Redis(load.port, '127.0.0.1');
-    const set = (round: number): Promise<unknown> => client.set(`large:${round % largeKeys}`, value);
-    const get = (round: number): Promise<unknown> => client.getBuffer(`large:${round % largeKeys}`);
+    const set = (round: number): Promise<unknown> => client.set(largeKey(round), value);
+    const get = (round: number): Promise<unknown> => client.getBuffer(largeKey(round));
     try {
       await measureCpu('SET', nodes, Number(flags.rounds), set);
       await measureCpu('GET', nodes, Number(flags.rounds), get);
-      if (load.seconds > 0) {
-        await smallLoad({ ...load, seconds: 2 });
-        console.log(`small requests alone: ${await smallLoad(load)}`);
-        const beside = smallLoad(load);
-        const intervalMs = 1000 / Number(flags['per-second']);
-        for (let round = 0; round * intervalMs < load.seconds * 1000; round++) {
-          await Promise.all([sleep(intervalMs / 2), set(round)]);
-          await Promise.all([sleep(intervalMs / 2), get(round)]);
-        }
-        console.log(`beside ${flags['per-second']} large SETs and GETs a second: ${await beside}`);
-      }
     } finally {
       client.disconnect();
     }
+    if (load.seconds > 0) await measureLatency('Dure', load, value, perSecond);
     const peaks = nodes.processes.map((node) => Math.round(memoryOf(node).bytesMost / 2 ** 20));
     console.log(`peak memory: ${peaks.join(', ')} MiB`);
     await endAll();
+    if (load.seconds > 0) {
+      const { targets } = await startRedis({
+        directory,
+        durability: 'interval',
+
+        isRead: false,
+        profile: false,
+        dureFlags: [],
+      });
+      await measureLatency('Redis', { ...load, port: targets[0]!.port }, value, perSecond);
+    }
     for (const id of flags.profile ? ['n1', 'n2'] : []) {
       // The main thread's profile sorts first.
       const [file] = readdirSync(join(directory, id))
