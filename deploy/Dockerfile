@@ -1,5 +1,5 @@
 # The image that deploy/helm/dure runs: docker build -f deploy/Dockerfile -t dure:0.3.0 .
-# There is nothing to build: Node.js runs the sources. classic-level brings its binaries along, so no script is run.
+# There is nothing to build: Node.js runs the sources. The native packages bring their binaries along, so no script is run.
 
 FROM node:24-slim AS packages
 WORKDIR /app

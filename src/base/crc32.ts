@@ -61,12 +61,12 @@ export function crc32Text(text: ByteString, seed = 0): number {
 }
 
 /**
- * Installs the platform's CRC-32. Asserts that it agrees with the portable one on a whole array, a view and
+ * Installs the platform's CRC-32. Asserts that it agrees with the portable one on a whole array, views and
  * an empty input, with several seeds.
  */
 export function accelerateCrc32(platform: Crc32): void {
-  const sample = Uint8Array.from({ length: 1031 }, (_, i) => (i * 131) & 0xff);
-  for (const bytes of [sample, sample.subarray(3, 1000), sample.subarray(0, 0)]) {
+  const sample = Uint8Array.from({ length: 8209 }, (_, i) => (i * 131) & 0xff);
+  for (const bytes of [sample, sample.subarray(3), sample.subarray(3, 1000), sample.subarray(0, 0)]) {
     for (const seed of [0, 7, 0xffff_fffe]) {
       assert(platform(bytes, seed) === crc32Table(bytes, seed), 'the platform CRC-32 is the IEEE one');
     }

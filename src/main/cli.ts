@@ -6,9 +6,8 @@
  */
 
 import { resolve } from 'node:path';
-import { crc32 } from 'node:zlib';
 import { Argument, Command, CommanderError, Option } from 'commander';
-import { accelerateCrc32 } from '../base/crc32.ts';
+import { installNativeCrc32 } from '../adapters/native-crc32.ts';
 import {
   addAutoscaleSettings,
   autoscaleCommand,
@@ -305,7 +304,7 @@ function completionCommand(): Command {
 /** Gives a command that streams a cluster's data the runtime settings of a node, which bound its memory. */
 function tuned(command: Command): Command {
   return command.hook('preAction', () => {
-    accelerateCrc32((bytes, seed) => crc32(bytes, seed));
+    installNativeCrc32();
     disablePretenuring();
     collectByGrowth();
   });

@@ -9,7 +9,6 @@
 
 import {
   close,
-  closeSync,
   fdatasync,
   fstatSync,
   fsync,
@@ -32,6 +31,8 @@ import { PRIVATE_FILE } from './private-files.ts';
 const slowMsDefault = 20;
 /** How long writes go to the thread pool after a slow one. */
 const poolFallbackMs = 1000;
+/** A larger write would block the event loop for more than a millisecond, so it goes to the thread pool. */
+const syncBytesMax = 2 * 1024 * 1024;
 
 /** Error codes of systems that cannot fsync a directory: Windows and some network drives. */
 const directorySyncUnsupported: readonly (string | undefined)[] = ['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP'];
@@ -144,7 +145,7 @@ class DirectoryFile implements DiskFile {
   write(at: number, bytes: Uint8Array, done: DiskDone): void {
     assert(!this.#closed, 'a closed file is not written');
     const began = performance.now();
-    if (began < this.#slowUntil) {
+    if (began < this.#slowUntil || bytes.length > syncBytesMax) {
       this.#inFlight++;
       this.#writeInPool(at, bytes, 0, (error) => {
         this.#finished();
@@ -190,7 +191,7 @@ class DirectoryFile implements DiskFile {
   close(): void {
     assert(!this.#closed, 'a file is closed once');
     this.#closed = true;
-    if (this.#inFlight === 0) closeSync(this.#descriptor);
+    this.#closeIfIdle();
   }
 
   #writeInPool(at: number, bytes: Uint8Array, from: number, done: DiskDone): void {
@@ -207,7 +208,12 @@ class DirectoryFile implements DiskFile {
 
   #finished(): void {
     this.#inFlight--;
-    if (this.#closed && this.#inFlight === 0) closeSync(this.#descriptor);
+    this.#closeIfIdle();
+  }
+
+  /** Closing a removed file frees its space, which takes milliseconds. Only fsync reports write errors reliably. */
+  #closeIfIdle(): void {
+    if (this.#closed && this.#inFlight === 0) close(this.#descriptor, () => {});
   }
 }
 

@@ -4,13 +4,12 @@
  */
 
 import { parentPort, workerData } from 'node:worker_threads';
-import { crc32 } from 'node:zlib';
-import { accelerateCrc32 } from '../../base/crc32.ts';
 import { LocalWorker } from '../../engine/worker.ts';
 import type { Task } from '../../engine/worker-port.ts';
+import { installNativeCrc32 } from '../native-crc32.ts';
 import { engineDependencies } from './engine-dependencies.ts';
 
-accelerateCrc32(crc32);
+installNativeCrc32();
 const port = parentPort!;
 // The thread is dedicated, so only the time slice ends an iteration, to send a progress report.
 const worker = new LocalWorker({

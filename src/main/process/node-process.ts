@@ -8,17 +8,16 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import zlib from 'node:zlib';
 import { SystemClock } from '../../adapters/clock.ts';
 import { NodeDriver } from '../../adapters/driver.ts';
 import { LuaScripts } from '../../adapters/lua/scripts.ts';
+import { installNativeCrc32 } from '../../adapters/native-crc32.ts';
 import { FaultInjectingTransport, type LinkFault } from '../../adapters/net/link-faults.ts';
 import type { PeerTls } from '../../adapters/net/peer-tls.ts';
 import { SINGLE_NODE_TRANSPORT } from '../../adapters/net/single-node-transport.ts';
 import { TcpTransport } from '../../adapters/net/tcp-transport.ts';
 import { SecureRandom } from '../../adapters/random.ts';
 import { syncPath } from '../../adapters/storage/durable-file.ts';
-import { accelerateCrc32 } from '../../base/crc32.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { ScriptsContext } from '../../commands/core/scripts-context.ts';
 import { REDIS_VERSION } from '../../commands/core/versions.ts';
@@ -133,7 +132,7 @@ async function assemble(
   const { log } = options;
   const clock = new SystemClock();
   const random = new SecureRandom();
-  accelerateCrc32((bytes, seed) => zlib.crc32(bytes, seed));
+  installNativeCrc32();
   const hasDirectory = hasOwnDirectory(config, options);
   if (hasDirectory) cleanup.push(await lock(config));
   const security = await securePeers({ config, log, hasDirectory, isEmbedded: options.isEmbedded === true });

@@ -23,6 +23,8 @@ export class Link {
   /** Its index in the membership list, which changes with the list; `NO_NUMBER` for a former member. */
   number: number;
   readonly writer: ByteWriter = new ByteWriter(4096);
+  /** The buffer of a large frame that the transport may still hold, to be reused when it has drained. */
+  lentBuffer: Uint8Array | undefined = undefined;
   /** The pending frame has only deferred messages. It waits for an urgent message or the next tick. */
   isDeferred = false;
   /** The outgoing connection is open. */

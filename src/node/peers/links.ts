@@ -34,6 +34,8 @@ export type { Link } from './link.ts';
 const frameBytesFull = 1024 * 1024;
 /** The same limit within a transaction. It leaves room for the largest row below the maximum frame size. */
 const atomicFrameBytesFull = 48 * 1024 * 1024;
+/** The largest buffer that a link keeps after the transport has queued it. */
+const lentBytesMax = 20 * 1024 * 1024;
 
 export interface LinkEvents {
   /** Called when `link.live` changes. */
@@ -252,6 +254,10 @@ export class Links implements Liveness, MembershipActions {
     if (isNew) link.isDeferred = isDeferred;
     if (!isDeferred && (isNew || link.isDeferred)) this.#scheduleSend(link);
     if (isNew) {
+      if (link.lentBuffer !== undefined && this.#transport.isDrained?.(link.member.id)) {
+        writer.bytes = link.lentBuffer;
+        link.lentBuffer = undefined;
+      }
       openFrame(writer, link.version);
     } else if (writer.length > (staysWithPrevious ? atomicFrameBytesFull : frameBytesFull)) {
       this.#send(link);
@@ -290,7 +296,12 @@ export class Links implements Liveness, MembershipActions {
     // Frames are a busy node's largest source of garbage, so the buffer is reused when the transport no
     // longer needs it.
     if (this.#transport.isDrained?.(id)) link.writer.clear();
-    else link.writer.take();
+    else {
+      // Fresh memory costs several times a copy, and its allocation triggers major collections.
+      const { bytes } = link.writer;
+      if (bytes.length > frameBytesFull && bytes.length <= lentBytesMax) link.lentBuffer = bytes;
+      link.writer.take();
+    }
     // The queue is full or the connection is closed. The frame is lost, so reconnect.
     if (!sent) this.#transport.reset(id, 'send queue full');
   }

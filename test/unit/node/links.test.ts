@@ -31,12 +31,14 @@ class Surroundings {
   wall = 1_700_000_000_000;
   readonly sent: { readonly peer: string; readonly frame: Uint8Array }[] = [];
   readonly heard: string[] = [];
+  isDrained = false;
   readonly links: Links;
 
   constructor(...ids: readonly string[]) {
     const transport = {
       bootId: 1,
       send: (peer: string, frame: Uint8Array) => this.sent.push({ peer, frame: frame.slice() }) > 0,
+      isDrained: () => this.isDrained,
       reset: () => {},
       setPeers: () => {},
     };
@@ -291,5 +293,23 @@ describe('a message that nobody waits for', () => {
       s.sent.slice(from).map(({ frame }) => [...frame.subarray(FRAME_HEADER_BYTES)]),
       [[2]],
     );
+  });
+});
+
+describe('the buffer of a large frame', () => {
+  it('is reused, but only after the transport has drained', () => {
+    const around = new Surroundings('a', 'b');
+    around.up('a');
+    const send = (bytes: number): ArrayBufferLike => {
+      const writer = around.links.writerTo('a')!;
+      writer.raw(new Uint8Array(bytes));
+      const { buffer } = writer.bytes;
+      around.links.flush();
+      return buffer;
+    };
+    const large = send(2 ** 21);
+    assert.notEqual(send(10), large);
+    around.isDrained = true;
+    assert.equal(send(2 ** 21), large);
   });
 });
