@@ -70,7 +70,7 @@ export class TransactionKeys implements KeysApi {
   /** Returns true if a write creates the key and `new` events are enabled. */
   #isNew(key: ByteString, body: RowBody): boolean {
     if ((this.eventClasses & EVENTS_NEW) === 0 || body.kind === KIND_TOMBSTONE) return false;
-    return this.#view.get(key) === undefined;
+    return this.#try(() => this.#view.get(key)) === undefined;
   }
 
   /**

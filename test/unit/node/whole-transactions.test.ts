@@ -3,6 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { OPERATIONS } from '../../../sim/resp.ts';
+import { eventClassesOf } from '../../../src/node/api/events.ts';
+import { Node } from '../../../src/node/node.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 
@@ -96,4 +98,23 @@ describe('a transaction on keys with different write quorums', () => {
     assert.equal(cluster.stored('n1', `most${tag}`), undefined);
     assert.match(client.ask('MULTI', `SET most${tag} 1`, `GET all${tag}`, 'EXEC'), /OK/);
   });
+});
+
+describe('a transaction with a key that cannot be read', () => {
+  for (const events of ['', 'En']) {
+    it(`writes nothing, with keyspace events "${events}"`, () => {
+      class WithEvents extends Node {
+        constructor(...[options, ports]: ConstructorParameters<typeof Node>) {
+          super({ ...options, events: eventClassesOf(events)! }, ports);
+        }
+      }
+      const rules = [{ prefix: '{t}all', policy: { r: 3, w: 2, strict: false } }];
+      const cluster = newCluster({ rules, nodeClass: WithEvents });
+      const client = new PumpedClient(cluster, 'n1');
+      cluster.kill('n3');
+      cluster.advance(100);
+      assert.match(client.ask('MULTI', 'SET {t}other 1', 'SET {t}all 1', 'EXEC'), /TRYAGAIN/);
+      assert.equal(cluster.stored('n1', '{t}other'), undefined);
+    });
+  }
 });
