@@ -1,8 +1,10 @@
 /** A follower in the test's own process, with the real loader and key copier, and with hooks for faults. */
 
+import { Findings } from '../../src/main/import/findings.ts';
 import { Follower } from '../../src/main/import/follower.ts';
 import { DumpCopier } from '../../src/main/import/key-copier.ts';
 import { idOf } from '../../src/main/import/key-ledger.ts';
+import { LibraryCopier } from '../../src/main/import/library-copier.ts';
 import { linearizableCluster } from '../../src/main/import/linearizable-cluster.ts';
 import { Source } from '../../src/main/import/source.ts';
 import { DATABASES, Target } from '../../src/main/import/target.ts';
@@ -48,6 +50,7 @@ export class TestFollower {
     const master = source.masters[0]!;
     const onSkipped = (key: SkippedKey): void => void this.leftOut.add(idOf(key));
     const copier = new DumpCopier({ master, target, mirrored: DATABASES, onSkipped });
+    const libraries = new LibraryCopier(source, target, new Findings(undefined));
     this.#close = () => {
       for (const each of [source, target, faulty]) each.close();
     };
@@ -55,6 +58,7 @@ export class TestFollower {
     this.follower = new Follower({
       source: master.endpoint,
       cluster: faulty,
+      copyLibraries: () => libraries.copyChanged(),
       warn: (message) => this.warnings.push(message),
       isLeftOut: (database, key) => this.leftOut.has(idOf({ database, key })),
       keys: {
@@ -65,7 +69,7 @@ export class TestFollower {
           return offsets;
         },
       },
-      loadRdb: async (chunks, _bytes, isAgain) => {
+      loadRdb: async (chunks, isAgain) => {
         if (isAgain) await copier.deleteAll(undefined);
         const loader = new Loader(target.cluster, { replace: true, onSkipped });
         try {

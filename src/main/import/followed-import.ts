@@ -12,6 +12,7 @@ import type { Findings } from './findings.ts';
 import { Follower } from './follower.ts';
 import { Intake } from './intake.ts';
 import { DumpCopier } from './key-copier.ts';
+import { LibraryCopier } from './library-copier.ts';
 import { ReplicationRefused } from './replication-link.ts';
 import { ScanPasses } from './scan-passes.ts';
 import { groupBy } from './session.ts';
@@ -34,6 +35,11 @@ const slotCheckMs = 2000;
 const passPauseMsMin = 1000;
 const howToCutOver = 'To cut over, stop the writers, then press Ctrl-C.';
 
+async function usedDatabases(target: Target, databases: readonly number[]): Promise<number[]> {
+  const isEmpty = await Promise.all(databases.map((database) => target.isEmpty(database)));
+  return databases.filter((_, at) => !isEmpty[at]);
+}
+
 /**
  * Returns the databases of Dure that will mirror the source, which are all but those in which only Dure has keys.
  * @throws TransferError if Dure has keys and `replace` is false
@@ -44,8 +50,7 @@ export async function mirroredDatabases({
   terminal,
   replace,
 }: FollowContext): Promise<number[]> {
-  const isEmpty = await Promise.all(DATABASES.map((database) => target.isEmpty(database)));
-  const used = DATABASES.filter((database) => !isEmpty[database]);
+  const used = await usedDatabases(target, DATABASES);
   if (used.length > 0 && !replace) {
     throw new TransferError(
       `Dure already has keys in database ${used.join(', ')}, and --follow makes it a mirror of the source; nothing was written. ` +
@@ -65,6 +70,7 @@ export class FollowedImport {
   readonly #context: FollowContext;
   readonly #mirrored: readonly number[];
   readonly #copiers: ReadonlyMap<Master, DumpCopier>;
+  readonly #libraries: LibraryCopier;
   #isCuttingOver = false;
   /** Snapshots are loaded one at a time, which bounds the memory. The others wait on disk. */
   #loads: Promise<unknown> = Promise.resolve();
@@ -75,6 +81,7 @@ export class FollowedImport {
     const { source, target, findings } = context;
     this.#context = context;
     this.#mirrored = mirrored;
+    this.#libraries = new LibraryCopier(source, target, findings);
     this.#copiers = new Map(
       source.masters.map((master) => [
         master,
@@ -95,6 +102,7 @@ export class FollowedImport {
       await this.#repeatPasses();
     }
     await this.#reviewLeftOut();
+    await this.#libraries.copyAll();
     await this.#context.source.checkSlots();
   }
 
@@ -131,9 +139,10 @@ export class FollowedImport {
         source: master.endpoint,
         cluster: target.cluster,
         keys,
+        copyLibraries: () => this.#libraries.copyChanged(),
         isLeftOut: (database, key) => this.#context.findings.isLeftOut(database, key),
         warn: (message) => terminal.warn(message),
-        loadRdb: (chunks, _bytes, isAgain) => {
+        loadRdb: (chunks, isAgain) => {
           const load = this.#loads.then(() => this.#load(master, chunks, isAgain));
           this.#loads = load.catch(() => {});
           return load;
@@ -192,7 +201,7 @@ export class FollowedImport {
     const sink = new DureSink(target, findings, replace || this.#hasLoaded);
     const intake = new Intake(sink, findings, undefined);
     this.#loading = { master, intake };
-    if (!this.#hasLoaded && replace) for (const database of this.#mirrored) await target.deleteAll(database);
+    if (!this.#hasLoaded && replace) await target.deleteAll(await usedDatabases(target, this.#mirrored));
     else if (isAgain) await this.#copiers.get(master)!.deleteAll(undefined);
     this.#hasLoaded = true;
     try {

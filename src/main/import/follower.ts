@@ -22,6 +22,8 @@ export interface FollowerOptions {
   readonly source: Endpoint;
   readonly cluster: Cluster;
   readonly keys: KeyCopier;
+  /** Makes Dure's function libraries those that the source has now. */
+  copyLibraries(): Promise<void>;
   warn(message: string): void;
   /** Returns true for a key that Dure could not hold. Replaying a write would create a part of its value. */
   isLeftOut?(database: number, key: ByteString): boolean;
@@ -30,7 +32,7 @@ export interface FollowerOptions {
    * call is then repeated with a new RDB.
    * @param isAgain if true, it must replace keys, and delete this master's keys that the RDB lacks
    */
-  loadRdb(chunks: AsyncIterable<Uint8Array>, bytes: number | undefined, isAgain: boolean): Promise<void>;
+  loadRdb(chunks: AsyncIterable<Uint8Array>, isAgain: boolean): Promise<void>;
 }
 
 export interface FollowerState {
@@ -83,6 +85,7 @@ export class Follower {
       unknownWrites,
       source: new SourceClient(source),
       warnOnce,
+      copyLibraries: () => options.copyLibraries(),
       isLeftOut: ({ database, key }) => options.isLeftOut?.(database, key) ?? false,
     };
   }
@@ -153,7 +156,7 @@ export class Follower {
     this.#isLoading = true;
     try {
       await this.#context.unknownWrites.resolveAll();
-      await this.#options.loadRdb(observed(synchronization, applier), synchronization.rdbBytes, isAgain);
+      await this.#options.loadRdb(observed(synchronization, applier), isAgain);
     } finally {
       this.#isLoading = false;
     }

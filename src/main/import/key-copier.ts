@@ -74,10 +74,10 @@ export class DumpCopier implements KeyCopier {
 
   async deleteAll(database: number | undefined): Promise<void> {
     const { master, target, mirrored } = this.#options;
-    for (const one of mirrored) {
-      if (database === undefined || database === one)
-        await target.deleteAll(one, master.slots && ((key) => ownsKey(master, key)));
-    }
+    await target.deleteAll(
+      mirrored.filter((one) => database === undefined || database === one),
+      master.slots && ((key) => ownsKey(master, key)),
+    );
   }
 
   #skip(key: SkippedKey): void {

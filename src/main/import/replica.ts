@@ -16,7 +16,6 @@ export class Synchronization {
   readonly rdb: Spool = new Spool();
   readonly stream: Spool = new Spool();
   readonly timeline: SourceTimeline;
-  readonly rdbBytes: number | undefined;
   /** The master's offset when it made the RDB. */
   readonly startOffset: number;
   /** The master's replication id, which changes at a failover or restart. */
@@ -26,11 +25,10 @@ export class Synchronization {
   /** True once it cannot be continued. Reading its spools then throws. */
   isLost = false;
 
-  constructor({ id, offset }: ReplicationPosition, rdbBytes: number | undefined, askedAt: number) {
+  constructor({ id, offset }: ReplicationPosition, askedAt: number) {
     this.id = id;
     this.startOffset = offset;
     this.offset = offset;
-    this.rdbBytes = rdbBytes;
     this.timeline = new SourceTimeline(offset, askedAt);
   }
 
@@ -141,9 +139,9 @@ export class Replica {
     askedAt: number,
   ): Promise<Synchronization> {
     try {
-      const bytes = await link.awaitRdb();
+      await link.awaitRdb();
       this.#stopped.signal.throwIfAborted();
-      const current = new Synchronization(at, bytes, askedAt);
+      const current = new Synchronization(at, askedAt);
       this.#current = current;
       this.#wake?.();
       await link.receiveRdb(current.rdb);

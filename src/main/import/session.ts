@@ -54,8 +54,11 @@ export class Session {
     this.#reconnectCodes = reconnectCodes;
   }
 
-  /** Returns the replies, among them errors that are not retryable. */
-  async attempt(database: number, requests: readonly Request[]): Promise<RespValue[]> {
+  /**
+   * Returns the replies, among them errors that are not retryable.
+   * @param unanswered makes it throw this error instead of repeating requests that the server may still execute
+   */
+  async attempt(database: number, requests: readonly Request[], unanswered?: Error): Promise<RespValue[]> {
     if (requests.length === 0) return [];
     const isTransaction = requests[0]![0] === 'MULTI';
     const replies: RespValue[] = new Array(requests.length);
@@ -66,9 +69,11 @@ export class Session {
       const before = pending.length;
       const connection = this.#connection(database, attempt);
       let problem = '';
+      let open: RespConnection | undefined;
       try {
+        open = await connection;
         const sent = pending.map((at) => requests[at]!);
-        const received = await (await connection).pipeline(sent, replyTimeoutMs);
+        const received = await open.pipeline(sent, replyTimeoutMs);
         const failed = pending.filter((at, index) => {
           const reply = received[index]!;
           replies[at] = reply;
@@ -83,6 +88,7 @@ export class Session {
         this.#drop(database, connection);
         const isRetryable = error instanceof CommandRefused && this.#isRetryable(error.reply);
         if (!(error instanceof ConnectionError || isRetryable)) throw error;
+        if (unanswered && open && error instanceof ConnectionError && error.wasSent) throw unanswered;
         problem = error.message;
       }
       if (attempt === 0 || pending.length < before) deadline = performance.now() + retryForMs;

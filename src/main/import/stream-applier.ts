@@ -11,7 +11,6 @@ import { ProtocolError } from '../../resp/parser.ts';
 import type { Cluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
 import { ExpiryProbes } from './expiry-probes.ts';
-import { applyFunctionCommand } from './function-commands.ts';
 import type { KeyCopier } from './key-copier.ts';
 import { type DatabaseKey, KeyLedger } from './key-ledger.ts';
 import type { PipelineSender } from './pipeline-sender.ts';
@@ -28,6 +27,7 @@ export interface ApplierContext {
   readonly source: SourceClient;
   readonly keys: KeyCopier;
   readonly unknownWrites: UnknownWrites;
+  copyLibraries(): Promise<void>;
   isLeftOut(key: DatabaseKey): boolean;
   /** Each message is shown once. */
   warnOnce(message: string): void;
@@ -156,12 +156,12 @@ export class StreamApplier {
     return true;
   }
 
-  async #applyBarrier({ name, args, database }: StreamCommand): Promise<boolean> {
-    const { cluster, keys, warnOnce } = this.#context;
+  async #applyBarrier({ name, database }: StreamCommand): Promise<boolean> {
+    const { keys, copyLibraries } = this.#context;
     this.#commandCount++;
     if (name === 'swapdb') return false;
     if (name === 'function') {
-      await applyFunctionCommand(args, cluster, warnOnce);
+      await copyLibraries();
     } else {
       const flushed = name === 'flushdb' ? database : undefined;
       await keys.deleteAll(flushed);
