@@ -60,7 +60,8 @@ export class TestFollower {
       cluster: faulty,
       copyLibraries: () => libraries.copyChanged(),
       warn: (message) => this.warnings.push(message),
-      isLeftOut: (database, key) => this.leftOut.has(idOf({ database, key })),
+      checkWrite: () => {},
+      isLeftOut: (key) => this.leftOut.has(idOf(key)),
       keys: {
         deleteAll: (database) => copier.deleteAll(database),
         copy: async (keys) => {

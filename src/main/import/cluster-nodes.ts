@@ -8,6 +8,8 @@ export interface ClusterNode {
   readonly hostname: string;
   readonly port: number;
   readonly flags: readonly string[];
+  /** The configuration epoch. Of two claims to a slot, the one with the higher epoch wins. */
+  readonly epoch: number;
   /** Inclusive ranges. */
   readonly slots: readonly (readonly [number, number])[];
   /** Whether a slot is being migrated or imported. Only the line of the node that replied shows this. */
@@ -28,6 +30,7 @@ export function parseClusterNodes(text: string): ClusterNode[] {
         hostname,
         port: Number(port),
         flags: flags!.split(','),
+        epoch: Number(rest[3]),
         slots: ranges
           .filter((range) => !range.startsWith('['))
           .map((range) => range.split('-').map(Number))
@@ -35,13 +38,4 @@ export function parseClusterNodes(text: string): ClusterNode[] {
         isResharding: ranges.some((range) => range.startsWith('[')),
       };
     });
-}
-
-/** Identifies the assignment of slots to masters, for comparing two views of a cluster. */
-export function slotAssignmentOf(nodes: readonly ClusterNode[]): string {
-  return nodes
-    .filter(({ slots }) => slots.length > 0)
-    .map(({ id, slots }) => `${id} ${slots.join(' ')}`)
-    .sort()
-    .join('\n');
 }

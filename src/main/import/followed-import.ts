@@ -1,10 +1,12 @@
 /**
  * `dure import --follow`: keeps Dure a mirror of the source until the cut-over, as a replica of each master or, if PSYNC
  * is refused, by repeated passes. Like a Redis replica, it deletes a master's keys before it loads another snapshot.
+ * In a Redis Cluster it moves to a shard's new master after a failover, until the cut-over begins.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
+import { quotedKey } from '../../base/quoted-key.ts';
 import { TransferError } from '../transfer/errors.ts';
 import { absentFrom } from './comparison.ts';
 import { DureSink } from './dure-sink.ts';
@@ -12,10 +14,10 @@ import type { Findings } from './findings.ts';
 import { Follower } from './follower.ts';
 import { Intake } from './intake.ts';
 import { DumpCopier } from './key-copier.ts';
+import type { DatabaseKey } from './key-ledger.ts';
 import { LibraryCopier } from './library-copier.ts';
 import { ReplicationRefused } from './replication-link.ts';
 import { ScanPasses } from './scan-passes.ts';
-import { groupBy } from './session.ts';
 import { type Master, ownsKey, type Source } from './source.ts';
 import { readSnapshot } from './source-reader.ts';
 import { DATABASES, type Target } from './target.ts';
@@ -112,12 +114,15 @@ export class FollowedImport {
    */
   async #reviewLeftOut(): Promise<void> {
     const { source, target, findings } = this.#context;
-    for (const [database, all] of groupBy(findings.leftOutKeys(), ({ database }) => database)) {
+    for (const [database, all] of Map.groupBy(findings.leftOutKeys(), ({ database }) => database)) {
       for (let at = 0; at < all.length; at += reviewKeysMax) {
         const keys = all.slice(at, at + reviewKeysMax).map(({ key }) => key);
         const built = await target.existing(database, keys);
-        for (const [master, copier] of this.#copiers)
-          await copier.copy(built.filter((key) => ownsKey(master, key)).map((key) => ({ database, key })));
+        for (const [master, copier] of this.#copiers) {
+          const own = built.filter((key) => ownsKey(master, key)).map((key) => ({ database, key }));
+          if ((await copier.copy(own)) === undefined)
+            throw new TransferError(`slots have moved away from ${master.name}, so keys could be missed`);
+        }
         const resolved = [
           ...(await target.existing(database, built)),
           ...(await absentFrom(source, database, keys)),
@@ -140,7 +145,8 @@ export class FollowedImport {
         cluster: target.cluster,
         keys,
         copyLibraries: () => this.#libraries.copyChanged(),
-        isLeftOut: (database, key) => this.#context.findings.isLeftOut(database, key),
+        checkWrite: (key) => this.#checkWrite(master, key),
+        isLeftOut: ({ database, key }) => this.#context.findings.isLeftOut(database, key),
         warn: (message) => terminal.warn(message),
         loadRdb: (chunks, isAgain) => {
           const load = this.#loads.then(() => this.#load(master, chunks, isAgain));
@@ -154,37 +160,65 @@ export class FollowedImport {
       [...followers].map(([master, follower]) => this.#stateOf(master, follower)).join('; ');
     const runs = [...followers.values()].map((follower) => follower.run());
     const ended = new AbortController();
+    const announcer = setInterval(() => {
+      const states = [...followers.values()].map(({ state }) => state);
+      if (this.#isCuttingOver || states.some(({ phase, lagMs }) => phase !== 'following' || lagMs >= 1000))
+        return;
+      clearInterval(announcer);
+      terminal.say(`Dure has caught up, and is following the source. ${howToCutOver}`);
+    }, pollMs);
     try {
-      await Promise.all([...runs, this.#supervise([...followers.values()], ended.signal)]);
+      await Promise.race([Promise.all(runs), this.#supervise(followers, ended.signal)]);
     } catch (error) {
       for (const follower of followers.values()) follower.abort(error as Error);
       // The passes must not overtake a write of a follower.
       if (error instanceof ReplicationRefused) await Promise.allSettled(runs);
       throw error;
     } finally {
+      clearInterval(announcer);
       ended.abort();
     }
   }
 
-  /** Announces when Dure has caught up, watches the slots, and starts the cut-over. */
-  async #supervise(followers: readonly Follower[], ended: AbortSignal): Promise<void> {
-    const { source, terminal } = this.#context;
-    let hasCaughtUp = false;
-    let slotCheck: Promise<void> | undefined;
-    let failure: unknown;
-    while (!this.#isCuttingOver && !ended.aborted) {
-      if (failure !== undefined) throw failure;
-      if (!hasCaughtUp && followers.every(({ state }) => state.phase === 'following' && state.lagMs < 1000)) {
-        hasCaughtUp = true;
-        terminal.say(`Dure has caught up, and is following the source. ${howToCutOver}`);
-      }
-      slotCheck ??= delay(slotCheckMs, undefined, { signal: ended })
-        .then(() => source.checkSlots())
-        .catch((error: unknown) => (failure = error))
-        .then(() => (slotCheck = undefined));
-      await delay(pollMs);
+  /** Watches the slots, moves the followers after failovers, and starts the cut-over. It ends only by throwing. */
+  async #supervise(followers: ReadonlyMap<Master, Follower>, ended: AbortSignal): Promise<never> {
+    const { source } = this.#context;
+    for (let isLast = false; !isLast; ) {
+      await this.#pause(slotCheckMs, ended);
+      isLast = this.#isCuttingOver;
+      // The cut-over must take its offsets from nodes that were masters after the writers had stopped.
+      await (isLast ? source.awaitFailovers() : source.followFailovers());
+      ended.throwIfAborted();
+      for (const [master, follower] of followers) follower.moveTo(master.endpoint);
     }
-    if (!ended.aborted) await Promise.all(followers.map((follower) => follower.finish()));
+    for (const follower of followers.values()) follower.finish().catch(() => {});
+    for (;;) {
+      await delay(slotCheckMs, undefined, { signal: ended });
+      await source.checkSlots();
+    }
+  }
+
+  /** Ends early at the cut-over. */
+  async #pause(ms: number, signal?: AbortSignal): Promise<void> {
+    const resumeAt = performance.now() + ms;
+    while (!this.#isCuttingOver && performance.now() < resumeAt) await delay(pollMs, undefined, { signal });
+  }
+
+  /** Two followers that write one key would do so in no defined order. */
+  #checkWrite(master: Master, { database, key }: DatabaseKey): void {
+    this.#checkDatabase(database);
+    if (ownsKey(master, key)) return;
+    throw new TransferError(
+      `${master.name} wrote key ${quotedKey(key)}, whose slot belonged to another master, so keys could be missed. Let the resharding finish, or run "redis-cli --cluster fix"`,
+    );
+  }
+
+  /** The source's commands would build on Dure's own keys, and its deletions could be missed. */
+  #checkDatabase(database: number): void {
+    if (this.#mirrored.includes(database) || !DATABASES.includes(database)) return;
+    throw new TransferError(
+      `the source has begun to use database ${database}, in which Dure has keys of its own. The next import will empty that database, so save those keys first`,
+    );
   }
 
   #stateOf(master: Master, { state: { phase, lagBytes, lagMs, commands } }: Follower): string {
@@ -206,6 +240,7 @@ export class FollowedImport {
     this.#hasLoaded = true;
     try {
       await readSnapshot(master, chunks, intake);
+      for (const database of intake.databases.keys()) this.#checkDatabase(database);
       for (const warning of intake.warnings) this.#context.terminal.warn(warning);
     } finally {
       intake.abortUnfinished();
@@ -230,7 +265,9 @@ export class FollowedImport {
       const startedAt = performance.now();
       terminal.progress = () =>
         `${isLast ? 'Last pass' : `Pass ${number}`}: ${plural(passes.read, 'key')} read`;
-      await passes.run(() => this.#isCuttingOver && !isLast);
+      if (!isLast) await source.awaitFailovers();
+      if (!(await this.#completes(() => passes.run(() => this.#isCuttingOver && !isLast), isLast))) continue;
+      for (const database of (await source.keyCounts()).keys()) this.#checkDatabase(database);
       if (isLast) return;
       if (this.#isCuttingOver) continue;
       const tookMs = performance.now() - startedAt;
@@ -239,8 +276,23 @@ export class FollowedImport {
         `Pass ${number} took ${formatDuration(tookMs)}: ${plural(passes.read, 'key')} read, ${formatCount(passes.changed)} written or deleted. ${howToCutOver}`,
       );
       // Leaves the source alone for at least half of the time.
-      const resumeAt = performance.now() + Math.max(tookMs, passPauseMsMin);
-      while (!this.#isCuttingOver && performance.now() < resumeAt) await delay(pollMs);
+      await this.#pause(Math.max(tookMs, passPauseMsMin));
+    }
+  }
+
+  /** Runs a pass, and returns false if it must be repeated because a master has been replaced. */
+  async #completes(pass: () => Promise<void>, isLast: boolean): Promise<boolean> {
+    const { source, terminal } = this.#context;
+    const names = source.masters.map(({ name }) => name);
+    try {
+      await pass();
+      return true;
+    } catch (error) {
+      if (isLast || !(error instanceof TransferError)) throw error;
+      await source.awaitFailovers();
+      if (source.masters.every(({ name }, at) => name === names[at])) throw error;
+      terminal.warn('a master of the source has been replaced; repeating the pass');
+      return false;
     }
   }
 }

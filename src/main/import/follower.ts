@@ -4,15 +4,15 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ByteString } from '../../base/bytes.ts';
 import { RdbParser } from '../../commands/dump/file-parser.ts';
 import { RdbError } from '../../commands/dump/rdb.ts';
 import type { Cluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
 import type { Endpoint } from '../transfer/resp-connection.ts';
 import type { KeyCopier } from './key-copier.ts';
+import type { DatabaseKey } from './key-ledger.ts';
 import { PipelineSender } from './pipeline-sender.ts';
-import { Replica, type Synchronization } from './replica.ts';
+import { Replica, type Synchronization, SynchronizationLost } from './replica.ts';
 import { addressOf, type ReplicationPosition } from './replication-link.ts';
 import { SourceClient } from './source-client.ts';
 import { type ApplierContext, StreamApplier } from './stream-applier.ts';
@@ -26,7 +26,9 @@ export interface FollowerOptions {
   copyLibraries(): Promise<void>;
   warn(message: string): void;
   /** Returns true for a key that Dure could not hold. Replaying a write would create a part of its value. */
-  isLeftOut?(database: number, key: ByteString): boolean;
+  isLeftOut(key: DatabaseKey): boolean;
+  /** Sees each key that the stream writes. @throws TransferError to end the import */
+  checkWrite(key: DatabaseKey): void;
   /**
    * Loads an RDB, and settles only when none of its writes is in flight. `chunks` throws if the link breaks; the
    * call is then repeated with a new RDB.
@@ -56,6 +58,7 @@ export class Follower {
   readonly #replica: Replica;
   readonly #context: ApplierContext;
   readonly #warnings = new Set<string>();
+  #source: Endpoint;
   #running: Promise<void> | undefined;
   #isStopped = false;
   #isLoading = false;
@@ -77,6 +80,7 @@ export class Follower {
     const sender = new PipelineSender(cluster, warnOnce);
     const unknownWrites = new UnknownWrites(cluster, sender);
     this.#options = options;
+    this.#source = source;
     this.#replica = new Replica(source, warn);
     this.#context = {
       cluster,
@@ -86,7 +90,8 @@ export class Follower {
       source: new SourceClient(source),
       warnOnce,
       copyLibraries: () => options.copyLibraries(),
-      isLeftOut: ({ database, key }) => options.isLeftOut?.(database, key) ?? false,
+      checkWrite: (key) => options.checkWrite(key),
+      isLeftOut: (key) => options.isLeftOut(key),
     };
   }
 
@@ -116,6 +121,17 @@ export class Follower {
     return this.run();
   }
 
+  /** Follows `source` from now on, if it has replaced the master. Call it before `finish`. */
+  moveTo(source: Endpoint): void {
+    if (source === this.#source) return;
+    this.#options.warn(
+      `${addressOf(source)} has replaced the master ${addressOf(this.#source)}; following it`,
+    );
+    this.#source = source;
+    this.#replica.moveTo(source);
+    this.#context.source.moveTo(source);
+  }
+
   /** Stops without catching up. `run` then rejects with `reason`, unless it has ended. */
   abort(reason: Error): void {
     this.#replica.stop(reason);
@@ -132,11 +148,11 @@ export class Follower {
           if (await this.#follow(synchronization, isAgain)) return;
           if (synchronization.isLost) continue;
           this.#options.warn(
-            `${addressOf(this.#options.source)} swapped databases or failed over; loading all its keys again`,
+            `${addressOf(this.#source)} swapped databases or failed over; loading all its keys again`,
           );
           this.#replica.resynchronize();
         } catch (error) {
-          if (!synchronization.isLost || !(error instanceof TransferError)) throw error;
+          if (!(error instanceof SynchronizationLost)) throw error;
         }
       }
     } finally {
@@ -184,7 +200,7 @@ export class Follower {
       }
       if (this.#goal === undefined && now - answeredAt > finishWaitMsMax) {
         throw new TransferError(
-          `${addressOf(this.#options.source)} does not answer, so Dure may lack its last writes; keep the source running until the import has ended, and import again`,
+          `${addressOf(this.#source)} does not answer, so Dure may lack its last writes; keep the source running until the import has ended, and import again`,
         );
       }
     }
@@ -202,7 +218,7 @@ async function* observed(
       for (const item of parser.push(chunk)) applier.observe(item);
     } catch (error) {
       if (!(error instanceof RdbError)) throw error;
-      throw new TransferError(`the source's RDB is invalid (${error.message}), so the import is incomplete`);
+      throw new TransferError(`cannot read the source's RDB: ${error.message}`);
     }
     yield chunk;
   }

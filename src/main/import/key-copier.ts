@@ -1,10 +1,10 @@
 /** Makes single keys in Dure equal to those of a master, by DUMP. A followed import uses it where it cannot apply a command. */
 
-import type { ByteString } from '../../base/bytes.ts';
 import type { KeyPiece } from '../../commands/dump/items.ts';
 import { Loader, type SkippedKey } from '../transfer/loader.ts';
 import { type DumpedKey, piecesOfKeys, readDumps } from './dump-reader.ts';
-import { groupBy } from './session.ts';
+import { type DatabaseKey, idOf } from './key-ledger.ts';
+import { CommandRefused, isRedirect } from './session.ts';
 import { type Master, ownsKey } from './source.ts';
 import type { Target } from './target.ts';
 
@@ -12,8 +12,9 @@ export interface KeyCopier {
   /**
    * Copies the keys, and deletes those that the source no longer has or that Dure cannot hold. Returns for each key
    * the replication offset at which it was read, or -1 if the source does not permit MULTI and INFO.
+   * Returns undefined if the master has handed its slots over meanwhile; the copy must then be repeated.
    */
-  copy(keys: readonly { database: number; key: ByteString }[]): Promise<readonly number[]>;
+  copy(keys: readonly DatabaseKey[]): Promise<readonly number[] | undefined>;
   /** Deletes this master's keys from one database of Dure, or from all. */
   deleteAll(database: number | undefined): Promise<void>;
 }
@@ -30,23 +31,30 @@ export class DumpCopier implements KeyCopier {
   readonly #options: DumpCopierOptions;
   readonly #loader: Loader;
   /** Keys whose old value in Dure must be deleted, because no new one replaces it. */
-  readonly #stale: { database: number; key: ByteString }[] = [];
+  readonly #stale: DatabaseKey[] = [];
 
   constructor(options: DumpCopierOptions) {
     this.#options = options;
     this.#loader = new Loader(options.target.cluster, { replace: true, onSkipped: (key) => this.#skip(key) });
   }
 
-  async copy(keys: readonly { database: number; key: ByteString }[]): Promise<readonly number[]> {
+  async copy(keys: readonly DatabaseKey[]): Promise<readonly number[] | undefined> {
+    const { master } = this.#options;
+    const { endpoint } = master;
     const offsets: Map<string, number> = new Map();
-    for (const [database, own] of groupBy(keys, ({ database }) => database)) {
-      const names = [...new Set(own.map(({ key }) => key))];
-      for await (const batch of readDumps(this.#options.master, database, names, true)) {
-        for (const { key, offset } of batch) offsets.set(`${database} ${key}`, offset);
-        await this.write(batch);
+    try {
+      for (const [database, own] of Map.groupBy(keys, ({ database }) => database)) {
+        const names = [...new Set(own.map(({ key }) => key))];
+        for await (const batch of readDumps(master, database, names, true)) {
+          for (const dumped of batch) offsets.set(idOf(dumped), dumped.offset);
+          await this.write(batch);
+        }
       }
+    } catch (error) {
+      if (error instanceof CommandRefused && isRedirect(error.reply)) return undefined;
+      throw error;
     }
-    return keys.map(({ database, key }) => offsets.get(`${database} ${key}`)!);
+    return master.endpoint === endpoint ? keys.map((key) => offsets.get(idOf(key))!) : undefined;
   }
 
   /** Writes keys that have been read, and waits until Dure has acknowledged them. */
@@ -64,7 +72,10 @@ export class DumpCopier implements KeyCopier {
     const gone = keys.filter(
       ({ dump, expireAt }) => dump === undefined || (expireAt !== 0 && expireAt <= now),
     );
-    for (const [database, own] of groupBy([...this.#stale.splice(0), ...gone], ({ database }) => database)) {
+    for (const [database, own] of Map.groupBy(
+      [...this.#stale.splice(0), ...gone],
+      ({ database }) => database,
+    )) {
       await this.#options.target.delete(
         database,
         own.map(({ key }) => key),

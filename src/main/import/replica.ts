@@ -1,15 +1,28 @@
 /**
- * Stays a replica of one master, and spools what it sends. After a broken link it asks for the byte after the last
+ * Stays a replica of one master or its successor, and spools what it sends. After a broken link it asks for the byte after the last
  * one received, so the spooled stream has no gap and no repetition, even in the middle of a command.
  */
 
 import { TransferError } from '../transfer/errors.ts';
 import type { Endpoint } from '../transfer/resp-connection.ts';
-import { addressOf, Reconnection, ReplicationLink, type ReplicationPosition } from './replication-link.ts';
+import {
+  addressOf,
+  LinkBroken,
+  Reconnection,
+  ReplicationLink,
+  type ReplicationPosition,
+} from './replication-link.ts';
 import { SourceTimeline } from './source-timeline.ts';
 import { Spool } from './spool.ts';
 
 const brokenTransfersMax = 5;
+
+/** The synchronization cannot be continued, and another must replace it. */
+export class SynchronizationLost extends TransferError {
+  constructor() {
+    super('the synchronization with the source was interrupted');
+  }
+}
 
 /** One full synchronization: an RDB, and the stream that continues it. */
 export class Synchronization {
@@ -40,14 +53,14 @@ export class Synchronization {
 
   abandon(): void {
     this.isLost = true;
-    const reason = new TransferError('the synchronization with the source was interrupted');
+    const reason = new SynchronizationLost();
     this.rdb.destroy(reason);
     this.stream.destroy(reason);
   }
 }
 
 export class Replica {
-  readonly #source: Endpoint;
+  #source: Endpoint;
   readonly #warn: (message: string) => void;
   readonly #stopped = new AbortController();
   #link: ReplicationLink | undefined;
@@ -82,6 +95,12 @@ export class Replica {
     }
   }
 
+  /** Continues at another master. That resumes the stream if the master has all that was received so far. */
+  moveTo(source: Endpoint): void {
+    this.#source = source;
+    this.#link?.close();
+  }
+
   /** Abandons the present synchronization, and asks for a full one. */
   resynchronize(): void {
     this.#current?.abandon();
@@ -98,16 +117,18 @@ export class Replica {
 
   async #run(): Promise<void> {
     const { signal } = this.#stopped;
-    const reconnection = new Reconnection(this.#source);
+    const reconnection = new Reconnection();
     for (;;) {
       try {
-        this.#link = await ReplicationLink.open(this.#source);
+        const source = this.#source;
+        this.#link = await ReplicationLink.open(source);
         signal.throwIfAborted();
+        if (source !== this.#source) throw new LinkBroken('the master has been replaced');
         await this.#replicate(this.#link, reconnection);
       } catch (error) {
         this.#link?.close();
         this.#isConnected = false;
-        await reconnection.pauseAfter(error, signal);
+        await reconnection.pauseAfter(error, this.#source, signal);
       }
     }
   }
@@ -125,7 +146,7 @@ export class Replica {
     }
     if (previous !== undefined) {
       this.#warn(
-        `the link to ${addressOf(this.#source)} broke, and the source cannot resume it (see its repl-backlog-size); loading all its keys again`,
+        `${addressOf(this.#source)} cannot resume the broken link, because its repl-backlog-size is too small, or it lost writes in a failover or restart; loading all its keys again`,
       );
       previous.abandon();
     }

@@ -229,14 +229,9 @@ export function addressOf({ host, port }: Endpoint): string {
 
 /** Decides whether to connect again after a failure, and waits before the attempt. */
 export class Reconnection {
-  readonly #source: Endpoint;
   #hasConnected = false;
   #failures = 0;
   #failingSince = 0;
-
-  constructor(source: Endpoint) {
-    this.#source = source;
-  }
 
   /** Reports that the master accepted PSYNC. */
   reset(): void {
@@ -245,13 +240,13 @@ export class Reconnection {
   }
 
   /** Rethrows any error but `LinkBroken`. Throws `TransferError` once it is time to give up. */
-  async pauseAfter(error: unknown, signal?: AbortSignal): Promise<void> {
+  async pauseAfter(error: unknown, source: Endpoint, signal?: AbortSignal): Promise<void> {
     if (!(error instanceof LinkBroken)) throw error;
     if (this.#failures++ === 0) this.#failingSince = performance.now();
     const isWorthWaiting = this.#hasConnected || notReady.test(`-${error.message}`);
     if (isWorthWaiting ? performance.now() - this.#failingSince > notReadyMsMax : this.#failures >= 3) {
       throw new TransferError(
-        `cannot replicate from ${addressOf(this.#source)} (${error.message}), so the import is incomplete; check the source, and import again`,
+        `cannot replicate from ${addressOf(source)} (${error.message}), so the import is incomplete; check the source, and import again`,
       );
     }
     await sleep(Math.min(1000, 25 * 2 ** this.#failures), undefined, { signal });
@@ -267,7 +262,7 @@ export async function fetchRdb(
   source: Endpoint,
   onWaiting: () => void,
 ): Promise<{ chunks: AsyncIterable<Uint8Array>; bytes: number | undefined }> {
-  const reconnection = new Reconnection(source);
+  const reconnection = new Reconnection();
   for (;;) {
     let link: ReplicationLink | undefined;
     try {
@@ -277,7 +272,7 @@ export async function fetchRdb(
       return { chunks: spooledRdb(link, source), bytes };
     } catch (error) {
       link?.close();
-      await reconnection.pauseAfter(error);
+      await reconnection.pauseAfter(error, source);
       onWaiting();
     }
   }

@@ -77,7 +77,11 @@ export class ScanPasses {
     for (const [master, copier] of copiers) {
       for await (const keys of scanMaster(source, master)) {
         const changed = keys.filter((key) => this.#fingerprints.update(key));
-        await copier.write(changed);
+        await copier.write(changed).catch((error: unknown) => {
+          // The pass is repeated after a failover, and must not take these keys for written.
+          for (const { database, key } of changed) this.#fingerprints.forget(database, key);
+          throw error;
+        });
         this.read += keys.length;
         this.changed += changed.length;
         if (isCancelled()) return;

@@ -23,13 +23,18 @@ const retryableCodes: readonly string[] = [
   'MASTERDOWN',
 ];
 
+export function isRedirect({ code }: ErrorReply): boolean {
+  return code === 'MOVED' || code === 'ASK';
+}
+
 /** An error reply that retrying does not cure. */
 export class CommandRefused extends TransferError {
   readonly reply: ErrorReply;
 
   constructor(server: string, request: Request, reply: ErrorReply) {
-    const isRedirect = reply.code === 'MOVED' || reply.code === 'ASK';
-    const hint = isRedirect ? '. Its slots are moving; wait until the resharding or failover is over' : '';
+    const hint = isRedirect(reply)
+      ? '. Its slots are moving; wait until the resharding or failover is over'
+      : '';
     super(`${server} refused ${request[0]}: ${reply.text}${hint}`);
     this.reply = reply;
   }
@@ -37,7 +42,7 @@ export class CommandRefused extends TransferError {
 
 export class Session {
   /** Names the server in messages. */
-  readonly name: string;
+  name: string;
   readonly #open: (attempt: number) => Promise<RespConnection>;
   readonly #reconnectCodes: readonly string[];
   readonly #connections: Map<number, Promise<RespConnection>> = new Map();
@@ -127,9 +132,14 @@ export class Session {
     if (connection !== undefined) this.#drop(database, connection);
   }
 
+  /** Closes all connections. Requests in flight are repeated on new ones. */
+  reconnect(): void {
+    for (const [database, connection] of this.#connections) this.#drop(database, connection);
+  }
+
   close(): void {
     this.#isClosed = true;
-    for (const [database, connection] of this.#connections) this.#drop(database, connection);
+    this.reconnect();
   }
 
   #isRetryable({ code }: ErrorReply): boolean {

@@ -10,14 +10,16 @@ import {
   RespConnection,
 } from '../transfer/resp-connection.ts';
 import { addressOf, type ReplicationPosition, ReplicationRefused } from './replication-link.ts';
+import { textOf } from './session.ts';
+import { infoField } from './source.ts';
 
 const timeoutMs = 10_000;
 const retryableCodes: ReadonlySet<string> = new Set(['LOADING', 'BUSY', 'MASTERDOWN']);
 
 /** Its methods return undefined if the master cannot answer now, and throw `TransferError` if it refuses. */
 export class SourceClient {
-  readonly #source: Endpoint;
-  #connection: RespConnection | undefined;
+  #source: Endpoint;
+  #connection: Promise<RespConnection> | undefined;
   #isClosed = false;
 
   constructor(source: Endpoint) {
@@ -37,9 +39,8 @@ export class SourceClient {
   async position(): Promise<ReplicationPosition | undefined> {
     const reply = (await this.#pipeline([['INFO', 'replication']]))?.[0];
     if (reply === undefined) return undefined;
-    const text = reply instanceof Uint8Array ? byteString(reply) : '';
-    const id = /^master_replid:(\w+)/m.exec(text)?.[1];
-    const offset = /^master_repl_offset:(\d+)/m.exec(text)?.[1];
+    const id = infoField(textOf(reply), 'master_replid');
+    const offset = infoField(textOf(reply), 'master_repl_offset');
     if (id === undefined || offset === undefined) throw this.#refusal('INFO replication', reply);
     return { id, offset: Number(offset) };
   }
@@ -54,19 +55,31 @@ export class SourceClient {
     });
   }
 
+  moveTo(source: Endpoint): void {
+    this.#source = source;
+    this.#disconnect();
+  }
+
   close(): void {
     this.#isClosed = true;
-    this.#connection?.close();
+    this.#disconnect();
+  }
+
+  #disconnect(): void {
+    this.#connection?.then((open) => open.close()).catch(() => {});
+    this.#connection = undefined;
   }
 
   async #pipeline(commands: readonly (readonly Argument[])[]): Promise<RespValue[] | undefined> {
+    if (this.#isClosed) return undefined;
+    this.#connection ??= RespConnection.open(this.#source);
+    const connection = this.#connection;
     try {
-      if (this.#connection?.isOpen !== true) this.#connection = await RespConnection.open(this.#source);
-      if (this.#isClosed) this.#connection.close();
-      const replies = await this.#connection.pipeline(commands, timeoutMs);
+      const replies = await (await connection).pipeline(commands, timeoutMs);
       const isBusy = replies.some((reply) => reply instanceof ErrorReply && retryableCodes.has(reply.code));
       return isBusy ? undefined : replies;
     } catch (error) {
+      if (connection === this.#connection) this.#disconnect();
       if (error instanceof ConnectionError) return undefined;
       throw error;
     }

@@ -1,21 +1,28 @@
-/** A running Redis or Valkey: finds its masters, counts its keys, and checks that its slots stay where they are. */
+/** A running Redis or Valkey: connects to its masters, also after a failover, and counts its keys. */
 
-import { isIP } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ByteString } from '../../base/bytes.ts';
 import { plural } from '../../base/format.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
-import { formatAddress } from '../common/http-call.ts';
 import { TransferError } from '../transfer/errors.ts';
 import { ConnectionError, type Endpoint, RespConnection } from '../transfer/resp-connection.ts';
-import { type ClusterNode, parseClusterNodes, slotAssignmentOf } from './cluster-nodes.ts';
+import { type ClusterNode, parseClusterNodes } from './cluster-nodes.ts';
+import { addressOf } from './replication-link.ts';
 import { CommandRefused, Session, type Side, textOf } from './session.ts';
 import type { SourceAddress } from './source-address.ts';
+import { endpointOf, SourceShards } from './source-shards.ts';
 
+/** Four times the default `cluster-node-timeout`, after which a failover begins. */
+const failoverMsMax = 60_000;
+const retryMs = 250;
+
+/** A standalone server, or the present master of a shard. */
 export interface Master {
   /** `host:port`. */
-  readonly name: string;
-  readonly endpoint: Endpoint;
+  name: string;
+  /** Replaced when `Source` finds another master for the shard. */
+  endpoint: Endpoint;
   readonly session: Session;
   /** In Redis Cluster, 1 for each slot that it owns. */
   readonly slots: Uint8Array | undefined;
@@ -91,18 +98,20 @@ export class Source implements Side {
   readonly masters: readonly Master[];
   /** The only database to import; undefined for all. */
   readonly database: number | undefined;
-  readonly #slotAssignment: string | undefined;
+  /** Undefined for a standalone server. */
+  readonly #shards: SourceShards | undefined;
+  #isClosed = false;
 
   private constructor(
     title: string,
     masters: readonly Master[],
     database: number | undefined,
-    nodes?: ClusterNode[],
+    shards?: SourceShards,
   ) {
     this.title = title;
     this.masters = masters;
     this.database = database;
-    this.#slotAssignment = nodes && slotAssignmentOf(nodes);
+    this.#shards = shards;
   }
 
   static async open({ endpoint, database }: SourceAddress, warn: (message: string) => void): Promise<Source> {
@@ -123,17 +132,18 @@ export class Source implements Side {
           warn(`${seed.name} is a replica. Writes that have not reached it are not imported.`);
         return new Source(title, [seed], database);
       }
-      for (const node of mastersOf(nodes)) {
+      const owners = mastersOf(nodes);
+      for (const node of owners) {
         const slots = new Uint8Array(SLOT_COUNT);
         for (const [first, last] of node.slots) slots.fill(1, first, last + 1);
-        masters.push({ ...(await connect(endpointOf(node, endpoint))), slots });
+        masters.push(await connect(endpointOf(node, endpoint), slots));
       }
       seed.session.close();
       const source = new Source(
         `${title}, a cluster of ${plural(masters.length, 'master')}`,
         masters,
         database,
-        nodes,
+        new SourceShards({ endpoint, nodes }, owners),
       );
       await source.checkSlots();
       return source;
@@ -169,6 +179,8 @@ export class Source implements Side {
    * at a replica, and if hash fields have expired.
    */
   async watchWrites(): Promise<() => Promise<boolean>> {
+    // The counts of two servers cannot be compared.
+    await this.awaitFailovers();
     const read = () => Promise.all(this.masters.map(changesOf));
     const first = await read();
     const unsavedOf = (info: string): number => Number(infoField(info, 'rdb_changes_since_last_save') ?? 0);
@@ -182,30 +194,67 @@ export class Source implements Side {
       });
   }
 
+  /**
+   * Points `masters` at the nodes that have replaced them so far. A SCAN cannot continue at another node.
+   * @throws TransferError if the source is being or has been resharded
+   */
+  async followFailovers(): Promise<void> {
+    this.#moveTo(await this.#locate());
+  }
+
+  /** Like `followFailovers`, but waits until every shard has a master. */
+  async awaitFailovers(): Promise<void> {
+    this.#moveTo(await this.#locateAll());
+  }
+
   /** The masters are read at different times, so a key that moves between two of them could be missed at both. */
   async checkSlots(): Promise<void> {
-    if (this.#slotAssignment === undefined) return;
-    for (const { name, session } of this.masters) {
-      const nodes = parseClusterNodes(textOf(await session.call(0, ['CLUSTER', 'NODES'])));
-      if (nodes.some(({ isResharding }) => isResharding))
+    const endpoints = await this.#locateAll();
+    for (const [at, { name }] of this.masters.entries()) {
+      if (addressOf(endpoints[at]!) !== name)
         throw new TransferError(
-          `the source is being resharded at ${name}, so keys could be missed. Let the resharding finish, or run "redis-cli --cluster fix"`,
-        );
-      if (slotAssignmentOf(nodes) !== this.#slotAssignment)
-        throw new TransferError(
-          `slots of the source have moved to another master, according to ${name}, so keys could be missed. Wait until the resharding or failover is over`,
+          `the source has failed over from ${name} to ${addressOf(endpoints[at]!)}, so keys could be missed`,
         );
     }
   }
 
   close(): void {
+    this.#isClosed = true;
     for (const { session } of this.masters) session.close();
+  }
+
+  async #locate(): Promise<(Endpoint | undefined)[]> {
+    const known = this.masters.map(({ endpoint }) => endpoint);
+    return (await this.#shards?.locate(known)) ?? known;
+  }
+
+  async #locateAll(): Promise<(Endpoint | undefined)[]> {
+    for (const deadline = performance.now() + failoverMsMax; ; await sleep(retryMs)) {
+      const endpoints = await this.#locate();
+      const lost = this.masters[endpoints.indexOf(undefined)];
+      if (lost === undefined) return endpoints;
+      if (this.#isClosed || performance.now() > deadline)
+        throw new TransferError(
+          `no node of the source answers CLUSTER NODES as the master of the slots of ${lost.name}, so keys could be missed. See "redis-cli --cluster check"`,
+        );
+    }
+  }
+
+  #moveTo(endpoints: readonly (Endpoint | undefined)[]): void {
+    for (const [at, master] of this.masters.entries()) {
+      const endpoint = endpoints[at];
+      if (endpoint === undefined || addressOf(endpoint) === master.name) continue;
+      master.endpoint = endpoint;
+      master.name = addressOf(endpoint);
+      master.session.name = `the source ${master.name}`;
+      master.session.reconnect();
+    }
   }
 }
 
 /** Fails at once if the server is unreachable; later failures are retried. */
-async function connect(endpoint: Endpoint): Promise<Master> {
-  const name = formatAddress(endpoint.host, endpoint.port);
+async function connect(endpoint: Endpoint, slots?: Uint8Array): Promise<Master> {
+  const name = addressOf(endpoint);
   try {
     const connection = await RespConnection.open(endpoint);
     const reply = await connection.call(['PING']).finally(() => connection.close());
@@ -216,11 +265,13 @@ async function connect(endpoint: Endpoint): Promise<Master> {
     if (!(error instanceof ConnectionError || error instanceof TransferError)) throw error;
     throw new TransferError(`cannot use the source ${name}: ${error.message}`);
   }
-  const session = new Session(`the source ${name}`, () => RespConnection.open(endpoint));
+  const session: Session = new Session(`the source ${name}`, () => RespConnection.open(master.endpoint));
+  const transactions = { sent: 0, answered: 0 };
+  const master = { name, endpoint, session, slots, hasExpireTime: false, transactions };
   // Without a key, so that the reply does not depend on the slots.
   const [reply] = await session.attempt(0, [['PEXPIRETIME']]);
-  const hasExpireTime = reply instanceof ErrorReply && /wrong number of arguments/.test(reply.text);
-  return { name, endpoint, session, slots: undefined, hasExpireTime, transactions: { sent: 0, answered: 0 } };
+  master.hasExpireTime = reply instanceof ErrorReply && /wrong number of arguments/.test(reply.text);
+  return master;
 }
 
 async function refuseOtherServers({ name, session }: Master, info: string): Promise<void> {
@@ -258,13 +309,4 @@ function mastersOf(nodes: readonly ClusterNode[]): ClusterNode[] {
       `the source has no live master for ${plural(SLOT_COUNT - covered, 'slot')}, so keys would be missing. See "redis-cli --cluster check"`,
     );
   return masters.sort((a, b) => a.slots[0]![0] - b.slots[0]![0]);
-}
-
-function endpointOf({ flags, hostname, ip, port }: ClusterNode, seed: Endpoint): Endpoint {
-  // The name in the URL may resolve to another node each time, so it is used only if the node has no address.
-  if (ip === '' && flags.includes('myself')) return seed;
-  if (hostname !== '') return { ...seed, host: hostname, port };
-  // Certificates rarely list IP addresses, so a node without a hostname must present one for the name in the URL.
-  const tls = seed.tls && isIP(seed.host) === 0 ? { ...seed.tls, servername: seed.host } : seed.tls;
-  return { ...seed, host: ip, port, tls };
 }

@@ -14,7 +14,7 @@ import { ExpiryProbes } from './expiry-probes.ts';
 import type { KeyCopier } from './key-copier.ts';
 import { type DatabaseKey, KeyLedger } from './key-ledger.ts';
 import type { PipelineSender } from './pipeline-sender.ts';
-import type { Synchronization } from './replica.ts';
+import { type Synchronization, SynchronizationLost } from './replica.ts';
 import type { SourceClient } from './source-client.ts';
 import { type StreamCommand, StreamParser } from './stream-parser.ts';
 import { foreignWrite, type Write, writesOf } from './stream-writes.ts';
@@ -28,6 +28,8 @@ export interface ApplierContext {
   readonly keys: KeyCopier;
   readonly unknownWrites: UnknownWrites;
   copyLibraries(): Promise<void>;
+  /** @throws TransferError if the master must not write the key */
+  checkWrite(key: DatabaseKey): void;
   isLeftOut(key: DatabaseKey): boolean;
   /** Each message is shown once. */
   warnOnce(message: string): void;
@@ -172,7 +174,7 @@ export class StreamApplier {
 
   async #applyBatch(commands: readonly StreamCommand[]): Promise<void> {
     if (commands.length === 0) return;
-    const { cluster, sender, unknownWrites, isLeftOut } = this.#context;
+    const { cluster, sender, unknownWrites, checkWrite, isLeftOut } = this.#context;
     const known = commands.map((command) => writesOf(command, this.#synchronization.timeline));
     const foreign = await this.#foreignWrites(commands.filter((_, at) => known[at] === undefined));
 
@@ -180,6 +182,7 @@ export class StreamApplier {
     for (const [at, command] of commands.entries()) {
       if (command.name === 'eval' || command.name === 'evalsha') this.#warnOfScript();
       for (const write of known[at] ?? [foreign.get(command)!]) {
+        for (const key of write.written) checkWrite(key);
         const needsCopy = write.keys.some(isLeftOut) || this.#mayHideExpiry(write);
         batch.add(needsCopy ? { ...write, replay: undefined } : write);
         this.#expiry.observeWrite(write);
@@ -215,7 +218,8 @@ export class StreamApplier {
     while (writes.size < commands.length) {
       const keys = await this.#context.source.keysOf(commands.map(({ args }) => args));
       if (keys === undefined) {
-        if (this.#synchronization.isLost || performance.now() > deadline) {
+        if (this.#synchronization.isLost) throw new SynchronizationLost();
+        if (performance.now() > deadline) {
           throw new TransferError('the source stopped answering, so the import is incomplete; import again');
         }
         await sleep(retryMs);
@@ -243,9 +247,9 @@ export class StreamApplier {
     const offsets = await keys.copy(due);
     let count = 0;
     for (const [at, key] of due.entries()) {
-      const offset = offsets[at]!;
-      if (offset < 0) throw offsetMissing(key);
-      if (offset < ledger.offset) {
+      const offset = offsets?.[at];
+      if (offset === -1) throw offsetMissing(key);
+      if (offset === undefined || offset < ledger.offset) {
         // The source restarted or failed over, and the link has not noticed yet.
         ledger.markDirty(key, performance.now() + retryMs);
       } else {
