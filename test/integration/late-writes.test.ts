@@ -37,7 +37,7 @@ describe('an unanswered deletion', () => {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ nodes: 1, isPatient: true });
     dure = cluster.respPort(0);
   });
 
