@@ -70,6 +70,11 @@ const siblingOverheadBytes = 256;
 const otherFormats: readonly (readonly [start: RegExp, message: string])[] = [
   [/^1f8b/, 'it is compressed with gzip; decompress it first'],
   [/^28b52ffd/, 'it is compressed with zstd; decompress it first'],
+  // `VCS`, the envelope of Valkey 9.2.
+  [
+    /^564353/,
+    "it has Valkey's whole-file compression; save it again with rdbcompression yes, or import the server",
+  ],
   // `*` and a digit, `#TS:`, or `file `.
   [
     /^(2a3\d|2354533a|66696c6520)/,

@@ -417,6 +417,10 @@ describe('readRdb', () => {
       [fileOf(0, 'k', 'v', 99), 'my.rdb is damaged at or before offset 15 (unknown type or opcode 99)'],
       [gzipSync(redis72), 'cannot read my.rdb: it is compressed with gzip'],
       [zstdCompressSync(redis72), 'cannot read my.rdb: it is compressed with zstd'],
+      [
+        joined(bytesOf('VCS'), 1, 1, 0, 1, 4, 34),
+        "cannot read my.rdb: it has Valkey's whole-file compression",
+      ],
       [commands, 'cannot read my.rdb: it is an append-only file'],
       [bytesOf('file appendonly.aof.1.base.rdb seq 1'), 'cannot read my.rdb: it is an append-only file'],
       [joined(redis72, commands), `my.rdb is an append-only file: the commands from offset ${end} on`],
