@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { linearizableCluster } from '../../src/main/import/linearizable-cluster.ts';
 import { Target } from '../../src/main/import/target.ts';
-import { ConnectionError } from '../../src/main/transfer/resp-connection.ts';
+import { ConnectionError, type RespConnection } from '../../src/main/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { ask, send } from '../support/import-data.ts';
 import { openTestCluster } from '../support/transfer.ts';
@@ -16,10 +16,15 @@ describe('an unanswered deletion', () => {
   /** Returns a target whose first deletion gets no answer, and is executed only by `deliver`. */
   async function stalledTarget(t: TestContext): Promise<{ target: Target; deliver(): Promise<unknown> }> {
     const connections = await openTestCluster(cluster);
-    const connect = connections.connect.bind(connections);
+    const [connect, shared] = [
+      connections.connect.bind(connections),
+      connections.connection.bind(connections),
+    ];
+    const hooked = new Set<RespConnection>();
     let late: (() => Promise<unknown>) | undefined;
-    connections.connect = async (node) => {
-      const connection = await connect(node);
+    const hook = (connection: RespConnection): RespConnection => {
+      if (hooked.has(connection)) return connection;
+      hooked.add(connection);
       const [pipeline, close] = [connection.pipeline.bind(connection), connection.close.bind(connection)];
       t.after(close);
       connection.pipeline = async (commands, timeoutMs) => {
@@ -31,6 +36,8 @@ describe('an unanswered deletion', () => {
       };
       return connection;
     };
+    connections.connect = (node) => connect(node).then(hook);
+    connections.connection = (node) => shared(node).then(hook);
     const target = new Target(linearizableCluster(connections));
     t.after(() => target.close());
     return { target, deliver: () => late!() };
