@@ -232,14 +232,18 @@ describe('a followed import', { skip: skipWithout('redis-server') }, () => {
     passes.signal('SIGINT');
     await ended(passes, 0);
 
-    // The slot is empty, so the streams do not show its move.
+    // The slot is empty, so Redis's streams do not show its move. Valkey replicates SETSLOT, and times out on the import.
     const followed = await follow(other, ['--replace']);
     await followed.says(/Dure has caught up/);
     const id = await run(other, 'CLUSTER', 'MYID');
-    for (const node of [other, second]) await run(node, 'CLUSTER', 'SETSLOT', 7, 'NODE', id);
+    for (const { connection } of [second, other])
+      await connection.call(['CLUSTER', 'SETSLOT', 7, 'NODE', id]);
     followed.signal('SIGINT');
     const { stdout, stderr } = await ended(followed, 1);
-    assert.match(stderr, /has been resharded.*Let the resharding finish.*\n.*do not switch the clients/);
+    assert.match(
+      stderr,
+      /(has been resharded.*Let the resharding finish|is moving slots).*\n.*do not switch the clients/,
+    );
     assert.doesNotMatch(stdout, /Switch the clients/);
   });
 
