@@ -9,7 +9,7 @@ import { readDigests } from './digest-reader.ts';
 import { type DigestedKey, PieceDigester } from './file-sample.ts';
 import type { Findings } from './findings.ts';
 import { differenceOf, type KeyDigest } from './key-digest.ts';
-import { askByServer, groupBy, textOf } from './session.ts';
+import { askByServer, textOf } from './session.ts';
 import { type KeyCount, keyCountsOf, ownsKey, type Source } from './source.ts';
 import { DATABASES, type Target } from './target.ts';
 
@@ -150,7 +150,7 @@ export class Comparison {
       ({ database, key, digest }) =>
         (digest.expireAt || Infinity) > startedAt && !this.#findings.isLeftOut(database, key),
     );
-    for (const [database, own] of groupBy(loaded, ({ database }) => database)) {
+    for (const [database, own] of Map.groupBy(loaded, ({ database }) => database)) {
       const digests = new Map(own.map(({ key, digest }) => [key, digest]));
       await this.#compare(database, [...digests.keys()], 0, async (names) =>
         names.map((key) => digests.get(key)!),

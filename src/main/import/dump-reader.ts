@@ -6,7 +6,7 @@ import { RdbError } from '../../commands/dump/rdb.ts';
 import { piecesOfDump } from '../../commands/dump/split-value.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
-import { CommandRefused, groupBy, listOf, type Request, textOf } from './session.ts';
+import { CommandRefused, listOf, type Request, textOf } from './session.ts';
 import { infoField, type Master } from './source.ts';
 
 export interface DumpedKey {
@@ -72,7 +72,7 @@ async function readAtomically(
   keys: readonly ByteString[],
 ): Promise<DumpedKey[] | undefined> {
   // Redis Cluster confines a transaction to one slot.
-  const groups = [...groupBy(keys, (key) => (master.slots === undefined ? 0 : slotOf(key))).values()];
+  const groups = [...Map.groupBy(keys, (key) => (master.slots === undefined ? 0 : slotOf(key))).values()];
   const requests = groups.flatMap((group) => [
     ['MULTI'],
     ...requestsOf(master, group),

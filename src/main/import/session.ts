@@ -182,7 +182,7 @@ export async function askByServer<T>(
   ask: (session: Session, keys: readonly ByteString[]) => Promise<readonly T[]>,
 ): Promise<T[]> {
   const results: T[] = new Array(keys.length);
-  const groups = groupBy([...keys.keys()], (at) => side.sessionOf(database, keys[at]!));
+  const groups = Map.groupBy([...keys.keys()], (at) => side.sessionOf(database, keys[at]!));
   await Promise.all(
     [...groups].map(async ([session, indexes]) => {
       const answers = await ask(
@@ -193,15 +193,6 @@ export async function askByServer<T>(
     }),
   );
   return results;
-}
-
-export function groupBy<T, K>(items: readonly T[], keyOf: (item: T) => K): Map<K, T[]> {
-  const groups: Map<K, T[]> = new Map();
-  for (const item of items) {
-    const key = keyOf(item);
-    if (groups.get(key)?.push(item) === undefined) groups.set(key, [item]);
-  }
-  return groups;
 }
 
 export function textOf(reply: RespValue | undefined): ByteString {
