@@ -32,8 +32,10 @@ export const LEASE_MS = 60_000;
 export const HOLD_MS_MAX = 250;
 const readsMax = 64;
 const pageBytesMax = 1024 * 1024;
-/** Rows and bytes read in one event-loop iteration. A step takes about half a millisecond. */
-const step = { rows: 32, headers: 256, bytes: 256 * 1024 };
+/** The most rows and bytes that one event-loop iteration reads, in about 2 ms. */
+const step = { rows: 256, headers: 1024, bytes: 256 * 1024 };
+/** The small pages of a rate-limited reader thus take shorter steps. */
+const stepsPerPageMin = 4;
 
 interface OpenSnapshot {
   /** Undefined while a write batch from before the snapshot is in flight; an error if it failed or was closed. */
@@ -241,7 +243,8 @@ function readStep(read: PageRead): boolean {
   const { snapshot, request, entries } = read;
   if (snapshot.storage instanceof CodedError) throw snapshot.storage;
   const headsOnly = request.type === 'digest';
-  const limit = Math.min(request.limit - entries.length, headsOnly ? step.headers : step.rows);
+  const stepRows = headsOnly ? step.headers : Math.min(step.rows, Math.ceil(request.limit / stepsPerPageMin));
+  const limit = Math.min(request.limit - entries.length, stepRows);
   const range = { from: read.end, to: request.prefix + request.to, limit };
   const query = headsOnly ? { ...range, headsOnly } : { ...range, bytesMax: step.bytes };
   const found = snapshot.storage!.range(query);
