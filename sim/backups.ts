@@ -9,6 +9,7 @@
 import { byteString } from '../src/base/bytes.ts';
 import { CodedError } from '../src/base/errors.ts';
 import { Prng } from '../src/base/prng.ts';
+import type { RequestOptions } from '../src/node/api/api.ts';
 import type { SnapshotKey, SnapshotReader } from '../src/node/api/snapshot.ts';
 import { ClusterSnapshot } from '../src/node/snapshots/cluster-snapshot.ts';
 import { decodeRequest } from '../src/node/snapshots/codec.ts';
@@ -16,6 +17,7 @@ import { MemoryPartStore } from '../src/node/snapshots/key-assembler.ts';
 import { openSnapshot } from '../src/node/snapshots/opening.ts';
 import type { SnapshotSend } from '../src/node/snapshots/participants.ts';
 import { ErrorReply } from '../src/resp/value.ts';
+import { databasePrefix } from '../src/ring/databases.ts';
 import type { Cluster } from './cluster.ts';
 import type { Coverage } from './coverage.ts';
 import { hasDataLoss } from './faults.ts';
@@ -209,6 +211,23 @@ export class Backups {
       if (isRequired)
         report(`has only [${found}] of transaction ${number}, acknowledged at ${acknowledgedAt / 1000} ms`);
       else if (found.length > 0 && isAtomic) report(`has only [${found}] of transaction ${number}`);
+    }
+  }
+
+  /** Reads each key of the transactions at each node, one at a time, so that damaged rows are found and repaired. */
+  readKeys(options: RequestOptions): void {
+    const keys = this.#transactions.flatMap(({ database }, number) =>
+      ['first', `item ${number}`, 'last'].map((name) => databasePrefix(database) + name),
+    );
+    for (const key of new Set(keys)) {
+      for (const machine of this.#cluster.present) {
+        let isAnswered = false;
+        const answered = (): void => {
+          isAnswered = true;
+        };
+        this.#cluster.input(machine, (node) => node.read(key, options, answered));
+        this.#runUntil(() => isAnswered, replyTimeoutUs, 1000);
+      }
     }
   }
 

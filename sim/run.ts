@@ -353,6 +353,10 @@ class Run {
   #detectDamage(): void {
     if (!this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay')) return;
     this.#readAll('meet');
+    this.#backups?.readKeys({
+      timeoutMs: FINAL_TIMEOUT_MS,
+      policy: { ...policyOfPlan(this.#plan), r: this.#plan.n },
+    });
     // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.
     this.#advance(this.#plan.parts === undefined ? 6000 : 36_000);
   }

@@ -69,7 +69,9 @@ describe('runs', () => {
       const plan = drawPlan(seed);
       // Requests that add again would make another run of it.
       const ops = plan.ops.filter(({ collection }) => collection?.deed !== 'again');
-      assert.deepEqual(runPlan({ ...plan, ops }).findings, [], `seed ${seed}`);
+      const { backups: _, ...withoutBackups } = plan;
+      for (const each of [withoutBackups, plan])
+        assert.deepEqual(runPlan({ ...each, ops }).findings, [], `seed ${seed}`);
     }
   });
 

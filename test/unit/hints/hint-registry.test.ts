@@ -37,6 +37,8 @@ describe('taking', () => {
     for (let i = 0; i < 20; i++) assert.equal(house.read(`plum-${i}`), i < kept ? T + i : 0, `plum-${i}`);
     house.accept('x', 'plum-0', house.row('plum-0', T + 100));
     assert.equal(house.answers.at(-1), 'ok');
+    // Within one iteration, it would count as the rest of a transaction.
+    house.book.endIteration();
     house.accept('x', 'plum-0', house.row('plum-0', T + 200, 300));
     assert.equal(house.answers.at(-1), 'overloaded', 'a larger row does not fit');
     assert.equal(house.read('plum-0'), T + 100);
