@@ -15,7 +15,8 @@ import {
 
 const temporarySuffix = '.partial';
 const privateDirectory = 0o700;
-const readBytes = 1024 * 1024;
+/** With chunks of 1 MiB, the garbage of a fast read takes 60 MiB more. */
+const readBytes = 64 * 1024;
 
 const causes: Readonly<Record<string, string>> = {
   ENOSPC: 'the disk is full; free some space, or run "dure backup prune"',
