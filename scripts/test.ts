@@ -140,6 +140,7 @@ const alone = [
   'cluster-clients',
   'drain',
   'examples',
+  'handoff',
   'kill',
   'kill-five',
   'kubernetes',
