@@ -15,7 +15,7 @@ import { isMainThread, parentPort, Worker, workerData } from 'node:worker_thread
 import { Redis } from 'ioredis';
 import { type Nodes, startNodes } from '../cluster/dure-nodes.ts';
 import { Latencies } from '../cluster/latency.ts';
-import { endAll, memoryOf, threadTimes } from '../cluster/processes.ts';
+import { endAll, endStarted, memoryOf, threadTimes } from '../cluster/processes.ts';
 import { describe, summarise } from '../cluster/profile.ts';
 import { ms } from '../cluster/report.ts';
 import { startRedis } from '../cluster/system-redis.ts';
@@ -141,7 +141,7 @@ async function main(): Promise<void> {
     if (load.seconds > 0) await measureLatency('Dure', load, value, perSecond);
     const peaks = nodes.processes.map((node) => Math.round(memoryOf(node).bytesMost / 2 ** 20));
     console.log(`peak memory: ${peaks.join(', ')} MiB`);
-    await endAll();
+    await endStarted();
     if (load.seconds > 0) {
       const { targets } = await startRedis({
         directory,
