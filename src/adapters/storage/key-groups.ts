@@ -5,6 +5,7 @@
 
 import { assert } from '../../base/assert.ts';
 import type { ByteString } from '../../base/bytes.ts';
+import { countBelow } from '../../engine/ordered-keys.ts';
 import type { RangeQuery, StorageEntry } from '../../ports/storage.ts';
 
 /** Rows that can be read in key order: those of the engine, or of a snapshot. */
@@ -60,18 +61,6 @@ function mergeSorted(a: readonly ByteString[], b: readonly ByteString[]): ByteSt
   return out;
 }
 
-/** Index of the first key not less than `from`. */
-export function lowerBound(keys: readonly ByteString[], from: ByteString): number {
-  let low = 0;
-  let high = keys.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (keys[middle]! < from) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
-
 /** Returns the key's two-byte prefix. A missing byte counts as 0, which preserves the order. */
 export function groupOf(key: ByteString): number {
   return (key.charCodeAt(0) << 8) | key.charCodeAt(1);
@@ -85,7 +74,7 @@ export function readRange(rows: OrderedRows, query: RangeQuery): StorageEntry[] 
   let bytes = 0;
   for (let group = first; group <= last; group++) {
     const keys = rows.keysOf(group);
-    for (let i = group === first ? lowerBound(keys, from) : 0; i < keys.length; i++) {
+    for (let i = group === first ? countBelow(keys, from) : 0; i < keys.length; i++) {
       const key = keys[i]!;
       if (key >= to) break;
       const value = rows.rowOf(key);

@@ -5,8 +5,9 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { countBelow } from '../../engine/ordered-keys.ts';
 import type { RangeQuery, StorageEntry, StorageSnapshot } from '../../ports/storage.ts';
-import { groupOf, lowerBound, type OrderedRows, readRange } from './key-groups.ts';
+import { groupOf, type OrderedRows, readRange } from './key-groups.ts';
 
 export class MemorySnapshot implements StorageSnapshot, OrderedRows {
   /** The memory that the pre-images use. */
@@ -28,7 +29,7 @@ export class MemorySnapshot implements StorageSnapshot, OrderedRows {
     const group = groupOf(key);
     const keys = this.keysOf(group);
     this.#keys.set(group, keys);
-    if (this.#preImages.has(key) || keys[lowerBound(keys, key)] !== key) return undefined;
+    if (this.#preImages.has(key) || keys[countBelow(keys, key)] !== key) return undefined;
     const value = this.#current.rowOf(key)?.slice();
     this.#preImages.set(key, value);
     return value;
