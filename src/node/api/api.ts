@@ -47,6 +47,8 @@ export interface RequestOptions {
   readonly context?: Uint8Array;
   /** Suppresses automatic keyspace notifications; the caller emits them with `KeysApi.notifyKeyspaceEvent`. */
   readonly isSilent?: boolean;
+  /** The update cannot write. It is retried freely, and its errors have the outcome `none`. */
+  readonly isReadOnly?: boolean;
 }
 
 export const REQUEST_DEFAULTS: RequestOptions = {};
