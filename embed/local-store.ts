@@ -283,7 +283,7 @@ export class LocalStore implements Store, CallHost {
   ): Promise<RespValue> {
     const { isReadOnly } = script;
     this.#check(isReadOnly ? 'none' : 'fail', options);
-    const request = this.#requestOptions.requestOf(prefix);
+    const request = { ...this.#requestOptions.requestOf(prefix), isReadOnly };
     const update = (given: readonly Uint8Array[]): Promise<UpdateReply> => {
       const run: Attempt<UpdateReply>['run'] = (timeoutMs, done) => {
         const key = this.storedKey(keys[0]!);

@@ -5,7 +5,7 @@
  */
 
 import { type ByteString, byteString, bytesOf, compareBytes } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
+import type { CodedError } from '../../base/errors.ts';
 import { type CollectionDone, KeyNotLoaded, type TransactionFunction } from '../../node/api/api.ts';
 import { parseDouble } from '../../resp/number.ts';
 import { databasePrefix } from '../../ring/databases.ts';
@@ -242,9 +242,8 @@ function sort(call: Call): void {
   }
   const runAsTransaction = (): void =>
     sendTransaction([call], (error, replies) => {
-      if (error === undefined) call.reply(replies[0]!);
-      else if (mayFallBack(call, options, error)) sortByKey(call, options);
-      else call.fail(error.outcome === 'unknown' && options.store === undefined ? asReadError(error) : error);
+      if (error !== undefined && mayFallBack(call, options, error)) sortByKey(call, options);
+      else call.reply(replies[0]!);
     });
   const counted: CollectionDone = (error, collection) => {
     if (error !== undefined) call.fail(error);
@@ -261,10 +260,6 @@ function sort(call: Call): void {
 function mayFallBack(call: Call, { store }: Options, { code, outcome }: CodedError): boolean {
   if (outcome === 'unknown' && store !== undefined) return false;
   return code === 'invalid' || !isLinearizable(call, call.key);
-}
-
-function asReadError({ code }: CodedError): CodedError {
-  return new CodedError(code, 'none', 'the coordinator of the slot did not answer');
 }
 
 function sortByKey(call: Call, options: Options): void {

@@ -20,6 +20,7 @@ import { gather } from '../core/node-requests.ts';
 import { publishAll } from '../core/outbox.ts';
 import { type QueuedCommand, TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
 import type { Session } from '../core/session.ts';
+import { readOnlyOptions } from '../transactions/read-only.ts';
 import type { CallerPermissions } from './caller.ts';
 import {
   decodeScriptResult,
@@ -135,7 +136,8 @@ function send(call: Call, key: ByteString, script: ScriptRun): void {
   const { data, requestOptions, session } = call;
   const encoded = encodeScript(script);
   if (encoded.reduce((sum, { length }) => sum + length + 4, 0) > TRANSACTION_BYTES_MAX) refuse(errorTooLarge);
-  data.update(key, SCRIPT_TRANSACTION, encoded, requestOptions, (error, reply, progress) => {
+  const options = script.isReadOnly ? readOnlyOptions(requestOptions) : requestOptions;
+  data.update(key, SCRIPT_TRANSACTION, encoded, options, (error, reply, progress) => {
     if (progress !== undefined) session.recordWrite(progress);
     if (error !== undefined) call.fail(error);
     else if (reply instanceof Uint8Array) publishAndReply(call, decodeScriptResult(reply));

@@ -117,6 +117,11 @@ export function packFunction({ name, isReadOnly, script }: Callable): Uint8Array
   return packed;
 }
 
+/** Returns true if a packed function has the flag `no-writes`. */
+export function isPackedReadOnly(packed: Uint8Array): boolean {
+  return packed.subarray(0, Math.max(0, packed.indexOf(0x0a))).includes(0x20);
+}
+
 /**
  * Reverses `packFunction`. Returns undefined if no library is attached, which means the function was not
  * found.

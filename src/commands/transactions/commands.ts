@@ -28,6 +28,7 @@ import { decodeOutboxMessage, publishAll } from '../core/outbox.ts';
 import type { QueuedCommand } from '../core/queued-commands.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
 import { decodeReplies, EXEC_TRANSACTION, encodeTransaction, type WatchedKey } from './codec.ts';
+import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
 
 const errorNested = errorReply('ERR MULTI calls can not be nested');
 const errorWatchInside = errorReply('ERR WATCH inside MULTI is not allowed');
@@ -221,10 +222,13 @@ class Execution {
     const { eventClasses } = data;
     const rest = { protocol, eventClasses, permissions: callerPermissionsOf(session), commands };
     const args = encodeTransaction({ database, watched: this.#watched, ...rest });
-    data.update(key, EXEC_TRANSACTION, args, requestOptions, (error, reply, progress) => {
+    const isRead = (at: number): boolean =>
+      isReadOnly(context.table.all[this.#queued[at]!.index]!, this.#commands[at]!);
+    const options = part.every(isRead) ? readOnlyOptions(requestOptions) : requestOptions;
+    data.update(key, EXEC_TRANSACTION, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
       if (error !== undefined) {
-        for (const at of part) this.#replies[at] = replyOfError(error);
+        for (const at of part) this.#replies[at] = replyOfError(isRead(at) ? readErrorOf(error) : error);
         done(error, true);
         return;
       }
@@ -260,7 +264,7 @@ class Execution {
 
 /**
  * Sends calls on the keys of one slot to its coordinator as one transaction. `done` receives one reply per
- * call, or the error.
+ * call, which describes the error if the transaction failed.
  */
 export function sendTransaction(
   calls: readonly Call[],
@@ -273,19 +277,22 @@ export function sendTransaction(
     const { eventClasses } = data;
     const permissions = callerPermissionsOf(session);
     const args = encodeTransaction({ database, watched: [], protocol, eventClasses, permissions, commands });
-    data.update(
-      routingKeyOf(first, calls),
-      EXEC_TRANSACTION,
-      args,
-      requestOptions,
-      (error, reply, progress) => {
-        if (progress !== undefined) session.recordWrite(progress);
-        const replies = error === undefined ? decodeReplies(reply) : [];
-        if (replies.length > calls.length)
-          publishAll(node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
-        done(error, replies);
-      },
-    );
+    const isRead = ({ command }: Call, at: number): boolean => isReadOnly(command, commands[at]!);
+    const options = calls.every(isRead) ? readOnlyOptions(requestOptions) : requestOptions;
+    data.update(routingKeyOf(first, calls), EXEC_TRANSACTION, args, options, (error, reply, progress) => {
+      if (progress !== undefined) session.recordWrite(progress);
+      if (error !== undefined) {
+        done(
+          error,
+          calls.map((call, at) => replyOfError(isRead(call, at) ? readErrorOf(error) : error)),
+        );
+        return;
+      }
+      const replies = decodeReplies(reply);
+      if (replies.length > calls.length)
+        publishAll(node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
+      done(undefined, replies);
+    });
   };
   if (calls.some(({ command }) => command.spec.group === 'scripting')) {
     const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
@@ -314,14 +321,11 @@ function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): Byte
  */
 export function executeBatch(calls: readonly Call[], then: () => void = () => {}): void {
   sendTransaction(calls, (error, replies) => {
-    if (error?.code === 'invalid' && calls.length > 1) {
+    if (error?.code === 'invalid' && error.outcome !== 'unknown' && calls.length > 1) {
       executeSequentially(calls, then);
       return;
     }
-    for (let at = 0; at < calls.length; at++) {
-      if (error !== undefined) calls[at]!.fail(error);
-      else calls[at]!.reply(replies[at]!);
-    }
+    for (let at = 0; at < calls.length; at++) calls[at]!.reply(replies[at]!);
     then();
   });
 }

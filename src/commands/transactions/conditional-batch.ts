@@ -42,6 +42,7 @@ import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING, type RowBody } from '.
 import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
 import { UPDATES } from '../strings/updates.ts';
+import { readOnlyOptions } from './read-only.ts';
 
 /** The transaction's name in the peer protocol. */
 export const CONDITIONAL_BATCH_TRANSACTION = 'transact';
@@ -155,6 +156,10 @@ const events: Partial<Readonly<Record<StepName, string>>> = {
   DEL: 'del',
   INCRBY: 'incrby',
 };
+
+function isWrite({ name }: Step): boolean {
+  return name === 'COMMAND' || name in events;
+}
 
 /** Buffers the writes of a batch, which are applied only after its last step succeeds. */
 class WriteBuffer {
@@ -311,7 +316,8 @@ export function transact(
     done(refusal, undefined, undefined);
     return;
   }
-  node.update(steps[0]!.key, CONDITIONAL_BATCH_TRANSACTION, args, options, (error, reply, progress) => {
+  const own = steps.some(isWrite) ? options : readOnlyOptions(options);
+  node.update(steps[0]!.key, CONDITIONAL_BATCH_TRANSACTION, args, own, (error, reply, progress) => {
     if (error !== undefined) done(error, undefined, undefined);
     else {
       const [failed, results, keyEvents = []] = reply as Reply;

@@ -91,7 +91,7 @@ export class TransactionKeys implements KeysApi {
     const body = this.#try(() => this.#view.get(key));
     const isMissed = body === undefined && isSilent !== true;
     if (isMissed && (this.eventClasses & EVENTS_MISS) !== 0) this.notifyKeyspaceEvent(key, 'keymiss');
-    if (body instanceof CodedError) done(body, undefined);
+    if (body instanceof CodedError) done(new CodedError(body.code, 'none', body.message), undefined);
     else done(undefined, body === undefined ? undefined : rowOfBody(body));
   }
 
