@@ -12,7 +12,8 @@
  * 1. `promise` (phase 1b): the acceptor durably promises to reject lower ballots.
  * 2. `accept` (phase 2b): it durably replaces the slot's record. The rows are not visible yet.
  * 3. `apply`: the record is known to be committed, and its rows are merged into the key space.
- * 4. `truncate`: a write quorum has applied the rows, so only the record's id is kept. The slot is quiescent.
+ * 4. `truncate`: a write quorum has applied the rows, so only the record's id and receipts are kept. The slot
+ *    is quiescent.
  *
  * Uncommitted rows never enter the key space, so anti-entropy, hints and rebalancing cannot spread them.
  * Knowledge of what is committed is not persisted: after a restart, a record that still has rows is committed
@@ -23,32 +24,27 @@
 import { ByteReader, type ByteString, ByteWriter, transientWriter } from '../base/bytes.ts';
 import { appendChecksum, verifiedBody, withChecksum } from '../base/checksummed-record.ts';
 import { CodedError } from '../base/errors.ts';
-import { Slab } from '../base/slab.ts';
 import { type Ballot, compareBallots, isBelow, readBallot, writeBallot } from '../paxos/ballot.ts';
 import type { Storage } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
 import { type Row, rowTime } from '../rows/row.ts';
 import { AllStored } from './all-stored.ts';
-import { type FlushMark, NO_FLUSHES, readFlushMarks, writeFlushMarks } from './flush-marks.ts';
+import {
+  type ConsensusRecord,
+  compareRecords,
+  NO_BASES,
+  NO_ROWS,
+  RECEIPTS_KEPT_MS,
+  type RecordId,
+  readRecord,
+  writeRecord,
+} from './consensus-record.ts';
+import { NO_FLUSHES } from './flush-marks.ts';
 import { PersistentMap } from './persistent-map.ts';
-import { QuiescentRecords, type RecordId } from './quiescent-records.ts';
+import { QuiescentRecords } from './quiescent-records.ts';
 import type { Replica } from './replica.ts';
 import type { StoredWaiter } from './write-batch.ts';
-
-export type { RecordId };
-
-export interface ConsensusRecord extends RecordId {
-  /**
-   * The last record of each preceding ballot, newest first; `outcomeOf` resolves in-doubt records from them.
-   * Empty in records written long after their ballot was won, when no earlier leader is still asking.
-   */
-  readonly ancestors: readonly RecordId[];
-  /** The slot's flush marks that the leader computed the rows under. Empty once the record is truncated. */
-  readonly flushes: readonly FlushMark[];
-  /** Empty once the record is truncated, that is, once a write quorum has applied the rows. */
-  readonly rows: ReadonlyMap<RowKey, Row>;
-}
 
 /** The in-memory state of a slot that is not quiescent (see `quiescent-records.ts`). */
 interface SlotState {
@@ -65,29 +61,6 @@ interface SlotState {
   readonly acceptedAt: number;
 }
 
-/** The outcome of a record: `committed`, or certain never to commit (`aborted`). */
-export type InDoubtOutcome = 'committed' | 'aborted';
-
-/**
- * Derives the outcome of record `id` from a later committed record and its ancestors, which cover everything
- * committed before it. Returns undefined if the ancestors do not reach back far enough, or if `id` is the
- * later of the two.
- */
-export function outcomeOf(
-  id: RecordId,
-  committed: RecordId,
-  ancestors: readonly RecordId[],
-): InDoubtOutcome | undefined {
-  if (compareBallots(id.ballot, committed.ballot) === 0)
-    return id.number <= committed.number ? 'committed' : undefined;
-  if (!isBelow(id.ballot, committed.ballot)) return undefined;
-  const last = ancestors.find(
-    ({ ballot }) => isBelow(ballot, committed.ballot) && !isBelow(id.ballot, ballot),
-  );
-  if (last === undefined) return undefined;
-  return compareBallots(last.ballot, id.ballot) === 0 && id.number <= last.number ? 'committed' : 'aborted';
-}
-
 /**
  * The acceptor's response to a proposed record: `accepted`, rejected because a higher ballot was
  * promised (`outbid`), or rejected because a later record is already stored (`superseded`).
@@ -98,51 +71,7 @@ export type AcceptResult = 'accepted' | 'outbid' | 'superseded';
 export const CONSENSUS_RECORD_PREFIX: ByteString = `${META_PREFIX}record`;
 /** Storage key prefix of promises; the group number follows. */
 const promisePrefix: ByteString = `${META_PREFIX}promise`;
-/** Backs the rows of decoded records, which are all dropped within seconds. */
-const slab = new Slab();
 const loadPageSize = 1000;
-const noRows: ReadonlyMap<RowKey, Row> = new Map();
-const noRecords: readonly RecordId[] = [];
-
-/** Orders records by ballot, then number. Undefined sorts before every record. */
-export function compareRecords(a: RecordId | undefined, b: RecordId | undefined): number {
-  if (a === undefined || b === undefined) return (a === undefined ? 0 : 1) - (b === undefined ? 0 : 1);
-  return compareBallots(a.ballot, b.ballot) || a.number - b.number;
-}
-
-export function writeRecordId(writer: ByteWriter, { ballot, number }: RecordId): void {
-  writeBallot(writer, ballot);
-  writer.u32(number);
-}
-
-export function readRecordId(reader: ByteReader): RecordId {
-  return { ballot: readBallot(reader), number: reader.u32() };
-}
-
-export function writeRecord(writer: ByteWriter, record: ConsensusRecord): void {
-  writeRecordId(writer, record);
-  writer.u8(record.ancestors.length);
-  for (const ancestor of record.ancestors) writeRecordId(writer, ancestor);
-  writeFlushMarks(writer, record.flushes);
-  writer.u32(record.rows.size);
-  for (const [rowKey, row] of record.rows) {
-    writer.text(rowKey);
-    writer.blob(row);
-  }
-}
-
-export function readRecord(reader: ByteReader): ConsensusRecord {
-  const { ballot, number } = readRecordId(reader);
-  const ancestors: RecordId[] = [];
-  for (let left = reader.u8(); left > 0; left--) ancestors.push(readRecordId(reader));
-  const flushes = readFlushMarks(reader);
-  const rows: Map<RowKey, Row> = new Map();
-  for (let left = reader.u32(); left > 0; left--) {
-    const rowKey = reader.text();
-    rows.set(rowKey, slab.copy(reader.blob()));
-  }
-  return { ballot, number, ancestors: ancestors.length === 0 ? noRecords : ancestors, flushes, rows };
-}
 
 function storageKeyOf(prefix: ByteString, key: number): ByteString {
   return `${prefix}${String.fromCharCode(key >> 8, key & 0xff)}`;
@@ -250,8 +179,8 @@ export class ConsensusLog {
     const state = this.#states.get(slot);
     const quiescent = this.#quiescent.get(slot);
     if (state !== undefined || quiescent === undefined) return state?.record;
-    const { ballot, number, ancestors } = quiescent;
-    return { ballot, number, ancestors, flushes: NO_FLUSHES, rows: noRows };
+    const { ballot, number, receipts } = quiescent;
+    return { ballot, number, flushes: NO_FLUSHES, rows: NO_ROWS, bases: NO_BASES, receipts };
   }
 
   /**
@@ -262,7 +191,7 @@ export class ConsensusLog {
     return this.#states.get(slot)?.record ?? this.#quiescent.get(slot);
   }
 
-  /** Returns the id of the slot's latest record that is known to be committed. */
+  /** Returns the id of the slot's latest record that is known to be committed. It has been applied here. */
   #committed(slot: number): RecordId | undefined {
     const state = this.#states.get(slot);
     if (state !== undefined) return state.committed;
@@ -270,10 +199,32 @@ export class ConsensusLog {
     return quiescent?.isCommitted ? { ballot: quiescent.ballot, number: quiescent.number } : undefined;
   }
 
-  /** Returns the outcome of a record of the slot, if this acceptor can derive it; see `outcomeOf`. */
-  outcomeOf(slot: number, id: RecordId): InDoubtOutcome | undefined {
-    const committed = this.#committed(slot);
-    return committed && outcomeOf(id, committed, this.record(slot)!.ancestors);
+  /** Returns the slot's record if it has rows that are not applied here. It may be committed. */
+  unapplied(slot: number): ConsensusRecord | undefined {
+    const state = this.#states.get(slot);
+    return state === undefined || state.isApplied ? undefined : state.record;
+  }
+
+  /** Returns the slots that have an `unapplied` record. */
+  unappliedSlots(): readonly number[] {
+    return [...this.#states.keys()].filter((slot) => this.unapplied(slot) !== undefined);
+  }
+
+  /**
+   * Returns true if a record that was `unapplied` no longer is: it or a later one has been applied. Keys that
+   * the later one lacked are `superseded`.
+   */
+  hasAppliedSince(slot: number, id: RecordId): boolean {
+    const state = this.#states.get(slot);
+    return state === undefined || state.isApplied || compareRecords(state.committed, id) >= 0;
+  }
+
+  /**
+   * Drops receipts of truncated records: all after `RECEIPTS_KEPT_MS`, and before that those that `prune`
+   * omits. Call it about once a second.
+   */
+  pruneReceipts(prune: (receipts: ByteString) => ByteString): void {
+    this.#quiescent.pruneReceipts(this.#now() - RECEIPTS_KEPT_MS, prune);
   }
 
   /** Returns the latest record of every slot in this slot's group, as reported in a PROMISE. */
@@ -423,7 +374,8 @@ export class ConsensusLog {
       waiter?.stored(error);
     };
     const merged = new AllStored(record.rows.size, { stored });
-    for (const [rowKey, row] of record.rows) this.#replica.merge(rowKey, row, merged, 'sync');
+    for (const [rowKey, row] of record.rows)
+      this.#replica.merge(rowKey, row, merged, 'sync', record.bases.get(rowKey));
     return true;
   }
 
@@ -455,8 +407,9 @@ export class ConsensusLog {
       slot,
       isPromised ? promised : record.ballot,
       record.number,
-      record.ancestors,
+      record.receipts,
       isCommitted,
+      this.#now(),
     );
     if (record.rows.size > 0) this.#quiescent.markStale(slot, oldestTime(record), this.#now());
   }
@@ -543,13 +496,13 @@ function oldestTime({ rows }: ConsensusRecord): number {
 
 /** Returns the rows of a stored record, or none if it is damaged. For test oracles. */
 export function rowsOfStoredRecord(encoded: Uint8Array): ReadonlyMap<RowKey, Row> {
-  return decodeRecord(encoded)?.rows ?? noRows;
+  return decodeRecord(encoded)?.rows ?? NO_ROWS;
 }
 
 function encodeRecord(record: ConsensusRecord): Uint8Array {
   // Size the buffer up front: a growing writer would copy the rows repeatedly.
-  let bytes = 160;
-  for (const [rowKey, row] of record.rows) bytes += rowKey.length + row.length + 6;
+  let bytes = 160 + record.receipts.length;
+  for (const [rowKey, row] of record.rows) bytes += rowKey.length + row.length + 27;
   const writer = transientWriter(bytes);
   writeRecord(writer, record);
   return appendChecksum(writer);

@@ -8,20 +8,15 @@
  * anyway. It is therefore rewritten only if the slot stays quiescent.
  */
 
+import type { ByteString } from '../base/bytes.ts';
 import type { Ballot } from '../paxos/ballot.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
-
-/** Identifies a record. Numbers start at 1 in each ballot. */
-export interface RecordId {
-  readonly ballot: Ballot;
-  readonly number: number;
-}
 
 /** Mutated by the slot's next record; copy it to retain it. */
 export interface QuiescentRecord {
   ballot: Ballot;
   number: number;
-  ancestors: readonly RecordId[];
+  receipts: ByteString;
   /** Not persisted. */
   isCommitted: boolean;
 }
@@ -32,6 +27,8 @@ export class QuiescentRecords {
   readonly #staleTimes: Float64Array = new Float64Array(SLOT_COUNT);
   /** When the stored record became stale, in monotonic milliseconds; Infinity while it is being rewritten. */
   readonly #staleSince: Float64Array = new Float64Array(SLOT_COUNT);
+  /** When each slot became quiescent, in monotonic milliseconds. */
+  readonly #since: Float64Array = new Float64Array(SLOT_COUNT);
   #staleCount = 0;
 
   get(slot: number): QuiescentRecord | undefined {
@@ -42,18 +39,29 @@ export class QuiescentRecords {
     slot: number,
     ballot: Ballot,
     number: number,
-    ancestors: readonly RecordId[],
+    receipts: ByteString,
     isCommitted: boolean,
+    now: number,
   ): void {
+    this.#since[slot] = now;
     const record = this.#records[slot];
     if (record === undefined) {
-      this.#records[slot] = { ballot, number, ancestors, isCommitted };
+      this.#records[slot] = { ballot, number, receipts, isCommitted };
       return;
     }
     record.ballot = ballot;
     record.number = number;
-    record.ancestors = ancestors;
+    record.receipts = receipts;
     record.isCommitted = isCommitted;
+  }
+
+  /** Drops the receipts of slots that were quiescent before `before`, and prunes the others. */
+  pruneReceipts(before: number, prune: (receipts: ByteString) => ByteString): void {
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      const record = this.#records[slot];
+      if (record === undefined || record.receipts === '') continue;
+      record.receipts = this.#since[slot]! < before ? '' : prune(record.receipts);
+    }
   }
 
   delete(slot: number): void {

@@ -17,8 +17,9 @@ import type { CodedError, ErrorCode } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { ConsensusLog, ConsensusRecord, RecordId } from '../../replica/consensus-log.ts';
-import { writeRecord, writeRecordId } from '../../replica/consensus-log.ts';
+import type { ConsensusLog } from '../../replica/consensus-log.ts';
+import type { ConsensusRecord, RecordId } from '../../replica/consensus-record.ts';
+import { writeRecord, writeRecordId } from '../../replica/consensus-record.ts';
 import { rowLogical, rowTime } from '../../rows/row.ts';
 import { ACCEPT, COMMIT } from '../../wire/consensus-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
@@ -194,7 +195,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       writer.u16(this.#leadership.slot);
       writePreconditions(writer, this.#preconditions);
       writer.u32(this.#lastCommitted?.number ?? 0);
-      writeRecord(writer, this.#record);
+      writeRecord(writer, this.#record, link!.version);
     } else {
       writeFamilyHeader(writer, COMMIT, this.id);
       writer.u16(this.#leadership.slot);

@@ -5,7 +5,7 @@
  * later mark withholds its vote; an acceptor with an earlier one adopts the record's marks.
  */
 
-import type { ConsensusRecord } from '../../replica/consensus-log.ts';
+import type { ConsensusRecord } from '../../replica/consensus-record.ts';
 import type { FlushMark } from '../../replica/flush-marks.ts';
 import type { StoredWaiter } from '../../replica/write-batch.ts';
 import { writeFlushedUpTo } from '../../wire/messages.ts';

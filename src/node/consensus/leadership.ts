@@ -7,13 +7,8 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
-import { type Ballot, compareBallots } from '../../paxos/ballot.ts';
-import {
-  type ConsensusRecord,
-  type InDoubtOutcome,
-  outcomeOf,
-  type RecordId,
-} from '../../replica/consensus-log.ts';
+import type { Ballot } from '../../paxos/ballot.ts';
+import { type ConsensusRecord, NO_BASES, type RecordId } from '../../replica/consensus-record.ts';
 import { type FlushMark, isLaterFlush, NO_FLUSHES } from '../../replica/flush-marks.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import type { RowKey } from '../../rows/key.ts';
@@ -28,13 +23,6 @@ import type { NodeContext } from '../shared/context.ts';
 
 const noBytes = new Uint8Array(0);
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
-const noRecords: readonly RecordId[] = [];
-
-/** The ancestor of a slot's first record. It sorts before every real record. */
-const origin: RecordId = { ballot: { round: 1, node: '', draw: 0 }, number: 0 };
-/** A record lists at most `ancestorsMax` ancestors, and only for `ancestorsMs` after its ballot was won. */
-const ancestorsMax = 8;
-const ancestorsMs = 10_000;
 
 /** The capacity of `LatestVersions`, in keys, across all slots. */
 const latestVersionsMax = 131_072;
@@ -93,8 +81,6 @@ interface LatestVersion {
 export interface PreparedBallot {
   readonly ballot: Ballot;
   readonly epoch: number;
-  /** Monotonic milliseconds. */
-  readonly preparedAt: number;
   /** The highest record that the promises reported for each slot. It may or may not have been committed. */
   readonly recovered: ReadonlyMap<number, ConsensusRecord>;
   /**
@@ -111,12 +97,7 @@ export interface PreparedBallot {
   readonly leaderships: (Leadership | undefined)[];
 }
 
-/** @param outcome the outcome of the record in doubt, passed instead of a leadership if an acceptor knew it */
-export type LeadershipDone = (
-  error: CodedError | undefined,
-  leadership: Leadership | undefined,
-  outcome?: InDoubtOutcome,
-) => void;
+export type LeadershipDone = (error: CodedError | undefined, leadership: Leadership | undefined) => void;
 
 /** The leader's state for one slot under one ballot. */
 export class Leadership {
@@ -130,8 +111,6 @@ export class Leadership {
   pending: ReadonlyMap<RowKey, Row>;
   /** The flush marks that apply to the pending rows and the next record. See `ConsensusRecord.flushes`. */
   flushes: readonly FlushMark[];
-  /** See `ConsensusRecord.ancestors`. */
-  readonly #ancestors: readonly RecordId[];
   /** The pending rows as they were before the latest record, for `withdraw`. */
   #previousPending: ReadonlyMap<RowKey, Row> = noRows;
   /**
@@ -152,8 +131,6 @@ export class Leadership {
     const found = prepared.recovered.get(slot);
     this.pending = found?.rows ?? noRows;
     this.flushes = found?.flushes ?? NO_FLUSHES;
-    const last = found === undefined ? origin : { ballot: found.ballot, number: found.number };
-    this.#ancestors = [last, ...(found?.ancestors ?? noRecords)].slice(0, ancestorsMax);
   }
 
   /**
@@ -171,34 +148,25 @@ export class Leadership {
   }
 
   /** Builds the next record: the pending rows, overlaid with the rows that the batch wrote. */
-  nextRecord(written: ReadonlyMap<RowKey, Row>, now: number): ConsensusRecord {
+  nextRecord(written: ReadonlyMap<RowKey, Row>): ConsensusRecord {
     this.#previousPending = this.pending;
     const rows = this.pending.size === 0 ? written : new Map([...this.pending, ...written]);
     this.pending = rows;
     this.needsRecord = true;
     this.number++;
-    const ancestors = now - this.prepared.preparedAt < ancestorsMs ? this.#ancestors : noRecords;
-    return { ballot: this.ballot, number: this.number, ancestors, flushes: this.flushes, rows };
+    return {
+      ballot: this.ballot,
+      number: this.number,
+      flushes: this.flushes,
+      rows,
+      bases: NO_BASES,
+      receipts: '',
+    };
   }
 
   /** Abandons the latest record. Some acceptors may hold it, so another record must supersede it. */
   withdraw({ number }: RecordId): void {
     if (number === this.number) this.pending = this.#previousPending;
-  }
-
-  /**
-   * Returns the outcome of a record that this node left in doubt under an earlier ballot, or undefined if it
-   * is unknown. See `outcomeOf`.
-   */
-  outcomeOf(record: ConsensusRecord): InDoubtOutcome | undefined {
-    const { ballot, committedNumber: number } = this;
-    const outcome = number === 0 ? undefined : outcomeOf(record, { ballot, number }, this.#ancestors);
-    if (outcome !== 'committed' || !this.flushes.some((mark) => isLaterFlush(mark, record.flushes)))
-      return outcome;
-    // The record is aborted only if this leader recovered it and dropped all its rows. An intermediate leader
-    // may have committed it.
-    const wasRecovered = compareBallots(this.#ancestors[0]!.ballot, record.ballot) === 0;
-    return wasRecovered && this.#withoutFlushed(record.rows, record).size === 0 ? 'aborted' : undefined;
   }
 
   /** Returns `rows` without those of databases that were flushed after the record was built. */

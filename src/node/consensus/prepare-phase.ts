@@ -15,16 +15,10 @@ import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import {
-  type ConsensusLog,
-  type ConsensusRecord,
-  compareRecords,
-  type InDoubtOutcome,
-  type RecordId,
-  writeRecordId,
-} from '../../replica/consensus-log.ts';
+import type { ConsensusLog } from '../../replica/consensus-log.ts';
+import { type ConsensusRecord, compareRecords } from '../../replica/consensus-record.ts';
 import type { Timestamp } from '../../rows/row.ts';
-import { PREPARE, writeOptional, writeSlotBallot } from '../../wire/consensus-messages.ts';
+import { PREPARE, writeSlotBallot } from '../../wire/consensus-messages.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError, isTooFarAhead, observeTimestamp, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
@@ -38,11 +32,8 @@ const backoffMsMax = 64;
 
 /** A batch that waits for leadership of its slot. */
 export interface PrepareWaiter {
-  readonly slot: number;
   readonly deadline: number;
-  /** A record in doubt. If an acceptor reports its outcome, the waiter no longer needs leadership. */
-  readonly record: RecordId | undefined;
-  readonly done: (error: CodedError | undefined, outcome?: InDoubtOutcome) => void;
+  readonly done: (error: CodedError | undefined) => void;
 }
 
 export class PreparePhase extends InFlightRequest {
@@ -55,8 +46,6 @@ export class PreparePhase extends InFlightRequest {
   readonly #onPrepared: (prepared: PreparedBallot) => void;
   readonly #onEnd: () => void;
   #waiters: PrepareWaiter[] = [];
-  /** The waiter whose record in doubt the current PREPARE names. */
-  #inDoubtWaiter: PrepareWaiter | undefined = undefined;
   #plan: Plan;
   #ballot: Ballot | undefined = undefined;
   /** The highest ballot round seen so far. */
@@ -131,15 +120,13 @@ export class PreparePhase extends InFlightRequest {
     this.#wasOutbid = false;
     this.#notReady = 0;
     this.#retryAt = Number.POSITIVE_INFINITY;
-    for (const waiter of this.#waiters) {
-      const { slot, record } = waiter;
-      const outcome = record && this.#records.outcomeOf(slot, record);
-      if (outcome !== undefined) this.#reportOutcome(waiter, outcome);
-    }
-    if (this.#isFinished) return;
     const leader = this.#otherLeader();
-    if (plan.primary !== self) this.#redirectTo(leader ?? (plan.selfIsTarget ? undefined : plan.primary));
-    if (this.#isFinished) return;
+    const other =
+      plan.primary === self ? undefined : (leader ?? (plan.selfIsTarget ? undefined : plan.primary));
+    if (other !== undefined) {
+      this.#finish(new InternalRedirect(other, 'another node leads the slot of this key'));
+      return;
+    }
     if (leader !== undefined) {
       this.#backOff();
       return;
@@ -148,15 +135,13 @@ export class PreparePhase extends InFlightRequest {
     const ballot = { round: this.#round, node: self, draw: this.#random.u32() };
     this.#ballot = ballot;
     const { id } = this;
-    this.#inDoubtWaiter = this.#waiters.find(({ record }) => record !== undefined);
-    const { slot = this.#slot, record } = this.#inDoubtWaiter ?? {};
     if (plan.selfIsTarget) this.#waiting.add(self);
     for (const peer of plan.remotesLive) {
       const writer = links.writerTo(peer);
       if (writer === undefined) continue;
       this.#waiting.add(peer);
-      writeSlotBallot(writer, PREPARE, id, slot, ballot);
-      writeOptional(writer, record, writeRecordId);
+      writeSlotBallot(writer, PREPARE, id, this.#slot, ballot);
+      writer.u8(0);
     }
     if (plan.selfIsTarget && !mayVote(this.#context, this.#slot)) this.refusedBy(self, 'unavailable');
     else if (plan.selfIsTarget) {
@@ -189,7 +174,6 @@ export class PreparePhase extends InFlightRequest {
     this.#onPrepared({
       ballot: this.#ballot!,
       epoch: this.#plan.epoch,
-      preparedAt: this.#context.now(),
       recovered: this.#recovered,
       allowsBlindWrites: this.#allowsBlindWrites,
       isContested: false,
@@ -198,20 +182,10 @@ export class PreparePhase extends InFlightRequest {
     this.#finish(undefined);
   }
 
-  outbid(peer: NodeId, ballot: Ballot, outcome: InDoubtOutcome | undefined): void {
+  outbid(peer: NodeId, ballot: Ballot): void {
     this.#round = Math.max(this.#round, ballot.round);
     this.#wasOutbid = true;
-    if (outcome !== undefined && this.#inDoubtWaiter !== undefined)
-      this.#reportOutcome(this.#inDoubtWaiter, outcome);
     this.#stopWaitingFor(peer);
-  }
-
-  /** Releases a waiter that only needed the outcome of its record. */
-  #reportOutcome(waiter: PrepareWaiter, outcome: InDoubtOutcome): void {
-    if (this.#isFinished || !this.#waiters.includes(waiter)) return;
-    this.#waiters = this.#waiters.filter((other) => other !== waiter);
-    if (this.#waiters.length === 0) this.#end();
-    waiter.done(undefined, outcome);
   }
 
   override refusedBy(peer: NodeId, code: ErrorCode): void {
@@ -249,19 +223,6 @@ export class PreparePhase extends InFlightRequest {
     const have = this.#promised.least;
     const error = quorumError(this.#context, 'write', have, needed, 'fail', this.#notReady);
     this.#finish(error);
-  }
-
-  /**
-   * Redirects the waiters to `leader`, since this node is not the first live replica. Waiters with a record
-   * in doubt stay.
-   */
-  #redirectTo(leader: NodeId | undefined): void {
-    if (leader === undefined) return;
-    const redirected = this.#waiters.filter(({ record }) => record === undefined);
-    this.#waiters = this.#waiters.filter(({ record }) => record !== undefined);
-    if (this.#waiters.length === 0) this.#end();
-    for (const { done } of redirected)
-      done(new InternalRedirect(leader, 'another node leads the slot of this key'));
   }
 
   #backOff(): void {

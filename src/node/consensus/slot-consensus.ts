@@ -19,8 +19,9 @@ import { isLinearizablePolicy } from '../../coordinator/policy.ts';
 import { type Ballot, isBelow, readBallot, writeBallot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { ConsensusLog, ConsensusRecord, InDoubtOutcome, RecordId } from '../../replica/consensus-log.ts';
-import { readRecord, readRecordId, writeRecord } from '../../replica/consensus-log.ts';
+import type { ConsensusLog } from '../../replica/consensus-log.ts';
+import type { ConsensusRecord } from '../../replica/consensus-record.ts';
+import { readRecord, readRecordId, writeRecord } from '../../replica/consensus-record.ts';
 import { readFlushMarks } from '../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
@@ -86,9 +87,6 @@ const finishEveryMs = 500;
 /** The most slots whose records are finished concurrently, so that client requests keep priority. */
 const finishingMax = 2;
 
-/** The outcomes of a record in doubt, indexed by their wire encoding. */
-const outcomes: readonly (InDoubtOutcome | undefined)[] = [undefined, 'committed', 'aborted'];
-
 export class SlotConsensus implements FamilyHandler {
   readonly family: number = FAMILY_CONSENSUS;
   readonly #context: NodeContext;
@@ -138,10 +136,8 @@ export class SlotConsensus implements FamilyHandler {
   /**
    * Calls `done` with the leadership of a slot: synchronously if this node holds a ballot, and otherwise
    * after phase 1 (step 2).
-   * @param record a record in doubt; if an acceptor knows its outcome, `done` receives that instead of a
-   *   leadership
    */
-  acquireLeadership(slot: number, deadline: number, done: LeadershipDone, record?: RecordId): void {
+  acquireLeadership(slot: number, deadline: number, done: LeadershipDone): void {
     const group = this.#records.groupOf(slot);
     const prepared = this.#preparedBallots.get(group);
     if (prepared !== undefined && !prepared.isContested && this.#isBallotCurrent(prepared, slot)) {
@@ -151,13 +147,13 @@ export class SlotConsensus implements FamilyHandler {
       return;
     }
     this.#preparedBallots.delete(group);
-    const next = (error: CodedError | undefined, outcome?: InDoubtOutcome): void => {
-      if (error === undefined && outcome === undefined) this.acquireLeadership(slot, deadline, done, record);
-      else done(error, undefined, outcome);
+    const next = (error: CodedError | undefined): void => {
+      if (error === undefined) this.acquireLeadership(slot, deadline, done);
+      else done(error, undefined);
     };
     const inProgress = this.#preparing.get(group);
     const request = inProgress ?? this.#newPreparePhase(slot, group);
-    request.join({ slot, deadline, record, done: next });
+    request.join({ deadline, done: next });
     if (inProgress === undefined) request.start();
   }
 
@@ -263,13 +259,8 @@ export class SlotConsensus implements FamilyHandler {
     const request = inFlight.get(id);
     switch (type) {
       case PREPARE:
-        this.#handlePrepare(
-          link,
-          id,
-          readSlot(reader),
-          readBallot(reader),
-          readOptional(reader, readRecordId),
-        );
+        this.#handlePrepare(link, id, readSlot(reader), readBallot(reader));
+        readOptional(reader, readRecordId);
         return;
       case PROMISE: {
         const highest = reader.raw(TIMESTAMP_BYTES);
@@ -281,9 +272,9 @@ export class SlotConsensus implements FamilyHandler {
       case NACK: {
         const slot = readSlot(reader);
         const ballot = readBallot(reader);
-        const outcome = outcomes[reader.u8()];
+        reader.u8();
         this.#onOutbid(slot, ballot);
-        if (request instanceof PreparePhase) request.outbid(peer, ballot, outcome);
+        if (request instanceof PreparePhase) request.outbid(peer, ballot);
         else if (request instanceof AcceptPhase || request instanceof LeadershipCheck) request.outbid(peer);
         return;
       }
@@ -336,14 +327,11 @@ export class SlotConsensus implements FamilyHandler {
     if (writer !== undefined) writeRefused(writer, id, code);
   }
 
-  #sendOutbid(link: Link, id: number, slot: number, ballot: Ballot, outcome?: InDoubtOutcome): void {
-    // An ancestor's rows may have been dropped by a flush, so the former leader needs the marks to interpret
-    // the outcome.
-    if (outcome !== undefined) sendFlushMarks(this.#context, link, slot);
+  #sendOutbid(link: Link, id: number, slot: number, ballot: Ballot): void {
     const writer = this.#context.links.writer(link);
     if (writer === undefined) return;
     writeSlotBallot(writer, NACK, id, slot, ballot);
-    writer.u8(outcomes.indexOf(outcome));
+    writer.u8(0);
   }
 
   #sendFlushed(link: Link, id: number, slot: number): void {
@@ -364,17 +352,14 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /** Handles PREPARE (phase 1a, step 2). Replies PROMISE (1b) once the promise is durable (invariant 1). */
-  #handlePrepare(link: Link, id: number, slot: number, ballot: Ballot, record: RecordId | undefined): void {
+  #handlePrepare(link: Link, id: number, slot: number, ballot: Ballot): void {
     const promised = this.#records.highestPromised(slot);
-    const outcome = record && this.#records.outcomeOf(slot, record);
     if (!mayVote(this.#context, slot)) this.#refuse(link, id, 'unavailable');
     else if (
       promised !== undefined &&
-      (outcome !== undefined ||
-        isBelow(ballot, promised) ||
-        this.#otherLeader(slot, ballot.node) !== undefined)
+      (isBelow(ballot, promised) || this.#otherLeader(slot, ballot.node) !== undefined)
     )
-      this.#sendOutbid(link, id, slot, promised, outcome);
+      this.#sendOutbid(link, id, slot, promised);
     else {
       const records = this.#records.recordsOfGroup(slot);
       const reply = new PendingAcknowledgement(this.#context, link, id, (writer) => {
@@ -383,7 +368,7 @@ export class SlotConsensus implements FamilyHandler {
         writer.u16(records.size);
         for (const [one, record] of records) {
           writer.u16(one);
-          writeRecord(writer, record);
+          writeRecord(writer, record, link.version);
         }
       });
       this.#records.promise(slot, ballot, reply);
@@ -478,7 +463,9 @@ export class SlotConsensus implements FamilyHandler {
       writeFamilyHeader(writer, FETCHED, id);
       writer.u16(slot);
       writeBallot(writer, promised);
-      writeOptional(writer, this.#records.record(slot), writeRecord);
+      writeOptional(writer, this.#records.record(slot), (_, record) =>
+        writeRecord(writer, record, link.version),
+      );
     }
     const writer = links.writer(link);
     if (writer !== undefined) writeFamilyHeader(writer, FETCHED_ALL, id);

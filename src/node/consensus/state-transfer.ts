@@ -7,7 +7,8 @@
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { ConsensusLog, ConsensusRecord } from '../../replica/consensus-log.ts';
+import type { ConsensusLog } from '../../replica/consensus-log.ts';
+import type { ConsensusRecord } from '../../replica/consensus-record.ts';
 import { FETCH } from '../../wire/consensus-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import type { NodeContext } from '../shared/context.ts';

@@ -7,7 +7,7 @@
 
 import { CodedError } from '../../base/errors.ts';
 import { policyFor } from '../../coordinator/policy.ts';
-import type { RecordId } from '../../replica/consensus-log.ts';
+import type { RecordId } from '../../replica/consensus-record.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { compareRowTimestamp, type Timestamp } from '../../rows/row.ts';
 import type { NodeContext } from '../shared/context.ts';

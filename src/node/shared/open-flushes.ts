@@ -5,7 +5,7 @@
  */
 
 import type { NodeId } from '../../ports/transport.ts';
-import type { ConsensusRecord } from '../../replica/consensus-log.ts';
+import type { ConsensusRecord } from '../../replica/consensus-record.ts';
 import { rowLogical, rowTime, type Timestamp, timestampLogical, timestampTime } from '../../rows/row.ts';
 
 interface OpenFlush {

@@ -9,12 +9,8 @@ import { CodedError } from '../../base/errors.ts';
 import type { Random } from '../../ports/random.ts';
 import type { StorageEntry } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import {
-  CONSENSUS_RECORD_PREFIX,
-  type ConsensusRecord,
-  compareRecords,
-  decodeRecord,
-} from '../../replica/consensus-log.ts';
+import { CONSENSUS_RECORD_PREFIX, decodeRecord } from '../../replica/consensus-log.ts';
+import { type ConsensusRecord, compareRecords } from '../../replica/consensus-record.ts';
 import { FlushMarks, isLaterFlush } from '../../replica/flush-marks.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { LatestVersions, Leadership } from '../../../src/node/consensus/leadership.ts';
-import type { ConsensusRecord } from '../../../src/replica/consensus-log.ts';
+import type { ConsensusRecord } from '../../../src/replica/consensus-record.ts';
 import { databasePrefix, databaseSlot } from '../../../src/ring/databases.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, encodeTimestamp, KIND_STRING } from '../../../src/rows/row.ts';

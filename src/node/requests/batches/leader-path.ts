@@ -14,7 +14,7 @@
 
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import { reachableNodes } from '../../../coordinator/plan.ts';
-import type { ConsensusRecord, InDoubtOutcome } from '../../../replica/consensus-log.ts';
+import type { ConsensusRecord } from '../../../replica/consensus-record.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import {
@@ -27,13 +27,7 @@ import {
 } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
 import type { WriteProgress } from '../../api/api.ts';
-import {
-  isSameVersion,
-  type Leadership,
-  type LeadershipDone,
-  mayVote,
-  type StoredVersion,
-} from '../../consensus/leadership.ts';
+import { isSameVersion, type Leadership, mayVote, type StoredVersion } from '../../consensus/leadership.ts';
 import {
   mayUsePreconditions,
   NO_PRECONDITIONS,
@@ -46,10 +40,10 @@ import type { NodeContext } from '../../shared/context.ts';
 import { isTooFarAhead, observeTimestamp, quorumError } from '../../shared/context.ts';
 import { leaderActorOf } from '../../shared/identity.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
-import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
+import { nextTimestamp } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
-import { type CommitDone, type CommitPath, combineOutcomes, finishAll } from './commit-path.ts';
-import type { KeyState, KeyWriteResult } from './transaction-view.ts';
+import { type CommitDone, type CommitPath, finishAll } from './commit-path.ts';
+import type { KeyState } from './transaction-view.ts';
 
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
 
@@ -364,7 +358,7 @@ export class LeaderPath implements CommitPath {
     done: ProposeDone,
   ): void {
     leadership.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
-    const record = leadership.nextRecord(written, this.#context.now());
+    const record = leadership.nextRecord(written);
     this.#consensus.propose(
       leadership,
       record,
@@ -386,7 +380,7 @@ export class LeaderPath implements CommitPath {
         if (outcome === 'unsent') done('retry');
         else if (outcome === 'refused') done(this.#refusalError(code));
         else if (written.size === 0) done('retry');
-        else this.#resolveInDoubt(record, written, done);
+        else done(this.#unknownOutcomeError(undefined));
       },
     );
   }
@@ -405,7 +399,7 @@ export class LeaderPath implements CommitPath {
       if (failure === undefined) done('retry');
       else if (failure !== 'retry') done(this.#unknownOutcomeError(failure));
       else if (this.#consensus.isLeader(leadership)) this.#supersede(leadership, record, written, done);
-      else this.#resolveInDoubt(record, written, done);
+      else done(this.#unknownOutcomeError(undefined));
     });
   }
 
@@ -427,49 +421,6 @@ export class LeaderPath implements CommitPath {
       Math.max(this.#w, majority),
       'fail',
     );
-  }
-
-  /**
-   * Determines the outcome of a record in doubt from the ancestors of the next committed record. If no other
-   * leader has committed one, this node commits one without new writes. See "Leader changes" in
-   * docs/internals/consensus.md.
-   */
-  #resolveInDoubt(record: ConsensusRecord, written: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
-    const conclude = (outcome: InDoubtOutcome | undefined): void => {
-      if (outcome === 'committed') this.#replicate(written, done);
-      // If undefined, the ancestors do not reach back far enough.
-      else done(outcome === 'aborted' ? 'retry' : this.#unknownOutcomeError(undefined));
-    };
-    const leader: LeadershipDone = (error, leadership, outcome) => {
-      // After a flush, another leader may have listed the record as an ancestor but dropped its rows.
-      const isFlushed = this.#context.replica.flushes.isAbove(this.#slot, record.flushes);
-      if (outcome !== undefined) conclude(outcome === 'committed' && isFlushed ? undefined : outcome);
-      else if (leadership === undefined) done(this.#unknownOutcomeError(error));
-      else {
-        this.#propose(leadership, noRows, NO_PRECONDITIONS, (failure) => {
-          if (failure === undefined) conclude(leadership.outcomeOf(record));
-          else if (failure === 'retry') this.#resolveInDoubt(record, written, done);
-          else done(this.#unknownOutcomeError(failure));
-        });
-      }
-    };
-    this.#consensus.acquireLeadership(this.#slot, this.#deadline, leader, record);
-  }
-
-  /** Writes committed rows to W replicas. Another leader may have committed them with a smaller quorum. */
-  #replicate(rows: ReadonlyMap<RowKey, Row>, done: ProposeDone): void {
-    const plan = this.#context.plans.of(this.#slot);
-    const policy = { r: this.#r, w: this.#w, strict: true };
-    const request = { body: BODY_TOMBSTONE, plan, policy, deadline: this.#deadline, seen: undefined };
-    const outcomes: KeyWriteResult[] = [];
-    for (const [rowKey, row] of rows) {
-      new QuorumWrite(this.#context, { ...request, rowKey, row }, (error, progress) => {
-        outcomes.push({ error, progress });
-        if (outcomes.length < rows.size) return;
-        const outcome = combineOutcomes(outcomes);
-        done(outcome.error && this.#unknownOutcomeError(outcome.error), outcome.progress);
-      }).start(true);
-    }
   }
 
   #unknownOutcomeError(error: CodedError | undefined): CodedError {

@@ -1,0 +1,105 @@
+/**
+ * A consensus record, the entry of a slot's Paxos log, and its encoding. Messages and storage use the same
+ * one. See docs/internals/consensus.md.
+ */
+
+import { type ByteReader, type ByteString, type ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
+import { Slab } from '../base/slab.ts';
+import { type Ballot, compareBallots, readBallot, writeBallot } from '../paxos/ballot.ts';
+import type { RowKey } from '../rows/key.ts';
+import { type Row, TIMESTAMP_BYTES, type Timestamp } from '../rows/row.ts';
+import { type FlushMark, readFlushMarks, writeFlushMarks } from './flush-marks.ts';
+
+/** Identifies a record. Numbers start at 1 in each ballot. */
+export interface RecordId {
+  readonly ballot: Ballot;
+  readonly number: number;
+}
+
+export interface ConsensusRecord extends RecordId {
+  /** The slot's flush marks that the leader computed the rows under. Empty once the record is truncated. */
+  readonly flushes: readonly FlushMark[];
+  /** Empty once the record is truncated, that is, once a write quorum has applied the rows. */
+  readonly rows: ReadonlyMap<RowKey, Row>;
+  /** For some rows, the timestamp of a version that the row subsumes. See `Replica.merge`. */
+  readonly bases: ReadonlyMap<RowKey, Timestamp>;
+  /**
+   * The ids and replies of executed requests that may still be retried (`src/node/consensus/receipts.ts`).
+   * They outlast truncation.
+   */
+  readonly receipts: ByteString;
+}
+
+export const NO_ROWS: ReadonlyMap<RowKey, Row> = new Map();
+export const NO_BASES: ReadonlyMap<RowKey, Timestamp> = new Map();
+
+/** An acceptor keeps a truncated record's receipts for at least this long, in milliseconds. */
+export const RECEIPTS_KEPT_MS = 30_000;
+
+/** The first peer protocol whose records have bases and receipts. */
+export const RECEIPTS_PROTOCOL = 7;
+
+/**
+ * Marks the current layout. In protocol 6 and data format 2, this byte counts the record ids that follow it,
+ * which are at most 8 and optional.
+ */
+const withReceipts = 255;
+
+/** Backs the rows of decoded records, which are all dropped within seconds. */
+const slab = new Slab();
+
+/** Orders records by ballot, then number. Undefined sorts before every record. */
+export function compareRecords(a: RecordId | undefined, b: RecordId | undefined): number {
+  if (a === undefined || b === undefined) return (a === undefined ? 0 : 1) - (b === undefined ? 0 : 1);
+  return compareBallots(a.ballot, b.ballot) || a.number - b.number;
+}
+
+export function writeRecordId(writer: ByteWriter, { ballot, number }: RecordId): void {
+  writeBallot(writer, ballot);
+  writer.u32(number);
+}
+
+export function readRecordId(reader: ByteReader): RecordId {
+  return { ballot: readBallot(reader), number: reader.u32() };
+}
+
+/** @param protocol the receiver's peer protocol */
+export function writeRecord(
+  writer: ByteWriter,
+  record: ConsensusRecord,
+  protocol: number = RECEIPTS_PROTOCOL,
+): void {
+  const isCurrent = protocol >= RECEIPTS_PROTOCOL;
+  writeRecordId(writer, record);
+  writer.u8(isCurrent ? withReceipts : 0);
+  writeFlushMarks(writer, record.flushes);
+  writer.u32(record.rows.size);
+  for (const [rowKey, row] of record.rows) {
+    writer.text(rowKey);
+    writer.blob(row);
+    if (!isCurrent) continue;
+    const base = record.bases.get(rowKey);
+    writer.u8(base === undefined ? 0 : 1);
+    if (base !== undefined) writer.raw(base);
+  }
+  if (isCurrent) writer.blob(bytesOf(record.receipts));
+}
+
+export function readRecord(reader: ByteReader): ConsensusRecord {
+  const { ballot, number } = readRecordId(reader);
+  const layout = reader.u8();
+  const isCurrent = layout === withReceipts;
+  if (!isCurrent) for (let left = layout; left > 0; left--) readRecordId(reader);
+  const flushes = readFlushMarks(reader);
+  const rows: Map<RowKey, Row> = new Map();
+  let bases: Map<RowKey, Timestamp> | undefined;
+  for (let left = reader.u32(); left > 0; left--) {
+    const rowKey = reader.text();
+    rows.set(rowKey, slab.copy(reader.blob()));
+    if (!isCurrent || reader.u8() === 0) continue;
+    bases ??= new Map();
+    bases.set(rowKey, slab.copy(reader.raw(TIMESTAMP_BYTES)));
+  }
+  const receipts = isCurrent ? byteString(reader.blob()) : '';
+  return { ballot, number, flushes, rows, bases: bases ?? NO_BASES, receipts };
+}
