@@ -94,7 +94,7 @@ export function holdersNeeded({ r, w }: Policy, listLength: number): number {
 
 /**
  * Returns true for a strict quorum with R+W>N. Reads then write back before they reply (ABD: Attiya, Bar-Noy
- * and Dolev 1995). This includes `siblings`; consensus applies only if `isLinearizablePolicy`.
+ * and Dolev 1995). This includes `siblings`, unlike `isLinearizablePolicy`.
  * @param n the size of the replica set, at most N
  */
 export function hasStrictQuorumOverlap(policy: Policy, n: number): boolean {
@@ -107,6 +107,14 @@ export function hasStrictQuorumOverlap(policy: Policy, n: number): boolean {
  */
 export function isLinearizablePolicy(policy: Policy, n: number): boolean {
   return hasStrictQuorumOverlap(policy, n) && policy.conflicts !== 'siblings';
+}
+
+/**
+ * Returns true if every write reaches a majority of N replicas, so that updates can go through a leader
+ * without needing more replicas than the policy does.
+ */
+export function isMajorityPolicy(policy: Policy, n: number): boolean {
+  return n > 1 && 2 * policy.w > n && policy.conflicts !== 'siblings';
 }
 
 /** A prefix and its policy. The empty prefix is the default. */

@@ -35,7 +35,7 @@ export class FrameReceiver {
 
   /** Processes a frame. Frames from non-members are ignored. */
   receive(peer: NodeId, frame: Uint8Array): void {
-    const { links, counters, log, now } = this.#context;
+    const { links, inFlight, counters, log, now } = this.#context;
     const link = links.get(peer);
     if (link === undefined) return;
     const { transport, peers, topology, handlers } = this.#listeners;
@@ -48,7 +48,10 @@ export class FrameReceiver {
       links.frameReceived(link, now());
       if (link.frameOrder.isFirst) this.#onFirstFrame(link);
       topology.onPeerEpoch(link, frameEpoch(frame));
-      if (link.frameOrder.hasGap) for (const handler of handlers) handler.framesLost?.(link);
+      if (link.frameOrder.hasGap) {
+        for (const handler of handlers) handler.framesLost?.(link);
+        if (!link.frameOrder.isFirst || link.frameOrder.hasRestarted) inFlight.framesLost(peer);
+      }
       decodeMessages(frame, link, peers);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;

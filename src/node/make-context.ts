@@ -25,6 +25,7 @@ import { ScriptRegistry } from './shared/script-registry.ts';
 import { SiblingComposer } from './shared/sibling-composer.ts';
 import { Throttle } from './shared/throttle.ts';
 import { TypeConflictMonitor } from './shared/type-conflict-monitor.ts';
+import { UnappliedRecords } from './shared/unapplied-records.ts';
 import { UnsafeUpdates } from './shared/unsafe-updates.ts';
 
 /** The inputs of `makeContext`. */
@@ -119,8 +120,9 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     log,
     replica,
     records: new ConsensusLog(replica, () => clock.monotonic()),
-    // Half the timeout, so that a write that waits for a flush is still answered in time.
-    openFlushes: new OpenFlushes(limits.requestTimeoutMs / 2),
+    unapplied: new UnappliedRecords(() => context),
+    // At most half the timeout, so that a write that waits for a flush is still answered in time.
+    openFlushes: new OpenFlushes(Math.min(limits.requestTimeoutMs, limits.silenceMaxMs) / 2),
     identity,
     readiness: new PartitionReadiness(topology.partitionCount),
     hints,

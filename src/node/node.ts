@@ -182,6 +182,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#scans = new LocalScans(storage, this.#replica, () => clock.wall(), confirmed, wake, damaged);
     this.#cleaner = new PartCleaner(this.#context, storage);
     this.#scans.onSwept = (entries) => this.#cleaner.onScanned(entries);
+    this.#scans.afterApplied = (includes, proceed) => this.#context.unapplied.afterSlots(includes, proceed);
     this.#policies = new Policies(options.policies);
     this.#policyHandler = new PolicyHandler(this.#context, this.#policies, storage);
     this.pubsub = new PubSubHandler(this.#context, wake);
@@ -248,6 +249,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.#topologyHandler,
       this.#rebalancing,
       this.#consensus,
+      this.#consensus.origins,
       this.pubsub,
       this.scripts,
       this.tracking,
@@ -509,6 +511,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     const isIdle = this.#inFlight.unanswered + this.#inFlight.answered === 0;
     return (
       isIdle &&
+      this.#context.unapplied.isIdle &&
       this.#cleaner.isIdle &&
       this.#snapshots.local.isIdle &&
       this.#repair.isQuiet &&

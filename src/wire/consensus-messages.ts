@@ -1,5 +1,5 @@
 /**
- * The Multi-Paxos messages for linearizable keys (`src/node/consensus/`, docs/internals/consensus.md).
+ * The Multi-Paxos messages of a slot's leader (`src/node/consensus/`, docs/internals/consensus.md).
  *
  * | Request | Reply                                      |
  * |---------|--------------------------------------------|
@@ -9,12 +9,11 @@
  * | CONFIRM | READ_EQUAL                                 |
  * | FETCH   | one FETCHED per slot, and then FETCHED_ALL |
  *
- * PREPARE, ACCEPT and CONFIRM may instead get REFUSED, or a NACK with the promised ballot. An acceptor that
- * knows the outcome of the record that a PREPARE asks about reports it in a NACK, and promises nothing. A
+ * PREPARE, ACCEPT and CONFIRM may instead get REFUSED, or a NACK with the promised ballot. A
  * COMMIT that truncates, and an ACCEPT that a later record has superseded, get no reply.
  *
  * ACCEPT and CONFIRM get READ_FLUSHED_UP_TO if the acceptor knows a later flush of the slot, whose mark it
- * sends in the same frame. An ACCEPT whose precondition fails gets READ_TIMESTAMP, which echoes the
+ * sends in the same frame. If a precondition fails, the reply is READ_TIMESTAMP, which echoes the
  * precondition's timestamp.
  */
 
@@ -23,8 +22,8 @@ import { type Ballot, writeBallot } from '../paxos/ballot.ts';
 import { writeFamilyHeader } from './messages.ts';
 
 /**
- * u16 slot, ballot, and optionally the id of a record of this slot that is in doubt. The ballot covers the
- * slot's whole group (`ConsensusLog.groupOf`).
+ * u16 slot, ballot, and an optional record id, which only protocol 6 sends and is ignored. The ballot covers
+ * the slot's whole group (`ConsensusLog.groupOf`).
  */
 export const PREPARE = 100;
 /**
@@ -32,14 +31,17 @@ export const PREPARE = 100;
  * slot, record.
  */
 export const PROMISE = 101;
-/** u16 slot, ballot, u8 outcome of the record in doubt: 0 unknown, 1 committed, 2 not committed. */
+/** u16 slot, ballot, and a byte that is ignored. */
 export const NACK = 102;
 /**
  * u16 slot, u8 count and preconditions (key, timestamp), u32 number of the ballot's last committed record or
  * 0, record.
  */
 export const ACCEPT = 103;
-/** u16 slot, ballot, u8 count and the slot's flush marks known to the leader (u8 database, timestamp). */
+/**
+ * u16 slot, ballot, u8 count and the slot's flush marks known to the leader (u8 database, timestamp). With
+ * `WITH_PRECONDITION_KINDS`, preconditions follow.
+ */
 export const CONFIRM = 104;
 /** Precedes the STORED for a flush mark if the sender has voted for a record above that mark. */
 export const OVERTAKEN = 105;
@@ -50,6 +52,9 @@ export const FETCH = 107;
 /** u16 slot, ballot, optional record. */
 export const FETCHED = 108;
 export const FETCHED_ALL = 109;
+
+/** Added to the slot of an ACCEPT or CONFIRM whose preconditions each have a kind. Protocol 7. */
+export const WITH_PRECONDITION_KINDS = 0x8000;
 
 export function writeSlotBallot(
   writer: ByteWriter,

@@ -13,6 +13,7 @@ import { ByteReader as Reader } from '../base/bytes.ts';
 import type { ErrorCode, Outcome } from '../base/errors.ts';
 import { CodedError } from '../base/errors.ts';
 import { FRAME_HEADER_BYTES } from './frame.ts';
+import { type Attempt, readAttempt, writeAttempt } from './request-messages.ts';
 
 const READ = 1;
 const READ_EQUAL = 2;
@@ -62,6 +63,8 @@ export interface ForwardHeader {
   readonly ttlMs: number;
   readonly kind: number;
   readonly key: ByteString;
+  /** Set if the receiver is to run the request as the slot's leader. The reply then begins with its fence counter. */
+  readonly attempt?: Attempt | undefined;
 }
 
 export const FORWARD_READ = 1;
@@ -164,6 +167,7 @@ export const FAMILY_CONDITIONAL_WRITES = 13;
 export const FAMILY_PARTS = 14;
 export const FAMILY_CLOCKS = 15;
 export const FAMILY_SNAPSHOTS = 16;
+export const FAMILY_REQUESTS = 17;
 
 /** Begins a family message; `type` is ten times the family plus 0 to 9. The caller appends the body. */
 export function writeFamilyHeader(writer: ByteWriter, type: number, id: number): void {
@@ -287,9 +291,11 @@ export function writeForwardHeader(writer: ByteWriter, forward: ForwardHeader): 
   writer.u16(clampTimeout(forward.timeoutMs));
   writer.u8(forward.r);
   writer.u8(forward.w);
-  const { strict, siblings, siblingsError, ttlMs } = forward;
-  writer.u8((strict ? 1 : 0) | (siblings ? 2 : 0) | (siblingsError ? 4 : 0) | (ttlMs > 0 ? 8 : 0));
+  const { strict, siblings, siblingsError, ttlMs, attempt } = forward;
+  const flags = (strict ? 1 : 0) | (siblings ? 2 : 0) | (siblingsError ? 4 : 0) | (ttlMs > 0 ? 8 : 0);
+  writer.u8(flags | (attempt === undefined ? 0 : 16));
   if (ttlMs > 0) writer.u48(ttlMs);
+  if (attempt !== undefined) writeAttempt(writer, attempt);
   writer.u8(forward.kind);
   writer.text(forward.key);
   return writer.blobBegin();
@@ -446,9 +452,10 @@ function decodeRareMessage<Peer>(
       const flags = reader.u8();
       const [strict, siblings, siblingsError] = [(flags & 1) !== 0, (flags & 2) !== 0, (flags & 4) !== 0];
       const ttlMs = (flags & 8) !== 0 ? reader.u48() : 0;
+      const attempt = (flags & 16) !== 0 ? readAttempt(reader) : undefined;
       const kind = reader.u8();
       const key = reader.text();
-      const header = { id, timeoutMs, r, w, strict, siblings, siblingsError, ttlMs, kind, key };
+      const header = { id, timeoutMs, r, w, strict, siblings, siblingsError, ttlMs, kind, key, attempt };
       handler.forward(peer, header, reader.blobReader());
       return;
     }

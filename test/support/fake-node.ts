@@ -514,6 +514,7 @@ export class FakeNode implements NodeApi {
       reads: 0,
       writes: 0,
       updates: 0,
+      updatesWithoutMajority: 0,
       readsShared: 0,
       forwards: 0,
       hedges: 0,

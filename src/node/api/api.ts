@@ -320,6 +320,8 @@ export interface NodeFigures extends HintStats, RepairStats {
   readonly reads: number;
   readonly writes: number;
   readonly updates: number;
+  /** Updates that ran without a leader for lack of a majority. Concurrent ones may have overwritten each other. */
+  readonly updatesWithoutMajority: number;
   readonly readsShared: number;
   readonly forwards: number;
   readonly hedges: number;

@@ -30,7 +30,7 @@ export interface NodeLimits {
   readonly siblingsMax: number;
   /** Maximum unanswered requests on this coordinator. Further requests are rejected immediately. */
   readonly requestsMax: number;
-  /** Default request timeout, in milliseconds. */
+  /** Default request timeout, in milliseconds. A request outlasts a frozen node only if it exceeds `silenceMaxMs`. */
   readonly requestTimeoutMs: number;
   /** A row whose timestamp is further than this ahead of the local clock is rejected. Milliseconds. */
   readonly clockOffsetMaxMs: number;
@@ -73,7 +73,7 @@ export const NODE_LIMITS_DEFAULT: NodeLimits = {
   pairBytesMax: 9 * 1024 * 1024,
   siblingsMax: 32,
   requestsMax: 20_000,
-  requestTimeoutMs: 1000,
+  requestTimeoutMs: 3000,
   clockOffsetMaxMs: 500,
   heartbeatIntervalMs: 200,
   silenceMaxMs: 1000,

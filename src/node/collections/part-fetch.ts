@@ -15,7 +15,6 @@ import { writeList } from '../../wire/part-messages.ts';
 import type { Collections, Head, PartReader, PendingRows } from '../shared/collections.ts';
 import { deadlineError, type NodeContext, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
-import { InternalRedirect } from '../shared/internal-redirect.ts';
 import type { CachedCollection } from './collection-cache.ts';
 
 /** Limits on concurrent part reads: an absolute number, and a share of `limits.requestsMax`. */
@@ -75,11 +74,8 @@ export class PartFetch extends InFlightRequest {
   }
 
   #wait(): void {
-    const { policy } = this.#reader;
     this.#cached.waiting!.push((error) => {
-      // A leader does not hand its slot over just because a collection is still loading.
-      if (error instanceof InternalRedirect && hasStrictQuorumOverlap(policy, this.#context.n)) this.#wait();
-      else if (error !== undefined) this.#finish(error);
+      if (error !== undefined) this.#finish(error);
       else this.#refresh();
     });
   }

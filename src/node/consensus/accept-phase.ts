@@ -19,9 +19,9 @@ import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { ConsensusRecord, RecordId } from '../../replica/consensus-record.ts';
-import { writeRecord, writeRecordId } from '../../replica/consensus-record.ts';
+import { RECEIPTS_PROTOCOL, writeRecord, writeRecordId } from '../../replica/consensus-record.ts';
 import { rowLogical, rowTime } from '../../rows/row.ts';
-import { ACCEPT, COMMIT } from '../../wire/consensus-messages.ts';
+import { ACCEPT, COMMIT, WITH_PRECONDITION_KINDS } from '../../wire/consensus-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import type { WriteProgress } from '../api/api.ts';
 import type { Link } from '../peers/links.ts';
@@ -36,8 +36,8 @@ import { NO_PRECONDITIONS, type Precondition, writePreconditions } from './preco
 /**
  * - `committed`: a write quorum accepted the record.
  * - `refused`: no acceptor accepted it.
- * - `in-doubt`: it is in doubt. Some acceptors may have accepted it, and a later ballot must determine the
- *   outcome.
+ * - `in-doubt`: it is in doubt. Some acceptors may have accepted it, and the next ballot may
+ *   commit it.
  * - `unsent`: it was not sent, because the epoch has changed since the ballot was won.
  * - `flushed`: it was computed before a flush. Some acceptors may have accepted it.
  * - `precondition-failed`: no acceptor accepted it, and a precondition failed on at least one.
@@ -192,8 +192,9 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     this.#waiting.add(peer);
     if (this.#applied === undefined) {
       writeFamilyHeader(writer, ACCEPT, this.id);
-      writer.u16(this.#leadership.slot);
-      writePreconditions(writer, this.#preconditions);
+      const hasKinds = link!.version >= RECEIPTS_PROTOCOL;
+      writer.u16(this.#leadership.slot + (hasKinds ? WITH_PRECONDITION_KINDS : 0));
+      writePreconditions(writer, this.#preconditions, hasKinds);
       writer.u32(this.#lastCommitted?.number ?? 0);
       writeRecord(writer, this.#record, link!.version);
     } else {
@@ -329,6 +330,14 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     this.#stopWaitingFor(peer);
   }
 
+  /** The reply may have been lost. Acceptors acknowledge a repeated message again. */
+  override framesLost(peer: NodeId): void {
+    if (!this.#waiting.delete(peer)) return;
+    this.#isUncertain = true;
+    this.#send(peer);
+    this.#checkProgress();
+  }
+
   /**
    * The acceptor restarted and may have lost its disk: discount its acknowledgement and resend the current
    * step.
@@ -343,7 +352,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   }
 
   /**
-   * A quorum of the old epoch may not be one of the new epoch, so the next ballot must determine the outcome.
+   * A quorum of the old epoch may not be one of the new epoch, so the record is left to the next ballot.
    */
   override topologyChanged(): void {
     this.#leaveInDoubt(undefined);

@@ -11,33 +11,40 @@ import type { Plan } from '../../coordinator/plan.ts';
 import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { writeFlushMarks } from '../../replica/flush-marks.ts';
-import { CONFIRM, writeSlotBallot } from '../../wire/consensus-messages.ts';
+import { CONFIRM, WITH_PRECONDITION_KINDS, writeSlotBallot } from '../../wire/consensus-messages.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
 import type { Leadership } from './leadership.ts';
 import { mayVote } from './leadership.ts';
+import { type Precondition, writePreconditions } from './preconditions.ts';
+
+/** `outbid` stands for any failure to confirm the ballot. */
+export type ConfirmDone = (outcome: 'confirmed' | 'outbid' | 'precondition-failed') => void;
 
 export class LeadershipCheck extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #leadership: Leadership;
+  readonly #preconditions: readonly Precondition[];
   readonly #r: number;
   readonly #plan: Plan;
   readonly #confirmed: ReplicaBits;
   readonly #waiting: ReplicaBits;
-  readonly #done: (isLeader: boolean) => void;
+  readonly #done: ConfirmDone;
   #isFinished = false;
 
   constructor(
     context: NodeContext,
     leadership: Leadership,
+    preconditions: readonly Precondition[],
     r: number,
     deadline: number,
-    done: (isLeader: boolean) => void,
+    done: ConfirmDone,
   ) {
     super(deadline);
     this.#context = context;
     this.#leadership = leadership;
+    this.#preconditions = preconditions;
     this.#r = r;
     this.#done = done;
     this.#plan = context.plans.of(leadership.slot);
@@ -48,6 +55,7 @@ export class LeadershipCheck extends InFlightRequest {
   start(): void {
     const { inFlight, links, self } = this.#context;
     const { slot, ballot, flushes } = this.#leadership;
+    const hasPreconditions = this.#preconditions.length > 0;
     inFlight.add(this);
     // The caller has checked the local acceptor's promise: see `SlotConsensus.confirm`.
     if (mayVote(this.#context, slot)) this.#confirmed.add(self);
@@ -55,8 +63,15 @@ export class LeadershipCheck extends InFlightRequest {
       const writer = links.writerTo(peer);
       if (writer === undefined) continue;
       this.#waiting.add(peer);
-      writeSlotBallot(writer, CONFIRM, this.id, slot, ballot);
+      writeSlotBallot(
+        writer,
+        CONFIRM,
+        this.id,
+        slot + (hasPreconditions ? WITH_PRECONDITION_KINDS : 0),
+        ballot,
+      );
       writeFlushMarks(writer, flushes);
+      if (hasPreconditions) writePreconditions(writer, this.#preconditions, true);
     }
     this.#checkQuorum();
   }
@@ -66,8 +81,16 @@ export class LeadershipCheck extends InFlightRequest {
     this.#checkQuorum();
   }
 
+  override readTimestamp(): void {
+    this.#finish('precondition-failed');
+  }
+
+  override framesLost(peer: NodeId): void {
+    this.peerLost(peer);
+  }
+
   outbid(_peer: NodeId): void {
-    this.#finish(false);
+    this.#finish('outbid');
   }
 
   /**
@@ -76,7 +99,7 @@ export class LeadershipCheck extends InFlightRequest {
    */
   override readFlushedUpTo(link: Link): void {
     const { slot, flushes } = this.#leadership;
-    if (this.#context.replica.flushes.isAbove(slot, flushes)) this.#finish(false);
+    if (this.#context.replica.flushes.isAbove(slot, flushes)) this.#finish('outbid');
     else this.peerLost(link.member.id);
   }
 
@@ -89,26 +112,26 @@ export class LeadershipCheck extends InFlightRequest {
   }
 
   override peerRestarted(peer: NodeId): void {
-    if (this.#confirmed.has(peer)) this.#finish(false);
+    if (this.#confirmed.has(peer)) this.#finish('outbid');
   }
 
   override topologyChanged(): void {
-    this.#finish(false);
+    this.#finish('outbid');
   }
 
   override expire(): void {
-    this.#finish(false);
+    this.#finish('outbid');
   }
 
   #checkQuorum(): void {
-    if (this.#confirmed.isQuorum(this.#r, false)) this.#finish(true);
-    else if (!this.#confirmed.isQuorum(this.#r, false, this.#waiting)) this.#finish(false);
+    if (this.#confirmed.isQuorum(this.#r, false)) this.#finish('confirmed');
+    else if (!this.#confirmed.isQuorum(this.#r, false, this.#waiting)) this.#finish('outbid');
   }
 
-  #finish(isLeader: boolean): void {
+  #finish(outcome: Parameters<ConfirmDone>[0]): void {
     if (this.#isFinished) return;
     this.#isFinished = true;
     this.#context.inFlight.remove(this);
-    this.#done(isLeader);
+    this.#done(outcome);
   }
 }

@@ -6,9 +6,10 @@
  * acceptors.
  */
 
+import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
-import { type ConsensusRecord, NO_BASES, type RecordId } from '../../replica/consensus-record.ts';
+import type { ConsensusRecord, RecordId } from '../../replica/consensus-record.ts';
 import { type FlushMark, isLaterFlush, NO_FLUSHES } from '../../replica/flush-marks.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import type { RowKey } from '../../rows/key.ts';
@@ -20,6 +21,7 @@ import {
   type Timestamp,
 } from '../../rows/row.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { withoutReplies } from './receipts.ts';
 
 const noBytes = new Uint8Array(0);
 const noRows: ReadonlyMap<RowKey, Row> = new Map();
@@ -81,6 +83,10 @@ interface LatestVersion {
 export interface PreparedBallot {
   readonly ballot: Ballot;
   readonly epoch: number;
+  /** Monotonic milliseconds. */
+  readonly preparedAt: number;
+  /** `SlotConsensus.fence` as raised for this ballot. */
+  readonly fence: number;
   /** The highest record that the promises reported for each slot. It may or may not have been committed. */
   readonly recovered: ReadonlyMap<number, ConsensusRecord>;
   /**
@@ -99,6 +105,9 @@ export interface PreparedBallot {
 
 export type LeadershipDone = (error: CodedError | undefined, leadership: Leadership | undefined) => void;
 
+/** What a batch contributes to a record: its new rows, and all receipts to be kept. */
+export type RecordContent = Pick<ConsensusRecord, 'rows' | 'bases' | 'receipts'>;
+
 /** The leader's state for one slot under one ballot. */
 export class Leadership {
   readonly slot: number;
@@ -111,8 +120,15 @@ export class Leadership {
   pending: ReadonlyMap<RowKey, Row>;
   /** The flush marks that apply to the pending rows and the next record. See `ConsensusRecord.flushes`. */
   flushes: readonly FlushMark[];
-  /** The pending rows as they were before the latest record, for `withdraw`. */
+  /** The receipts of the latest record. The next one must carry those that may still be needed. */
+  receipts: ByteString;
+  /** Attempts that were sent before `SlotConsensus.fence` had this value are returned. */
+  fence: number;
+  /** The pending rows and receipts as they were before the latest record, for `withdraw`. */
   #previousPending: ReadonlyMap<RowKey, Row> = noRows;
+  #previousReceipts: ByteString = '';
+  /** True once a batch has accessed a linearizable key. Only those can use `LatestVersions`. */
+  cachesVersions = false;
   /**
    * True if acceptors may hold an uncommitted record. The next batch then commits a record, even without
    * new writes, so that a write that a read did not see cannot appear later (invariant 5).
@@ -131,6 +147,8 @@ export class Leadership {
     const found = prepared.recovered.get(slot);
     this.pending = found?.rows ?? noRows;
     this.flushes = found?.flushes ?? NO_FLUSHES;
+    this.receipts = found?.receipts ?? '';
+    this.fence = prepared.fence;
   }
 
   /**
@@ -143,15 +161,20 @@ export class Leadership {
     this.needsRecord ||= flushes.some((mark) => isLaterFlush(mark, this.flushes));
     this.flushes = flushes;
     const found = this.prepared.recovered.get(this.slot);
-    if (found !== undefined && this.committedNumber === 0)
-      this.pending = this.#withoutFlushed(this.pending, found);
+    if (found === undefined || this.committedNumber > 0) return;
+    const pending = this.#withoutFlushed(this.pending, found);
+    // A request whose rows were dropped may have read values that were already flushed.
+    if (pending.size < this.pending.size) this.receipts = withoutReplies(this.receipts);
+    this.pending = pending;
   }
 
   /** Builds the next record: the pending rows, overlaid with the rows that the batch wrote. */
-  nextRecord(written: ReadonlyMap<RowKey, Row>): ConsensusRecord {
+  nextRecord({ rows: written, bases, receipts }: RecordContent): ConsensusRecord {
     this.#previousPending = this.pending;
     const rows = this.pending.size === 0 ? written : new Map([...this.pending, ...written]);
     this.pending = rows;
+    this.#previousReceipts = this.receipts;
+    this.receipts = receipts;
     this.needsRecord = true;
     this.number++;
     return {
@@ -159,14 +182,16 @@ export class Leadership {
       number: this.number,
       flushes: this.flushes,
       rows,
-      bases: NO_BASES,
-      receipts: '',
+      bases,
+      receipts,
     };
   }
 
   /** Abandons the latest record. Some acceptors may hold it, so another record must supersede it. */
   withdraw({ number }: RecordId): void {
-    if (number === this.number) this.pending = this.#previousPending;
+    if (number !== this.number) return;
+    this.pending = this.#previousPending;
+    this.receipts = this.#previousReceipts;
   }
 
   /** Returns `rows` without those of databases that were flushed after the record was built. */
@@ -187,17 +212,19 @@ export class Leadership {
 
   /** Records the version of a key that a read quorum returned under this ballot. */
   onQuorumRead(rowKey: RowKey, version: StoredVersion): void {
-    this.#latestVersions.set(rowKey, this, version);
+    if (this.cachesVersions) this.#latestVersions.set(rowKey, this, version);
   }
 
   /** Records that a write quorum has accepted the record (step 6). Its rows stay pending until applied. */
   onCommitted({ number, rows }: ConsensusRecord): void {
-    for (const [rowKey, row] of rows)
-      this.#latestVersions.set(rowKey, this, { row, timestamp: rowTimestamp(row) });
+    if (this.cachesVersions)
+      for (const [rowKey, row] of rows)
+        this.#latestVersions.set(rowKey, this, { row, timestamp: rowTimestamp(row) });
     this.committedNumber = number;
     if (number !== this.number) return;
     this.needsRecord = false;
     this.#previousPending = noRows;
+    this.#previousReceipts = '';
   }
 
   /**

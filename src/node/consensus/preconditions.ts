@@ -1,9 +1,10 @@
 /**
- * Preconditions let a record validate its own read set. See "Preconditions" in docs/internals/consensus.md.
+ * Preconditions let a record or a CONFIRM validate a batch's read set. See "Preconditions" in
+ * docs/internals/consensus.md.
  *
- * The record lists the timestamps of the keys that its batch read locally, and a follower accepts it only if
- * it holds the same ones. With three replicas, that follower and the leader form a read quorum, so steps 4
- * and 5 of the write path share a round trip.
+ * The message lists the timestamps of the keys that the batch read locally, and a follower votes only if it
+ * holds the same ones. With three replicas, that follower and the leader form a read quorum, so steps 4 and 5
+ * of the write path share a round trip.
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -11,12 +12,24 @@ import { CodedError } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { isRowKey, type RowKey } from '../../rows/key.ts';
-import { compareTimestamps, rowTimestamp, TIMESTAMP_BYTES, type Timestamp } from '../../rows/row.ts';
+import {
+  compareTimestamps,
+  rowTimestamp,
+  TIMESTAMP_BYTES,
+  TIMESTAMP_NONE,
+  type Timestamp,
+} from '../../rows/row.ts';
+import { isDerivedTimestamp } from '../../rows/siblings.ts';
 
 export interface Precondition {
   readonly rowKey: RowKey;
   /** The timestamp that the batch read. For an absent key, the flush mark. */
   readonly timestamp: Timestamp;
+  /**
+   * True for a linearizable key: the follower must durably hold that version, so that no later read misses
+   * it. For other keys, it must hold nothing newer.
+   */
+  readonly isExact: boolean;
 }
 
 export const NO_PRECONDITIONS: readonly Precondition[] = [];
@@ -33,38 +46,52 @@ export function mayUsePreconditions({ targets, remotesLive, otherMask }: Plan, r
   return r === 2 && otherMask === 0 && targets.length === 3 && remotesLive.length === 2;
 }
 
-/**
- * Returns true if the replica durably holds exactly that timestamp. Returns false if the row cannot be read.
- */
-export function isPreconditionMet(replica: Replica, { rowKey, timestamp }: Precondition): boolean {
-  if (replica.hasUnpersistedChange(rowKey)) return false;
+/** Returns false also if the row cannot be read. */
+export function isPreconditionMet(replica: Replica, { rowKey, timestamp, isExact }: Precondition): boolean {
+  if (isExact && replica.hasUnpersistedChange(rowKey)) return false;
   if (replica.holdsTimestamp(rowKey, timestamp)) return true;
   try {
     const row = replica.current(rowKey);
-    return (
-      compareTimestamps(row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row), timestamp) === 0
-    );
+    const held = row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row);
+    return isExact ? compareTimestamps(held, timestamp) === 0 : isSubsumed(held, timestamp);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return false;
   }
 }
 
-export function writePreconditions(writer: ByteWriter, preconditions: readonly Precondition[]): void {
+/** Returns true if a node that has read the version `read` has seen everything stored under `held`. */
+export function isSubsumed(held: Timestamp, read: Timestamp): boolean {
+  const order = compareTimestamps(held, read);
+  if (order >= 0) return order === 0;
+  // With siblings, a greater timestamp does not imply that it subsumes a lesser one.
+  return (
+    compareTimestamps(held, TIMESTAMP_NONE) === 0 || (!isDerivedTimestamp(held) && !isDerivedTimestamp(read))
+  );
+}
+
+/** @param hasKinds false for protocol 6, in which every precondition is exact */
+export function writePreconditions(
+  writer: ByteWriter,
+  preconditions: readonly Precondition[],
+  hasKinds: boolean,
+): void {
   writer.u8(preconditions.length);
-  for (const { rowKey, timestamp } of preconditions) {
+  for (const { rowKey, timestamp, isExact } of preconditions) {
     writer.text(rowKey);
     writer.raw(timestamp);
+    if (hasKinds) writer.u8(isExact ? 1 : 0);
   }
 }
 
 /** @throws CodedError `protocol` for an invalid row key */
-export function readPreconditions(reader: ByteReader): readonly Precondition[] {
+export function readPreconditions(reader: ByteReader, hasKinds: boolean): readonly Precondition[] {
   const preconditions: Precondition[] = [];
   for (let left = reader.u8(); left > 0; left--) {
     const rowKey = reader.text();
     if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a precondition with an invalid row key');
-    preconditions.push({ rowKey, timestamp: reader.raw(TIMESTAMP_BYTES) });
+    const timestamp = reader.raw(TIMESTAMP_BYTES);
+    preconditions.push({ rowKey, timestamp, isExact: !hasKinds || reader.u8() === 1 });
   }
   return preconditions;
 }

@@ -22,7 +22,7 @@ import { PREPARE, writeSlotBallot } from '../../wire/consensus-messages.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError, isTooFarAhead, observeTimestamp, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
-import { InternalRedirect } from '../shared/internal-redirect.ts';
+import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { PreparedBallot } from './leadership.ts';
 import { mayVote } from './leadership.ts';
 
@@ -43,7 +43,7 @@ export class PreparePhase extends InFlightRequest {
   /** Any slot of the group. */
   readonly #slot: number;
   readonly #otherLeader: () => NodeId | undefined;
-  readonly #onPrepared: (prepared: PreparedBallot) => void;
+  readonly #onPrepared: (prepared: Omit<PreparedBallot, 'fence'>) => void;
   readonly #onEnd: () => void;
   #waiters: PrepareWaiter[] = [];
   #plan: Plan;
@@ -78,7 +78,7 @@ export class PreparePhase extends InFlightRequest {
     round: number,
     failedBallots: number,
     otherLeader: () => NodeId | undefined,
-    prepared: (prepared: PreparedBallot) => void,
+    prepared: (prepared: Omit<PreparedBallot, 'fence'>) => void,
     onEnd: () => void,
   ) {
     super(Number.POSITIVE_INFINITY);
@@ -120,14 +120,11 @@ export class PreparePhase extends InFlightRequest {
     this.#wasOutbid = false;
     this.#notReady = 0;
     this.#retryAt = Number.POSITIVE_INFINITY;
-    const leader = this.#otherLeader();
-    const other =
-      plan.primary === self ? undefined : (leader ?? (plan.selfIsTarget ? undefined : plan.primary));
-    if (other !== undefined) {
-      this.#finish(new InternalRedirect(other, 'another node leads the slot of this key'));
+    if (!plan.selfIsTarget) {
+      this.#finish(new ReturnedRequest('fail'));
       return;
     }
-    if (leader !== undefined) {
+    if (this.#otherLeader() !== undefined) {
       this.#backOff();
       return;
     }
@@ -135,7 +132,7 @@ export class PreparePhase extends InFlightRequest {
     const ballot = { round: this.#round, node: self, draw: this.#random.u32() };
     this.#ballot = ballot;
     const { id } = this;
-    if (plan.selfIsTarget) this.#waiting.add(self);
+    this.#waiting.add(self);
     for (const peer of plan.remotesLive) {
       const writer = links.writerTo(peer);
       if (writer === undefined) continue;
@@ -143,17 +140,15 @@ export class PreparePhase extends InFlightRequest {
       writeSlotBallot(writer, PREPARE, id, this.#slot, ballot);
       writer.u8(0);
     }
-    if (plan.selfIsTarget && !mayVote(this.#context, this.#slot)) this.refusedBy(self, 'unavailable');
-    else if (plan.selfIsTarget) {
-      const stored = (error: CodedError | undefined): void => {
-        if (ballot !== this.#ballot) return;
-        const { identity } = this.#context;
-        if (error === undefined)
-          this.promisedBy(self, identity.highest(), this.#records.recordsOfGroup(this.#slot));
-        else this.#stopWaitingFor(self);
-      };
-      if (!this.#records.promise(this.#slot, ballot, { stored })) this.#stopWaitingFor(self);
-    } else this.#checkQuorum();
+    const stored = (error: CodedError | undefined): void => {
+      if (ballot !== this.#ballot) return;
+      const { identity } = this.#context;
+      if (error === undefined)
+        this.promisedBy(self, identity.highest(), this.#records.recordsOfGroup(this.#slot));
+      else this.#stopWaitingFor(self);
+    };
+    if (!mayVote(this.#context, this.#slot)) this.refusedBy(self, 'unavailable');
+    else if (!this.#records.promise(this.#slot, ballot, { stored })) this.#stopWaitingFor(self);
   }
 
   /**
@@ -174,6 +169,7 @@ export class PreparePhase extends InFlightRequest {
     this.#onPrepared({
       ballot: this.#ballot!,
       epoch: this.#plan.epoch,
+      preparedAt: this.#context.now(),
       recovered: this.#recovered,
       allowsBlindWrites: this.#allowsBlindWrites,
       isContested: false,
@@ -195,6 +191,10 @@ export class PreparePhase extends InFlightRequest {
 
   override peerLost(peer: NodeId): void {
     this.#stopWaitingFor(peer);
+  }
+
+  override framesLost(peer: NodeId): void {
+    if (this.#waiting.has(peer) && this.#retryAt === Number.POSITIVE_INFINITY) this.#backOff();
   }
 
   /** The acceptor restarted and may have lost its promise with its disk: start over. */

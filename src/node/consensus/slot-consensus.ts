@@ -1,5 +1,5 @@
 /**
- * Multi-Paxos for linearizable keys, with one log per hash slot. docs/internals/consensus.md describes the
+ * Multi-Paxos for updates, with one log per hash slot. docs/internals/consensus.md describes the
  * protocol; the steps and invariants cited in this folder are numbered there.
  *
  * `SlotConsensus` plays both roles:
@@ -15,13 +15,13 @@ import type { ByteReader } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import { isLinearizablePolicy } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, isMajorityPolicy } from '../../coordinator/policy.ts';
 import { type Ballot, isBelow, readBallot, writeBallot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { ConsensusRecord } from '../../replica/consensus-record.ts';
-import { readRecord, readRecordId, writeRecord } from '../../replica/consensus-record.ts';
+import { RECEIPTS_KEPT_MS, readRecord, readRecordId, writeRecord } from '../../replica/consensus-record.ts';
 import { readFlushMarks } from '../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
@@ -44,6 +44,7 @@ import {
   PREPARE,
   PROMISE,
   readOptional,
+  WITH_PRECONDITION_KINDS,
   writeOptional,
   writeSlotBallot,
 } from '../../wire/consensus-messages.ts';
@@ -56,6 +57,7 @@ import {
   writeRefused,
   writeStored,
 } from '../../wire/messages.ts';
+import type { Attempt } from '../../wire/request-messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
@@ -70,9 +72,16 @@ import {
   mayVote,
   type PreparedBallot,
 } from './leadership.ts';
-import { LeadershipCheck } from './leadership-check.ts';
-import { isPreconditionMet, type Precondition, readPreconditions } from './preconditions.ts';
+import { type ConfirmDone, LeadershipCheck } from './leadership-check.ts';
+import { Origins } from './origins.ts';
+import {
+  isPreconditionMet,
+  NO_PRECONDITIONS,
+  type Precondition,
+  readPreconditions,
+} from './preconditions.ts';
 import { PreparePhase } from './prepare-phase.ts';
+import { withoutAnswered } from './receipts.ts';
 import { StateTransfer } from './state-transfer.ts';
 
 /**
@@ -80,12 +89,16 @@ import { StateTransfer } from './state-transfer.ts';
  * Safety does not depend on it.
  */
 const leaderStickinessMs = 50;
+/** How long an active leader can keep a candidate waiting, and when that is forgotten, in milliseconds. */
+const leaderTurnMs = 100;
+const contestForgottenMs = 1000;
 const tickEveryMs = 50;
+const pruneEveryMs = 1000;
 /** A record that stays untruncated for this long is superseded by a new one, in milliseconds. */
 const untruncatedMs = 2000;
 const finishEveryMs = 500;
 /** The most slots whose records are finished concurrently, so that client requests keep priority. */
-const finishingMax = 2;
+const finishingMax = 16;
 
 export class SlotConsensus implements FamilyHandler {
   readonly family: number = FAMILY_CONSENSUS;
@@ -107,8 +120,15 @@ export class SlotConsensus implements FamilyHandler {
    */
   readonly #failedBallots: Map<number, number> = new Map();
   #tickAt = 0;
-  /** Asks the key's leader to commit a record that supersedes the slot's untruncated one. */
-  finishRecord: (rowKey: RowKey, done: () => void) => void = (_, done) => done();
+  #pruneAt = 0;
+  /** For each group, the leader that kept another candidate waiting, and since when. */
+  readonly #contests: Map<number, { readonly leader: NodeId; readonly since: number }> = new Map();
+  readonly origins: Origins;
+  /**
+   * The fence counter. It starts at a random value, and rises with each ballot that this process wins. Replies
+   * report it and attempts echo it, which dates an attempt without a clock.
+   */
+  fence: number;
   /** Returns true if the key's own policy sends its writes through the leader; false if only some requests ask for that. */
   alwaysUsesConsensus: (rowKey: RowKey) => boolean = () => true;
   #finishing = 0;
@@ -118,17 +138,28 @@ export class SlotConsensus implements FamilyHandler {
     this.#context = context;
     this.#records = records;
     this.#random = random;
+    this.origins = new Origins(context, random);
+    this.fence = (1 + random.u32()) * 2 ** 14;
     this.#leaderSeenAt = new Float64Array(SLOT_COUNT / records.groupSlots).fill(Number.NEGATIVE_INFINITY);
   }
 
   /**
-   * Returns true if requests under `policy` go through the slot's leader. That holds for linearizable
-   * policies, unless the cluster has a single member and the slot has no untruncated record. It holds even for
-   * N=1, because another member may flush the slot.
+   * Returns true if updates under `policy` go through the slot's leader: those of linearizable keys, and those
+   * that need a majority anyway. Replicas on protocol 6 would not delay reads of the latter.
+   *
+   * A single member needs no leader, unless the slot has an untruncated record. Linearizable keys need one even
+   * for N=1, because another member may flush the slot.
    */
   usesConsensus(policy: Policy, slot: number): boolean {
-    if (!isLinearizablePolicy(policy, this.#context.n)) return false;
-    return this.#context.topology.members.length !== 1 || this.#records.hasPendingRows(slot);
+    const { n, topology, links } = this.#context;
+    const isMajority = isMajorityPolicy(policy, topology.read.replicaCount) && !links.hasOlderPeer;
+    if (!isMajority && !isLinearizablePolicy(policy, n)) return false;
+    return topology.members.length !== 1 || this.#records.hasPendingRows(slot);
+  }
+
+  /** Returns true if all writes under `policy` must go through the leader, with no fallback. */
+  needsConsensus(policy: Policy, slot: number): boolean {
+    return isLinearizablePolicy(policy, this.#context.n) && this.usesConsensus(policy, slot);
   }
 
   // Proposer.
@@ -159,9 +190,9 @@ export class SlotConsensus implements FamilyHandler {
 
   #newPreparePhase(slot: number, group: number): PreparePhase {
     const highestRound = this.#highestRounds.get(group) ?? 0;
-    const prepared = (ballot: PreparedBallot): void => {
+    const prepared = (ballot: Omit<PreparedBallot, 'fence'>): void => {
       for (const { flushes } of ballot.recovered.values()) adoptFlushMarks(this.#context, flushes);
-      this.#preparedBallots.set(group, ballot);
+      this.#preparedBallots.set(group, { ...ballot, fence: ++this.fence });
       if (ballot.ballot.round > highestRound) this.#highestRounds.delete(group);
     };
     const onEnd = (): void => void this.#preparing.delete(group);
@@ -218,10 +249,26 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /** Checks with a majority, and at least `r` replicas, that this node still leads the slot. */
-  confirm(leadership: Leadership, r: number, deadline: number, done: (isLeader: boolean) => void): void {
+  confirm(
+    leadership: Leadership,
+    preconditions: readonly Precondition[],
+    r: number,
+    deadline: number,
+    done: ConfirmDone,
+  ): void {
     this.#markLeaderActive(leadership.slot);
-    if (!this.#isBallotCurrent(leadership.prepared, leadership.slot)) done(false);
-    else new LeadershipCheck(this.#context, leadership, r, deadline, done).start();
+    if (!this.#isBallotCurrent(leadership.prepared, leadership.slot)) done('outbid');
+    else new LeadershipCheck(this.#context, leadership, preconditions, r, deadline, done).start();
+  }
+
+  /**
+   * Returns true if the attempt may be executed under this leadership. One that was sent before the ballot was
+   * won, or whose request has been answered, may have been retried elsewhere without leaving a receipt.
+   */
+  admits({ fence: oldest }: Leadership, { origin, number, fence, isInDoubt }: Attempt): boolean {
+    if (number === 0) return true;
+    if (fence < oldest || fence > this.fence) return false;
+    return !isInDoubt || !(this.origins.isAnswered(origin, number) || this.#context.links.hasOlderPeer);
   }
 
   /** Returns true if the leadership is still current, as far as this node knows. */
@@ -279,11 +326,13 @@ export class SlotConsensus implements FamilyHandler {
         return;
       }
       case ACCEPT:
-        this.#handleAccept(link, id, readSlot(reader), reader);
+      case CONFIRM: {
+        const flagged = reader.u16();
+        const slot = checkedSlot(flagged & ~WITH_PRECONDITION_KINDS);
+        if (type === ACCEPT) this.#handleAccept(link, id, slot, flagged !== slot, reader);
+        else this.#handleConfirm(link, id, slot, flagged !== slot, reader);
         return;
-      case CONFIRM:
-        this.#handleConfirm(link, id, readSlot(reader), reader);
-        return;
+      }
       case OVERTAKEN:
         request?.overtakenAt(peer);
         return;
@@ -377,14 +426,20 @@ export class SlotConsensus implements FamilyHandler {
 
   /**
    * Returns the slot's leader if it is live, recently active and not `node`. Duelling leaders would abort
-   * each other's writes.
+   * each other's writes. If origins disagree about the leader for long, the candidates take turns.
    */
   #otherLeader(slot: number, node: NodeId): NodeId | undefined {
-    const { links, now } = this.#context;
-    const seenAt = this.#leaderSeenAt[this.#records.groupOf(slot)]!;
+    const { links } = this.#context;
+    const now = this.#context.now();
+    const group = this.#records.groupOf(slot);
     const leader = this.#records.highestPromised(slot)?.node;
     if (leader === undefined || leader === node) return undefined;
-    return now() - seenAt < leaderStickinessMs && links.isLive(leader) ? leader : undefined;
+    if (now - this.#leaderSeenAt[group]! >= leaderStickinessMs || !links.isLive(leader)) return undefined;
+    const contest = this.#contests.get(group);
+    if (contest?.leader === leader && now - contest.since < contestForgottenMs)
+      return now - contest.since < leaderTurnMs ? leader : undefined;
+    this.#contests.set(group, { leader, since: now });
+    return leader;
   }
 
   /**
@@ -392,10 +447,10 @@ export class SlotConsensus implements FamilyHandler {
    * was promised (invariant 1).
    * @throws CodedError `protocol` for a malformed row, or one of another slot
    */
-  #handleAccept(link: Link, id: number, slot: number, reader: ByteReader): void {
+  #handleAccept(link: Link, id: number, slot: number, hasKinds: boolean, reader: ByteReader): void {
     const context = this.#context;
     const { replica } = context;
-    const preconditions = readPreconditions(reader);
+    const preconditions = readPreconditions(reader, hasKinds);
     const number = reader.u32();
     const record = readRecord(reader);
     const lastCommitted = number === 0 ? undefined : { ballot: record.ballot, number };
@@ -418,12 +473,7 @@ export class SlotConsensus implements FamilyHandler {
       flushed();
       return;
     }
-    const unmet = preconditions.find((precondition) => !isPreconditionMet(replica, precondition));
-    if (unmet !== undefined) {
-      const writer = context.links.writer(link);
-      if (writer !== undefined) writeReadTimestamp(writer, id, unmet.timestamp);
-      return;
-    }
+    if (!this.#checkPreconditions(link, id, preconditions)) return;
     const vote = voteAfterFlushes(
       context,
       slot,
@@ -436,15 +486,28 @@ export class SlotConsensus implements FamilyHandler {
     else this.#markLeaderActive(slot);
   }
 
+  /** Returns true if all preconditions are met. Otherwise replies READ_TIMESTAMP. */
+  #checkPreconditions(link: Link, id: number, preconditions: readonly Precondition[]): boolean {
+    const { replica, links } = this.#context;
+    for (const precondition of preconditions) {
+      if (isPreconditionMet(replica, precondition)) continue;
+      const writer = links.writer(link);
+      if (writer !== undefined) writeReadTimestamp(writer, id, precondition.timestamp);
+      return false;
+    }
+    return true;
+  }
+
   /** Handles CONFIRM: acknowledges unless this acceptor has a higher promise or a later flush mark. */
-  #handleConfirm(link: Link, id: number, slot: number, reader: ByteReader): void {
+  #handleConfirm(link: Link, id: number, slot: number, hasPreconditions: boolean, reader: ByteReader): void {
     const ballot = readBallot(reader);
     const flushes = readFlushMarks(reader);
+    const preconditions = hasPreconditions ? readPreconditions(reader, true) : NO_PRECONDITIONS;
     const promised = this.#records.promised(slot);
     if (!mayVote(this.#context, slot)) this.#refuse(link, id, 'unavailable');
     else if (isBelow(ballot, promised)) this.#sendOutbid(link, id, slot, promised!);
     else if (this.#context.replica.flushes.isAbove(slot, flushes)) this.#sendFlushed(link, id, slot);
-    else {
+    else if (this.#checkPreconditions(link, id, preconditions)) {
       this.#markLeaderActive(slot);
       const writer = this.#context.links.writer(link);
       if (writer !== undefined) writeReadEqual(writer, id);
@@ -495,7 +558,26 @@ export class SlotConsensus implements FamilyHandler {
     this.#tickAt = now + tickEveryMs;
     this.#context.openFlushes.tick(now, (node) => this.#context.links.isLive(node));
     this.#records.trimStaleRecords();
+    if (now >= this.#pruneAt) this.#pruneReceipts(now);
     if (now >= this.#finishAt) this.#finishSome(now);
+  }
+
+  /** Drops the receipts that no later record has dropped: in idle slots, and those of origins that are gone. */
+  #pruneReceipts(now: number): void {
+    const { origins } = this;
+    this.#pruneAt = now + pruneEveryMs;
+    this.#records.pruneReceipts((receipts) => withoutAnswered(receipts, origins.isAnswered));
+    for (const { leaderships, preparedAt } of this.#preparedBallots.values()) {
+      for (const leadership of leaderships) {
+        if (leadership === undefined || leadership.receipts === '') continue;
+        const open = withoutAnswered(leadership.receipts, origins.isAnswered);
+        // A recovered receipt may be of a request that this node has never heard of.
+        const isOld = now - preparedAt > RECEIPTS_KEPT_MS;
+        leadership.receipts = isOld ? withoutAnswered(open, (origin) => origins.isSilent(origin)) : open;
+        // This node may have been frozen, with a retry still unread.
+        if (leadership.receipts !== open) leadership.fence = ++this.fence;
+      }
+    }
   }
 
   #finishSome(now: number): void {
@@ -513,15 +595,18 @@ export class SlotConsensus implements FamilyHandler {
       // Continue with the rest on the next tick.
       if (this.#finishing >= finishingMax) return;
       this.#finishing++;
-      this.finishRecord(rowKey, finished);
+      this.#context.unapplied.finishRecord(rowKey, finished);
     }
     this.#finishAt = now + finishEveryMs;
   }
 }
 
-/** @throws CodedError `protocol` for a slot number that is out of range */
 function readSlot(reader: ByteReader): number {
-  const slot = reader.u16();
+  return checkedSlot(reader.u16());
+}
+
+/** @throws CodedError `protocol` for a slot number that is out of range */
+function checkedSlot(slot: number): number {
   if (slot < SLOT_COUNT) return slot;
   throw new CodedError('protocol', 'none', `a message about slot ${slot}`);
 }

@@ -61,6 +61,8 @@ export class Link {
   withheld: StoredWaiter[] | undefined = undefined;
   /** Number of the last frame sent to it in this run. */
   frameSequence: number;
+  /** Its fence counter, as of its latest reply as a leader. See `Attempt.fence`. */
+  fence = 0;
   readonly replyTime: ReplyTime = new ReplyTime();
   /** Its latency for accepting and storing a conditional write. */
   readonly acceptTime: ReplyTime = new ReplyTime();

@@ -81,6 +81,8 @@ export class Links implements Liveness, MembershipActions {
   messagesSent = 0;
   /** This node's topology epoch, sent in every frame. It is set shortly before the epoch is installed. */
   epoch = 0;
+  /** True if a member spoke an earlier protocol on its latest connection. */
+  hasOlderPeer = false;
 
   constructor(options: LinksOptions, events: LinkEvents, wake: () => void) {
     const { self, members, limits, random, now } = options;
@@ -136,6 +138,13 @@ export class Links implements Liveness, MembershipActions {
       this.#byNumber[number] = link;
     }
     this.#majority.setPeerCount(this.#links.size);
+    this.#checkVersions();
+  }
+
+  #checkVersions(): void {
+    this.hasOlderPeer = [...this.#links.values()].some(
+      ({ version }) => version > 0 && version < PROTOCOL_VERSION,
+    );
   }
 
   #drop(link: Link): void {
@@ -312,6 +321,7 @@ export class Links implements Liveness, MembershipActions {
     if (link === undefined || link.up) return;
     link.up = true;
     link.version = version;
+    this.#checkVersions();
     link.heardAt = now;
     link.resetAt = now;
     // Before anything else, so that the peer checks and issues timestamps as we do.
@@ -335,6 +345,8 @@ export class Links implements Liveness, MembershipActions {
     link.isDeferred = false;
     if (link.withheld !== undefined) link.withheld = [];
     link.generation++;
+    // Replies are dropped from now on. The gap in frame numbers tells the peer.
+    link.frameSequence++;
     link.clock.connectionLost();
     this.#setLive(link, false, reason);
   }

@@ -1,15 +1,12 @@
 /**
- * Admission control: whether this node accepts a request, with which policy and deadline, and whether it may
- * coordinate the request as a fallback node. Also defines the dependencies that reads, writes and updates
- * share.
+ * Admission control: whether this node accepts a request, and with which policy and deadline. Also defines
+ * the dependencies that reads, writes and updates share.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { Plan } from '../../coordinator/plan.ts';
-import { reachableNodes } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import { quorumOf } from '../../coordinator/policy.ts';
+import type { Attempt } from '../../wire/request-messages.ts';
 import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
@@ -17,6 +14,7 @@ import { clockDoubtedError, type NodeContext } from '../shared/context.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
+import type { QuorumOutages } from './quorum-outages.ts';
 
 /** The lowest rate at which a large write is expected to reach the replicas' disks: 4 MiB/s. */
 const transferBytesPerMs = 4096;
@@ -119,38 +117,11 @@ export class Admission {
     const transferMs = bytes > LARGE_BYTES ? Math.ceil(bytes / transferBytesPerMs) : 0;
     return this.#context.now() + (options.timeoutMs ?? this.#context.limits.requestTimeoutMs + transferMs);
   }
-
-  /** Returns true if this node is a fallback node for the key and can reach a sloppy quorum. */
-  canCoordinateAsFallback(plan: Plan, policy: Policy, needed: number): boolean {
-    if (policy.strict || !plan.fallbacks.includes(this.#context.self)) return false;
-    return reachableNodes(plan, true) >= quorumOf(needed, plan.replicas.length);
-  }
-
-  /**
-   * Returns the plan for coordinating as a fallback node after a replica failed, with no effect, for lack of
-   * a quorum; otherwise undefined.
-   */
-  fallbackPlanAfter(
-    error: CodedError | undefined,
-    slot: number,
-    policy: Policy,
-    needed: number,
-  ): Plan | undefined {
-    if (error === undefined || error.outcome === 'unknown') return undefined;
-    if (error.code !== 'quorum-unreachable' && error.code !== 'unavailable') return undefined;
-    if (!this.open) return undefined;
-    const plan = this.#context.plans.of(slot);
-    return this.canCoordinateAsFallback(plan, policy, needed) ? plan : undefined;
-  }
 }
 
 /**
- * Returns the error for a forwarded request whose key this node does not replicate in either replica set. The
- * sender is in another epoch. Rejecting avoids a forwarding loop, and the sender tries the next replica.
- *
- * A node that is only in the second replica set does coordinate: the sender is one epoch ahead or behind,
- * where this node serves reads. Any node may safely coordinate, because it counts acknowledgements by its own
- * epoch.
+ * Returns the error for a forwarded request that this node may not coordinate (`mayCoordinate`). The sender is
+ * in another epoch, and tries the next replica.
  */
 export function notAReplica(outcome: 'fail' | 'none'): CodedError {
   const message =
@@ -166,4 +137,11 @@ export interface RequestDependencies {
   readonly batches: UpdateBatches;
   readonly consensus: SlotConsensus;
   readonly large: LargeRequests;
+  readonly outages: QuorumOutages;
+}
+
+/** The options of a request that another node forwarded. */
+export interface ForwardedOptions extends RequestOptions {
+  /** See `ForwardHeader.attempt`. */
+  readonly attempt?: Attempt | undefined;
 }

@@ -4,9 +4,10 @@ import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { BYTES_EMPTY, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { RowBody } from '../../rows/row.ts';
-import { KIND_STRING, KIND_TOMBSTONE } from '../../rows/row.ts';
+import { KIND_STRING, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../rows/row.ts';
 import type { UpdateReply } from '../api/api.ts';
 import { UpdateError } from '../api/api.ts';
+import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { ScriptRegistry } from '../shared/script-registry.ts';
 
 /** The status of a FORWARD_REPLY, which determines the layout of its body. */
@@ -16,6 +17,8 @@ export const STATUS_WRITTEN = 2;
 export const STATUS_REPLY = 3;
 /** The update named a script by a hash that the receiver does not know. Nothing was executed. */
 export const STATUS_SCRIPT_UNKNOWN = 4;
+/** The leader returned an attempt: u8 1 if it may have been executed, u8 1 if it needs the quorum path. */
+export const STATUS_RETURNED = 5;
 export const STATUS_ERROR = 255;
 
 const replyDepthMax = 8;
@@ -161,6 +164,22 @@ export function readReply(reader: ByteReader, depth = 0): UpdateReply {
     }
   }
   throw new CodedError('protocol', 'unknown', `update reply with tag ${tag} at depth ${depth}`);
+}
+
+export function writeReturned(writer: ByteWriter, { outcome, needsQuorumPath }: ReturnedRequest): void {
+  writer.u8(outcome === 'unknown' ? 1 : 0);
+  writer.u8(needsQuorumPath ? 1 : 0);
+}
+
+export function readReturned(reader: ByteReader): ReturnedRequest {
+  return new ReturnedRequest(reader.u8() === 1 ? 'unknown' : 'fail', reader.u8() === 1);
+}
+
+/** @throws CodedError `protocol` for a truncated row */
+export function readRowReply(reader: ByteReader): Uint8Array {
+  const row = reader.blob();
+  if (row.length >= ROW_HEADER_BYTES) return row;
+  throw new CodedError('protocol', 'none', 'a forwarded read was answered with a malformed row');
 }
 
 /** Writes the body of a forwarded read: empty, or one byte for `ReadOptions.isSmallOnly`. Protocol 6 ignores it. */

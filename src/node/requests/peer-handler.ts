@@ -41,13 +41,14 @@ import {
   writeRefused,
   writeScanReply,
 } from '../../wire/messages.ts';
-import type { RequestOptions, UpdateReply, WriteProgress } from '../api/api.ts';
+import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
-import { ConditionalWriteHandler } from './batches/conditional-write-handler.ts';
+import { ReturnedRequest } from '../shared/returned-request.ts';
+import type { ForwardedOptions } from './admission.ts';
 import {
   readReadCall,
   readUpdateCall,
@@ -55,11 +56,14 @@ import {
   STATUS_ERROR,
   STATUS_NONE,
   STATUS_REPLY,
+  STATUS_RETURNED,
   STATUS_ROW,
   STATUS_SCRIPT_UNKNOWN,
   STATUS_WRITTEN,
   writeReply,
+  writeReturned,
 } from './forward-codec.ts';
+import { ConditionalWriteHandler } from './inserts/conditional-write-handler.ts';
 import type { LocalScans } from './keyspace/local-scans.ts';
 import type { Requests } from './requests.ts';
 
@@ -248,17 +252,24 @@ export class PeerHandler implements MessageHandler<Link> {
       // answer.
       this.#refuse(link, id, 'unavailable');
       return;
-    } else if (plan.selfIsReplica || strict) {
+    } else if (!asLeader && records.hasUnappliedWrite(rowKey)) {
+      this.#context.unapplied.afterKey(rowKey, () => this.#readRow(rowKey, plan, strict, pendingReply));
+    } else if (
+      isHeaderEnough &&
+      (plan.selfIsReplica || strict) &&
+      replica.holdsTimestamp(rowKey, timestamp)
+    ) {
       // Fast path: the timestamps usually match, and the value need not be read.
-      if (isHeaderEnough && replica.holdsTimestamp(rowKey, timestamp))
-        pendingReply.local(undefined, timestamp, undefined);
-      else replica.read(rowKey, pendingReply);
-    } else {
-      // This node may have been a fallback node in the previous epoch.
-      new RowAndHintRead(this.#context, rowKey, plan, pendingReply).start();
-    }
+      pendingReply.local(undefined, timestamp, undefined);
+    } else this.#readRow(rowKey, plan, strict, pendingReply);
     // Nearly all reads complete synchronously, and need not read the clock.
     if (!pendingReply.isAnswered) pendingReply.deadline = this.#context.now() + timeoutMs;
+  }
+
+  #readRow(rowKey: ByteString, plan: Plan, strict: boolean, reply: ReadWaiter): void {
+    if (plan.selfIsReplica || strict) this.#context.replica.read(rowKey, reply);
+    // This node may have been a fallback node in the previous epoch.
+    else new RowAndHintRead(this.#context, rowKey, plan, reply).start();
   }
 
   write(link: Link, id: number, rowKey: ByteString, row: Uint8Array): void {
@@ -380,12 +391,13 @@ export class PeerHandler implements MessageHandler<Link> {
   }
 
   forward(link: Link, header: ForwardHeader, body: ByteReader): void {
-    const { timeoutMs, key } = header;
+    const { timeoutMs, key, attempt } = header;
     const policy = policyOfHeader(header);
-    const options: RequestOptions = { policy, timeoutMs };
-    const answer = this.#answerForward(link, header.id);
+    const options: ForwardedOptions = { policy, timeoutMs, attempt };
+    const answer = this.#answerForward(link, header.id, attempt !== undefined);
+    if (attempt !== undefined) this.#requests.consensus.origins.heardFrom(attempt.origin);
     if (header.kind === FORWARD_READ) {
-      const readOptions = { policy, timeoutMs, isSmallOnly: readReadCall(body) };
+      const readOptions = { policy, timeoutMs, attempt, isSmallOnly: readReadCall(body) };
       this.#requests.reads.read(key, readOptions, true, (error, row) => answer(error, STATUS_ROW, row));
     } else if (header.kind === FORWARD_WRITE) {
       const { context, ...written } = readWriteCall(body);
@@ -414,6 +426,7 @@ export class PeerHandler implements MessageHandler<Link> {
   #answerForward(
     link: Link,
     id: number,
+    isAttempt: boolean,
   ): (
     error: CodedError | undefined,
     status: number,
@@ -427,8 +440,11 @@ export class PeerHandler implements MessageHandler<Link> {
       if (writer === undefined) return;
       const missing = status === STATUS_ROW && row === undefined;
       const replyStatus = error !== undefined ? STATUS_ERROR : missing ? STATUS_NONE : status;
-      const at = writeForwardReplyHeader(writer, id, replyStatus);
-      if (error !== undefined) writeError(writer, error);
+      const isReturned = isAttempt && error instanceof ReturnedRequest;
+      const at = writeForwardReplyHeader(writer, id, isReturned ? STATUS_RETURNED : replyStatus);
+      if (isAttempt) writer.u48(this.#requests.consensus.fence);
+      if (isReturned) writeReturned(writer, error);
+      else if (error !== undefined) writeError(writer, error);
       else if (row !== undefined) writer.blob(row);
       else if (status === STATUS_REPLY) writeReply(writer, reply ?? null);
       // For WAIT.

@@ -3,11 +3,12 @@
  * in the same event-loop iteration share a quorum read: they are concurrent, so one result is valid for all.
  */
 
-import type { ByteString, ByteWriter } from '../../base/bytes.ts';
+import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { hasStrictQuorumOverlap } from '../../coordinator/policy.ts';
+import { slotOf } from '../../ring/slots.ts';
 import { Collection } from '../../rows/collection.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
@@ -16,6 +17,7 @@ import { isRowLive, rowExpireAt } from '../../rows/row.ts';
 import { isSiblingsRow, versionsOfRow, withoutFlushed } from '../../rows/siblings.ts';
 import { valuesOfRow } from '../../rows/values.ts';
 import { FORWARD_READ } from '../../wire/messages.ts';
+import type { Attempt } from '../../wire/request-messages.ts';
 import type {
   CollectionDone,
   ReadDone,
@@ -28,7 +30,7 @@ import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { RequestDependencies } from './admission.ts';
-import { type Admission, notAReplica } from './admission.ts';
+import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
 import {
@@ -37,10 +39,11 @@ import {
   fetchCollectionArguments,
 } from './fetch-collection.ts';
 import { writeReadCall } from './forward-codec.ts';
-import { ForwardedRequest, withRedirect } from './forwarded-request.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
+import { type Routable, type RoutedDone, RoutedRequest } from './routed-request.ts';
+import { coordinatorOf, mayCoordinate, NONE_TRIED } from './routing.ts';
 import type { Updates } from './updates.ts';
 import { visibleFlushMark, visibleRow, visibleVersions } from './visible-value.ts';
 
@@ -55,6 +58,7 @@ const errorLargeRow = new CodedError(
 );
 
 export class Reads {
+  readonly #dependencies: RequestDependencies;
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #admission: Admission;
@@ -65,10 +69,9 @@ export class Reads {
   /** The reads started in this iteration, which other reads of the same key may join. */
   #shared: Map<RowKey, QuorumRead> = new Map();
 
-  constructor(
-    { context, policies, admission, batches, consensus, large }: RequestDependencies,
-    updates: Updates,
-  ) {
+  constructor(dependencies: RequestDependencies, updates: Updates) {
+    const { context, policies, admission, batches, consensus, large } = dependencies;
+    this.#dependencies = dependencies;
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
@@ -91,7 +94,7 @@ export class Reads {
    */
   read(
     key: ByteString,
-    options: ReadOptions,
+    options: ReadOptions & ForwardedOptions,
     forwarded: boolean,
     done: ReadDone,
     raw: boolean = forwarded,
@@ -134,7 +137,13 @@ export class Reads {
     });
   }
 
-  #read(key: ByteString, options: ReadOptions, forwarded: boolean, done: ReadDone, raw: boolean): void {
+  #read(
+    key: ByteString,
+    options: ReadOptions & ForwardedOptions,
+    forwarded: boolean,
+    done: ReadDone,
+    raw: boolean,
+  ): void {
     const context = this.#context;
     const refusal = this.#admission.refusal(key, false);
     if (refusal !== undefined) {
@@ -145,19 +154,41 @@ export class Reads {
     const rowKey = rowKeyOf(key);
     const plan = context.plans.of(rowKeySlot(rowKey));
     const policy = this.#admission.policyOf(key, options, forwarded);
-    if (!plan.selfIsReplica && !(forwarded && plan.selfIsTarget)) {
-      if (forwarded) done(notAReplica('none'), undefined);
-      else if (
-        plan.remotesLive.length === 0 &&
-        this.#admission.canCoordinateAsFallback(plan, policy, policy.r)
-      ) {
-        this.#readByQuorum(rowKey, plan, policy, this.#admission.deadline(options), done, raw);
-      } else this.#forwardRead(key, rowKey, plan, policy, options, done, raw);
+    if (forwarded && !mayCoordinate(context, plan, 'read', policy)) {
+      done(notAReplica('none'), undefined);
+      return;
+    }
+    if (options.attempt !== undefined) {
+      const onRow = this.#onRow(rowKey, policy, raw, done);
+      this.#enqueue(
+        key,
+        policy,
+        this.#admission.deadline(options),
+        options.attempt,
+        (error, _reply, _progress, row) => onRow(error, row),
+      );
+      return;
+    }
+    if (!forwarded && coordinatorOf(context, plan, 'read', policy, NONE_TRIED) !== context.self) {
+      this.#route(
+        'read',
+        key,
+        policy,
+        this.#admission.deadline(options),
+        options.isSmallOnly === true,
+        this.#onRow(rowKey, policy, raw, done),
+      );
       return;
     }
     const localRow = raw && !forwarded ? undefined : this.#tryReadLocal(rowKey, plan, policy);
     if (localRow === undefined)
-      this.#readByQuorum(rowKey, plan, policy, this.#admission.deadline(options), done, raw);
+      this.#readByQuorum(
+        rowKey,
+        plan,
+        policy,
+        this.#admission.deadline(options),
+        this.#onRow(rowKey, policy, raw, done),
+      );
     else done(undefined, localRow ?? undefined);
   }
 
@@ -179,7 +210,7 @@ export class Reads {
     const onCollection: CollectionDone = (error, found) => {
       if (found?.isClosed !== true || mayBeClosed) done(error, found);
       else {
-        const left = { ...options, timeoutMs: Math.max(0, deadline - context.now()) };
+        const left = { ...options, isReadOnly: true, timeoutMs: Math.max(0, deadline - context.now()) };
         this.#updates.update(
           key,
           FETCH_COLLECTION_NAME,
@@ -187,7 +218,7 @@ export class Reads {
           left,
           false,
           (failure, reply) => {
-            if (failure !== undefined) done(new CodedError(failure.code, 'none', failure.message), undefined);
+            if (failure !== undefined) done(failure, undefined);
             else answerWith(done, () => decodeFetchedCollection(reply as Uint8Array));
           },
         );
@@ -223,38 +254,32 @@ export class Reads {
     this.read(key, options, false, onRow, true);
   }
 
-  /** Answers with the raw or the visible row. */
-  #replyWithRow(rowKey: RowKey, policy: Policy, raw: boolean, row: Row | undefined, done: ReadDone): void {
-    answerWith(done, () => {
-      if (!raw) return visibleRow(this.#context, rowKey, row, policy);
-      // The forwarding node may not know of the flush.
-      return row === undefined
-        ? row
-        : withoutFlushed(rowKey, row, visibleFlushMark(this.#context, rowKey, row, policy));
-    });
+  /** Returns a callback that answers with the raw or the visible row. */
+  #onRow(rowKey: RowKey, policy: Policy, raw: boolean, done: ReadDone): ReadDone {
+    return (error, row) => {
+      if (error !== undefined) done(error, undefined);
+      else answerWith(done, () => this.#replyOf(rowKey, policy, raw, row));
+    };
+  }
+
+  #replyOf(rowKey: RowKey, policy: Policy, raw: boolean, row: Row | undefined): Row | CodedError | undefined {
+    if (!raw) return visibleRow(this.#context, rowKey, row, policy);
+    // The forwarding node may not know of the flush.
+    return row && withoutFlushed(rowKey, row, visibleFlushMark(this.#context, rowKey, row, policy));
   }
 
   /** Starts a quorum read, or joins an equivalent one from this iteration. */
-  #readByQuorum(
-    rowKey: RowKey,
-    plan: Plan,
-    policy: Policy,
-    deadline: number,
-    done: ReadDone,
-    raw: boolean,
-  ): void {
+  #readByQuorum(rowKey: RowKey, plan: Plan, policy: Policy, deadline: number, onRow: ReadDone): void {
     const context = this.#context;
     const joined = this.#shared.get(rowKey);
-    const onRow = (error: CodedError | undefined, row: Row | undefined): void => {
-      if (error !== undefined) done(error, undefined);
-      else this.#replyWithRow(rowKey, policy, raw, row, done);
-    };
-    const usesConsensus = this.#consensus.usesConsensus(policy, rowKeySlot(rowKey));
-    const onResult = (error: CodedError | undefined, row: Row | undefined): void => {
-      if (usesConsensus && error?.code === 'quorum-unreachable') {
-        this.#readAtLeader(rowKeyUserKey(rowKey), rowKey, policy, deadline, onRow);
-      } else onRow(error, row);
-    };
+    // Replicas refuse a linearizable read while they hold the key in an unapplied record. See "Reads" in
+    // docs/internals/consensus.md.
+    const onResult: ReadDone = !this.#consensus.needsConsensus(policy, rowKeySlot(rowKey))
+      ? onRow
+      : (error, row) => {
+          if (error?.code !== 'quorum-unreachable') onRow(error, row);
+          else this.#route('leader', rowKeyUserKey(rowKey), policy, deadline, false, onRow);
+        };
     const near = joined !== undefined && Math.abs(joined.deadline - deadline) <= sharedDeadlineMs;
     if (near && !joined.isFinished && joined.policy === policy) {
       context.counters.readsShared++;
@@ -289,6 +314,7 @@ export class Reads {
     if (!plan.selfIsReplica || (policy.r > 1 && length > 1)) return undefined;
     if (hasStrictQuorumOverlap(policy, length) || context.replica.hasUnpersistedChange(rowKey))
       return undefined;
+    if (policy.r + policy.w > length && context.records.hasUnappliedWrite(rowKey)) return undefined;
     const { readiness } = context;
     if (!readiness.servesAllReads && !readiness.mayServeRead(rowKeySlot(rowKey), false)) return undefined;
     let row: Row | undefined;
@@ -306,59 +332,58 @@ export class Reads {
     return row;
   }
 
-  #forwardRead(
+  #route(
+    route: 'read' | 'leader',
     key: ByteString,
-    rowKey: RowKey,
-    plan: Plan,
     policy: Policy,
-    options: ReadOptions,
+    deadline: number,
+    isSmallOnly: boolean,
     done: ReadDone,
-    raw: boolean,
   ): void {
-    const deadline = this.#admission.deadline(options);
-    const body = (writer: ByteWriter): void => writeReadCall(writer, options.isSmallOnly === true);
-    const request = { kind: FORWARD_READ, key, policy, targets: plan.remotesLive, idempotent: true, body };
-    new ForwardedRequest(this.#context, request, deadline, (error, row) => {
-      const now = this.#admission.fallbackPlanAfter(error, rowKeySlot(rowKey), policy, policy.r);
-      if (now !== undefined) this.#readByQuorum(rowKey, now, policy, deadline, done, raw);
-      else if (error !== undefined) done(error, undefined);
-      else this.#replyWithRow(rowKey, policy, raw, row, done);
-    }).start();
+    const rowKey = rowKeyOf(key);
+    const slot = rowKeySlot(rowKey);
+    const request: Routable = {
+      kind: FORWARD_READ,
+      route,
+      key,
+      slot,
+      policy,
+      deadline,
+      isReadOnly: true,
+      writeBody: (writer) => writeReadCall(writer, isSmallOnly),
+      runHere: (attempt, onDone) => {
+        if (attempt !== undefined) this.#enqueue(key, policy, deadline, attempt, onDone);
+        else {
+          const plan = this.#context.plans.of(slot);
+          this.#readByQuorum(rowKey, plan, policy, deadline, (error, row) =>
+            onDone(error, null, undefined, row),
+          );
+        }
+      },
+    };
+    new RoutedRequest(this.#dependencies, request, (error, _reply, _progress, row) =>
+      done(error, row),
+    ).start();
   }
 
-  /**
-   * Retries a linearizable read as a read-only batch at the slot's leader. The quorum read may have failed
-   * because replicas hold the key in an unapplied record. See "Reads" in docs/internals/consensus.md.
-   */
-  #readAtLeader(key: ByteString, rowKey: RowKey, policy: Policy, deadline: number, done: ReadDone): void {
-    const context = this.#context;
-    const slot = rowKeySlot(rowKey);
-    const plan = context.plans.of(slot);
-    const request = { kind: FORWARD_READ, key, policy, idempotent: true, body: () => {} };
-    if (plan.primary === context.self) {
-      let row: Row | undefined;
-      const run = (view: TransactionView): null => {
-        row = view.rowOf(key);
-        return null;
-      };
-      const respond = withRedirect(context, request, deadline, (error, found) => {
-        if (error !== undefined) done(new CodedError(error.code, 'none', error.message), undefined);
-        else done(undefined, found);
-      });
-      const onDone: UpdateDone = (error) => respond(error, row, null, undefined);
-      const transaction = {
-        keys: [key],
-        run,
-        policyOf: () => policy,
-        deadline,
-        done: onDone,
-        isReadOnly: true,
-      };
-      this.#batches.enqueue(slot, true, transaction);
-      return;
-    }
-    const targets = plan.replicas.filter((id) => plan.remotesLive.includes(id));
-    new ForwardedRequest(context, { ...request, targets }, deadline, done).start();
+  /** Reads a row in the leader's next batch. */
+  #enqueue(key: ByteString, policy: Policy, deadline: number, attempt: Attempt, done: RoutedDone): void {
+    let row: Row | undefined;
+    const run = (view: TransactionView): null => {
+      row = view.rowOf(key);
+      return null;
+    };
+    const onDone: UpdateDone = (error) => done(error, null, undefined, row);
+    const transaction = {
+      keys: [key],
+      run,
+      policyOf: () => policy,
+      deadline,
+      attempt,
+      done: onDone,
+      goesFirst: true,
+    };
+    this.#batches.enqueue(slotOf(key), true, policy, transaction);
   }
 }
 

@@ -1,8 +1,5 @@
 /**
  * The entry point for key requests: admits them, finds their replicas, and coordinates or forwards them.
- *
- * With a sloppy quorum, a node that is not a replica also coordinates if no replica is reachable, or if the
- * reachable ones lack a quorum. It may reach nodes that they cannot.
  */
 
 import type { RowKey } from '../../rows/key.ts';
@@ -10,9 +7,10 @@ import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { Admission } from './admission.ts';
 import { UpdateBatches } from './batches/update-batches.ts';
-import { Inserts } from './inserts.ts';
+import { Inserts } from './inserts/inserts.ts';
 import { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
+import { QuorumOutages } from './quorum-outages.ts';
 import { Reads } from './reads.ts';
 import { SupersededWrites } from './superseded-writes.ts';
 import { Updates, type UpdateTable } from './updates.ts';
@@ -24,6 +22,9 @@ export class Requests {
   readonly writes: Writes;
   readonly inserts: Inserts;
   readonly updates: Updates;
+  readonly consensus: SlotConsensus;
+  readonly #outages: QuorumOutages;
+  readonly #unapplied: NodeContext['unapplied'];
   readonly #batches: UpdateBatches;
   readonly #large: LargeRequests;
   readonly #superseded: SupersededWrites;
@@ -40,6 +41,9 @@ export class Requests {
     this.#superseded = new SupersededWrites(context);
     this.admission = new Admission(context, policies, this.#batches);
     this.#large = new LargeRequests(context, wake);
+    this.#outages = new QuorumOutages(context.plans);
+    this.#unapplied = context.unapplied;
+    this.consensus = consensus;
     const dependencies = {
       context,
       policies,
@@ -47,6 +51,7 @@ export class Requests {
       batches: this.#batches,
       consensus,
       large: this.#large,
+      outages: this.#outages,
     };
     this.writes = new Writes(dependencies);
     this.inserts = new Inserts(dependencies);
@@ -56,6 +61,7 @@ export class Requests {
 
   /** Starts the queued update batches. Call this at the end of each event-loop iteration. */
   endIteration(): void {
+    this.#unapplied.endIteration();
     this.#large.endIteration();
     this.reads.endIteration();
     this.#batches.endIteration();
@@ -67,6 +73,8 @@ export class Requests {
   }
 
   tick(now: number): void {
+    this.#outages.tick(now);
+    this.#unapplied.tick(now);
     this.#large.tick();
     this.#batches.tick(now);
     this.#superseded.tick(now);

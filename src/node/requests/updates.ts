@@ -1,21 +1,19 @@
 /**
- * Routes read-modify-write requests: single-key updates (INCR, SET NX) and transactions over keys of one
- * slot.
- *
- * They go to the slot's first live replica in ring order, which serializes them, and join its next update
- * batch. For linearizable keys, this is step 1 of the write path in docs/internals/consensus.md.
+ * Read-modify-write requests: transactions over keys of one slot. They go to the slot's first live replica in
+ * ring order, and join its next update batch. With a leader, this is step 1 of the write path in
+ * docs/internals/consensus.md.
  */
 
-import type { ByteString, ByteWriter } from '../../base/bytes.ts';
+import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { isLinearizablePolicy, isSamePolicy, policyFor } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
-import type { NodeId } from '../../ports/transport.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyUserKey } from '../../rows/key.ts';
 import { FORWARD_UPDATE } from '../../wire/messages.ts';
+import type { Attempt } from '../../wire/request-messages.ts';
 import type {
   RequestOptions,
   TransactionFunction,
@@ -24,19 +22,17 @@ import type {
   UpdateReply,
 } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
-import type { SlotConsensus } from '../consensus/slot-consensus.ts';
-import type { NodeContext } from '../shared/context.ts';
 import { deadlineError } from '../shared/context.ts';
-import { InternalRedirect } from '../shared/internal-redirect.ts';
+import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { RequestDependencies } from './admission.ts';
-import { type Admission, notAReplica } from './admission.ts';
+import { type ForwardedOptions, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
-import type { UpdateBatches } from './batches/update-batches.ts';
+import type { QueuedTransaction } from './batches/update-batches.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { type UpdateCall, writeUpdateCall } from './forward-codec.ts';
-import { type ForwardDone, ForwardedRequest } from './forwarded-request.ts';
-import type { LargeRequests } from './large-requests.ts';
-import type { Policies } from './policies.ts';
+import { type Routable, RoutedRequest } from './routed-request.ts';
+import { mayCoordinate } from './routing.ts';
+import { isSiblingsPolicy } from './visible-value.ts';
 
 /** The limit on the total size of an update's arguments, well below the frame limit. */
 const argumentBytesMax = 24 * 1024 * 1024;
@@ -54,26 +50,14 @@ const internalTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
 export type UpdateTable = Pick<ReadonlyMap<string, UpdateFunction | TransactionFunction>, 'get'>;
 
 export class Updates {
-  readonly #context: NodeContext;
-  readonly #policies: Policies;
-  readonly #admission: Admission;
-  readonly #batches: UpdateBatches;
-  readonly #consensus: SlotConsensus;
-  readonly #large: LargeRequests;
+  readonly #dependencies: RequestDependencies;
   readonly #table: UpdateTable;
 
-  constructor(
-    { context, policies, admission, batches, consensus, large }: RequestDependencies,
-    known: UpdateTable,
-  ) {
-    this.#context = context;
-    this.#policies = policies;
-    this.#admission = admission;
-    this.#batches = batches;
-    this.#consensus = consensus;
-    this.#large = large;
+  constructor(dependencies: RequestDependencies, known: UpdateTable) {
+    const { context, policies, consensus } = dependencies;
+    this.#dependencies = dependencies;
     this.#table = known;
-    consensus.finishRecord = (rowKey, done) => this.#finish(rowKey, done);
+    context.unapplied.finishRecord = (rowKey, done) => this.#finish(rowKey, done);
     consensus.alwaysUsesConsensus = (rowKey) =>
       isLinearizablePolicy(policies.policyOf(rowKeyUserKey(rowKey)), context.n);
   }
@@ -81,23 +65,23 @@ export class Updates {
   /**
    * Asks the slot's leader to commit whatever an untruncated record left pending, and to notify the replicas.
    */
-  #finish(rowKey: RowKey, done: () => void): void {
-    const policy = policyFor('PC/EC', this.#context.n);
-    this.update(rowKeyUserKey(rowKey), finishName, [], { policy }, false, done);
+  #finish(rowKey: RowKey, done: (isFinished: boolean) => void): void {
+    const options = { policy: policyFor('PC/EC', this.#dependencies.context.n), isReadOnly: true };
+    this.update(rowKeyUserKey(rowKey), finishName, [], options, false, (error) => done(error === undefined));
   }
 
   update(
     key: ByteString,
     operation: string,
     args: readonly Uint8Array[],
-    options: RequestOptions,
+    options: ForwardedOptions,
     forwarded: boolean,
     done: UpdateDone,
   ): void {
     const bytes = bytesOfArguments(args);
     if (bytes > argumentBytesMax) done(argumentsError(bytes), null, undefined);
     // See `Writes.write`.
-    else if (forwarded || (bytes <= LARGE_BYTES && !this.#large.holdsWriteOf(key))) {
+    else if (forwarded || (bytes <= LARGE_BYTES && !this.#dependencies.large.holdsWriteOf(key))) {
       this.#update(key, operation, args, options, forwarded, done);
     } else this.#submitLarge(key, operation, args, bytes, options, done);
   }
@@ -110,7 +94,7 @@ export class Updates {
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    this.#large.submit({
+    this.#dependencies.large.submit({
       key,
       bytes,
       isWrite: true,
@@ -128,52 +112,43 @@ export class Updates {
     key: ByteString,
     operation: string,
     args: readonly Uint8Array[],
-    options: RequestOptions,
+    options: ForwardedOptions,
     forwarded: boolean,
     done: UpdateDone,
   ): void {
-    const context = this.#context;
+    const { context, admission, consensus } = this.#dependencies;
     const known = this.#table.get(operation) ?? internalTransactions.get(operation);
-    const refusal = this.#admission.refusal(key, true) ?? unknownError(known, operation);
+    const refusal = admission.refusal(key, true) ?? unknownError(known, operation);
     if (refusal !== undefined || known === undefined) {
       done(refusal, null, undefined);
       return;
     }
     context.counters.updates++;
     const slot = slotOf(key);
-    const plan = context.plans.of(slot);
-    const policy = this.#admission.policyOf(key, options, forwarded);
+    const policy = admission.policyOf(key, options, forwarded);
     if (!forwarded) context.unsafeUpdates.record(key, policy, context.n, operation, args);
-    const deadline = this.#admission.deadline(options, bytesOfArguments(args)) + extraTimeMs(options, args);
-    const needed = Math.max(policy.r, policy.w);
-    const isFallbackOnly =
-      plan.primary === undefined && this.#admission.canCoordinateAsFallback(plan, policy, needed);
-    const coordinator = plan.selfIsReplica ? plan.primary : isFallbackOnly ? plan.fallbacks[0] : undefined;
-    const update = { known, operation, key, args, slot, policy, deadline, done };
-    if (coordinator === context.self || (forwarded && (plan.selfIsTarget || isFallbackOnly))) {
-      this.#enqueueLocally(update);
-    } else if (forwarded) {
-      done(notAReplica('fail'), null, undefined);
-    } else {
-      // If no replica is live, the first fallback node serializes the slot's updates.
-      const targets = isFallbackOnly
-        ? plan.fallbacks.slice(0, 1)
-        : plan.replicas.filter((id) => plan.remotesLive.includes(id));
-      this.#forward(update, targets, (error, _row, reply, progress) => {
-        if (this.#admission.fallbackPlanAfter(error, slot, policy, needed) === undefined)
-          done(error, reply, progress);
-        else this.#enqueueLocally(update);
-      });
-    }
-  }
-
-  #forward(update: Update, targets: readonly NodeId[], done: ForwardDone): void {
-    const context = this.#context;
-    const { key, policy, deadline } = update;
-    const body = (writer: ByteWriter, includeSources: boolean): void =>
-      writeUpdateCall(writer, update, context.scripts, includeSources);
-    const request = { kind: FORWARD_UPDATE, key, policy, targets, idempotent: false, body };
-    new ForwardedRequest(context, request, deadline, done).start();
+    const deadline = admission.deadline(options, bytesOfArguments(args)) + extraTimeMs(options, args);
+    const route = (forwarded ? options.attempt !== undefined : consensus.usesConsensus(policy, slot))
+      ? 'leader'
+      : 'update';
+    const update: Update = {
+      kind: FORWARD_UPDATE,
+      route,
+      known,
+      operation,
+      key,
+      args,
+      slot,
+      policy,
+      deadline,
+      isReadOnly: options.isReadOnly === true,
+      writeBody: (writer, includeSources) => writeUpdateCall(writer, update, context.scripts, includeSources),
+      runHere: (attempt, onDone) => this.#enqueue(update, attempt, onDone),
+    };
+    if (!forwarded) new RoutedRequest(this.#dependencies, update, done).start();
+    else if (mayCoordinate(context, context.plans.of(slot), route, policy))
+      this.#enqueue(update, options.attempt, done);
+    else done(notAReplica('fail'), null, undefined);
   }
 
   /**
@@ -181,72 +156,57 @@ export class Updates {
    * own, each key uses its own. Otherwise it is a per-request override and applies to all keys.
    *
    * The function throws if linearizable and other keys are mixed: only the leader may change the former,
-   * while other nodes may change the latter concurrently. Its results are memoized, so they stay fixed if
-   * policies or replicas change before the transaction runs.
+   * while other nodes may change the latter concurrently. At a leader, it also throws for a key with siblings.
+   * Its results are memoized, so they stay fixed if policies or replicas change before the transaction runs.
    */
-  #policiesFrom(first: ByteString, policy: Policy, slot: number): (key: ByteString) => Policy {
-    const override = overrideOf(policy, this.#policies.policyOf(first));
+  #policiesFrom({ key: first, policy, slot }: Update, isLeader: boolean): (key: ByteString) => Policy {
+    const { context, policies, consensus } = this.#dependencies;
+    const override = overrideOf(policy, policies.policyOf(first));
     let memoized: Map<ByteString, Policy> | undefined;
     return (key) => {
       if (key === first) return policy;
       const before = memoized?.get(key);
       if (before !== undefined) return before;
-      const own = this.#policies.of(key, override);
-      if (this.#consensus.usesConsensus(own, slot) === this.#consensus.usesConsensus(policy, slot)) {
-        memoized ??= new Map();
-        memoized.set(key, own);
-        return own;
+      const own = policies.of(key, override);
+      if (consensus.needsConsensus(own, slot) !== consensus.needsConsensus(policy, slot)) {
+        const [one, two] = [policy, own].map((each) => policyText(each, context.n));
+        const message = `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`;
+        throw new CodedError('invalid', 'fail', message);
       }
-      const [one, two] = [policy, own].map((each) => policyText(each, this.#context.n));
-      const message = `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`;
-      throw new CodedError('invalid', 'fail', message);
+      if (isLeader && isSiblingsPolicy(own)) throw new ReturnedRequest('fail', true);
+      memoized ??= new Map();
+      memoized.set(key, own);
+      return own;
     };
   }
 
-  #enqueueLocally(update: Update): void {
+  /** @param attempt undefined without a leader, and for a request from a member on protocol 6 */
+  #enqueue(update: Update, attempt: Attempt | undefined, done: UpdateDone): void {
+    const { context, consensus, batches } = this.#dependencies;
     const { known, key, args, slot, policy, deadline } = update;
-    const done: UpdateDone = (error, reply, progress) => {
-      if (error instanceof InternalRedirect) this.#redirect(update, error.other);
-      else update.done(error, reply, progress);
-    };
-    const { collections, plans, self } = this.#context;
-    const usesConsensus = this.#consensus.usesConsensus(policy, slot);
-    const other =
-      !usesConsensus && plans.of(slot).primary === self ? collections.redirectFor(slot) : undefined;
-    if (other !== undefined) {
-      done(other, null, undefined);
+    const isLeader = attempt !== undefined || consensus.needsConsensus(policy, slot);
+    if (deadline <= context.now()) {
+      done(deadlineError(context, 'update', 'fail'), null, undefined);
       return;
     }
-    if (deadline <= this.#context.now()) {
-      done(deadlineError(this.#context, 'update', 'fail'), null, undefined);
-      return;
-    }
+    let transaction: QueuedTransaction;
     try {
       const { keys, run } = bindTransaction(known, key, args);
-      const policyOf = this.#policiesFrom(key, policy, slot);
+      const policyOf = this.#policiesFrom(update, isLeader);
       for (const each of keys) policyOf(each);
-      const transaction = { keys, run, policyOf, deadline, done };
-      this.#batches.enqueue(slot, usesConsensus, transaction);
+      transaction = { keys, run, policyOf, deadline, attempt, done };
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       done(error, null, undefined);
+      return;
     }
-  }
-
-  /** Forwards an update that was redirected to another node. */
-  #redirect(update: Update, other: NodeId): void {
-    this.#forward(update, [other], (error, _row, reply, progress) => update.done(error, reply, progress));
+    batches.enqueue(slot, isLeader, policy, transaction);
   }
 }
 
 /** An admitted update or transaction. */
-interface Update extends UpdateCall {
+interface Update extends UpdateCall, Routable {
   readonly known: UpdateFunction | TransactionFunction;
-  readonly key: ByteString;
-  readonly slot: number;
-  readonly policy: Policy;
-  readonly deadline: number;
-  readonly done: UpdateDone;
 }
 
 /**

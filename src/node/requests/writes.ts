@@ -1,6 +1,6 @@
 /**
- * Blind single-key writes. A replica coordinates them itself; other nodes forward them. Writes of
- * linearizable keys go to the slot's leader.
+ * Blind single-key writes. The client's node timestamps them if W is a majority, and otherwise a replica does.
+ * Writes of linearizable keys go to the slot's leader.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -9,25 +9,27 @@ import { CodedError } from '../../base/errors.ts';
 import type { CausalContext } from '../../causality/version-set.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import { hasStrictQuorumOverlap } from '../../coordinator/policy.ts';
+import { hasStrictQuorumOverlap, isMajorityPolicy } from '../../coordinator/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import type { RowBody } from '../../rows/row.ts';
 import { encodeRowTransient } from '../../rows/row.ts';
 import { FORWARD_WRITE } from '../../wire/messages.ts';
+import type { Attempt } from '../../wire/request-messages.ts';
 import type { RequestOptions, UpdateDone, WriteDone, WriteProgress } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { RequestDependencies } from './admission.ts';
-import { type Admission, notAReplica } from './admission.ts';
+import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
 import { writeWriteCall } from './forward-codec.ts';
-import { type ForwardDone, ForwardedRequest, withRedirect } from './forwarded-request.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
+import { type Routable, RoutedRequest } from './routed-request.ts';
+import { coordinatorOf, mayCoordinate, NONE_TRIED, type Route } from './routing.ts';
 import { pairError } from './size-limit.ts';
 import { isSiblingsPolicy, withDefaultExpiry } from './visible-value.ts';
 
@@ -35,6 +37,7 @@ import { isSiblingsPolicy, withDefaultExpiry } from './visible-value.ts';
 const storedHere: WriteProgress = { acknowledgements: 1, settled: true };
 
 export class Writes {
+  readonly #dependencies: RequestDependencies;
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #admission: Admission;
@@ -42,7 +45,9 @@ export class Writes {
   readonly #consensus: SlotConsensus;
   readonly #large: LargeRequests;
 
-  constructor({ context, policies, admission, batches, consensus, large }: RequestDependencies) {
+  constructor(dependencies: RequestDependencies) {
+    const { context, policies, admission, batches, consensus, large } = dependencies;
+    this.#dependencies = dependencies;
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
@@ -83,7 +88,13 @@ export class Writes {
     }
   }
 
-  write(key: ByteString, body: RowBody, options: RequestOptions, forwarded: boolean, done: WriteDone): void {
+  write(
+    key: ByteString,
+    body: RowBody,
+    options: ForwardedOptions,
+    forwarded: boolean,
+    done: WriteDone,
+  ): void {
     const bytes = body.value.length;
     const tooLarge = pairError(key, body, this.#context.limits.pairBytesMax);
     if (tooLarge !== undefined) done(this.#admission.refusal(key, true) ?? tooLarge, undefined);
@@ -111,7 +122,7 @@ export class Writes {
   #write(
     key: ByteString,
     given: RowBody,
-    options: RequestOptions,
+    options: ForwardedOptions,
     forwarded: boolean,
     done: WriteDone,
   ): void {
@@ -123,7 +134,8 @@ export class Writes {
     }
     context.counters.writes++;
     const rowKey = rowKeyOf(key);
-    const plan = context.plans.of(rowKeySlot(rowKey));
+    const slot = rowKeySlot(rowKey);
+    const plan = context.plans.of(slot);
     const policy = this.#admission.policyOf(key, options, forwarded);
     const body = policy.ttlMs === undefined ? given : withDefaultExpiry(given, policy, context.wall());
     const deadline = this.#admission.deadline(options, body.value.length);
@@ -138,90 +150,91 @@ export class Writes {
       }
       if (!isSiblingsPolicy(policy)) seen = undefined;
     }
-    if (this.#consensus.usesConsensus(policy, rowKeySlot(rowKey))) {
-      this.#writeAtLeader({ key, rowKey, body, policy, deadline, forwarded, done });
-      return;
-    }
-    const isFallbackOnly =
-      plan.remotesLive.length === 0 && this.#admission.canCoordinateAsFallback(plan, policy, policy.w);
-    // A sibling is built on the local row, so a replica that may have lost data must not coordinate the
-    // write.
-    const isReady = seen === undefined || context.readiness.mayServeRead(rowKeySlot(rowKey), false);
-    const isOther = plan.selfIsTarget && !plan.selfIsReplica;
-    const mayCoordinate = plan.selfIsReplica ? isReady : forwarded ? isOther : isFallbackOnly;
-    const progress = mayCoordinate ? this.#tryWriteLocal(rowKey, body, plan, policy) : undefined;
-    if (progress !== undefined) {
-      done(undefined, progress);
-    } else if (mayCoordinate) {
-      new QuorumWrite(context, { rowKey, body, plan, policy, deadline, seen }, done).start(false);
-    } else if (forwarded) {
-      done(plan.selfIsReplica ? notReadyError() : notAReplica('fail'), undefined);
-    } else {
-      const request = {
+    const route = this.#routeOf(policy, slot);
+    const write = { key, rowKey, body, policy, deadline, seen };
+    // Fast path: a quorum write here is never retried elsewhere.
+    const isHere =
+      route !== 'leader' &&
+      seen === undefined &&
+      coordinatorOf(context, plan, route, policy, NONE_TRIED) === context.self;
+    if (forwarded) {
+      if (mayCoordinate(context, plan, route, policy)) this.#coordinate(write, options.attempt, done);
+      else done(notAReplica('fail'), undefined);
+    } else if (isHere) this.#coordinate(write, undefined, done);
+    else {
+      const request: Routable = {
         kind: FORWARD_WRITE,
+        route,
         key,
+        slot,
         policy,
-        targets: plan.remotesLive,
-        idempotent: false,
-        body: (writer: Parameters<typeof writeWriteCall>[0]) =>
-          writeWriteCall(writer, body, options.context ?? BYTES_EMPTY),
+        deadline,
+        isReadOnly: false,
+        writeBody: (writer) => writeWriteCall(writer, body, options.context ?? BYTES_EMPTY),
+        runHere: (attempt, onDone) =>
+          this.#coordinate(write, attempt, (error, progress) => onDone(error, null, progress)),
       };
-      new ForwardedRequest(context, request, deadline, (error, _row, _reply, progress) => {
-        const now = this.#admission.fallbackPlanAfter(error, rowKeySlot(rowKey), policy, policy.w);
-        if (now === undefined) done(error, progress);
-        else new QuorumWrite(context, { rowKey, body, plan: now, policy, deadline, seen }, done).start(false);
-      }).start();
+      new RoutedRequest(this.#dependencies, request, (error, _, progress) => done(error, progress)).start();
     }
   }
 
-  /**
-   * Routes a linearizable write to the slot's leader, where it joins the next batch (step 1 of the write path
-   * in docs/internals/consensus.md).
-   */
-  #writeAtLeader({ key, rowKey, body, policy, deadline, forwarded, done }: LeaderWrite): void {
+  #routeOf(policy: Policy, slot: number): Route {
+    if (this.#consensus.needsConsensus(policy, slot)) return 'leader';
+    return isMajorityPolicy(policy, this.#context.topology.read.replicaCount) ? 'stamped-write' : 'write';
+  }
+
+  #coordinate(write: Write, attempt: Attempt | undefined, done: WriteDone): void {
     const context = this.#context;
+    const { rowKey, body, policy, deadline, seen } = write;
     const slot = rowKeySlot(rowKey);
-    const plan = context.plans.of(slot);
-    const request = {
-      kind: FORWARD_WRITE,
-      key,
-      policy,
-      idempotent: false,
-      body: (writer: Parameters<typeof writeWriteCall>[0]) => writeWriteCall(writer, body, BYTES_EMPTY),
-    };
-    const answer: ForwardDone = (error, _row, _reply, progress) => done(error, progress);
-    if (plan.primary === context.self || (forwarded && plan.selfIsTarget)) {
-      const run = (view: TransactionView): null => {
-        view.put(key, body, true);
-        return null;
-      };
-      const respond = withRedirect(context, request, deadline, answer);
-      const written: UpdateDone = (error, reply, progress) => respond(error, undefined, reply, progress);
-      const transaction = {
-        keys: [key],
-        run,
-        policyOf: () => policy,
-        deadline,
-        done: written,
-        isBlind: true,
-      };
-      this.#batches.enqueue(slot, true, transaction);
-    } else if (forwarded) done(notAReplica('fail'), undefined);
-    else {
-      const targets = plan.replicas.filter((id) => plan.remotesLive.includes(id));
-      new ForwardedRequest(context, { ...request, targets }, deadline, answer).start();
+    if (attempt !== undefined || this.#consensus.needsConsensus(policy, slot)) {
+      this.#enqueue(write, attempt, done);
+      return;
     }
+    const plan = context.plans.of(slot);
+    // A sibling is built on the local row, so a replica that may have lost data must not coordinate the
+    // write.
+    if (seen !== undefined && plan.selfIsReplica && !context.readiness.mayServeRead(slot, false)) {
+      done(notReadyError(), undefined);
+      return;
+    }
+    const progress = this.#tryWriteLocal(rowKey, body, plan, policy);
+    if (progress !== undefined) done(undefined, progress);
+    else new QuorumWrite(context, { rowKey, body, plan, policy, deadline, seen }, done).start(false);
+  }
+
+  /** Adds a linearizable write to the leader's next batch. */
+  #enqueue(
+    { key, rowKey, body, policy, deadline }: Write,
+    attempt: Attempt | undefined,
+    done: WriteDone,
+  ): void {
+    const run = (view: TransactionView): null => {
+      view.put(key, body, true);
+      return null;
+    };
+    const written: UpdateDone = (error, _, progress) => done(error, progress);
+    const transaction = {
+      keys: [key],
+      run,
+      policyOf: () => policy,
+      deadline,
+      attempt,
+      done: written,
+      isBlind: true,
+    };
+    this.#batches.enqueue(rowKeySlot(rowKey), true, policy, transaction);
   }
 }
 
-interface LeaderWrite {
+interface Write {
   readonly key: ByteString;
   readonly rowKey: RowKey;
   readonly body: RowBody;
   readonly policy: Policy;
   readonly deadline: number;
-  readonly forwarded: boolean;
-  readonly done: WriteDone;
+  /** See `WriteRequest.seen`. */
+  readonly seen: CausalContext | undefined;
 }
 
 /** Returns the error for a write under `siblings` at a replica that is not ready. Another replica may be. */

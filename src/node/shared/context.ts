@@ -29,6 +29,7 @@ import type { PeerRecords } from './peer-records.ts';
 import type { ScriptRegistry } from './script-registry.ts';
 import type { SiblingComposer } from './sibling-composer.ts';
 import type { Throttle } from './throttle.ts';
+import type { UnappliedRecords } from './unapplied-records.ts';
 import type { UnsafeUpdates } from './unsafe-updates.ts';
 
 export interface NodeContext {
@@ -42,6 +43,7 @@ export interface NodeContext {
   readonly replica: Replica;
   /** This node's Paxos acceptor state: promises and accepted records. */
   readonly records: ConsensusLog;
+  readonly unapplied: UnappliedRecords;
   readonly openFlushes: OpenFlushes;
   /** Rows held for unavailable members. */
   readonly hints: Hints;

@@ -5,6 +5,7 @@ export class NodeCounters {
   reads = 0;
   writes = 0;
   updates = 0;
+  updatesWithoutMajority = 0;
   readsShared = 0;
   forwards = 0;
   hedges = 0;

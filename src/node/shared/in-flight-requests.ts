@@ -46,6 +46,8 @@ export abstract class InFlightRequest {
    * is repeated.
    */
   peerRestarted(_peer: NodeId): void {}
+  /** Called when frames from a member were lost. They may have held an awaited reply. */
+  framesLost(_peer: NodeId): void {}
   /** Called when a member becomes live. */
   peerRecovered(_peer: NodeId): void {}
   /** Called on a new epoch. The replicas and quorums may have changed. */
@@ -134,6 +136,10 @@ export class InFlightRequests {
 
   peerLost(peer: NodeId): void {
     for (const request of [...this.#requests.values()]) request.peerLost(peer);
+  }
+
+  framesLost(peer: NodeId): void {
+    for (const request of [...this.#requests.values()]) request.framesLost(peer);
   }
 
   peerRecovered(peer: NodeId): void {

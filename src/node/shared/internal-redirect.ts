@@ -1,6 +1,6 @@
 /**
- * An internal redirect: nothing was done here, and the request should be forwarded to `other`, which can
- * serve it now.
+ * A refusal by a node that is still loading a large collection that `other` has cached. Nothing was done, and
+ * the origin tries the next replica.
  */
 
 import { CodedError } from '../../base/errors.ts';

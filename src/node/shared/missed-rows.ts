@@ -9,15 +9,17 @@ import type { HintWaiter } from './hints.ts';
 const unawaited: HintWaiter = { stored: () => {} };
 
 /**
- * Records that `target` lacks a row that this node holds. A reference hint suffices, except for a tombstone
- * in storage that evicts: it may be evicted before the handoff, and anti-entropy would not make up for that.
+ * Records that `target` lacks a row. If this node holds the row, a reference hint suffices, except for a
+ * tombstone in storage that evicts: it may be evicted before the handoff, and anti-entropy would not make up
+ * for that.
  */
 export function hintMissedRow(
   { hints, replica }: NodeContext,
   target: NodeId,
   rowKey: RowKey,
   row: Row,
+  isHeld = true,
 ): void {
-  if (replica.evicts && isTombstone(row)) hints.accept(target, rowKey, row, unawaited);
+  if (!isHeld || (replica.evicts && isTombstone(row))) hints.accept(target, rowKey, row, unawaited);
   else hints.refer(target, rowKey, rowTime(row));
 }

@@ -10,10 +10,8 @@
  * - A replica uses a *temporary* actor, drawn by this process, when its own history may be incomplete: until
  *   every member has confirmed that it lost no data, after a corrupt row was replaced, or if a row names
  *   writes that it has not made (a forged context).
- * - A *conditional* change of a collection is stored by another replica first
- *   (`src/node/requests/batches/conditional-write.ts`). Its actor is also drawn by this process, and is
- *   retired as soon as this node may lack one of its writes. The actor for changes that only reaffirm values
- *   (`reaffirmingOf`) is retired with it.
+ * - A change that only reaffirms values (`reaffirmingOf`) uses another actor drawn by this process, so that
+ *   WATCH can ignore it.
  * - A fallback node forgets its writes when it hands off their hints. It draws a new actor for each write,
  *   unless the hint of its previous write is still present.
  */
@@ -75,8 +73,6 @@ export interface CollectionChange {
   readonly row: Row | undefined;
   readonly seen: RowVersions;
   readonly prune?: Prune;
-  /** True if another replica stores the change first. Requires `mayWriteConditionally`. */
-  readonly isConditional?: boolean;
 }
 
 /** The rows that result from a change, including the head row. */
@@ -89,8 +85,8 @@ export interface ChangedRows {
   readonly bases: ReadonlyMap<RowKey, Timestamp>;
 }
 
-/** The actor of conditional changes, and the state in which it was drawn. */
-interface ConditionalActor {
+/** The actor of reaffirming changes, and the state in which it was drawn. */
+interface ReaffirmingActor {
   readonly actor: number;
   /** The actor is retired in a new epoch, in which this node may give its rows away, and after data loss. */
   readonly epoch: number;
@@ -98,11 +94,8 @@ interface ConditionalActor {
   readonly rowsReplaced: number;
 }
 
-/**
- * Failures retire actors of conditional changes. None is added to a vector of this length, so that they
- * cannot fill it.
- */
-const conditionalVectorMax = 16;
+/** No reaffirming actor is added to a vector of this length, so that retired ones cannot fill it. */
+const reaffirmingVectorMax = 16;
 
 /** The number of keys for which the last write as a fallback node is remembered. */
 const fallbackWritesMax = 4096;
@@ -119,7 +112,7 @@ export class SiblingComposer {
   #temporarySince = 0;
   /** The node's own actor, whose counters the temporary actor shares. A new own actor restarts them. */
   #temporaryFor = 0;
-  #conditional: ConditionalActor | undefined = undefined;
+  #reaffirming: ReaffirmingActor | undefined = undefined;
   /** The most siblings that any write has left since startup. */
   siblingsMost = 0;
   readonly monitor: SiblingMonitor = new SiblingMonitor();
@@ -185,7 +178,7 @@ export class SiblingComposer {
   composeChange(
     context: ComposerContext,
     rowKey: RowKey,
-    { collection, row, seen, prune, isConditional = false }: CollectionChange,
+    { collection, row, seen, prune }: CollectionChange,
     timestamp: TimestampParts,
     replicas: readonly NodeId[],
   ): ChangedRows {
@@ -199,10 +192,9 @@ export class SiblingComposer {
     const vector = isReplica && !isSame ? mergeVectors(current.vector, seen.vector) : current.vector;
     const isReaffirming = isReplica && collection.differsSince?.(0) === false;
     const event =
-      (isReaffirming ? this.#asReaffirming(context, vector, timestamp) : undefined) ??
-      (isConditional
-        ? this.#asConditional(context, vector, timestamp)
-        : this.#eventOf(context, rowKey, isReplica, vector, timestamp));
+      (isReaffirming
+        ? reaffirmingIn(vector, { ...timestamp, actor: this.#reaffirmingActor(context) })
+        : undefined) ?? this.#eventOf(context, rowKey, isReplica, vector, timestamp);
     const bases: Map<RowKey, Timestamp> = new Map();
     const rows = collection.rowsOfChange(
       rowKey,
@@ -217,47 +209,12 @@ export class SiblingComposer {
     return { rows, bases };
   }
 
-  /** Returns true if a row with this vector may be changed by a conditional write. */
-  mayWriteConditionally(context: ComposerContext, vector: readonly WriteEvent[]): boolean {
-    return (
-      vector.length < conditionalVectorMax || entryOf(vector, this.#conditionalActor(context)) !== undefined
-    );
-  }
-
-  /** Retires the actor of conditional changes, because another replica may hold one that this node lacks. */
-  retireConditionalActor(): void {
-    this.#conditional = undefined;
-  }
-
-  #asConditional(
-    context: ComposerContext,
-    vector: readonly WriteEvent[],
-    timestamp: TimestampParts,
-  ): WriteEvent {
-    const { time, logical, counter } = timestamp;
-    const event = { time, logical, actor: this.#conditionalActor(context), counter };
-    if (isNewEvent(vector, event)) return event;
-    this.retireConditionalActor();
-    return { ...event, actor: this.#conditionalActor(context) };
-  }
-
-  /** Returns undefined if the vector has no room. The write then counts as an ordinary change. */
-  #asReaffirming(
-    context: ComposerContext,
-    vector: readonly WriteEvent[],
-    timestamp: TimestampParts,
-  ): WriteEvent | undefined {
-    const event = reaffirmingOf({ ...timestamp, actor: this.#conditionalActor(context) });
-    const hasRoom = vector.length < conditionalVectorMax || entryOf(vector, event.actor) !== undefined;
-    return hasRoom && isNewEvent(vector, event) ? event : undefined;
-  }
-
-  #conditionalActor({ topology: { epoch }, identity, replica: { rowsReplaced } }: ComposerContext): number {
-    const known = this.#conditional;
+  #reaffirmingActor({ topology: { epoch }, identity, replica: { rowsReplaced } }: ComposerContext): number {
+    const known = this.#reaffirming;
     if (known?.epoch === epoch && known.ownActor === identity.actor && known.rowsReplaced === rowsReplaced)
       return known.actor;
-    this.#conditional = { actor: drawActor(this.#random), epoch, ownActor: identity.actor, rowsReplaced };
-    return this.#conditional.actor;
+    this.#reaffirming = { actor: drawActor(this.#random), epoch, ownActor: identity.actor, rowsReplaced };
+    return this.#reaffirming.actor;
   }
 
   /** @param vector the known writes of the key */
@@ -349,6 +306,16 @@ export class SiblingComposer {
   status(context: Pick<ComposerContext, 'counters' | 'limits' | 'now'>): SiblingsStatus {
     return this.monitor.status(context.now(), context.counters, context.limits.siblingsMax);
   }
+}
+
+/**
+ * Returns the event for a change that only reaffirms values. Returns undefined if the vector has no room; the
+ * write then counts as an ordinary change.
+ */
+export function reaffirmingIn(vector: readonly WriteEvent[], write: WriteEvent): WriteEvent | undefined {
+  const event = reaffirmingOf(write);
+  const hasRoom = vector.length < reaffirmingVectorMax || entryOf(vector, event.actor) !== undefined;
+  return hasRoom && isNewEvent(vector, event) ? event : undefined;
 }
 
 /** Returns the local row. It is usually the one that was already read, and need not be read again. */

@@ -14,6 +14,7 @@ const figures: NodeFigures = {
   reads: 101,
   writes: 102,
   updates: 103,
+  updatesWithoutMajority: 0,
   readsShared: 104,
   forwards: 105,
   hedges: 106,

@@ -3,30 +3,43 @@
  *
  * - `quorum-path.ts` reads and writes each key with its own quorum. Updates are atomic only while nodes agree
  *   on the coordinator.
- * - `leader-path.ts`, for linearizable keys, runs on the slot's leader and commits the batch atomically as
- *   one consensus record.
+ * - `leader-path.ts`, runs on the slot's leader and commits the batch atomically as one consensus record, with
+ *   the receipts of its requests.
  */
 
 import { CodedError } from '../../../base/errors.ts';
-import type { WriteProgress } from '../../api/api.ts';
+import type { Policy } from '../../../coordinator/policy.ts';
+import type { Attempt } from '../../../wire/request-messages.ts';
+import type { UpdateReply, WriteProgress } from '../../api/api.ts';
 import type { PartReader } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
-import { KeyState, type KeyWriteResult } from './transaction-view.ts';
+import { KeyState, type KeyWriteResult, type TransactionView } from './transaction-view.ts';
 
 /**
- * Called once each key has its `outcome`, or with `retry` if nothing was written and the batch must restart.
+ * Called once the `outcome` is known, or with `retry` if nothing was written and the batch must restart.
  */
 export type CommitDone = (again?: 'retry') => void;
 
-export function finishAll(states: readonly KeyState[], outcome: KeyWriteResult, done: CommitDone): void {
-  for (const state of states) state.outcome = outcome;
-  done();
+/** A transaction that has run, or whose reply was found in a receipt. */
+export interface Executed {
+  readonly attempt: Attempt | undefined;
+  readonly reply: UpdateReply;
+  /** Undefined if the reply is that of an earlier attempt. */
+  readonly view: TransactionView | undefined;
 }
 
 export interface CommitPath {
   /** Monotonic milliseconds. */
   readonly deadline: number;
+  /** Set after `commit` if all transactions share one outcome. Otherwise each key has its own. */
+  readonly outcome: KeyWriteResult | undefined;
   begin(done: (error: CodedError | undefined) => void): void;
+  /** Returns false if the attempt must be returned to its origin. */
+  admits(attempt: Attempt): boolean;
+  /** Returns the encoded reply of an earlier attempt that wrote: empty if it was not kept. */
+  replyOf(attempt: Attempt): Uint8Array | undefined;
+  /** Returns the quorums with which a key under `policy` is read. */
+  readPolicyOf(policy: Policy): Policy;
   /** Returns true if the key may be written without being read. */
   allowsBlindWrite(state: KeyState): boolean;
   /**
@@ -37,10 +50,10 @@ export interface CommitPath {
   readQuorum(state: KeyState, done: (error: CodedError | undefined) => void): void;
   /**
    * Validates the reads of a batch that wrote nothing. `retry` means that they may be stale.
-   * @param forceRecord also supersede the slot's untruncated records (`SlotConsensus.finishRecord`)
+   * @param forceRecord also supersede the slot's untruncated records (`UnappliedRecords.finishRecord`)
    */
   validateReads(forceRecord: boolean, done: (failure: CodedError | 'retry' | undefined) => void): void;
-  commit(states: readonly KeyState[], done: CommitDone): void;
+  commit(states: readonly KeyState[], executed: readonly Executed[], done: CommitDone): void;
 }
 
 /** Loads all parts of a large collection, so that transactions can run on it. */
@@ -55,7 +68,7 @@ export function openParts(
     const part = new KeyState(key, rowKey, policy);
     path.readQuorum(part, (error) => onRead(error, part.row));
   };
-  const reader = { policy, deadline: path.deadline, read };
+  const reader = { policy: path.readPolicyOf(policy), deadline: path.deadline, read };
   context.collections.open(state, state.pending, reader, done);
 }
 

@@ -1,6 +1,6 @@
 /**
- * The commit path for linearizable keys (`commit-path.ts`). It runs on the slot's leader, and drives steps 2
- * to 6 of the write path in docs/internals/consensus.md:
+ * The commit path with consensus (`commit-path.ts`). It runs on the slot's leader, and drives steps 2 to 6 of
+ * the write path in docs/internals/consensus.md:
  *
  * - Step 2, prepare (Paxos phase 1): `begin` acquires leadership of the slot.
  * - Step 3, execute: `read` serves the batch from the local rows, overlaid with the pending rows.
@@ -8,13 +8,15 @@
  *   preconditions to the record.
  * - Steps 5 and 6, accept (Paxos phase 2) and commit: `#propose` sends the batch's rows as one record.
  *
- * A read-only batch ends in `validateReads` instead. `#resolveInDoubt` handles a record that was interrupted
- * by a leader change.
+ * A read-only batch ends in `validateReads` instead. If a leader change interrupts a record, its requests go
+ * back to their origins, and the next leader finds their receipts or executes them.
  */
 
+import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import { reachableNodes } from '../../../coordinator/plan.ts';
-import type { ConsensusRecord } from '../../../replica/consensus-record.ts';
+import { isLinearizablePolicy, type Policy } from '../../../coordinator/policy.ts';
+import { NO_BASES, NO_ROWS } from '../../../replica/consensus-record.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import {
@@ -24,28 +26,40 @@ import {
   type Row,
   rowTimestamp,
   TIMESTAMP_NONE,
+  type Timestamp,
 } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
+import type { Attempt } from '../../../wire/request-messages.ts';
 import type { WriteProgress } from '../../api/api.ts';
-import { isSameVersion, type Leadership, mayVote, type StoredVersion } from '../../consensus/leadership.ts';
+import type { AcceptDone } from '../../consensus/accept-phase.ts';
+import {
+  isSameVersion,
+  type Leadership,
+  mayVote,
+  type RecordContent,
+  type StoredVersion,
+} from '../../consensus/leadership.ts';
 import {
   mayUsePreconditions,
   NO_PRECONDITIONS,
   PRECONDITIONS_MAX,
   type Precondition,
 } from '../../consensus/preconditions.ts';
+import { ReceiptIndex, receiptOf, withoutAnswered } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import type { PendingRows } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
-import { isTooFarAhead, observeTimestamp, quorumError } from '../../shared/context.ts';
+import { deadlineError, isTooFarAhead, observeTimestamp, quorumError } from '../../shared/context.ts';
 import { leaderActorOf } from '../../shared/identity.ts';
+import { ReturnedRequest } from '../../shared/returned-request.ts';
+import { reaffirmingIn } from '../../shared/sibling-composer.ts';
+import { writeReply } from '../forward-codec.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
-import { type CommitDone, type CommitPath, finishAll } from './commit-path.ts';
-import type { KeyState } from './transaction-view.ts';
-
-const noRows: ReadonlyMap<RowKey, Row> = new Map();
+import { isLeaderQuorumLive, leaderQuorumOf } from '../routing.ts';
+import type { CommitDone, CommitPath, Executed } from './commit-path.ts';
+import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
 type ProposeDone = (error: CodedError | 'retry' | undefined, progress?: WriteProgress) => void;
 
@@ -67,9 +81,9 @@ export class LeaderPath implements CommitPath {
   #leadership: Leadership | undefined = undefined;
   /** Keys that were read only locally and may be stale. They are validated after execution (step 4). */
   #unvalidated: KeyState[] = [];
-  /** All keys that the batch has read. */
-  #readSet: KeyState[] = [];
   #readsQuorumFirst = false;
+  #receipts: ReceiptIndex | undefined = undefined;
+  outcome: KeyWriteResult | undefined = undefined;
 
   constructor(context: NodeContext, consensus: SlotConsensus, slot: number, deadline: number) {
     this.#context = context;
@@ -84,7 +98,7 @@ export class LeaderPath implements CommitPath {
 
   begin(done: (error: CodedError | undefined) => void): void {
     this.#unvalidated = [];
-    this.#readSet = [];
+    this.#receipts = undefined;
     this.#consensus.acquireLeadership(this.#slot, this.#deadline, (error, leadership) => {
       this.#leadership = leadership;
       leadership?.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
@@ -110,31 +124,54 @@ export class LeaderPath implements CommitPath {
     return undefined;
   }
 
-  allowsBlindWrite({ policy }: KeyState): boolean {
-    this.#r = Math.max(this.#r, policy.r);
+  admits(attempt: Attempt): boolean {
+    return this.#consensus.admits(this.#leadership!, attempt);
+  }
+
+  replyOf(attempt: Attempt): Uint8Array | undefined {
+    this.#receipts ??= new ReceiptIndex(this.#leadership!.receipts);
+    return this.#receipts.replyOf(attempt);
+  }
+
+  #isLinearizable(policy: Policy): boolean {
+    return isLinearizablePolicy(policy, this.#context.n);
+  }
+
+  /** The leader reads every key from a majority of the replicas, whatever its policy, and never from fallback nodes. */
+  readPolicyOf(policy: Policy): Policy {
+    if (this.#isLinearizable(policy)) return policy;
+    const majority = Math.floor(this.#context.n / 2) + 1;
+    return { r: Math.max(policy.r, majority), w: majority, strict: true };
+  }
+
+  #includeQuorums(policy: Policy): void {
+    const isLinearizable = this.#isLinearizable(policy);
+    this.#r = Math.max(this.#r, policy.r, isLinearizable ? 0 : Math.floor(this.#context.n / 2) + 1);
     this.#w = Math.max(this.#w, policy.w);
+    this.#leadership!.cachesVersions ||= isLinearizable;
+  }
+
+  allowsBlindWrite({ policy }: KeyState): boolean {
+    this.#includeQuorums(policy);
     return this.#leadership!.prepared.allowsBlindWrites;
   }
 
   read(state: KeyState, done: (error: CodedError | undefined) => void): void {
-    const { policy } = state;
-    this.#r = Math.max(this.#r, policy.r);
-    this.#w = Math.max(this.#w, policy.w);
+    this.#includeQuorums(state.policy);
     state.pending = pendingOf(this.#leadership!);
-    this.#readSet.push(state);
     const local = this.#readsQuorumFirst ? undefined : this.#readLocal(state.rowKey);
     if (local === undefined) {
       this.readQuorum(state, done);
       return;
     }
     this.#load(state, local);
-    if (!this.#isKnownLatest(state.rowKey, local)) this.#unvalidated.push(state);
+    if (!this.#isKnownLatest(state, local)) this.#unvalidated.push(state);
     done(undefined);
   }
 
   readQuorum(state: KeyState, done: (error: CodedError | undefined) => void): void {
     const local = this.#readLocal(state.rowKey);
-    if (local !== undefined && this.#isKnownLatest(state.rowKey, local)) {
+    if (local !== undefined && this.#isKnownLatest(state, local)) {
       this.#load(state, local);
       done(undefined);
       return;
@@ -176,7 +213,13 @@ export class LeaderPath implements CommitPath {
   ): void {
     const leadership = this.#leadership!;
     const plan = this.#context.plans.of(this.#slot);
-    const request = { rowKey, plan, policy, deadline: this.#deadline, asLeader: true };
+    const request = {
+      rowKey,
+      plan,
+      policy: this.readPolicyOf(policy),
+      deadline: this.#deadline,
+      asLeader: true,
+    };
     new QuorumRead(this.#context, request, (error, row, timestamp) => {
       const version = { row, timestamp };
       if (error === undefined) leadership.onQuorumRead(rowKey, version);
@@ -188,7 +231,9 @@ export class LeaderPath implements CommitPath {
    * Returns true if the local version is known to be the latest, provided that this node still leads. The end
    * of the batch confirms that (invariant 6).
    */
-  #isKnownLatest(rowKey: RowKey, local: StoredVersion): boolean {
+  #isKnownLatest({ rowKey, policy }: KeyState, local: StoredVersion): boolean {
+    // Blind writes of other keys bypass the leader.
+    if (!this.#isLinearizable(policy)) return false;
     const leadership = this.#leadership!;
     const latest = leadership.latestVersionOf(rowKey);
     if (latest === undefined || !isSameVersion(local, latest)) return false;
@@ -234,40 +279,49 @@ export class LeaderPath implements CommitPath {
     }
   }
 
+  /** Ends a read-only batch with CONFIRM, or a record without new writes if needed (invariants 5 and 6). */
   validateReads(forceRecord: boolean, done: (failure: CodedError | 'retry' | undefined) => void): void {
-    this.#validateReadSet((isLatest) => {
-      if (isLatest && !this.#isFlushed) this.#confirmLeadership(forceRecord, done);
-      else done('retry');
+    const leadership = this.#leadership!;
+    const needsRecord = leadership.needsRecord || forceRecord;
+    this.#validate(!needsRecord && !this.#context.links.hasOlderPeer, (isLatest) => {
+      if (!isLatest || this.#isFlushed) done('retry');
+      else if (!needsRecord) this.#confirm(leadership, done);
+      else {
+        this.#propose(leadership, this.#noWrites, NO_PRECONDITIONS, (failure) => {
+          // The batch itself wrote nothing, whatever happened to the pending rows.
+          if (!(failure instanceof CodedError)) done(failure);
+          else done(new CodedError(failure.code, 'fail', failure.message));
+        });
+      }
     });
   }
 
-  /** Ends a read-only batch with CONFIRM, or a record without new writes if needed (invariants 5 and 6). */
-  #confirmLeadership(forceRecord: boolean, done: (failure: CodedError | 'retry' | undefined) => void): void {
-    const leadership = this.#leadership!;
-    if (!leadership.needsRecord && !forceRecord) {
-      this.#consensus.confirm(leadership, this.#r, this.#deadline, (isLeader) => {
-        if (!isLeader) this.#consensus.stepDown(leadership);
-        done(isLeader ? undefined : 'retry');
-      });
-      return;
-    }
-    this.#propose(leadership, noRows, NO_PRECONDITIONS, (failure) => {
-      // The batch itself wrote nothing, whatever happened to the pending rows.
-      if (!(failure instanceof CodedError)) done(failure);
-      else done(new CodedError(failure.code, 'fail', failure.message));
+  #confirm(leadership: Leadership, done: (failure: 'retry' | undefined) => void): void {
+    const preconditions = this.#preconditions();
+    this.#consensus.confirm(leadership, preconditions, this.#r, this.#deadline, (outcome) => {
+      if (outcome === 'confirmed') for (const read of preconditions) this.#onValidated(read);
+      else if (outcome === 'outbid') this.#consensus.stepDown(leadership);
+      else this.#readsQuorumFirst = true;
+      done(outcome === 'confirmed' ? undefined : 'retry');
     });
+  }
+
+  get #noWrites(): RecordContent {
+    return { rows: NO_ROWS, bases: NO_BASES, receipts: this.#leadership!.receipts };
   }
 
   /** Validates the read set (step 4), and commits the batch's writes as one record (steps 5 and 6). */
-  commit(states: readonly KeyState[], done: CommitDone): void {
-    if (this.#mayUsePreconditions) {
-      this.#commitRows(states, done);
-      return;
-    }
-    this.#validateReadSet((isLatest) => {
-      if (isLatest) this.#commitRows(states, done);
+  commit(states: readonly KeyState[], executed: readonly Executed[], done: CommitDone): void {
+    this.#validate(true, (isLatest) => {
+      if (isLatest && !this.#isFlushed) this.#commitRows(states, executed, done);
       else done('retry');
     });
+  }
+
+  /** Validates the read set, unless preconditions can. */
+  #validate(allowsPreconditions: boolean, done: (isLatest: boolean) => void): void {
+    if (allowsPreconditions && this.#mayUsePreconditions) done(true);
+    else this.#validateReadSet(done);
   }
 
   /** True if the record can validate the read set through preconditions. */
@@ -276,41 +330,36 @@ export class LeaderPath implements CommitPath {
     const unvalidated = this.#unvalidated;
     if (unvalidated.length > PRECONDITIONS_MAX || !mayUsePreconditions(plans.of(this.#slot), this.#r))
       return false;
-    return unvalidated.every(({ rowKey }) => !replica.hasUnpersistedChange(rowKey));
+    // A row that is not durable may yet fail with "nothing was written". A pending row is committed or will be.
+    return unvalidated.every(
+      ({ rowKey, policy }) =>
+        !replica.hasUnpersistedChange(rowKey) ||
+        (!this.#isLinearizable(policy) && this.#leadership!.pending.has(rowKey)),
+    );
   }
 
-  #commitRows(states: readonly KeyState[], done: CommitDone): void {
-    if (this.#isFlushed) {
-      done('retry');
-      return;
-    }
+  #preconditions(): readonly (Precondition & StoredVersion)[] {
+    return this.#unvalidated.map(({ rowKey, row, timestamp = TIMESTAMP_NONE, policy }) => ({
+      rowKey,
+      row,
+      timestamp,
+      isExact: this.#isLinearizable(policy),
+    }));
+  }
+
+  #onValidated(read: Precondition & StoredVersion): void {
+    if (read.isExact) this.#leadership!.onQuorumRead(read.rowKey, read);
+  }
+
+  #commitRows(states: readonly KeyState[], executed: readonly Executed[], done: CommitDone): void {
     const context = this.#context;
-    const rows: Map<RowKey, Row> = new Map();
     const finish = (error: CodedError | undefined, progress?: WriteProgress): void => {
-      if (error !== undefined) this.#failReaders(error);
-      finishAll(states, { error, progress }, done);
+      this.outcome = { error, progress };
+      done();
     };
+    let content: RecordContent;
     try {
-      for (const state of states) {
-        const { rowKey, timestamp, written } = state;
-        observeTimestamp(context, timestamp ?? TIMESTAMP_NONE);
-        const event = nextTimestamp(context, 'rejects writes', 'written');
-        const { body = BODY_TOMBSTONE, collection } = written!;
-        if (collection === undefined) rows.set(rowKey, encodeRow(rowKey, body, event));
-        else {
-          const { versions } = state;
-          const leader = { ...event, actor: leaderActorOf(event.actor) };
-          for (const [key, row] of collection.rowsOfChange(
-            rowKey,
-            versions,
-            versions,
-            leader,
-            vectorPruner(context),
-          ))
-            rows.set(key, row);
-          context.collections.wrote(rowKey, collection, rows.get(rowKey)!);
-        }
-      }
+      content = this.#contentOf(states, executed);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       for (const { rowKey } of states) context.collections.evict(rowKey);
@@ -319,17 +368,10 @@ export class LeaderPath implements CommitPath {
       else finish(new CodedError(error.code, 'fail', error.message));
       return;
     }
-    const leadership = this.#leadership!;
-    const preconditions = this.#unvalidated.map(({ rowKey, row, timestamp = TIMESTAMP_NONE }) => ({
-      rowKey,
-      row,
-      timestamp,
-    }));
-    this.#propose(leadership, rows, preconditions, (error, progress) => {
+    const preconditions = this.#preconditions();
+    this.#propose(this.#leadership!, content, preconditions, (error, progress) => {
       if (error !== undefined) for (const { rowKey } of states) context.collections.evict(rowKey);
-      else
-        for (const precondition of preconditions)
-          if (!rows.has(precondition.rowKey)) leadership.onQuorumRead(precondition.rowKey, precondition);
+      else for (const read of preconditions) if (!content.rows.has(read.rowKey)) this.#onValidated(read);
       if (error !== 'retry') finish(error, progress);
       else {
         this.#readsQuorumFirst ||= preconditions.length > 0;
@@ -338,69 +380,103 @@ export class LeaderPath implements CommitPath {
     });
   }
 
-  /**
-   * Fails every command that read a key: only a committed record proves that the reads were current
-   * (invariant 6).
-   */
-  #failReaders({ code, message }: CodedError): void {
-    const outcome = { error: new CodedError(code, 'fail', message), progress: undefined };
-    for (const state of this.#readSet) state.outcome = outcome;
+  /** @throws CodedError */
+  #contentOf(states: readonly KeyState[], executed: readonly Executed[]): RecordContent {
+    const context = this.#context;
+    const rows: Map<RowKey, Row> = new Map();
+    let bases: Map<RowKey, Timestamp> | undefined;
+    for (const state of states) {
+      const { rowKey, row, timestamp = TIMESTAMP_NONE, written } = state;
+      observeTimestamp(context, timestamp);
+      const event = nextTimestamp(context, 'rejects writes', 'written');
+      const { body = BODY_TOMBSTONE, collection } = written!;
+      if (collection === undefined) {
+        rows.set(rowKey, encodeRow(rowKey, body, event));
+        continue;
+      }
+      const { versions } = state;
+      const leader = { ...event, actor: leaderActorOf(event.actor) };
+      const writer = collection.differsSince(0) ? leader : (reaffirmingIn(versions.vector, leader) ?? leader);
+      bases ??= new Map();
+      const [prune, offsetMs] = [vectorPruner(context), context.identity.offset.ms];
+      for (const [key, changed] of collection.rowsOfChange(
+        rowKey,
+        versions,
+        versions,
+        writer,
+        prune,
+        bases,
+        offsetMs,
+      ))
+        rows.set(key, changed);
+      if (row !== undefined) bases.set(rowKey, timestamp);
+      context.collections.wrote(rowKey, collection, rows.get(rowKey)!);
+    }
+    return { rows, bases: bases ?? NO_BASES, receipts: this.#receiptsAfter(executed) };
   }
 
-  /**
-   * Proposes the next record (steps 5 and 6). `retry` means that `written` was not committed and never will
-   * be.
-   */
+  /** Returns the receipts that may still be needed, and those of the batch's requests that wrote. */
+  #receiptsAfter(executed: readonly Executed[]): ByteString {
+    let { receipts } = this.#leadership!;
+    if (receipts !== '') {
+      const { isAnswered } = this.#consensus.origins;
+      const lowest: Map<number, number> = new Map();
+      for (const { attempt } of executed)
+        if (attempt !== undefined && attempt.number !== 0) lowest.set(attempt.origin, attempt.lowest);
+      receipts = withoutAnswered(
+        receipts,
+        (origin, number) => number < (lowest.get(origin) ?? 0) || isAnswered(origin, number),
+      );
+    }
+    for (const { attempt, reply, view } of executed)
+      if (attempt !== undefined && view?.hasWritten) receipts += receiptOf(attempt, reply, writeReply);
+    return receipts;
+  }
+
+  /** Proposes the next record (steps 5 and 6). `retry` means that the new rows were not committed and never will be. */
   #propose(
     leadership: Leadership,
-    written: ReadonlyMap<RowKey, Row>,
+    content: RecordContent,
     preconditions: readonly Precondition[],
     done: ProposeDone,
   ): void {
-    leadership.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
-    const record = leadership.nextRecord(written);
-    this.#consensus.propose(
-      leadership,
-      record,
-      preconditions,
-      this.#w,
-      this.#deadline,
-      (outcome, code, progress) => {
-        if (outcome === 'committed') {
-          done(undefined, progress);
-          return;
-        }
-        if (outcome === 'flushed' || outcome === 'precondition-failed') {
-          leadership.withdraw(record);
-          if (outcome === 'flushed' && written.size > 0) this.#supersede(leadership, record, written, done);
-          else done('retry');
-          return;
-        }
-        this.#consensus.stepDown(leadership);
-        if (outcome === 'unsent') done('retry');
-        else if (outcome === 'refused') done(this.#refusalError(code));
-        else if (written.size === 0) done('retry');
-        else done(this.#unknownOutcomeError(undefined));
-      },
-    );
+    const record = leadership.nextRecord(content);
+    const hasWrites = content.rows.size > 0;
+    const ended: AcceptDone = (outcome, code, progress) => {
+      if (outcome === 'committed') {
+        done(undefined, progress);
+        return;
+      }
+      if (outcome === 'flushed' || outcome === 'precondition-failed') {
+        leadership.withdraw(record);
+        if (outcome === 'flushed' && hasWrites) this.#supersede(leadership, done);
+        else done('retry');
+        return;
+      }
+      this.#consensus.stepDown(leadership);
+      if (outcome === 'refused') done(this.#refusalError(code));
+      else done(outcome === 'unsent' || !hasWrites ? 'retry' : this.#inDoubtError());
+    };
+    this.#consensus.propose(leadership, record, preconditions, this.#w, this.#deadline, ended);
   }
 
   /**
    * Supersedes a withdrawn record by one without new writes. Until then, the next leader could recover and commit
    * the withdrawn record.
    */
-  #supersede(
-    leadership: Leadership,
-    record: ConsensusRecord,
-    written: ReadonlyMap<RowKey, Row>,
-    done: ProposeDone,
-  ): void {
-    this.#propose(leadership, noRows, NO_PRECONDITIONS, (failure) => {
+  #supersede(leadership: Leadership, done: ProposeDone): void {
+    leadership.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
+    this.#propose(leadership, this.#noWrites, NO_PRECONDITIONS, (failure) => {
       if (failure === undefined) done('retry');
-      else if (failure !== 'retry') done(this.#unknownOutcomeError(failure));
-      else if (this.#consensus.isLeader(leadership)) this.#supersede(leadership, record, written, done);
-      else done(this.#unknownOutcomeError(undefined));
+      else if (failure === 'retry' && this.#consensus.isLeader(leadership)) this.#supersede(leadership, done);
+      else done(this.#inDoubtError());
     });
+  }
+
+  #inDoubtError(): CodedError {
+    const context = this.#context;
+    const isOver = context.inFlight.closed || context.now() >= this.#deadline;
+    return isOver ? deadlineError(context, 'update', 'unknown') : new ReturnedRequest('unknown');
   }
 
   /** @param code why an acceptor refused the record; undefined if too few are reachable */
@@ -422,9 +498,16 @@ export class LeaderPath implements CommitPath {
       'fail',
     );
   }
+}
 
-  #unknownOutcomeError(error: CodedError | undefined): CodedError {
-    const message = error?.message ?? 'the leader of the slot changed during the write';
-    return new CodedError(error?.code ?? 'quorum-unreachable', 'unknown', message);
-  }
+/** Returns an error if this node should not try to lead the slot, so that the origin tries the next replica. */
+export function leaderRefusal(context: NodeContext, slot: number, policy: Policy): CodedError | undefined {
+  const plan = context.plans.of(slot);
+  if (isLeaderQuorumLive(plan, policy) && mayVote(context, slot)) return undefined;
+  const [live, needed] = [reachableNodes(plan, false), leaderQuorumOf(plan, policy)];
+  if (live < needed) return quorumError(context, 'write', live, needed, 'fail');
+  if (mayVote(context, slot)) return quorumError(context, 'write', plan.otherLiveCount, needed, 'fail');
+  const message =
+    'this replica is not ready: it is starting, or rebuilding after data loss; nothing was written';
+  return new CodedError('unavailable', 'fail', message);
 }

@@ -1,51 +1,29 @@
 /**
- * The commit path for keys that are not linearizable (`commit-path.ts`): each key is read and written with
- * its own quorum. See "Update batches" in docs/internals/requests.md.
+ * The commit path without consensus (`commit-path.ts`): each key is read and written with its own quorum. It
+ * serves W below a majority, siblings, a single member, and keys whose replicas have no majority. See "Update
+ * batches" in docs/internals/requests.md.
  */
 
 import { CodedError } from '../../../base/errors.ts';
 import { contextOf } from '../../../causality/version-set.ts';
-import { type Plan, reachableNodes, reachableOthers } from '../../../coordinator/plan.ts';
+import type { Plan } from '../../../coordinator/plan.ts';
 import { type Policy, quorumOf } from '../../../coordinator/policy.ts';
-import type { NodeId } from '../../../ports/transport.ts';
 import type { Collection } from '../../../rows/collection.ts';
-import {
-  BODY_TOMBSTONE,
-  encodeRow,
-  type Row,
-  rowTimestamp,
-  TIMESTAMP_NONE,
-  type Timestamp,
-} from '../../../rows/row.ts';
+import { BODY_TOMBSTONE, rowTimestamp } from '../../../rows/row.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import type { ChangedRows } from '../../shared/sibling-composer.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
-import { type CommitDone, type CommitPath, combineOutcomes, finishAll } from './commit-path.ts';
-import { ConditionalWrite, type ConditionalWriteDone } from './conditional-write.ts';
+import { type CommitDone, type CommitPath, combineOutcomes, type Executed } from './commit-path.ts';
 import { LocalRead } from './local-read.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
-/** A new row that the batch computed for a key. */
-interface NewRow {
-  readonly row: Row;
-  /** Set for a collection. See `WriteRequest.over`. */
-  readonly over: Timestamp | undefined;
-}
-
-/**
- * With R=2, the batch runs on the local rows, and a conditional write validates and replicates the result in
- * one round trip (`conditional-write.ts`). With a larger or strict quorum, or after a conflict, the batch
- * starts with a quorum read.
- */
 export class QuorumPath implements CommitPath {
   readonly #context: NodeContext;
   readonly #slot: number;
   readonly #deadline: number;
-  /** Keys that were read only locally and may be stale. */
-  #unvalidated: KeyState[] = [];
-  #readsQuorumFirst = false;
+  readonly outcome = undefined;
 
   constructor(context: NodeContext, slot: number, deadline: number) {
     this.#context = context;
@@ -62,8 +40,19 @@ export class QuorumPath implements CommitPath {
   }
 
   begin(done: (error: CodedError | undefined) => void): void {
-    this.#unvalidated = [];
     done(undefined);
+  }
+
+  admits(): boolean {
+    return true;
+  }
+
+  replyOf(): undefined {
+    return undefined;
+  }
+
+  readPolicyOf(policy: Policy): Policy {
+    return policy;
   }
 
   allowsBlindWrite(): boolean {
@@ -71,28 +60,18 @@ export class QuorumPath implements CommitPath {
   }
 
   read(state: KeyState, done: (error: CodedError | undefined) => void): void {
-    const context = this.#context;
-    const { rowKey, policy } = state;
-    const plan = this.#plan;
-    const mayReadLocally = this.#mayReadLocally(policy, plan);
-    if (mayReadLocally && this.#tryReadLocal(state)) {
-      if (quorumOf(policy.r, plan.replicas.length) > 1) this.#unvalidated.push(state);
-      done(undefined);
-      return;
+    if (!this.#mayReadLocally(state)) this.readQuorum(state, done);
+    else if (this.#tryReadLocal(state)) done(undefined);
+    else {
+      new LocalRead(this.#context, this.#deadline, (error, row, timestamp) => {
+        if (error !== undefined && error.code !== 'deadline-exceeded') this.readQuorum(state, done);
+        else {
+          state.row = row;
+          state.timestamp = timestamp;
+          done(error);
+        }
+      }).start(state.rowKey);
     }
-    if (!mayReadLocally) {
-      this.readQuorum(state, done);
-      return;
-    }
-    new LocalRead(context, this.#deadline, (error, row, timestamp) => {
-      if (error !== undefined && error.code !== 'deadline-exceeded') this.readQuorum(state, done);
-      else {
-        if (quorumOf(policy.r, plan.replicas.length) > 1) this.#unvalidated.push(state);
-        state.row = row;
-        state.timestamp = timestamp;
-        done(error);
-      }
-    }).start(rowKey);
   }
 
   readQuorum(state: KeyState, done: (error: CodedError | undefined) => void): void {
@@ -122,144 +101,20 @@ export class QuorumPath implements CommitPath {
     }
   }
 
-  /** Returns true if the local row is a read quorum by itself, or together with one other replica. */
-  #mayReadLocally({ r, strict }: Policy, plan: Plan): boolean {
-    const context = this.#context;
-    const needed = quorumOf(r, plan.replicas.length);
-    if (strict || needed > 2 || !plan.selfIsReplica) return false;
-    if (!context.readiness.servesAllReads && !context.readiness.mayServeRead(this.#slot, false)) return false;
-    return needed === 1 || (!this.#readsQuorumFirst && plan.remotesLive.length > 0);
+  /** Returns true if the local row is a read quorum by itself. */
+  #mayReadLocally({ rowKey, policy }: KeyState): boolean {
+    const { readiness, records } = this.#context;
+    const { replicas, selfIsReplica } = this.#plan;
+    if (policy.strict || quorumOf(policy.r, replicas.length) > 1 || !selfIsReplica) return false;
+    return readiness.mayServeRead(this.#slot, false) && !records.hasUnappliedWrite(rowKey);
   }
 
-  validateReads(_forceRecord: boolean, done: (failure: CodedError | 'retry' | undefined) => void): void {
-    if (this.#unvalidated.length === 0) done(undefined);
-    else {
-      this.#writeConditionally(this.#unvalidated, undefined, (outcome) => {
-        if (outcome instanceof CodedError || outcome === 'retry') done(outcome);
-        else done(undefined);
-      });
-    }
+  validateReads(_forceRecord: boolean, done: (failure: undefined) => void): void {
+    done(undefined);
   }
 
-  commit(states: readonly KeyState[], done: CommitDone): void {
-    if (this.#unvalidated.length === 0) {
-      this.#writeKeys(states, undefined, undefined, done);
-      return;
-    }
-    const failed = (error: CodedError): void => {
-      // Validation failed, so commands that only read these keys fail too (invariant 4).
-      const readFailure = { error: new CodedError(error.code, 'fail', error.message), progress: undefined };
-      for (const state of this.#unvalidated) state.outcome = readFailure;
-      finishAll(states, { error, progress: undefined }, done);
-    };
-    let newRows: readonly NewRow[] | undefined;
-    try {
-      if (this.#maySendRows(states)) newRows = states.map((state) => this.#buildRow(state));
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      failed(new CodedError(error.code, 'fail', error.message));
-      return;
-    }
-    this.#writeConditionally(states, newRows, (outcome) => {
-      if (outcome === 'retry') done('retry');
-      else if (outcome instanceof CodedError) {
-        if (newRows !== undefined && states.some(isCollectionWrite))
-          this.#context.siblings.retireConditionalActor();
-        failed(outcome);
-      } else this.#writeKeys(states, newRows, outcome.by, done);
-    });
-  }
-
-  /**
-   * Returns true if the conditional write may carry the rows, so that another replica stores them first. It
-   * may not if:
-   *
-   * - the key has siblings, which must be durable at their writer first;
-   * - the key is a large collection, whose cached copy could not be rolled back after a conflict;
-   * - no write quorum is reachable, in which case nothing may be stored;
-   * - acknowledgements wait for fsync, since two sequential fsyncs take longer than another round trip.
-   */
-  #maySendRows(states: readonly KeyState[]): boolean {
-    const context = this.#context;
-    if (context.replica.waitsForDisk) return false;
-    const plan = this.#plan;
-    return states.every((state) => {
-      const { w } = state.policy;
-      const { collection } = state.written!;
-      if (reachableNodes(plan, true) < quorumOf(w, plan.replicas.length)) return false;
-      if (reachableOthers(plan, true) < quorumOf(w, plan.otherLength)) return false;
-      if (collection === undefined) return state.seen === undefined;
-      const { versions } = state;
-      return (
-        plan.selfIsReplica &&
-        collection.staysSmall(versions) &&
-        context.siblings.mayWriteConditionally(context, versions.vector)
-      );
-    });
-  }
-
-  /** @throws CodedError */
-  #buildRow(state: KeyState): NewRow {
-    const { rowKey } = state;
-    const { body, collection } = state.written!;
-    if (collection === undefined) {
-      const timestamp = nextTimestamp(this.#context, 'rejects writes', 'written');
-      return { row: encodeRow(rowKey, body!, timestamp), over: undefined };
-    }
-    // It may have been a large collection before this change.
-    this.#context.collections.evict(rowKey);
-    const { rows, bases } = this.#rowsOfChange(state, collection, true);
-    return { row: rows.get(rowKey)!, over: bases.get(rowKey) };
-  }
-
-  /** @throws CodedError */
-  #rowsOfChange(
-    { rowKey, row, versions }: KeyState,
-    collection: Collection,
-    isConditional: boolean,
-  ): ChangedRows {
-    const context = this.#context;
-    const timestamp = nextTimestamp(context, 'rejects writes', 'written');
-    const change = { collection, row, seen: versions, prune: vectorPruner(context), isConditional };
-    return context.siblings.composeChange(context, rowKey, change, timestamp, this.#plan.replicas);
-  }
-
-  /**
-   * Sends the conditional write, with a precondition for every key that is written or unvalidated.
-   * @param newRows the rows to store, if they are sent along
-   */
-  #writeConditionally(
-    states: readonly KeyState[],
-    newRows: readonly NewRow[] | undefined,
-    done: ConditionalWriteDone,
-  ): void {
-    const keys = states.map(({ rowKey, timestamp = TIMESTAMP_NONE }, at) => ({
-      rowKey,
-      base: timestamp,
-      row: newRows?.[at]?.row,
-    }));
-    const included = states.length > 1 ? new Set(states) : undefined;
-    for (const state of this.#unvalidated) {
-      if (included?.has(state) ?? state === states[0]) continue;
-      keys.push({ rowKey: state.rowKey, base: state.timestamp ?? TIMESTAMP_NONE, row: undefined });
-    }
-    const plan = this.#plan;
-    new ConditionalWrite(this.#context, plan, keys, this.#deadline, (outcome) => {
-      this.#readsQuorumFirst ||= outcome === 'retry';
-      done(outcome);
-    }).start();
-  }
-
-  /**
-   * Writes each key with its own quorum, in one frame per peer.
-   * @param by the replica that has already stored `newRows`
-   */
-  #writeKeys(
-    states: readonly KeyState[],
-    newRows: readonly NewRow[] | undefined,
-    by: NodeId | undefined,
-    done: CommitDone,
-  ): void {
+  /** Writes each key with its own quorum, in one frame per peer. */
+  commit(states: readonly KeyState[], _executed: readonly Executed[], done: CommitDone): void {
     const context = this.#context;
     let left = states.length;
     const onKeyDone: KeyDone = (state, outcome) => {
@@ -274,9 +129,7 @@ export class QuorumPath implements CommitPath {
       const state = states[at]!;
       const { body = BODY_TOMBSTONE, collection } = state.written!;
       const staysWithPrevious = at > 0;
-      if (newRows !== undefined) this.#writeAccepted(state, newRows[at]!, by!, staysWithPrevious, onKeyDone);
-      else if (collection !== undefined)
-        this.#writeCollection(state, collection, staysWithPrevious, onKeyDone);
+      if (collection !== undefined) this.#writeCollection(state, collection, staysWithPrevious, onKeyDone);
       else {
         const { rowKey, policy, seen } = state;
         const [plan, deadline] = [this.#plan, this.#deadline];
@@ -289,38 +142,15 @@ export class QuorumPath implements CommitPath {
     }
   }
 
-  /** Writes a row that one replica has accepted to this node and the remaining replicas. */
-  #writeAccepted(
-    state: KeyState,
-    { row, over }: NewRow,
-    by: NodeId,
-    staysWithPrevious: boolean,
-    onKeyDone: KeyDone,
-  ): void {
-    const context = this.#context;
-    const { rowKey, policy } = state;
-    const missed = isCollectionWrite(state)
-      ? (): void => context.siblings.retireConditionalActor()
-      : undefined;
-    const accepted = { row, by, missed };
-    const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
-    new QuorumWrite(
-      context,
-      { rowKey, body, plan, policy, deadline, seen: undefined, over, accepted, staysWithPrevious },
-      (error, progress) => {
-        if (error !== undefined) missed?.();
-        onKeyDone(state, { error, progress });
-      },
-    ).start(true);
-  }
-
   /** Writes the changed rows of a collection individually, each to this node first. */
   #writeCollection(state: KeyState, collection: Collection, followsKey: boolean, onKeyDone: KeyDone): void {
     const context = this.#context;
     const { rowKey, policy } = state;
     let changed: ChangedRows;
     try {
-      changed = this.#rowsOfChange(state, collection, false);
+      const timestamp = nextTimestamp(context, 'rejects writes', 'written');
+      const change = { collection, row: state.row, seen: state.versions, prune: vectorPruner(context) };
+      changed = context.siblings.composeChange(context, rowKey, change, timestamp, this.#plan.replicas);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       context.collections.evict(rowKey);

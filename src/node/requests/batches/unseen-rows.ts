@@ -109,7 +109,7 @@ export class AllReplicasRead extends InFlightRequest {
       const writer = links.writerTo(peer);
       if (writer === undefined) continue;
       this.#waiting.add(peer);
-      writeRead(writer, this.id, this.deadline - now(), false, rowKey, timestamp, false, false, true);
+      writeRead(writer, this.id, this.deadline - now(), false, rowKey, timestamp, false, true, true);
     }
     if (this.#waiting.size === 0) this.expire();
   }

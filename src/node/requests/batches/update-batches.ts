@@ -9,27 +9,35 @@
  *
  * A slot runs one batch at a time per commit path, which gives invariant 4 of docs/internals/consensus.md.
  *
- * On linearizable keys, transactions are atomic under any fault (`leader-path.ts`). On other keys they are
- * atomic only while all nodes agree on the coordinator. During a network partition or failover, two nodes may
- * update a key concurrently and the later timestamp wins, so an increment can be lost
- * (docs/concepts/guarantees.md).
+ * With a leader, transactions are atomic under any fault (`leader-path.ts`). Without one they are atomic only
+ * while all nodes agree on the coordinator. During a network partition or failover, two nodes may update a key
+ * concurrently and the later timestamp wins, so an increment can be lost (docs/concepts/guarantees.md).
  */
 
-import type { ByteString } from '../../../base/bytes.ts';
+import { ByteReader, type ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { youngCopy } from '../../../base/young-map.ts';
 import type { Policy } from '../../../coordinator/policy.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { type RowKey, rowKeyOf } from '../../../rows/key.ts';
+import type { Attempt } from '../../../wire/request-messages.ts';
 import { KeyNotLoaded, type UpdateDone, type UpdateReply, type WriteProgress } from '../../api/api.ts';
+import { nameOf, RECEIPT_REPLY_BYTES_MAX } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { deadlineError } from '../../shared/context.ts';
 import { InternalRedirect } from '../../shared/internal-redirect.ts';
-import { type CommitPath, combineOutcomes, openParts } from './commit-path.ts';
+import { ReturnedRequest } from '../../shared/returned-request.ts';
+import { readReply } from '../forward-codec.ts';
+import {
+  type CommitPath,
+  combineOutcomes,
+  type Executed as ExecutedAttempt,
+  openParts,
+} from './commit-path.ts';
 import { DeferredDeletes } from './deferred-deletes.ts';
-import { LeaderPath } from './leader-path.ts';
+import { LeaderPath, leaderRefusal } from './leader-path.ts';
 import { QuorumPath } from './quorum-path.ts';
 import { KeyState, type KeyWriteResult, TransactionView } from './transaction-view.ts';
 import { AllReplicasRead, needsAllReplicas, needsDeferral, needsTombstone } from './unseen-rows.ts';
@@ -47,14 +55,17 @@ export interface QueuedTransaction {
   run(view: TransactionView): UpdateReply;
   readonly deadline: number;
   readonly done: UpdateDone;
-  /** `isReadOnly`: it writes nothing. `isBlind`: it does not read the keys that it writes. */
-  readonly isReadOnly?: boolean;
+  /** Set if its origin may retry it. */
+  readonly attempt: Attempt | undefined;
+  /** It writes nothing, and must not see or depend on the batch's uncommitted writes. */
+  readonly goesFirst?: boolean;
+  /** It does not read the keys that it writes. */
   readonly isBlind?: boolean;
 }
 
 interface SlotQueue {
   readonly slot: number;
-  /** True for the queue of the slot's linearizable keys. Its other keys have a separate queue. */
+  /** True for the queue of the slot's leader. Transactions without a leader have a separate queue. */
   readonly usesConsensus: boolean;
   waiting: QueuedTransaction[];
   /** True if a batch is running or scheduled. */
@@ -78,6 +89,7 @@ export class UpdateBatches {
   #queues: Map<number, SlotQueue> = new Map();
   /** Queues whose next batch starts at the end of this event-loop iteration. */
   #ready: SlotQueue[] = [];
+  readonly #holds: Uint32Array = new Uint32Array(SLOT_COUNT);
   /** The number of unanswered transactions, including those in running batches. */
   waiting = 0;
   readonly deferred: DeferredDeletes;
@@ -90,7 +102,17 @@ export class UpdateBatches {
     this.deferred = new DeferredDeletes(context);
   }
 
-  enqueue(slot: number, usesConsensus: boolean, transaction: QueuedTransaction): void {
+  /** @param policy that of the transaction's first key */
+  enqueue(slot: number, usesConsensus: boolean, policy: Policy, transaction: QueuedTransaction): void {
+    const context = this.#context;
+    const isFirst = context.plans.of(slot).primary === context.self;
+    const refusal =
+      (isFirst ? context.collections.redirectFor(slot) : undefined) ??
+      (usesConsensus ? leaderRefusal(context, slot, policy) : undefined);
+    if (refusal !== undefined) {
+      transaction.done(refusal, null, undefined);
+      return;
+    }
     const queueKey = usesConsensus ? slot + SLOT_COUNT : slot;
     let queue = this.#queues.get(queueKey);
     if (queue === undefined) {
@@ -104,16 +126,26 @@ export class UpdateBatches {
       return;
     }
     this.waiting++;
-    // Read-only transactions go first, so that they do not see or depend on the batch's uncommitted writes.
     if (queue.waiting.length === 0) queue.waiting = [transaction];
-    else if (transaction.isReadOnly) queue.waiting.unshift(transaction);
+    else if (transaction.goesFirst) queue.waiting.unshift(transaction);
     else queue.waiting.push(transaction);
-    if (!queue.isBusy) this.#schedule(queue);
+    if (!queue.isBusy && this.#holds[slot] === 0) this.#schedule(queue);
   }
 
-  /** Returns true if updates of the slot's keys that are not linearizable are queued or running. */
+  /** Returns true if updates of the slot are queued or running. */
   isBusy(slot: number): boolean {
-    return this.#queues.has(slot);
+    return this.#queues.has(slot) || this.#queues.has(slot + SLOT_COUNT);
+  }
+
+  /** Delays the slot's batches until `release` has been called as often. */
+  hold(slot: number): void {
+    this.#holds[slot]!++;
+  }
+
+  release(slot: number): void {
+    if (--this.#holds[slot]! > 0) return;
+    for (const queue of [this.#queues.get(slot), this.#queues.get(slot + SLOT_COUNT)])
+      if (queue?.isBusy === false) this.#schedule(queue);
   }
 
   #schedule(queue: SlotQueue): void {
@@ -182,7 +214,8 @@ export class UpdateBatches {
   }
 
   /**
-   * Dequeues the longest prefix that can share a batch: its transactions must agree on each key's quorums.
+   * Dequeues the longest prefix that can share a batch: its transactions must agree on each key's quorums,
+   * and a retry must find the receipt of its earlier attempt.
    */
   #dequeue(queue: SlotQueue): QueuedTransaction[] {
     const { waiting } = queue;
@@ -200,12 +233,17 @@ export class UpdateBatches {
         if (known === undefined) policies.set(key, policy);
         return known === undefined || isSameQuorum(known, policy);
       });
+    const requests = waiting.some(({ attempt }) => attempt?.isInDoubt) ? new Set<string>() : undefined;
+    const isRepeated = ({ attempt }: QueuedTransaction): boolean => {
+      if (requests === undefined || attempt === undefined || attempt.number === 0) return false;
+      return requests.size === requests.add(nameOf(attempt)).size;
+    };
     const overdue: QueuedTransaction[] = [];
     let at = 0;
     for (; at < waiting.length; at++) {
       const transaction = waiting[at]!;
       if (transaction.deadline <= now) overdue.push(transaction);
-      else if (isCompatible(transaction)) dequeued.push(transaction);
+      else if (isCompatible(transaction) && !isRepeated(transaction)) dequeued.push(transaction);
       else break;
     }
     queue.waiting = at === waiting.length ? [] : waiting.slice(at);
@@ -233,10 +271,8 @@ type UpdateAnswer = (
 ) => void;
 
 /** A transaction that has run, and waits for the keys it touched to be committed. */
-interface Executed {
+interface Executed extends ExecutedAttempt {
   readonly transaction: QueuedTransaction;
-  readonly reply: UpdateReply;
-  readonly view: TransactionView;
 }
 
 /** One batch: reads the keys, runs the transactions in order, commits through a `CommitPath`, and replies. */
@@ -284,11 +320,17 @@ class UpdateBatch {
   start(): void {
     this.#path.begin((error) => {
       this.#flushes = this.#context.replica.flushes.ofSlot(this.#slot);
-      if (error === undefined) this.#readDeclaredKeys();
-      else {
-        for (const transaction of this.#transactions) this.#answerOne(transaction, error, null);
-        this.#ended([]);
+      const all = this.#transactions;
+      const isAdmitted = ({ attempt }: QueuedTransaction): boolean =>
+        error === undefined && (attempt === undefined || this.#path.admits(attempt));
+      if (!all.every(isAdmitted)) {
+        const refused = all.filter((transaction) => !isAdmitted(transaction));
+        this.#transactions = all.filter(isAdmitted);
+        const refusal = error ?? new ReturnedRequest('fail');
+        for (const transaction of refused) this.#answerOne(transaction, refusal, null);
       }
+      if (this.#transactions.length > 0) this.#readDeclaredKeys();
+      else this.#ended([]);
     });
   }
 
@@ -427,12 +469,18 @@ class UpdateBatch {
     for (; at < this.#transactions.length && bytesWritten <= batchBytesMax; at++) {
       if (at > 0 && context.now() >= cutoffAt) break;
       const transaction = this.#transactions[at]!;
+      const { attempt } = transaction;
       const view = new TransactionView(context, keys, transaction.policyOf);
       try {
+        const kept = attempt?.isInDoubt ? this.#path.replyOf(attempt) : undefined;
+        if (kept !== undefined) {
+          executed.push({ transaction, attempt, reply: decodeKeptReply(kept), view: undefined });
+          continue;
+        }
         const reply = transaction.run(view);
         view.commit();
-        bytesWritten += view.bytesWritten;
-        executed.push({ transaction, reply, view });
+        bytesWritten += view.bytesWritten + (view.hasWritten ? bytesOfReply(reply) : 0);
+        executed.push({ transaction, attempt, reply, view });
       } catch (error) {
         view.rollBack();
         if (error instanceof KeyNotLoaded) allKeysLoaded = false;
@@ -493,7 +541,8 @@ class UpdateBatch {
       if (needsTombstone(this.#context, state)) state.writeTombstone();
       if (state.written !== undefined) written.push(state);
     }
-    if (written.length === 0) {
+    // A receipt may be in a record that was never committed, so its reply waits for this batch's record.
+    if (written.length === 0 && executed.every(({ view }) => view !== undefined)) {
       const forceRecord = this.#transactions.some(({ keys }) => keys.length === 0);
       this.#path.validateReads(forceRecord, (failure) => {
         if (failure === 'retry') this.#restart();
@@ -507,7 +556,7 @@ class UpdateBatch {
       return;
     }
     this.#isWriting = true;
-    this.#path.commit(written, (again) => {
+    this.#path.commit(written, executed, (again) => {
       if (again !== undefined) this.#restart();
       else this.#reply(executed, failed);
     });
@@ -516,17 +565,45 @@ class UpdateBatch {
   #reply(executed: readonly Executed[], failed: readonly Failed[]): void {
     for (const { transaction, error } of failed) this.#answerOne(transaction, error, null);
     for (const { transaction, reply, view } of executed) {
-      const { touched, hasWritten } = view;
-      const outcomes: KeyWriteResult[] = [];
-      for (const { outcome } of touched) if (outcome !== undefined) outcomes.push(outcome);
-      const { error, progress } = combineOutcomes(outcomes, hasWritten);
-      // A transaction that read an earlier write of this batch shares that write's outcome.
+      const hasWritten = view?.hasWritten ?? true;
+      const { error, progress } = this.#outcomeOf(view, hasWritten);
       if (error !== undefined) this.#answerOne(transaction, error, null);
       else
-        this.#answerOne(transaction, undefined, reply, hasWritten ? progress : undefined, view.deletedUnseen);
+        this.#answerOne(
+          transaction,
+          undefined,
+          reply,
+          hasWritten ? progress : undefined,
+          view?.deletedUnseen,
+        );
     }
     this.#ended(this.#withoutExpired(this.#unserved));
   }
+
+  #outcomeOf(view: TransactionView | undefined, hasWritten: boolean): KeyWriteResult {
+    const shared = this.#path.outcome;
+    if (shared !== undefined) {
+      const isInDoubt = shared.error?.outcome === 'unknown';
+      return isInDoubt && !hasWritten ? { error: new ReturnedRequest('fail'), progress: undefined } : shared;
+    }
+    // A transaction that read an earlier write of this batch shares that write's outcome.
+    const outcomes: KeyWriteResult[] = [];
+    for (const { outcome } of view?.touched ?? []) if (outcome !== undefined) outcomes.push(outcome);
+    return combineOutcomes(outcomes, hasWritten);
+  }
+}
+
+/** Estimates the size of a reply, which a receipt adds to the record. */
+function bytesOfReply(reply: UpdateReply): number {
+  if (typeof reply === 'string' || reply instanceof Uint8Array) return reply.length;
+  return Array.isArray(reply) ? reply.reduce((bytes: number, item) => bytes + bytesOfReply(item), 0) : 0;
+}
+
+/** @throws CodedError if the receipt has no reply */
+function decodeKeptReply(kept: Uint8Array): UpdateReply {
+  if (kept.length > 0) return readReply(new ByteReader(kept));
+  const message = `the leader of the slot changed during the write, and its reply was not kept: it exceeds ${RECEIPT_REPLY_BYTES_MAX} bytes, or a flush came between`;
+  throw new CodedError('deadline-exceeded', 'unknown', message);
 }
 
 /** A transaction that threw, and wrote nothing. */

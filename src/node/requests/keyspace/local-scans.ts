@@ -119,7 +119,10 @@ export class LocalScans {
   /**
    * @param clockConfirmed returns true if most peers currently agree with this node's wall clock
    * @param rowDamaged called for every row that fails its checksum
-   */
+   */ /** See `UnappliedRecords.afterSlots`. */
+  afterApplied: (includes: (slot: number) => boolean, proceed: () => void) => void = (_, proceed) =>
+    proceed();
+
   constructor(
     storage: Storage,
     replica: Replica,
@@ -180,6 +183,11 @@ export class LocalScans {
    * once, unless the result is no longer wanted.
    */
   scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
+    const includes = (slot: number): boolean => slot >= Math.floor(cursor / hashSpan) && slot < slotEnd;
+    this.afterApplied(includes, () => this.#scan(cursor, slotEnd, count, wanted, done));
+  }
+
+  #scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
     const refusal = this.#admitScan();
     if (refusal !== undefined) {
       done(refusal, cursor, []);
@@ -315,6 +323,17 @@ export class LocalScans {
    * expired keys until they are swept.
    */
   count(
+    ranges: readonly number[],
+    wanted: IsWanted,
+    done: (error: CodedError | undefined, count: number) => void,
+  ): void {
+    this.afterApplied(
+      () => true,
+      () => this.#count(ranges, wanted, done),
+    );
+  }
+
+  #count(
     ranges: readonly number[],
     wanted: IsWanted,
     done: (error: CodedError | undefined, count: number) => void,

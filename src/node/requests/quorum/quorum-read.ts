@@ -161,10 +161,17 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     if (!this.#prepare()) return;
     context.inFlight.add(this);
     context.hedgeBudget.earn();
-    if (this.#localWaiting) context.replica.read(this.#rowKey, this);
+    if (this.#localWaiting) this.#readLocal(this);
     if (this.#finished) return;
     // The peers can be asked while the local row is still becoming durable.
     this.#askEnough();
+  }
+
+  #readLocal(reader: ReadWaiter): void {
+    const { records, unapplied, replica } = this.#context;
+    const rowKey = this.#rowKey;
+    if (this.#asLeader || !records.hasUnappliedWrite(rowKey)) replica.read(rowKey, reader);
+    else unapplied.afterKey(rowKey, () => replica.read(rowKey, reader));
   }
 
   /** Determines which nodes may answer. If there are too few, fails the read and returns false. */
@@ -222,7 +229,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     this.#localReader = reader;
     if (!this.#prepare()) return;
     context.inFlight.renumber(this);
-    if (this.#localWaiting) context.replica.read(this.#rowKey, reader);
+    if (this.#localWaiting) this.#readLocal(reader);
     if (!this.#finished) this.#askEnough();
   }
 

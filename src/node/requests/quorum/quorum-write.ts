@@ -8,8 +8,8 @@
  * (ABD).
  *
  * In a sloppy quorum (Dynamo, DeCandia et al. 2007), the next live node on the ring substitutes for an
- * unreachable replica. It stores the row as a hint, and its acknowledgement counts. Finally, a coordinator
- * that is a replica records hints for replicas that missed the row.
+ * unreachable replica. It stores the row as a hint, and its acknowledgement counts. Finally, the coordinator
+ * records hints for replicas that missed the row.
  *
  * During rebalancing, W replicas of both the old and the new set must store the row. An acknowledgement stays
  * true in any epoch, so on a new epoch the write keeps its acknowledgements and recounts them under the new
@@ -17,7 +17,7 @@
  *
  * Under `siblings`, the row combines the write with the local row. A replica makes it durable locally before
  * sending it, because no node may see a write that its own actor could lose. A row that another replica has
- * already accepted (`src/node/requests/batches/conditional-write.ts`) goes to this node and the rest in
+ * already accepted (`src/node/requests/inserts/conditional-write.ts`) goes to this node and the rest in
  * parallel.
  */
 
@@ -89,7 +89,7 @@ export interface WriteRequest {
   readonly over?: Timestamp | undefined;
   /**
    * Like `row`, for a row that another replica has already accepted
-   * (`src/node/requests/batches/conditional-write.ts`).
+   * (`src/node/requests/inserts/conditional-write.ts`).
    */
   readonly accepted?: AcceptedRow | undefined;
   /** Make the row durable locally before sending it, as with `seen`, so that it travels with such rows of its batch. */
@@ -104,8 +104,6 @@ export interface WriteRequest {
 export interface AcceptedRow {
   readonly row: Row;
   readonly by: NodeId;
-  /** Called if the local replica fails to store the row. */
-  readonly missed?: (() => void) | undefined;
 }
 
 export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteProgress {
@@ -177,13 +175,18 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     const { plan } = this.#tracker;
     if (this.#failIfUnreachable(reachableNodes(plan, this.#sloppy), reachableOthers(plan, this.#sloppy)))
       return;
-    const needsTimestampRead = !hasRead && hasStrictQuorumOverlap(this.#policy, context.n);
+    const isStrict = hasStrictQuorumOverlap(this.#policy, context.n);
+    // A node that is no replica has not seen the key's timestamps, so it asks one replica.
+    const isOutside =
+      !plan.selfIsTarget && plan.remotesLive.length >= this.#tracker.needed && this.#seen === undefined;
+    const needsTimestampRead = !hasRead && (isStrict || isOutside);
     if (!needsTimestampRead) {
       if (!hasRead || this.#checkReachable()) this.#send();
       return;
     }
     const onTimestampRead: QuorumReadDone = (error, _row, timestamp) => {
-      if (error !== undefined) {
+      // Replicas that may not answer reads yet still accept writes.
+      if (error !== undefined && (isStrict || error.code !== 'quorum-unreachable')) {
         this.#answer(new CodedError(error.code, 'fail', error.message));
       } else if (isTooFarAhead(context, timestamp)) {
         const message = 'the newest row of this key has a timestamp too far ahead; nothing was written';
@@ -197,7 +200,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     const request = {
       rowKey: this.#rowKey,
       plan,
-      policy: this.#policy,
+      policy: isStrict ? this.#policy : { r: 1, w: 1, strict: false },
       deadline: this.deadline,
       timestampOnly: true,
     };
@@ -363,17 +366,19 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   }
 
   /**
-   * Leaves the in-flight table. A replica that holds the row records hints for the replicas that missed it.
+   * Leaves the in-flight table. Records hints for the replicas that missed the row.
    * If the local copy is not durable yet, this runs again when it is.
    */
   #end(): void {
     this.#context.inFlight.remove(this);
     const { missed, plan } = this.#tracker;
-    if (missed === undefined || !this.#localHolds || !plan.selfIsReplica) return;
+    const isOutside = !plan.selfIsTarget && !this.#tracker.hasNoAcknowledgements;
+    if (missed === undefined || !(isOutside || (this.#localHolds && plan.selfIsReplica))) return;
     this.#tracker.missed = undefined;
-    const { topology } = this.#context;
+    const { topology, self } = this.#context;
     for (const target of missed) {
-      if (topology.has(target)) hintMissedRow(this.#context, target, this.#rowKey, this.#row!);
+      if (target !== self && topology.has(target))
+        hintMissedRow(this.#context, target, this.#rowKey, this.#row!, !isOutside);
     }
   }
 
@@ -395,7 +400,6 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
 
   /** Called when the local copy is durable or has failed. */
   stored(error: CodedError | undefined): void {
-    if (error !== undefined) this.#accepted?.missed?.();
     if (this.#localWaiter === undefined) this.#onStoredLocally(error);
   }
 

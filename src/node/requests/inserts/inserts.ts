@@ -2,23 +2,23 @@
  * The fast path of loading: writes many keys that do not exist yet. An update batch covers one slot, and keys in random
  * order would need one each. Here all keys with the same live replicas share one conditional write.
  *
- * Absence is validated by the same read quorum as in `batches/quorum-path.ts`. Every other case is declined, and left to
- * a transaction.
+ * This node and the replica that takes the write form the read quorum that validates absence, and the slots' update
+ * batches wait meanwhile. Every other case is declined, and left to a transaction.
  */
 
-import { CodedError } from '../../base/errors.ts';
-import { reachableNodes } from '../../coordinator/plan.ts';
-import { type Policy, quorumOf } from '../../coordinator/policy.ts';
-import type { NodeId } from '../../ports/transport.ts';
-import { type RowKey, rowKeyOf, rowKeySlot } from '../../rows/key.ts';
-import { compareRowTimestamp, encodeRow, type Row, type RowBody, type Timestamp } from '../../rows/row.ts';
-import type { InsertDone, NewKey, RequestOptions } from '../api/api.ts';
-import type { NodeContext } from '../shared/context.ts';
-import type { RequestDependencies } from './admission.ts';
-import { ConditionalWrite } from './batches/conditional-write.ts';
-import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
-import { pairError } from './size-limit.ts';
-import { isSiblingsPolicy } from './visible-value.ts';
+import { CodedError } from '../../../base/errors.ts';
+import { reachableNodes } from '../../../coordinator/plan.ts';
+import { type Policy, quorumOf } from '../../../coordinator/policy.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
+import { compareRowTimestamp, encodeRow, type Row, type RowBody, type Timestamp } from '../../../rows/row.ts';
+import type { InsertDone, NewKey, RequestOptions } from '../../api/api.ts';
+import type { NodeContext } from '../../shared/context.ts';
+import type { RequestDependencies } from '../admission.ts';
+import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
+import { pairError } from '../size-limit.ts';
+import { isSiblingsPolicy } from '../visible-value.ts';
+import { ConditionalWrite } from './conditional-write.ts';
 
 /** Bounds the size of a conditional write. For larger values, the cost of a transaction hardly matters. */
 const valueBytesMax = 16 * 1024;
@@ -46,7 +46,8 @@ export class Inserts {
   /** See `NodeApi.insert`. */
   insert(keys: readonly NewKey[], options: RequestOptions, done: InsertDone): void {
     const context = this.#context;
-    const deadline = this.#dependencies.admission.deadline(options);
+    const { admission, batches } = this.#dependencies;
+    const deadline = admission.deadline(options);
     const groups: { readonly remotes: readonly NodeId[]; readonly inserts: Insert[] }[] = [];
     for (const [at, key] of keys.entries()) {
       const insert = this.#prepare(at, key, options);
@@ -65,11 +66,13 @@ export class Inserts {
     }
     for (const { inserts } of groups) {
       const plan = context.plans.of(rowKeySlot(inserts[0]!.rowKey));
+      for (const { rowKey } of inserts) batches.hold(rowKeySlot(rowKey));
       new ConditionalWrite(context, plan, inserts, deadline, (outcome) => {
         for (const insert of inserts) {
           if (outcome === 'retry') done(insert.at, 'declined', undefined);
           else if (outcome instanceof CodedError) done(insert.at, outcome, undefined);
           else this.#write(insert, outcome.by, deadline, done);
+          batches.release(rowKeySlot(insert.rowKey));
         }
       }).start();
     }
@@ -87,6 +90,7 @@ export class Inserts {
     const policy = policies.of(key, options.policy);
     if (!this.#mayInsert(rowKeySlot(rowKey), policy) || replica.hasUnpersistedChange(rowKey))
       return undefined;
+    if (context.records.hasUnappliedWrite(rowKey)) return undefined;
     try {
       if (replica.peek(rowKey) !== undefined) return undefined;
       const base = replica.flushes.of(rowKey);
@@ -101,10 +105,10 @@ export class Inserts {
   /** Returns true if this node coordinates the slot's updates, has none in progress, and could run one in one round trip. */
   #mayInsert(slot: number, policy: Policy): boolean {
     const { plans, readiness, replica, self } = this.#context;
-    const { batches, consensus } = this.#dependencies;
+    const { batches } = this.#dependencies;
     const plan = plans.of(slot);
     const n = plan.replicas.length;
-    if (policy.strict || isSiblingsPolicy(policy) || consensus.usesConsensus(policy, slot)) return false;
+    if (policy.strict || isSiblingsPolicy(policy)) return false;
     if (plan.primary !== self || plan.otherLength > 0 || replica.evicts || batches.isBusy(slot)) return false;
     if (!readiness.servesAllReads && !readiness.mayServeRead(slot, false)) return false;
     const readQuorum = quorumOf(policy.r, n);

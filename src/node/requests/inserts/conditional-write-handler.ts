@@ -1,6 +1,7 @@
 /**
  * The replica's side of a conditional write (`conditional-write.ts`). It compares its rows with the
- * timestamps that the coordinator read, and stores either all of the new rows or none. Also dispatches OVER,
+ * timestamps that the coordinator read, and stores either all of the new rows or none. Members on
+ * protocol 6 also send it for updates. Also dispatches OVER,
  * which is in the same message family.
  */
 
@@ -15,10 +16,9 @@ import {
   type Row,
   rowTimestamp,
   TIMESTAMP_BYTES,
-  TIMESTAMP_NONE,
   type Timestamp,
 } from '../../../rows/row.ts';
-import { isDerivedTimestamp, isSiblingsRow } from '../../../rows/siblings.ts';
+import { isSiblingsRow } from '../../../rows/siblings.ts';
 import {
   CONDITIONAL_WRITE,
   type ConditionalKey,
@@ -31,6 +31,7 @@ import {
   writeReadTimestamp,
   writeRefused,
 } from '../../../wire/messages.ts';
+import { isSubsumed } from '../../consensus/preconditions.ts';
 import type { FamilyHandler } from '../../peers/handler.ts';
 import type { Link } from '../../peers/links.ts';
 import { isTooFarAhead, type NodeContext, observeRow } from '../../shared/context.ts';
@@ -80,10 +81,10 @@ export class ConditionalWriteHandler implements FamilyHandler {
    * undefined if they hold.
    */
   #validate(keys: readonly ConditionalKey[]): Timestamp | ErrorCode | undefined {
-    const { plans, readiness, replica } = this.#context;
+    const { plans, readiness, records, replica } = this.#context;
     for (const { rowKey, base, row } of keys) {
       const slot = rowKeySlot(rowKey);
-      if (!plans.of(slot).selfIsReplica) return 'unavailable';
+      if (!plans.of(slot).selfIsReplica || records.hasUnappliedWrite(rowKey)) return 'unavailable';
       if (!readiness.servesAllReads && !readiness.mayServeRead(slot, false)) return 'unavailable';
       if (row !== undefined && isTooFarAhead(this.#context, rowTimestamp(row))) return 'clock-offset';
       if (row !== undefined && !isRowIntact(rowKey, row)) return 'unavailable';
@@ -92,7 +93,9 @@ export class ConditionalWriteHandler implements FamilyHandler {
         if (replica.holdsTimestamp(rowKey, base)) continue;
         const current = replica.current(rowKey);
         const timestamp = current === undefined ? replica.flushes.of(rowKey) : rowTimestamp(current);
-        if (!isCovered(timestamp, base, row)) return timestamp;
+        // The new row may already have arrived by another route.
+        const isOwn = row !== undefined && compareTimestamps(timestamp, rowTimestamp(row)) === 0;
+        if (!isOwn && !isSubsumed(timestamp, base)) return timestamp;
       } catch (error) {
         if (!(error instanceof CodedError)) throw error;
         return 'unavailable';
@@ -116,19 +119,4 @@ export class ConditionalWriteHandler implements FamilyHandler {
       context.replica.merge(rowKey, row!, waiter, 'request', isSiblingsRow(row!) ? base : undefined);
     }
   }
-}
-
-/**
- * Returns true if a coordinator that read `base` and computed `row` has seen everything stored under `timestamp`.
- */
-function isCovered(timestamp: Timestamp, base: Timestamp, row: Uint8Array | undefined): boolean {
-  const order = compareTimestamps(timestamp, base);
-  if (order === 0) return true;
-  // The new row may already have arrived by another route. With siblings, a greater timestamp does not imply
-  // that it subsumes a lesser one.
-  if (order > 0) return row !== undefined && compareTimestamps(timestamp, rowTimestamp(row)) === 0;
-  return (
-    compareTimestamps(timestamp, TIMESTAMP_NONE) === 0 ||
-    (!isDerivedTimestamp(timestamp) && !isDerivedTimestamp(base))
-  );
 }

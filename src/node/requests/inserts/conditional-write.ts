@@ -1,13 +1,11 @@
 /**
- * The coordinator's side of a conditional write. See "Update batches" in docs/internals/requests.md.
+ * The coordinator's side of a conditional write, which loads new keys (`inserts.ts`).
  *
- * CONDITIONAL_WRITE sends a batch's new rows and the timestamps it read to one other replica, which stores the rows
- * only if it holds nothing newer. One acknowledgement both completes the read quorum and confirms the second
- * copy, so a read-modify-write takes one round trip.
+ * CONDITIONAL_WRITE sends the rows to one other replica, which stores them only if it holds nothing newer than
+ * the coordinator. One acknowledgement both completes the read quorum and confirms the second copy.
  *
- * No other node, the coordinator included, stores the rows before that acknowledgement: rows computed from
- * stale values would win by timestamp (invariant 1). A silent replica may have stored them, so the next
- * replica gets the same rows. Rerunning the batch could apply it twice (invariant 3).
+ * No other node, the coordinator included, stores the rows before that acknowledgement, since they would win by
+ * timestamp. A silent replica may have stored them, so the next replica gets the same rows.
  */
 
 import type { CodedError, ErrorCode } from '../../../base/errors.ts';
@@ -21,7 +19,7 @@ import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 
 /**
  * Receives the replica that acknowledged, or `retry` if nothing was stored because of a conflict or a
- * refusal. The batch must then rerun on a quorum read (invariant 2).
+ * refusal.
  */
 export type ConditionalWriteDone = (outcome: { readonly by: NodeId } | 'retry' | CodedError) => void;
 

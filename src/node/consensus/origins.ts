@@ -1,0 +1,85 @@
+/**
+ * Tracks which requests each origin has answered, so that their receipts can be dropped. Every node is an
+ * origin, and announces its lowest unanswered number to all members. See "Retries" in
+ * docs/internals/consensus.md.
+ */
+
+import type { ByteReader } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { Random } from '../../ports/random.ts';
+import { RECEIPTS_KEPT_MS, RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
+import { FAMILY_REQUESTS, writeFamilyHeader } from '../../wire/messages.ts';
+import { ANSWERED } from '../../wire/request-messages.ts';
+import type { FamilyHandler } from '../peers/handler.ts';
+import type { Link } from '../peers/links.ts';
+import type { NodeContext } from '../shared/context.ts';
+import type { IsAnswered } from './receipts.ts';
+import { RequestNumbers } from './request-numbers.ts';
+
+const announceEveryMs = 100;
+
+interface RemoteOrigin {
+  lowest: number;
+  /** The time of its latest attempt or announcement, in monotonic milliseconds. */
+  heardAt: number;
+}
+
+export class Origins implements FamilyHandler {
+  readonly family: number = FAMILY_REQUESTS;
+  /** This process as an origin. */
+  readonly own: number;
+  readonly numbers: RequestNumbers = new RequestNumbers();
+  readonly #context: NodeContext;
+  readonly #remotes: Map<number, RemoteOrigin> = new Map();
+  #announced: number;
+  #announceAt = 0;
+
+  constructor(context: NodeContext, random: Random) {
+    this.#context = context;
+    this.own = (random.u32() >>> 16) * 2 ** 32 + random.u32();
+    this.#announced = this.numbers.lowest;
+  }
+
+  readonly isAnswered: IsAnswered = (origin, number) =>
+    number < (origin === this.own ? this.numbers.lowest : (this.#remotes.get(origin)?.lowest ?? 0));
+
+  /** Returns true if the origin has sent nothing for longer than it would retry a request. */
+  isSilent(origin: number): boolean {
+    return origin !== this.own && !this.#remotes.has(origin);
+  }
+
+  /** Call it for each attempt from another node. */
+  heardFrom(origin: number): RemoteOrigin {
+    let remote = this.#remotes.get(origin);
+    if (remote === undefined) {
+      remote = { lowest: 0, heardAt: 0 };
+      this.#remotes.set(origin, remote);
+    }
+    remote.heardAt = this.#context.now();
+    return remote;
+  }
+
+  message(_link: Link, type: number, _id: number, reader: ByteReader): void {
+    if (type !== ANSWERED) throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
+    const remote = this.heardFrom(reader.u48());
+    remote.lowest = Math.max(remote.lowest, reader.u48());
+  }
+
+  tick(now: number): void {
+    if (now < this.#announceAt) return;
+    this.#announceAt = now + announceEveryMs;
+    for (const [origin, { heardAt }] of this.#remotes)
+      if (now - heardAt > RECEIPTS_KEPT_MS) this.#remotes.delete(origin);
+    const { lowest } = this.numbers;
+    if (lowest === this.#announced) return;
+    this.#announced = lowest;
+    const { links } = this.#context;
+    for (const link of links.all()) {
+      const writer = link.live && link.version >= RECEIPTS_PROTOCOL ? links.deferredWriter(link) : undefined;
+      if (writer === undefined) continue;
+      writeFamilyHeader(writer, ANSWERED, 0);
+      writer.u48(this.own);
+      writer.u48(lowest);
+    }
+  }
+}

@@ -1,0 +1,362 @@
+/**
+ * A request at its origin, the node that received it from the client. The origin tries one coordinator after
+ * another (`routing.ts`), itself included. No other node routes: one that will not run a request returns it.
+ *
+ * A read can always be retried, and so can a request for the slot's leader, whose receipt makes that safe. See
+ * "Retries" in docs/internals/consensus.md. Any other write has an unknown outcome if its coordinator is lost.
+ */
+
+import type { ByteReader, ByteString, ByteWriter } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import { reachableNodes } from '../../coordinator/plan.ts';
+import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import { RECEIPTS_KEPT_MS, RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
+import { readError, writeForwardHeader } from '../../wire/messages.ts';
+import type { Attempt } from '../../wire/request-messages.ts';
+import type { UpdateReply, WriteProgress } from '../api/api.ts';
+import type { RequestNumber } from '../consensus/request-numbers.ts';
+import { deadlineError, quorumError } from '../shared/context.ts';
+import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import { ReturnedRequest } from '../shared/returned-request.ts';
+import type { RequestDependencies } from './admission.ts';
+import {
+  readReply,
+  readReturned,
+  readRowReply,
+  STATUS_ERROR,
+  STATUS_REPLY,
+  STATUS_RETURNED,
+  STATUS_ROW,
+  STATUS_SCRIPT_UNKNOWN,
+} from './forward-codec.ts';
+import { coordinatorOf, leaderQuorumOf, NONE_TRIED, type Route } from './routing.ts';
+import { olderLimitError } from './size-limit.ts';
+import { isSiblingsPolicy } from './visible-value.ts';
+
+/** Receives an update's reply, a read's row, or neither (an absent key or a completed write). */
+export type RoutedDone = (
+  error: CodedError | undefined,
+  reply: UpdateReply,
+  progress: WriteProgress | undefined,
+  row?: Uint8Array,
+) => void;
+
+export interface Routable {
+  /** `FORWARD_READ`, `FORWARD_WRITE` or `FORWARD_UPDATE`. */
+  readonly kind: number;
+  readonly route: Route;
+  readonly key: ByteString;
+  readonly slot: number;
+  readonly policy: Policy;
+  /** Monotonic milliseconds. */
+  readonly deadline: number;
+  readonly isReadOnly: boolean;
+  /** @param includeSources see `writeUpdateCall` */
+  writeBody(writer: ByteWriter, includeSources: boolean): void;
+  /** @param attempt set if this node runs it as the slot's leader */
+  runHere(attempt: Attempt | undefined, done: RoutedDone): void;
+}
+
+/** The pause after all coordinators have refused a request, in milliseconds. */
+const pauseMs = 20;
+/** How often a returned request is routed again without a pause. */
+const returnsMax = 4;
+/** A request in doubt is retried only while its receipt would certainly still exist. */
+const retryForMs = (2 * RECEIPTS_KEPT_MS) / 3;
+
+export class RoutedRequest extends InFlightRequest {
+  readonly #dependencies: RequestDependencies;
+  readonly #request: Routable;
+  readonly #done: RoutedDone;
+  #route: Route;
+  /** Set for a write on the route `leader`. */
+  #number: RequestNumber | undefined = undefined;
+  /** The coordinator of the current attempt. */
+  #target: NodeId | undefined = undefined;
+  #tried: readonly NodeId[] = NONE_TRIED;
+  #attempt: Attempt | undefined = undefined;
+  /** True if an attempt may have written. The request can then only succeed or have an unknown outcome. */
+  #isInDoubt = false;
+  /** The most informative refusal since the last pause. */
+  #refusal: CodedError | undefined = undefined;
+  #returns = 0;
+  #includeSources = false;
+  /** Monotonic milliseconds. */
+  readonly #startedAt: number;
+  #outageSince = Number.POSITIVE_INFINITY;
+  #resumeAt = Number.POSITIVE_INFINITY;
+
+  constructor(dependencies: RequestDependencies, request: Routable, done: RoutedDone) {
+    super(request.deadline);
+    this.#dependencies = dependencies;
+    this.#request = request;
+    this.#done = done;
+    this.#route = request.route;
+    this.#startedAt = dependencies.context.now();
+  }
+
+  start(): void {
+    const { slot, isReadOnly } = this.#request;
+    if (this.#route === 'leader' && !isReadOnly)
+      this.#number = this.#dependencies.consensus.origins.numbers.open(slot);
+    this.#tryNext();
+  }
+
+  #tryNext(): void {
+    const { context, admission } = this.#dependencies;
+    const { slot, policy } = this.#request;
+    const target = coordinatorOf(context, context.plans.of(slot), this.#route, policy, this.#tried);
+    if (context.inFlight.closed) this.#finish(deadlineError(context, this.#operation, 'fail'));
+    else if (this.#isInDoubt && !this.#mayRetryInDoubt) this.#finish(this.#refusal);
+    else if (target === undefined) this.#onAllTried();
+    else if (target !== context.self) this.#send(target);
+    // Other origins no longer send updates to a node that drains, so it must not take the slot back.
+    else if (!admission.open && this.#route === 'leader') this.#skip(target);
+    else {
+      this.#target = target;
+      this.#request.runHere(this.#newAttempt(target), (error, reply, progress, row) => {
+        if (error === undefined) this.#finish(undefined, reply, progress, row);
+        else this.#onError(error);
+      });
+    }
+  }
+
+  /** Members on protocol 6 drop receipts. */
+  get #mayRetryInDoubt(): boolean {
+    const { links, now } = this.#dependencies.context;
+    return !links.hasOlderPeer && now() - this.#startedAt < retryForMs;
+  }
+
+  get #operation(): 'read' | 'write' {
+    return this.#request.isReadOnly ? 'read' : 'write';
+  }
+
+  #newAttempt(target: NodeId): Attempt | undefined {
+    if (this.#route !== 'leader') return undefined;
+    const { context, consensus } = this.#dependencies;
+    const { own, numbers } = consensus.origins;
+    return {
+      origin: own,
+      number: this.#number?.number ?? 0,
+      lowest: numbers.lowestIn(this.#request.slot),
+      fence: target === context.self ? consensus.fence : context.links.get(target)!.fence,
+      isInDoubt: this.#isInDoubt,
+    };
+  }
+
+  /** Each attempt gets a new message id, so only the reply to the latest one counts. */
+  #send(target: NodeId): void {
+    const { links, inFlight, counters, now } = this.#dependencies.context;
+    const link = links.get(target);
+    const writer = link?.live ? links.writer(link) : undefined;
+    if (writer === undefined) {
+      this.#skip(target);
+      return;
+    }
+    if (this.id === 0) counters.forwards++;
+    inFlight.add(this);
+    this.#target = target;
+    const attempt = link!.version < RECEIPTS_PROTOCOL ? undefined : this.#newAttempt(target);
+    this.#attempt = attempt;
+    const { kind, key, policy } = this.#request;
+    const { r, w, strict, ttlMs = 0 } = policy;
+    const siblings = isSiblingsPolicy(policy);
+    const siblingsError = policy.siblingsRead === 'error';
+    const timeoutMs = this.deadline - now();
+    const header = {
+      id: this.id,
+      timeoutMs,
+      r,
+      w,
+      strict,
+      siblings,
+      siblingsError,
+      ttlMs,
+      kind,
+      key,
+      attempt,
+    };
+    const at = writeForwardHeader(writer, header);
+    this.#request.writeBody(writer, this.#includeSources);
+    writer.blobEnd(at);
+  }
+
+  #skip(target: NodeId): void {
+    this.#tried = [...this.#tried, target];
+    this.#tryNext();
+  }
+
+  override forwardReply(peer: NodeId, status: number, body: ByteReader): void {
+    if (peer !== this.#target) return;
+    const { links, limits } = this.#dependencies.context;
+    const link = links.get(peer)!;
+    if (this.#attempt !== undefined) link.fence = body.u48();
+    if (status === STATUS_ERROR) {
+      const error = readError(body);
+      this.#onError(olderLimitError(error, peer, link.version, limits.pairBytesMax) ?? error);
+    } else if (status === STATUS_RETURNED) this.#onError(readReturned(body));
+    else if (status === STATUS_SCRIPT_UNKNOWN) this.#resendWithSources(peer);
+    else if (status === STATUS_ROW) this.#finish(undefined, null, undefined, readRowReply(body));
+    else {
+      // An absent key, a completed write, or an update's reply.
+      const reply = status === STATUS_REPLY ? readReply(body) : null;
+      const progress = body.remaining === 0 ? undefined : { acknowledgements: body.u8(), settled: true };
+      this.#finish(undefined, reply, progress);
+    }
+  }
+
+  #resendWithSources(target: NodeId): void {
+    if (this.#includeSources)
+      throw new CodedError('protocol', 'none', 'a script that was sent in full was reported as unknown');
+    this.#includeSources = true;
+    this.#endAttempt();
+    this.#send(target);
+  }
+
+  #endAttempt(): void {
+    this.#target = undefined;
+    if (this.id !== 0) this.#dependencies.context.inFlight.remove(this);
+  }
+
+  #onError(error: CodedError): void {
+    const target = this.#target!;
+    const { context } = this.#dependencies;
+    const isLeader = this.#route === 'leader';
+    this.#endAttempt();
+    this.#isInDoubt ||= error.outcome === 'unknown' && !this.#request.isReadOnly;
+    // A coordinator without consensus has already tried every replica that this node reaches.
+    const isQuorumFinal = !isLeader && target === context.self;
+    const mayTryAnother =
+      error.code === 'unavailable' ||
+      (error.code === 'quorum-unreachable' && !isQuorumFinal) ||
+      (error.code === 'storage-failed' && isLeader);
+    if (!mayTryAnother || (this.#isInDoubt && !isLeader)) {
+      this.#finish(error);
+      return;
+    }
+    if (this.#refusal?.code !== 'quorum-unreachable') this.#refusal = error;
+    if (!(error instanceof ReturnedRequest)) this.#skip(target);
+    else if (error.needsQuorumPath) this.#takeQuorumPath();
+    else if (++this.#returns > returnsMax) this.#pause();
+    else {
+      this.#tried = NONE_TRIED;
+      this.#tryNext();
+    }
+  }
+
+  /** Fails, waits for a leader's quorum, or goes on without one. */
+  #onAllTried(): void {
+    const { context, outages } = this.#dependencies;
+    const { slot, policy, isReadOnly } = this.#request;
+    if (this.#route !== 'leader') {
+      this.#finish(this.#refusal ?? this.#unreachableError());
+      return;
+    }
+    const now = context.now();
+    this.#outageSince = Math.min(this.#outageSince, outages.failed(context.plans.of(slot), policy, now));
+    const graceMs = Math.min(context.limits.silenceMaxMs, (this.deadline - this.#startedAt) / 2);
+    const isLinearizable = isLinearizablePolicy(policy, context.n);
+    const mayWait = isLinearizable || !isReadOnly;
+    if (this.#isInDoubt || (mayWait && now - this.#outageSince < graceMs)) this.#pause();
+    else if (isLinearizable) this.#finish(this.#refusal ?? this.#unreachableError());
+    else {
+      if (!isReadOnly) context.counters.updatesWithoutMajority++;
+      this.#takeQuorumPath();
+    }
+  }
+
+  /** Goes on without a leader, and so without a receipt. A request in doubt could then be executed twice. */
+  #takeQuorumPath(): void {
+    if (this.#isInDoubt) {
+      this.#finish(this.#refusal);
+      return;
+    }
+    this.#route = 'update';
+    this.#tried = NONE_TRIED;
+    this.#refusal = undefined;
+    this.#tryNext();
+  }
+
+  #pause(): void {
+    const { inFlight, now } = this.#dependencies.context;
+    this.#resumeAt = now() + pauseMs;
+    inFlight.add(this);
+  }
+
+  override tick(now: number): void {
+    if (now < this.#resumeAt) return;
+    this.#resumeAt = Number.POSITIVE_INFINITY;
+    this.#endAttempt();
+    this.#tried = NONE_TRIED;
+    this.#returns = 0;
+    if (!this.#isInDoubt) this.#refusal = undefined;
+    this.#tryNext();
+  }
+
+  #unreachableError(): CodedError {
+    const { context } = this.#dependencies;
+    const { slot, policy, isReadOnly } = this.#request;
+    const plan = context.plans.of(slot);
+    const needed = this.#route === 'leader' ? leaderQuorumOf(plan, policy) : isReadOnly ? policy.r : policy.w;
+    const reached = reachableNodes(plan, false);
+    if (reached < needed) return quorumError(context, this.#operation, reached, needed, 'fail');
+    const message = `no replica of this key could execute the ${this.#operation}; try again`;
+    return new CodedError('quorum-unreachable', 'fail', message);
+  }
+
+  /** The target may have left the cluster in the new epoch, and would then never reply. */
+  override topologyChanged(): void {
+    const target = this.#target;
+    if (target !== undefined && !this.#dependencies.context.topology.has(target)) this.peerLost(target);
+  }
+
+  override peerLost(peer: NodeId): void {
+    if (peer !== this.#target) return;
+    const message = `the node that coordinated this ${this.#operation} (${peer}) was lost`;
+    this.#onError(new CodedError('quorum-unreachable', 'unknown', message));
+  }
+
+  /** The reply may have been lost, while the coordinator is still the right one. */
+  override framesLost(peer: NodeId): void {
+    if (peer !== this.#target) return;
+    if (this.#route === 'leader' || this.#request.isReadOnly) this.#onError(new ReturnedRequest('unknown'));
+  }
+
+  override expire(): void {
+    const { context } = this.#dependencies;
+    if (this.#target !== undefined) this.#finish(deadlineError(context, this.#operation, 'unknown'));
+    else if (context.inFlight.closed) this.#finish(deadlineError(context, this.#operation, 'fail'));
+    else this.#finish(this.#refusal ?? this.#unreachableError());
+  }
+
+  #finish(
+    error: CodedError | undefined,
+    reply: UpdateReply = null,
+    progress?: WriteProgress,
+    row?: Uint8Array,
+  ): void {
+    const { consensus, outages } = this.#dependencies;
+    this.#endAttempt();
+    this.#resumeAt = Number.POSITIVE_INFINITY;
+    if (this.#number !== undefined) consensus.origins.numbers.close(this.#number);
+    if (error === undefined && this.#route === 'leader') outages.succeeded(this.#request.slot);
+    this.#done(error && this.#withOutcome(error), reply, progress, row);
+  }
+
+  /** Replaces the outcome of one attempt by that of the request. */
+  #withOutcome(error: CodedError): CodedError {
+    const { code, outcome, message } = error;
+    if (this.#request.isReadOnly)
+      return outcome === 'none' ? error : new CodedError(code, 'none', asRead(message));
+    if (!this.#isInDoubt || outcome === 'unknown') return error;
+    return new CodedError(code, 'unknown', message.replace(nothingDonePattern, ''));
+  }
+}
+
+const nothingDonePattern = /; nothing was (?:written|done)\b.*$/;
+
+/** Rewords the message of an update batch or a leader for a request that only reads. */
+function asRead(message: string): string {
+  return message.replace(/\bthe (?:write|update)\b/, 'the read').replace('; nothing was written', '');
+}

@@ -1,0 +1,82 @@
+/** Decides where a request runs. See "Routing" in docs/internals/requests.md. */
+
+import { type Plan, reachableNodes } from '../../coordinator/plan.ts';
+import { type Policy, quorumOf } from '../../coordinator/policy.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { NodeContext } from '../shared/context.ts';
+
+/**
+ * What a request needs of its coordinator:
+ *
+ * - `read`, `write`: any replica, the nearest first.
+ * - `stamped-write`: a write that its origin timestamps, so that no node's death leaves its outcome unknown.
+ *   If the origin reaches too few replicas, it is a `write`.
+ * - `update`: the first replica in ring order, which serializes the slot's updates without consensus.
+ * - `leader`: the same node, as the slot's leader.
+ */
+export type Route = 'read' | 'write' | 'stamped-write' | 'update' | 'leader';
+
+export const NONE_TRIED: readonly NodeId[] = [];
+
+/**
+ * Returns the node that should coordinate a request, which may be this one, or undefined if none is left.
+ * Under a sloppy quorum, a fallback node comes last: it may reach nodes that the replicas cannot.
+ * @param tried the nodes that have refused the request, or were lost
+ */
+export function coordinatorOf(
+  { self }: NodeContext,
+  plan: Plan,
+  route: Route,
+  policy: Policy,
+  tried: readonly NodeId[],
+): NodeId | undefined {
+  const { replicas, remotesLive, selfIsReplica, primary } = plan;
+  const isSerial = route === 'update' || route === 'leader';
+  if (isSerial) {
+    if (tried.length === 0 && primary !== undefined) return primary;
+    const next = replicas.find((id) => (id === self || remotesLive.includes(id)) && !tried.includes(id));
+    if (next !== undefined || route === 'leader') return next;
+  } else {
+    const mayStamp = route === 'stamped-write' && remotesLive.length >= quorumOf(policy.w, replicas.length);
+    if ((selfIsReplica || mayStamp) && !tried.includes(self)) return self;
+    const next = remotesLive.find((id) => !tried.includes(id));
+    if (next !== undefined) return next;
+  }
+  if (!isFallbackNode(self, plan, route, policy)) return undefined;
+  // If no replica is live, the first fallback node serializes the slot's updates.
+  const first = isSerial && primary === undefined ? plan.fallbacks[0]! : self;
+  return [first, self].find((id) => !tried.includes(id));
+}
+
+/**
+ * Returns true if this node may coordinate a request that another node forwarded.
+ *
+ * A node that is only in the second replica set may: the sender is one epoch ahead or behind. That is safe,
+ * because a coordinator counts acknowledgements by its own epoch.
+ */
+export function mayCoordinate({ self }: NodeContext, plan: Plan, route: Route, policy: Policy): boolean {
+  if (plan.selfIsTarget) return true;
+  return route === 'update' && plan.primary === undefined && isFallbackNode(self, plan, route, policy);
+}
+
+/** Returns true if the node is a fallback node for the key, and can reach a sloppy quorum. */
+function isFallbackNode(self: NodeId, plan: Plan, route: Route, { r, w, strict }: Policy): boolean {
+  if (strict || !plan.fallbacks.includes(self)) return false;
+  const needed = route === 'read' ? r : route === 'update' ? Math.max(r, w) : w;
+  return reachableNodes(plan, true) >= quorumOf(needed, plan.replicas.length);
+}
+
+/** Returns how many replicas a leader needs: a majority, and at least R and W. */
+export function leaderQuorumOf({ replicas: { length } }: Plan, { r, w }: Policy): number {
+  return Math.max(Math.floor(length / 2) + 1, quorumOf(Math.max(r, w), length));
+}
+
+/** Returns true if this node considers enough replicas live for a leader's quorum, in both replica sets. */
+export function isLeaderQuorumLive(plan: Plan, policy: Policy): boolean {
+  const { otherLength, otherLiveCount } = plan;
+  if (reachableNodes(plan, false) < leaderQuorumOf(plan, policy)) return false;
+  return (
+    otherLength === 0 ||
+    (2 * otherLiveCount > otherLength && otherLiveCount >= quorumOf(policy.w, otherLength))
+  );
+}
