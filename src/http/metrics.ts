@@ -75,6 +75,11 @@ export interface MetricsSources {
 
 const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
   ['dure_reads_total', 'Reads this node coordinated', (f) => f.reads],
+  [
+    'dure_updates_without_majority_total',
+    'Updates run without a leader because no majority was reachable',
+    (f) => f.updatesWithoutMajority,
+  ],
   ['dure_reads_shared_total', 'Reads coalesced with an identical in-flight read', (f) => f.readsShared],
   ['dure_writes_total', 'Writes this node coordinated', (f) => f.writes],
   ['dure_updates_total', 'Read-modify-writes this node coordinated', (f) => f.updates],

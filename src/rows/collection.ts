@@ -413,15 +413,6 @@ export class Collection {
     return rows;
   }
 
-  /**
-   * Returns true if the collection is a single row both before and after the changes, and so is not cached.
-   * @param seen the versions that this view was built from
-   */
-  staysSmall(seen: RowVersions): boolean {
-    if (this.hasParts || !this.#fitsHead) return false;
-    return !seen.siblings.some(({ name = '' }) => isSeriesName(name));
-  }
-
   get #fitsHead(): boolean {
     return this.#bytes <= headBytesOf(this.#partLimits, this.#kind, this.size);
   }

@@ -7,9 +7,19 @@
  * record. Without a majority, the read proceeds on the applied rows, so that the key stays available.
  */
 
+import type { PlanCache } from '../../coordinator/plan.ts';
+import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { RecordId } from '../../replica/consensus-record.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
-import type { NodeContext } from './context.ts';
+import type { NodeLimits } from '../api/options.ts';
+
+/** The subset of `NodeContext` that this file uses. */
+interface UnappliedContext {
+  readonly records: ConsensusLog;
+  readonly plans: PlanCache;
+  readonly limits: NodeLimits;
+  now(): number;
+}
 
 /** How long a read waits for COMMIT before it asks for a new record, in milliseconds. */
 const finishAfterMs = 50;
@@ -26,14 +36,14 @@ interface Wait {
 }
 
 export class UnappliedRecords {
-  readonly #context: () => NodeContext;
+  readonly #context: () => UnappliedContext;
   #waits: Wait[] = [];
   /** The slots for which a new record has been requested. */
   readonly #finishing: Set<number> = new Set();
   /** Asks the key's leader to commit a record that supersedes the slot's untruncated one. */
   finishRecord: (rowKey: RowKey, done: (isFinished: boolean) => void) => void = (_, done) => done(false);
 
-  constructor(context: () => NodeContext) {
+  constructor(context: () => UnappliedContext) {
     this.#context = context;
   }
 
@@ -107,7 +117,7 @@ export class UnappliedRecords {
 }
 
 /** A record's rows are applied together, so one key stands for all. */
-function firstKeyOf(records: NodeContext['records'], slot: number): readonly RowKey[] {
+function firstKeyOf(records: ConsensusLog, slot: number): readonly RowKey[] {
   const [first] = records.unapplied(slot)?.rows.keys() ?? [];
   return first === undefined ? [] : [first];
 }
