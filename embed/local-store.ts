@@ -28,10 +28,11 @@ import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../sr
 import type { Outcome } from '../src/base/errors.ts';
 import { readVersionsAsJson } from '../src/commands/collection-json.ts';
 import type { ScriptsContext } from '../src/commands/core/scripts-context.ts';
+import { writeIf } from '../src/commands/core/write-if.ts';
 import { SCRIPT_TRANSACTION } from '../src/commands/scripting/codec.ts';
 import { transact } from '../src/commands/transactions/conditional-batch.ts';
 import type { NodeApi, RequestOptions, ScanDone, UpdateReply } from '../src/node/api/api.ts';
-import { REQUEST_DEFAULTS, UpdateError } from '../src/node/api/api.ts';
+import { REQUEST_DEFAULTS } from '../src/node/api/api.ts';
 import type { RespValue } from '../src/resp/value.ts';
 import { databasePrefix, keyInDatabase } from '../src/ring/databases.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../src/rows/row.ts';
@@ -83,7 +84,6 @@ const pageKeysMax = 10_000;
 const readsInARowMax = 1024;
 /** The latest expiry time that a row can store: 48 bits of wall-clock milliseconds. */
 const expireAtMax = 2 ** 48 - 1;
-const wrongType = 'the key holds a value of another type';
 
 class LocalCounters implements SpaceCounters {
   requests = 0;
@@ -245,9 +245,9 @@ export class LocalStore implements Store, CallHost {
     const request = this.#requestOptions.requestOf(prefix);
     return this.#call(
       writeAttempt(isRepeatable, (timeoutMs, done) => {
-        this.#node.update(bytes, 'del', [], withTimeout(request, timeoutMs), (error, reply) => {
-          done(error ?? (reply instanceof UpdateError ? wrongTypeError('fail') : undefined));
-        });
+        writeIf(this.#node, bytes, BODY_TOMBSTONE, 'any', withTimeout(request, timeoutMs), (error) =>
+          done(error),
+        );
       }),
       options,
     );
@@ -501,10 +501,6 @@ function writeAttempt(
 
 function withTimeout(request: RequestOptions, timeoutMs: number | undefined): RequestOptions {
   return timeoutMs === undefined ? request : { ...request, timeoutMs };
-}
-
-function wrongTypeError(outcome: Outcome): DureError {
-  return new DureError('WRONGTYPE', outcome, false, wrongType);
 }
 
 /** Returns the UTF-8 byte string of a key. An ASCII string already is one. */

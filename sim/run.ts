@@ -10,7 +10,7 @@
  */
 
 import type { CodedError } from '../src/base/errors.ts';
-import { eventsOf } from '../src/commands/strings/events.ts';
+import { writeAsUpdate } from '../src/commands/core/write-if.ts';
 import { PolicyTable } from '../src/coordinator/policy.ts';
 import { eventClassesOf } from '../src/node/api/events.ts';
 import { type Member, NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';
@@ -138,7 +138,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       clockOffsetMaxMs: 1000,
     },
     updates: OPERATIONS,
-    eventsOf,
+    writeAsUpdate,
     events: eventClassesOf(plan.notifications?.events ?? '')!,
   };
 }

@@ -42,6 +42,7 @@ const script = "redis.call('GET', KEYS[1]) return redis.call('SET', KEYS[1], ARG
 const works: Readonly<Record<string, (key: number) => readonly (readonly string[])[]>> = {
   SET: (key) => [['SET', `key:${key}`, large]],
   INCR: (key) => [['INCR', `num:${key}`]],
+  'SET NX': (key) => [['SET', `lck:${key}:${below(1000)}`, small, 'NX', 'PX', '60000']],
   HSET: (key) => [['HSET', `hsh:${key}`, `field${below(100)}`, small]],
   SADD: (key) => [['SADD', `set:${key}`, `member${below(100)}`]],
   ZADD: (key) => [['ZADD', `zst:${key}`, String(below(100)), `member${below(100)}`]],

@@ -43,10 +43,12 @@ import { STREAM_GROUPS_HANDLERS } from './streams/consumer-groups.ts';
 import { STREAM_READS_HANDLERS } from './streams/reads.ts';
 import { getFastPath, STRINGS_HANDLERS, setFastPath } from './strings/commands.ts';
 import { LCS_HANDLERS } from './strings/lcs.ts';
+import { STRING_UPDATE_HANDLERS } from './strings/updates.ts';
 import { TRANSACTIONS_HANDLERS } from './transactions/commands.ts';
 
 const families: readonly HandlerTable[] = [
   STRINGS_HANDLERS,
+  STRING_UPDATE_HANDLERS,
   BITMAP_HANDLERS,
   HYPERLOGLOGS_HANDLERS,
   KEYS_HANDLERS,

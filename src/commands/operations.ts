@@ -1,7 +1,6 @@
 /**
- * The operations that a node is configured with (`NodeOptions.updates`): the update functions of single
- * commands, and the transaction functions that execute several commands in sequence on the keys of one slot,
- * for MULTI/EXEC and for scripts.
+ * The transaction functions that a node is configured with (`NodeOptions.updates`). They execute command
+ * handlers on a view of one slot: a single read-modify-write, pipelined commands, MULTI/EXEC or a script.
  */
 
 import { assert, unreachable } from '../base/assert.ts';
@@ -13,7 +12,6 @@ import type {
   NodeApi,
   PreparedTransaction,
   TransactionFunction,
-  UpdateFunction,
   UpdateReply,
 } from '../node/api/api.ts';
 import type { UpdateFamily } from '../node/api/status.ts';
@@ -27,6 +25,7 @@ import { Permissions } from '../users/permissions.ts';
 import { isPermittedInScript, permissionErrorInScript } from './acl/authorization.ts';
 import { DenialLog } from './acl/denial-log.ts';
 import type { UserRegistry } from './acl/user-registry.ts';
+import { isWord } from './core/arguments.ts';
 import {
   Call,
   type CallRunner,
@@ -49,17 +48,21 @@ import { FILL, FILL_TRANSACTION } from './keys/fill.ts';
 import { STORE_LIST, STORE_LIST_TRANSACTION } from './keys/sort.ts';
 import { COMMANDS } from './metadata.ts';
 import { Statistics } from './monitoring/statistics.ts';
+import { protocol6Updates } from './protocol-6.ts';
 import { type CallerPermissions, NO_CLIENT } from './scripting/caller.ts';
 import { decodeScript, encodeScriptResult, SCRIPT_TRANSACTION } from './scripting/codec.ts';
 import { LibraryRegistry } from './scripting/libraries.ts';
 import { runScript } from './scripting/runner.ts';
 import { needsServer } from './scripting/server-commands.ts';
-import { UPDATES } from './strings/updates.ts';
 import {
+  decodePlainCommand,
   decodeTransaction,
   EXEC_TRANSACTION,
   isWatched,
+  type PlainCommand,
+  packReplies,
   ReplyList,
+  soleCommandAt,
   type WatchedKey,
 } from './transactions/codec.ts';
 import {
@@ -147,6 +150,27 @@ interface ExecutionContext {
   readonly session?: Session | undefined;
 }
 
+/** Runs one call, which replies synchronously. */
+class ViewRunner implements CallRunner {
+  readonly context: CommandContext;
+  readonly data: KeysApi;
+  reply: RespValue | undefined = undefined;
+
+  constructor(context: CommandContext, data: KeysApi) {
+    this.context = context;
+    this.data = data;
+  }
+
+  run(): void {}
+
+  finish(call: Call, reply: RespValue | undefined): void {
+    call.replied = true;
+    this.reply = reply;
+  }
+}
+
+function ignoreReply(): void {}
+
 /** Executes one command and returns its reply. */
 function perform(
   { context, data, database, protocol, account, session = sharedSession }: ExecutionContext,
@@ -155,16 +179,11 @@ function perform(
   keys = storedKeysOf(command, args, database),
   handler: Handler = command.handler!,
 ): RespValue {
-  let reply: RespValue | undefined;
-  const finish = (call: Call, value: RespValue | undefined): void => {
-    call.replied = true;
-    reply = value;
-  };
-  const runner: CallRunner = { context, data, finish, run: () => {} };
+  const runner = new ViewRunner(context, data);
   session.database = database;
   session.protocol = protocol;
   session.account = account;
-  const call = new Call(runner, session, command, args, keys, undefined, () => {});
+  const call = new Call(runner, session, command, args, keys, undefined, ignoreReply);
   try {
     handler(call);
   } catch (error) {
@@ -174,8 +193,8 @@ function perform(
     if (error instanceof CodedError) return replyOfError(error);
     throw error;
   }
-  assert(reply !== undefined, 'a command on a view replies synchronously');
-  return reply;
+  assert(runner.reply !== undefined, 'a command on a view replies synchronously');
+  return runner.reply;
 }
 
 /** Caches the last decoded account, because consecutive scripts usually come from one user. */
@@ -245,21 +264,64 @@ function commandRunner(scripts: ScriptsContext): CommandRunner {
   const context = contextOf(scripts, outbox);
   return (view, args) => {
     outbox.length = 0;
-    const data = new TransactionKeys(view, UPDATES, new Map(), allEventClasses, outbox);
+    const data = new TransactionKeys(view, commandTransactions, allEventClasses, outbox);
     const reply = perform({ context, data, database: 0, protocol: 3, account: OWNER }, commandOf(args), args);
-    return { reply, events: outbox.flatMap(({ channel, message }) => [message, channel]) };
+    return {
+      reply,
+      events: outbox.flatMap(({ channel, message }) => [message, channel]),
+      error: data.commandError,
+    };
   };
 }
 
 /** The replies of a transaction, or of a forwarded command, must fit in one peer frame. */
 const repliesBytesMax = 32 * 1024 * 1024;
 
-/** Returns the transaction function of MULTI/EXEC. */
+/** Returns true if a command always has exactly one key, which its transaction is therefore routed by. */
+function hasOneKey({ spec: { keys }, namesDatabase }: Command): boolean {
+  const { first, last, countAt, after, halfAfter, isIncomplete } = keys!;
+  return (
+    first > 0 &&
+    first === last &&
+    !namesDatabase &&
+    (countAt ?? after ?? halfAfter ?? isIncomplete) === undefined
+  );
+}
+
+/** The common transaction, such as one INCR or HSET. It has no scripts, events or messages. */
+class SingleKeyCommand implements PreparedTransaction {
+  readonly keys: readonly ByteString[];
+  readonly #context: CommandContext;
+  readonly #command: Command;
+  readonly #plain: PlainCommand;
+
+  constructor(context: CommandContext, command: Command, plain: PlainCommand, key: ByteString) {
+    this.keys = [key];
+    this.#context = context;
+    this.#command = command;
+    this.#plain = plain;
+  }
+
+  run(view: KeysView): UpdateReply {
+    const context = this.#context;
+    const { database, protocol, args } = this.#plain;
+    const data = new TransactionKeys(view, commandTransactions, 0, context.outbox!);
+    const execution = { context, data, database, protocol, account: OWNER, session: undefined };
+    return packReplies([perform(execution, this.#command, args, this.keys)], repliesBytesMax);
+  }
+}
+
+/** Returns the transaction function of single updates, of pipelined commands and of MULTI/EXEC. */
 function execTransaction(scripts: ScriptsContext, script: TransactionFunction): TransactionFunction {
   const outbox: OutboxMessage[] = [];
   const context = contextOf(scripts, outbox);
   const transactions = new Map([...commandTransactions, [SCRIPT_TRANSACTION, script]]);
-  const prepare = (args: readonly Uint8Array[]): PreparedTransaction => {
+  const prepare = (args: readonly Uint8Array[], key: ByteString): PreparedTransaction => {
+    const plain = decodePlainCommand(args);
+    if (plain !== undefined) {
+      const command = commandOf(plain.args);
+      if (hasOneKey(command)) return new SingleKeyCommand(context, command, plain, key);
+    }
     const { database, watched, protocol = 2, eventClasses, permissions, commands } = decodeTransaction(args);
     const steps = commands.map((own) => {
       const command = commandOf(own);
@@ -269,7 +331,7 @@ function execTransaction(scripts: ScriptsContext, script: TransactionFunction): 
       keys: keysOfAll(watched, steps),
       run(view): UpdateReply {
         if (!watched.every((key) => isUnchanged(view, key))) return null;
-        const data = new TransactionKeys(view, UPDATES, transactions, eventClasses, outbox);
+        const data = new TransactionKeys(view, transactions, eventClasses, outbox);
         const hasScript =
           permissions !== undefined && steps.some(({ command }) => command.spec.group === 'scripting');
         const session = hasScript ? sessionOf(permissions, database) : undefined;
@@ -297,11 +359,11 @@ function keysOfAll(
   return [...all];
 }
 
-function transactionOf(prepare: (args: readonly Uint8Array[]) => PreparedTransaction): TransactionFunction {
+function transactionOf(prepare: NonNullable<TransactionFunction['prepare']>): TransactionFunction {
   return {
     prepare,
-    keysOf: (args) => prepare(args).keys,
-    run: (view, args) => prepare(args).run(view),
+    keysOf: (args, key) => prepare(args, key).keys,
+    run: (view, args, key) => prepare(args, key).run(view),
   };
 }
 
@@ -314,7 +376,7 @@ function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
       keys: discoveredKey === '' ? keys.map((key) => databasePrefix(database) + key) : [discoveredKey],
       run(view): UpdateReply {
         const events: OutboxMessage[] = [];
-        const data = new TransactionKeys(view, UPDATES, commandTransactions, run.eventClasses, events);
+        const data = new TransactionKeys(view, commandTransactions, run.eventClasses, events);
         const { reply: answer, published } = scripts.run(data, run);
         return encodeScriptResult({ reply: answer, published: [...events, ...published] });
       },
@@ -326,25 +388,34 @@ function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
  * Returns the value for `NodeOptions.updates`.
  * @param scripts this node's context, from `scriptsContext`
  */
-export function operationsOf(
-  scripts: ScriptsContext,
-): ReadonlyMap<string, UpdateFunction | TransactionFunction> {
+export function operationsOf(scripts: ScriptsContext): ReadonlyMap<string, TransactionFunction> {
   const script = scriptTransaction(scripts);
-  return new Map<string, UpdateFunction | TransactionFunction>([
-    ...UPDATES,
+  const runner = commandRunner(scripts);
+  return new Map<string, TransactionFunction>([
     [EXEC_TRANSACTION, execTransaction(scripts, script)],
     [SCRIPT_TRANSACTION, script],
-    [CONDITIONAL_BATCH_TRANSACTION, conditionalBatchTransaction(commandRunner(scripts))],
+    [CONDITIONAL_BATCH_TRANSACTION, conditionalBatchTransaction(runner)],
     [LOAD_TRANSACTION, LOAD],
     ...commandTransactions,
+    ...protocol6Updates(runner),
   ]);
 }
 
-const onlyIfMissing = 'N'.charCodeAt(0);
+const families: ReadonlyMap<Command | undefined, UpdateFamily> = new Map([
+  ...['incr', 'incrby', 'decr', 'decrby', 'incrbyfloat'].map(
+    (name) => [table.findFull(name), 'counter'] as const,
+  ),
+  [table.findFull('setnx'), 'lock'],
+]);
+const setCommand = table.findFull('set');
 
 /** See `NodeOptions.familyOf`. */
 export function familyOf(operation: string, args: readonly Uint8Array[]): UpdateFamily | undefined {
-  if (operation === 'incr' || operation === 'incrbyfloat') return 'counter';
-  if (operation === 'set') return args[1]!.includes(onlyIfMissing) ? 'lock' : undefined;
-  return operation === EXEC_TRANSACTION && isWatched(args) ? 'watch' : undefined;
+  if (operation !== EXEC_TRANSACTION) return undefined;
+  if (isWatched(args)) return 'watch';
+  const at = soleCommandAt(args);
+  if (at === undefined) return undefined;
+  const command = table.find(args[at]!);
+  if (command !== setCommand) return families.get(command);
+  return args.some((arg, index) => index > at + 2 && isWord(arg, 'NX')) ? 'lock' : undefined;
 }

@@ -51,7 +51,7 @@ import type { SnapshotDone, SnapshotReplyDone } from './api/snapshot.ts';
 import type { NodeStatus } from './api/status.ts';
 import { ClockRecovery } from './clocks/clock-recovery.ts';
 import { SlotConsensus } from './consensus/slot-consensus.ts';
-import { KeyEvents, withEventTransactions } from './events/key-events.ts';
+import { KeyEvents } from './events/key-events.ts';
 import { FrameReceiver } from './frame-receiver.ts';
 import { HintHandler } from './handoff/hint-handler.ts';
 import type { HintRegistry } from './handoff/hint-registry.ts';
@@ -189,7 +189,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.scripts = new ScriptHandler(this.#context);
     this.tracking = new TrackingHandler(this.#context, this.pubsub, wake);
     this.#consensus = new SlotConsensus(this.#context, this.#context.records, random);
-    const updates = withEventTransactions(options.updates);
+    const { updates } = options;
     this.#requests = new Requests(this.#context, this.#policies, updates, this.#consensus, wake);
     this.#events = new KeyEvents({
       context: this.#context,
@@ -616,7 +616,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
-    if (this.#events.classes !== 0) this.#events.write(key, body, options, done);
+    if (this.#events.classes !== 0) this.#events.write(this, key, body, options, done);
     else this.#requests.writes.write(key, body, options, false, done);
   }
 
@@ -627,8 +627,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    if (this.#events.classes !== 0) this.#events.update(key, operation, args, options, done);
-    else this.#requests.updates.update(key, operation, args, options, false, done);
+    this.#requests.updates.update(key, operation, args, options, false, done);
   }
 
   get eventClasses(): number {

@@ -48,10 +48,12 @@ export function copyArguments(args: readonly Uint8Array[], from?: Slab): Uint8Ar
   let length = 0;
   for (const arg of args) if (!isOwnedBulk(arg)) length += arg.length;
   const bytes = from === undefined ? new Uint8Array(length) : from.take(length);
+  // Read once, because this getter is a call into the V8 runtime.
+  const { buffer } = bytes;
   let at = bytes.byteOffset;
   return args.map((arg) => {
     if (isOwnedBulk(arg)) return arg;
-    const own = new Uint8Array(bytes.buffer, at, arg.length);
+    const own = new Uint8Array(buffer, at, arg.length);
     own.set(arg);
     at += arg.length;
     return own;

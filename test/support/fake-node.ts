@@ -336,17 +336,7 @@ export class FakeNode implements NodeApi {
         return;
       }
       const known = OPERATIONS.get(operation)!;
-      if (typeof known !== 'function') {
-        this.#run((view) => known.run(view, args), key, done);
-        return;
-      }
-      const run = (view: TransactionView): UpdateReply => {
-        const context = { key, wall: this.now, contextOf: () => view.contextOf(key) };
-        const { reply, body, isNew } = known(view.get(key), args, context);
-        if (body !== undefined) view.put(key, body, isNew === true);
-        return reply;
-      };
-      this.#run(run, key, done);
+      this.#run((view) => known.run(view, args, key), key, done);
     });
   }
 

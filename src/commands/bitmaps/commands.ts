@@ -3,17 +3,19 @@
  * the first byte.
  */
 
-import { byteString, bytesOf } from '../../base/bytes.ts';
+import { byteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import type { UpdateReply } from '../../node/api/api.ts';
+import type { ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import type { RespValue } from '../../resp/value.ts';
-import { KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
+import { BODY_TOMBSTONE, KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { CommandError, errorReply } from '../core/error-replies.ts';
-import { ERROR_WRONG_TYPE, gather, readString, update, updateKey } from '../core/node-requests.ts';
-import { bitAt, fieldAt } from './updates.ts';
+import { ERROR_WRONG_TYPE, gather, readString, writeKeyIf } from '../core/node-requests.ts';
+import { changeString, currentString, emit, updating } from '../core/updates.ts';
+import { executeUpdate } from '../transactions/commands.ts';
+import { applyOperation, bitAt, type FieldOperation, lengthNeeded } from './fields.ts';
 
 const errorOffset = errorReply('ERR bit offset is not an integer or out of range');
 const errorBit = errorReply('ERR bit is not an integer or out of range');
@@ -40,11 +42,30 @@ function offsetOf(bytes: Uint8Array, bits = 0): number {
   return at < 0 || at >= bitsMax ? refuse(errorOffset) : at;
 }
 
-function setbit(call: Call): void {
+/** Executes operations of which at least one writes, and returns their results. */
+function writeFields(
+  call: Call,
+  view: ValuesView,
+  operations: readonly FieldOperation[],
+): readonly (bigint | null)[] {
+  const current = currentString(call, view);
+  const old = current?.value ?? noBytes;
+  // Allocate once for all operations. The result may be 512 MiB, which the pair limit then rejects; zeroed
+  // pages cost nothing until they are copied.
+  const value = new Uint8Array(Math.max(old.length, lengthNeeded(operations)));
+  value.set(old);
+  const results = operations.map((operation) => applyOperation(value, operation));
+  changeString(call, view, current, value);
+  if (operations.some((operation, at) => isWrite(operation) && results[at] !== null)) emit(call, 'setbit');
+  return results;
+}
+
+function setbit(call: Call, view: ValuesView): RespValue {
   const at = offsetOf(call.args[2]!);
   const bit = byteString(call.args[3]!);
   if (bit !== '0' && bit !== '1') refuse(errorBit);
-  update(call, 'bits', [bytesOf(`S u1 ${at} ${bit}`)], (reply) => Number((reply as UpdateReply[])[0]));
+  const operation = { name: 'SET', type: 'u1', at, operand: BigInt(bit), overflowMode: 'WRAP' } as const;
+  return Number(writeFields(call, view, [operation])[0]);
 }
 
 function getbit(call: Call): void {
@@ -201,7 +222,7 @@ function bitop(call: Call): void {
       if (name === 'AND') value.fill(0, other.length);
     }
     if (value.length === 0) {
-      updateKey(call, keys[0]!, 'del', [], (error) => {
+      writeKeyIf(call, keys[0]!, BODY_TOMBSTONE, 'present', (error) => {
         if (error !== undefined) call.fail(error);
         else call.reply(0);
       });
@@ -216,26 +237,24 @@ function bitop(call: Call): void {
   });
 }
 
-function isWrite(step: string): boolean {
-  return /^[SI]/.test(step);
+function isWrite({ name }: FieldOperation): boolean {
+  return name !== 'GET';
 }
 
-/**
- * Parses the operations of BITFIELD into one string each: `G u8 0 0`, `S i4 7 -3`, `I u2 100 1`, or `O` with
- * the overflow mode.
- */
-function stepsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly string[] {
-  const steps: string[] = [];
+/** Parses the operations of BITFIELD. */
+function operationsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly FieldOperation[] {
+  const operations: FieldOperation[] = [];
+  let overflowMode = 'WRAP';
   for (let at = 2; at < args.length; ) {
-    const word = byteString(args[at]!).toUpperCase();
-    if (word === 'OVERFLOW' && args[at + 1] !== undefined) {
-      const overflowMode = byteString(args[at + 1]!).toUpperCase();
+    const name = byteString(args[at]!).toUpperCase();
+    if (name === 'OVERFLOW' && args[at + 1] !== undefined) {
+      overflowMode = byteString(args[at + 1]!).toUpperCase();
       if (!['WRAP', 'SAT', 'FAIL'].includes(overflowMode)) refuse(errorOverflow);
-      steps.push(`O ${overflowMode}`);
       at += 2;
       continue;
     }
-    const count = word === 'GET' ? 3 : word === 'SET' || word === 'INCRBY' ? 4 : syntaxError();
+    if (name !== 'GET' && name !== 'SET' && name !== 'INCRBY') return syntaxError();
+    const count = name === 'GET' ? 3 : 4;
     if (at + count > args.length) syntaxError();
     const type = byteString(args[at + 1]!);
     const bits = /^[iu][1-9]\d?$/.test(type) ? Number(type.slice(1)) : 0;
@@ -243,36 +262,34 @@ function stepsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonly str
     const offset = offsetOf(args[at + 2]!, bits);
     const given = count === 4 ? BigInt(integerOf(args[at + 3]!)) : 0n;
     // For an unsigned field, Redis treats a negative value as an overflow.
-    const value = word === 'SET' && type.startsWith('u') ? BigInt.asUintN(64, given) : given;
-    steps.push(`${word[0]} ${type} ${offset} ${value}`);
+    const operand = name === 'SET' && type.startsWith('u') ? BigInt.asUintN(64, given) : given;
+    operations.push({ name, type, at: offset, operand, overflowMode });
     at += count;
   }
-  if (isReadOnly && steps.some(isWrite)) refuse(errorReadOnly);
-  return steps;
+  if (isReadOnly && operations.some(isWrite)) refuse(errorReadOnly);
+  return operations;
 }
 
-function readFields(call: Call, steps: readonly string[]): void {
-  readString(call, (value = noBytes) => {
-    const fields = steps.flatMap((step): RespValue[] => {
-      const [word, type, at] = step.split(' ');
-      return word === 'G' ? [fieldAt(value, type!, Number(at))] : [];
-    });
-    call.reply(fields);
-  });
+function readFields(call: Call, operations: readonly FieldOperation[]): void {
+  readString(call, (value = noBytes) =>
+    call.reply(operations.map((operation) => applyOperation(value, operation))),
+  );
 }
 
 function bitfield(call: Call): void {
-  const steps = stepsOf(call.args, false);
-  if (steps.some(isWrite)) update(call, 'bits', steps.map(bytesOf));
-  else readFields(call, steps);
+  const operations = operationsOf(call.args, false);
+  const { view } = call.data;
+  if (!operations.some(isWrite)) readFields(call, operations);
+  else if (view === undefined) executeUpdate(call);
+  else call.reply(writeFields(call, view, operations));
 }
 
 export const BITMAP_HANDLERS: HandlerTable = {
-  setbit,
+  setbit: updating(setbit),
   getbit,
   bitcount,
   bitpos,
   bitop,
   bitfield,
-  bitfield_ro: (call) => readFields(call, stepsOf(call.args, true)),
+  bitfield_ro: (call) => readFields(call, operationsOf(call.args, true)),
 };

@@ -82,13 +82,22 @@ export function expireTimeError(command: string): ErrorReply {
  * positive, as in SET.
  */
 export function positiveExpireAt(command: string, bytes: Uint8Array, unit: ExpireUnit, wall: number): number {
-  if (integerOf(bytes) <= 0) refuse(expireTimeError(command));
-  return expireAtOf(command, bytes, unit, wall);
+  const time = integerOf(bytes);
+  if (time <= 0) refuse(expireTimeError(command));
+  return toUnixMs(command, time, unit, wall);
 }
 
 /** Like `positiveExpireAt`, but accepts any time, as EXPIRE does. A time in the past may be negative. */
 export function expireAtOf(command: string, bytes: Uint8Array, unit: ExpireUnit, wall: number): number {
-  const given = BigInt(integerOf(bytes));
+  return toUnixMs(command, integerOf(bytes), unit, wall);
+}
+
+function toUnixMs(command: string, time: number | bigint, unit: ExpireUnit, wall: number): number {
+  if (typeof time === 'number') {
+    const at = (unit.seconds ? time * 1000 : time) + (unit.absolute ? 0 : wall);
+    if (Math.abs(at) <= EXPIRE_AT_MAX) return at;
+  }
+  const given = BigInt(time);
   const milliseconds = unit.seconds ? given * 1000n : given;
   const base = unit.absolute ? 0n : BigInt(wall);
   if (milliseconds > integerMax - base || milliseconds < integerMin) refuse(expireTimeError(command));

@@ -10,7 +10,7 @@ import type { CollectionDone } from '../../node/api/api.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import type { Values } from '../../rows/values.ts';
-import { executeBatch } from '../transactions/commands.ts';
+import { executeBatch, executeUpdate } from '../transactions/commands.ts';
 import { refuse } from './arguments.ts';
 import { emitCollectionEvents } from './collection-events.ts';
 import type { Call, Handler } from './command.ts';
@@ -138,7 +138,7 @@ export function writingAny(run: CollectionRun): Handler {
     }
     checkKeyCount(call);
     if (!areInOneSlot(call.keys)) refuse(errorCrossSlot);
-    executeBatch([call]);
+    executeUpdate(call);
   };
 }
 

@@ -12,6 +12,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { byteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { KeysApi, NodeApi, RequestOptions } from '../../node/api/api.ts';
+import { EVENTS_NEW } from '../../node/api/events.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { UserRegistry } from '../acl/user-registry.ts';
@@ -284,11 +285,13 @@ export class Call implements Footprint {
   /**
    * True if this blind write may overlap with others to its keys. A replica timestamps a write synchronously,
    * so two writes keep their order. That does not hold under a strict quorum, which contacts other nodes
-   * first, or for a forwarded write, which may take either of two routes.
+   * first, for a forwarded write, which may take either of two routes, or with `new` events, which turn some
+   * writes into updates.
    */
   get overlaps(): boolean {
     if (this.mode !== 'write') return false;
     const { node } = this.context;
+    if ((node.eventClasses & EVENTS_NEW) !== 0) return false;
     const { policy } = this.requestOptions;
     for (const key of this.keys) {
       if ((policy ?? node.policyOf(key)).strict || !node.table.isReplica(slotOf(key), node.id)) return false;

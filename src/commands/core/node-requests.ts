@@ -6,16 +6,18 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { CollectionDone, RequestOptions, UpdateReply } from '../../node/api/api.ts';
-import { REQUEST_DEFAULTS, UpdateError } from '../../node/api/api.ts';
+import { REQUEST_DEFAULTS } from '../../node/api/api.ts';
 import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../../rows/row.ts';
 import { Call, type CallRunner, type Handler } from './command.ts';
 import { CommandError, errorReply, replyOfError } from './error-replies.ts';
-import { WRONG_TYPE } from './update-results.ts';
+import { type WriteCondition, writeIf } from './write-if.ts';
 
-export const ERROR_WRONG_TYPE: ErrorReply = errorReply(WRONG_TYPE);
+export const ERROR_WRONG_TYPE: ErrorReply = errorReply(
+  'WRONGTYPE Operation against a key holding the wrong kind of value',
+);
 
 const smallOnlyDefaults: ReadOptions = { isSmallOnly: true };
 
@@ -113,17 +115,12 @@ export function writeBody(call: Call, body: RowBody): void {
   });
 }
 
-/** Runs an update function on the first key, and replies with its result, converted by `render`. */
-export function update(
-  call: Call,
-  operation: string,
-  args: readonly Uint8Array[],
-  render: (reply: UpdateReply) => RespValue = replyOfUpdate,
-): void {
-  updateKey(call, call.key, operation, args, (error, reply) => {
-    if (error !== undefined) call.fail(error);
-    else call.reply(reply instanceof UpdateError ? errorReply(reply.message) : render(reply));
-  });
+/** Checks the pair limit before any write, so that the command is not partially applied. */
+export function checkPairBytes(call: Call, bytes: number): void {
+  const { pairBytesMax } = call.data;
+  if (bytes <= pairBytesMax) return;
+  const message = `ERR key and value together are ${bytes} bytes, the limit is ${pairBytesMax}; nothing was written`;
+  throw new CommandError(errorReply(message));
 }
 
 /** Returns request options that suppress keyspace events, for one step of a command that emits its own. */
@@ -132,7 +129,7 @@ export function silent({ requestOptions }: Call): RequestOptions {
 }
 
 /**
- * Runs an update function on any key of the call.
+ * Runs a named transaction, routed by any key of the call.
  * @param options defaults to the call's options
  */
 export function updateKey(
@@ -149,24 +146,22 @@ export function updateKey(
   });
 }
 
-/** Converts the result of an update to a RESP value. */
-export function replyOfUpdate(reply: UpdateReply): RespValue {
-  if (reply instanceof UpdateError) return errorReply(reply.message);
-  return isList(reply) ? reply.map(replyOfUpdate) : reply;
-}
-
-function isList(reply: UpdateReply): reply is readonly UpdateReply[] {
-  return Array.isArray(reply);
-}
-
-/** For updates that reply 1 or null: `OK` or nil. */
-export function okOrNull(reply: UpdateReply): RespValue {
-  return reply === null ? null : OK;
-}
-
-/** For updates that reply 1 or null: 1 or 0. */
-export function oneOrZero(reply: UpdateReply): RespValue {
-  return reply === null ? 0 : 1;
+/**
+ * Writes or deletes any key of the call if a condition holds.
+ * @param options defaults to the call's options
+ */
+export function writeKeyIf(
+  call: Call,
+  key: ByteString,
+  body: RowBody,
+  condition: WriteCondition,
+  done: (error: CodedError | undefined, isApplied: boolean) => void,
+  options: RequestOptions = call.requestOptions,
+): void {
+  writeIf(call.data, key, body, condition, options, (error, isApplied, progress) => {
+    if (progress !== undefined) call.session.recordWrite(progress);
+    done(error, isApplied);
+  });
 }
 
 /**

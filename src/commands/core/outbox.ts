@@ -6,7 +6,7 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import type { NodeApi } from '../../node/api/api.ts';
+import type { KeysApi, NodeApi } from '../../node/api/api.ts';
 import type { TopicKind } from '../../node/api/pubsub.ts';
 import type { RespValue } from '../../resp/value.ts';
 
@@ -28,6 +28,11 @@ export function decodeOutboxMessage(value: RespValue): OutboxMessage {
   return { kind, channel: byteString(channel), message };
 }
 
+/** Emits a message of the kind `KEY_EVENT`. */
+export function emitKeyEvent(data: KeysApi, { channel, message }: OutboxMessage): void {
+  data.notifyKeyspaceEvent(byteString(message), channel);
+}
+
 /**
  * Publishes the messages in order. Calls `done` when each was handed over or has failed; a failure does not
  * affect the script's outcome.
@@ -37,10 +42,11 @@ export function publishAll(node: NodeApi, messages: readonly OutboxMessage[], do
   const published = (): void => {
     if (--waiting === 0) done();
   };
-  for (const { kind, channel, message } of messages) {
+  for (const one of messages) {
+    const { kind, channel, message } = one;
     if (kind !== KEY_EVENT) node.pubsub.publish(kind, channel, message, published);
     else {
-      node.notifyKeyspaceEvent(byteString(message), channel);
+      emitKeyEvent(node, one);
       published();
     }
   }

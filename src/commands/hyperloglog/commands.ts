@@ -11,8 +11,7 @@ import { OK } from '../../resp/value.ts';
 import { KIND_STRING } from '../../rows/row.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { gather, updateKey } from '../core/node-requests.ts';
-import { WRONG_TYPE } from '../core/update-results.ts';
+import { ERROR_WRONG_TYPE, gather, updateKey } from '../core/node-requests.ts';
 import {
   addElement,
   cachedEstimate,
@@ -34,7 +33,7 @@ export const HYPERLOGLOG_TRANSACTION = 'hyperloglog';
 /** Merges all versions of a key into `registers`. Returns an error message if one is not a valid sketch. */
 function mergeAll(registers: Registers, { versions }: Versions): string | undefined {
   for (const { kind, value } of versions) {
-    if (kind !== KIND_STRING) return WRONG_TYPE;
+    if (kind !== KIND_STRING) return ERROR_WRONG_TYPE.text;
     if (!isHyperLogLog(value)) return notHyperLogLog;
     if (mergeInto(registers, value) === undefined) return corrupted;
   }

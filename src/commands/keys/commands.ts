@@ -1,15 +1,16 @@
 /** Generic key commands: existence, deletion and expiry, for any data type. */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
-import type { UpdateReply } from '../../node/api/api.ts';
-import { SimpleString } from '../../resp/value.ts';
-import { rowExpireAt, rowKind } from '../../rows/row.ts';
+import { byteString, utf8Text } from '../../base/bytes.ts';
+import type { ValuesView } from '../../node/api/api.ts';
+import { type RespValue, SimpleString } from '../../resp/value.ts';
+import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, rowExpireAt, rowKind } from '../../rows/row.ts';
 import { type ExpireUnit, expireAtOf, refuse } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
+import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { gather, readRow, update, updateKey } from '../core/node-requests.ts';
+import { gather, readRow, writeKeyIf } from '../core/node-requests.ts';
 import { kindName } from '../core/type-names.ts';
+import { emit, updating } from '../core/updates.ts';
 
 const typeNone = new SimpleString('none');
 const errorNxWithOther = errorReply('ERR NX and XX, GT or LT options at the same time are not compatible');
@@ -17,14 +18,25 @@ const errorGtWithLt = errorReply('ERR GT and LT options at the same time are not
 
 /** Deletes each key once; a key named twice counts once, as in Redis. */
 function del(call: Call): void {
-  const keys = [...new Set(call.keys)];
-  gather<UpdateReply>(
+  if (call.keys.length === 1) {
+    deleteOne(call);
+    return;
+  }
+  gather<boolean>(
     call,
-    keys,
-    (key, _, done) => updateKey(call, key, 'del', [], done),
-    (replies) => call.reply(replies.reduce<number>((sum, reply) => sum + Number(reply), 0)),
+    [...new Set(call.keys)],
+    (key, _, done) => writeKeyIf(call, key, BODY_TOMBSTONE, 'present', done),
+    (results) => call.reply(results.filter((wasPresent) => wasPresent).length),
   );
 }
+
+const deleteOne = updating((call, view) => {
+  const exists = view.get(call.key) !== undefined;
+  // Another replica may hold a key that is absent here.
+  view.put(call.key, exists ? BODY_TOMBSTONE : BODY_DELETE_UNSEEN, false);
+  if (exists) emit(call, 'del');
+  return exists ? 1 : 0;
+});
 
 /** Counts the keys that exist. A key named twice counts twice, as in Redis. */
 function exists(call: Call): void {
@@ -47,9 +59,8 @@ function type(call: Call): void {
   readRow(call, (row) => call.reply(row === undefined ? typeNone : new SimpleString(kindName(rowKind(row)))));
 }
 
-/** EXPIRE and its variants: a time, followed by any of NX, XX, GT and LT. */
-function expire(call: Call, unit: ExpireUnit): void {
-  const { args } = call;
+/** Parses the conditions of EXPIRE: any of NX, XX, GT and LT. */
+function conditionsOf({ args }: Call): ReadonlySet<string> {
   const conditions = new Set<string>();
   for (const arg of args.slice(3)) {
     const word = byteString(arg).toUpperCase();
@@ -60,8 +71,37 @@ function expire(call: Call, unit: ExpireUnit): void {
   }
   if (conditions.has('NX') && conditions.size > 1) refuse(errorNxWithOther);
   if (conditions.has('GT') && conditions.has('LT')) refuse(errorGtWithLt);
-  const at = expireAtOf(call.command.fullName, args[2]!, unit, call.data.wall());
-  update(call, 'expire', [bytesOf(String(at)), bytesOf([...conditions].join(' '))]);
+  return conditions;
+}
+
+/** Returns the handler of EXPIRE or one of its variants. */
+function expire(unit: ExpireUnit): Handler {
+  return updating((call, view) => {
+    const { key, args, command, data } = call;
+    const conditions = conditionsOf(call);
+    const expireAt = expireAtOf(command.fullName, args[2]!, unit, data.wall());
+    const isPast = expireAt <= data.wall();
+    const current = view.get(key);
+    if (current === undefined) {
+      if (isPast && conditions.size === 0) view.put(key, BODY_DELETE_UNSEEN, false);
+      return 0;
+    }
+    // A key without an expiry counts as expiring last.
+    const old = current.expireAt === 0 ? Infinity : current.expireAt;
+    if (conditions.has(old === Infinity ? 'XX' : 'NX')) return 0;
+    if ((conditions.has('GT') && expireAt <= old) || (conditions.has('LT') && expireAt >= old)) return 0;
+    view.put(key, isPast ? BODY_TOMBSTONE : { ...current, expireAt }, false);
+    emit(call, isPast ? 'del' : 'expire');
+    return 1;
+  });
+}
+
+function persist(call: Call, view: ValuesView): RespValue {
+  const current = view.get(call.key);
+  if (current === undefined || current.expireAt === 0) return 0;
+  view.put(call.key, { ...current, expireAt: 0 }, false);
+  emit(call, 'persist');
+  return 1;
 }
 
 /** Replies -2 if the key does not exist, -1 if it has no expiry, and otherwise `render(expireAt)`. */
@@ -84,13 +124,13 @@ export const KEYS_HANDLERS: HandlerTable = {
   exists,
   touch: exists,
   type,
-  expire: (call) => expire(call, { seconds: true, absolute: false }),
-  pexpire: (call) => expire(call, { seconds: false, absolute: false }),
-  expireat: (call) => expire(call, { seconds: true, absolute: true }),
-  pexpireat: (call) => expire(call, { seconds: false, absolute: true }),
+  expire: expire({ seconds: true, absolute: false }),
+  pexpire: expire({ seconds: false, absolute: false }),
+  expireat: expire({ seconds: true, absolute: true }),
+  pexpireat: expire({ seconds: false, absolute: true }),
   ttl: (call) => expiry(call, (at) => inSeconds(Math.max(0, at - call.data.wall()))),
   pttl: (call) => expiry(call, (at) => Math.max(0, at - call.data.wall())),
   expiretime: (call) => expiry(call, inSeconds),
   pexpiretime: (call) => expiry(call, (at) => at),
-  persist: (call) => update(call, 'persist', []),
+  persist: updating(persist),
 };

@@ -11,16 +11,23 @@
  * Renaming a key with several siblings is rejected, because only one of them would be moved.
  */
 
-import { bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { UpdateReply } from '../../node/api/api.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
-import { KIND_STRING, type Row, type RowBody, rowExpireAt, rowKind, rowValue } from '../../rows/row.ts';
+import {
+  BODY_TOMBSTONE,
+  KIND_STRING,
+  type Row,
+  type RowBody,
+  rowExpireAt,
+  rowKind,
+  rowValue,
+} from '../../rows/row.ts';
 import { integer32Of, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { ERROR_DB_INDEX, ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
-import { readRow, silent, updateKey } from '../core/node-requests.ts';
+import { readRow, silent, updateKey, writeKeyIf } from '../core/node-requests.ts';
 import { FILL_TRANSACTION, fillArguments } from './fill.ts';
 
 const errorSameKey = errorReply('ERR source and destination objects are the same');
@@ -38,16 +45,15 @@ function copyTo(call: Call, body: RowBody, onlyIfNone: boolean, then: (copied: b
     copyCollection(call, onlyIfNone, then);
     return;
   }
+  const { kind, value, expireAt } = body;
   if (onlyIfNone) {
-    const args = [body.value, bytesOf('N'), bytesOf(String(body.expireAt))];
-    const set = (error: CodedError | undefined, reply: UpdateReply): void => {
+    const set = (error: CodedError | undefined, isCopied: boolean): void => {
       if (error !== undefined) call.fail(error);
-      else then(reply !== null);
+      else then(isCopied);
     };
-    updateKey(call, destination, 'set', args, set, silent(call));
+    writeKeyIf(call, destination, { kind, value, expireAt }, 'absent', set, silent(call));
     return;
   }
-  const { kind, value, expireAt } = body;
   call.data.write(destination, { kind, value, expireAt }, silent(call), (error, progress) => {
     if (progress !== undefined) call.session.recordWrite(progress);
     if (error !== undefined) call.fail(error);
@@ -83,7 +89,7 @@ function deleteCopied(call: Call, context: Uint8Array, reply: RespValue): void {
     call.data.notifyKeyspaceEvent(call.keys[1]!, `${word}_to`);
     call.reply(error === undefined ? reply : partialRenameError(error));
   };
-  updateKey(call, call.key, 'delmatch', [context], deleted, silent(call));
+  writeKeyIf(call, call.key, BODY_TOMBSTONE, { context, isAlive: false }, deleted, silent(call));
 }
 
 function partialRenameError(error: CodedError): ErrorReply {

@@ -58,6 +58,7 @@ function keyProbe(call: Call, use: (key: ByteString) => void): KeysApi {
     throw new KeyNotLoaded();
   };
   return {
+    view: { get: found, versions: found, put: found },
     pairBytesMax: call.data.pairBytesMax,
     eventClasses: 0,
     notifyKeyspaceEvent: () => {},

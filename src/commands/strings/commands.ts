@@ -1,49 +1,47 @@
 /**
  * String commands. A read fetches the key's row, and a write that ignores the old value is a blind write.
- * Every other command is an update function (`updates.ts`) that runs at the key's coordinator.
+ * Every other command runs at the key's coordinator; `updates.ts` has those that compute a new value.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { byteString, bytesOf } from '../../base/bytes.ts';
-import type { RequestOptions } from '../../node/api/api.ts';
-import { parseInteger } from '../../resp/number.ts';
+import type { RequestOptions, ValuesView } from '../../node/api/api.ts';
+import { parseSafeInteger } from '../../resp/number.ts';
 import { OK, type RespValue } from '../../resp/value.ts';
-import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../../rows/row.ts';
+import {
+  BODY_DELETE_UNSEEN,
+  BODY_TOMBSTONE,
+  KIND_STRING,
+  type Row,
+  type RowBody,
+  rowKind,
+  rowValue,
+} from '../../rows/row.ts';
 import {
   clampedIntegerOf,
   EXPIRE_UNITS,
   type ExpireUnit,
-  integerOf,
+  isWord,
   positiveExpireAt,
   refuse,
   syntaxError,
 } from '../core/arguments.ts';
 import type { Call, CommandContext, HandlerTable } from '../core/command.ts';
-import { CommandError, ERROR_NOT_INTEGER, errorReply } from '../core/error-replies.ts';
+import { errorReply } from '../core/error-replies.ts';
 import {
+  checkPairBytes,
   gather,
   gatherValues,
-  okOrNull,
-  oneOrZero,
   readString,
-  replyOfUpdate,
   replyValuesBytesMax,
   silent,
-  update,
-  updateKey,
   writeBody,
+  writeKeyIf,
 } from '../core/node-requests.ts';
 import type { Session } from '../core/session.ts';
-import { STRING_BYTES_MAX, STRING_TOO_LONG } from './updates.ts';
+import { currentString, emit, updating } from '../core/updates.ts';
+import { executeUpdate } from '../transactions/commands.ts';
 
 const noBytes = new Uint8Array(0);
-const zero = bytesOf('0');
-const one = bytesOf('1');
-const minusOne = bytesOf('-1');
-const errorOffset = errorReply('ERR offset is out of range');
-const errorStringTooLong = errorReply(STRING_TOO_LONG);
-const errorDecrement = errorReply('ERR decrement would overflow');
-const integerMin = -(2n ** 63n);
 
 function get(call: Call): void {
   readString(call, (value) => call.reply(value ?? null));
@@ -87,7 +85,7 @@ function strlen(call: Call): void {
 
 /** The options of SET and GETEX. */
 interface SetOptions {
-  /** `N`, `X`, `G` and `K` as in the `set` update function, and `P` for PERSIST. */
+  /** One letter each: `N` for NX, `X` for XX, `G` for GET, `K` for KEEPTTL and `P` for PERSIST. */
   flags: string;
   unit: ExpireUnit | undefined;
   time: Uint8Array | undefined;
@@ -99,35 +97,37 @@ interface SetOptions {
  */
 function setOptionsOf(args: readonly Uint8Array[], from: number, allowedFlags: string): SetOptions {
   const options: SetOptions = { flags: '', unit: undefined, time: undefined };
-  let unitName = '';
   for (let at = from; at < args.length; at++) {
-    const word = byteString(args[at]!).toUpperCase();
-    const flag = flagOf(word);
-    if (flag !== '' && allowedFlags.includes(flag)) {
-      if (!isFlagAllowed(flag, options.flags, unitName)) syntaxError();
-      options.flags += flag;
+    const option = optionOf(args[at]!);
+    if (typeof option === 'string') {
+      if (!allowedFlags.includes(option) || !isFlagAllowed(option, options)) syntaxError();
+      options.flags += option;
       continue;
     }
-    const unit = EXPIRE_UNITS.get(word);
-    const isConflicting = (unitName !== '' && unitName !== word) || /[KP]/.test(options.flags);
-    if (unit === undefined || isConflicting || at + 1 === args.length) syntaxError();
-    unitName = word;
-    options.unit = unit;
+    const { flags, unit = option } = options;
+    if (unit !== option || flags.includes('K') || flags.includes('P') || at + 1 === args.length)
+      syntaxError();
+    options.unit = option;
     options.time = args[++at]!;
   }
   return options;
 }
 
-function flagOf(word: string): string {
-  if (word === 'NX' || word === 'XX' || word === 'GET')
-    return word === 'NX' ? 'N' : word === 'XX' ? 'X' : 'G';
-  return word === 'KEEPTTL' ? 'K' : word === 'PERSIST' ? 'P' : '';
+/** The keywords of SET and GETEX, each with its flag or unit. */
+const keywords: readonly (readonly [string, string | ExpireUnit])[] = [
+  ...EXPIRE_UNITS,
+  ...Object.entries({ NX: 'N', XX: 'X', GET: 'G', KEEPTTL: 'K', PERSIST: 'P' }),
+];
+
+function optionOf(word: Uint8Array): string | ExpireUnit {
+  for (const keyword of keywords) if (isWord(word, keyword[0])) return keyword[1];
+  return syntaxError();
 }
 
-function isFlagAllowed(flag: string, flags: string, unitName: string): boolean {
+function isFlagAllowed(flag: string, { flags, unit }: SetOptions): boolean {
   if (flag === 'N') return !flags.includes('X');
   if (flag === 'X') return !flags.includes('N');
-  return flag === 'G' || unitName === '';
+  return flag === 'G' || unit === undefined;
 }
 
 function set(call: Call): void {
@@ -136,25 +136,45 @@ function set(call: Call): void {
     writeBody(call, { kind: KIND_STRING, value: args[2]!, expireAt: 0 });
     return;
   }
-  const options = setOptionsOf(args, 3, 'NXGK');
-  const wall = call.data.wall();
-  const expireAt =
-    options.time === undefined ? 0 : positiveExpireAt('set', options.time, options.unit!, wall);
-  // A SET with a past expiry time deletes the key, so it is not a blind write.
-  if (options.flags === '' && (expireAt === 0 || expireAt > wall)) {
-    writeBody(call, { kind: KIND_STRING, value: args[2]!, expireAt });
+  const { view } = call.data;
+  const { flags, time, unit } = setOptionsOf(args, 3, 'NXGK');
+  if (flags !== '' && view === undefined) {
+    executeUpdate(call);
     return;
   }
-  const render = options.flags.includes('G') ? replyOfUpdate : okOrNull;
-  update(call, 'set', [args[2]!, bytesOf(options.flags), bytesOf(String(expireAt))], render);
+  const wall = call.data.wall();
+  const expireAt = time === undefined ? 0 : positiveExpireAt('set', time, unit!, wall);
+  // A SET with a past expiry time deletes the key, so it is not a blind write.
+  if (flags === '' && expireAt > wall) writeBody(call, { kind: KIND_STRING, value: args[2]!, expireAt });
+  else if (view === undefined) executeUpdate(call);
+  else call.reply(setInView(call, view, flags, expireAt));
 }
 
-function setnx(call: Call): void {
-  update(call, 'set', [call.args[2]!, bytesOf('N'), zero], oneOrZero);
-}
-
-function getset(call: Call): void {
-  update(call, 'set', [call.args[2]!, bytesOf('G'), zero]);
+/** Executes SET with `SetOptions.flags`, and returns its reply. */
+function setInView(call: Call, view: ValuesView, flags: string, expireAt: number): RespValue {
+  const { key, args, data } = call;
+  const isGet = flags.includes('G');
+  const current = isGet ? currentString(call, view) : view.get(key);
+  const isSet = !flags.includes(current === undefined ? 'X' : 'N');
+  const isPast = expireAt !== 0 && expireAt <= data.wall();
+  if (isSet) {
+    const keepsTtl = flags.includes('K');
+    const body = {
+      kind: KIND_STRING,
+      value: args[2]!,
+      expireAt: keepsTtl ? (current?.expireAt ?? 0) : expireAt,
+    };
+    view.put(key, isPast ? BODY_TOMBSTONE : body, !keepsTtl);
+    if (current === undefined && !isPast) emit(call, 'new');
+  }
+  if (isGet && current === undefined) emit(call, 'keymiss');
+  if (isSet) {
+    emit(call, 'set');
+    if (expireAt !== 0) emit(call, 'expire');
+    if (isPast) emit(call, 'expired');
+  }
+  if (isGet) return current?.value ?? null;
+  return isSet ? OK : null;
 }
 
 function setWithExpiry(call: Call, unitName: 'EX' | 'PX'): void {
@@ -165,27 +185,36 @@ function setWithExpiry(call: Call, unitName: 'EX' | 'PX'): void {
 }
 
 function getex(call: Call): void {
-  const options = setOptionsOf(call.args, 2, 'P');
-  if (options.flags !== '') {
-    update(call, 'getex', [zero]);
-  } else if (options.time === undefined) {
-    get(call);
-  } else {
-    update(call, 'getex', getexArgs(call, options.time, options.unit!));
-  }
+  if (call.args.length === 2) get(call);
+  else getAndExpire(call);
 }
 
-/**
- * Redis looks up the key before it validates the time, so a parse error is passed to the update function,
- * which reports it.
- */
-function getexArgs(call: Call, time: Uint8Array, unit: ExpireUnit): Uint8Array[] {
-  try {
-    return [bytesOf(String(positiveExpireAt('getex', time, unit, call.data.wall())))];
-  } catch (error) {
-    if (error instanceof CommandError) return [zero, bytesOf(error.reply.text)];
-    throw error;
+const getAndExpire = updating((call, view) => {
+  const { key, args, data } = call;
+  const { time, unit } = setOptionsOf(args, 2, 'P');
+  const current = currentString(call, view);
+  const wall = data.wall();
+  if (current === undefined) {
+    // A time in the past deletes the key, which another replica may hold. Redis validates it only if the key exists.
+    const given = time !== undefined && unit!.absolute ? (parseSafeInteger(time) ?? 0) : 0;
+    if (given > 0 && given * (unit!.seconds ? 1000 : 1) <= wall) view.put(key, BODY_DELETE_UNSEEN, false);
+    emit(call, 'keymiss');
+    return null;
   }
+  const expireAt = time === undefined ? 0 : positiveExpireAt('getex', time, unit!, wall);
+  const isPast = expireAt !== 0 && expireAt <= wall;
+  const isChanged = expireAt !== current.expireAt;
+  if (isChanged) view.put(key, isPast ? BODY_TOMBSTONE : { ...current, expireAt }, false);
+  if (expireAt !== 0) emit(call, isPast ? 'del' : 'expire');
+  else if (isChanged) emit(call, 'persist');
+  return current.value;
+});
+
+function getdel(call: Call, view: ValuesView): RespValue {
+  const current = currentString(call, view);
+  view.put(call.key, current === undefined ? BODY_DELETE_UNSEEN : BODY_TOMBSTONE, false);
+  emit(call, current === undefined ? 'keymiss' : 'del');
+  return current?.value ?? null;
 }
 
 function mget(call: Call): void {
@@ -217,17 +246,6 @@ function pairsOf(call: Call): ReadonlyMap<ByteString, Uint8Array> {
     pairs.set(key, value);
   }
   return pairs;
-}
-
-/** Checks the pair limit before any write, so that the command is not partially applied. */
-function checkPairBytes(call: Call, bytes: number): void {
-  const { pairBytesMax } = call.data;
-  if (bytes <= pairBytesMax) return;
-  refuse(
-    errorReply(
-      `ERR key and value together are ${bytes} bytes, the limit is ${pairBytesMax}; nothing was written`,
-    ),
-  );
 }
 
 function wrongArity(call: Call): never {
@@ -280,9 +298,7 @@ function setAllIfNone(
     call,
     keys,
     (key, _, done) =>
-      updateKey(call, key, 'set', [pairs.get(key)!, bytesOf('N'), zero], (error, reply) =>
-        done(error, reply !== null),
-      ),
+      writeKeyIf(call, key, { kind: KIND_STRING, value: pairs.get(key)!, expireAt: 0 }, 'absent', done),
     (wasSet) => {
       const written = keys.filter((_, index) => wasSet[index]);
       if (written.length === keys.length) call.reply(1);
@@ -296,17 +312,12 @@ function undo(call: Call, keys: readonly ByteString[], pairs: ReadonlyMap<ByteSt
     call.reply(0);
     return;
   }
-  gather<undefined>(
+  gather<boolean>(
     call,
     keys,
-    (key, _, done) =>
-      updateKey(call, key, 'delsame', [pairs.get(key)!, zero], (error) => done(error, undefined)),
+    (key, _, done) => writeKeyIf(call, key, BODY_TOMBSTONE, { value: pairs.get(key)! }, done),
     () => call.reply(0),
   );
-}
-
-function append(call: Call): void {
-  update(call, 'append', [call.args[2]!]);
 }
 
 function getrange(call: Call): void {
@@ -323,53 +334,19 @@ function rangeOf(value: Uint8Array, from: number, to: number): Uint8Array {
   return start > end || value.length === 0 ? noBytes : value.subarray(start, end + 1);
 }
 
-function setrange(call: Call): void {
-  const offset = clampedIntegerOf(call.args[2]!);
-  if (offset < 0) refuse(errorOffset);
-  const patch = call.args[3]!;
-  if (patch.length > 0) {
-    // Reject here, so that no node allocates the value first.
-    if (offset + patch.length > STRING_BYTES_MAX) {
-      readString(call, () => call.reply(errorStringTooLong), silent(call));
-      return;
-    }
-    checkPairBytes(call, call.key.length + offset + patch.length);
-  }
-  update(call, 'setrange', [bytesOf(String(offset)), patch]);
-}
-
-function incrby(call: Call): void {
-  const delta = call.args[2]!;
-  if (parseInteger(delta) === undefined) refuse(ERROR_NOT_INTEGER);
-  update(call, 'incr', [delta]);
-}
-
-function decrby(call: Call): void {
-  const delta = BigInt(integerOf(call.args[2]!));
-  if (delta === integerMin) refuse(errorDecrement);
-  update(call, 'incr', [bytesOf((-delta).toString())]);
-}
-
 export const STRINGS_HANDLERS: HandlerTable = {
   get,
   set,
-  setnx,
+  setnx: updating((call, view) => (setInView(call, view, 'N', 0) === null ? 0 : 1)),
   setex: (call) => setWithExpiry(call, 'EX'),
   psetex: (call) => setWithExpiry(call, 'PX'),
   getex,
-  getdel: (call) => update(call, 'getdel', []),
-  getset,
+  getdel: updating(getdel),
+  getset: updating((call, view) => setInView(call, view, 'G', 0)),
   mget,
   mset,
   msetnx,
   strlen,
-  append,
   getrange,
   substr: getrange,
-  setrange,
-  incr: (call) => update(call, 'incr', [one]),
-  incrby,
-  decr: (call) => update(call, 'incr', [minusOne]),
-  decrby,
-  incrbyfloat: (call) => update(call, 'incrbyfloat', [call.args[2]!]),
 };

@@ -11,6 +11,9 @@ import {
   ByteReader,
   type ByteString,
   type ByteWriter,
+  bytesOf,
+  equalBytes,
+  readU32,
   transientWriter,
   WriterFull,
 } from '../../base/bytes.ts';
@@ -18,7 +21,7 @@ import { CodedError } from '../../base/errors.ts';
 import type { UpdateReply } from '../../node/api/api.ts';
 import { encodeReply, writeArrayHeader } from '../../resp/encoder.ts';
 import { REPLY_LIMITS_DEFAULT, ReplyParser } from '../../resp/reply-parser.ts';
-import { NULL_ARRAY, type RespValue, SimpleString } from '../../resp/value.ts';
+import { NULL_ARRAY, OK, type RespValue, SimpleString } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import {
   type CallerPermissions,
@@ -63,11 +66,45 @@ export function encodeTransaction(transaction: SlotTransaction): readonly Uint8A
 }
 
 /**
- * Every collection write is a single-command transaction, so the common headers (by database) and argument
- * counts are preallocated.
+ * Like `encodeTransaction`, for one command without WATCH, events or permissions. Nearly every
+ * read-modify-write has this form, so it copies and allocates nothing but the list.
  */
+export function encodePlainCommand(
+  database: number,
+  protocol: 2 | 3,
+  command: readonly Uint8Array[],
+): readonly Uint8Array[] {
+  const header = (protocol === 2 ? plainHeaders : plainResp3Headers)[database]!;
+  const all: Uint8Array[] = new Array(2 + command.length);
+  all[0] = header;
+  all[1] = singleCounts[command.length] ?? countsOf([command]);
+  for (let at = 0; at < command.length; at++) all[2 + at] = command[at]!;
+  return all;
+}
+
+export interface PlainCommand {
+  readonly database: number;
+  readonly protocol: 2 | 3;
+  readonly args: readonly Uint8Array[];
+}
+
+/** Reverses `encodePlainCommand`. Returns undefined for any other transaction. */
+export function decodePlainCommand(args: readonly Uint8Array[]): PlainCommand | undefined {
+  const [header, counts] = args;
+  if (counts?.length !== 4 || args.length < 3 || readU32(counts, 0) !== args.length - 2) return undefined;
+  const database = header![0]!;
+  const protocol = header!.length === 5 ? 2 : 3;
+  const plain = (protocol === 2 ? plainHeaders : plainResp3Headers)[database];
+  if (plain === undefined || (header !== plain && !equalBytes(header!, plain))) return undefined;
+  return { database, protocol, args: args.slice(2) };
+}
+
+/** The headers of plain commands by database, and their argument counts. */
 const plainHeaders: readonly Uint8Array[] = Array.from({ length: DATABASE_COUNT }, (_, database) =>
   Uint8Array.of(database, 0, 0, 0, 0),
+);
+const plainResp3Headers: readonly Uint8Array[] = plainHeaders.map((header) =>
+  Uint8Array.of(...header, 3, 0, 0),
 );
 const singleCounts: readonly Uint8Array[] = Array.from({ length: 16 }, (_, count) =>
   Uint8Array.of(0, 0, 0, count),
@@ -109,10 +146,12 @@ function countsOf(commands: SlotTransaction['commands']): Uint8Array {
 
 /** Returns true if an encoded transaction has watched keys. */
 export function isWatched([header]: readonly Uint8Array[]): boolean {
-  if (header === undefined) return false;
-  const reader = new ByteReader(header);
-  reader.u8(); // the database
-  return reader.u32() > 0;
+  return header !== undefined && (header[1]! | header[2]! | header[3]! | header[4]!) !== 0;
+}
+
+/** Returns the index of the command's name if an encoded transaction has exactly one command. */
+export function soleCommandAt(args: readonly Uint8Array[]): number | undefined {
+  return args[1]?.length === 4 ? 2 : undefined;
 }
 
 /** @throws CodedError `protocol` if the arguments are malformed */
@@ -174,6 +213,15 @@ function tooLong(bytesMax: number): CodedError {
   return new CodedError('invalid', 'fail', message);
 }
 
+/** The encoding of a single OK, the reply of SET NX. It is neither built nor parsed each time. */
+const soleOk = bytesOf('*1\r\n+OK\r\n');
+
+/** Returns the input for `decodeReplies`. @throws CodedError `invalid` if the replies exceed `bytesMax` */
+export function packReplies(replies: readonly RespValue[], bytesMax: number): UpdateReply {
+  if (areShort(replies)) return replies;
+  return replies.length === 1 && replies[0] === OK ? soleOk : encodeReplies(replies, bytesMax);
+}
+
 /**
  * Collects the replies of a transaction. A potentially large reply is encoded when the next one is added, so
  * the size limit stops a short transaction that reads a large collection repeatedly before it uses much
@@ -200,8 +248,7 @@ export class ReplyList {
   /** Returns the input for `decodeReplies`. @throws CodedError `invalid` if the replies exceed `bytesMax` */
   end(): UpdateReply {
     const pending = this.#pending;
-    if (this.#writer === undefined)
-      return areShort(pending) ? pending : encodeReplies(pending, this.#bytesMax);
+    if (this.#writer === undefined) return packReplies(pending, this.#bytesMax);
     const encoded = this.#encodePending();
     const writer = transientWriter(encoded.length + 64);
     writeArrayHeader(writer, this.#count);
@@ -261,6 +308,7 @@ function areShort(replies: readonly RespValue[]): replies is readonly (number | 
 
 export function decodeReplies(reply: UpdateReply): readonly RespValue[] {
   if (!(reply instanceof Uint8Array)) return reply as readonly (number | Uint8Array | null)[];
+  if (equalBytes(reply, soleOk)) return [OK];
   const parser = new ReplyParser(replyLimits);
   parser.push(reply);
   const replies = parser.next();

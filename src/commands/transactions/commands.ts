@@ -27,7 +27,13 @@ import { gather } from '../core/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../core/outbox.ts';
 import type { QueuedCommand } from '../core/queued-commands.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
-import { decodeReplies, EXEC_TRANSACTION, encodeTransaction, type WatchedKey } from './codec.ts';
+import {
+  decodeReplies,
+  EXEC_TRANSACTION,
+  encodePlainCommand,
+  encodeTransaction,
+  type WatchedKey,
+} from './codec.ts';
 import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
 
 const errorNested = errorReply('ERR MULTI calls can not be nested');
@@ -271,11 +277,11 @@ export function sendTransaction(
   done: (error: CodedError | undefined, replies: readonly RespValue[]) => void,
 ): void {
   const [first] = calls as [Call];
-  const { data, requestOptions, session, node } = first;
+  const { data, requestOptions, session } = first;
   const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;
     const { eventClasses } = data;
-    const permissions = callerPermissionsOf(session);
+    const permissions = calls.some(findsKeys) ? callerPermissionsOf(session) : undefined;
     const args = encodeTransaction({ database, watched: [], protocol, eventClasses, permissions, commands });
     const isRead = ({ command }: Call, at: number): boolean => isReadOnly(command, commands[at]!);
     const options = calls.every(isRead) ? readOnlyOptions(requestOptions) : requestOptions;
@@ -290,7 +296,7 @@ export function sendTransaction(
       }
       const replies = decodeReplies(reply);
       if (replies.length > calls.length)
-        publishAll(node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
+        publishAll(first.node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
       done(undefined, replies);
     });
   };
@@ -298,6 +304,11 @@ export function sendTransaction(
     const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
     inlineSources(first, queued, send);
   } else send(calls.map(({ args }) => args));
+}
+
+/** Returns true for scripts and SORT, which find keys as they run, so the coordinator checks permissions. */
+function findsKeys({ command: { spec } }: Call): boolean {
+  return spec.group === 'scripting' || spec.keys?.isIncomplete === true;
 }
 
 /**
@@ -313,6 +324,21 @@ function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): Byte
     }
   }
   return commands[0]!.keys[0]!;
+}
+
+/** Executes a call that writes to keys of one slot at its coordinator, and replies. Not for scripts or SORT. */
+export function executeUpdate(call: Call): void {
+  const { data, session, keys } = call;
+  if (keys.length > 1 || data.eventClasses !== 0) {
+    executeBatch([call]);
+    return;
+  }
+  const args = encodePlainCommand(session.database, session.protocol, call.args);
+  data.update(keys[0]!, EXEC_TRANSACTION, args, call.requestOptions, (error, reply, progress) => {
+    if (progress !== undefined) session.recordWrite(progress);
+    if (error !== undefined) call.fail(error);
+    else call.reply(decodeReplies(reply)[0]!);
+  });
 }
 
 /**

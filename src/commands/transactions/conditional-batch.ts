@@ -27,6 +27,7 @@ import { unpackArguments } from '../../base/packed-arguments.ts';
 import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type {
+  KeysApi,
   KeysView,
   NodeApi,
   RequestOptions,
@@ -34,14 +35,14 @@ import type {
   UpdateReply,
   WriteProgress,
 } from '../../node/api/api.ts';
-import { UpdateError } from '../../node/api/api.ts';
+import { parseInteger } from '../../resp/number.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
 import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
-import { UPDATES } from '../strings/updates.ts';
+import { incremented } from '../strings/integer.ts';
 import { readOnlyOptions } from './read-only.ts';
 
 /** The transaction's name in the peer protocol. */
@@ -92,7 +93,12 @@ export const COLLECTION_COMMANDS: ReadonlySet<string> = new Set([
 export type CommandRunner = (
   view: KeysView,
   args: readonly Uint8Array[],
-) => { readonly reply: RespValue; readonly events: readonly UpdateReply[] };
+) => {
+  readonly reply: RespValue;
+  readonly events: readonly UpdateReply[];
+  /** The view's error, if that is what the reply reports. */
+  readonly error: CodedError | undefined;
+};
 
 /** Limits the total size of the values that one batch returns. */
 const resultBytesMax = 20 * 1024 * 1024;
@@ -238,11 +244,17 @@ class WriteBuffer {
         this.#pending.set(key, { body: undefined, isNew: true });
         return null;
       case 'INCRBY': {
-        const context = { key, wall: this.#view.wall, contextOf: () => this.#view.versions(key).context };
-        const { reply, body } = UPDATES.get('incr')!(this.#get(key), [argument], context);
-        if (reply instanceof UpdateError || body === undefined) return undefined;
-        this.#change(key, body);
-        return reply as bigint;
+        const current = this.#get(key);
+        const delta = parseInteger(argument);
+        if (delta === undefined || (current !== undefined && current.kind !== KIND_STRING)) return undefined;
+        const sum = incremented(current?.value, delta);
+        if (sum instanceof ErrorReply) return undefined;
+        this.#change(key, {
+          kind: KIND_STRING,
+          value: bytesOf(String(sum)),
+          expireAt: current?.expireAt ?? 0,
+        });
+        return BigInt(sum);
       }
       case 'COMMAND':
         return this.#command(key, unpackArguments(argument));
@@ -310,12 +322,20 @@ export function transact(
   options: RequestOptions,
   done: TransactDone,
 ): void {
-  const args = [...encodeSteps(steps), ...(node.eventClasses === 0 ? [] : [BYTES_EMPTY])];
-  const refusal = validateSteps(node, steps, args, options);
-  if (refusal !== undefined) {
-    done(refusal, undefined, undefined);
-    return;
-  }
+  const refusal = validateSteps(node, steps, options);
+  if (refusal === undefined) sendBatch(node, steps, options, done);
+  else done(refusal, undefined, undefined);
+}
+
+/** Like `transact`, for steps that are known to be valid. */
+export function sendBatch(
+  node: Pick<KeysApi, 'update' | 'eventClasses' | 'notifyKeyspaceEvent'>,
+  steps: readonly Step[],
+  options: RequestOptions,
+  done: TransactDone,
+): void {
+  const wantsEvents = node.eventClasses !== 0 && options.isSilent !== true;
+  const args = [...encodeSteps(steps), ...(wantsEvents ? [BYTES_EMPTY] : [])];
   const own = steps.some(isWrite) ? options : readOnlyOptions(options);
   node.update(steps[0]!.key, CONDITIONAL_BATCH_TRANSACTION, args, own, (error, reply, progress) => {
     if (error !== undefined) done(error, undefined, undefined);
@@ -333,11 +353,13 @@ export function transact(
 function validateSteps(
   node: Pick<NodeApi, 'policyOf' | 'replicas'>,
   steps: readonly Step[],
-  args: readonly Uint8Array[],
   { policy }: RequestOptions,
 ): CodedError | undefined {
   const first = steps[0]!.key;
-  const bytes = args.reduce((sum, { length }) => sum + length + 4, 0);
+  const bytes = steps.reduce(
+    (sum, { key, name, argument }) => sum + key.length + name.length + argument.length + 12,
+    0,
+  );
   if (bytes > TRANSACTION_BYTES_MAX) {
     return invalidError(`a transaction may have at most ${TRANSACTION_BYTES_MAX} bytes of keys and values`);
   }

@@ -14,26 +14,31 @@ import type {
   RequestOptions,
   TransactionFunction,
   UpdateDone,
-  UpdateFunction,
+  ValuesView,
+  Versions,
   VersionsDone,
   WriteDone,
 } from '../../node/api/api.ts';
-import { EVENTS_MISS, EVENTS_NEW } from '../../node/api/events.ts';
-import { BODY_DELETE_UNSEEN, KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
+import { EVENTS_NEW, eventClassOf } from '../../node/api/events.ts';
+import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
 import { KEY_EVENT, type OutboxMessage } from '../core/outbox.ts';
-import { eventsOf } from '../strings/events.ts';
 
-/** Errors that fail only one command, while the rest of its transaction continues. */
 const commandErrors: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'clock-offset', 'siblings']);
 
-export class TransactionKeys implements KeysApi {
+/** Returns true if an error fails only one command, while the rest of its transaction continues. */
+export function isCommandError(error: unknown): error is CodedError {
+  return error instanceof CodedError && commandErrors.has(error.code);
+}
+
+export class TransactionKeys implements KeysApi, ValuesView {
   readonly #view: KeysView;
-  readonly #updates: ReadonlyMap<string, UpdateFunction>;
   readonly #transactions: ReadonlyMap<string, TransactionFunction>;
   readonly eventClasses: number;
   readonly #outbox: OutboxMessage[];
   /** An error thrown by the view that aborts the whole transaction, even if the command caught it. */
   failure: unknown = undefined;
+  /** The latest error thrown by the view that failed only one command. */
+  commandError: CodedError | undefined = undefined;
 
   /**
    * @param transactions the nested transactions that a command may run, such as EVAL inside MULTI/EXEC
@@ -42,7 +47,6 @@ export class TransactionKeys implements KeysApi {
    */
   constructor(
     view: KeysView,
-    updates: ReadonlyMap<string, UpdateFunction>,
     transactions: ReadonlyMap<string, TransactionFunction>,
     eventClasses: number,
     outbox: OutboxMessage[],
@@ -50,7 +54,6 @@ export class TransactionKeys implements KeysApi {
     this.eventClasses = eventClasses;
     this.#outbox = outbox;
     this.#view = view;
-    this.#updates = updates;
     this.#transactions = transactions;
   }
 
@@ -63,7 +66,7 @@ export class TransactionKeys implements KeysApi {
   }
 
   notifyKeyspaceEvent(key: ByteString, event: string): void {
-    if (this.eventClasses === 0) return;
+    if (this.eventClasses === 0 || (this.eventClasses & eventClassOf(event)) === 0) return;
     this.#outbox.push({ kind: KEY_EVENT, channel: event, message: bytesOf(key) });
   }
 
@@ -81,16 +84,49 @@ export class TransactionKeys implements KeysApi {
     try {
       return action();
     } catch (error) {
-      if (error instanceof CodedError && commandErrors.has(error.code)) return error;
-      this.failure = error;
+      this.#record(error);
+      if (isCommandError(error)) return error;
       throw error;
+    }
+  }
+
+  #record(error: unknown): unknown {
+    if (isCommandError(error)) this.commandError = error;
+    else this.failure = error;
+    return error;
+  }
+
+  get view(): ValuesView {
+    return this;
+  }
+
+  get(key: ByteString): RowBody | undefined {
+    try {
+      return this.#view.get(key);
+    } catch (error) {
+      throw this.#record(error);
+    }
+  }
+
+  versions(key: ByteString): Versions {
+    try {
+      return this.#view.versions(key);
+    } catch (error) {
+      throw this.#record(error);
+    }
+  }
+
+  put(key: ByteString, body: RowBody, isNew: boolean): void {
+    try {
+      this.#view.put(key, body, isNew);
+    } catch (error) {
+      throw this.#record(error);
     }
   }
 
   read(key: ByteString, { isSilent }: RequestOptions, done: ReadDone): void {
     const body = this.#try(() => this.#view.get(key));
-    const isMissed = body === undefined && isSilent !== true;
-    if (isMissed && (this.eventClasses & EVENTS_MISS) !== 0) this.notifyKeyspaceEvent(key, 'keymiss');
+    if (body === undefined && isSilent !== true) this.notifyKeyspaceEvent(key, 'keymiss');
     if (body instanceof CodedError) done(new CodedError(body.code, 'none', body.message), undefined);
     else done(undefined, body === undefined ? undefined : rowOfBody(body));
   }
@@ -115,10 +151,10 @@ export class TransactionKeys implements KeysApi {
       return;
     }
     const isNew = options.isSilent !== true && this.#isNew(key, body);
-    const error = this.#put(key, body, true);
+    const error = this.#try(() => this.#view.put(key, body, true)) ?? undefined;
     if (error === undefined && options.isSilent !== true) {
       if (isNew) this.notifyKeyspaceEvent(key, 'new');
-      this.notifyKeyspaceEvent(key, 'set');
+      this.notifyKeyspaceEvent(key, body.kind === KIND_TOMBSTONE ? 'del' : 'set');
       if (body.expireAt > 0) this.notifyKeyspaceEvent(key, 'expire');
     }
     done(error, undefined);
@@ -128,39 +164,14 @@ export class TransactionKeys implements KeysApi {
     key: ByteString,
     operation: string,
     args: readonly Uint8Array[],
-    options: RequestOptions,
+    _options: RequestOptions,
     done: UpdateDone,
   ): void {
-    const view = this.#view;
     const transaction = this.#transactions.get(operation);
-    if (transaction !== undefined) {
-      const reply = this.#try(() => transaction.run(view, args));
-      if (reply instanceof CodedError) done(reply, null, undefined);
-      else done(undefined, reply, undefined);
-      return;
-    }
-    const apply = this.#updates.get(operation);
-    assert(apply !== undefined, 'the update function is registered');
-    const context = { key, wall: view.wall, contextOf: () => view.versions(key).context };
-    const result = this.#try(() => apply(view.get(key), args, context));
-    if (result instanceof CodedError) {
-      done(result, null, undefined);
-      return;
-    }
-    const { reply, body, isNew } = result;
-    const isCreated = options.isSilent !== true && body !== undefined && this.#isNew(key, body);
-    const error = body === undefined ? undefined : this.#put(key, body, isNew === true);
-    if (this.eventClasses !== 0 && error === undefined && options.isSilent !== true) {
-      if (isCreated) this.notifyKeyspaceEvent(key, 'new');
-      const hasWritten = body !== undefined && body !== BODY_DELETE_UNSEEN;
-      for (const event of eventsOf(operation, args, reply, hasWritten, view.wall))
-        this.notifyKeyspaceEvent(key, event);
-    }
-    done(error, error === undefined ? reply : null, undefined);
-  }
-
-  #put(key: ByteString, body: RowBody, isNew: boolean): CodedError | undefined {
-    return this.#try(() => this.#view.put(key, body, isNew)) ?? undefined;
+    assert(transaction !== undefined, 'the nested transaction is registered');
+    const reply = this.#try(() => transaction.run(this.#view, args, key));
+    if (reply instanceof CodedError) done(reply, null, undefined);
+    else done(undefined, reply, undefined);
   }
 
   /** Access statistics exist only in the storage engine. */

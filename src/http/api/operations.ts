@@ -7,12 +7,12 @@
  * (docs/concepts/guarantees.md).
  */
 
-import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { readVersionsAsJson } from '../../commands/collection-json.ts';
+import type { WriteCondition } from '../../commands/core/write-if.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import type { RequestOptions, UpdateReply, Versions } from '../../node/api/api.ts';
-import { UpdateError } from '../../node/api/api.ts';
+import type { RequestOptions, Versions } from '../../node/api/api.ts';
 import { decodeContext } from '../../rows/causal-context.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
@@ -42,19 +42,18 @@ function write(node: UserNode, key: ByteString, body: RowBody, options: RequestO
   });
 }
 
-function update(
+/** Resolves to true if the condition held. */
+function writeIf(
   node: UserNode,
   key: ByteString,
-  operation: string,
-  args: readonly Uint8Array[],
+  body: RowBody,
+  condition: WriteCondition,
   options: ResolvedRequestOptions,
-): Promise<UpdateReply> {
+): Promise<boolean> {
   return new Promise((resolve, reject) => {
-    node.update(key, operation, args, options, (error, reply) => {
-      if (error !== undefined) reject(toHttpError(error));
-      else if (reply instanceof UpdateError) reject(new Problem('wrong-type', reply.message, 'fail'));
-      else resolve(reply);
-    });
+    node.writeIf(key, body, condition, options, (error, isApplied) =>
+      error === undefined ? resolve(isApplied) : reject(toHttpError(error)),
+    );
   });
 }
 
@@ -85,8 +84,6 @@ function preconditionFailed(reason: string): Problem {
 }
 
 const changedSince = 'the key changed since it was read';
-/** The compare-and-set flag that requires a live value. */
-const ifAlive = bytesOf('X');
 const missing = 'the key does not exist';
 
 export const NO_USABLE_ETAG: string =
@@ -138,25 +135,21 @@ export async function putValue(
   options: ResolvedRequestOptions,
 ): Promise<void> {
   const body: RowBody = { kind: KIND_STRING, value, expireAt };
-  const expiry = bytesOf(String(expireAt));
   switch (condition.kind) {
     case 'any':
       return write(node, key, body, options);
-    case 'absent': {
-      const reply = await update(node, key, 'set', [value, bytesOf('N'), expiry], options);
-      if (reply === null) throw preconditionFailed('the key already exists');
+    case 'absent':
+      if (!(await writeIf(node, key, body, 'absent', options)))
+        throw preconditionFailed('the key already exists');
       return;
-    }
-    case 'present': {
-      const reply = await update(node, key, 'set', [value, bytesOf('X'), expiry], options);
-      if (reply === null) throw preconditionFailed(missing);
+    case 'present':
+      if (!(await writeIf(node, key, body, 'present', options))) throw preconditionFailed(missing);
       return;
-    }
     case 'seen': {
       const context = await contextOf(node, key, condition, options);
       if (isSiblings(options)) return write(node, key, body, { ...options, context });
-      const args = [context, value, expiry, ...(condition.alive ? [ifAlive] : [])];
-      if ((await update(node, key, 'putmatch', args, options)) !== 1) throw preconditionFailed(changedSince);
+      const seen = { context, isAlive: condition.alive };
+      if (!(await writeIf(node, key, body, seen, options))) throw preconditionFailed(changedSince);
     }
   }
 }
@@ -175,7 +168,7 @@ export async function deleteKey(
 ): Promise<void> {
   switch (condition.kind) {
     case 'any':
-      if (isSiblings(options)) await update(node, key, 'del', [], options);
+      if (isSiblings(options)) await writeIf(node, key, BODY_TOMBSTONE, 'any', options);
       else await write(node, key, BODY_TOMBSTONE, options);
       return;
     case 'absent':
@@ -185,13 +178,13 @@ export async function deleteKey(
         'fail',
       );
     case 'present':
-      if ((await update(node, key, 'del', [], options)) !== 1) throw preconditionFailed(missing);
+      if (!(await writeIf(node, key, BODY_TOMBSTONE, 'present', options))) throw preconditionFailed(missing);
       return;
     case 'seen': {
       const context = await contextOf(node, key, condition, options);
       if (isSiblings(options)) return write(node, key, BODY_TOMBSTONE, { ...options, context });
-      const args = [context, ...(condition.alive ? [ifAlive] : [])];
-      if ((await update(node, key, 'delmatch', args, options)) !== 1) throw preconditionFailed(changedSince);
+      const seen = { context, isAlive: condition.alive };
+      if (!(await writeIf(node, key, BODY_TOMBSTONE, seen, options))) throw preconditionFailed(changedSince);
     }
   }
 }

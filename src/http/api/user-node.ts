@@ -9,6 +9,8 @@ import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { accessRequestsOf, firstDenial } from '../../commands/acl/authorization.ts';
 import type { CommandContext, Requester } from '../../commands/core/command.ts';
 import { mayReceive } from '../../commands/core/subscriptions.ts';
+import type { WriteCondition, WriteIfDone } from '../../commands/core/write-if.ts';
+import { writeIf } from '../../commands/core/write-if.ts';
 import { CONDITIONAL_BATCH_TRANSACTION } from '../../commands/transactions/conditional-batch.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
@@ -42,14 +44,6 @@ export interface Caller {
   readonly account: Account;
   readonly address: string;
 }
-
-/** The Redis command as which each update operation is authorized. */
-const commandOfUpdate: ReadonlyMap<string, string> = new Map([
-  ['set', 'set'],
-  ['putmatch', 'set'],
-  ['del', 'del'],
-  ['delmatch', 'del'],
-]);
 
 /**
  * Redis has no exact equivalent for cluster management, so it is authorized as these administrator commands.
@@ -187,12 +181,29 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     this.#node.readCollection(key, options, done);
   }
 
-  write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
+  #authorizeWrite(key: ByteString, { kind }: RowBody): AuditOutcome | undefined {
     const clientKey = keyInDatabase(key);
-    const auditOutcome =
-      body.kind === KIND_TOMBSTONE
-        ? this.#authorize('del', clientKey)
-        : this.#authorize('set', clientKey, '');
+    return kind === KIND_TOMBSTONE
+      ? this.#authorize('del', clientKey)
+      : this.#authorize('set', clientKey, '');
+  }
+
+  writeIf(
+    key: ByteString,
+    body: RowBody,
+    condition: WriteCondition,
+    options: RequestOptions,
+    done: WriteIfDone,
+  ): void {
+    const auditOutcome = this.#authorizeWrite(key, body);
+    writeIf(this.#node, key, body, condition, options, (error, isApplied, progress) => {
+      auditOutcome?.(error?.code);
+      done(error, isApplied, progress);
+    });
+  }
+
+  write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
+    const auditOutcome = this.#authorizeWrite(key, body);
     this.#node.write(key, body, options, (error, progress) => {
       auditOutcome?.(error?.code);
       done(error, progress);
@@ -206,15 +217,9 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    let auditOutcome: AuditOutcome | undefined;
-    if (operation === CONDITIONAL_BATCH_TRANSACTION) {
-      const tokens = args.map((arg, at) => (at % 3 === 0 ? keyInDatabase(byteString(arg)) : byteString(arg)));
-      auditOutcome = this.#authorize('dure.transact', ...tokens);
-    } else {
-      const command = commandOfUpdate.get(operation);
-      assert(command !== undefined, 'an update without an equivalent command');
-      auditOutcome = this.#authorize(command, keyInDatabase(key), ...(command === 'set' ? [''] : []));
-    }
+    assert(operation === CONDITIONAL_BATCH_TRANSACTION, 'an update without an equivalent command');
+    const tokens = args.map((arg, at) => (at % 3 === 0 ? keyInDatabase(byteString(arg)) : byteString(arg)));
+    const auditOutcome = this.#authorize('dure.transact', ...tokens);
     this.#node.update(key, operation, args, options, (error, reply, progress) => {
       auditOutcome?.(error?.code);
       done(error, reply, progress);

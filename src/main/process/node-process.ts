@@ -21,8 +21,8 @@ import { syncPath } from '../../adapters/storage/durable-file.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { ScriptsContext } from '../../commands/core/scripts-context.ts';
 import { REDIS_VERSION } from '../../commands/core/versions.ts';
+import { writeAsUpdate } from '../../commands/core/write-if.ts';
 import { familyOf, operationsOf, scriptsContext } from '../../commands/operations.ts';
-import { eventsOf } from '../../commands/strings/events.ts';
 import type { FaultInjector } from '../../http/page/fault-injection.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { Node } from '../../node/node.ts';
@@ -429,7 +429,7 @@ function nodeOptions(
       horizonAlarmMs: limits.horizonAlarmMs,
     },
     familyOf,
-    eventsOf,
+    writeAsUpdate,
     events: config.notifyKeyspaceEvents,
   };
 }

@@ -108,7 +108,7 @@ export type InsertDone = (
   progress: WriteProgress | undefined,
 ) => void;
 
-/** An error reply from an update function, with the text of a Redis error (`WRONGTYPE Operation …`). */
+/** An error reply from an update, with the text of a Redis error (`WRONGTYPE Operation …`). */
 export class UpdateError {
   readonly message: string;
   constructor(message: string) {
@@ -116,7 +116,7 @@ export class UpdateError {
   }
 }
 
-/** The reply of an update function. It is sent between nodes if the update was forwarded. */
+/** The reply of an update. It is sent between nodes if the update was forwarded. */
 export type UpdateReply = null | number | bigint | string | Uint8Array | UpdateError | readonly UpdateReply[];
 
 export interface UpdateResult {
@@ -191,16 +191,22 @@ export interface KeysView {
   collection(key: ByteString): Collection;
 }
 
+/** The part of a view that commands on whole values use. */
+export type ValuesView = Pick<KeysView, 'get' | 'versions' | 'put'>;
+
 /**
  * A transaction: an atomic read-modify-write of keys in one slot. It is a pure function that runs on the
  * slot's coordinator, and may be retried on a different state.
  */
 export interface TransactionFunction {
-  /** Returns the keys that it is known to access, so that one quorum read can fetch them all. */
-  keysOf(args: readonly Uint8Array[]): readonly ByteString[];
-  run(view: KeysView, args: readonly Uint8Array[]): UpdateReply;
+  /**
+   * Returns the keys that it is known to access, so that one quorum read can fetch them all.
+   * @param key the key that the request was routed by
+   */
+  keysOf(args: readonly Uint8Array[], key: ByteString): readonly ByteString[];
+  run(view: KeysView, args: readonly Uint8Array[], key: ByteString): UpdateReply;
   /** Parses the arguments once for both `keysOf` and `run`, where parsing is expensive. */
-  prepare?(args: readonly Uint8Array[]): PreparedTransaction;
+  prepare?(args: readonly Uint8Array[], key: ByteString): PreparedTransaction;
 }
 
 export interface PreparedTransaction {
@@ -369,6 +375,8 @@ export type TopologyDone = (
  * (`src/commands/transactions/transaction-keys.ts`).
  */
 export interface KeysApi {
+  /** Set inside a transaction, for synchronous read-modify-writes. It emits no keyspace events. */
+  readonly view?: ValuesView;
   readonly pairBytesMax: number;
   /** Wall time, milliseconds. */
   wall(): number;
@@ -389,7 +397,7 @@ export interface KeysApi {
   /** A blind write or delete, which does not read the old value. See `RequestOptions.context`. */
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void;
   /**
-   * Runs the update function or transaction registered as `operation` on the coordinator of the key's slot.
+   * Runs the transaction registered as `operation` on the coordinator of the key's slot.
    */
   update(
     key: ByteString,

@@ -4,7 +4,6 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import type { UpdateReply } from './api.ts';
 
 /** Class letters in the order in which Redis prints them. A letter's index is its bit in the class mask. */
 const letters = 'g$lshzxetdnKEm';
@@ -72,16 +71,3 @@ export function eventClassOf(name: string): number {
   }
   return found;
 }
-
-/**
- * Returns the names of the events that an executed update emits.
- * @param hasWritten the update wrote something
- * @param wall milliseconds
- */
-export type EventsOf = (
-  operation: string,
-  args: readonly Uint8Array[],
-  reply: UpdateReply,
-  hasWritten: boolean,
-  wall: number,
-) => readonly string[];

@@ -13,8 +13,7 @@ import type { NodeId, Transport } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
 import type { PartLimits } from '../../rows/parts.ts';
 import type { Topology, TopologyMember } from '../../topology/topology.ts';
-import type { TransactionFunction, UpdateFunction } from './api.ts';
-import type { EventsOf } from './events.ts';
+import type { KeysApi, TransactionFunction, UpdateFunction } from './api.ts';
 import type { UpdateFamily } from './status.ts';
 
 /** A member of the cluster. `host` is what clients and peers dial; `weight` is 1 by default. */
@@ -106,8 +105,11 @@ export interface NodeOptions {
    * such policy.
    */
   readonly familyOf?: (operation: string, args: readonly Uint8Array[]) => UpdateFamily | undefined;
-  /** Names the keyspace notifications that updates emit. If omitted, they emit none. */
-  readonly eventsOf?: EventsOf;
+  /**
+   * Executes a write of a string as an update that emits its own keyspace notifications. The event `new` needs
+   * this, because a blind write cannot tell whether it created the key. If omitted, writes never emit `new`.
+   */
+  readonly writeAsUpdate?: (node: KeysApi, ...write: Parameters<KeysApi['write']>) => void;
   /**
    * Keyspace notification classes (`events.ts`) that are enabled unless overridden at run time. Defaults to
    * none.

@@ -241,11 +241,11 @@ function bindTransaction(
   args: readonly Uint8Array[],
 ): { readonly keys: readonly ByteString[]; readonly run: (view: TransactionView) => UpdateReply } {
   if (typeof known !== 'function') {
-    const prepared = known.prepare?.(args);
-    const keys = prepared?.keys ?? known.keysOf(args);
+    const prepared = known.prepare?.(args, key);
+    const keys = prepared?.keys ?? known.keysOf(args, key);
     return {
       keys: keys.length === 0 || keys.includes(key) ? keys : [key, ...keys],
-      run: (view) => (prepared === undefined ? known.run(view, args) : prepared.run(view)),
+      run: (view) => (prepared === undefined ? known.run(view, args, key) : prepared.run(view)),
     };
   }
   const run = (view: TransactionView): UpdateReply => {

@@ -393,10 +393,10 @@ describe('RESTORE of a large collection', () => {
   it('deletes the incomplete key when a step fails', () => {
     const failing: TransactionFunction = {
       keysOf: LOAD.keysOf,
-      run(view, args) {
+      run(view, args, key) {
         const { index, elements } = decodeStep(args[2]!);
         if (index === 2 && elements.length > 0) throw new CodedError('pair-too-large', 'fail', 'too large');
-        return LOAD.run(view, args);
+        return LOAD.run(view, args, key);
       },
     };
     const world = new PumpedLoad({

@@ -89,7 +89,7 @@ describe('DURE.WITH', () => {
       ['write k', strict],
       ['now k', undefined],
       ['now k', { r: 1, w: 3, strict: true }],
-      ['incr n', strict],
+      ['exec n', strict],
       ['write a', strict],
       ['write b', strict],
       ['read a', strict],
@@ -97,7 +97,7 @@ describe('DURE.WITH', () => {
       ['write k', strict],
       ['versions k', strict],
       ['scan', strict],
-      ['del k', strict],
+      ['exec k', strict],
       ['flush', strict],
       ['write k', undefined],
     ];
@@ -244,14 +244,14 @@ describe('DURE.WITH', () => {
       'get other',
       'dure.with PC/EC do dbsize',
     ].map((line) => client.send(line.split(' ')));
-    assert.deepEqual(node.log, ['incr k'], 'the read of k waits for the update of k');
+    assert.deepEqual(node.log, ['exec k'], 'the read of k waits for the update of k');
     while (node.held.length > 0) node.release();
     for (const answer of answers) {
       assert.equal(answer.pending, false);
       replies.push(answer.reply!);
     }
-    assert.deepEqual(node.log, ['incr k', 'read k', 'read other', 'count 0 16384']);
-    assert.equal(replies[0], 1n);
+    assert.deepEqual(node.log, ['exec k', 'read k', 'read other', 'count 0 16384']);
+    assert.equal(replies[0], 1);
     assert.deepEqual(replies[1], utf8Bytes('1'));
   });
 

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { UPDATES } from '../../../src/commands/strings/updates.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
@@ -132,8 +131,9 @@ describe('string commands', () => {
       client.askArgs(['mset', 'a', '1', 'b', 'x'.repeat(100)]),
       /^-ERR key and value together are 101 bytes, the limit is 100/,
     );
-    assert.match(client.ask('setrange a 200 x'), /^-ERR key and value together/);
     assert.deepEqual(node.log, []);
+    assert.match(client.ask('setrange a 200 x'), /^-ERR key and value together/);
+    assert.equal(node.rows.size, 0);
   });
 });
 
@@ -304,17 +304,22 @@ describe('walking over keys', () => {
 });
 
 describe('updates', () => {
-  it('change nothing they were given', () => {
-    const value = Uint8Array.from([0x31, 0x32]);
-    const current = Object.freeze({ kind: 1, value, expireAt: 0 });
-    const arg = (text: string): Uint8Array => Uint8Array.from(text, (letter) => letter.charCodeAt(0));
-    for (const [name, update] of UPDATES) {
-      update(current, [arg('5'), arg('7'), arg('0')], {
-        key: 'k',
-        wall: 1000,
-        contextOf: () => new Uint8Array(0),
-      });
-      assert.deepEqual([...value], [0x31, 0x32], name);
+  it('do not modify the row that they read, since they may run again', () => {
+    for (const line of [
+      'incr k',
+      'incrbyfloat k 1',
+      'setrange k 0 x',
+      'append k x',
+      'setbit k 0 1',
+      'bitfield k set u8 0 7',
+    ]) {
+      const node = new FakeNode();
+      const { client } = fakeServer(node);
+      client.ask('set k 12');
+      const row = node.rows.get('k')!;
+      const before = row.slice();
+      assert.doesNotMatch(client.ask(line), /^-/);
+      assert.deepEqual(row, before, line);
     }
   });
 });

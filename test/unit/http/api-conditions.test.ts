@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
+import { CONDITIONAL_BATCH_TRANSACTION } from '../../../src/commands/transactions/conditional-batch.ts';
 import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
 import type { RequestOptions } from '../../../src/node/api/api.ts';
 import type { RowBody } from '../../../src/rows/row.ts';
@@ -50,22 +51,23 @@ class BrokenNode extends FakeNode {
   }
 
   override update(...[key, operation, args, options, done]: Parameters<FakeNode['update']>): void {
-    if (operation !== 'putmatch') {
+    if (operation !== CONDITIONAL_BATCH_TRANSACTION) {
       super.update(key, operation, args, options, done);
       return;
     }
-    const body: RowBody = { kind: 1, value: args[1]!, expireAt: 0 };
-    const write = (): void => this.write(key, body, options, (error) => done(error, 1, undefined));
+    // Each step is a key, a name and an argument. The first is VERSION, and the last is SET.
+    const body: RowBody = { kind: 1, value: args.at(-1)!, expireAt: 0 };
+    const write = (): void => this.write(key, body, options, (error) => done(error, [[], []], undefined));
     if (this.#break === 'context-ignored') {
       write();
       return;
     }
     this.readVersions(key, {}, (_error, versions) => {
-      const isSame = Buffer.compare(versions!.context, args[0]!) === 0;
+      const isSame = Buffer.compare(versions!.context, args[2]!) === 0;
       // What was checked before is written now that another has looked at the same value.
       this.#writeLate();
       if (!isSame) {
-        done(undefined, 0, undefined);
+        done(undefined, [[0], []], undefined);
         return;
       }
       const timer = setTimeout(() => this.#writeLate(), 500);
@@ -315,7 +317,7 @@ test('consistency and deadline by query reach the node; what is left out is as t
     assert.deepEqual(node.asked.pop(), ['write', { policy: own, timeoutMs: 1500 }]);
     await remove(api, 'k?timeout=30s&consistency=PA/EL');
     assert.deepEqual(node.asked.pop(), [
-      'del',
+      'exec',
       { policy: { ...own, ...POLICY_PRESETS['PA/EL'] }, timeoutMs: 30_000 },
     ]);
   }));
@@ -359,7 +361,7 @@ test('under policy siblings a context says what a write replaces; under last-wri
     await remove(api, 'k', { 'if-match': tag });
     await put(api, 'k', { 'dure-context': tag.slice(1, -1) });
     assert.deepEqual(node.asked[2]![1].context, context);
-    assert.deepEqual(kinds(), ['putmatch', 'delmatch', 'write']);
+    assert.deepEqual(kinds(), ['transact', 'transact', 'write']);
     node.policy = { ...node.policy, conflicts: 'siblings' };
     await put(api, 'k', { 'if-match': tag });
     await remove(api, 'k', { 'if-match': tag });
@@ -367,7 +369,7 @@ test('under policy siblings a context says what a write replaces; under last-wri
     await put(api, 'k');
     assert.equal(node.asked[2]![1].context, undefined, 'a blind write has seen nothing');
     await remove(api, 'k');
-    assert.deepEqual(kinds(), ['write', 'write', 'write', 'del']);
+    assert.deepEqual(kinds(), ['write', 'write', 'write', 'exec']);
   }));
 
 /** Status, code, outcome and whether to try again, of a request that the node answers with an error. */

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError, type ErrorCode, type Outcome } from '../../../src/base/errors.ts';
 import { PROBLEM_KINDS, type ProblemCode } from '../../../src/http/api/problem.ts';
-import { UpdateError, type VersionsDone, type WriteDone } from '../../../src/node/api/api.ts';
+import type { VersionsDone, WriteDone } from '../../../src/node/api/api.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { type HttpApi, type HttpApiOptions, withHttpApi } from '../../support/http-api.ts';
@@ -110,17 +110,6 @@ const cases: readonly {
   { code: 'method-not-allowed', outcome: 'fail', path: '/v1/keys/a', sent: { method: 'POST', body: 'v' } },
   { code: 'precondition-failed', outcome: 'fail', sent: { ...PUT, headers: { 'if-match': '*' } } },
   { code: 'not-acceptable', outcome: 'none', path: '/v1/keys/there?as=json' },
-  {
-    code: 'wrong-type',
-    outcome: 'fail',
-    sent: { ...PUT, headers: { 'if-match': '*' } },
-    node: () => {
-      const node = new FakeNode();
-      node.update = (_key, _operation, _args, _options, done) =>
-        done(undefined, new UpdateError('WRONGTYPE another kind of value'), undefined);
-      return node;
-    },
-  },
   { code: 'unauthorized', outcome: 'none', options: { password: 'x' } },
   { code: 'unauthorized', outcome: 'fail', sent: PUT, options: { password: 'x' } },
   { code: 'forbidden', outcome: 'none', node: () => withDefaultUser('-@all') },
@@ -210,8 +199,7 @@ describe('the table of errors', () => {
           const problem = await problemOf(api.port, path, sent);
           assert.deepEqual([problem.code, problem.outcome], [code, outcome], problem.detail);
           assert.doesNotMatch(problem.detail, /secret|FST_|\.ts:|node_modules/);
-          if (outcome === 'fail' && code !== 'wrong-type')
-            assert.match(problem.detail, /nothing was (done|written)/);
+          if (outcome === 'fail') assert.match(problem.detail, /nothing was (done|written)/);
           assert.equal(api.logged.length, code === 'internal' ? 1 : 0);
           if (code === 'internal') assert.match(api.logged[0]!, /secret words of a stack/);
         },
@@ -224,6 +212,8 @@ describe('the table of errors', () => {
     const elsewhere: readonly ProblemCode[] = [
       // api-batch.test.ts
       'answer-too-large',
+      // api-transactions.test.ts
+      'wrong-type',
       // broken-input.test.ts
       'request-timeout',
       'headers-too-large',

@@ -2,40 +2,31 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { byteString } from '../../../src/base/bytes.ts';
-import { UPDATES } from '../../../src/commands/strings/updates.ts';
-import { TransactionKeys } from '../../../src/commands/transactions/transaction-keys.ts';
+import { byteString, bytesOf } from '../../../src/base/bytes.ts';
+import { EXEC_TRANSACTION, encodeTransaction } from '../../../src/commands/transactions/codec.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
-import type { TransactionFunction, UpdateReply } from '../../../src/node/api/api.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { isRowLive } from '../../../src/rows/row.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
 
-/** DEL as a transaction or a script runs it. */
-const delInTransaction: TransactionFunction = {
-  keysOf: ([key]) => [byteString(key!)],
-  run(view, [key]) {
-    let answer: UpdateReply = null;
-    new TransactionKeys(view, UPDATES, new Map(), 0, []).update(
-      byteString(key!),
-      'del',
-      [],
-      {},
-      (_, reply) => {
-        answer = reply;
-      },
-    );
-    return answer;
-  },
-};
-
-const updates = new Map([...updatesWithEdit, ...UPDATES, ['transaction', delInTransaction]]);
+const updates = new Map([...updatesWithEdit, ...OPERATIONS]);
 const quorum: Policy = { r: 2, w: 2, strict: false };
 const single: Policy = { r: 1, w: 1, strict: false };
 const linearizable: Policy = { r: 2, w: 2, strict: true };
 const key = 'page';
+
+function transactionOf(...command: string[]): readonly [string, ...string[]] {
+  const args = encodeTransaction({
+    database: 0,
+    watched: [],
+    eventClasses: 0,
+    commands: [command.map(bytesOf)],
+  });
+  return [EXEC_TRANSACTION, ...args.map((arg) => byteString(arg))];
+}
 
 const deletes: Readonly<Record<string, readonly [string, ...string[]]>> = {
   'DEL and UNLINK': ['del'],
@@ -43,7 +34,7 @@ const deletes: Readonly<Record<string, readonly [string, ...string[]]>> = {
   'EXPIRE in the past': ['expire', '1', ''],
   'GETEX in the past': ['getex', '1'],
   'the source of RENAME': ['delsame', 'old', '0'],
-  'DEL in a transaction': ['transaction', key],
+  'DEL in a transaction': transactionOf('DEL', key, `{${key}}other`),
 };
 
 class Replicas {

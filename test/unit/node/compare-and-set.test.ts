@@ -6,9 +6,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
-import { UPDATES } from '../../../src/commands/strings/updates.ts';
 import type { Versions } from '../../../src/node/api/api.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { OPERATIONS as UPDATES } from '../../support/scripts.ts';
 
 const ids = ['n1', 'n2', 'n3'] as const;
 
