@@ -127,6 +127,8 @@ export class Cluster {
   readonly #epochs: Map<number, { readonly node: NodeId; readonly summary: string }> = new Map();
   /** Returns the topology that a starting process fetches over HTTP, or undefined if it reaches no peer. */
   fetchTopology: ((machine: Machine) => Topology | undefined) | undefined;
+  /** Called before a process exits, while its node can still be inspected. */
+  beforeEnd: ((machine: Machine) => void) | undefined;
   /** Called when a process exits, so that its clients can be notified. */
   onEnd: ((machine: Machine) => void) | undefined;
   /** Called when a process is frozen or slowed, since its requests may then miss their deadlines. */
@@ -487,6 +489,7 @@ export class Cluster {
   #end(index: number, silent: boolean, act: (disk: SimDisk) => void): void {
     const machine = this.machines[index]!;
     const wasUp = machine.up;
+    this.beforeEnd?.(machine);
     machine.incarnation++;
     machine.node = undefined;
     machine.storage = undefined;

@@ -15,6 +15,7 @@ export const USAGE = `npm run sim -- [options]
   --seed 17 --check-determinism
                               check that a second process produces the same trace hash
   --churn                     topology changes in every plan; combines with the options above
+  --failover                  only failover plans (sim/failover-plan.ts); combines likewise
   --seed 17 --bug NAME        run a mutant (sim/mutants/) on a plan of its targeted search
   --bugs                      run the targeted search of every mutant that has one
   --seeds 500 --ci            a sweep and a determinism check, as in npm test
@@ -34,6 +35,7 @@ export interface Flags {
   readonly 'print-plan': boolean;
   readonly trace: boolean;
   readonly churn: boolean;
+  readonly failover: boolean;
   readonly shrink: boolean;
   readonly bug?: string;
   readonly bugs: boolean;
@@ -59,6 +61,7 @@ export function readFlags(argv: readonly string[]): Flags {
         plan: { type: 'string' },
         'print-plan': { type: 'boolean', default: false },
         churn: { type: 'boolean', default: false },
+        failover: { type: 'boolean', default: false },
         trace: { type: 'boolean', default: false },
         shrink: { type: 'boolean', default: false },
         bug: { type: 'string' },

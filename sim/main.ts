@@ -70,8 +70,16 @@ function seedRange(from: number, count: number, stride = 1): number[] {
 
 function planOf(seed: number): Plan {
   if (flags.bug !== undefined) return drawPlan(seed, targetedSearchOf(flags.bug).bias);
+  if (flags.failover) return drawPlan(seed, { failover: flags.churn ? { churn: true } : {} });
   return flags.churn ? drawPlan(seed, churnBias(seed)) : drawPlan(seed);
 }
+
+/** The flags that select plans and code, for child processes and replay commands. */
+const planFlags = [
+  ...(flags.bug === undefined ? [] : ['--bug', flags.bug]),
+  ...(flags.churn ? ['--churn'] : []),
+  ...(flags.failover ? ['--failover'] : []),
+];
 
 /** Runs a plan on the original code, or on the mutant given by `--bug`. */
 const run = flags.bug === undefined ? runPlan : await mutantRunner(flags.bug);
@@ -105,6 +113,7 @@ function describe(result: RunResult): string {
   const quorum = `N=${plan.n} R=${plan.r} W=${plan.w}${plan.strict ? ' strict' : ''}`;
   return (
     `seed ${plan.seed}: ${plan.nodes} nodes, ${quorum}, ${plan.durability}, ${plan.faults.length} faults, ` +
+    (plan.failover === undefined ? '' : `failover (${plan.failover}), `) +
     (plan.churn === undefined ? '' : `${plan.churn.changes.length} topology changes, `) +
     `${result.opsOk} of ${result.ops} requests ok, ${result.events} events in ${Math.round(result.virtualMs)} ms ` +
     `of virtual time, hash ${result.hash}`
@@ -117,8 +126,7 @@ function report(result: Pick<RunResult, 'findings'>, how: string): void {
   print(`FAILED ${how}`);
   for (const { oracle, text } of result.findings.slice(0, 5)) print(`  ${oracle}: ${text.slice(0, 2000)}`);
   if (result.findings.length > 5) print(`  and ${result.findings.length - 5} more`);
-  const bug = flags.bug === undefined ? '' : ` --bug ${flags.bug}`;
-  const again = `npm run sim -- ${how}${bug}${flags.churn ? ' --churn' : ''}`;
+  const again = ['npm run sim --', how, ...planFlags].join(' ');
   print(`  replay: ${again} --trace`);
   print(`  shrink: ${again} --shrink`);
 }
@@ -129,13 +137,11 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
   if (workers <= 1) {
     for (const seed of seedRange(from, count)) stats.add(outcomeOf(seed));
   } else {
-    const argv = [new URL(import.meta.url).pathname];
-    if (flags.bug !== undefined) argv.push('--bug', flags.bug);
-    if (flags.churn) argv.push('--churn');
+    const argv = [new URL(import.meta.url).pathname, ...planFlags];
     await sweepInWorkers(argv, from, count, workers, stats);
   }
-  // The plans of a mutant are too narrow for the minimum shares.
-  if (flags.bug === undefined) stats.checkCoverage();
+  // Most oracles do not apply to the narrow plans of a mutant, or to failover plans.
+  if (flags.bug === undefined && !flags.failover) stats.checkCoverage();
   stats.end(count);
   return stats;
 }
@@ -169,16 +175,7 @@ function hashesOfChild(from: number, count: number): string[] {
   const script = new URL(import.meta.url).pathname;
   const child = spawnSync(
     process.execPath,
-    [
-      script,
-      '--hash-only',
-      '--from',
-      String(from),
-      '--seeds',
-      String(count),
-      ...(flags.churn ? ['--churn'] : []),
-      ...(flags.bug === undefined ? [] : ['--bug', flags.bug]),
-    ],
+    [script, '--hash-only', '--from', String(from), '--seeds', String(count), ...planFlags],
     { encoding: 'utf8' },
   );
   return child.stdout.trim().split('\n');

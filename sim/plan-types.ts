@@ -129,6 +129,12 @@ export interface Maintenance {
   readonly lingerMs: number;
 }
 
+/** Whether the faults of a failover plan occur one at a time. */
+export type FailoverMode = 'single' | 'overlapping';
+
+/** Virtual time at which a plan's times begin, in milliseconds. The nodes have connected by then. */
+export const START_MS = 300;
+
 export interface Plan {
   readonly seed: number;
   readonly nodes: number;
@@ -139,6 +145,8 @@ export interface Plan {
   readonly strict: boolean;
   /** Present if all keys are under policy `siblings`. */
   readonly siblings?: SiblingsPlan;
+  /** Present in the plans of `failover-plan.ts`. */
+  readonly failover?: FailoverMode;
   /** Present if the topology changes. */
   readonly churn?: ChurnPlan;
   /** Present if keyspace notifications are on. */

@@ -22,6 +22,7 @@ import {
   withTwins,
 } from './command-plan.ts';
 import type { DiskProfile } from './disk.ts';
+import { asFailoverPlan, type FailoverBias } from './failover-plan.ts';
 import { drawFaults, FAULT_KINDS, type FaultKind, type PlanFault } from './faults.ts';
 import type { NetworkProfile } from './network.ts';
 import type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan } from './plan-types.ts';
@@ -66,12 +67,15 @@ export interface PlanBias {
   readonly siblings?: boolean;
   /** If true, snapshots are taken. The bias must exclude flushes and variations. */
   readonly backups?: boolean;
+  /** Makes the plan a failover plan, as a fifth of the unbiased ones are. */
+  readonly failover?: FailoverBias;
   /** If true, `withVariations` is applied, as in unbiased plans. */
   readonly isVaried?: boolean;
 }
 
 /** Returns a bias for ordinary plans that always have topology changes. */
 export function churnBias(seed: number): PlanBias {
+  if (isFailoverSeed(seed)) return { failover: { churn: true } };
   return {
     churn: true,
     isVaried: true,
@@ -93,9 +97,19 @@ function drawCollections(seed: number): CollectionBias {
   return hasParts ? { parts, reAddShare } : { reAddShare };
 }
 
+function isFailoverSeed(seed: number): boolean {
+  return new Prng(seed ^ 0x0ce1).chance(0.2);
+}
+
 /** Generates the plan of a seed. */
 export function drawPlan(seed: number, bias?: PlanBias): Plan {
   const plan = drawBasePlan(seed, bias);
+  const failover = bias === undefined && isFailoverSeed(seed) ? {} : bias?.failover;
+  if (failover !== undefined) {
+    const prng = new Prng(seed ^ 0xfa11);
+    const drawn = asFailoverPlan(prng, plan, failover);
+    return prng.chance(0.3) ? withPipelines(prng, drawn) : drawn;
+  }
   if (bias?.backups) return withBackups(new Prng(seed ^ 0xbac5), plan);
   return bias === undefined || bias.isVaried ? withVariations(plan) : plan;
 }

@@ -23,6 +23,7 @@ import { Churn, zonesOf } from './churn.ts';
 import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
 import { Coverage, type KeyCounts } from './coverage.ts';
+import { FallbackMonitor } from './fallbacks.ts';
 import { hasLargeClockJumps, type PlanFault } from './faults.ts';
 import { type Phase, Witness } from './history.ts';
 import {
@@ -37,6 +38,7 @@ import { Nemesis } from './nemesis.ts';
 import { ORACLES } from './oracles/all.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
+import { START_MS } from './plan-types.ts';
 import { Recovery } from './recovery.ts';
 import { overLimits } from './resource-limits.ts';
 import { OPERATIONS } from './resp.ts';
@@ -77,9 +79,6 @@ export interface RunResult {
   /** Duration of the run in virtual milliseconds. */
   readonly virtualMs: number;
 }
-
-/** Start time of clients and faults, by which the nodes have connected. */
-const START_MS = 300;
 
 /** Timeout of requests after healing, which must succeed. */
 const FINAL_TIMEOUT_MS = 3000;
@@ -229,6 +228,8 @@ class Run {
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
     this.#watchBounds();
+    const monitor = new FallbackMonitor(this.#schedule, this.#cluster);
+    monitor.poll();
     const lastMs = Math.max(
       plan.backups?.forMs ?? 0,
       ...plan.ops.map((op) => op.atMs),
@@ -276,6 +277,8 @@ class Run {
       history: this.#workload.history,
       witness: this.#witness,
       expiryEvents,
+      fallbacks: monitor.fallbacks,
+      hasEarlierRelease: monitor.hasEarlierRelease,
       coverage: this.#coverage,
       chaosEndedAt,
       chaosEnded,

@@ -35,7 +35,7 @@ export function isReadKind(kind: PlanOp['kind']): boolean {
 const readOnlyKinds: ReadonlySet<PlanOp['kind']> = new Set(['exists', 'sum', 'locate', 'check']);
 
 /** Returns true if a request changes nothing. */
-function isReadOnly({ kind, collection }: Pick<OpRecord, 'kind' | 'collection'>): boolean {
+export function isReadOnly({ kind, collection }: Pick<OpRecord, 'kind' | 'collection'>): boolean {
   return isReadKind(kind) || readOnlyKinds.has(kind) || collection?.deed === 'read';
 }
 

@@ -6,6 +6,8 @@ import { checkCollections } from './collections.ts';
 import { checkConvergence } from './convergence.ts';
 import { checkCounters } from './counters.ts';
 import { checkDeleted } from './deleted.ts';
+import { checkExactlyOnce } from './exactly-once.ts';
+import { checkFailover } from './failover.ts';
 import { checkFlush } from './flush.ts';
 import { checkLinearizable } from './linearizable.ts';
 import { checkListing } from './listing.ts';
@@ -23,6 +25,7 @@ import { checkUpdatesSeeWrites } from './updates.ts';
 export const ORACLES: readonly Oracle[] = [
   checkSnapshots,
   checkLinearizable,
+  checkExactlyOnce,
   checkCounters,
   checkSessions,
   checkSiblings,
@@ -38,5 +41,6 @@ export const ORACLES: readonly Oracle[] = [
   checkRewrites,
   checkListing,
   checkTopology,
+  checkFailover,
   checkBounds,
 ];

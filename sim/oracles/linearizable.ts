@@ -187,7 +187,12 @@ export function checkLinearizable(run: RunRecord): Finding[] {
 
 /** Returns the history as it stood when the first flush of unknown outcome was sent. */
 export function beforeUnknownFlush(history: readonly OpRecord[]): readonly OpRecord[] {
-  const end = history.find(({ kind, outcome }) => kind === 'flush' && isUnknown(outcome))?.invokeOrder;
+  const flush = history.find(({ kind, outcome }) => kind === 'flush' && isUnknown(outcome));
+  return historyBefore(history, flush?.invokeOrder);
+}
+
+/** Returns the history as it stood before position `end`, or all of it. Requests still in flight have unknown outcomes. */
+export function historyBefore(history: readonly OpRecord[], end: number | undefined): readonly OpRecord[] {
   if (end === undefined) return history;
   return history
     .filter(({ invokeOrder }) => invokeOrder < end)
@@ -198,7 +203,7 @@ export function beforeUnknownFlush(history: readonly OpRecord[]): readonly OpRec
 
 const isUnknown = (outcome: OpRecord['outcome']): boolean => outcome === 'unknown' || outcome === 'pending';
 
-function timed<A>({ invokeOrder, returnOrder, outcome }: OpRecord, action: A): Operation<A> {
+export function timed<A>({ invokeOrder, returnOrder, outcome }: OpRecord, action: A): Operation<A> {
   return { invoke: invokeOrder, return: outcome === 'ok' ? returnOrder : Number.POSITIVE_INFINITY, action };
 }
 
@@ -347,10 +352,10 @@ function checkSetnx(name: string, ops: readonly OpRecord[]): Finding[] {
 const unknownMax = 8;
 
 /**
- * Checks a collection. Skips it if it expires, has many unknown outcomes, or is a set with a pop of unknown
- * outcome.
+ * Converts the requests on a collection for the search. Returns undefined if the collection expires, has many unknown
+ * outcomes, or is a set with a pop of unknown outcome.
  */
-function checkCollection(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
+export function collectionOperations(ops: readonly OpRecord[]): Operation<CollectionAction>[] | undefined {
   const open = ops.filter(({ outcome }) => outcome === 'unknown');
   const family = familyOf(ops[0]!.key);
   const hasUnknownPop = family === 'set' && open.some(({ collection }) => collection!.deed === 'take');
@@ -358,13 +363,17 @@ function checkCollection(name: string, ops: readonly OpRecord[], flushes: readon
     ({ collection, outcome }) => collection!.deed === 'expire' && outcome !== 'fail',
   );
   if (open.length > unknownMax || hasUnknownPop || isExpiring) return undefined;
-  const actions = ops.flatMap((op): Operation<CollectionAction>[] => {
-    const { id, target, result, invokeOrder: invoke, outcome } = op;
-    const { deed, name: own } = op.collection!;
-    if (outcome === 'fail' || outcome === 'none') return [];
-    const end = outcome === 'ok' ? op.returnOrder : Number.POSITIVE_INFINITY;
-    return [{ invoke, return: end, action: { family, deed, name: own, id, target, result } }];
+  return ops.filter(mayHaveApplied).map((op) => {
+    const { id, target, result } = op;
+    const { deed, name } = op.collection!;
+    return timed(op, { family, deed, name, id, target, result });
   });
+}
+
+function checkCollection(name: string, ops: readonly OpRecord[], flushes: readonly OpRecord[]): Verdict {
+  const actions = collectionOperations(ops);
+  if (actions === undefined) return undefined;
+  const family = familyOf(ops[0]!.key);
   const clear = { family, deed: 'clear', name: '', target: 0, result: undefined } as const;
   for (const flush of flushes) actions.push(timed(flush, { ...clear, id: flush.id }));
   return findingsOf(name, checkKey(name, COLLECTION, actions, undefined, formatPosition));

@@ -7,6 +7,7 @@ import type { Timestamp } from '../../src/rows/row.ts';
 import type { Topology } from '../../src/topology/topology.ts';
 import { EPOCH_MS } from '../clock.ts';
 import type { Coverage } from '../coverage.ts';
+import type { Fallback } from '../fallbacks.ts';
 import type { OpRecord, Witness } from '../history.ts';
 import type { KeyState } from '../inspection.ts';
 import { keyOf } from '../keys.ts';
@@ -30,6 +31,10 @@ export interface RunRecord {
   readonly witness: Witness;
   /** The `expired` events that the subscriber received. */
   readonly expiryEvents: readonly ExpiryEvent[];
+  /** The times at which updates ran without a majority. */
+  readonly fallbacks: readonly Fallback[];
+  /** True if a node of a release without exactly-once updates has run. */
+  readonly hasEarlierRelease: boolean;
   /** Counts the keys that the oracles check and skip. */
   readonly coverage: Coverage;
   /** When the fault phase ended, and the state of the disks at that time. */

@@ -1,0 +1,51 @@
+/**
+ * Records when nodes ran updates of available keys in plain quorum rounds, for lack of a majority. Only such an update may
+ * conflict with another, and no reply reveals it, so the simulation polls the nodes' counter.
+ */
+
+import type { Cluster, Machine } from './cluster.ts';
+import type { Micros, Schedule } from './schedule.ts';
+
+/** A node ran an update without a majority at some time between `after` and `until`. */
+export interface Fallback {
+  readonly node: string;
+  readonly after: Micros;
+  readonly until: Micros;
+}
+
+const pollIntervalUs = 100_000;
+
+export class FallbackMonitor {
+  /** In order of time. */
+  readonly fallbacks: Fallback[] = [];
+  /** True if a node of a release without exactly-once updates has run. */
+  hasEarlierRelease = false;
+  readonly #schedule: Schedule;
+  readonly #cluster: Cluster;
+  /** The last count of each process. */
+  readonly #counts: WeakMap<object, number> = new WeakMap();
+  #polledAt: Micros = 0;
+
+  constructor(schedule: Schedule, cluster: Cluster) {
+    this.#schedule = schedule;
+    this.#cluster = cluster;
+    cluster.beforeEnd = (machine) => this.#read(machine);
+  }
+
+  /** Polls every node, now and until the run ends. */
+  poll(): void {
+    for (const machine of this.#cluster.machines) this.#read(machine);
+    this.#polledAt = this.#schedule.now;
+    this.#schedule.after(pollIntervalUs, () => this.poll());
+  }
+
+  #read({ id, node }: Machine): void {
+    if (node === undefined) return;
+    const count: number | undefined = node.figures().updatesWithoutMajority;
+    if (count === undefined) this.hasEarlierRelease = true;
+    else if (count > (this.#counts.get(node) ?? 0)) {
+      this.#counts.set(node, count);
+      this.fallbacks.push({ node: id, after: this.#polledAt, until: this.#schedule.now });
+    }
+  }
+}

@@ -1,0 +1,139 @@
+/**
+ * Under last-write-wins with a majority as W, every update takes effect exactly once and returns its true reply. An update that
+ * failed has no effect, and one of unknown outcome takes effect at most once.
+ *
+ * So the updates of a counter, a lock or a collection are linearizable among themselves, together with the reads after
+ * recovery. Other reads may be concurrent with anything later, but where quorums intersect they see every update that was
+ * acknowledged before they were sent.
+ *
+ * - Keys with blind writes or a TTL are left to other oracles, because clocks order those.
+ * - Unless the policy is linearizable, the history ends at the first flush, and at the first update that a node ran without a
+ *   majority (`../fallbacks.ts`). `failover.ts` checks that it had a reason to.
+ * - Keys that would take too long to search are skipped and counted (`../coverage.ts`).
+ */
+
+import { hasDataLoss } from '../faults.ts';
+import type { OpRecord } from '../history.ts';
+import { keyOf } from '../keys.ts';
+import { checkKey } from '../linearizability/checker.ts';
+import { COLLECTION } from '../linearizability/collections.ts';
+import { type KeyValue, type Model, UPDATES, type UpdateAction } from '../linearizability/model.ts';
+import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
+import { isLinearizablePlan, type Plan } from '../plan.ts';
+import { isReadOnly } from '../workload.ts';
+import { isFaultFree } from './fault-free.ts';
+import { collectionOperations, counterViolation, historyBefore, timed } from './linearizable.ts';
+import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
+
+/** The violations of a key; undefined if it was skipped. */
+type Verdict = string[] | undefined;
+
+/** Returns true if the plan's updates run at a leader. */
+export function hasExactUpdates({ n, w, siblings }: Plan): boolean {
+  return 2 * w > n && siblings === undefined;
+}
+
+export function checkExactlyOnce(run: RunRecord): Finding[] {
+  const { plan, coverage } = run;
+  if (!hasExactUpdates(plan) || run.hasEarlierRelease) return [];
+  const history = exactHistory(run);
+  const findings: Finding[] = [];
+  for (const [name, all] of Map.groupBy(run.history, ({ kind, key }) => keyOf(kind, key))) {
+    const check = checkerOf(plan, all);
+    if (check === undefined) continue;
+    const ops = all.flatMap(({ id }) => history[id - 1] ?? []).flatMap((op) => asObserved(run, op));
+    const verdict = ops.length === 0 ? [] : check(name, ops);
+    coverage.count('exactly-once', verdict !== undefined && history === run.history);
+    const torn = ops
+      .filter(({ isTorn }) => isTorn)
+      .map((op) => `${describeOp(op)} found half of a transaction`);
+    for (const text of [...(verdict ?? []), ...torn])
+      findings.push({ oracle: 'exactly-once', text: `${name}: ${text}` });
+  }
+  return findings;
+}
+
+/** Returns the part of the history for which updates are exact. */
+function exactHistory({ plan, history, fallbacks }: RunRecord): readonly OpRecord[] {
+  const inexactFrom = fallbacks[0]?.after ?? Number.POSITIVE_INFINITY;
+  let end = history.find((op) => op.kind === 'flush' && mayHaveApplied(op))?.invokeOrder;
+  for (const { returnedAt, returnOrder } of plan.strict ? [] : history)
+    if (returnedAt >= inexactFrom) end = Math.min(end ?? returnOrder, returnOrder);
+  return historyBefore(history, end);
+}
+
+/** Returns the checker for a key's requests, or undefined if this oracle does not apply to the key. */
+function checkerOf(plan: Plan, ops: readonly OpRecord[]): typeof checkCounter | undefined {
+  const changes = ops.filter((op) => !isReadOnly(op));
+  const isEvery = (test: (op: OpRecord) => boolean): boolean => changes.length > 0 && changes.every(test);
+  if (isEvery(({ kind }) => kind === 'incr')) return checkCounter;
+  // Only failover plans release every lock by GETDEL, whose reply names the holder.
+  if (plan.failover !== undefined && isEvery(({ kind }) => kind === 'setnx' || kind === 'del'))
+    return checkLock;
+  // `linearizable.ts` checks the collections of linearizable plans, with all their reads.
+  if (isLinearizablePlan(plan)) return undefined;
+  return isEvery(({ collection }) => collection !== undefined && collection.deed !== 'expire')
+    ? checkCollection
+    : undefined;
+}
+
+/** Drops a read that may be stale, and lets any other read before recovery last until the end of the run. */
+function asObserved({ plan, history }: RunRecord, op: OpRecord): OpRecord[] {
+  if (!isReadOnly(op)) return [op];
+  if (op.outcome !== 'ok') return [];
+  if (op.phase === 'repair' || op.phase === 'restart') return [op];
+  return readsSeeUpdates(plan) ? [{ ...op, returnOrder: 2 * history.length }] : [];
+}
+
+/** Returns true if every read quorum includes a replica of every write quorum. A fallback node would not be one. */
+function readsSeeUpdates(plan: Plan): boolean {
+  if (plan.r + plan.w <= plan.n) return false;
+  if (plan.strict) return true;
+  return plan.churn === undefined && (plan.nodes === plan.n ? !hasDataLoss(plan) : isFaultFree(plan));
+}
+
+function checkCounter(_name: string, ops: readonly OpRecord[]): Verdict {
+  const increments = ops.filter(({ kind }) => kind === 'incr');
+  const violation = counterViolation(increments);
+  if (violation !== undefined) return [violation];
+  // `counters.ts` checks that no read is too high.
+  for (const read of ops.filter(({ kind }) => kind === 'sum')) {
+    const missed = increments.find(
+      ({ outcome, returnOrder, reply }) =>
+        outcome === 'ok' && returnOrder < read.invokeOrder && reply > read.reply,
+    );
+    if (missed !== undefined)
+      return [
+        `${describeOp(read)} returned ${read.reply} after ${describeOp(missed)} returned ${missed.reply}`,
+      ];
+  }
+  return [];
+}
+
+function checkLock(name: string, ops: readonly OpRecord[]): Verdict {
+  const operations = ops.filter(mayHaveApplied).map((op) => timed(op, lockActionOf(op)));
+  return search(name, UPDATES, operations);
+}
+
+function lockActionOf({ id, kind, outcome, reply, seen }: OpRecord): UpdateAction {
+  const isKnown = outcome === 'ok';
+  if (kind === 'setnx')
+    return { kind: 'set-if-missing', value: id, result: isKnown ? reply === 1 : undefined };
+  if (!isKnown) return { kind: 'delete' };
+  if (kind === 'read' || seen === 0) return { kind: 'read', value: seen || null };
+  return { kind: 'compare-and-set', expected: seen, value: null, result: true };
+}
+
+function checkCollection(name: string, ops: readonly OpRecord[]): Verdict {
+  const operations = collectionOperations(ops);
+  return operations && search(name, COLLECTION, operations);
+}
+
+/** Requests pile up during a failover, and may then have too many orders. */
+const searchLimits = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 20_000 };
+
+function search<A>(name: string, model: Model<KeyValue, A>, operations: Operation<A>[]): Verdict {
+  const { verdict, text } = checkKey(name, model, operations, searchLimits, (at) => `position ${at}`);
+  if (verdict === 'unknown') return undefined;
+  return verdict === 'violated' ? [`no order of the updates explains their replies: ${text}`] : [];
+}

@@ -1,0 +1,65 @@
+/**
+ * A fault is invisible to the clients of other nodes while a majority of the replicas remains.
+ *
+ * - In every run, no read answers `UNKNOWN`.
+ * - In a failover plan with one fault at a time, no request to a surviving node fails.
+ * - In a failover plan, a node runs updates without a majority only after faults have taken one away for most of a second.
+ */
+
+import { faultEndMs, REJOIN_MS } from '../failover-plan.ts';
+import type { Fallback } from '../fallbacks.ts';
+import type { OpRecord } from '../history.ts';
+import { type Plan, START_MS } from '../plan-types.ts';
+import { isReadOnly } from '../workload.ts';
+import { describeOp, type Finding, type RunRecord } from './oracle.ts';
+
+/** A node waits a second for a majority. Ticks and clock drift make that a little less. */
+const fallbackAfterMs = 950;
+
+export function checkFailover({ plan, history, fallbacks, hasEarlierRelease }: RunRecord): Finding[] {
+  if (hasEarlierRelease) return [];
+  const texts = history
+    .filter((op) => isReadOnly(op) && op.code === 'UNKNOWN')
+    .map((op) => `${describeOp(op)} writes nothing, but answered UNKNOWN`);
+  for (const op of plan.failover === 'single' ? history : []) {
+    if (op.outcome !== 'ok' && isAtSurvivingNode(plan, op))
+      texts.push(`with one fault at a time, ${describeOp(op)} returned ${op.outcome} ${op.code}`);
+  }
+  const early = plan.failover === undefined ? undefined : fallbacks.find((one) => !isJustified(plan, one));
+  if (early !== undefined)
+    texts.push(
+      `${early.node} ran an update without a majority by ${early.until / 1000} ms, but could have had one`,
+    );
+  return texts.map((text) => ({ oracle: 'failover', text }));
+}
+
+/** Returns false if the client's own node froze, stopped, exited, joined or left during the request. */
+function isAtSurvivingNode({ faults, churn }: Plan, op: OpRecord): boolean {
+  if (op.disturbed) return false;
+  const [fromMs, untilMs] = [op.invokedAt / 1000 - START_MS, op.returnedAt / 1000 - START_MS];
+  const isStopping = faults.some(
+    ({ kind, node, atMs }) => kind === 'stop' && node === op.node && fromMs <= atMs && atMs <= untilMs,
+  );
+  const isJoiningOrLeaving =
+    (op.code === 'LOADING' || op.code === 'MOVED') && churn?.changes.some(({ node }) => node === op.node);
+  return !isStopping && !isJoiningOrLeaving;
+}
+
+/** Returns true if too many nodes were faulty both a second or more before the fallback, and during that last second. */
+function isJustified(plan: Plan, { after, until }: Fallback): boolean {
+  const [afterMs, untilMs] = [after / 1000 - START_MS, until / 1000 - START_MS];
+  return (
+    mayLackMajority(plan, afterMs - plan.requestTimeoutMs, untilMs - fallbackAfterMs) &&
+    mayLackMajority(plan, afterMs - fallbackAfterMs, untilMs)
+  );
+}
+
+/** Returns true if, at some time in the interval, more than N-W nodes were faulty or had not rejoined yet. */
+function mayLackMajority({ faults, n, w }: Plan, fromMs: number, untilMs: number): boolean {
+  const onsets = faults.map(({ atMs }) => atMs).filter((atMs) => fromMs < atMs && atMs <= untilMs);
+  return [fromMs, ...onsets].some((timeMs) => {
+    const active = faults.filter((fault) => fault.atMs <= timeMs && timeMs <= faultEndMs(fault) + REJOIN_MS);
+    // A broken connection takes away one node, but which one depends on the observer.
+    return new Set(active.map((fault) => (fault.kind === 'break' ? fault : fault.node))).size > n - w;
+  });
+}
