@@ -167,6 +167,11 @@ export class PartFetch extends InFlightRequest {
     if (this.#outstanding.delete(peer)) this.#check();
   }
 
+  /** A list may have been lost, so all are requested again. */
+  override framesLost(peer: NodeId): void {
+    if (this.#outstanding.has(peer)) this.topologyChanged();
+  }
+
   override topologyChanged(): void {
     if (this.#isFinished || this.#cached.waiting !== undefined) return;
     this.#context.inFlight.renumber(this);

@@ -518,6 +518,18 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     if (this.#context.topology.has(peer)) this.#stopWaitingFor(peer);
   }
 
+  /** The reply may have been lost, and a hedge may not follow, so the peer is asked again. */
+  override framesLost(peer: NodeId): void {
+    const at = this.#waiting.indexOf(peer);
+    if (this.#finished || at < 0) return;
+    if (this.#writingBack) {
+      if (!this.#repair(peer, this.id)) this.#stopWaitingFor(peer);
+      return;
+    }
+    this.#waiting.splice(at, 1);
+    if (!this.#ask(this.#context.links.get(peer)!)) this.#askEnough();
+  }
+
   /**
    * A restarted replica has forgotten its superseded keys (`ConsensusLog.superseded`), so a linearizable read
    * that began earlier starts again. A restarted holder may have lost the reconciled row, so it gets the

@@ -479,7 +479,17 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   }
 
   override peerRecovered(peer: NodeId): void {
-    if (!this.#tracker.takeResend(peer)) return;
+    if (this.#tracker.takeResend(peer)) this.#resend(peer);
+  }
+
+  /** The acknowledgement may have been lost. A replica acknowledges a repeated row again. */
+  override framesLost(peer: NodeId): void {
+    if (this.#done === undefined || !this.#tracker.waiting.includes(peer)) return;
+    this.#uncertain = true;
+    if (this.#context.links.isLive(peer)) this.#resend(peer);
+  }
+
+  #resend(peer: NodeId): void {
     const writer = this.#context.links.writerTo(peer, this.#staysWithPrevious);
     if (writer === undefined) {
       this.peerLost(peer);
