@@ -35,11 +35,11 @@ describe('plans', () => {
       [...new Set(some.flatMap(({ ops }) => ops.map(({ kind }) => kind)))].sort().join(' ');
     assert.equal(
       kindsOf(plans.filter(isLinearizablePlan)),
-      'check collection del exists expire flush incr locate open place read rename renew setnx touch write',
+      'check collection del exists expire flush incr locate open place read rename renew setnx sum touch write',
     );
     assert.equal(
       kindsOf(plans.filter(({ strict }) => !strict)),
-      'check collection del delete expire flush incr open read renew setnx versions write',
+      'check collection del delete expire flush incr open read renew setnx sum versions write',
     );
   });
 
