@@ -4,7 +4,8 @@
  * - Into a cache outside the checkout (`TOOLS_CACHE`), without root: Redis in the version that Dure announces, Helm,
  *   kube-apiserver, kubectl, etcd, SeaweedFS and Django from conda-forge (needs micromamba), and promtool from
  *   Debian's package.
- * - With apt-get, as root: redis-cli, redis-benchmark, python3-redis, python3-celery, Chromium, zsh and fish.
+ * - With apt-get, as root: redis-cli, redis-benchmark, python3-redis, python3-celery, Sidekiq, PHP with phpredis,
+ *   Chromium, zsh and fish.
  */
 
 import { spawnSync } from 'node:child_process';
@@ -45,6 +46,9 @@ const tools: readonly Tool[] = [
     check: [['/usr/bin/python3', '-c', 'import celery']],
     packageName: 'python3-celery',
   },
+  { what: 'Sidekiq', check: [['sidekiq', '--version']], packageName: 'ruby-sidekiq' },
+  { what: 'PHP', check: [['php', '--version']], packageName: 'php-cli' },
+  { what: 'phpredis', check: [['php', '--ri', 'redis']], packageName: 'php-redis' },
   {
     what: 'chromium',
     check: [['chromium', '--version']],

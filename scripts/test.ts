@@ -134,18 +134,19 @@ const isQuick = (file: string): boolean =>
   isInProcess(file) ? !slowUnitTests.includes(file) : quickProcessTests.includes(file);
 
 /** Integration tests that saturate the machine or assert on timing. They run one at a time. */
-const alone = [
-  'autoscale',
-  'churn',
-  'cluster-clients',
-  'drain',
-  'examples',
-  'handoff',
-  'kill',
-  'kill-five',
-  'kubernetes',
-  'lost-disk',
-].map((name) => join('test', 'integration', `${name}.test.ts`));
+const alone = testFiles([
+  'compat/workers',
+  'integration/autoscale',
+  'integration/churn',
+  'integration/cluster-clients',
+  'integration/drain',
+  'integration/examples',
+  'integration/handoff',
+  'integration/kill',
+  'integration/kill-five',
+  'integration/kubernetes',
+  'integration/lost-disk',
+]);
 
 /** The compatibility tests are a separate package, so that the root `npm ci` does not fetch their libraries. */
 const compat = join('test', 'compat');

@@ -20,8 +20,8 @@ export interface Answer {
   readonly tookMs: number;
 }
 
-/** A command without a reply for so long is given up, milliseconds; a node answers every request within 1 s. */
-const patienceMs = 10_000;
+/** A command without a reply for so long is given up, milliseconds; a node answers every request within its request timeout. */
+const patienceMs = 30_000;
 
 const end = Buffer.from('\r\n');
 

@@ -31,7 +31,7 @@ export class Load {
     const patience = { deadlineMs: 30_000, silenceMsMax: 30_000 };
     const made = await client.connect({ nodes, codec, clientName: name, ...patience });
     this.#clients.push(made);
-    this.#work(async (i) => {
+    this.work(async (i) => {
       const [key, value] = [`${name}:${i % keysEach}`, `${name} ${i}`];
       try {
         await made.put(key, value, strict);
@@ -60,7 +60,7 @@ export class Load {
   /** Commands of a plain Redis client at whatever nodes are there. */
   addTerminals(nodes: Nodes): void {
     this.#nodes = nodes;
-    this.#work(async (i) => {
+    this.work(async (i) => {
       const names = [...nodes.terminals.keys()];
       const name = names[i % names.length]!;
       const terminal = nodes.terminals.get(name)!;
@@ -76,7 +76,8 @@ export class Load {
     });
   }
 
-  #work(round: (i: number) => Promise<void>): void {
+  /** Repeats `round` until the load ends, except while it is paused. */
+  work(round: (i: number) => Promise<void>): void {
     const worker = this.#workers.length;
     const run = async (): Promise<void> => {
       for (let i = 0; !this.#isOver; i++) {

@@ -11,7 +11,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { after, before, describe, it, type TestContext } from 'node:test';
 import type { EmbeddedNode } from '../../embed/index.ts';
 import { makeAuthority } from '../../src/adapters/net/certificate-authority.ts';
 import { DURE } from '../support/process.ts';
@@ -22,6 +22,7 @@ import { Load } from './load.ts';
 import { Nodes } from './nodes.ts';
 import { installReleased, type Release, SECOND_RELEASE } from './package.ts';
 import { type Modules, presentModules, releasedModules, useClient, useEmbedded } from './programs.ts';
+import { UpdateLoad } from './update-load.ts';
 
 const founders = ['n1', 'n2', 'n3'];
 
@@ -48,6 +49,7 @@ function testUpgrade(release: Release): void {
     limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s', repairIntervalMs: '5s' },
   });
   const load = new Load();
+  const updates = new UpdateLoad(nodes);
   let [released, present]: Modules[] = [];
   let app: EmbeddedNode<unknown> | undefined;
   const addresses = (): string[] => founders.map((name) => `127.0.0.1:${nodes.redisPort(name)}`);
@@ -61,6 +63,7 @@ function testUpgrade(release: Release): void {
     await load.addClient(released, 'released', addresses());
     await load.addClient(present, 'present', addresses());
     load.addTerminals(nodes);
+    load.work((i) => updates.round(i));
   });
   after(async () => {
     await load.end();
@@ -83,6 +86,22 @@ function testUpgrade(release: Release): void {
   async function talk(round: string): Promise<void> {
     await useStrings(nodes, round);
     await useCollections(nodes, round);
+  }
+
+  /**
+   * Checks the load's writes so far. While releases are mixed, the default policy may lose increments, and nodes of the
+   * release pass a draining leader's refusal on to their clients.
+   */
+  async function verifyMixed(test: TestContext): Promise<void> {
+    await load.pausedFor(async () => {
+      for (const [key, value] of load.acknowledged)
+        assert.equal(await nodes.ask('n1', 'DURE.WITH', 'PC/EC', 'DO', 'GET', key), value);
+      const { acknowledged, wrong } = await updates.verify('n1');
+      const errors = updates.errors.splice(0);
+      test.diagnostic(
+        `${wrong} of ${acknowledged} increments under the default policy lost; errors: [${errors}]`,
+      );
+    });
   }
 
   it('begins with the release alone, and the present client is served by it', async () => {
@@ -119,6 +138,8 @@ function testUpgrade(release: Release): void {
     await talk('d');
   });
 
+  it('has lost no string, set member or linearizable increment so far', verifyMixed);
+
   it('forgets everything at once, at the word of either', async () => {
     for (const [name, other] of [
       ['n1', 'n3'],
@@ -128,6 +149,7 @@ function testUpgrade(release: Release): void {
         assert.equal(await nodes.ask(name, 'SET', 'flushed', 'x'), 'OK');
         assert.equal(await nodes.ask(name, 'FLUSHALL'), 'OK');
         load.acknowledged.clear();
+        updates.reset();
         for (const each of nodes.terminals.keys()) {
           assert.equal(await nodes.ask(each, 'GET', 'flushed'), '(nil)');
           assert.equal(await nodes.ask(each, 'DBSIZE'), '(integer) 0');
@@ -145,6 +167,18 @@ function testUpgrade(release: Release): void {
     }
     assert.equal(await nodes.ask('n2', 'ACL', 'SETUSER', 'bob', 'on'), 'OK');
     assert.match(await nodes.ask('n4', 'ACL', 'USERS'), /bob/);
+  });
+
+  it('has lost none of them by the end of the upgrade', verifyMixed);
+
+  it('then counts exactly under the default policy through a rolling restart', async () => {
+    for (const name of founders) await replace(name, DURE);
+    await load.pausedFor(async () => {
+      const { acknowledged, wrong } = await updates.verify('n1');
+      assert.ok(acknowledged > 0);
+      assert.equal(wrong, 0);
+      assert.deepEqual(updates.errors, []);
+    });
   });
 
   it('serves the client of the release, and an embedded node of it as a member', async () => {
@@ -167,6 +201,7 @@ function testUpgrade(release: Release): void {
     await load.end();
     assert.deepEqual(load.failures, []);
     assert.ok(load.acknowledged.size > 100);
+    await updates.verify('n1');
     for (const name of nodes.terminals.keys()) {
       for (const [key, value] of load.acknowledged)
         assert.equal(await nodes.ask(name, 'DURE.WITH', 'PC/EC', 'DO', 'GET', key), value);

@@ -91,6 +91,15 @@ export function pythonWithCelery(): string | undefined {
   return ['python3', '/usr/bin/python3'].find((python) => works([python, '-c', 'import celery, redis']));
 }
 
+export function hasSidekiq(): boolean {
+  return works(['sidekiq', '--version']);
+}
+
+/** Returns true if PHP is installed with the extension phpredis. */
+export function hasPhpRedis(): boolean {
+  return works(['php', '--ri', 'redis']);
+}
+
 /** How to start a Python program. */
 export interface Python {
   readonly argv: readonly string[];

@@ -1,0 +1,86 @@
+/**
+ * Counters, locks and queues through a graceful restart, a kill, a freeze and a join: every command runs exactly once,
+ * and no client of a surviving node gets an error. The victim is always the leader of database 1.
+ */
+
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { CalmCluster } from '../nemesis/calm.ts';
+import type { NemesisNode } from '../nemesis/cluster.ts';
+import { untilAway, untilLinked } from '../support/away.ts';
+import { ExactLoad } from '../support/exact-load.ts';
+import { leaderOf } from '../support/leader.ts';
+import { steadyTopology } from '../support/topology-look.ts';
+
+describe('counters, locks and queues', () => {
+  let calm: CalmCluster;
+  let victim: NemesisNode;
+  const load = new ExactLoad([
+    ...['{a}', '{b}', '{c}', 'strict:{a}', 'strict:{b}'].map((prefix) => ({ database: 0, prefix })),
+    { database: 1, prefix: '' },
+  ]);
+  const httpPorts = (except?: NemesisNode): number[] =>
+    calm.cluster.nodes.filter((node) => node !== except).map(({ httpPort }) => httpPort);
+
+  before(async () => {
+    // A busy machine may stall a node for a second, which would be a second fault.
+    const settings = { partitions: 64, limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s' } };
+    calm = await CalmCluster.open({ name: 'failover', nodes: 3, spares: 1, settings });
+    await untilLinked(httpPorts());
+    const leader = await leaderOf(calm.ports[0]!, 1, 'any');
+    victim = calm.cluster.nodes.find(({ name }) => name === leader)!;
+    for (const port of calm.ports) load.attach(port);
+    await load.progress();
+  });
+
+  after(async () => {
+    await load.detachAll();
+    await calm?.close();
+  });
+
+  /** Runs a fault and its recovery while the clients of the other nodes continue. */
+  async function survive(fault: () => unknown, recover: () => unknown): Promise<void> {
+    await load.detach(victim.respPort);
+    await fault();
+    try {
+      await untilAway(httpPorts(victim), victim.name);
+      await load.progress();
+    } finally {
+      await recover();
+    }
+    await untilLinked(httpPorts());
+    load.attach(victim.respPort);
+    await load.progress();
+  }
+
+  it('get no error through a graceful restart', () =>
+    survive(
+      async () => assert.equal(await calm.cluster.stop(victim), 0),
+      () => calm.cluster.startNode(victim),
+    ));
+
+  it('get no error through a kill', () =>
+    survive(
+      () => calm.cluster.kill(victim),
+      () => calm.cluster.startNode(victim),
+    ));
+
+  it('get no error through a freeze', () =>
+    survive(
+      () => calm.cluster.freeze(victim),
+      () => calm.cluster.thaw(victim),
+    ));
+
+  it('get no error through a join', async () => {
+    const joined = await calm.cluster.join();
+    await steadyTopology(httpPorts(), ['n1', 'n2', 'n3', 'n4']);
+    load.attach(joined.respPort);
+    await load.progress();
+  });
+
+  it('lose nothing, and do nothing twice', async (test) => {
+    await load.detachAll();
+    test.diagnostic(await load.verify(calm.ports[0]!));
+    assert.deepEqual(calm.cluster.crashes, []);
+  });
+});
