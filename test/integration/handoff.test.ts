@@ -8,7 +8,6 @@ import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import type { NodeStatus } from '../../src/node/api/status.ts';
-import { untilAway } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { DURE, run } from '../support/process.ts';
 import { until } from '../support/wait.ts';
@@ -78,12 +77,6 @@ describe('handoff', () => {
       client.on('error', () => {});
       ends.push(() => client.disconnect());
       await cluster.kill(last);
-      // What is forwarded to it before its end is known is answered with UNKNOWN, as it has to be.
-      const { id } = cluster.node(last);
-      await untilAway(
-        others.map((index) => cluster.node(index).httpPort),
-        id,
-      );
       const value = 'x'.repeat(valueBytes);
       const writing = performance.now();
       await forAll(rows, async (i) => {

@@ -1,9 +1,4 @@
-/**
- * Waiting until nodes know that another one is away, or back. A process that is gone is known to be gone only when
- * its neighbours' turn of the event loop comes to that: a node that is late (a busy machine) reads the
- * requests of clients first, forwards some of them to whoever is dead, and can then say no more of these writes
- * than `UNKNOWN`. A test that means "while it is away" waits here; one that means "when it dies" does not.
- */
+/** Waits until nodes have noticed that another one is unreachable, or has returned. */
 
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { until } from './wait.ts';
