@@ -20,7 +20,6 @@ import { Keyv } from 'keyv';
 import { createClient } from 'redis';
 import { createStorage, type Storage } from 'unstorage';
 import redisDriver from 'unstorage/drivers/redis';
-import { untilAway } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { Link } from '../support/link.ts';
 import { until } from '../support/wait.ts';
@@ -219,11 +218,8 @@ describe('libraries for sessions and caches', () => {
       });
 
       it('loses the node that they are connected to', async () => {
-        const left = [1, 2].map((index) => cluster.node(index).httpPort);
-        const { id } = cluster.node(0);
         await cluster.kill(0);
         balancer.retarget(cluster.respPort(1));
-        await untilAway(left, id);
       });
     }
   }

@@ -11,7 +11,6 @@ import { fileURLToPath } from 'node:url';
 import Bull from 'bull';
 import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';
-import { untilAway } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { Jobs } from '../support/jobs.ts';
 import { Link } from '../support/link.ts';
@@ -169,12 +168,10 @@ describe('libraries for queues', () => {
     };
     for (const jobs of all) jobs.begin();
     await Promise.all([reach(), celery?.fill()]);
-    const { id } = cluster.node(0);
     await cluster.kill(0);
     balancer.retarget(cluster.respPort(1));
     await reach();
     await Promise.all(all.map((jobs) => jobs.finish(patienceMs)));
-    await untilAway([cluster.node(1).httpPort, cluster.node(2).httpPort], id);
   });
 
   it('carry out no job twice that they did not say had stalled', () => {

@@ -123,7 +123,8 @@ describe('kill -9', () => {
     await cluster.restart(2);
     await delay(1000);
     await load.stop();
-    test.diagnostic(`${load.acknowledged.length} writes acknowledged, ${load.failures} failed`);
+    test.diagnostic(`${load.acknowledged.length} writes acknowledged`);
+    assert.equal(load.failures, 0, 'writes that failed at the surviving nodes');
     const returned = clientOf(cluster, 2);
     ends.push(() => returned.disconnect());
     await returned.connect();

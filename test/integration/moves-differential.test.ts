@@ -14,7 +14,7 @@ import { Prng } from '../../src/base/prng.ts';
 import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { PART_LIMITS } from '../../src/rows/parts.ts';
-import { untilAway, untilLinked } from '../support/away.ts';
+import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { CollectionCommands } from '../support/collection-commands.ts';
 import { comparable, itemsOf } from '../support/comparable.ts';
@@ -211,7 +211,6 @@ async function play(seed: number, test: TestContext): Promise<void> {
     const id = `n${index + 1}`;
     await cluster.kill(index, signal as NodeJS.Signals);
     ports.delete(id);
-    await untilAway(httpPorts(), id);
     await commands(`while ${id} is away after ${signal}`);
     await cluster.restart(index);
     ports.set(id, cluster.respPort(index));

@@ -16,8 +16,8 @@ export interface ClusterOptions {
   /** More words for the command line of `dure dev`. */
   readonly flags?: readonly string[];
   /**
-   * Nodes wait for one that stands still, as it may for a second on a busy machine; else they give up on it, and answer `UNKNOWN` or
-   * `TRYAGAIN`. For tests of what is answered, not of when. A node that is killed is missed as soon as ever: its connections close.
+   * Raises the timeouts, so that a node that a busy machine stalls for seconds causes no `UNKNOWN` or `TRYAGAIN`. For tests of
+   * replies, not of timing. A killed node is still noticed at once, because its connections close.
    */
   readonly isPatient?: boolean;
 }
