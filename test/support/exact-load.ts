@@ -10,7 +10,7 @@ import { RedisClient } from './redis-client.ts';
 import { delay, until } from './wait.ts';
 
 /** The pause between two steps of a client, in milliseconds. */
-const restMs = 20;
+const restMs = 60;
 /** How often each activity must succeed in `progress`. */
 const stepsMin = 5;
 
