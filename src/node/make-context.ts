@@ -129,6 +129,7 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     peerRecords: new PeerRecords([...links.all()].map(({ member }) => member.id)),
     links,
     plans,
+    warmingUp: new Set(),
     inFlight,
     siblings: new SiblingComposer(random),
     scripts: new ScriptRegistry(),

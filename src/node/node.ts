@@ -74,8 +74,9 @@ import { PartCleaner } from './requests/part-cleaner.ts';
 import { PeerHandler } from './requests/peer-handler.ts';
 import { Policies } from './requests/policies.ts';
 import { Requests } from './requests/requests.ts';
+import { WarmUp } from './requests/warm-up.ts';
 import { ScriptHandler } from './scripts/script-handler.ts';
-import { raiseBootNumber } from './shared/boot-number.ts';
+import { hasStartedBefore, raiseBootNumber } from './shared/boot-number.ts';
 import { NodeCounters } from './shared/counters.ts';
 import { nodeIdHex } from './shared/id-hex.ts';
 import { clockMark, Identity } from './shared/identity.ts';
@@ -118,6 +119,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #orphanMarks: OrphanMarks;
   readonly #snapshots: SnapshotHandler;
   /** Handlers for the less frequent messages, one per message family. */
+  readonly #warmUp: WarmUp;
   readonly #handlers: readonly FamilyHandler[];
   readonly #context: MutableContext;
   readonly #counters: NodeCounters = new NodeCounters();
@@ -238,6 +240,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       ),
     );
     this.#reporter = this.#makeReporter();
+    this.#warmUp = new WarmUp(this.#context);
     this.#handlers = [
       gossip,
       this.#clocks,
@@ -254,6 +257,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.scripts,
       this.tracking,
       this.#context.collections,
+      this.#warmUp,
       this.#snapshots,
     ];
     this.#receiver = this.#makeReceiver();
@@ -426,6 +430,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     const stepDone = (error: CodedError | undefined): void => {
       if (--waiting === 0 || error !== undefined) this.#starting?.(error);
     };
+    if (hasStartedBefore(this.#ports.storage)) this.#warmUp.begin();
     raiseBootNumber(this.#ports.storage, this.#replica, (error, incarnation) => {
       if (error === undefined) this.#links.begin(incarnation, this.monotonic());
       stepDone(error);
@@ -466,6 +471,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   peerUp(peer: NodeId, version?: number): void {
     this.#links.peerUp(peer, this.#ports.clock.monotonic(), version);
+    this.#warmUp.peerUp(peer);
   }
 
   peerDown(peer: NodeId, reason: string): void {

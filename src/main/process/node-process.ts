@@ -427,6 +427,7 @@ function nodeOptions(
       horizonIntervalMs: limits.horizonIntervalMs,
       horizonMarginMs: limits.horizonMarginMs,
       horizonAlarmMs: limits.horizonAlarmMs,
+      warmUpMs: 1000,
     },
     familyOf,
     writeAsUpdate,

@@ -60,6 +60,11 @@ export interface NodeLimits {
   readonly horizonMarginMs: number;
   /** A horizon that has not advanced for this long raises an alarm. Milliseconds. */
   readonly horizonAlarmMs: number;
+  /**
+   * A restarted node leads its slots again once its event loop has kept up for this many milliseconds. If undefined,
+   * it leads at once.
+   */
+  readonly warmUpMs?: number | undefined;
   /** When a collection is split into part rows, and their size. Defaults to `PART_LIMITS`. */
   readonly parts?: PartLimits | undefined;
   /** Version vectors with more entries are pruned. Simulations lower it. */

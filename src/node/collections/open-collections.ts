@@ -306,6 +306,10 @@ export class OpenCollections implements Collections {
     return this.#standbys.elsewhere(slot);
   }
 
+  isCatchingUp(): boolean {
+    return this.#standbys.isCatchingUp();
+  }
+
   tick(now: number): void {
     this.#checkClock();
     this.#standbys.tick(now);

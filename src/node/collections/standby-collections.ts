@@ -5,9 +5,9 @@
  * announces the large collections it uses to the next live replica, which loads them and follows their
  * changes.
  *
- * A restarted node becomes coordinator again with an empty cache. The interim coordinator announces its
- * collections to it, and until they are loaded, the restarted node redirects the slot's updates back
- * (`redirectFor`).
+ * A restarted node has an empty cache, and lacks the parts that were written meanwhile. The interim coordinator
+ * announces its collections to it. The restarted node prolongs its warm-up until it has caught up (`isCatchingUp`),
+ * and redirects any update that reaches it while one of the slot's collections is loading (`redirectFor`).
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -26,6 +26,8 @@ import type { CachedCollection, CollectionCache } from './collection-cache.ts';
 /** How often a collection is announced, and for how long after its last use, in milliseconds. */
 const announceEveryMs = 1000;
 const announceForMs = 60_000;
+/** A collection counts as in use at a peer for this long after its announcement, in milliseconds. */
+const announcementValidMs = 2500;
 /**
  * A collection that a peer announces becomes a standby copy after this long without local use, in
  * milliseconds.
@@ -48,6 +50,8 @@ export class StandbyCollections {
   #announcedAt = 0;
   /** The collections that are being loaded, each with the peer that has it cached. */
   readonly #loading: Map<CachedCollection, NodeId> = new Map();
+  /** The collections that peers have in use, each with the time of its latest announcement. */
+  readonly #announced: Map<RowKey, number> = new Map();
 
   constructor(context: () => NodeContext, collections: CachedCollections, cached: CollectionCache) {
     this.#context = context;
@@ -56,9 +60,16 @@ export class StandbyCollections {
   }
 
   tick(now: number): void {
+    for (const [rowKey, at] of this.#announced) {
+      const cached = this.#cache.get(rowKey);
+      if (now - at > announcementValidMs) this.#announced.delete(rowKey);
+      else if (cached?.isStandby && cached.changed.size > 0) this.#followSome(cached);
+    }
     if (this.#cache.isEmpty) return;
-    for (const cached of this.#cache.slow)
-      if (cached.isStandby && cached.changed.size > 0) this.#followSome(cached);
+    for (const cached of this.#cache.slow) {
+      if (cached.isStandby && cached.changed.size > 0 && !this.#announced.has(cached.rowKey))
+        this.#followSome(cached);
+    }
     if (now - this.#announcedAt < announceEveryMs) return;
     this.#announcedAt = now;
     for (const cached of this.#cache.slow)
@@ -86,11 +97,15 @@ export class StandbyCollections {
     const rowKey = reader.text();
     if (!isRowKey(rowKey) || !isHeadKey(rowKey))
       throw new CodedError('protocol', 'none', 'a CACHED with an invalid key');
+    const { plans, replica, now } = this.#context();
+    const mayCache = this.#cache.hasRoom && plans.of(rowKeySlot(rowKey)).selfIsReplica && !replica.evicts;
+    if (!mayCache && this.#cache.get(rowKey) === undefined) return;
+    this.#announced.set(rowKey, now());
     const cached = this.#cache.get(rowKey) ?? this.#startLoading(rowKey);
     if (cached === undefined) return;
     const { waiting } = cached;
     if (waiting === undefined) {
-      if (this.#context().now() - cached.usedAt > idleMs) cached.isStandby = true;
+      if (now() - cached.usedAt > idleMs) cached.isStandby = true;
       return;
     }
     const peer = link.member.id;
@@ -99,9 +114,7 @@ export class StandbyCollections {
   }
 
   #startLoading(rowKey: RowKey): CachedCollection | undefined {
-    const { replica, plans } = this.#context();
-    if (!this.#cache.hasRoom || !plans.of(rowKeySlot(rowKey)).selfIsReplica || replica.evicts)
-      return undefined;
+    const { replica } = this.#context();
     if (replica.isDamaged(rowKey)) return undefined;
     const row = newestOf(replica, rowKey, undefined);
     const cached = this.#collections.load({ rowKey, row, versions: versionsOfRow(row) }, undefined);
@@ -130,6 +143,25 @@ export class StandbyCollections {
       if (!(error instanceof CodedError)) throw error;
       // A part is corrupt. The next command that needs the collection repairs it.
       cached.isStandby = false;
+    }
+  }
+
+  /** See `Collections.isCatchingUp`. */
+  isCatchingUp(): boolean {
+    return [...this.#announced.keys()].some((rowKey) => !this.#isComplete(rowKey));
+  }
+
+  /** Returns true if the index has all parts that the local head row covers. Hints bring the missing ones. */
+  #isComplete(rowKey: RowKey): boolean {
+    const { replica, wall } = this.#context();
+    const cached = this.#cache.get(rowKey);
+    if (cached === undefined || cached.waiting !== undefined) return false;
+    try {
+      const versions = versionsOfRow(newestOf(replica, rowKey, undefined));
+      return cached.collection.hasAll(versions, wall(), replica.flushes.of(rowKey));
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      return false;
     }
   }
 

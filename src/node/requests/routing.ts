@@ -12,7 +12,7 @@ import type { NodeContext } from '../shared/context.ts';
  * - `stamped-write`: a write that its origin timestamps, so that no node's death leaves its outcome unknown.
  *   If the origin reaches too few replicas, it is a `write`.
  * - `update`: the first replica in ring order, which serializes the slot's updates without consensus.
- * - `leader`: the same node, as the slot's leader.
+ * - `leader`: the same node, as the slot's leader. Replicas that are warming up come last (`warm-up.ts`).
  */
 export type Route = 'read' | 'write' | 'stamped-write' | 'update' | 'leader';
 
@@ -24,7 +24,7 @@ export const NONE_TRIED: readonly NodeId[] = [];
  * @param tried the nodes that have refused the request, or were lost
  */
 export function coordinatorOf(
-  { self }: NodeContext,
+  { self, warmingUp }: NodeContext,
   plan: Plan,
   route: Route,
   policy: Policy,
@@ -32,6 +32,11 @@ export function coordinatorOf(
 ): NodeId | undefined {
   const { replicas, remotesLive, selfIsReplica, primary } = plan;
   const isSerial = route === 'update' || route === 'leader';
+  if (route === 'leader' && warmingUp.size > 0) {
+    const isLive = (id: NodeId): boolean => id === self || remotesLive.includes(id);
+    const ready = replicas.find((id) => isLive(id) && !warmingUp.has(id) && !tried.includes(id));
+    if (ready !== undefined) return ready;
+  }
   if (isSerial) {
     if (tried.length === 0 && primary !== undefined) return primary;
     const next = replicas.find((id) => (id === self || remotesLive.includes(id)) && !tried.includes(id));

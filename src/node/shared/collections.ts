@@ -65,6 +65,8 @@ export interface Collections extends FamilyHandler {
    * cached.
    */
   redirectFor(slot: number): InternalRedirect | undefined;
+  /** Returns true if this node lacks parts of a large collection that a peer has in use, or has not indexed them yet. */
+  isCatchingUp(): boolean;
   /** Evicts a collection whose write may have failed. */
   evict(rowKey: RowKey): void;
 }

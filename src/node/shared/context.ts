@@ -54,6 +54,8 @@ export interface NodeContext {
   readonly peerRecords: PeerRecords;
   readonly links: Links;
   readonly plans: PlanCache;
+  /** The members, possibly including this one, that have just restarted and should not lead yet. */
+  readonly warmingUp: Set<NodeId>;
   readonly inFlight: InFlightRequests;
   /** Large collections that this node coordinates. */
   readonly collections: Collections;

@@ -108,7 +108,7 @@ export class Inserts {
     const { batches } = this.#dependencies;
     const plan = plans.of(slot);
     const n = plan.replicas.length;
-    if (policy.strict || isSiblingsPolicy(policy)) return false;
+    if (policy.strict || isSiblingsPolicy(policy) || this.#context.warmingUp.has(self)) return false;
     if (plan.primary !== self || plan.otherLength > 0 || replica.evicts || batches.isBusy(slot)) return false;
     if (!readiness.servesAllReads && !readiness.mayServeRead(slot, false)) return false;
     const readQuorum = quorumOf(policy.r, n);

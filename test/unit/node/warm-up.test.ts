@@ -1,0 +1,107 @@
+/** A restarted node takes its slots back only when it can serve them promptly. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { bytesOf } from '../../../src/base/bytes.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
+import { KIND_HASH } from '../../../src/rows/names.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+
+const warmUpMs = 500;
+const limits = { warmUpMs, parts: { headBytes: 150, partBytes: 200, standbyBytes: 10_000 } };
+
+/** Adds fields to a hash, and replies with its size. */
+const fill: TransactionFunction = {
+  keysOf: ([key]) => [String.fromCharCode(...key!)],
+  run(view, [key, ...fields]): number {
+    const hash = view.collection(String.fromCharCode(...key!));
+    hash.kindNew = KIND_HASH;
+    for (const field of fields) hash.set(String.fromCharCode(...field), bytesOf('some value'));
+    return hash.size;
+  },
+};
+
+function start() {
+  const cluster = new PumpedCluster({ updates: new Map([['fill', fill]]), limits });
+  const key = cluster.keyOf('n1', 'n2', 'n3');
+  let size = 0;
+  const executed = (id: string): number => cluster.node(id).figures().updates;
+  /** Adds fields through `origin`. Returns true if n1 received the update. */
+  const reachesFirst = (origin: string, count = 1): boolean => {
+    const before = executed('n1');
+    const fields = Array.from({ length: count }, () => `field ${size++}`);
+    const call = cluster.update(origin, key, 'fill', [key, ...fields]);
+    for (let i = 0; i < 40 && !call.isDone; i++) cluster.advance(5);
+    assert.deepEqual([call.isDone, call.error, call.reply], [true, undefined, size]);
+    return executed('n1') > before;
+  };
+  const restart = (whileAway: () => void = () => {}): void => {
+    cluster.kill('n1');
+    cluster.advance(100);
+    whileAway();
+    cluster.restart('n1');
+  };
+  return { cluster, reachesFirst, restart };
+}
+
+describe('the warm-up of a restarted node', () => {
+  it('does not apply to its first start', () => {
+    assert.ok(start().reachesFirst('n3'));
+  });
+
+  it('keeps updates away from it, from its first frame until it has been calm for a while', () => {
+    const { cluster, reachesFirst, restart } = start();
+    restart();
+    for (let step = 0; step < 5; step++) {
+      assert.ok(!reachesFirst('n3') && !reachesFirst('n2'));
+      cluster.advance(50);
+    }
+    cluster.advance(warmUpMs);
+    assert.ok(reachesFirst('n3') && reachesFirst('n2'));
+    cluster.finish();
+  });
+
+  it('lasts while its ticks are late, but not for ever', () => {
+    const { cluster, reachesFirst, restart } = start();
+    restart();
+    cluster.advance(10 * warmUpMs, 150);
+    assert.ok(!reachesFirst('n3'));
+    cluster.advance(11 * warmUpMs, 150);
+    assert.ok(reachesFirst('n3'));
+  });
+
+  it('lets it vote, so that another replica may fail meanwhile', () => {
+    const { cluster, reachesFirst, restart } = start();
+    restart();
+    cluster.advance(100);
+    cluster.kill('n2');
+    assert.ok(!reachesFirst('n3'));
+    assert.equal(cluster.node('n3').figures().updatesWithoutMajority, 0);
+  });
+
+  it('lets it lead if all replicas are warming up', () => {
+    const { cluster, reachesFirst } = start();
+    for (const id of cluster.ids) cluster.kill(id);
+    for (const id of cluster.ids) cluster.restart(id);
+    cluster.advance(100);
+    assert.ok(reachesFirst('n3'));
+  });
+
+  it('lasts until it has indexed a collection that became large while it was away', () => {
+    const { cluster, reachesFirst, restart } = start();
+    restart(() => {
+      for (let i = 0; i < 10; i++) reachesFirst('n3', 50);
+    });
+    const { storage } = cluster.seat('n1');
+    const range = storage.range.bind(storage);
+    const held: (() => void)[] = [];
+    storage.range = (query, done) => void held.push(() => range(query, done));
+    cluster.advance(8 * warmUpMs);
+    assert.ok(!reachesFirst('n3'));
+    storage.range = range;
+    for (const resume of held) resume();
+    cluster.advance(3 * warmUpMs);
+    storage.range = () => assert.fail('the index is built again');
+    assert.ok(reachesFirst('n3'));
+  });
+});
