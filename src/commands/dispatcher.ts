@@ -19,6 +19,7 @@ import { LARGE_BYTES } from '../node/api/large-values.ts';
 import { copyArguments } from '../resp/feed.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../resp/value.ts';
 import { databaseOf, databasePrefix } from '../ring/databases.ts';
+import { isReceiptKey } from '../ring/receipt-keys.ts';
 import { slotOf } from '../ring/slots.ts';
 import { AUDIT_OFF, type Audit } from './acl/audit.ts';
 import { isPermitted, permissionError } from './acl/authorization.ts';
@@ -31,6 +32,7 @@ import {
   type CommandContext,
   type Complete,
   findSubcommand,
+  type RequestId,
 } from './core/command.ts';
 import { CommandTable } from './core/command-lookup.ts';
 import { CommandError, ERROR_NO_AUTH, errorReply, replyOfError } from './core/error-replies.ts';
@@ -48,6 +50,13 @@ import type { Activity } from './monitoring/activity.ts';
 import { CallRecorder } from './monitoring/call-recorder.ts';
 import { Statistics } from './monitoring/statistics.ts';
 import { mayShareTransaction, VALUE_GROUPS } from './multi-key.ts';
+import {
+  admitFollower,
+  admitRequestId,
+  ONCE_COMMAND_AT,
+  onceHandlerOf,
+  parseRequestId,
+} from './once/commands.ts';
 import { holdMessagesBehind, subscribedModeError } from './pubsub/commands.ts';
 import { executeBatch, NOT_QUEUED } from './transactions/commands.ts';
 
@@ -61,6 +70,7 @@ const errorOverfull = errorReply(
 const errorWithInTransaction = errorReply(
   'ERR DURE.WITH is not allowed inside a transaction, which has one policy; set it with DURE.CONSISTENCY before MULTI',
 );
+const errorOnceInTransaction = errorReply('ERR DURE.ONCE is not allowed inside a transaction');
 const errorNotInTransaction = errorReply('ERR Command not allowed inside a transaction');
 const errorTransactionTooLarge = errorReply(
   `ERR a transaction may have at most ${TRANSACTION_BYTES_MAX} bytes of arguments; EXEC will discard it`,
@@ -75,8 +85,9 @@ const batchedScriptsMax = 16;
 
 export class Dispatcher implements CallRunner {
   readonly context: CommandContext;
-  /** DURE.WITH, which is a prefix rather than a command. */
+  /** DURE.WITH and DURE.ONCE, which are prefixes rather than commands. */
   readonly #with: Command;
+  readonly #once: Command;
   readonly #prefix = new PolicyPrefix();
   readonly blockedClients: BlockedClients;
   readonly #recorder: CallRecorder;
@@ -95,6 +106,7 @@ export class Dispatcher implements CallRunner {
     };
     scripts.server = this.context;
     this.#with = table.findFull('dure.with')!;
+    this.#once = table.findFull('dure.once')!;
     this.blockedClients = new BlockedClients(node, server);
     this.#recorder = new CallRecorder(this.statistics, () => node.wall());
   }
@@ -132,11 +144,32 @@ export class Dispatcher implements CallRunner {
     session.commandCount++;
     const command = context.table.find(args[0]!);
     if (command === this.#with) this.#executeWith(session, args, complete);
+    else if (command === this.#once) this.#executeOnce(session, args, complete);
     else this.#enter(session, command, args, undefined, complete);
   }
 
+  /** Parses the `DURE.ONCE` prefix, and executes the command after it with that request id. */
+  #executeOnce(session: Session, args: readonly Uint8Array[], complete: Complete): void {
+    const prefix = this.#once;
+    const requestId = args.length > ONCE_COMMAND_AT ? parseRequestId(args) : wrongArity(prefix);
+    if (requestId instanceof ErrorReply) {
+      this.#rejectInOrder(session, prefix, requestId, complete);
+      return;
+    }
+    this.statistics.calls[prefix.index]!++;
+    const own = args.slice(ONCE_COMMAND_AT);
+    const command = this.context.table.find(own[0]!);
+    if (command === this.#with) this.#executeWith(session, own, complete, requestId);
+    else this.#enter(session, command, own, undefined, complete, requestId);
+  }
+
   /** Parses the `DURE.WITH` prefix, and executes the command after it under that policy. */
-  #executeWith(session: Session, args: readonly Uint8Array[], complete: Complete): void {
+  #executeWith(
+    session: Session,
+    args: readonly Uint8Array[],
+    complete: Complete,
+    requestId?: RequestId,
+  ): void {
     const { table, node } = this.context;
     const prefix = this.#with;
     if (args.length < prefixArgumentsMin) {
@@ -155,7 +188,7 @@ export class Dispatcher implements CallRunner {
       return;
     }
     this.statistics.calls[prefix.index]!++;
-    this.#enter(session, command, own, read.options, complete);
+    this.#enter(session, command, own, read.options, complete, requestId);
   }
 
   /**
@@ -168,6 +201,7 @@ export class Dispatcher implements CallRunner {
     args: readonly Uint8Array[],
     options: RequestOptions | undefined,
     complete: Complete,
+    requestId?: RequestId,
   ): void {
     let command = found;
     if (command === undefined) {
@@ -191,8 +225,12 @@ export class Dispatcher implements CallRunner {
       this.#rejectInOrder(session, command, noPolicy(command), complete);
       return;
     }
-    if (command.fastPath !== undefined && this.#tryFastPath(session, command, args, options, complete))
+    if (requestId !== undefined && command.spec.keys === undefined) {
+      this.#rejectInOrder(session, command, noRequestId(command), complete);
       return;
+    }
+    const hasFastPath = command.fastPath !== undefined && requestId === undefined;
+    if (hasFastPath && this.#tryFastPath(session, command, args, options, complete)) return;
     const named = command.spec.keys === undefined ? noKeys : keysOf(command, args);
     for (const key of named) {
       const error = validateKey(key);
@@ -203,7 +241,7 @@ export class Dispatcher implements CallRunner {
     const keys = storedKeysOf(command, args, session.database, named);
     const mayWait = session.queued !== undefined || command.flags.has('blocking');
     const own = copyArguments(args, mayWait ? undefined : slab);
-    const call = new Call(this, session, command, own, keys, options, complete);
+    const call = new Call(this, session, command, own, keys, options, complete, requestId);
     if (command.selects) session.gate.close();
     session.pipeline.enter(call);
   }
@@ -230,7 +268,7 @@ export class Dispatcher implements CallRunner {
       if (options !== undefined || account.permissions.denialOf(request) !== undefined) return false;
     }
     const key = database === 0 ? byteString(bytes) : databasePrefix(database) + byteString(bytes);
-    if (databaseOf(key) !== database) return false;
+    if (databaseOf(key) !== database || isReceiptKey(key)) return false;
     const startedAt = statistics.isTimedNext(command.index) ? context.node.monotonic() : 0;
     const requestOptions = options ?? session.requestOptions;
     const reply = command.fastPath!(context, session, requestOptions, key, args);
@@ -257,7 +295,9 @@ export class Dispatcher implements CallRunner {
     call.muted = takeMuted(session);
     const isQueued = session.queued !== undefined && !NOT_QUEUED.has(command.fullName);
     const rejection =
-      admissionErrorOf(session, command) ?? aclErrorOf(call) ?? (isQueued ? queue(call) : undefined);
+      admissionErrorOf(session, command) ??
+      aclErrorOf(call) ??
+      (isQueued ? queue(call) : admitRequestId(call));
     if (rejection !== undefined) {
       if (rejection === errorOverfull) session.link.countRejected();
       this.#recordRejection(session, command, rejection);
@@ -283,7 +323,7 @@ export class Dispatcher implements CallRunner {
 
   #runAlone(call: Call): void {
     try {
-      call.command.handler!(call);
+      (call.requestId === undefined ? call.command.handler! : onceHandlerOf(call.command))(call);
     } catch (error) {
       if (call.replied) throw error;
       if (error instanceof CommandError) call.reply(error.reply);
@@ -317,7 +357,7 @@ export class Dispatcher implements CallRunner {
     const joins = (next: Footprint): boolean => {
       if (!(next instanceof Call) || next.keys.length === 0 || !isInSlot(next, slot)) return false;
       if ((!isUpdate(next) && !isPlainRead(next) && !isScript(next)) || !isPermitted(next)) return false;
-      if (!mayShareTransaction(next)) return false;
+      if (!mayShareTransaction(next) || !admitFollower(call, next)) return false;
       bytes += bytesOfArguments(next);
       if (isScript(next)) scripts++;
       return bytes <= TRANSACTION_BYTES_MAX && scripts <= batchedScriptsMax;
@@ -485,6 +525,7 @@ function bytesOfArguments({ args }: Call): number {
 function queue(call: Call): ErrorReply | undefined {
   const { session, command, args, keys } = call;
   if (call.isOverridden) return errorWithInTransaction;
+  if (call.requestId !== undefined) return errorOnceInTransaction;
   if (command.flags.has('no_multi')) return errorNotInTransaction;
   const redirection = redirectionOf(call);
   if (redirection !== undefined) return redirection;
@@ -530,6 +571,10 @@ function unknownSubcommand(command: Command, name: Uint8Array): ErrorReply {
 
 function noPolicy({ fullName }: Command): ErrorReply {
   return errorReply(`ERR '${fullName}' does not access data, so DURE.WITH cannot set a policy for it`);
+}
+
+function noRequestId({ fullName }: Command): ErrorReply {
+  return errorReply(`ERR '${fullName}' has no keys, so DURE.ONCE cannot give it a request id`);
 }
 
 /** Holds the arguments of short-lived commands. */

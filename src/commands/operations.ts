@@ -48,6 +48,14 @@ import { FILL, FILL_TRANSACTION } from './keys/fill.ts';
 import { STORE_LIST, STORE_LIST_TRANSACTION } from './keys/sort.ts';
 import { COMMANDS } from './metadata.ts';
 import { Statistics } from './monitoring/statistics.ts';
+import { executeStepOnce, receiptOfStep } from './once/exec-steps.ts';
+import type { Receipt } from './once/receipts.ts';
+import {
+  BATCH_ONCE_TRANSACTION,
+  batchOnceTransaction,
+  CLAIM,
+  CLAIM_TRANSACTION,
+} from './once/transactions.ts';
 import { protocol6Updates } from './protocol-6.ts';
 import { type CallerPermissions, NO_CLIENT } from './scripting/caller.ts';
 import { decodeScript, encodeScriptResult, SCRIPT_TRANSACTION } from './scripting/codec.ts';
@@ -318,14 +326,16 @@ function execTransaction(scripts: ScriptsContext, script: TransactionFunction): 
   const transactions = new Map([...commandTransactions, [SCRIPT_TRANSACTION, script]]);
   const prepare = (args: readonly Uint8Array[], key: ByteString): PreparedTransaction => {
     const plain = decodePlainCommand(args);
-    if (plain !== undefined) {
+    if (plain !== undefined && receiptOfStep(plain.args) === undefined) {
       const command = commandOf(plain.args);
       if (hasOneKey(command)) return new SingleKeyCommand(context, command, plain, key);
     }
     const { database, watched, protocol = 2, eventClasses, permissions, commands } = decodeTransaction(args);
-    const steps = commands.map((own) => {
+    const steps = commands.map((sent) => {
+      const receipt = receiptOfStep(sent);
+      const own = receipt === undefined ? sent : sent.slice(2);
       const command = commandOf(own);
-      return { command, own, keys: storedKeysOf(command, own, database) };
+      return { command, own, receipt, keys: storedKeysOf(command, own, database) };
     });
     return {
       keys: keysOfAll(watched, steps),
@@ -338,7 +348,12 @@ function execTransaction(scripts: ScriptsContext, script: TransactionFunction): 
         const execution = { context, data, database, protocol, account: accountOf(permissions), session };
         outbox.length = 0;
         const replies = new ReplyList(repliesBytesMax);
-        for (const { command, own, keys } of steps) replies.add(perform(execution, command, own, keys));
+        for (const { command, own, keys, receipt } of steps) {
+          const execute = (): RespValue => perform(execution, command, own, keys);
+          replies.add(
+            receipt === undefined ? execute() : executeStepOnce(view, receipt, repliesBytesMax, execute),
+          );
+        }
         for (const published of outbox) replies.add(encodeOutboxMessage(published));
         return replies.end();
       },
@@ -347,15 +362,16 @@ function execTransaction(scripts: ScriptsContext, script: TransactionFunction): 
   return transactionOf(prepare);
 }
 
-/** Returns the distinct keys of WATCH and of the commands. */
+/** Returns the distinct keys of WATCH, of the commands and of their receipts. */
 function keysOfAll(
   watched: readonly WatchedKey[],
-  steps: readonly Pick<Call, 'keys'>[],
+  steps: readonly { readonly keys: readonly ByteString[]; readonly receipt: Receipt | undefined }[],
 ): readonly ByteString[] {
-  if (steps.length === 1 && watched.length === 0) return steps[0]!.keys;
+  if (steps.length === 1 && watched.length === 0 && steps[0]!.receipt === undefined) return steps[0]!.keys;
   const all: Set<ByteString> = new Set();
   for (const { key } of watched) all.add(key);
   for (const { keys } of steps) for (const key of keys) all.add(key);
+  for (const { receipt } of steps) if (receipt !== undefined) all.add(receipt.key);
   return [...all];
 }
 
@@ -391,10 +407,13 @@ function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
 export function operationsOf(scripts: ScriptsContext): ReadonlyMap<string, TransactionFunction> {
   const script = scriptTransaction(scripts);
   const runner = commandRunner(scripts);
+  const batch = conditionalBatchTransaction(runner);
   return new Map<string, TransactionFunction>([
     [EXEC_TRANSACTION, execTransaction(scripts, script)],
     [SCRIPT_TRANSACTION, script],
-    [CONDITIONAL_BATCH_TRANSACTION, conditionalBatchTransaction(runner)],
+    [CONDITIONAL_BATCH_TRANSACTION, batch],
+    [BATCH_ONCE_TRANSACTION, batchOnceTransaction(batch)],
+    [CLAIM_TRANSACTION, CLAIM],
     [LOAD_TRANSACTION, LOAD],
     ...commandTransactions,
     ...protocol6Updates(runner),

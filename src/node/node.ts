@@ -636,6 +636,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#requests.updates.update(key, operation, args, options, false, done);
   }
 
+  get olderMember(): NodeId | undefined {
+    return this.#clocks.olderMember;
+  }
+
   get eventClasses(): number {
     return this.#events.classes;
   }

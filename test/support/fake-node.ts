@@ -81,6 +81,7 @@ export interface FakeProgress extends WriteProgress {
 }
 
 export class FakeNode implements NodeApi {
+  olderMember: string | undefined = undefined;
   readonly id = 'n1';
   readonly idHex: string = nodeIdHex('n1');
   readonly clusterName = 'fake';

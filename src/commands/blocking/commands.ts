@@ -3,7 +3,8 @@
  *
  * Each retries a non-blocking command (LMPOP, LMOVE, ZMPOP) until that returns an element;
  * `src/commands/core/blocked-clients.ts` schedules the retries. Keys in several slots are tried slot by slot,
- * in argument order. As in Redis, a command in a transaction or script never blocks.
+ * in argument order. As in Redis, a command in a transaction or script never blocks. Nor does a retry
+ * with a request id, which only settles the outcome of the earlier attempt.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -21,6 +22,7 @@ import { storedKeysOf } from '../core/key-specs.ts';
 import { performWith } from '../core/node-requests.ts';
 import { mpopOf, popFirst, sideOf } from '../lists/commands.ts';
 import type { Side } from '../lists/positions.ts';
+import { performOnce } from '../once/perform.ts';
 import { popQueryOf } from '../sorted-sets/commands.ts';
 
 const errorTimeout = errorReply('ERR timeout is not a float or out of range');
@@ -63,6 +65,11 @@ function timeoutOf(bytes: Uint8Array, wall: number): number {
 
 /** Executes a non-blocking command on behalf of a call, and passes its reply to `done`. */
 export function perform(call: Call, args: Attempt, done: (reply: RespValue) => void): void {
+  const { requestId } = call;
+  if (requestId !== undefined) {
+    performOnce(call, { ...requestId, isTrial: !requestId.isRetry }, args, done);
+    return;
+  }
   const command = call.context.table.find(args[0]!)!;
   const keys = storedKeysOf(command, args, call.session.database);
   performWith(call, command.handler!, done, { command, args, keys });
@@ -149,7 +156,7 @@ export function block(call: Call, { attempts, keys, timeout, render, putBack }: 
     const isPlain = render === undefined || isNullReply(reply) || reply instanceof ErrorReply;
     call.reply(isPlain ? reply : render(reply));
   };
-  if (blockedClients === undefined) {
+  if (blockedClients === undefined || call.requestId?.isRetry === true) {
     tryEach(call, attempts, answer);
     return;
   }
@@ -170,7 +177,8 @@ export function block(call: Call, { attempts, keys, timeout, render, putBack }: 
       isFirst = false;
       const tried = (reply: RespValue): void => {
         const taken = (): void => {
-          const isLost = session.closed && !(reply instanceof ErrorReply);
+          // With a request id, the client's retry receives the elements.
+          const isLost = session.closed && call.requestId === undefined && !(reply instanceof ErrorReply);
           if (isLost && putBack !== undefined) perform(call, putBack(reply), () => {});
           answer(reply);
         };

@@ -215,6 +215,17 @@ export interface CallRunner {
   finish(call: Call, reply: RespValue | undefined): void;
 }
 
+/** The prefix `DURE.ONCE` of a command; see `src/commands/once/`. */
+export interface RequestId {
+  readonly name: ByteString;
+  /** See `Receipt`. */
+  readonly time: number;
+  /** An earlier attempt may have run. */
+  readonly isRetry: boolean;
+  /** See `Receipt`. */
+  readonly isTrial?: boolean;
+}
+
 /** See `Call.barrier`. */
 const concurrentKeysMax = 128;
 
@@ -240,6 +251,7 @@ export class Call implements Footprint {
   /** The client disabled the reply with CLIENT REPLY. */
   muted = false;
   replied = false;
+  requestId: RequestId | undefined;
 
   constructor(
     runner: CallRunner,
@@ -249,14 +261,17 @@ export class Call implements Footprint {
     keys: readonly ByteString[],
     override: RequestOptions | undefined,
     complete: Complete,
+    requestId?: RequestId,
   ) {
+    this.requestId = requestId;
     this.#runner = runner;
     this.session = session;
     this.command = command;
     this.args = args;
     this.keys = keys;
-    // A blind write of several keys may run as a transaction, which later writes must not overtake.
-    const isUpdate = args.length > command.plainArguments || (command.mode === 'write' && keys.length > 1);
+    // A blind write of several keys or with an id may run as a transaction, which later writes must not overtake.
+    const isTransaction = command.mode === 'write' && (keys.length > 1 || requestId !== undefined);
+    const isUpdate = args.length > command.plainArguments || isTransaction;
     this.mode = isUpdate ? 'update' : command.mode;
     this.#override = override;
     this.complete = complete;

@@ -5,6 +5,7 @@ import { KEY_BYTES_MAX } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import type { ErrorReply } from '../../resp/value.ts';
 import { DATABASE_COUNT, databaseOf, databasePrefix } from '../../ring/databases.ts';
+import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import { clampedIntegerOf, isWord } from './arguments.ts';
 import type { Command } from './command.ts';
 import { errorReply } from './error-replies.ts';
@@ -13,12 +14,16 @@ const noKeys: readonly ByteString[] = [];
 const errorReserved = errorReply(
   'ERR keys that begin with the byte 0xff and the name of a database in braces are reserved; nothing was done; use SELECT for keys of other databases',
 );
+export const ERROR_RECEIPT_KEY: ErrorReply = errorReply(
+  "ERR keys that begin with the bytes 0xff 0xfe and 'receipt' are reserved; nothing was done",
+);
 
 /** Returns an error if the key is too long or reserved. */
 export function validateKey(key: ByteString): ErrorReply | undefined {
   const { length } = key;
   if (length > KEY_BYTES_MAX)
     return errorReply(`ERR key is too long: ${length} bytes, the limit is ${KEY_BYTES_MAX}`);
+  if (isReceiptKey(key)) return ERROR_RECEIPT_KEY;
   return databaseOf(key) === 0 ? undefined : errorReserved;
 }
 

@@ -5,11 +5,11 @@
 
 import { assert } from '../../base/assert.ts';
 import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
-import { type ByteString, byteString } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { unpackArguments } from '../../base/packed-arguments.ts';
 import { policyFromText, policyText } from '../../coordinator/policy-text.ts';
-import { MapReply, OK, SimpleString } from '../../resp/value.ts';
+import { ErrorReply, MapReply, OK, SimpleString } from '../../resp/value.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
 import type { RowBody } from '../../rows/row.ts';
 import { BODY_TOMBSTONE, KIND_STRING } from '../../rows/row.ts';
@@ -23,8 +23,11 @@ import {
   refuse,
   syntaxError,
 } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
+import type { Call, HandlerTable, RequestId } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
+import { optionsOfSteps, receiptOf } from '../once/exec-steps.ts';
+import { performOnce } from '../once/perform.ts';
+import { type TransactOnceDone, transactOnce } from '../once/transactions.ts';
 import { COLLECTION_COMMANDS, STEP_NAMES, type Step, transact } from '../transactions/conditional-batch.ts';
 import { BACKUP_HANDLERS } from './backup.ts';
 
@@ -82,8 +85,20 @@ function optionsOf(call: Call, first: number): { context: Uint8Array | undefined
   return { context: context === undefined ? undefined : contextOf(context), expireAt };
 }
 
+/** Writes with a request id. The transaction reads the newest version, which makes the context redundant. */
+function writeOnce(call: Call, requestId: RequestId, body: RowBody): void {
+  const key = call.args[1]!;
+  const expiry = body.expireAt === 0 ? [] : ['pxat', String(body.expireAt)].map(bytesOf);
+  const args = body === BODY_TOMBSTONE ? [bytesOf('del'), key] : [bytesOf('set'), key, body.value, ...expiry];
+  performOnce(call, requestId, args, (reply) => call.reply(reply instanceof ErrorReply ? reply : OK));
+}
+
 function writeWith(call: Call, body: RowBody, context: Uint8Array | undefined): void {
-  const { requestOptions } = call;
+  const { requestOptions, requestId } = call;
+  if (requestId !== undefined) {
+    writeOnce(call, requestId, body);
+    return;
+  }
   const options = context === undefined ? requestOptions : { ...requestOptions, context };
   call.data.write(call.key, body, options, (error, progress) => {
     if (error !== undefined) {
@@ -145,9 +160,10 @@ function transactSteps(call: Call): void {
   const { args, keys, node, requestOptions, session } = call;
   if (args.length % 3 !== 1) refuse(errorStep);
   const steps = keys.map((key, at) => stepOf(key, args[3 * at + 2]!, args[3 * at + 3]!));
-  transact(node, steps, requestOptions, (error, transacted, progress) => {
+  const done: TransactOnceDone = (error, transacted, progress) => {
     if (progress !== undefined) session.recordWrite(progress);
-    if (error !== undefined) call.fail(error);
+    if (error instanceof ErrorReply) call.reply(error);
+    else if (error !== undefined) call.fail(error);
     else {
       const { failed, results } = transacted!;
       call.reply(
@@ -157,7 +173,9 @@ function transactSteps(call: Call): void {
         ]),
       );
     }
-  });
+  };
+  if (call.requestId === undefined) transact(node, steps, requestOptions, done);
+  else transactOnce(node, receiptOf(call), steps, optionsOfSteps([call]), done);
 }
 
 function consistency(call: Call): void {
@@ -192,9 +210,9 @@ function consistency(call: Call): void {
   call.reply(OK);
 }
 
-/** Unreachable: the dispatcher strips the DURE.WITH prefix. */
-function withPolicy(): void {
-  assert(false, 'DURE.WITH is executed by the dispatcher');
+/** Unreachable: the dispatcher strips the prefixes DURE.WITH and DURE.ONCE. */
+function prefix(): void {
+  assert(false, 'a prefix is executed by the dispatcher');
 }
 
 export const DURE_HANDLERS: HandlerTable = {
@@ -203,6 +221,7 @@ export const DURE_HANDLERS: HandlerTable = {
   'dure.del': deleteVersions,
   'dure.transact': transactSteps,
   'dure.consistency': consistency,
-  'dure.with': withPolicy,
+  'dure.with': prefix,
+  'dure.once': prefix,
   ...BACKUP_HANDLERS,
 };

@@ -96,6 +96,20 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
       'A command prefix: `DURE.WITH PC/EC DO GET key`. The policy has the syntax of `DURE.CONSISTENCY`, and replaces the connection policy for this command. Options that it does not specify (siblings, expiry) come from the policy of the key. Only commands that access data can be wrapped, and `DURE.WITH` cannot be nested. The reply, ordering and statistics are those of the wrapped command; the prefix is also counted separately.',
   },
   {
+    name: 'dure.once',
+    arity: -5,
+    flags: 'noscript movablekeys',
+    categories: 'slow',
+    group: 'dure',
+    since: '0.1.0',
+    summary: 'Execute a write at most once, whichever nodes receive its attempts',
+    complexity: 'Same as the wrapped command',
+    syntax: 'id time (attempt=FIRST|RETRY) command [arg ...]',
+    order: 'free',
+    differs:
+      'A command prefix, which may precede `DURE.WITH`: `DURE.ONCE c7f3 1798363200000000 FIRST INCR key`. `id` has up to 64 bytes and is private to the user. `time` is the time of the first attempt in Unix microseconds, within 5 minutes of the cluster clock. If an attempt has an unknown outcome, send the same command, id and time to any node with `RETRY`: it returns the recorded reply, or executes the command now, without blocking. An id serves one request at a time, and may then be reused with a later time. Only writes to keys of one slot, under `last-write-wins` with a majority W, can be retried. `NOID` means that this attempt was not executed because the id cannot be used. Not allowed inside `MULTI`. The prefix needs no ACL permission.',
+  },
+  {
     name: 'dure.topology',
     arity: -1,
     flags: 'noscript loading stale',

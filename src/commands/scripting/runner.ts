@@ -9,10 +9,11 @@ import { TOPIC_CHANNEL, TOPIC_SHARD } from '../../node/api/pubsub.ts';
 import type { ScriptEngine, ScriptHost } from '../../ports/scripts.ts';
 import { type ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
+import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { type Command, type CommandLookup, findSubcommand, type Handler } from '../core/command.ts';
 import { ERROR_DB_INDEX, errorReply } from '../core/error-replies.ts';
-import { parseDatabase, storedKeysOf } from '../core/key-specs.ts';
+import { ERROR_RECEIPT_KEY, parseDatabase, storedKeysOf } from '../core/key-specs.ts';
 import type { OutboxMessage } from '../core/outbox.ts';
 import type { ScriptResult, ScriptRun } from './codec.ts';
 import { keylessHandlerOf } from './server-commands.ts';
@@ -93,6 +94,7 @@ class CommandHost implements ScriptHost<RespValue> {
     if (keys === undefined) return this.#callKeyless(command, args);
     const stored = storedKeysOf(command, args, this.#database);
     for (const key of stored) {
+      if (isReceiptKey(key)) return ERROR_RECEIPT_KEY;
       const slot = slotOf(key);
       this.#slot ??= slot;
       if (slot !== this.#slot) return ERROR_SCRIPT_SLOT;

@@ -22,6 +22,7 @@ import { errorReply } from '../core/error-replies.ts';
 import { keysOf } from '../core/key-specs.ts';
 import { commandAtOf } from '../core/policy-prefix.ts';
 import { type Argument, parseSyntax } from '../core/syntax.ts';
+import { ONCE_COMMAND_AT } from '../once/commands.ts';
 
 const errorNoCommand = errorReply('ERR Invalid command specified');
 const errorNoKeys = errorReply('ERR The command has no key arguments');
@@ -68,13 +69,18 @@ function unknownKeySpec(flags: string, notes: string): RespValue {
   ]);
 }
 
-/** Key flags of DURE.WITH, whose keys are those of the wrapped command. */
+/** Key flags of DURE.WITH and DURE.ONCE, whose keys are those of the wrapped command. */
 const wrappedKeyFlags = 'RW access update variable_flags incomplete';
 
-function keySpecOf({ keys }: CommandSpec, flags: ReadonlySet<string>): RespValue[] {
+function keySpecOf({ name, keys }: CommandSpec, flags: ReadonlySet<string>): RespValue[] {
   if (keys !== undefined) return keySpecsOf(keys);
   return flags.has('movablekeys')
-    ? [unknownKeySpec(wrappedKeyFlags, 'the keys of the command after DO')]
+    ? [
+        unknownKeySpec(
+          wrappedKeyFlags,
+          `the keys of the command after ${name === 'dure.once' ? 'FIRST or RETRY' : 'DO'}`,
+        ),
+      ]
     : [];
 }
 
@@ -246,6 +252,11 @@ function list(call: Call): void {
 function targetCommandOf(call: Call): { readonly command: Command; readonly args: readonly Uint8Array[] } {
   let args = call.args.slice(2);
   let command = call.context.table.find(args[0]!);
+  if (command?.fullName === 'dure.once') {
+    if (args.length <= ONCE_COMMAND_AT) refuse(errorArguments);
+    args = args.slice(ONCE_COMMAND_AT);
+    command = call.context.table.find(args[0]!);
+  }
   if (command?.flags.has('movablekeys') === true && command.spec.keys === undefined) {
     const at = commandAtOf(args);
     if (at === undefined) refuse(errorArguments);

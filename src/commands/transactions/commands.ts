@@ -26,6 +26,7 @@ import { policyOf } from '../core/key-groups.ts';
 import { gather } from '../core/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../core/outbox.ts';
 import type { QueuedCommand } from '../core/queued-commands.ts';
+import { encodeStep, optionsOfSteps } from '../once/exec-steps.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
 import {
   decodeReplies,
@@ -282,9 +283,18 @@ export function sendTransaction(
     const { database, protocol } = session;
     const { eventClasses } = data;
     const permissions = calls.some(findsKeys) ? callerPermissionsOf(session) : undefined;
-    const args = encodeTransaction({ database, watched: [], protocol, eventClasses, permissions, commands });
-    const isRead = ({ command }: Call, at: number): boolean => isReadOnly(command, commands[at]!);
-    const options = calls.every(isRead) ? readOnlyOptions(requestOptions) : requestOptions;
+    const steps = commands.map((own, at) => encodeStep(calls[at]!, own));
+    const args = encodeTransaction({
+      database,
+      watched: [],
+      protocol,
+      eventClasses,
+      permissions,
+      commands: steps,
+    });
+    const isRead = ({ command, requestId }: Call, at: number): boolean =>
+      requestId === undefined && isReadOnly(command, commands[at]!);
+    const options = calls.every(isRead) ? readOnlyOptions(requestOptions) : optionsOfSteps(calls);
     data.update(routingKeyOf(first, calls), EXEC_TRANSACTION, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
       if (error !== undefined) {
@@ -329,7 +339,7 @@ function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): Byte
 /** Executes a call that writes to keys of one slot at its coordinator, and replies. Not for scripts or SORT. */
 export function executeUpdate(call: Call): void {
   const { data, session, keys } = call;
-  if (keys.length > 1 || data.eventClasses !== 0) {
+  if (keys.length > 1 || data.eventClasses !== 0 || call.requestId !== undefined) {
     executeBatch([call]);
     return;
   }

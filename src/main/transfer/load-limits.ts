@@ -8,6 +8,7 @@ import { type LoadLimits, StepEncoder } from '../../commands/dump/step-encoder.t
 import { KEY_BYTES_MAX } from '../../node/api/api.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { DATABASE_COUNT, databaseOf, databasePrefix } from '../../ring/databases.ts';
+import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import type { Cluster } from './cluster.ts';
 import { TransferError } from './errors.ts';
 
@@ -49,6 +50,11 @@ export function problemOfKey({ database, key }: Pick<KeyPiece, 'database' | 'key
   const bytesMax = KEY_BYTES_MAX - databasePrefix(database).length;
   if (key.length > bytesMax)
     return { reason: 'too-large', detail: `the key is ${key.length} bytes, and the limit is ${bytesMax}` };
+  if (isReceiptKey(key))
+    return {
+      reason: 'unsupported',
+      detail: "keys that begin with the bytes 0xff 0xfe and 'receipt' are reserved",
+    };
   if (databaseOf(key) === 0) return undefined;
   return { reason: 'unsupported', detail: 'keys that begin with the byte 0xff and {dbNN} are reserved' };
 }

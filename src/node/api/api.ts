@@ -49,6 +49,11 @@ export interface RequestOptions {
   readonly isSilent?: boolean;
   /** The update cannot write. It is retried freely, and its errors have the outcome `none`. */
   readonly isReadOnly?: boolean;
+  /**
+   * The update fails instead of going on without a majority. It may repeat a request that another node received,
+   * whose receipt row only a majority is certain to hold.
+   */
+  readonly needsMajority?: boolean;
 }
 
 export const REQUEST_DEFAULTS: RequestOptions = {};
@@ -433,6 +438,8 @@ export interface NodeApi extends KeysApi {
    * N.
    */
   readonly replicas: number;
+  /** A member that still speaks peer protocol 6, if there is one. */
+  readonly olderMember: NodeId | undefined;
   readonly pubsub: PubSubApi;
   readonly scripts: ScriptsApi;
   readonly tracking: TrackingApi;

@@ -16,6 +16,7 @@
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
+import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { encodeContext } from '../../rows/causal-context.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey, slotStart } from '../../rows/key.ts';
@@ -142,6 +143,7 @@ export class ExpiryWatcher {
 
   /** Tracks the row's expiry, if it has one at or after `since`. */
   #track(rowKey: RowKey, row: Row | undefined, since = 0): void {
+    if (isReceiptKey(rowKey, 2)) return;
     const expireAt = row === undefined || isTombstone(row) ? 0 : rowExpireAt(row);
     if (expireAt <= this.#since || expireAt >= this.#until) this.#times.delete(rowKey);
     else if (expireAt >= since) this.#remember(rowKey, expireAt);

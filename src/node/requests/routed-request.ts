@@ -52,6 +52,8 @@ export interface Routable {
   /** Monotonic milliseconds. */
   readonly deadline: number;
   readonly isReadOnly: boolean;
+  /** See `RequestOptions`. */
+  readonly needsMajority?: boolean;
   /** @param includeSources see `writeUpdateCall` */
   writeBody(writer: ByteWriter, includeSources: boolean): void;
   /** @param attempt set if this node runs it as the slot's leader */
@@ -256,10 +258,10 @@ export class RoutedRequest extends InFlightRequest {
     const now = context.now();
     this.#outageSince = Math.min(this.#outageSince, outages.failed(context.plans.of(slot), policy, now));
     const graceMs = Math.min(context.limits.silenceMaxMs, (this.deadline - this.#startedAt) / 2);
-    const isLinearizable = isLinearizablePolicy(policy, context.n);
-    const mayWait = isLinearizable || !isReadOnly;
+    const needsMajority = this.#request.needsMajority === true || isLinearizablePolicy(policy, context.n);
+    const mayWait = needsMajority || !isReadOnly;
     if (this.#isInDoubt || (mayWait && now - this.#outageSince < graceMs)) this.#pause();
-    else if (isLinearizable) this.#finish(this.#refusal ?? this.#unreachableError());
+    else if (needsMajority) this.#finish(this.#refusal ?? this.#unreachableError());
     else {
       if (!isReadOnly) context.counters.updatesWithoutMajority++;
       this.#takeQuorumPath();

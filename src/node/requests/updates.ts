@@ -9,6 +9,7 @@ import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { isLinearizablePolicy, isSamePolicy, policyFor } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
+import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyUserKey } from '../../rows/key.ts';
@@ -142,6 +143,7 @@ export class Updates {
       policy,
       deadline,
       isReadOnly: options.isReadOnly === true,
+      needsMajority: options.needsMajority === true,
       writeBody: (writer, includeSources) => writeUpdateCall(writer, update, context.scripts, includeSources),
       runHere: (attempt, onDone) => this.#enqueue(update, attempt, onDone),
     };
@@ -164,7 +166,7 @@ export class Updates {
     const override = overrideOf(policy, policies.policyOf(first));
     let memoized: Map<ByteString, Policy> | undefined;
     return (key) => {
-      if (key === first) return policy;
+      if (key === first || isReceiptKey(key)) return policy;
       const before = memoized?.get(key);
       if (before !== undefined) return before;
       const own = policies.of(key, override);

@@ -16,6 +16,7 @@
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
+import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import { type RowKey, rowKeyUserKey } from '../../rows/key.ts';
 import { rowExpireAt } from '../../rows/row.ts';
 import { FAMILY_TRACKING } from '../../wire/messages.ts';
@@ -230,7 +231,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
    *   notification
    */
   rowChanged(rowKey: RowKey, isDeleted: boolean): void {
-    if (isDeleted && this.#context.replica.isDead(rowKey)) return;
+    if (isReceiptKey(rowKey, 2) || (isDeleted && this.#context.replica.isDead(rowKey))) return;
     const key = rowKeyUserKey(rowKey);
     for (const link of this.#notified.keys()) {
       const writer = this.#context.links.writer(link);

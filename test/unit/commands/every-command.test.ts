@@ -32,6 +32,7 @@ const askingFor: Readonly<Record<string, readonly string[]>> = {
   fcall_ro: ['leak', '0'],
   debug: ['OBJECT', foreign],
   'dure.with': ['PA/EL', 'DO', 'GET', foreign],
+  'dure.once': ['id', '1', 'FIRST', 'GETDEL', foreign],
   'dure.topology': [],
   psubscribe: ['secret*'],
 };

@@ -1,0 +1,67 @@
+/**
+ * Commands with a request id inside an `exec` transaction (`src/commands/transactions/codec.ts`). Each has its
+ * own receipt, so pipelined commands can share a transaction and still be retried separately.
+ *
+ * Such a command is sent as `@once | receipt | name | arguments`.
+ */
+
+import { bytesOf, equalBytes } from '../../base/bytes.ts';
+import type { KeysView, RequestOptions } from '../../node/api/api.ts';
+import { ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
+import type { Call } from '../core/command.ts';
+import { policyOf } from '../core/key-groups.ts';
+import { decodeReplies, encodeReplies } from '../transactions/codec.ts';
+import {
+  decodeReceipt,
+  encodeReceipt,
+  type Receipt,
+  readReceipt,
+  receiptKeyFor,
+  writeReceipt,
+} from './receipts.ts';
+
+const stepName = bytesOf('@once');
+
+/** Returns the receipt of a call that has a request id. Each user has separate ids. */
+export function receiptOf(call: Call): Receipt {
+  const { key, node, session } = call;
+  const { name, time, isTrial = false } = call.requestId!;
+  const user = session.account.name;
+  const scoped = `${user.length}:${user}${name}`;
+  return { key: receiptKeyFor(key, policyOf(call, key), node.table.replicaCount, scoped), time, isTrial };
+}
+
+/** Returns the options for a transaction of calls. A retry needs a majority, to find the earlier attempt's receipt. */
+export function optionsOfSteps(calls: readonly Call[]): RequestOptions {
+  const { requestOptions } = calls[0]!;
+  const hasRetry = calls.some(({ requestId }) => requestId?.isRetry === true);
+  return hasRetry ? { ...requestOptions, needsMajority: true } : requestOptions;
+}
+
+/** Returns a call's command as it is sent in a transaction. */
+export function encodeStep(call: Call, args: readonly Uint8Array[]): readonly Uint8Array[] {
+  return call.requestId === undefined ? args : [stepName, encodeReceipt(receiptOf(call)), ...args];
+}
+
+/** Returns the receipt of an encoded command, if it has one. The command then begins at index 2. */
+export function receiptOfStep(args: readonly Uint8Array[]): Receipt | undefined {
+  return args.length > 2 && equalBytes(args[0]!, stepName) ? decodeReceipt(args[1]!) : undefined;
+}
+
+/**
+ * Returns the recorded reply of a command, or executes it. A repeated command publishes no messages or events.
+ * @param bytesMax the limit on the replies of a transaction
+ */
+export function executeStepOnce(
+  view: KeysView,
+  receipt: Receipt,
+  bytesMax: number,
+  execute: () => RespValue,
+): RespValue {
+  const recorded = readReceipt(view, receipt);
+  if (recorded !== undefined) return recorded instanceof ErrorReply ? recorded : decodeReplies(recorded)[0]!;
+  const reply = execute();
+  const isEmpty = reply === null || reply === NULL_ARRAY || reply instanceof ErrorReply;
+  if (!(receipt.isTrial && isEmpty)) writeReceipt(view, receipt, encodeReplies([reply], bytesMax));
+  return reply;
+}

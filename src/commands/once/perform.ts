@@ -1,0 +1,26 @@
+/** Lets a handler run another command under the request id of its call. */
+
+import type { RespValue } from '../../resp/value.ts';
+import type { Call, Handler, RequestId } from '../core/command.ts';
+import { storedKeysOf } from '../core/key-specs.ts';
+import { performWith } from '../core/node-requests.ts';
+import { executeBatch } from '../transactions/commands.ts';
+
+/**
+ * Executes a write to keys of one slot on behalf of a call, and passes its reply to `done`. The receipt records
+ * that reply, so every attempt of the call must choose a command with the same form of reply.
+ */
+export function performOnce(
+  call: Call,
+  requestId: RequestId,
+  args: readonly Uint8Array[],
+  done: (reply: RespValue) => void,
+): void {
+  const command = call.context.table.find(args[0]!)!;
+  const keys = storedKeysOf(command, args, call.session.database);
+  const handler: Handler = (inner) => {
+    inner.requestId = requestId;
+    executeBatch([inner]);
+  };
+  performWith(call, handler, done, { command, args, keys });
+}

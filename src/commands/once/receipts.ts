@@ -1,0 +1,112 @@
+/**
+ * Receipt rows make a request with an id run at most once, whichever nodes receive its attempts. The slot's
+ * coordinator reads the row in the request's own transaction: it returns the recorded reply, or else executes
+ * the request and records the reply. See "Request ids" in docs/internals/client.md.
+ *
+ * A row holds the time of one request and its reply. A later request with the same id replaces it, so a client
+ * needs only as many rows in a slot as it has concurrent requests there.
+ */
+
+import { ByteReader, type ByteString, byteString, bytesOf, transientWriter } from '../../base/bytes.ts';
+import { isLinearizablePolicy, isMajorityPolicy, type Policy } from '../../coordinator/policy.ts';
+import type { KeysView } from '../../node/api/api.ts';
+import { ErrorReply } from '../../resp/value.ts';
+import { receiptKeyOf } from '../../ring/receipt-keys.ts';
+import type { Table } from '../../ring/table.ts';
+import { KIND_STRING } from '../../rows/row.ts';
+
+export interface Receipt {
+  readonly key: ByteString;
+  /** The client's clock at its first attempt, in Unix microseconds; `UNTIMED` for an id that is never reused. */
+  readonly time: number;
+  /** One trial of a blocked command: a reply without data is not recorded, so that a later trial can run. */
+  readonly isTrial: boolean;
+}
+
+export const UNTIMED = 0;
+
+/** A timed request is rejected if its time differs from the coordinator's clock by more than this. */
+const windowMs = 5 * 60_000;
+/** A receipt outlives its window by this margin, which covers the clock skew between coordinators. */
+const marginMs = 60_000;
+/** The lifetime of an untimed receipt. */
+export const UNTIMED_RETENTION_MS: number = 24 * 3_600_000;
+
+/** A larger reply is not recorded. */
+const replyBytesMax = 1024 * 1024;
+/** A row's value is the time (f64), followed by the reply if that was recorded. */
+const timeBytes = 8;
+
+/** Returns the reply to a request that was not executed because its id cannot be used. */
+export function noIdError(reason: string): ErrorReply {
+  return new ErrorReply('NOID', `${reason}; this attempt was not executed`);
+}
+
+const errorWindow = noIdError(
+  `the time of the request differs from the cluster's clock by more than ${windowMs / 1000} s`,
+);
+const errorSuperseded = noIdError('a later request has used this id');
+const errorNoRoom = noIdError('limits.pairBytesMax is too low to record the request id');
+const errorNotRecorded = new ErrorReply(
+  'UNKNOWN',
+  'an earlier attempt of this request was executed, but its reply was too large to record; read the key to check',
+);
+
+/**
+ * Returns true if receipts work under a policy: one coordinator at a time orders its updates, and a
+ * successor sees them all.
+ */
+export function supportsReceipts(policy: Policy, { members, replicaCount: n }: Table): boolean {
+  if (members.length === 1) return policy.conflicts !== 'siblings';
+  return isLinearizablePolicy(policy, n) || isMajorityPolicy(policy, n);
+}
+
+/**
+ * Returns the key of a request's receipt. Linearizable keys are replicated by another protocol than the others,
+ * so the two never share a row.
+ * @param key a stored key of the request, and `policy` its policy
+ * @param name unique to the user and the id
+ */
+export function receiptKeyFor(key: ByteString, policy: Policy, n: number, name: ByteString): ByteString {
+  return receiptKeyOf(key, (isLinearizablePolicy(policy, n) ? 'C' : 'A') + name);
+}
+
+/** Returns the recorded reply, an error if the request must not run, or undefined if it has not run yet. */
+export function readReceipt(view: KeysView, { key, time }: Receipt): Uint8Array | ErrorReply | undefined {
+  if (key.length + timeBytes > view.pairBytesMax) return errorNoRoom;
+  const value = view.get(key)?.value;
+  if (value !== undefined) {
+    const recordedTime = new ByteReader(value).f64();
+    if (recordedTime > time) return errorSuperseded;
+    if (recordedTime === time) return value.length > timeBytes ? value.slice(timeBytes) : errorNotRecorded;
+  }
+  // An attempt that waited in a frozen node for longer than this could otherwise outlive its receipt.
+  return time !== UNTIMED && Math.abs(view.wall - time / 1000) > windowMs ? errorWindow : undefined;
+}
+
+/** Records that the request has run. @param reply not empty */
+export function writeReceipt(view: KeysView, { key, time }: Receipt, reply: Uint8Array): void {
+  const fits = reply.length <= Math.min(replyBytesMax, view.pairBytesMax - key.length - timeBytes);
+  const writer = transientWriter(timeBytes + (fits ? reply.length : 0));
+  writer.f64(time);
+  if (fits) writer.raw(reply);
+  const expireAt =
+    time === UNTIMED ? view.wall + UNTIMED_RETENTION_MS : Math.ceil(time / 1000) + windowMs + marginMs;
+  view.put(key, { kind: KIND_STRING, value: writer.view(), expireAt }, true);
+}
+
+/** Encodes a receipt as one argument of a transaction. The layout is part of the peer protocol. */
+export function encodeReceipt({ key, time, isTrial }: Receipt): Uint8Array {
+  const writer = transientWriter(timeBytes + 1 + key.length);
+  writer.f64(time);
+  writer.u8(isTrial ? 1 : 0);
+  writer.raw(bytesOf(key));
+  return writer.view();
+}
+
+export function decodeReceipt(bytes: Uint8Array): Receipt {
+  const reader = new ByteReader(bytes);
+  const time = reader.f64();
+  const isTrial = reader.u8() === 1;
+  return { key: byteString(bytes.subarray(timeBytes + 1)), time, isTrial };
+}

@@ -1,0 +1,93 @@
+/**
+ * The transactions that keep receipts outside `exec`: a conditional batch with a request id, for DURE.TRANSACT
+ * and HTTP, and the claim that binds an HTTP idempotency key to one request.
+ */
+
+import { BYTES_EMPTY, ByteReader, transientWriter } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import {
+  type NodeApi,
+  type RequestOptions,
+  type TransactionFunction,
+  UpdateError,
+  type UpdateReply,
+  type WriteProgress,
+} from '../../node/api/api.ts';
+import { readReply, writeReply } from '../../node/requests/forward-codec.ts';
+import { ErrorReply } from '../../resp/value.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { type Step, type TransactResult, transact } from '../transactions/conditional-batch.ts';
+import { decodeReceipt, encodeReceipt, type Receipt, readReceipt, writeReceipt } from './receipts.ts';
+
+/** The names in the peer protocol. */
+export const BATCH_ONCE_TRANSACTION = 'transact-once';
+export const CLAIM_TRANSACTION = 'claim';
+
+/** Wraps the conditional batch. The first argument is the receipt, and the others are the batch's. */
+export function batchOnceTransaction(batch: TransactionFunction): TransactionFunction {
+  return {
+    keysOf: ([receipt = BYTES_EMPTY, ...args], key) => [
+      ...batch.keysOf(args, key),
+      decodeReceipt(receipt).key,
+    ],
+    run(view, [encoded = BYTES_EMPTY, ...args], key): UpdateReply {
+      const receipt = decodeReceipt(encoded);
+      const recorded = readReceipt(view, receipt);
+      if (recorded instanceof ErrorReply) return new UpdateError(recorded.text);
+      if (recorded !== undefined) return readReply(new ByteReader(recorded));
+      const reply = batch.run(view, args, key) as readonly UpdateReply[];
+      const writer = transientWriter(64);
+      // The keyspace events are left out, so that a retry does not publish them again.
+      writeReply(writer, reply.slice(0, 2));
+      writeReceipt(view, receipt, writer.view());
+      return reply;
+    },
+  };
+}
+
+/** Takes a receipt and a request's fingerprint, and replies with the first fingerprint that it was given. */
+export const CLAIM: TransactionFunction = {
+  keysOf: ([receipt = BYTES_EMPTY]) => [decodeReceipt(receipt).key],
+  run(view, [encoded = BYTES_EMPTY, fingerprint = BYTES_EMPTY]): UpdateReply {
+    const receipt = decodeReceipt(encoded);
+    if (readReceipt(view, receipt) === undefined) writeReceipt(view, receipt, fingerprint);
+    const recorded = readReceipt(view, receipt)!;
+    return recorded instanceof ErrorReply ? new UpdateError(recorded.text) : recorded;
+  },
+};
+
+/** @param error an `ErrorReply` if the receipt kept the batch from running (`readReceipt`) */
+export type TransactOnceDone = (
+  error: CodedError | ErrorReply | undefined,
+  transacted: TransactResult | undefined,
+  progress: WriteProgress | undefined,
+) => void;
+
+/** Like `transact`, for a batch with a request id. */
+export function transactOnce(
+  node: NodeApi,
+  receipt: Receipt,
+  steps: readonly Step[],
+  options: RequestOptions,
+  done: TransactOnceDone,
+): void {
+  const withReceipt: Parameters<typeof transact>[0] = {
+    replicas: node.replicas,
+    eventClasses: node.eventClasses,
+    policyOf: (key) => node.policyOf(key),
+    notifyKeyspaceEvent: (key, event) => node.notifyKeyspaceEvent(key, event),
+    // The options of the caller are used, because even a batch that only reads writes its receipt.
+    update: (key, _operation, args, _options, updated) =>
+      node.update(
+        key,
+        BATCH_ONCE_TRANSACTION,
+        [encodeReceipt(receipt), ...args],
+        options,
+        (error, reply, progress) => {
+          if (reply instanceof UpdateError) done(errorReply(reply.message), undefined, undefined);
+          else updated(error, reply, progress);
+        },
+      ),
+  };
+  transact(withReceipt, steps, options, done);
+}
