@@ -7,6 +7,7 @@ import type { Outcome } from '../src/base/errors.ts';
 import type { RespValue } from '../src/resp/value.ts';
 import type { Argument, PendingRequest } from './connection.ts';
 import { DureError } from './errors.ts';
+import { type RequestId, withRequestId } from './request-ids.ts';
 
 /** Options that every call accepts. */
 export interface CallOptions {
@@ -27,6 +28,8 @@ export interface Operation<T> {
   readonly isWrite: boolean;
   /** True if it may be retried even when an earlier attempt may have been applied. */
   readonly isRepeatable: boolean;
+  /** True if it is sent with a request id, which makes a retry safe. */
+  readonly takesId?: boolean;
   /**
    * Parses the reply.
    * @throws DureError if the reply is malformed
@@ -59,6 +62,10 @@ export class Call<T> implements PendingRequest {
   isInFlight = false;
   /** Why the last attempt failed. */
   lastError = '';
+  /** The request id that attempts are sent with, if any. */
+  id: RequestId | undefined = undefined;
+  /** How the first attempt with an unknown outcome ended. The call fails with this if it cannot be retried. */
+  doubt: { readonly code: string; readonly message: string } | undefined = undefined;
 
   readonly #host: CallHost;
   readonly #resolve: (value: T) => void;
@@ -84,7 +91,7 @@ export class Call<T> implements PendingRequest {
   }
 
   get args(): readonly Argument[] {
-    return this.operation.args;
+    return withRequestId(this.id, this.mayBeApplied, this.operation.args);
   }
 
   /** The outcome to report if the call failed now. */

@@ -31,8 +31,8 @@ export interface ReadOptions extends CallOptions {
 /** Options of a collection method that writes. */
 export interface ChangeOptions extends ReadOptions {
   /**
-   * Whether to retry the command when its outcome is unknown. Default: idempotent commands are retried like
-   * the space's other writes (see `repeatWrites`); the others are not.
+   * Whether a retry without a request id may apply the command twice. Default: the space's `repeatWrites` for
+   * idempotent commands, and false for the others.
    */
   readonly repeat?: boolean | undefined;
 }

@@ -9,14 +9,16 @@
  * - A request that was never sent is retried at once, without using the retry budget.
  * - A request that a node rejected without executing it (`RETRYABLE_CODES`) is retried on another node, with
  *   backoff and within the budget.
- * - A request with an unknown outcome (connection lost after sending, or `UNKNOWN`) is retried only if the
- *   operation is repeatable. Reads always are; for writes see docs/coding/typescript-client.md.
+ * - A request with an unknown outcome (connection lost after sending, or `UNKNOWN`) is retried only if it has
+ *   a request id (`request-ids.ts`) or is repeatable. Reads always are; for writes see
+ *   docs/coding/typescript-client.md.
+ * - A request whose id is rejected is sent again without it, if that is safe by the rules above.
  */
 
-import { ErrorReply, type PushReply, type RespValue } from '../src/resp/value.ts';
+import { ErrorReply, NULL_ARRAY, type PushReply, type RespValue } from '../src/resp/value.ts';
 import { RETRYABLE_CODES, RetryBudget, type RetryBudgetOptions, retryDelayMs } from './backoff.ts';
 import { blockOn } from './blocking-attempt.ts';
-import { BlockingCommands } from './blocking-commands.ts';
+import { BlockingCommands, type WaitHandle } from './blocking-commands.ts';
 import { Call, type CallHost, type CallOptions, type Operation } from './call.ts';
 import type { Connection } from './connection.ts';
 import { Cooldowns } from './cooldowns.ts';
@@ -27,6 +29,7 @@ import { Emitter } from './events.ts';
 import type { Link } from './link.ts';
 import { ClientCounters } from './metrics.ts';
 import { type BlockingCommand, type ConsistencyArgs, withConsistency } from './operations.ts';
+import { isIdRejection, type RequestId, RequestIds, withRequestId } from './request-ids.ts';
 import { slotOfText } from './topology.ts';
 
 export interface DispatcherOptions {
@@ -35,6 +38,7 @@ export interface DispatcherOptions {
   /** Maximum number of calls in flight or waiting for a node. Further calls are rejected. */
   readonly callsMax: number;
   readonly retryBudget: RetryBudgetOptions;
+  readonly requestIds: boolean;
   /** The slot of all keys in a database other than 0; undefined if keys are hashed individually. */
   readonly slot: number | undefined;
   /** `any` picks nodes at random, like a client without a slot map. */
@@ -57,6 +61,15 @@ const noNodes: readonly string[] = [];
 
 const now = (): number => performance.now();
 
+/** Returns true if a call may be sent again after an attempt with an unknown outcome. */
+function maySendAgain({ id, operation }: Call<unknown>): boolean {
+  return id !== undefined || operation.isRepeatable || !operation.isWrite;
+}
+
+function nullIfEmpty(reply: RespValue): RespValue {
+  return reply === NULL_ARRAY ? null : reply;
+}
+
 export class Dispatcher implements CallHost {
   readonly emitter: Emitter = new Emitter();
   readonly counters: ClientCounters = new ClientCounters();
@@ -65,6 +78,7 @@ export class Dispatcher implements CallHost {
   readonly #blocking: BlockingCommands;
   readonly #options: DispatcherOptions;
   readonly #budget: RetryBudget;
+  readonly #ids: RequestIds;
   readonly #directory: Directory;
   readonly #cooldowns: Cooldowns = new Cooldowns();
   readonly #calls: Set<Call<unknown>> = new Set();
@@ -73,6 +87,8 @@ export class Dispatcher implements CallHost {
   #deadlineTimer: NodeJS.Timeout | undefined;
   #handshakeError: DureError | undefined;
   #closed = false;
+  /** Set when the grace period of `close` has ended. */
+  #isShutDown = false;
   /** Set if a connection was too full to accept the call being dispatched. */
   #isFull = false;
   /** Called when the last in-flight call settles during `close`. */
@@ -83,6 +99,7 @@ export class Dispatcher implements CallHost {
     // Each attempt must time out well before its connection would be closed as silent.
     this.#blocking = new BlockingCommands(Math.min(1000, options.directory.link.limits.silenceMsMax * 0.4));
     this.#budget = new RetryBudget(options.retryBudget);
+    this.#ids = new RequestIds(options.directory.topologyRefreshMs);
     this.#directory = new Directory(options.directory, this.emitter, this.counters, {
       available: () => this.#onAvailable(),
       handshakeRejected: (code, reason) => this.#onHandshakeRejected(code, reason),
@@ -150,11 +167,25 @@ export class Dispatcher implements CallHost {
         const call = new Call(operation, times, signal, this, resolve, reject);
         this.counters.requests += 1;
         this.#budget.deposit();
-        this.#calls.add(call as Call<unknown>);
-        this.#watchDeadlines();
-        this.#dispatch(call as Call<unknown>);
+        if (operation.takesId === true) call.id = this.#acquireId(operation.slot);
+        this.#start(call as Call<unknown>);
       }
     });
+  }
+
+  #start(call: Call<unknown>): void {
+    this.#calls.add(call);
+    this.#watchDeadlines();
+    this.#dispatch(call);
+  }
+
+  #acquireId(keySlot: number): RequestId | undefined {
+    return this.#options.requestIds ? this.#ids.acquire(this.#options.slot ?? keySlot) : undefined;
+  }
+
+  #releaseId(call: Call<unknown>): void {
+    if (call.id !== undefined) this.#ids.release(call.id);
+    call.id = undefined;
   }
 
   /** Rejects new calls, gives in-flight calls `graceMs` to finish, and closes all connections. */
@@ -172,6 +203,7 @@ export class Dispatcher implements CallHost {
         });
       }
     }
+    this.#isShutDown = true;
     for (const call of [...this.#calls]) call.fail('closed', false, 'the client was closed');
     clearInterval(this.#deadlineTimer);
     this.#directory.close();
@@ -206,22 +238,34 @@ export class Dispatcher implements CallHost {
       // The request was never sent, so the attempt does not count.
       call.attempts -= 1;
       this.#dispatch(call);
-    } else if (call.operation.isWrite && !call.operation.isRepeatable) {
-      call.fail('connection-lost', false, 'the connection was lost after the request was sent');
-    } else this.#retry(call, 'connection-lost', 'the connection was lost', call.attempts === 1);
+      return;
+    }
+    call.doubt ??= { code: 'connection-lost', message: 'the connection was lost after the request was sent' };
+    if (maySendAgain(call))
+      this.#retry(call, 'connection-lost', 'the connection was lost', call.attempts === 1);
+    else call.fail(call.doubt.code, false, call.doubt.message);
   }
 
   settled(call: Call<unknown>, error: DureError | undefined): void {
     this.#calls.delete(call);
     this.#waiting.delete(call);
+    this.#releaseId(call);
     if (error !== undefined) this.counters.failures += 1;
     else this.counters.latency.record(now() - call.startedAt);
     if (this.#calls.size === 0) this.#onIdle?.();
   }
 
-  #onErrorReply(call: Call<unknown>, { code, text }: ErrorReply): void {
-    if (code === 'UNKNOWN') call.mayBeApplied = true;
-    const mayRetry = code === 'UNKNOWN' && (call.operation.isRepeatable || !call.operation.isWrite);
+  #onErrorReply(call: Call<unknown>, reply: ErrorReply): void {
+    const { code, text } = reply;
+    if (call.id !== undefined && isIdRejection(reply)) {
+      this.#onIdRejected(call, reply);
+      return;
+    }
+    if (code === 'UNKNOWN') {
+      call.mayBeApplied = true;
+      call.doubt ??= { code, message: text };
+    }
+    const mayRetry = code === 'UNKNOWN' && maySendAgain(call);
     if (!RETRYABLE_CODES.has(code) && !mayRetry) {
       call.fail(code, code === 'OOM', text);
       return;
@@ -231,6 +275,20 @@ export class Dispatcher implements CallHost {
     if (RETRYABLE_CODES.has(code)) this.#coolDown(call.node);
     else this.#directory.refresh();
     this.#retry(call, code, text, false);
+  }
+
+  /** Sends a call again without its request id, unless that could apply it twice. */
+  #onIdRejected(call: Call<unknown>, { text }: ErrorReply): void {
+    const { doubt } = call;
+    // A first attempt is rejected only for reasons that apply to all writes.
+    if (doubt === undefined) this.#ids.suspend();
+    this.#releaseId(call);
+    call.attempts -= 1;
+    if (doubt === undefined || maySendAgain(call)) this.#dispatch(call);
+    else {
+      call.lastError = `the retry was rejected: ${text}`;
+      call.fail(doubt.code, false, doubt.message);
+    }
   }
 
   /** Retries a call if its attempt limit and the retry budget allow, and fails it otherwise. */
@@ -338,20 +396,68 @@ export class Dispatcher implements CallHost {
     this.counters.requests += 1;
     const slot = slotOfText(command.key);
     try {
-      return await this.#blocking.wait(command, waitMs, signal, async ({ argsFor, isWrite }, ms, handle) => {
-        const link = this.#linkFor(this.#options.slot ?? slot);
-        if (link === undefined) throw this.#unreachable('no node could be reached');
-        try {
-          return await blockOn(link, withConsistency(prefix, argsFor(ms)), isWrite, handle);
-        } catch (error) {
-          if (error instanceof DureError && RETRYABLE_CODES.has(error.code)) this.#coolDown(link.address);
-          throw error;
-        }
+      return await this.#blocking.wait(command, waitMs, signal, ({ argsFor, isWrite }, ms, handle) => {
+        const args = withConsistency(prefix, argsFor(ms));
+        const operation = { args, slot, isWrite, isRepeatable: !isWrite, read: nullIfEmpty };
+        return this.#block(operation, isWrite ? this.#acquireId(slot) : undefined, handle);
       });
     } catch (error) {
       this.counters.failures += 1;
       throw error;
     }
+  }
+
+  /** Makes one attempt of a blocking command, and releases `id`. */
+  async #block(
+    operation: Operation<RespValue>,
+    id: RequestId | undefined,
+    handle: WaitHandle,
+  ): Promise<RespValue> {
+    const link = this.#linkFor(this.#options.slot ?? operation.slot);
+    let unreleased = id;
+    try {
+      if (link === undefined) throw this.#unreachable('no node could be reached');
+      return await blockOn(link, withRequestId(id, false, operation.args), operation.isWrite, handle);
+    } catch (error) {
+      if (!(error instanceof DureError) || link === undefined) throw error;
+      if (RETRYABLE_CODES.has(error.code)) this.#coolDown(link.address);
+      if (id === undefined) throw error;
+      if (error.outcome === 'unknown') {
+        unreleased = undefined;
+        return await this.#settleDoubt(operation, id, link.address, error);
+      }
+      if (!isIdRejection({ code: error.code, text: error.message })) throw error;
+      this.#ids.suspend();
+      return await this.#block(operation, undefined, handle);
+    } finally {
+      if (unreleased !== undefined) this.#ids.release(unreleased);
+    }
+  }
+
+  /**
+   * Finds the reply to a blocking attempt whose outcome is unknown, and releases `id`. A retry does not block, so
+   * it runs as an ordinary call. It ignores the signal, because it may return an element that was already popped.
+   */
+  #settleDoubt(
+    operation: Operation<RespValue>,
+    id: RequestId,
+    node: string,
+    error: DureError,
+  ): Promise<RespValue> {
+    return new Promise((resolve, reject) => {
+      const startedAt = now();
+      const times = { startedAt, deadlineAt: startedAt + this.#options.deadlineMs };
+      const call = new Call(operation, times, undefined, this, resolve, () => reject(error));
+      call.id = id;
+      call.mayBeApplied = true;
+      call.doubt = error;
+      call.tried.push(node);
+      if (this.#isShutDown) call.failWith(error);
+      else {
+        this.counters.retries += 1;
+        this.#start(call as Call<unknown>);
+      }
+    });
   }
 
   /**

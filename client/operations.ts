@@ -49,15 +49,27 @@ function read<T>(
   };
 }
 
+/**
+ * @param takesId by default, a repeatable write is sent without a request id: the id would turn a blind write
+ *   into a transaction at the slot's leader
+ */
 function write<T>(
   consistency: ConsistencyArgs,
   key: string,
   args: readonly Argument[],
   isRepeatable: boolean,
   readReply: (reply: RespValue) => T,
+  takesId: boolean = !isRepeatable,
 ): Operation<T> {
   const slot = slotOfText(key);
-  return { args: withConsistency(consistency, args), slot, isWrite: true, isRepeatable, read: readReply };
+  return {
+    args: withConsistency(consistency, args),
+    slot,
+    isWrite: true,
+    isRepeatable,
+    takesId,
+    read: readReply,
+  };
 }
 
 export function getOperation(consistency: ConsistencyArgs, key: string): Operation<Uint8Array | null> {
@@ -123,7 +135,7 @@ export function deleteOperation(
   { context, isRepeatable }: Omit<WriteParams, 'ttlMs'>,
 ): Operation<void> {
   const args: Argument[] = context === undefined ? ['DEL', key] : ['DURE.DEL', key, 'CONTEXT', context];
-  return write(consistency, key, args, isRepeatable, ignoreReply);
+  return write(consistency, key, args, isRepeatable, ignoreReply, !isRepeatable || context === undefined);
 }
 
 /**
@@ -141,6 +153,7 @@ export function scriptOperation(
     slot: key === undefined ? -1 : slotOfText(key),
     isWrite: !isReadOnly,
     isRepeatable: isReadOnly,
+    takesId: !isReadOnly && key !== undefined,
     read: (reply) => reply,
   };
 }
@@ -162,6 +175,7 @@ export function commandOperation(consistency: ConsistencyArgs, command: RawComma
     slot: slotOfText(key),
     isWrite,
     isRepeatable: isRepeatable || !isWrite,
+    takesId: isWrite,
     read: (reply) => reply,
   };
 }

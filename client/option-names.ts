@@ -67,6 +67,7 @@ export const CONNECT_NAMES: OptionNames = names(
     'merge',
     'consistency',
     'repeatWrites',
+    'requestIds',
     'deadlineMs',
     'retryBudget',
   ],

@@ -47,9 +47,15 @@ export interface ConnectOptions<T> {
    */
   readonly consistency?: Consistency | undefined;
   /**
-   * Whether to retry a put or delete whose outcome is unknown. Default: true, except under a strict quorum.
+   * Whether an idempotent write, such as a put, may be applied twice by a retry. If not, it is retried only with a
+   * request id. Default: true, except under a strict quorum.
    */
   readonly repeatWrites?: boolean | undefined;
+  /**
+   * Whether to send writes with request ids, so that they can be retried on another node and still run exactly
+   * once. Default true.
+   */
+  readonly requestIds?: boolean | undefined;
   /** Default time limit for a call, including retries, in milliseconds. Default 5000. */
   readonly deadlineMs?: number | undefined;
   /** Limits the number of retries. */
@@ -81,7 +87,7 @@ export interface ConnectOptions<T> {
   readonly pingIntervalMs?: number | undefined;
   /**
    * A connection is closed if replies are due and nothing arrives for this many milliseconds. Keep it above
-   * the nodes' request timeout (`limits.requestTimeoutMs`, 1000 by default). Default 2500.
+   * the nodes' request timeout (`limits.requestTimeoutMs`, 3000 by default). Default 3500.
    */
   readonly silenceMsMax?: number | undefined;
   /** Interval between periodic refreshes of the slot map, in milliseconds. Default 5000. */
@@ -164,6 +170,7 @@ export function dispatcherOptionsOf<T>(options: ConnectOptions<T>): DispatcherOp
     deadlineMs: checkMilliseconds('deadlineMs', options.deadlineMs ?? 5000),
     callsMax: checkInteger('callsMax', options.callsMax ?? 16_384, 1, 2 ** 20),
     retryBudget: retryBudgetOf(options.retryBudget),
+    requestIds: options.requestIds !== false,
     routing,
     random,
     directory: {
@@ -186,7 +193,7 @@ export function dispatcherOptionsOf<T>(options: ConnectOptions<T>): DispatcherOp
           ),
           connectTimeoutMs: checkMilliseconds('connectTimeoutMs', options.connectTimeoutMs ?? 2000),
           pingIntervalMs: checkMilliseconds('pingIntervalMs', options.pingIntervalMs ?? 2000),
-          silenceMsMax: checkMilliseconds('silenceMsMax', options.silenceMsMax ?? 2500),
+          silenceMsMax: checkMilliseconds('silenceMsMax', options.silenceMsMax ?? 3500),
           reply: REPLY_LIMITS_DEFAULT,
         },
       },

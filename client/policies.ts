@@ -1,6 +1,6 @@
 /**
  * The client's copy of the cluster's policies, reduced to which prefixes use a strict quorum. For those keys,
- * a write with an unknown outcome is not retried, and reads bypass the near cache.
+ * a write with an unknown outcome is retried only with a request id, and reads bypass the near cache.
  *
  * Policies are refreshed with the slot map. If the nodes lack or deny the command, no prefix is considered
  * strict.

@@ -49,7 +49,7 @@ export interface SpaceOptions<T> {
    */
   readonly ttlMs?: number | undefined;
   /**
-   * Whether to retry a put or delete whose outcome is unknown. Default: true, except under a strict quorum
+   * Whether a retry may apply a put or delete twice. Default: true, except under a strict quorum
    * (docs/internals/client.md).
    */
   readonly repeatWrites?: boolean | undefined;
@@ -71,7 +71,7 @@ export interface WriteOptions extends CallOptions {
   readonly consistency?: Consistency | undefined;
   /** The causal context from `getVersions`. The write replaces exactly the versions that this read saw. */
   readonly context?: Context | undefined;
-  /** Whether to retry this write if its outcome is unknown. Default: the space's `repeatWrites`. */
+  /** Whether a retry may apply this write twice. Default: the space's `repeatWrites`. */
   readonly repeat?: boolean | undefined;
 }
 

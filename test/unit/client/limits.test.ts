@@ -292,9 +292,9 @@ test('the policies of the cluster say which keys are strict, and are asked for a
   const options = { retryBudget: { attemptsMax: 2 }, topologyRefreshMs: 20, nearCache: near };
   const client = await connect({ nodes: nodes.addresses, ...options });
   const isRepeated = async (key: string): Promise<boolean> => {
-    const before = nodes.nodes[0]!.seen.filter((words) => words.includes('SET')).length;
+    const before = nodes.count('SET');
     assert.equal((await failure(client.put(key, 1))).outcome, 'unknown');
-    return nodes.nodes[0]!.seen.filter((words) => words.includes('SET')).length - before > 1;
+    return nodes.count('SET') - before > 1;
   };
   const isNoted = async (key: string): Promise<boolean> => {
     const before = client.metrics().nearHits;

@@ -1,0 +1,96 @@
+/**
+ * Request ids (`DURE.ONCE`), with which the cluster executes a write at most once however often it is sent.
+ *
+ * An id names a *lane*, which carries one request at a time; the request's time orders it within the lane. The
+ * cluster keeps one row for each lane in each slot. Lanes are therefore allocated by slot and reused, so that
+ * the number of rows follows the client's concurrency and not its throughput.
+ */
+
+import type { ErrorReply } from '../src/resp/value.ts';
+import type { Argument } from './connection.ts';
+
+export interface RequestId {
+  readonly slot: number;
+  readonly lane: number;
+  readonly name: string;
+  /** Unix microseconds, in decimal. */
+  readonly time: string;
+}
+
+interface SlotLanes {
+  /** Lanes below this number are in use or in `free`. */
+  count: number;
+  readonly free: number[];
+}
+
+/** After the clock is set back by more than this, the client takes a new name and follows the clock again. */
+const aheadMicrosecondsMax = 10_000_000;
+
+function randomName(): string {
+  return btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(12))));
+}
+
+export class RequestIds {
+  readonly #suspensionMs: number;
+  /** Only slots with a request in flight. */
+  readonly #slots: Map<number, SlotLanes> = new Map();
+  #name = randomName();
+  #time = 0;
+  /** Monotonic milliseconds; 0 if ids are not suspended. */
+  #suspendedUntil = 0;
+
+  /** @param suspensionMs how long writes are sent without ids after the cluster has rejected one */
+  constructor(suspensionMs: number) {
+    this.#suspensionMs = suspensionMs;
+  }
+
+  /** Returns an id for a write to the slot, or undefined while ids are suspended. */
+  acquire(slot: number): RequestId | undefined {
+    if (this.#suspendedUntil > 0) {
+      if (performance.now() < this.#suspendedUntil) return undefined;
+      this.#suspendedUntil = 0;
+    }
+    const wall = Date.now() * 1000;
+    if (this.#time > wall + aheadMicrosecondsMax) {
+      this.#name = randomName();
+      this.#time = 0;
+    }
+    this.#time = Math.max(this.#time + 1, wall);
+    let lanes = this.#slots.get(slot);
+    if (lanes === undefined) {
+      lanes = { count: 0, free: [] };
+      this.#slots.set(slot, lanes);
+    }
+    const lane = lanes.free.pop() ?? lanes.count++;
+    return { slot, lane, name: `${this.#name}${lane}`, time: String(this.#time) };
+  }
+
+  /** Frees the lane. The request must not be sent again. */
+  release({ slot, lane }: RequestId): void {
+    const lanes = this.#slots.get(slot)!;
+    if (lanes.free.push(lane) === lanes.count) this.#slots.delete(slot);
+  }
+
+  suspend(): void {
+    this.#suspendedUntil = performance.now() + this.#suspensionMs;
+  }
+}
+
+/** @param isRetry an earlier attempt may have been executed */
+export function withRequestId(
+  id: RequestId | undefined,
+  isRetry: boolean,
+  args: readonly Argument[],
+): readonly Argument[] {
+  return id === undefined ? args : ['DURE.ONCE', id.name, id.time, isRetry ? 'RETRY' : 'FIRST', ...args];
+}
+
+/**
+ * Returns true if an attempt was not executed, and might have been without its id. A node of an earlier release
+ * does not know the prefix. A node with full storage cannot record the reply, but may still delete.
+ */
+export function isIdRejection({ code, text }: Pick<ErrorReply, 'code' | 'text'>): boolean {
+  if (code === 'NOID') return text.endsWith('this attempt was not executed');
+  if (code === 'OOM') return text.includes('nothing was written');
+  return text.startsWith("ERR unknown command 'DURE.ONCE'");
+}

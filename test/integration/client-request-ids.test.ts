@@ -1,0 +1,75 @@
+/** The client against real processes: its own node is killed under increments, pops and scripts. */
+
+import assert from 'node:assert/strict';
+import { after, it } from 'node:test';
+import { type Client, connect, type DureError, defineScript } from '../../client/index.ts';
+import { TestCluster } from '../support/cluster.ts';
+import { until } from '../support/wait.ts';
+
+const cluster = await TestCluster.start({ isPatient: true });
+after(() => cluster.close());
+const nodes = [0, 1, 2].map((index) => `127.0.0.1:${cluster.respPort(index)}`);
+
+const lanes = 24;
+const increment = defineScript({ lua: "return redis.call('INCR', KEYS[1])", keys: 1, read: Number });
+
+/** Each lane counts up one counter, and passes numbers through one list. Any duplicate or loss shows in a reply. */
+class Load {
+  rounds = 0;
+  readonly problems: string[] = [];
+  #isStopped = false;
+  readonly #done: readonly Promise<void>[];
+
+  constructor(client: Client<unknown>, name: string) {
+    this.#done = Array.from({ length: lanes }, (_, lane) =>
+      this.#run(client, `${name}:${lane}`).catch((error: DureError) => {
+        this.problems.push(`${error.outcome ?? 'wrong'}: ${error.message}`);
+      }),
+    );
+  }
+
+  async #run(client: Client<unknown>, key: string): Promise<void> {
+    const list = client.list<number>(`${key}:list`);
+    for (let count = 0; !this.#isStopped; this.rounds++) {
+      assert.deepEqual(await client.transaction([{ increment: key }]), [++count]);
+      assert.equal(await client.run(increment, [key]), ++count);
+      assert.equal(await list.pushMany([count, -count]), 2);
+      assert.equal(await list.shift(), count);
+      assert.equal(await list.take(), -count);
+    }
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await Promise.all(this.#done);
+  }
+}
+
+it("kill -9 of the client's node is invisible with request ids, and not without", async () => {
+  const options = { nodes, deadlineMs: 60_000, silenceMsMax: 60_000, retryBudget: { attemptsMax: 100 } };
+  await using client = await connect(options);
+  await using strict = await connect({ ...options, consistency: 'PC/EC' });
+  await using bare = await connect({ ...options, requestIds: false });
+  const loads = [new Load(client, 'default'), new Load(strict, 'strict')];
+  const control = new Load(bare, 'control');
+  const progress = async (): Promise<void> => {
+    const goals = loads.map(({ rounds }) => rounds + 2 * lanes);
+    await until(
+      () => loads.every(({ rounds, problems }, at) => rounds >= goals[at]! || problems.length > 0),
+      'the load runs',
+    );
+  };
+  for (const index of [0, 1]) {
+    await progress();
+    await cluster.kill(index);
+    await progress();
+    if (index === 0) await cluster.restart(index);
+  }
+  await Promise.all([...loads, control].map((load) => load.stop()));
+  assert.deepEqual(
+    loads.flatMap(({ problems }) => problems),
+    [],
+  );
+  assert.ok(client.metrics().retries > 0 && strict.metrics().retries > 0, 'the kills were felt');
+  assert.ok(control.problems.length > 0, 'calls fail without request ids');
+});
