@@ -10,7 +10,7 @@ import type { Log } from '../../src/ports/log.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { KIND_STRING } from '../../src/rows/row.ts';
 import { type RowVersions, rowOfVersions } from '../../src/rows/siblings.ts';
-import { fakeServer } from './fake-facts.ts';
+import { type FakeClient, fakeServer } from './fake-facts.ts';
 import { FakeNode } from './fake-node.ts';
 
 /** A RESP server at which nothing happened. */
@@ -41,6 +41,8 @@ const peers: PeerCertificateView = {
 
 export interface HttpApi {
   readonly node: FakeNode;
+  /** A Redis connection to the same node. */
+  readonly client: FakeClient;
   readonly port: number;
   /** Events that were logged. */
   readonly logged: string[];
@@ -71,7 +73,7 @@ export async function withHttpApi(
     peers,
     certificates: peers.certificates,
   };
-  const { dispatcher, facts } = fakeServer(node);
+  const { dispatcher, facts, client } = fakeServer(node);
   facts.password = password;
   const commands = dispatcher.context;
   const server = new HttpServer({ port: 0, commands, ...options }, sources, log);
@@ -93,6 +95,7 @@ export async function withHttpApi(
   try {
     await run({
       node,
+      client,
       port,
       logged,
       ask: (path, init) => fetch(`http://127.0.0.1:${port}${path}`, init),

@@ -29,6 +29,7 @@ import { expireAtOf, optionsOf } from './request-options.ts';
 import { type BatchOperation, BODIES, type ConsistencyQuery, QUERIES, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 import { type Fields, keyFields, objectText, siblingsText, valueFields } from './value-json.ts';
+import { type KeyWrite, writeOnce } from './write-once.ts';
 
 /** Limit on the concurrent operations of one batch. */
 const concurrencyMax = 16;
@@ -57,6 +58,7 @@ async function run(
 ): Promise<FastifyReply> {
   const query = validate(QUERIES.batch, request.query, 'query');
   const { operations, values } = parseOperations(node, request, BODIES.batch, 'batch');
+  const once = node.onceFor(request);
   const results: string[] = new Array(operations.length).fill('');
   let next = 0;
   let size = 0;
@@ -64,7 +66,9 @@ async function run(
     while (next < operations.length && !reply.raw.destroyed) {
       const index = next++;
       const operation = operations[index]!;
-      let result = await resultOf(node, log, operation, values, query);
+      const write: WriteOnce | undefined =
+        once && ((keyWrite, options) => writeOnce(once, index, keyWrite, options));
+      let result = await resultOf(node, log, operation, values, query, write);
       if (operation.op === 'get' && size + result.length > responseBytesMax) result = tooLarge;
       size += result.length;
       results[index] = result;
@@ -76,22 +80,28 @@ async function run(
 
 type OperationValues = ParsedOperations<BatchOperation>['values'];
 
+/** Performs one operation of a batch that has an `Idempotency-Key`. */
+type WriteOnce = (write: KeyWrite, options: ResolvedRequestOptions) => Promise<void>;
+
 async function resultOf(
   node: UserNode,
   log: Log,
   operation: BatchOperation,
   values: OperationValues,
   query: ConsistencyQuery,
+  once: WriteOnce | undefined,
 ): Promise<string> {
   let idempotent = false;
   try {
     const key = storedKey(keyOfJson(operation), query.db);
     const options = optionsOf(node, key, query);
     const condition = operation.op === 'get' ? UNCONDITIONAL : preconditionOf(operation);
-    idempotent = operation.op === 'get' || isIdempotent(condition, options);
-    return await execute(node, key, operation, values, condition, options);
+    idempotent = operation.op === 'get' || once !== undefined || isIdempotent(condition, options);
+    return await execute(node, key, operation, values, condition, options, once);
   } catch (error) {
     const problem = problemOf(error) ?? internalError(log, error);
+    // No write of the batch has run, so it fails as a whole.
+    if (problem.code === 'idempotency-key-reused') throw problem;
     return failure(withRequestOutcome(problem, operation.op === 'get'), idempotent);
   }
 }
@@ -116,14 +126,19 @@ async function execute(
   values: OperationValues,
   condition: Precondition,
   options: ResolvedRequestOptions,
+  once: WriteOnce | undefined,
 ): Promise<string> {
   if (operation.op === 'get') return get(node, key, operation, options);
   if (operation.op === 'delete') {
-    await deleteKey(node, key, condition, options);
+    if (once !== undefined) await once({ key, value: undefined, condition }, options);
+    else await deleteKey(node, key, condition, options);
     return objectText([['status', '204']]);
   }
-  const expireAt = expireAtOf(node, operation.ttl);
-  await putValue(node, key, bytesOfOperation(node, operation, values), expireAt, condition, options);
+  const { ttl } = operation;
+  const expireAt = expireAtOf(node, ttl);
+  const value = bytesOfOperation(node, operation, values);
+  if (once !== undefined) await once({ key, value, ttl, condition }, options);
+  else await putValue(node, key, value, expireAt, condition, options);
   return objectText([['status', condition.kind === 'absent' ? '201' : '204']]);
 }
 

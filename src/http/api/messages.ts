@@ -27,6 +27,7 @@ import {
   TOPIC_PATTERN,
 } from '../../node/api/pubsub.ts';
 import type { Authenticator } from './authentication.ts';
+import { idempotencyKeyOf } from './idempotency.ts';
 import { base64Of } from './key.ts';
 import { Problem, type ProblemCode } from './problem.ts';
 import { validate } from './schemas.ts';
@@ -66,6 +67,11 @@ export function addMessageRoutes(app: FastifyInstance, authenticator: Authentica
   );
   app.post(MESSAGES_ROUTE, { bodyLimit: MESSAGE_BYTES_MAX }, async (request) => {
     const { channel } = validate(publishQuery, request.query, 'query');
+    if (idempotencyKeyOf(request) !== undefined) {
+      const detail =
+        'messages are not deduplicated, so Idempotency-Key is not supported here; nothing was done';
+      throw new Problem('invalid', detail, 'fail');
+    }
     const payload = (request.body as Uint8Array | undefined) ?? BYTES_EMPTY;
     return {
       receivers: await publish(authenticator.nodeFor(request), nameOf(channel, channelBytesMax), payload),

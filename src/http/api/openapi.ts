@@ -64,6 +64,10 @@ const context = headerParameter(
   'Dure-Context',
   'The causal context from a read. Unlike If-Match, it does not make the write conditional.',
 );
+const idempotencyKey = headerParameter(
+  'Idempotency-Key',
+  'A unique string, such as a UUID. For 24 hours, the same request with the same key returns the first result and writes nothing, on any node.',
+);
 
 function reference(name: string): Json {
   return { $ref: `#/components/schemas/${name}` };
@@ -130,6 +134,7 @@ const coordinatorErrors: readonly ProblemCode[] = [
   'unsupported',
 ];
 const writeErrors: readonly ProblemCode[] = [
+  'idempotency-key-reused',
   ...coordinatorErrors,
   'pair-too-large',
   'body-too-large',
@@ -182,6 +187,7 @@ function keyPath(pairBytesMax: number): Json {
         ifMatch,
         ifNoneMatch,
         context,
+        idempotencyKey,
         headerParameter('Dure-TTL', 'Alternative to the ttl query parameter.'),
         ...parametersOf(QUERIES.put),
       ],
@@ -196,7 +202,7 @@ function keyPath(pairBytesMax: number): Json {
       operationId: 'deleteKey',
       summary: 'Delete a key',
       description: 'Succeeds even if the key does not exist.',
-      parameters: [ifMatch, context, ...parametersOf(QUERIES.delete)],
+      parameters: [ifMatch, context, idempotencyKey, ...parametersOf(QUERIES.delete)],
       responses: { 204: { description: 'Deleted.' }, ...problems(...writeErrors) },
     },
   };
@@ -221,7 +227,7 @@ const batchPath: Json = {
     operationId: 'batch',
     summary: 'Execute a batch of operations',
     description: 'Operations are neither atomic nor ordered, and each has its own status.',
-    parameters: parametersOf(QUERIES.batch),
+    parameters: [idempotencyKey, ...parametersOf(QUERIES.batch)],
     requestBody: {
       required: true,
       content: { 'application/json': { schema: reference('Batch') } },
@@ -231,7 +237,7 @@ const batchPath: Json = {
         description: 'One result per operation, in request order.',
         content: { 'application/json': { schema: reference('BatchAnswer') } },
       },
-      ...problems('body-too-large', 'unsupported-media-type'),
+      ...problems('body-too-large', 'unsupported-media-type', 'idempotency-key-reused'),
     },
   },
 };
@@ -242,7 +248,7 @@ const transactionsPath: Json = {
     summary: 'Execute operations atomically',
     description:
       'All keys must be in one slot, for example through a common {tag}. Preconditions are evaluated first, against the state before the transaction. If any fails, nothing is written and `failed` lists the operations. Otherwise the operations run in order.',
-    parameters: parametersOf(QUERIES.transaction),
+    parameters: [idempotencyKey, ...parametersOf(QUERIES.transaction)],
     requestBody: {
       required: true,
       content: { 'application/json': { schema: reference('Transaction') } },

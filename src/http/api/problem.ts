@@ -14,6 +14,7 @@ export type HttpCode =
   | 'no-such-page'
   | 'method-not-allowed'
   | 'precondition-failed'
+  | 'idempotency-key-reused'
   | 'not-acceptable'
   | 'wrong-type'
   | 'unauthorized'
@@ -65,6 +66,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   'no-such-page': kind(404, 'No such page'),
   'method-not-allowed': kind(405, 'Method not allowed'),
   'precondition-failed': kind(412, 'Precondition failed'),
+  'idempotency-key-reused': kind(422, 'The idempotency key belongs to another request'),
   'not-acceptable': kind(406, 'No acceptable media type for the value'),
   'wrong-type': kind(409, 'The key holds another type'),
   unauthorized: kind(401, 'Authentication required'),

@@ -41,6 +41,7 @@ import { expireAtOf, optionsOf } from './request-options.ts';
 import { type ConsistencyQuery, type GetQuery, QUERIES, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 import { formatTime, siblingsBody } from './value-json.ts';
+import { writeOnce } from './write-once.ts';
 
 export function addKeyRoutes(app: FastifyInstance, authenticator: Authenticator): void {
   app.get(KEY_ROUTE, (request, reply) => get(authenticator.nodeFor(request), request, reply));
@@ -102,7 +103,9 @@ async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   const value = bytesOfRequest(request);
   const options = optionsFor(node, key, query, request);
   if (isIdempotent(condition, options)) markIdempotent(request);
-  await putValue(node, key, value, expireAtOf(node, requestedTtl), condition, options);
+  const once = node.onceFor(request);
+  if (once !== undefined) await writeOnce(once, 0, { key, value, ttl: requestedTtl, condition }, options);
+  else await putValue(node, key, value, expireAtOf(node, requestedTtl), condition, options);
   return reply.code(condition.kind === 'absent' ? 201 : 204).send();
 }
 
@@ -112,7 +115,9 @@ async function remove(node: UserNode, request: FastifyRequest, reply: FastifyRep
   const condition = preconditionOfRequest(request);
   const options = optionsFor(node, key, query, request);
   if (isIdempotent(condition, options)) markIdempotent(request);
-  await deleteKey(node, key, condition, options);
+  const once = node.onceFor(request);
+  if (once !== undefined) await writeOnce(once, 0, { key, value: undefined, condition }, options);
+  else await deleteKey(node, key, condition, options);
   return reply.code(204).send();
 }
 

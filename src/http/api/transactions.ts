@@ -57,8 +57,11 @@ async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   const steps = operations.flatMap((operation, at) =>
     stepsOf(node, operation, values, at, query.db).map((step) => ({ ...step, operation: at })),
   );
-  if (operations.every(({ op }) => op === 'get' || op === 'check')) markIdempotent(request);
-  const { failed, results } = await execute(node, steps, sharedOptionsOf(node, steps[0]!.key, query));
+  const isRead = operations.every(({ op }) => op === 'get' || op === 'check');
+  if (isRead) markIdempotent(request);
+  const once = isRead ? undefined : node.onceFor(request);
+  const options = sharedOptionsOf(node, steps[0]!.key, query);
+  const { failed, results } = await (once?.(0, steps, options) ?? execute(node, steps, options));
   if (failed.length > 0) throw problemOfSteps(failed.map((stepIndex) => steps[stepIndex]!));
   const resultTexts = operations.map((operation, at) => {
     // An operation's result is that of its last step other than PEXPIRE. The earlier steps are preconditions.

@@ -4,6 +4,7 @@
  * both ports enforce the same ACLs.
  */
 
+import type { FastifyRequest } from 'fastify';
 import { assert } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { accessRequestsOf, firstDenial } from '../../commands/acl/authorization.ts';
@@ -11,7 +12,11 @@ import type { CommandContext, Requester } from '../../commands/core/command.ts';
 import { mayReceive } from '../../commands/core/subscriptions.ts';
 import type { WriteCondition, WriteIfDone } from '../../commands/core/write-if.ts';
 import { writeIf } from '../../commands/core/write-if.ts';
-import { CONDITIONAL_BATCH_TRANSACTION } from '../../commands/transactions/conditional-batch.ts';
+import {
+  CONDITIONAL_BATCH_TRANSACTION,
+  type Step,
+  type TransactResult,
+} from '../../commands/transactions/conditional-batch.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type {
@@ -34,7 +39,8 @@ import { keyInDatabase } from '../../ring/databases.ts';
 import { KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
 import { formatDenial } from '../../users/permissions.ts';
-import { Problem } from './problem.ts';
+import { IdempotentRequest, idempotencyKeyOf } from './idempotency.ts';
+import { markIdempotent, Problem, problemOf } from './problem.ts';
 
 /** The users, command table, ACL log and audit log, shared with the Redis listener. */
 export type AccessContext = Pick<CommandContext, 'users' | 'table' | 'scripts' | 'audit'>;
@@ -54,6 +60,17 @@ const commandOfDrain = ['shutdown'];
 
 /** Records an operation's outcome in the audit log: an error code, or undefined for success. */
 type AuditOutcome = (code: string | undefined) => void;
+
+/**
+ * Executes a conditional batch of a request at most once; see `IdempotentRequest.transact`.
+ * @param command the command as which the batch is authorized, if it only writes or deletes one key
+ */
+export type TransactOnce = (
+  index: number,
+  steps: readonly Step[],
+  options: RequestOptions,
+  command?: 'set' | 'del',
+) => Promise<TransactResult>;
 
 export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsubscribe'> {
   readonly #node: NodeApi;
@@ -224,6 +241,29 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
       auditOutcome?.(error?.code);
       done(error, reply, progress);
     });
+  }
+
+  /** Returns undefined if the request has no `Idempotency-Key`. @throws Problem if that is malformed */
+  onceFor(request: FastifyRequest): TransactOnce | undefined {
+    const idempotencyKey = idempotencyKeyOf(request);
+    if (idempotencyKey === undefined) return undefined;
+    markIdempotent(request);
+    const writes = new IdempotentRequest(this.#node, this.#caller.account.name, idempotencyKey, request);
+    return async (index, steps, options, command) => {
+      const tokens =
+        command === undefined
+          ? steps.flatMap(({ key, name, argument }) => [keyInDatabase(key), name, byteString(argument)])
+          : [keyInDatabase(steps[0]!.key), ...(command === 'set' ? [''] : [])];
+      const auditOutcome = this.#authorize(command ?? 'dure.transact', ...tokens);
+      try {
+        const result = await writes.transact(index, steps, options);
+        auditOutcome?.(undefined);
+        return result;
+      } catch (error) {
+        auditOutcome?.(problemOf(error)?.code ?? 'internal');
+        throw error;
+      }
+    };
   }
 
   /** Scans keys, omitting those that the user may not access. */

@@ -43,6 +43,7 @@ const statuses: Readonly<Record<ProblemCode, number>> = {
   'no-such-page': 404,
   'method-not-allowed': 405,
   'precondition-failed': 412,
+  'idempotency-key-reused': 422,
   'not-acceptable': 406,
   'wrong-type': 409,
   unauthorized: 401,
@@ -214,6 +215,8 @@ describe('the table of errors', () => {
       'answer-too-large',
       // api-transactions.test.ts
       'wrong-type',
+      // api-idempotency.test.ts
+      'idempotency-key-reused',
       // broken-input.test.ts
       'request-timeout',
       'headers-too-large',

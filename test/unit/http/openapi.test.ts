@@ -314,6 +314,16 @@ async function exercise(contract: Contract): Promise<void> {
         assert.equal(answer.status, status, `${operation} ${path} ${answer.text.slice(0, 300)}`);
         contract.check(operation, answer);
       }
+      const headers = { 'idempotency-key': 'used', 'content-type': 'application/json' };
+      await sendRaw(api.port, '/v1/keys/first', { method: 'DELETE', headers });
+      const deletion = batch({ op: 'delete', key: 'a' });
+      for (const [operation, path, sent] of [
+        ['putKey', '/v1/keys/a', { method: 'PUT', body: '1' }],
+        ['deleteKey', '/v1/keys/a', { method: 'DELETE' }],
+        ['batch', '/v1/batch', deletion],
+        ['transact', '/v1/transactions', deletion],
+      ] as const)
+        contract.check(operation, await sendRaw(api.port, path, { ...sent, headers }));
       assert.deepEqual(api.logged, []);
     },
     {},

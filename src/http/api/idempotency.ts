@@ -1,0 +1,140 @@
+/**
+ * The `Idempotency-Key` header (draft-ietf-httpapi-idempotency-key-header): the writes of a request run at most
+ * once, whichever nodes receive its attempts.
+ *
+ * Each write is a conditional batch with a receipt in its own slot (`src/commands/once/receipts.ts`). A
+ * different request with the same key may write other slots, so the key is first *claimed* for the request's
+ * fingerprint, in a slot that depends only on the user and the key.
+ */
+
+import { createHash } from 'node:crypto';
+import type { FastifyRequest } from 'fastify';
+import { BYTES_EMPTY, type ByteString, equalBytes } from '../../base/bytes.ts';
+import {
+  encodeReceipt,
+  type Receipt,
+  receiptKeyFor,
+  supportsReceipts,
+  UNTIMED,
+} from '../../commands/once/receipts.ts';
+import { CLAIM_TRANSACTION, transactOnce } from '../../commands/once/transactions.ts';
+import type { Step, TransactResult } from '../../commands/transactions/conditional-batch.ts';
+import { type Policy, policyFor } from '../../coordinator/policy.ts';
+import { type NodeApi, type RequestOptions, UpdateError } from '../../node/api/api.ts';
+import { ErrorReply } from '../../resp/value.ts';
+import { Problem } from './problem.ts';
+
+export const IDEMPOTENCY_KEY_LENGTH_MAX = 255;
+
+/** A string of RFC 8941, section 3.3.3. */
+const quotedPattern = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/;
+/** Many clients omit the quotes. A comma would join two header lines. */
+const barePattern = /^[!#-+\--~]+$/;
+
+/** The headers that change the meaning of a write. */
+const meaningfulHeaders = ['if-match', 'if-none-match', 'dure-ttl', 'dure-context', 'content-type'];
+
+/** Returns the request's idempotency key, if it has one. @throws Problem `invalid` */
+export function idempotencyKeyOf({ headers }: FastifyRequest): string | undefined {
+  const header = headers['idempotency-key']?.toString();
+  if (header === undefined) return undefined;
+  const key = barePattern.test(header) ? header : quotedPattern.exec(header)?.[1]?.replace(/\\(.)/g, '$1');
+  if (key !== undefined && key.length > 0 && key.length <= IDEMPOTENCY_KEY_LENGTH_MAX) return key;
+  const expected = `one string of 1 to ${IDEMPOTENCY_KEY_LENGTH_MAX} printable ASCII characters`;
+  throw new Problem('invalid', `Idempotency-Key must be ${expected}; nothing was done`, 'fail');
+}
+
+/** Returns 128 bits of the SHA-256 of a list of values and a body. */
+function digestOf(values: readonly unknown[], body: Uint8Array = BYTES_EMPTY): Buffer {
+  return createHash('sha256').update(JSON.stringify(values)).update(body).digest().subarray(0, 16);
+}
+
+/** The writes of one request that has an idempotency key. The caller authorizes them. */
+export class IdempotentRequest {
+  readonly #node: NodeApi;
+  /** Identifies the user and the key. */
+  readonly #name: ByteString;
+  readonly #fingerprint: Uint8Array;
+  #claimed: Promise<void> | undefined;
+
+  constructor(
+    node: NodeApi,
+    user: ByteString,
+    key: string,
+    { method, originalUrl, headers, body }: FastifyRequest,
+  ) {
+    this.#node = node;
+    this.#name = digestOf([user, key]).toString('base64url');
+    const values = [method, originalUrl, ...meaningfulHeaders.map((name) => headers[name] ?? null)];
+    this.#fingerprint = digestOf(values, body as Uint8Array | undefined);
+  }
+
+  /**
+   * Executes a batch, or returns its recorded result.
+   * @param index distinguishes the batches of the request
+   * @throws Problem; CodedError
+   */
+  async transact(index: number, steps: readonly Step[], options: RequestOptions): Promise<TransactResult> {
+    const node = this.#node;
+    const policyOf = (key: ByteString): Policy => ({ ...node.policyOf(key), ...options.policy });
+    if (!steps.every(({ key }) => supportsReceipts(policyOf(key), node.table))) {
+      const detail =
+        'Idempotency-Key needs a last-write-wins policy whose W is a majority; nothing was written';
+      throw new Problem('invalid', detail, 'fail');
+    }
+    if (node.olderMember !== undefined) {
+      const detail = `${node.olderMember} must be upgraded to support Idempotency-Key; nothing was written`;
+      throw new Problem('unsupported', detail, 'fail');
+    }
+    this.#claimed ??= this.#claim(options);
+    await this.#claimed;
+    const { key } = steps[0]!;
+    // The fingerprint is part of the name, so a request never receives another's result, even if the claim is lost.
+    const name = digestOf([this.#name, index], this.#fingerprint).toString('base64url');
+    const receipt = this.#receiptOf(key, policyOf(key), `w${name}`);
+    return new Promise((resolve, reject) => {
+      // Any attempt may be a retry, so none runs without a majority.
+      transactOnce(node, receipt, steps, { ...options, needsMajority: true }, (error, result) => {
+        if (error === undefined) resolve(result!);
+        else reject(error instanceof ErrorReply ? problemOfReceipt(error) : error);
+      });
+    });
+  }
+
+  /** @param name begins with a letter, unlike the names of `DURE.ONCE` */
+  #receiptOf(key: ByteString, policy: Policy, name: ByteString): Receipt {
+    return {
+      key: receiptKeyFor(key, policy, this.#node.table.replicaCount, name),
+      time: UNTIMED,
+      isTrial: false,
+    };
+  }
+
+  /** @throws Problem `idempotency-key-reused` if the key was claimed for a different request */
+  #claim({ timeoutMs }: RequestOptions): Promise<void> {
+    const policy = policyFor('PA/EC', this.#node.replicas);
+    const receipt = this.#receiptOf(this.#name, policy, `c${this.#name}`);
+    const args = [encodeReceipt(receipt), this.#fingerprint];
+    const options = { policy, needsMajority: true, ...(timeoutMs === undefined ? {} : { timeoutMs }) };
+    return new Promise((resolve, reject) => {
+      this.#node.update(receipt.key, CLAIM_TRANSACTION, args, options, (error, reply) => {
+        if (error !== undefined) {
+          reject(
+            new Problem(error.code, `the idempotency key could not be checked: ${error.message}`, 'fail'),
+          );
+        } else if (reply instanceof UpdateError) reject(new Problem('invalid', reply.message, 'fail'));
+        else if (equalBytes(reply as Uint8Array, this.#fingerprint)) resolve();
+        else {
+          const detail = 'this Idempotency-Key was used for a different request; nothing was written';
+          reject(new Problem('idempotency-key-reused', detail, 'fail'));
+        }
+      });
+    });
+  }
+}
+
+function problemOfReceipt({ code, message }: ErrorReply): Problem {
+  return code === 'UNKNOWN'
+    ? new Problem('answer-too-large', message, 'unknown')
+    : new Problem('invalid', message, 'fail');
+}

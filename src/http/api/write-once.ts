@@ -1,0 +1,67 @@
+/** Puts and deletes of a request with an `Idempotency-Key`, expressed as the steps of a conditional batch. */
+
+import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
+import type { Step, StepName } from '../../commands/transactions/conditional-batch.ts';
+import type { Precondition } from './etag.ts';
+import { NO_USABLE_ETAG, type ResolvedRequestOptions } from './operations.ts';
+import { Problem } from './problem.ts';
+import { ttlMsOf } from './request-options.ts';
+import type { TransactOnce } from './user-node.ts';
+
+export interface KeyWrite {
+  readonly key: ByteString;
+  /** Undefined for a delete. */
+  readonly value: Uint8Array | undefined;
+  readonly ttl?: string | undefined;
+  readonly condition: Precondition;
+}
+
+const failures: Readonly<Record<Exclude<Precondition['kind'], 'any'>, string>> = {
+  absent: 'the key already exists',
+  present: 'the key does not exist',
+  seen: 'the key changed since it was read',
+};
+
+function problem(code: 'invalid' | 'precondition-failed', reason: string): Problem {
+  return new Problem(code, `${reason}; nothing was written`, 'fail');
+}
+
+/** @throws Problem */
+function stepsOf({ key, value, ttl, condition }: KeyWrite): readonly Step[] {
+  const step = (name: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, name, argument });
+  const expiry = ttl === undefined ? [] : [step('PEXPIRE', bytesOf(String(ttlMsOf(ttl))))];
+  const actions = value === undefined ? [step('DEL')] : [step('SET', value), ...expiry];
+  switch (condition.kind) {
+    case 'any':
+      return actions;
+    case 'absent':
+      if (value === undefined)
+        throw problem('invalid', 'a delete cannot require that the key does not exist');
+      return [step('ABSENT'), ...actions];
+    case 'present':
+      return [step('EXISTS'), ...actions];
+    case 'seen': {
+      const [context, ...others] = condition.contexts;
+      if (context === undefined) throw problem('precondition-failed', NO_USABLE_ETAG);
+      if (others.length > 0)
+        throw problem('invalid', 'If-Match takes one ETag in a request with an Idempotency-Key');
+      return [step('VERSION', context), ...(condition.alive ? [step('EXISTS')] : []), ...actions];
+    }
+  }
+}
+
+/**
+ * Writes or deletes a key at most once. The batch reads the newest version, so it needs no causal context.
+ * @param index the position of the write in its request
+ * @throws Problem; CodedError
+ */
+export async function writeOnce(
+  once: TransactOnce,
+  index: number,
+  write: KeyWrite,
+  { context: _, ...options }: ResolvedRequestOptions,
+): Promise<void> {
+  const { kind } = write.condition;
+  const { failed } = await once(index, stepsOf(write), options, write.value === undefined ? 'del' : 'set');
+  if (failed.length > 0 && kind !== 'any') throw problem('precondition-failed', failures[kind]);
+}
