@@ -10,7 +10,7 @@ import { type ByteString, byteString, bytesOf } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import type { Sibling, WriteEvent } from '../src/causality/version-set.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
-import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../src/replica/consensus-log.ts';
+import { decodeEntry, isRecordEntry } from '../src/replica/record-entries.ts';
 import { META_PREFIX, type RowKey, rowKeyUserKey } from '../src/rows/key.ts';
 import {
   compareTimestamps,
@@ -210,9 +210,10 @@ export class Witness {
       this.#recordRow(key, value);
     } else if (key.startsWith(HINT_PREFIX)) {
       this.#recordRow(key.slice(key.indexOf('\0') + 1), value);
-    } else if (key.startsWith(CONSENSUS_RECORD_PREFIX)) {
+    } else if (isRecordEntry(key)) {
       this.#isRecord = true;
-      for (const [rowKey, row] of rowsOfStoredRecord(value)) this.#recordRow(rowKey, row);
+      for (const [, { rows }] of decodeEntry(key, value) ?? [])
+        for (const [rowKey, row] of rows) this.#recordRow(rowKey, row);
       this.#isRecord = false;
     } else if (key === FLUSH_MARK_KEY || key === FLUSH_MARKS_KEY) {
       this.#recordFlushMark(now, value.subarray(0, TIMESTAMP_BYTES));

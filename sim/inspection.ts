@@ -2,7 +2,7 @@
 
 import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
 import { Identity } from '../src/node/shared/identity.ts';
-import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../src/replica/consensus-log.ts';
+import { decodeEntry, isRecordEntry, storedRecords } from '../src/replica/record-entries.ts';
 import type { Table } from '../src/ring/table.ts';
 import { isRowKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../src/rows/key.ts';
 import { mergeRows } from '../src/rows/merge.ts';
@@ -103,15 +103,11 @@ function intactCopies(cluster: Cluster, rowKeys: readonly RowKey[]): Map<RowKey,
     copies.set(rowKey, known === undefined ? value : mergeRows(rowKey, known, value));
   };
   for (const { disk } of cluster.present) {
+    for (const { rows } of storedRecords(disk.entries()).values())
+      for (const [rowKey, row] of rows) if (rowKeys.includes(rowKey)) add(rowKey, row);
     for (const [storageKey, value] of disk.entries()) {
-      if (storageKey.startsWith(CONSENSUS_RECORD_PREFIX)) {
-        for (const [rowKey, row] of rowsOfStoredRecord(value)) if (rowKeys.includes(rowKey)) add(rowKey, row);
-      } else {
-        add(
-          rowKeys.find((one) => storageKey.endsWith(one)),
-          value,
-        );
-      }
+      const rowKey = rowKeys.find((one) => storageKey.endsWith(one));
+      if (!isRecordEntry(storageKey)) add(rowKey, value);
     }
   }
   return copies;
@@ -148,7 +144,8 @@ export function inspectHints({ disk }: Machine): number {
 export function inspectRecords({ disk }: Machine): number {
   let count = 0;
   for (const [key, metadata] of disk.entries())
-    if (key.startsWith(CONSENSUS_RECORD_PREFIX) && rowsOfStoredRecord(metadata).size > 0) count++;
+    if (isRecordEntry(key))
+      count += decodeEntry(key, metadata)?.filter(([, { rows }]) => rows.size > 0).length ?? 0;
   return count;
 }
 

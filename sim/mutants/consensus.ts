@@ -37,8 +37,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/consensus-log.ts',
-        original: 'this.#persist(slot, accepted, waiter);',
-        mutated: 'this.#persist(slot, accepted, waiter); this.apply(slot, record, undefined);',
+        original: 'else this.#persist(slot, accepted, waiter);',
+        mutated: 'else { this.#persist(slot, accepted, waiter); this.apply(slot, record, undefined); }',
       },
     ],
   },
@@ -49,7 +49,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
       {
         file: 'src/replica/consensus-log.ts',
         original:
-          "for (const [rowKey, row] of record.rows) this.#replica.merge(rowKey, row, merged, 'sync');",
+          "for (const [rowKey, row] of record.rows) this.#replica.merge(rowKey, row, merged, 'sync', record.bases.get(rowKey));",
         mutated:
           "const [[rowKey, row]] = record.rows; for (const _ of record.rows) this.#replica.merge(rowKey, row, merged, 'sync');",
       },

@@ -218,6 +218,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       forest.markRange(0, SLOT_COUNT);
       this.#orphanMarks.storageReopened();
       this.#hintRegistry.recount();
+      this.#context.records.storageReopened();
       this.#diskLoss.storageReopened();
     };
     storage.onEvicted = (rowKey) => {
@@ -454,6 +455,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#policyHandler.stop();
     this.#topologyHandler.stop();
     this.#snapshots.local.closeAll('the node is stopping');
+    this.#context.records.stop();
     this.#inFlight.expireAll();
     this.#links.leave();
     this.#links.flush();

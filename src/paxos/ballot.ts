@@ -7,7 +7,7 @@
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
-import { byteString, bytesOf, utf8Bytes, utf8Text } from '../base/bytes.ts';
+import { byteString, bytesOf, isTextAt, utf8Bytes, utf8Text } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 
 export interface Ballot {
@@ -24,6 +24,7 @@ const nodeBytesMax = 256;
 
 /** Returns a negative number, zero or a positive number if `a` is below, equal to or above `b`. */
 export function compareBallots(a: Ballot, b: Ballot): number {
+  if (a === b) return 0;
   if (a.round !== b.round) return a.round - b.round;
   if (a.node !== b.node) return a.node < b.node ? -1 : 1;
   return a.draw - b.draw;
@@ -59,6 +60,11 @@ function nodeNamed(name: ByteString): string {
   return node;
 }
 
+/** Recently decoded ballots, indexed by the low bits of `draw`. Every message about a record repeats its ballot. */
+const decoded: ({ readonly ballot: Ballot; readonly name: ByteString } | undefined)[] = new Array(8192).fill(
+  undefined,
+);
+
 export function writeBallot(writer: ByteWriter, ballot: Ballot): void {
   writer.u32(ballot.round);
   writer.u32(ballot.draw);
@@ -72,5 +78,14 @@ export function readBallot(reader: ByteReader): Ballot {
   const length = reader.u16();
   if (round === 0 || length > nodeBytesMax) throw new CodedError('protocol', 'none', 'not a ballot');
   reader.skip(length);
-  return { round, node: nodeNamed(byteString(reader.bytes, reader.offset - length, reader.offset)), draw };
+  const at = reader.offset - length;
+  const index = draw & (decoded.length - 1);
+  const known = decoded[index];
+  const isSameAttempt = known !== undefined && known.ballot.round === round && known.ballot.draw === draw;
+  if (isSameAttempt && known.name.length === length && isTextAt(reader.bytes, at, known.name))
+    return known.ballot;
+  const name = byteString(reader.bytes, at, reader.offset);
+  const ballot = { round, node: nodeNamed(name), draw };
+  decoded[index] = { ballot, name };
+  return ballot;
 }

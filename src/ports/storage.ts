@@ -159,6 +159,13 @@ export interface Storage {
    * @throws CodedError as `get`
    */
   sizeOf?(key: ByteString): number;
+  /**
+   * Returns the bytes that writes may still add before they are rejected, or Infinity. Implemented together with
+   * `growthOf`, by engines that are not `durable`.
+   */
+  bytesFree?(): number;
+  /** Returns the change in used bytes if `key` were given a value of this length. */
+  growthOf?(key: ByteString, valueLength: number): number;
   /** Applies `batch` atomically. Batches are applied in submission order. */
   write(batch: readonly StorageWrite[], durability: Durability, done: (error?: CodedError) => void): void;
   /**

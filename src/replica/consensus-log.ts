@@ -1,7 +1,7 @@
 /**
  * The Paxos acceptor's durable state (Multi-Paxos: Lamport 2001): the promised ballot for each group of
- * slots, and the latest accepted record for each slot. Both are stored as metadata records, outside the key
- * space.
+ * slots, and the latest accepted record for each slot. Both are stored outside the key space, the records in
+ * a journal (`record-journal.ts`).
  *
  * Each hash slot has its own log, whose entries ("records") are committed one at a time. A record holds the
  * rows of one update batch, plus any earlier rows that a write quorum may not have applied yet. It therefore
@@ -21,45 +21,32 @@
  * linearizable reads (`superseded`). See docs/internals/consensus.md.
  */
 
-import { ByteReader, type ByteString, ByteWriter, transientWriter } from '../base/bytes.ts';
-import { appendChecksum, verifiedBody, withChecksum } from '../base/checksummed-record.ts';
+import { ByteReader, type ByteString, ByteWriter } from '../base/bytes.ts';
+import { verifiedBody, withChecksum } from '../base/checksummed-record.ts';
 import { CodedError } from '../base/errors.ts';
-import { type Ballot, compareBallots, isBelow, readBallot, writeBallot } from '../paxos/ballot.ts';
+import { type Ballot, isBelow, readBallot, writeBallot } from '../paxos/ballot.ts';
 import type { Storage } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
-import { type Row, rowTime } from '../rows/row.ts';
+import { ActiveRecord, type ActiveRecordEvents, RowsApplied } from './active-record.ts';
 import { AllStored } from './all-stored.ts';
 import {
   type ConsensusRecord,
   compareRecords,
-  NO_BASES,
-  NO_ROWS,
+  oldestRowTime,
   RECEIPTS_KEPT_MS,
   type RecordId,
-  readRecord,
-  writeRecord,
+  withoutRows,
 } from './consensus-record.ts';
-import { NO_FLUSHES } from './flush-marks.ts';
+import { type LoadCallback, loadEntries } from './load-entries.ts';
+import { MemoryReservations } from './memory-reservations.ts';
 import { PersistentMap } from './persistent-map.ts';
 import { QuiescentRecords } from './quiescent-records.ts';
+import { numberedKey, numberOfKey } from './record-entries.ts';
+import { RecordJournal } from './record-journal.ts';
+import { RecordSnapshot } from './record-snapshot.ts';
 import type { Replica } from './replica.ts';
 import type { StoredWaiter } from './write-batch.ts';
-
-/** The in-memory state of a slot that is not quiescent (see `quiescent-records.ts`). */
-interface SlotState {
-  readonly record: ConsensusRecord;
-  /** The latest record known to be committed: this one or an earlier one. Not persisted. */
-  committed: RecordId | undefined;
-  /** The record's rows have been merged into the local key space. Not persisted. */
-  isApplied: boolean;
-  /** The applied rows are durable. */
-  isAppliedDurably: boolean;
-  /** A write quorum has applied the rows, so the record no longer needs them. */
-  isAppliedOnQuorum: boolean;
-  /** When the record was accepted, in monotonic milliseconds; 0 if it was loaded from storage or adopted. */
-  readonly acceptedAt: number;
-}
 
 /**
  * The acceptor's response to a proposed record: `accepted`, rejected because a higher ballot was
@@ -67,15 +54,8 @@ interface SlotState {
  */
 export type AcceptResult = 'accepted' | 'outbid' | 'superseded';
 
-/** Storage key prefix of accepted records; the slot number follows. */
-export const CONSENSUS_RECORD_PREFIX: ByteString = `${META_PREFIX}record`;
 /** Storage key prefix of promises; the group number follows. */
 const promisePrefix: ByteString = `${META_PREFIX}promise`;
-const loadPageSize = 1000;
-
-function storageKeyOf(prefix: ByteString, key: number): ByteString {
-  return `${prefix}${String.fromCharCode(key >> 8, key & 0xff)}`;
-}
 
 /**
  * Maximum slots in a group: adjacent slots of one partition that share a promise, few enough for their
@@ -86,19 +66,17 @@ const groupSlotsMax = 16;
 /** A healthy write is applied on all replicas and truncated within this many milliseconds. */
 const writeMsMax = 1000;
 
-/**
- * Milliseconds after which a stale stored record is rewritten without its rows, unless a newer one has
- * replaced it. Every stale record that a restart finds must be committed again.
- */
-const staleMsMax = 200;
-
 /** With this many superseded keys, the acceptor takes no further records until some are resolved. */
 const supersededMax = 100_000;
 
 export class ConsensusLog {
   readonly #replica: Replica;
   readonly #now: () => number;
-  readonly #states: PersistentMap<SlotState>;
+  readonly #journal: RecordJournal;
+  readonly #reservations: MemoryReservations = new MemoryReservations();
+  /** The latest record of each slot that is not quiescent. */
+  readonly #states: (ActiveRecord | undefined)[] = new Array(SLOT_COUNT).fill(undefined);
+  #stateCount = 0;
   /** The latest record of each slot that has no entry in `#states`. */
   readonly #quiescent: QuiescentRecords = new QuiescentRecords();
   /** The promised ballot per group. Records of lower ballots are rejected. */
@@ -116,43 +94,57 @@ export class ConsensusLog {
     const { metadata, horizons } = replica;
     const { slotFirst, slotEnd } = horizons.slotsOf(0);
     this.groupSlots = Math.min(groupSlotsMax, slotEnd - slotFirst);
-    this.#states = new PersistentMap({
-      metadata,
-      storageKeyOf: (slot) => storageKeyOf(CONSENSUS_RECORD_PREFIX, slot),
-      encode: ({ record }) => encodeRecord(record),
-      // The rows applied since may have been lost along with the later record.
-      onRollback: (state) => {
-        state.isApplied = state.isAppliedDurably = state.record.rows.size === 0;
-      },
+    this.#journal = new RecordJournal(metadata, {
+      active: (slot) => this.#states[slot]?.record,
+      quiescent: (slot) => this.#quiescent.get(slot),
     });
     this.#promises = new PersistentMap({
       metadata,
-      storageKeyOf: (group) => storageKeyOf(promisePrefix, group),
+      storageKeyOf: (group) => numberedKey(promisePrefix, group),
       encode: encodePromise,
     });
   }
 
-  /** Loads all promises and records from storage. */
+  /** Loads all promises and records from storage. No record can be stored before `done` is called. */
   load(storage: Storage, done: LoadCallback): void {
-    const loadPromise = (group: number, ballot: Ballot): void => this.#promises.load(group, ballot);
+    this.#reservations.storage = storage;
+    const loadPromise = (key: ByteString, value: Uint8Array): boolean => {
+      const ballot = decodePromise(value);
+      if (ballot !== undefined) this.#promises.load(numberOfKey(promisePrefix, key), ballot);
+      return ballot !== undefined;
+    };
     const loadRecord = (slot: number, record: ConsensusRecord): void => {
       this.hadRecordsAtStart = true;
-      // A record accepted since startup is newer than the stored one.
-      if (this.#latest(slot) !== undefined) return;
-      this.#states.load(slot, stateOf(record, undefined, 0));
+      this.#setState(slot, new ActiveRecord(this.#events, slot, record, undefined, 0));
       this.#tryQuiesce(slot);
     };
-    loadByPrefix(storage, promisePrefix, decodePromise, loadPromise, (arePromisesRead, promisesDamaged) => {
-      loadByPrefix(
-        storage,
-        CONSENSUS_RECORD_PREFIX,
-        decodeRecord,
-        loadRecord,
-        (areRecordsRead, recordsDamaged) => {
-          done(arePromisesRead && areRecordsRead, [...promisesDamaged, ...recordsDamaged]);
-        },
-      );
+    loadEntries(storage, [promisePrefix], loadPromise, (arePromisesRead, promisesDamaged) => {
+      this.#journal.load(storage, loadRecord, (areRecordsRead, recordsDamaged) => {
+        done(arePromisesRead && areRecordsRead, [...promisesDamaged, ...recordsDamaged]);
+      });
     });
+  }
+
+  /** Stores all records again, because storage may have lost some. */
+  storageReopened(): void {
+    this.#journal.distrustStorage();
+  }
+
+  /** Call it when the node stops; see `RecordJournal.stop`. */
+  stop(): void {
+    this.#journal.stop();
+  }
+
+  /** Returns the records of the write batches submitted so far. Read it only after they have completed. */
+  snapshot(): RecordSnapshot {
+    const snapshot = new RecordSnapshot();
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      const quiescent = this.#quiescent.get(slot);
+      if (quiescent !== undefined) snapshot.setQuiescent(slot, quiescent);
+      for (let state = this.#states[slot]; state !== undefined; state = state.previous)
+        if (!this.#replica.metadata.isOpen(state.writeBatch)) snapshot.addSubmitted(slot, state);
+    }
+    return snapshot;
   }
 
   /** Returns the number of the group that the slot shares its promise with. */
@@ -176,11 +168,10 @@ export class ConsensusLog {
   }
 
   record(slot: number): ConsensusRecord | undefined {
-    const state = this.#states.get(slot);
+    const state = this.#states[slot];
+    if (state !== undefined) return state.record;
     const quiescent = this.#quiescent.get(slot);
-    if (state !== undefined || quiescent === undefined) return state?.record;
-    const { ballot, number, receipts } = quiescent;
-    return { ballot, number, flushes: NO_FLUSHES, rows: NO_ROWS, bases: NO_BASES, receipts };
+    return quiescent === undefined ? undefined : withoutRows(quiescent);
   }
 
   /**
@@ -188,12 +179,12 @@ export class ConsensusLog {
    * it.
    */
   #latest(slot: number): RecordId | undefined {
-    return this.#states.get(slot)?.record ?? this.#quiescent.get(slot);
+    return this.#states[slot]?.record ?? this.#quiescent.get(slot);
   }
 
   /** Returns the id of the slot's latest record that is known to be committed. It has been applied here. */
   #committed(slot: number): RecordId | undefined {
-    const state = this.#states.get(slot);
+    const state = this.#states[slot];
     if (state !== undefined) return state.committed;
     const quiescent = this.#quiescent.get(slot);
     return quiescent?.isCommitted ? { ballot: quiescent.ballot, number: quiescent.number } : undefined;
@@ -201,13 +192,22 @@ export class ConsensusLog {
 
   /** Returns the slot's record if it has rows that are not applied here. It may be committed. */
   unapplied(slot: number): ConsensusRecord | undefined {
-    const state = this.#states.get(slot);
+    const state = this.#states[slot];
     return state === undefined || state.isApplied ? undefined : state.record;
   }
 
   /** Returns the slots that have an `unapplied` record. */
   unappliedSlots(): readonly number[] {
-    return [...this.#states.keys()].filter((slot) => this.unapplied(slot) !== undefined);
+    return this.#activeRecords().flatMap(({ slot, isApplied }) => (isApplied ? [] : [slot]));
+  }
+
+  #activeRecords(): readonly ActiveRecord[] {
+    const states: ActiveRecord[] = [];
+    for (let slot = 0; states.length < this.#stateCount; slot++) {
+      const state = this.#states[slot];
+      if (state !== undefined) states.push(state);
+    }
+    return states;
   }
 
   /**
@@ -215,7 +215,7 @@ export class ConsensusLog {
    * the later one lacked are `superseded`.
    */
   hasAppliedSince(slot: number, id: RecordId): boolean {
-    const state = this.#states.get(slot);
+    const state = this.#states[slot];
     return state === undefined || state.isApplied || compareRecords(state.committed, id) >= 0;
   }
 
@@ -224,7 +224,9 @@ export class ConsensusLog {
    * omits. Call it about once a second.
    */
   pruneReceipts(prune: (receipts: ByteString) => ByteString): void {
-    this.#quiescent.pruneReceipts(this.#now() - RECEIPTS_KEPT_MS, prune);
+    this.#quiescent.pruneReceipts(this.#now() - RECEIPTS_KEPT_MS, prune, (slot) =>
+      this.#journal.markDirty(slot),
+    );
   }
 
   /** Returns the latest record of every slot in this slot's group, as reported in a PROMISE. */
@@ -252,8 +254,8 @@ export class ConsensusLog {
    */
   hasUnappliedWrite(rowKey: RowKey): boolean {
     if (this.#superseded.size > 0 && this.#superseded.has(rowKey)) return true;
-    if (this.#states.size === 0) return false;
-    const state = this.#states.get(rowKeySlot(rowKey));
+    if (this.#stateCount === 0) return false;
+    const state = this.#states[rowKeySlot(rowKey)];
     return state !== undefined && !state.isApplied && state.record.rows.has(rowKey);
   }
 
@@ -278,7 +280,7 @@ export class ConsensusLog {
 
   /** Returns true if the slot's record is not truncated: a write quorum may not have applied its rows. */
   hasPendingRows(slot: number): boolean {
-    return (this.#states.get(slot)?.record.rows.size ?? 0) > 0;
+    return (this.#states[slot]?.record.rows.size ?? 0) > 0;
   }
 
   /**
@@ -291,14 +293,14 @@ export class ConsensusLog {
 
   /**
    * Returns the time of the oldest row in any record of these slots, or Infinity. Such a row may be in no
-   * replica's key space yet. Stale stored records count, because a restart revives them.
+   * replica's key space yet. Rows that only storage still holds count, because a restart may revive them.
    */
   oldestPendingTime(slotFirst: number, slotEnd: number): number {
     let oldest = Number.POSITIVE_INFINITY;
     for (let slot = slotFirst; slot < slotEnd; slot++) {
-      oldest = Math.min(oldest, this.#quiescent.staleTime(slot));
-      const state = this.#states.get(slot);
-      if (state !== undefined) oldest = Math.min(oldest, oldestTime(state.record));
+      oldest = Math.min(oldest, this.#journal.oldestRetiredTime(slot));
+      const state = this.#states[slot];
+      if (state !== undefined) oldest = Math.min(oldest, oldestRowTime(state.record));
     }
     return oldest;
   }
@@ -308,8 +310,7 @@ export class ConsensusLog {
    */
   untruncated(acceptedBefore: number): readonly RowKey[] {
     const keys: RowKey[] = [];
-    for (const slot of this.#states.keys()) {
-      const { record, acceptedAt } = this.#states.get(slot)!;
+    for (const { record, acceptedAt } of this.#activeRecords()) {
       const { value: rowKey } = record.rows.keys().next();
       if (rowKey !== undefined && acceptedAt < acceptedBefore) keys.push(rowKey);
     }
@@ -322,7 +323,7 @@ export class ConsensusLog {
    */
   promise(slot: number, ballot: Ballot, waiter: StoredWaiter): boolean {
     if (isBelow(ballot, this.highestPromised(slot))) return false;
-    this.#promises.set(this.groupOf(slot), ballot, (error) => waiter.stored(error));
+    this.#promises.set(this.groupOf(slot), ballot, waiter);
     return true;
   }
 
@@ -342,12 +343,14 @@ export class ConsensusLog {
     const order = compareRecords(record, this.#latest(slot));
     if (order < 0) return 'superseded';
     if (order === 0) {
-      this.#states.whenDurable(slot, waiter);
+      this.#whenDurable(slot, waiter);
       return 'accepted';
     }
     if (committed !== undefined) this.apply(slot, committed, undefined);
-    const accepted = stateOf(record, this.#committed(slot), this.#now());
-    this.#persist(slot, accepted, waiter);
+    const accepted = new ActiveRecord(this.#events, slot, record, this.#committed(slot), this.#now());
+    const refusal = this.#reservations.reserve(accepted, this.#states[slot]);
+    if (refusal !== undefined) waiter.stored(refusal);
+    else this.#persist(slot, accepted, waiter);
     return 'accepted';
   }
 
@@ -358,7 +361,7 @@ export class ConsensusLog {
    */
   apply(slot: number, id: RecordId, waiter: StoredWaiter | undefined): boolean {
     if (compareRecords(this.#latest(slot), id) !== 0) return false;
-    const state = this.#states.get(slot);
+    const state = this.#states[slot];
     if (state === undefined) {
       this.#quiescent.get(slot)!.isCommitted = true;
       waiter?.stored(undefined);
@@ -366,14 +369,14 @@ export class ConsensusLog {
     }
     const { record } = state;
     state.committed = { ballot: record.ballot, number: record.number };
-    state.isApplied = true;
-    const stored = (error: CodedError | undefined): void => {
-      // If the write failed, the rows are not applied after all.
-      state.isApplied = state.isAppliedDurably = error === undefined;
+    if (state.isAppliedDurably) {
       this.#tryQuiesce(slot);
-      waiter?.stored(error);
-    };
-    const merged = new AllStored(record.rows.size, { stored });
+      waiter?.stored(undefined);
+      return true;
+    }
+    if (state.isApplied && waiter === undefined) return true;
+    state.isApplied = true;
+    const merged = new RowsApplied(this.#events, state, waiter);
     for (const [rowKey, row] of record.rows)
       this.#replica.merge(rowKey, row, merged, 'sync', record.bases.get(rowKey));
     return true;
@@ -384,7 +387,7 @@ export class ConsensusLog {
    * needed.
    */
   truncate(slot: number, id: RecordId): void {
-    const state = this.#states.get(slot);
+    const state = this.#states[slot];
     if (state === undefined || compareRecords(state.record, id) !== 0) return;
     state.isAppliedOnQuorum = true;
     if (state.isApplied) this.#tryQuiesce(slot);
@@ -393,48 +396,21 @@ export class ConsensusLog {
 
   /** Makes the slot quiescent once its record is durable and its rows are no longer needed. */
   #tryQuiesce(slot: number): void {
-    const state = this.#states.get(slot);
+    const state = this.#states[slot];
     if (state === undefined || !state.isAppliedOnQuorum || !state.isAppliedDurably) return;
+    if (state.writeBatch !== undefined) return;
     const { record, committed } = state;
     const isCommitted = compareRecords(record, committed) === 0;
     // A quiescent record cannot express that an earlier record is committed, so keep the full state.
     if (!isCommitted && committed !== undefined) return;
-    if (!this.#states.release(slot)) return;
-    // Share one ballot object per group: every write reads it, so it tends to stay in the CPU cache.
-    const promised = this.#promises.get(this.groupOf(slot));
-    const isPromised = promised !== undefined && compareBallots(promised, record.ballot) === 0;
-    this.#quiescent.set(
-      slot,
-      isPromised ? promised : record.ballot,
-      record.number,
-      record.receipts,
-      isCommitted,
-      this.#now(),
-    );
-    if (record.rows.size > 0) this.#quiescent.markStale(slot, oldestTime(record), this.#now());
+    this.#setState(slot, undefined);
+    this.#quiescent.set(slot, record, isCommitted, this.#now());
+    if (record.rows.size > 0) this.#journal.markChanged(slot);
   }
 
-  /**
-   * Rewrites the stored records of slots that have stayed quiescent, without their rows. Call periodically.
-   */
+  /** Takes a checkpoint when one is due, which removes the rows of truncated records from storage. Call several times a second. */
   trimStaleRecords(): void {
-    const now = this.#now();
-    for (const slot of this.#quiescent.takeStale(now - staleMsMax)) {
-      const time = this.#quiescent.staleTime(slot);
-      const stored = (error: CodedError | undefined): void => {
-        if (error === undefined) this.#quiescent.clearStale(slot);
-        else if (this.#quiescent.get(slot) !== undefined) this.#quiescent.markStale(slot, time, now);
-      };
-      // A later record is being written, but that write may fail: try again later.
-      if (this.#states.get(slot) !== undefined) this.#quiescent.markStale(slot, time, now);
-      else {
-        const encoded = encodeRecord(this.record(slot)!);
-        const refusal = this.#replica.metadata.put(storageKeyOf(CONSENSUS_RECORD_PREFIX, slot), encoded, {
-          stored,
-        });
-        if (refusal !== undefined) stored(refusal);
-      }
-    }
+    this.#journal.tick(this.#now());
   }
 
   /**
@@ -446,72 +422,65 @@ export class ConsensusLog {
     const both = new AllStored(2, waiter);
     const own = this.#promises.get(group);
     if (own !== undefined && !isBelow(own, promised)) this.#promises.whenDurable(group, both);
-    else this.#promises.set(group, promised, (error) => both.stored(error));
+    else this.#promises.set(group, promised, both);
     if (record === undefined || compareRecords(record, this.#latest(slot)) <= 0)
-      this.#states.whenDurable(slot, both);
-    else this.#persist(slot, stateOf(record, undefined, 0), both);
+      this.#whenDurable(slot, both);
+    else this.#persist(slot, new ActiveRecord(this.#events, slot, record, undefined, 0), both);
   }
 
   /** Deletes the record of a slot that this node no longer replicates. */
   forget(slot: number): void {
-    this.#states.delete(slot);
+    this.#setState(slot, undefined);
     this.#quiescent.delete(slot);
+    this.#journal.markDirty(slot);
   }
 
-  #persist(slot: number, state: SlotState, waiter: StoredWaiter): void {
-    const replaced = this.#states.get(slot);
+  #setState(slot: number, state: ActiveRecord | undefined): void {
+    const replaced = this.#states[slot];
+    this.#states[slot] = state;
+    if (state !== undefined) this.#stateCount++;
+    if (replaced === undefined) return;
+    this.#stateCount--;
+    this.#journal.retire(slot, replaced.record);
+    if (!replaced.isApplied) this.#reservations.release(replaced);
+  }
+
+  /** Notifies `waiter` once the slot's record is durable, synchronously if it already is. */
+  #whenDurable(slot: number, waiter: StoredWaiter): void {
+    const writeBatch = this.#states[slot]?.writeBatch;
+    if (writeBatch === undefined) waiter.stored(undefined);
+    else writeBatch.waiters.push(waiter);
+  }
+
+  #persist(slot: number, state: ActiveRecord, waiter: StoredWaiter): void {
+    const writeBatch = this.#journal.append(slot, state.record);
+    if (writeBatch instanceof CodedError) {
+      this.#reservations.release(state);
+      waiter.stored(writeBatch);
+      return;
+    }
+    const replaced = this.#states[slot];
     if (replaced !== undefined && !replaced.isApplied) {
       const { ballot, number, rows } = replaced.record;
       const id = { ballot, number };
       for (const rowKey of rows.keys()) if (!state.record.rows.has(rowKey)) this.#superseded.set(rowKey, id);
     }
-    this.#states.set(slot, state, (error, later) => {
-      if (error === undefined) this.#quiescent.clearStale(slot);
-      this.#tryQuiesce(slot);
-      // A later write of the same record may still succeed, so the outcome is unknown.
-      const mayStillBeStored = error !== undefined && later?.record === state.record;
-      waiter.stored(mayStillBeStored ? new CodedError(error.code, 'unknown', error.message) : error);
-    });
+    state.previous = replaced;
+    state.writeBatch = writeBatch;
+    this.#setState(slot, state);
+    writeBatch.waiters.push(state, waiter);
   }
-}
 
-function stateOf(record: ConsensusRecord, committed: RecordId | undefined, acceptedAt: number): SlotState {
-  const isEmpty = record.rows.size === 0;
-  return {
-    record,
-    committed,
-    isApplied: isEmpty,
-    isAppliedDurably: isEmpty,
-    isAppliedOnQuorum: isEmpty,
-    acceptedAt,
+  readonly #events: ActiveRecordEvents = {
+    written: (state) => {
+      if (state.isLost && this.#states[state.slot] === state) this.#setState(state.slot, state.rollBack());
+      this.#tryQuiesce(state.slot);
+    },
+    applied: (state) => {
+      if (state.isApplied || this.#states[state.slot] !== state) this.#reservations.release(state);
+      this.#tryQuiesce(state.slot);
+    },
   };
-}
-
-/** Returns the time of the record's oldest row, or Infinity if it has none. */
-function oldestTime({ rows }: ConsensusRecord): number {
-  let oldest = Number.POSITIVE_INFINITY;
-  for (const row of rows.values()) oldest = Math.min(oldest, rowTime(row));
-  return oldest;
-}
-
-/** Returns the rows of a stored record, or none if it is damaged. For test oracles. */
-export function rowsOfStoredRecord(encoded: Uint8Array): ReadonlyMap<RowKey, Row> {
-  return decodeRecord(encoded)?.rows ?? NO_ROWS;
-}
-
-function encodeRecord(record: ConsensusRecord): Uint8Array {
-  // Size the buffer up front: a growing writer would copy the rows repeatedly.
-  let bytes = 160 + record.receipts.length;
-  for (const [rowKey, row] of record.rows) bytes += rowKey.length + row.length + 27;
-  const writer = transientWriter(bytes);
-  writeRecord(writer, record);
-  return appendChecksum(writer);
-}
-
-/** Returns undefined if the stored record is damaged. */
-export function decodeRecord(encoded: Uint8Array): ConsensusRecord | undefined {
-  const body = verifiedBody(encoded);
-  return body === undefined ? undefined : readRecord(new ByteReader(body));
 }
 
 function encodePromise(ballot: Ballot): Uint8Array {
@@ -523,33 +492,4 @@ function encodePromise(ballot: Ballot): Uint8Array {
 function decodePromise(encoded: Uint8Array): Ballot | undefined {
   const body = verifiedBody(encoded);
   return body === undefined ? undefined : readBallot(new ByteReader(body));
-}
-
-/** Receives whether every range read succeeded, and the keys of damaged entries. */
-type LoadCallback = (areRead: boolean, damaged: readonly ByteString[]) => void;
-
-/** Loads all metadata records under a prefix, one page at a time. */
-function loadByPrefix<V>(
-  storage: Storage,
-  prefix: ByteString,
-  decode: (encoded: Uint8Array) => V | undefined,
-  load: (key: number, value: V) => void,
-  done: LoadCallback,
-): void {
-  let areRead = true;
-  const damaged: ByteString[] = [];
-  const loadPage = (from: ByteString): void => {
-    storage.range({ from, to: `${prefix}\xff\xff`, limit: loadPageSize }, (error, entries) => {
-      if (error !== undefined) areRead = false;
-      for (const { key, value } of entries) {
-        const at = prefix.length;
-        const decoded = decode(value);
-        if (decoded === undefined) damaged.push(key);
-        else load((key.charCodeAt(at) << 8) | key.charCodeAt(at + 1), decoded);
-      }
-      if (error === undefined && entries.length === loadPageSize) loadPage(`${entries.at(-1)!.key}\0`);
-      else done(areRead, damaged);
-    });
-  };
-  loadPage(prefix);
 }

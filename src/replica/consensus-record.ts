@@ -3,12 +3,12 @@
  * one. See docs/internals/consensus.md.
  */
 
-import { type ByteReader, type ByteString, type ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
+import { type ByteReader, type ByteString, type ByteWriter, byteString } from '../base/bytes.ts';
 import { Slab } from '../base/slab.ts';
 import { type Ballot, compareBallots, readBallot, writeBallot } from '../paxos/ballot.ts';
 import type { RowKey } from '../rows/key.ts';
-import { type Row, TIMESTAMP_BYTES, type Timestamp } from '../rows/row.ts';
-import { type FlushMark, readFlushMarks, writeFlushMarks } from './flush-marks.ts';
+import { type Row, rowTime, TIMESTAMP_BYTES, type Timestamp } from '../rows/row.ts';
+import { type FlushMark, NO_FLUSHES, readFlushMarks, writeFlushMarks } from './flush-marks.ts';
 
 /** Identifies a record. Numbers start at 1 in each ballot. */
 export interface RecordId {
@@ -29,6 +29,9 @@ export interface ConsensusRecord extends RecordId {
    */
   readonly receipts: ByteString;
 }
+
+/** What remains of a record after truncation. */
+export type TruncatedRecord = Pick<ConsensusRecord, 'ballot' | 'number' | 'receipts'>;
 
 export const NO_ROWS: ReadonlyMap<RowKey, Row> = new Map();
 export const NO_BASES: ReadonlyMap<RowKey, Timestamp> = new Map();
@@ -52,6 +55,24 @@ const slab = new Slab();
 export function compareRecords(a: RecordId | undefined, b: RecordId | undefined): number {
   if (a === undefined || b === undefined) return (a === undefined ? 0 : 1) - (b === undefined ? 0 : 1);
   return compareBallots(a.ballot, b.ballot) || a.number - b.number;
+}
+
+export function withoutRows({ ballot, number, receipts }: TruncatedRecord): ConsensusRecord {
+  return { ballot, number, flushes: NO_FLUSHES, rows: NO_ROWS, bases: NO_BASES, receipts };
+}
+
+/** Returns the time of the record's oldest row, or Infinity if it has none. */
+export function oldestRowTime({ rows }: ConsensusRecord): number {
+  let oldest = Number.POSITIVE_INFINITY;
+  for (const row of rows.values()) oldest = Math.min(oldest, rowTime(row));
+  return oldest;
+}
+
+/** Returns an upper bound on the size of the record's encoding. */
+export function recordBytes({ ballot, flushes, rows, receipts }: ConsensusRecord): number {
+  let bytes = 24 + 3 * ballot.node.length + (1 + TIMESTAMP_BYTES) * flushes.length + receipts.length;
+  for (const [rowKey, row] of rows) bytes += 7 + TIMESTAMP_BYTES + rowKey.length + row.length;
+  return bytes;
 }
 
 export function writeRecordId(writer: ByteWriter, { ballot, number }: RecordId): void {
@@ -82,7 +103,9 @@ export function writeRecord(
     writer.u8(base === undefined ? 0 : 1);
     if (base !== undefined) writer.raw(base);
   }
-  if (isCurrent) writer.blob(bytesOf(record.receipts));
+  if (!isCurrent) return;
+  writer.u32(record.receipts.length);
+  writer.rawText(record.receipts);
 }
 
 export function readRecord(reader: ByteReader): ConsensusRecord {
@@ -100,6 +123,8 @@ export function readRecord(reader: ByteReader): ConsensusRecord {
     bases ??= new Map();
     bases.set(rowKey, slab.copy(reader.raw(TIMESTAMP_BYTES)));
   }
-  const receipts = isCurrent ? byteString(reader.blob()) : '';
+  const length = isCurrent ? reader.u32() : 0;
+  reader.skip(length);
+  const receipts = byteString(reader.bytes, reader.offset - length, reader.offset);
   return { ballot, number, flushes, rows, bases: bases ?? NO_BASES, receipts };
 }

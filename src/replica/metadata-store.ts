@@ -1,5 +1,5 @@
 /**
- * Read-your-writes access to the node's metadata records, such as hints and consensus records. Changes join
+ * Read-your-writes access to the node's metadata records, such as hints and promises. Changes join
  * the replica's write batches, so they become durable atomically with the rows of the same iteration.
  *
  * A read checks the open write batch, then the batch in flight, then storage. If a batch fails, its records
@@ -89,6 +89,20 @@ export class MetadataStore {
     holder.waitFor(writeBatch, waiter);
     holder.wake();
     return undefined;
+  }
+
+  /** Returns the open write batch and schedules its submission, or returns the reason why it takes no writes. */
+  openBatch(): WriteBatch | CodedError {
+    const holder = this.#holder;
+    const rejection = holder.rejection(undefined);
+    if (rejection !== undefined) return rejection;
+    holder.wake();
+    return holder.writeBatch();
+  }
+
+  /** Returns true if the batch has not been submitted to storage yet. */
+  isOpen(writeBatch: WriteBatch | undefined): boolean {
+    return writeBatch === this.#holder.writeBatch();
   }
 
   /** Notifies `waiter` once the value that `get` returns is durable, synchronously if it already is. */

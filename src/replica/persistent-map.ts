@@ -5,7 +5,6 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
-import { youngCopy } from '../base/young-map.ts';
 import type { MetadataStore } from './metadata-store.ts';
 import type { StoredWaiter } from './write-batch.ts';
 
@@ -13,7 +12,7 @@ interface Version<V> {
   readonly value: V;
   /** The previous version, retained until this one is durable. */
   previous: Version<V> | undefined;
-  state: 'pending' | 'durable' | 'lost';
+  isLost: boolean;
 }
 
 export interface PersistentMapOptions<V> {
@@ -21,24 +20,14 @@ export interface PersistentMapOptions<V> {
   /** Returns the storage key for a map key. */
   readonly storageKeyOf: (key: number) => ByteString;
   readonly encode: (value: V) => Uint8Array;
-  /** Called with the restored value after a rollback. */
-  readonly onRollback?: (value: V) => void;
 }
-
-/** The map is copied after this many releases; see `youngCopy`. */
-const releasesPerCopy = 64;
 
 export class PersistentMap<V> {
   readonly #options: PersistentMapOptions<V>;
-  #versions: Map<number, Version<V>> = new Map();
-  #releases = 0;
+  readonly #versions: Map<number, Version<V>> = new Map();
 
   constructor(options: PersistentMapOptions<V>) {
     this.#options = options;
-  }
-
-  get size(): number {
-    return this.#versions.size;
   }
 
   keys(): Iterable<number> {
@@ -51,29 +40,19 @@ export class PersistentMap<V> {
 
   /** Adds a value read from storage, unless a newer one has been set since. */
   load(key: number, value: V): void {
-    if (!this.#versions.has(key)) this.#versions.set(key, { value, previous: undefined, state: 'durable' });
+    if (!this.#versions.has(key)) this.#versions.set(key, { value, previous: undefined, isLost: false });
   }
 
-  /**
-   * Sets and persists a value.
-   * @param done called once the value is durable, or with the error and the value that has superseded it, if
-   *   any
-   */
-  set(key: number, value: V, done: (error: CodedError | undefined, later?: V) => void): void {
-    const version: Version<V> = { value, previous: this.#versions.get(key), state: 'pending' };
+  /** Sets a value, and notifies `waiter` once it is durable. */
+  set(key: number, value: V, waiter: StoredWaiter): void {
+    const version: Version<V> = { value, previous: this.#versions.get(key), isLost: false };
     this.#versions.set(key, version);
     const { metadata, storageKeyOf, encode } = this.#options;
     const stored = (error: CodedError | undefined): void => {
-      if (error === undefined) {
-        version.previous = undefined;
-        version.state = 'durable';
-        done(undefined);
-        return;
-      }
-      version.state = 'lost';
-      const current = this.#versions.get(key);
-      if (current === version) this.#rollBack(key, version);
-      done(error, current === version ? undefined : current?.value);
+      version.isLost = error !== undefined;
+      if (!version.isLost) version.previous = undefined;
+      else if (this.#versions.get(key) === version) this.#rollBack(key, version);
+      waiter.stored(error);
     };
     const rejection = metadata.put(storageKeyOf(key), encode(value), { stored });
     if (rejection !== undefined) stored(rejection);
@@ -85,18 +64,7 @@ export class PersistentMap<V> {
     metadata.whenDurable(storageKeyOf(key), waiter);
   }
 
-  /**
-   * Drops a value from memory and leaves it in storage. Returns false, doing nothing, if it is not durable
-   * yet.
-   */
-  release(key: number): boolean {
-    if (this.#versions.get(key)?.state !== 'durable') return false;
-    this.#versions.delete(key);
-    if (++this.#releases % releasesPerCopy === 0) this.#versions = youngCopy(this.#versions);
-    return true;
-  }
-
-  /** Deletes a value from memory and storage, even if it was released. */
+  /** Deletes a value from memory and storage. */
   delete(key: number): void {
     const { metadata, storageKeyOf } = this.#options;
     this.#versions.delete(key);
@@ -105,12 +73,8 @@ export class PersistentMap<V> {
 
   #rollBack(key: number, { previous }: Version<V>): void {
     let last = previous;
-    while (last?.state === 'lost') last = last.previous;
-    if (last === undefined) {
-      this.#versions.delete(key);
-      return;
-    }
-    this.#options.onRollback?.(last.value);
-    this.#versions.set(key, last);
+    while (last?.isLost) last = last.previous;
+    if (last === undefined) this.#versions.delete(key);
+    else this.#versions.set(key, last);
   }
 }

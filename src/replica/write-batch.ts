@@ -25,6 +25,8 @@ export interface WriteBatch {
   metadata: Map<ByteString, Uint8Array | undefined> | undefined;
   /** Writes that are not read back from the batch: node metadata and row deletions. */
   blindWrites: StorageWrite[];
+  /** Adds writes that are encoded only when the batch is submitted: those of `record-journal.ts`. */
+  addWrites: ((writes: StorageWrite[]) => void) | undefined;
   waiters: StoredWaiter[];
   /** Bytes added to the batch, including rows that were replaced within it. */
   bytes: number;
@@ -33,7 +35,15 @@ export interface WriteBatch {
 }
 
 export function emptyBatch(): WriteBatch {
-  return { rows: new Map(), metadata: undefined, blindWrites: [], waiters: [], bytes: 0, isSynced: false };
+  return {
+    rows: new Map(),
+    metadata: undefined,
+    blindWrites: [],
+    addWrites: undefined,
+    waiters: [],
+    bytes: 0,
+    isSynced: false,
+  };
 }
 
 /** Returns true if the batch has no changes and no waiters. */
@@ -56,6 +66,7 @@ export function toStorageWrites(writeBatch: WriteBatch): StorageWrite[] {
   const batch: StorageWrite[] = writeBatch.blindWrites;
   if (writeBatch.metadata !== undefined)
     for (const [key, value] of writeBatch.metadata) batch.push({ key, value });
+  writeBatch.addWrites?.(batch);
   for (const [key, value] of writeBatch.rows) batch.push({ key, value });
   return batch;
 }

@@ -115,6 +115,19 @@ export class MemoryStorage implements Storage, StorageUsage {
     return row === 0 ? 0 : this.#arena.valueLength(row);
   }
 
+  bytesFree(): number {
+    if (this.#bytesMax === 0 || this.evicts) return Number.POSITIVE_INFINITY;
+    let free = this.#bytesMax - this.#bytes;
+    // Snapshots are given up to make room.
+    for (const { bytes } of this.#snapshots) free += bytes;
+    return free;
+  }
+
+  growthOf(key: ByteString, valueLength: number): number {
+    const row = this.#find(key);
+    return row === 0 ? costOf(key, valueLength) : valueLength - this.#arena.valueLength(row);
+  }
+
   write(batch: readonly StorageWrite[], _durability: Durability, done: (error?: CodedError) => void): void {
     assert(!this.#closed, 'nothing is written to a closed engine');
     if (this.#bytesMax > 0) {

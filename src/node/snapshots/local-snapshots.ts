@@ -6,7 +6,8 @@
 import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { isPageFull, type StorageEntry, type StorageSnapshot } from '../../ports/storage.ts';
-import { CONSENSUS_RECORD_PREFIX } from '../../replica/consensus-log.ts';
+import { SLOT_ENTRY_PREFIX } from '../../replica/record-entries.ts';
+import type { RecordSnapshot } from '../../replica/record-snapshot.ts';
 import { DATABASE_COUNT, databasePrefix } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowKeyOf, slotStart } from '../../rows/key.ts';
@@ -40,6 +41,7 @@ const stepsPerPageMin = 4;
 interface OpenSnapshot {
   /** Undefined while a write batch from before the snapshot is in flight; an error if it failed or was closed. */
   storage: StorageSnapshot | CodedError | undefined;
+  readonly records: RecordSnapshot;
   readonly view: NodeView;
   /** Monotonic milliseconds. */
   readonly holdUntil: number;
@@ -115,7 +117,7 @@ export class LocalSnapshots {
   }
 
   #start(id: ByteString, holdMs: number): void {
-    const { replica, inFlight, now } = this.#context;
+    const { replica, records, inFlight, now } = this.#context;
     if (inFlight.closed) throw new CodedError('unavailable', 'none', 'the node is stopping');
     if (this.#open.has(id)) throw new CodedError('invalid', 'none', 'the snapshot is already open');
     if (this.#open.size >= snapshotsMax) {
@@ -125,6 +127,7 @@ export class LocalSnapshots {
     if (replica.failure !== undefined) throw replica.failure;
     const snapshot: OpenSnapshot = {
       storage: undefined,
+      records: records.snapshot(),
       view: this.#view(),
       holdUntil: now() + Math.min(holdMs, HOLD_MS_MAX),
       leaseUntil: now() + LEASE_MS,
@@ -200,7 +203,7 @@ export class LocalSnapshots {
   #read(snapshot: OpenSnapshot, request: RangeRequest, done: SnapshotReplyDone): void {
     const { prefix, from, to, limit } = request;
     // Other metadata, such as the users' password hashes, is not part of a snapshot.
-    const isData = prefix === '' || prefix === CONSENSUS_RECORD_PREFIX || prefix.startsWith(HINTS_FIRST);
+    const isData = prefix === '' || prefix === SLOT_ENTRY_PREFIX || prefix.startsWith(HINTS_FIRST);
     if (!isData || from > to || to > slotStart(SLOT_COUNT) || limit === 0)
       throw new CodedError('invalid', 'none', 'an invalid range of a snapshot');
     if (this.#reads.length >= readsMax)
@@ -247,7 +250,7 @@ function readStep(read: PageRead): boolean {
   const limit = Math.min(request.limit - entries.length, stepRows);
   const range = { from: read.end, to: request.prefix + request.to, limit };
   const query = headsOnly ? { ...range, headsOnly } : { ...range, bytesMax: step.bytes };
-  const found = snapshot.storage!.range(query);
+  const found = (request.prefix === SLOT_ENTRY_PREFIX ? snapshot.records : snapshot.storage!).range(query);
   for (const entry of found) {
     entries.push(entry);
     if (!headsOnly) read.bytes += entry.key.length + entry.value.length;

@@ -9,9 +9,9 @@ import { CodedError } from '../../base/errors.ts';
 import type { Random } from '../../ports/random.ts';
 import type { StorageEntry } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { CONSENSUS_RECORD_PREFIX, decodeRecord } from '../../replica/consensus-log.ts';
 import { type ConsensusRecord, compareRecords } from '../../replica/consensus-record.ts';
 import { FlushMarks, isLaterFlush } from '../../replica/flush-marks.ts';
+import { decodeSlotEntry, SLOT_ENTRY_PREFIX } from '../../replica/record-entries.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowKeySlot, slotStart } from '../../rows/key.ts';
@@ -114,7 +114,7 @@ function readRecords(
   const readFrom = (node: NodeId, from: ByteString): void => {
     const request = {
       type: 'read',
-      prefix: CONSENSUS_RECORD_PREFIX,
+      prefix: SLOT_ENTRY_PREFIX,
       from,
       to,
       limit: recordsPerPage,
@@ -124,7 +124,7 @@ function readRecords(
       for (const { key, value } of page?.entries ?? []) {
         const slot = rowKeySlot(key);
         if (!isReplica(node, slot)) continue;
-        const record = decodeRecord(value);
+        const record = decodeSlotEntry(value);
         if (record === undefined) participants.dropped.set(node, 'a consensus record fails its checksum');
         else if (isLater(record, records.get(slot))) records.set(slot, record);
       }

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../src/coordinator/policy.ts';
 import { Node } from '../../../src/node/node.ts';
-import { CONSENSUS_RECORD_PREFIX, rowsOfStoredRecord } from '../../../src/replica/consensus-log.ts';
+import { decodeEntry, isRecordEntry } from '../../../src/replica/record-entries.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
@@ -35,7 +35,7 @@ function keyThat(isSuch: (slot: number) => boolean): string {
 /** Whether a note of a record on the disk of a node holds rows. */
 function keepsRows(cluster: PumpedCluster, id: string): boolean {
   return [...cluster.seat(id).storage.entries].some(
-    ([name, note]) => name.startsWith(CONSENSUS_RECORD_PREFIX) && rowsOfStoredRecord(note).size > 0,
+    ([name, note]) => isRecordEntry(name) && decodeEntry(name, note)!.some(([, { rows }]) => rows.size > 0),
   );
 }
 
@@ -310,9 +310,7 @@ describe('a strict write', () => {
     cluster.advance(1000, 50);
     for (const id of cluster.ids) {
       assert.equal(textOf(cluster.stored(id, key)), 'one');
-      const notes = [...cluster.seat(id).storage.entries].filter(([name]) =>
-        name.startsWith(CONSENSUS_RECORD_PREFIX),
-      );
+      const notes = [...cluster.seat(id).storage.entries].filter(([name]) => isRecordEntry(name));
       assert.equal(notes.length, 1);
       assert.ok(notes[0]![1].length < 80, 'no row is kept in it');
     }

@@ -11,9 +11,9 @@ import type { NodeStatus } from '../../../src/node/api/status.ts';
 import { expectedRecordsKey } from '../../../src/node/recovery/expected-records.ts';
 import { identityKey } from '../../../src/node/shared/identity.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
-import { CONSENSUS_RECORD_PREFIX } from '../../../src/replica/consensus-log.ts';
 import { Horizons } from '../../../src/replica/horizons.ts';
 import { PartitionReadiness, readinessKey } from '../../../src/replica/partition-readiness.ts';
+import { CHECKPOINT_PREFIX, journalKey, SLOT_ENTRY_PREFIX } from '../../../src/replica/record-entries.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
@@ -501,7 +501,9 @@ describe('a disk that knows of its loss', () => {
     ['floor', '\xfffloor', 24],
     ['flushes', '\xffflushes', 324],
     ['horizon', '\xffhorizon\x00\x05', 16],
-    ['redo record', `${CONSENSUS_RECORD_PREFIX}\x00\x05`, 40],
+    ['redo record', `${SLOT_ENTRY_PREFIX}\x00\x05`, 40],
+    ['journal', journalKey(5), 40],
+    ['checkpoint', `${CHECKPOINT_PREFIX}\x00\x05`, 40],
   ] as const) {
     test(`a damaged ${name} note is a loss, once`, () => {
       const cluster = new Disks();

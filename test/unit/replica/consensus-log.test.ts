@@ -6,7 +6,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import type { Ballot } from '../../../src/paxos/ballot.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { ConsensusLog } from '../../../src/replica/consensus-log.ts';
-import type { ConsensusRecord } from '../../../src/replica/consensus-record.ts';
+import { type ConsensusRecord, NO_BASES } from '../../../src/replica/consensus-record.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import type { StoredWaiter } from '../../../src/replica/write-batch.ts';
 import { rowKeyOf, rowKeySlot } from '../../../src/rows/key.ts';
@@ -24,9 +24,10 @@ const ballotOf = (round: number): Ballot => ({ round, node: 'n1', draw: 5 });
 const recordOf = (number: number): ConsensusRecord => ({
   ballot: ballotOf(1),
   number,
-  ancestors: [],
   flushes: [],
   rows: new Map([[rowKey, row]]),
+  bases: NO_BASES,
+  receipts: '',
 });
 const full = new CodedError('storage-full', 'fail', 'refused');
 
@@ -59,7 +60,9 @@ function house(storage: ManualStorage = new ManualStorage(false)): House {
   const waiter: StoredWaiter = { stored: (error) => void answers.push(error?.code ?? 'ok') };
   let now = 0;
   const records = new ConsensusLog(replica, () => now);
+  records.load(storage, (areRead, damaged) => assert.deepEqual([areRead, damaged], [true, []]));
   const pass = (ms: number): void => {
+    records.trimStaleRecords();
     now += ms;
     records.trimStaleRecords();
   };
@@ -68,9 +71,7 @@ function house(storage: ManualStorage = new ManualStorage(false)): House {
 
 /** A restart on what is on disk. */
 function restarted({ storage }: House): ConsensusLog {
-  const next = house(new ManualStorage(true, storage.entries));
-  next.records.load(next.storage, (areRead, damaged) => assert.deepEqual([areRead, damaged], [true, []]));
-  return next.records;
+  return house(new ManualStorage(true, storage.entries)).records;
 }
 
 describe('redo records', () => {
@@ -94,13 +95,7 @@ describe('redo records', () => {
     const next = slot ^ 1;
     const far = slot ^ 16;
     assert.ok(one.records.promise(slot, ballotOf(3), one.waiter));
-    const record = {
-      ballot: ballotOf(5),
-      number: 1,
-      ancestors: [],
-      flushes: [],
-      rows: new Map([[rowKey, row]]),
-    };
+    const record = { ...recordOf(1), ballot: ballotOf(5) };
     assert.equal(
       one.records.accept(slot, { ...record, ballot: ballotOf(2) }, undefined, one.waiter),
       'outbid',
@@ -156,16 +151,10 @@ describe('a record whose rows lie among those of a majority', () => {
     assert.equal(one.records.record(slot), undefined);
   });
 
-  test('still outbids, and tells what was decided', () => {
+  test('still outbids', () => {
     const { records, waiter } = cleared();
     const lower = { ...recordOf(2), ballot: { ...ballotOf(1), draw: 4 } };
     assert.equal(records.accept(slot, lower, undefined, waiter), 'outbid');
-    assert.equal(records.outcomeOf(slot, recordOf(1)), 'committed');
-    records.accept(slot, { ...recordOf(2), rows: new Map() }, undefined, waiter);
-    assert.deepEqual(
-      [1, 2].map((number) => records.outcomeOf(slot, recordOf(number))),
-      ['committed', undefined],
-    );
   });
 
   test('holds back the tombstone fence until its note is without them, which is tried again and again', () => {

@@ -1,0 +1,174 @@
+/**
+ * The storage entries that hold consensus records (`record-journal.ts` writes them). Each ends with a CRC-32.
+ *
+ * | Entry | Key suffix | Content |
+ * |---|---|---|
+ * | journal entry | sequence number | the slots that changed in one write batch |
+ * | checkpoint page | page number | the slots of the page |
+ * | slot entry | slot | one large record; after a clean stop, and in release 0.2.0, every record |
+ *
+ * Record ids only grow, so the order of entries does not matter: a slot's record is the highest in any entry.
+ */
+
+import { ByteReader, type ByteString, type ByteWriter, byteString, transientWriter } from '../base/bytes.ts';
+import { appendChecksum, verifiedBody } from '../base/checksummed-record.ts';
+import { crc32 } from '../base/crc32.ts';
+import { type Ballot, readBallot, writeBallot } from '../paxos/ballot.ts';
+import type { StorageEntry } from '../ports/storage.ts';
+import { META_PREFIX, type RowKey } from '../rows/key.ts';
+import { TIMESTAMP_BYTES, type Timestamp } from '../rows/row.ts';
+import {
+  type ConsensusRecord,
+  compareRecords,
+  RECEIPTS_PROTOCOL,
+  readRecord,
+  recordBytes,
+  type TruncatedRecord,
+  withoutRows,
+  writeRecord,
+} from './consensus-record.ts';
+
+export const JOURNAL_PREFIX: ByteString = `${META_PREFIX}journal`;
+export const CHECKPOINT_PREFIX: ByteString = `${META_PREFIX}checkpoint`;
+export const SLOT_ENTRY_PREFIX: ByteString = `${META_PREFIX}record`;
+export const RECORD_PREFIXES: readonly ByteString[] = [SLOT_ENTRY_PREFIX, CHECKPOINT_PREFIX, JOURNAL_PREFIX];
+
+/**
+ * Exists while pages or journal entries are in use. Release 0.2.0 does not read those, so it must not vote with
+ * the records that it finds. To it, the marker is a damaged slot entry: it deletes it and rebuilds from its peers.
+ * Pages and journal entries without the marker are therefore obsolete.
+ */
+export const JOURNAL_MARKER: StorageEntry = { key: `${SLOT_ENTRY_PREFIX}\xff\x00`, value: new Uint8Array(1) };
+
+/** Returns the key of a slot, page or group under a prefix. */
+export function numberedKey(prefix: ByteString, number: number): ByteString {
+  return prefix + String.fromCharCode(number >> 8, number & 0xff);
+}
+
+export function journalKey(sequence: number): ByteString {
+  const [high, low] = [Math.floor(sequence / 2 ** 32), sequence >>> 0];
+  return (
+    numberedKey(JOURNAL_PREFIX, high) +
+    String.fromCharCode(low >>> 24, (low >>> 16) & 0xff, (low >>> 8) & 0xff, low & 0xff)
+  );
+}
+
+/** Returns the number that follows the prefix in a key. */
+export function numberOfKey(prefix: ByteString, key: ByteString): number {
+  let number = 0;
+  for (let at = prefix.length; at < key.length; at++) number = number * 256 + key.charCodeAt(at);
+  return number;
+}
+
+/** The tag that follows each slot number in a journal entry or page. */
+const tags = { record: 0, truncated: 1, truncatedInSameBallot: 2 } as const;
+
+/** Encodes journal entries and pages, one after the other, into one buffer. */
+export class EntryWriter {
+  readonly #writer: ByteWriter;
+  #start: number;
+  /** The ballot of the entry's last truncated record. Adjacent slots usually share it. */
+  #ballot: Ballot | undefined = undefined;
+
+  constructor(writer: ByteWriter) {
+    this.#writer = writer;
+    this.#start = writer.length;
+  }
+
+  record(slot: number, record: ConsensusRecord): void {
+    this.#writer.u16(slot);
+    this.#writer.u8(tags.record);
+    writeRecord(this.#writer, record);
+  }
+
+  truncated(slot: number, { ballot, number, receipts }: TruncatedRecord): void {
+    const writer = this.#writer;
+    writer.u16(slot);
+    writer.u8(ballot === this.#ballot ? tags.truncatedInSameBallot : tags.truncated);
+    if (ballot !== this.#ballot) writeBallot(writer, ballot);
+    this.#ballot = ballot;
+    writer.u32(number);
+    writer.text(receipts);
+  }
+
+  /** Ends the entry and returns a view of it, or undefined if it is empty. */
+  end(): Uint8Array | undefined {
+    const writer = this.#writer;
+    const start = this.#start;
+    if (writer.length === start) return undefined;
+    writer.u32(crc32(writer.bytes.subarray(start, writer.length)));
+    this.#start = writer.length;
+    this.#ballot = undefined;
+    return writer.bytes.subarray(start, writer.length);
+  }
+}
+
+/** Uses the layout of release 0.2.0, which ignores the bases and receipts that follow it. */
+export function encodeSlotEntry(record: ConsensusRecord): Uint8Array {
+  const writer = transientWriter(recordBytes(record) + 4);
+  writeRecord(writer, record, RECEIPTS_PROTOCOL - 1);
+  for (const rowKey of record.rows.keys()) {
+    const base = record.bases.get(rowKey);
+    writer.u8(base === undefined ? 0 : 1);
+    if (base !== undefined) writer.raw(base);
+  }
+  writer.rawText(record.receipts);
+  return appendChecksum(writer);
+}
+
+/** Returns undefined if the entry is damaged. */
+export function decodeSlotEntry(value: Uint8Array): ConsensusRecord | undefined {
+  const body = verifiedBody(value);
+  if (body === undefined) return undefined;
+  const reader = new ByteReader(body);
+  const record = readRecord(reader);
+  if (reader.remaining === 0) return record;
+  const bases: Map<RowKey, Timestamp> = new Map();
+  for (const rowKey of record.rows.keys())
+    if (reader.u8() === 1) bases.set(rowKey, reader.raw(TIMESTAMP_BYTES).slice());
+  return { ...record, bases, receipts: byteString(body, reader.offset) };
+}
+
+export type SlotRecord = readonly [slot: number, record: ConsensusRecord];
+
+export function isRecordEntry(key: ByteString): boolean {
+  return key !== JOURNAL_MARKER.key && RECORD_PREFIXES.some((prefix) => key.startsWith(prefix));
+}
+
+/** Returns the records in an entry of any of the three kinds, or undefined if it is damaged. */
+export function decodeEntry(key: ByteString, value: Uint8Array): readonly SlotRecord[] | undefined {
+  if (key.startsWith(SLOT_ENTRY_PREFIX)) {
+    const record = decodeSlotEntry(value);
+    return record === undefined ? undefined : [[numberOfKey(SLOT_ENTRY_PREFIX, key), record]];
+  }
+  const body = verifiedBody(value);
+  if (body === undefined) return undefined;
+  const records: SlotRecord[] = [];
+  let ballot: Ballot | undefined;
+  for (const reader = new ByteReader(body); reader.remaining > 0; ) {
+    const [slot, tag] = [reader.u16(), reader.u8()];
+    if (tag === tags.record) records.push([slot, readRecord(reader)]);
+    else {
+      if (tag === tags.truncated || ballot === undefined) ballot = readBallot(reader);
+      records.push([slot, withoutRows({ ballot, number: reader.u32(), receipts: reader.text() })]);
+    }
+  }
+  return records;
+}
+
+/** Returns true if `record` replaces `other` when both are stored: it is higher, or the same and truncated. */
+export function replaces(record: ConsensusRecord, other: ConsensusRecord | undefined): boolean {
+  const order = compareRecords(record, other);
+  return order > 0 || (order === 0 && record.rows.size === 0);
+}
+
+/** Returns the records that a restart would find among these storage entries. For test oracles. */
+export function storedRecords(
+  entries: Iterable<readonly [ByteString, Uint8Array]>,
+): ReadonlyMap<number, ConsensusRecord> {
+  const records: Map<number, ConsensusRecord> = new Map();
+  for (const [key, value] of entries)
+    for (const [slot, record] of (isRecordEntry(key) && decodeEntry(key, value)) || [])
+      if (replaces(record, records.get(slot))) records.set(slot, record);
+  return records;
+}
