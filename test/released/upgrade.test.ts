@@ -116,12 +116,26 @@ function testUpgrade(release: Release): void {
 
   it('goes back on the same data, and forth again', async () => {
     await replace('n1', installed.command);
+    assert.doesNotMatch(nodes.processes.get('n1')!.stdout, /disk-lost-rows/);
     await talk('c');
     await replace('n1', DURE);
     assert.doesNotMatch(
       nodes.processes.get('n1')!.stdout,
       /disk-lost-rows|storage-quarantined|storage-set-aside|row-damaged/,
     );
+  });
+
+  it('rebuilds a node that goes back after a crash, since the release cannot read the journal', async () => {
+    await talk('e');
+    await load.pausedFor(async () => {
+      await nodes.stop('n1', 'SIGKILL');
+      nodes.spawn('n1', installed.command, founders);
+      await nodes.ready('n1');
+      await nodes.settled();
+    });
+    assert.match(nodes.processes.get('n1')!.stdout, /disk-lost-rows/);
+    await replace('n1', DURE);
+    assert.doesNotMatch(nodes.processes.get('n1')!.stdout, /disk-lost-rows/);
   });
 
   it('takes in a member while both are there, which the release could', async () => {
