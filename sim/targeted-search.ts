@@ -6,6 +6,7 @@
  * pass on the original code; otherwise the findings are false positives.
  */
 
+import type { FailoverBias } from './failover-plan.ts';
 import { UNDECIDED } from './linearizability/checker.ts';
 import { loadMutant, mutantNamed } from './mutants/load.ts';
 import type { Finding } from './oracles/oracle.ts';
@@ -114,6 +115,13 @@ const ENGINE: PlanBias = {
 };
 /** Disables hinted handoff and anti-entropy, so rows stay where they were written. */
 const NO_REPAIR = { hintBytesMax: 1, repairIntervalMs: 600_000 } as const;
+/** Without hints, a node that returns leads its slots with outdated rows. */
+const STALE_LEADER: PlanBias = { ...failover({ faultKinds: ['crash'] }), upkeep: { hintBytesMax: 1 } };
+
+/** Returns a bias for failover plans of three nodes under the default policy, with overlapping faults. */
+function failover(bias: FailoverBias): PlanBias {
+  return { failover: { mode: 'overlapping', preset: 'PA/EC', nodes: 3, churn: false, ...bias } };
+}
 
 export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'updates-not-led', bias: { ...UPDATES, faultKinds: LINK_FAULTS, faults: [4, 10] }, seedsMax: 60 },
@@ -121,6 +129,34 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     mutant: 'record-applied-undecided',
     bias: { ...UPDATES, faultKinds: LINK_FAULTS, faults: [8, 16] },
     seedsMax: 150,
+  },
+  {
+    mutant: 'attempt-older-than-ballot',
+    bias: failover({ faultKinds: ['freeze', 'break'] }),
+    seedsMax: 60,
+  },
+  { mutant: 'receipts-for-one-record', bias: failover({ faultKinds: ['break'] }), seedsMax: 60 },
+  { mutant: 'receipts-only-at-leader', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
+  { mutant: 'fallback-at-once', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
+  {
+    mutant: 'write-forwarded-again',
+    bias: { ...ONE_COPY, n: 2, calm: false, faultKinds: ['break'], faults: [20, 40] },
+    seedsMax: 60,
+  },
+  { mutant: 'available-key-unvalidated', bias: STALE_LEADER, seedsMax: 60 },
+  {
+    mutant: 'unapplied-record-not-awaited',
+    bias: {
+      ...SLOPPY,
+      keys: 2,
+      ops: 600,
+      opKinds: { incr: 1, sum: 3 },
+      durationMs: 1500,
+      calm: false,
+      faultKinds: ['delay', 'slow'],
+      faults: [6, 12],
+    },
+    seedsMax: 60,
   },
   { mutant: 'record-half-merged', bias: UPDATES, seedsMax: 20 },
   {
@@ -263,17 +299,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...STRICT, nodes: [5], faultKinds: ['double', 'reorder'], faults: [6, 12] },
     seedsMax: 60,
   },
-  {
-    mutant: 'guard-ignored',
-    bias: {
-      ...SLOPPY,
-      keys: 40,
-      opKinds: { write: 1, setnx: 1 },
-      faultKinds: [...LINK_FAULTS, 'slow'],
-      faults: [4, 10],
-    },
-    seedsMax: 60,
-  },
+  { mutant: 'available-precondition-ignored', bias: STALE_LEADER, seedsMax: 60 },
   {
     mutant: 'hint-deleted-unacknowledged',
     bias: { ...ONE_COPY, faultKinds: ['isolate', 'disk-full', 'crash'], faults: [10, 16] },

@@ -88,9 +88,9 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/requests/batches/leader-path.ts',
-        original: 'this.#propose(leadership, rows, preconditions, (error, progress) => {',
+        original: 'this.#propose(this.#leadership!, content, preconditions, (error, progress) => {',
         mutated:
-          'finish(undefined);\n    this.#propose(leadership, rows, preconditions, (error, progress) => {\n      return;',
+          'finish(undefined);\n    this.#propose(this.#leadership!, content, preconditions, (error, progress) => {\n      return;',
       },
     ],
   },
@@ -113,18 +113,6 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
         file: 'src/commands/streams/data-model.ts',
         original: 'greater(start, byWriter.get(writer) ?? start);',
         mutated: '[...byWriter.values()].reduce(greater, start);',
-      },
-    ],
-  },
-  {
-    name: 'guarded-actor-kept',
-    description:
-      'a coordinator keeps its actor id although it lacks one of its writes that another replica holds',
-    patches: [
-      {
-        file: 'src/node/shared/sibling-composer.ts',
-        original: 'retireConditionalActor(): void {\n    this.#conditional = undefined;',
-        mutated: 'retireConditionalActor(): void {',
       },
     ],
   },

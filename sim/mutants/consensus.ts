@@ -78,17 +78,6 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'ancestors-unnamed',
-    description: 'records do not list their ancestors',
-    patches: [
-      {
-        file: 'src/node/consensus/leadership.ts',
-        original: 'now - this.prepared.preparedAt < ancestorsMs ? this.#ancestors : noRecords',
-        mutated: 'noRecords',
-      },
-    ],
-  },
-  {
     name: 'late-refusal-awaited',
     description: 'a leader keeps waiting after one replica rejected a record that the others accepted later',
     patches: [
@@ -96,17 +85,6 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
         file: 'src/node/consensus/accept-phase.ts',
         original: 'this.#commit();\n      else this.#checkProgress();',
         mutated: 'this.#commit();',
-      },
-    ],
-  },
-  {
-    name: 'void-record-believed',
-    description: 'an abandoned record is treated as committed',
-    patches: [
-      {
-        file: 'src/replica/consensus-log.ts',
-        original: "id.number <= last.number ? 'committed' : 'aborted'",
-        mutated: "id.number <= last.number ? 'committed' : 'committed'",
       },
     ],
   },
@@ -178,8 +156,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/leadership.ts',
-        original: '&& this.committedNumber === 0)',
-        mutated: '&& false)',
+        original: 'if (found === undefined || this.committedNumber > 0) return;',
+        mutated: 'return;',
       },
     ],
   },
@@ -189,7 +167,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/requests/batches/leader-path.ts',
-        original: 'if (!this.#isKnownLatest(state.rowKey, local)) this.#unvalidated.push(state);',
+        original: 'if (!this.#isKnownLatest(state, local)) this.#unvalidated.push(state);',
         mutated: '',
       },
     ],
@@ -200,8 +178,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/slot-consensus.ts',
-        original: 'preconditions.find((precondition) => !isPreconditionMet(replica, precondition));',
-        mutated: 'undefined;',
+        original: 'if (isPreconditionMet(replica, precondition)) continue;',
+        mutated: 'continue;',
       },
     ],
   },
@@ -232,9 +210,9 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     description: 'a leader returns read results although the record of their batch was not committed',
     patches: [
       {
-        file: 'src/node/requests/batches/leader-path.ts',
-        original: 'if (error !== undefined) this.#failReaders(error);',
-        mutated: '',
+        file: 'src/node/requests/batches/update-batches.ts',
+        original: 'const shared = this.#path.outcome;',
+        mutated: 'const shared = hasWritten ? this.#path.outcome : undefined;',
       },
     ],
   },
@@ -244,8 +222,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/leadership-check.ts',
-        original: 'if (this.#confirmed.isQuorum(this.#r, false)) this.#finish(true);',
-        mutated: 'if (this.#plan !== undefined) this.#finish(true);',
+        original: "if (this.#confirmed.isQuorum(this.#r, false)) this.#finish('confirmed');",
+        mutated: "if (this.#plan !== undefined) this.#finish('confirmed');",
       },
     ],
   },

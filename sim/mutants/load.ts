@@ -21,6 +21,7 @@ import { PUBSUB_MUTANTS } from './pubsub.ts';
 import { REPAIR_MUTANTS } from './repair.ts';
 import { REPLICA_MUTANTS } from './replica.ts';
 import { REQUEST_MUTANTS } from './requests.ts';
+import { RETRY_MUTANTS } from './retries.ts';
 import { SIBLING_MUTANTS } from './siblings.ts';
 import { SNAPSHOT_MUTANTS } from './snapshots.ts';
 import { TOPOLOGY_MUTANTS } from './topology.ts';
@@ -33,6 +34,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SIBLING_MUTANTS,
   ...COLLECTION_MUTANTS,
   ...CONSENSUS_MUTANTS,
+  ...RETRY_MUTANTS,
   ...HINT_MUTANTS,
   ...REPAIR_MUTANTS,
   ...TOPOLOGY_MUTANTS,

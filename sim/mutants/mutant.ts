@@ -22,11 +22,11 @@ export interface Patch {
 }
 
 /**
- * Sends linearizable keys down the leaderless quorum path that strict siblings use, so that they expose bugs
+ * Sends all keys down the leaderless quorum path that strict siblings use, so that they expose bugs
  * in that path.
  */
 export const DISABLE_CONSENSUS: Patch = {
   file: 'src/node/consensus/slot-consensus.ts',
-  original: 'if (!isLinearizablePolicy(policy, this.#context.n)) return false;',
-  mutated: 'return false;',
+  original: 'usesConsensus(policy: Policy, slot: number): boolean {',
+  mutated: 'usesConsensus() {\n    return false;',
 };

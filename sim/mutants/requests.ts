@@ -28,11 +28,12 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'guard-ignored',
-    description: 'a replica accepts a conditional write although it holds a newer row than the update read',
+    description:
+      'a replica accepts a conditional write although it holds a newer row than its coordinator read',
     patches: [
       {
-        file: 'src/node/requests/batches/conditional-write-handler.ts',
-        original: 'if (!isCovered(timestamp, base, row)) return timestamp;',
+        file: 'src/node/requests/inserts/conditional-write-handler.ts',
+        original: 'if (!isOwn && !isSubsumed(timestamp, base)) return timestamp;',
         mutated: '',
       },
     ],
@@ -80,7 +81,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
       DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        original: 'const needsTimestampRead = !hasRead && hasStrictQuorumOverlap(this.#policy, context.n);',
+        original: 'const needsTimestampRead = !hasRead && (isStrict || isOutside);',
         mutated: 'const needsTimestampRead = false;',
       },
     ],

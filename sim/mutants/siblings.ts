@@ -105,9 +105,8 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/requests/writes.ts',
-        original:
-          'const isReady = seen === undefined || context.readiness.mayServeRead(rowKeySlot(rowKey), false);',
-        mutated: 'const isReady = true;',
+        original: 'plan.selfIsReplica && !context.readiness.mayServeRead(slot, false)',
+        mutated: 'false',
       },
     ],
   },

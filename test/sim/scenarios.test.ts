@@ -81,6 +81,9 @@ describe('scenarios', () => {
     ['last-epoch-noted-late', 'leaver-goes-at-once'],
     ['amnesia', 'vote-while-forgetful'],
     ['flush-unheard-by-leader', 'record-before-flush'],
+    ['reply-to-earlier-attempt', 'earlier-attempt-answers'],
+    ['receipt-of-uncommitted-record', 'receipt-answered-without-quorum'],
+    ['in-doubt-without-majority', 'fallback-in-doubt'],
   ] as const) {
     it(`${name} goes otherwise with the mutant ${bug}`, async () => {
       const broken = await loadMutant<typeof import('../../sim/scenario.ts')>(bug, 'sim/scenario.ts');
