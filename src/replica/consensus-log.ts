@@ -196,9 +196,12 @@ export class ConsensusLog {
     return state === undefined || state.isApplied ? undefined : state.record;
   }
 
-  /** Returns the slots that have an `unapplied` record. */
-  unappliedSlots(): readonly number[] {
-    return this.#activeRecords().flatMap(({ slot, isApplied }) => (isApplied ? [] : [slot]));
+  /** Returns one key for each slot whose record has rows that are not in storage yet, applied or not. */
+  unstoredKeys(): readonly RowKey[] {
+    // A record's rows are applied together, so one key stands for all.
+    return this.#activeRecords().flatMap(({ record, isAppliedDurably }) =>
+      isAppliedDurably ? [] : [record.rows.keys().next().value!],
+    );
   }
 
   #activeRecords(): readonly ActiveRecord[] {

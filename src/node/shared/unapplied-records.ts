@@ -10,12 +10,14 @@
 import type { PlanCache } from '../../coordinator/plan.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { RecordId } from '../../replica/consensus-record.ts';
+import type { Replica } from '../../replica/replica.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import type { NodeLimits } from '../api/options.ts';
 
 /** The subset of `NodeContext` that this file uses. */
 interface UnappliedContext {
   readonly records: ConsensusLog;
+  readonly replica: Replica;
   readonly plans: PlanCache;
   readonly limits: NodeLimits;
   now(): number;
@@ -62,16 +64,20 @@ export class UnappliedRecords {
     else this.#waits.push(wait);
   }
 
-  /** Like `afterKey`, for all keys of the slots that `includes` selects. */
+  /**
+   * Like `afterKey`, for all keys of the slots that `includes` selects. It also waits for the write batch with
+   * the applied rows, because scans read storage directly.
+   */
   afterSlots(includes: (slot: number) => boolean, proceed: () => void): void {
-    const { records } = this.#context();
-    const keys = [...records.superseded.keys()].filter((rowKey) => includes(rowKeySlot(rowKey)));
-    for (const slot of records.unappliedSlots().filter(includes)) keys.push(...firstKeyOf(records, slot));
+    const { records, replica } = this.#context();
+    const keys = [...records.superseded.keys(), ...records.unstoredKeys()].filter((rowKey) =>
+      includes(rowKeySlot(rowKey)),
+    );
     let left = keys.length + 1;
     const one = (): void => {
       if (--left === 0) proceed();
     };
-    for (const rowKey of keys) this.afterKey(rowKey, one);
+    for (const rowKey of keys) this.afterKey(rowKey, () => replica.read(rowKey, { local: one }));
     one();
   }
 
@@ -114,10 +120,4 @@ export class UnappliedRecords {
       });
     }
   }
-}
-
-/** A record's rows are applied together, so one key stands for all. */
-function firstKeyOf(records: ConsensusLog, slot: number): readonly RowKey[] {
-  const [first] = records.unapplied(slot)?.rows.keys() ?? [];
-  return first === undefined ? [] : [first];
 }

@@ -125,7 +125,7 @@ describe('the journal of consensus records', () => {
     acceptor.replica.commit();
     assert.equal(acceptor.storage.writes.length, 1);
     const { log } = restarted(acceptor);
-    assert.deepEqual([log.unappliedSlots().length, log.hasPendingRows(slotOf('done'))], [50, false]);
+    assert.deepEqual([log.unstoredKeys().length, log.hasPendingRows(slotOf('done'))], [50, false]);
   });
 
   test('is deleted within a second, and an idle node writes nothing once its receipts have expired', () => {

@@ -117,13 +117,14 @@ export class LocalScans {
   #flushesSwept: number | undefined = undefined;
   #sweeping = false;
 
-  /**
-   * @param clockConfirmed returns true if most peers currently agree with this node's wall clock
-   * @param rowDamaged called for every row that fails its checksum
-   */ /** See `UnappliedRecords.afterSlots`. */
+  /** See `UnappliedRecords.afterSlots`. */
   afterApplied: (includes: (slot: number) => boolean, proceed: () => void) => void = (_, proceed) =>
     proceed();
 
+  /**
+   * @param clockConfirmed returns true if most peers currently agree with this node's wall clock
+   * @param rowDamaged called for every row that fails its checksum
+   */
   constructor(
     storage: Storage,
     replica: Replica,
