@@ -60,13 +60,14 @@ export class Inserts {
         this.#write(insert, undefined, deadline, done);
         continue;
       }
+      // Hold it now: the caller may start a batch of this slot for the next key that is declined.
+      batches.hold(rowKeySlot(insert.rowKey));
       const group = groups.find((each) => isSameOrder(each.remotes, remotes));
       if (group === undefined) groups.push({ remotes, inserts: [insert] });
       else group.inserts.push(insert);
     }
     for (const { inserts } of groups) {
       const plan = context.plans.of(rowKeySlot(inserts[0]!.rowKey));
-      for (const { rowKey } of inserts) batches.hold(rowKeySlot(rowKey));
       new ConditionalWrite(context, plan, inserts, deadline, (outcome) => {
         for (const insert of inserts) {
           if (outcome === 'retry') done(insert.at, 'declined', undefined);
