@@ -330,9 +330,11 @@ export class TopologyDriver {
   }
 
   #expire(queued: QueuedChange): void {
-    const { topology } = this.#context;
+    const { topology, links } = this.#context;
     const proposal = this.#proposedFor === queued ? this.#proposal : undefined;
-    const awaited = proposal?.awaited ?? queued.waitsFor;
+    let awaited = proposal?.awaited ?? queued.waitsFor;
+    // A proposal awaits no reply between two attempts.
+    if (awaited.length === 0) awaited = topology.voters.map(({ id }) => id).filter((id) => !links.isLive(id));
     const silent = awaited.length === 0 ? '' : `, and no answer came from ${awaited.join(', ')}`;
     const { length } = topology.voters;
     const majority = Math.floor(length / 2) + 1;
