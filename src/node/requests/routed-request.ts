@@ -62,7 +62,7 @@ export interface Routable {
 
 /** The pause after all coordinators have refused a request, in milliseconds. */
 const pauseMs = 20;
-/** How often a returned request is routed again without a pause. */
+/** How often one coordinator may return a request before a pause. */
 const returnsMax = 4;
 /** A request in doubt is retried only while its receipt would certainly still exist. */
 const retryForMs = (2 * RECEIPTS_KEPT_MS) / 3;
@@ -186,6 +186,7 @@ export class RoutedRequest extends InFlightRequest {
 
   #skip(target: NodeId): void {
     this.#tried = [...this.#tried, target];
+    this.#returns = 0;
     this.#tryNext();
   }
 
@@ -241,10 +242,8 @@ export class RoutedRequest extends InFlightRequest {
     if (!(error instanceof ReturnedRequest)) this.#skip(target);
     else if (error.needsQuorumPath) this.#takeQuorumPath();
     else if (++this.#returns > returnsMax) this.#pause();
-    else {
-      this.#tried = NONE_TRIED;
-      this.#tryNext();
-    }
+    // Nodes that have refused stay excluded. Otherwise two of them could win ballots in turn until the deadline.
+    else this.#tryNext();
   }
 
   /** Fails, waits for a leader's quorum, or goes on without one. */
@@ -261,7 +260,7 @@ export class RoutedRequest extends InFlightRequest {
     const needsMajority = this.#request.needsMajority === true || isLinearizablePolicy(policy, context.n);
     const mayWait = needsMajority || !isReadOnly;
     if (this.#isInDoubt || (mayWait && now - this.#outageSince < graceMs)) this.#pause();
-    else if (needsMajority) this.#finish(this.#refusal ?? this.#unreachableError());
+    else if (needsMajority) this.#finish(this.#leaderlessError());
     else {
       if (!isReadOnly) context.counters.updatesWithoutMajority++;
       this.#takeQuorumPath();
@@ -294,6 +293,17 @@ export class RoutedRequest extends InFlightRequest {
     this.#returns = 0;
     if (!this.#isInDoubt) this.#refusal = undefined;
     this.#tryNext();
+  }
+
+  /** Returns the error for a request that no replica would lead. */
+  #leaderlessError(): CodedError {
+    const refusal = this.#refusal;
+    if (refusal === undefined) return this.#unreachableError();
+    this.#dependencies.context.counters.failuresQuorum++;
+    // The origin itself is available, so `unavailable` would send its client to another node in vain.
+    return refusal.code === 'unavailable'
+      ? new CodedError('quorum-unreachable', refusal.outcome, refusal.message)
+      : refusal;
   }
 
   #unreachableError(): CodedError {
@@ -329,7 +339,7 @@ export class RoutedRequest extends InFlightRequest {
     const { context } = this.#dependencies;
     if (this.#target !== undefined) this.#finish(deadlineError(context, this.#operation, 'unknown'));
     else if (context.inFlight.closed) this.#finish(deadlineError(context, this.#operation, 'fail'));
-    else this.#finish(this.#refusal ?? this.#unreachableError());
+    else this.#finish(this.#leaderlessError());
   }
 
   #finish(

@@ -160,7 +160,21 @@ export function quorumError(
   notReady = 0,
 ): CodedError {
   context.counters.failuresQuorum++;
-  let message = `only ${have} of ${context.n} replicas of this key can `;
+  return new CodedError(
+    'quorum-unreachable',
+    outcome,
+    quorumMessage(context, operation, have, needed, notReady),
+  );
+}
+
+export function quorumMessage(
+  { n }: NodeContext,
+  operation: 'read' | 'write',
+  have: number,
+  needed: number,
+  notReady = 0,
+): string {
+  let message = `only ${have} of ${n} replicas of this key can `;
   if (notReady === 0) {
     message += `be reached and the ${operation} needs ${needed}`;
   } else {
@@ -169,7 +183,7 @@ export function quorumError(
       `answer and the ${operation} needs ${needed}; ${notReady} more ${are} reachable but not ready: ` +
       `${they} starting, or rebuilding after data loss`;
   }
-  return new CodedError('quorum-unreachable', outcome, message);
+  return message;
 }
 
 /**

@@ -49,7 +49,13 @@ import { ReceiptIndex, receiptOf, withoutAnswered } from '../../consensus/receip
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import type { PendingRows } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
-import { deadlineError, isTooFarAhead, observeTimestamp, quorumError } from '../../shared/context.ts';
+import {
+  deadlineError,
+  isTooFarAhead,
+  observeTimestamp,
+  quorumError,
+  quorumMessage,
+} from '../../shared/context.ts';
 import { leaderActorOf } from '../../shared/identity.ts';
 import { ReturnedRequest } from '../../shared/returned-request.ts';
 import { reaffirmingIn } from '../../shared/sibling-composer.ts';
@@ -82,6 +88,8 @@ export class LeaderPath implements CommitPath {
   /** Keys that were read only locally and may be stale. They are validated after execution (step 4). */
   #unvalidated: KeyState[] = [];
   #readsQuorumFirst = false;
+  /** The receipts when the attempts were admitted. An origin may give up later, which drops its receipt. */
+  #admittedReceipts: ByteString = '';
   #receipts: ReceiptIndex | undefined = undefined;
   outcome: KeyWriteResult | undefined = undefined;
 
@@ -102,6 +110,7 @@ export class LeaderPath implements CommitPath {
     this.#consensus.acquireLeadership(this.#slot, this.#deadline, (error, leadership) => {
       this.#leadership = leadership;
       leadership?.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
+      this.#admittedReceipts = leadership?.receipts ?? '';
       done(error ?? this.#clockError(leadership!));
     });
   }
@@ -125,11 +134,13 @@ export class LeaderPath implements CommitPath {
   }
 
   admits(attempt: Attempt): boolean {
+    // A failed precondition may have left the earlier attempt in doubt, and would do so again.
+    this.#readsQuorumFirst ||= attempt.isInDoubt;
     return this.#consensus.admits(this.#leadership!, attempt);
   }
 
   replyOf(attempt: Attempt): Uint8Array | undefined {
-    this.#receipts ??= new ReceiptIndex(this.#leadership!.receipts);
+    this.#receipts ??= new ReceiptIndex(this.#admittedReceipts);
     return this.#receipts.replyOf(attempt);
   }
 
@@ -500,14 +511,18 @@ export class LeaderPath implements CommitPath {
   }
 }
 
-/** Returns an error if this node should not try to lead the slot, so that the origin tries the next replica. */
+/**
+ * Returns an error if this node should not try to lead the slot, so that the origin tries the next replica. It
+ * counts as a failure only if the origin gives up.
+ */
 export function leaderRefusal(context: NodeContext, slot: number, policy: Policy): CodedError | undefined {
   const plan = context.plans.of(slot);
   if (isLeaderQuorumLive(plan, policy) && mayVote(context, slot)) return undefined;
   const [live, needed] = [reachableNodes(plan, false), leaderQuorumOf(plan, policy)];
-  if (live < needed) return quorumError(context, 'write', live, needed, 'fail');
-  if (mayVote(context, slot)) return quorumError(context, 'write', plan.otherLiveCount, needed, 'fail');
-  const message =
-    'this replica is not ready: it is starting, or rebuilding after data loss; nothing was written';
+  if (live < needed || mayVote(context, slot)) {
+    const have = live < needed ? live : plan.otherLiveCount;
+    return new CodedError('quorum-unreachable', 'fail', quorumMessage(context, 'write', have, needed));
+  }
+  const message = `replica ${context.self} is not ready: it is starting, or rebuilding after data loss; nothing was written`;
   return new CodedError('unavailable', 'fail', message);
 }
