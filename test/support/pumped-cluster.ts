@@ -428,12 +428,19 @@ export class PumpedCluster extends PumpedNetwork {
       while (storage.pending.length > 0) storage.complete();
     }
     this.pump();
-    this.advance((this.#options.limits?.requestTimeoutMs ?? NODE_LIMITS_DEFAULT.requestTimeoutMs) + 10);
-    for (const { id, node, running } of this.seats.values()) {
-      if (!running) continue;
-      const { requestsInFlight, writesUnsettled } = node.figures();
-      assert.equal(requestsInFlight + writesUnsettled, 0, `${id} has flights left over`);
-    }
+    this.advance(1010, 10);
+    if (this.#busyNodes().length > 0)
+      this.advance(this.#options.limits?.requestTimeoutMs ?? NODE_LIMITS_DEFAULT.requestTimeoutMs, 10);
+    assert.deepEqual(this.#busyNodes(), [], 'no node has requests left in flight');
     this.#calls.finish();
+  }
+
+  #busyNodes(): readonly NodeId[] {
+    return this.ids.filter((id) => {
+      const { node, running } = this.seat(id);
+      if (!running) return false;
+      const { requestsInFlight, writesUnsettled } = node.figures();
+      return requestsInFlight + writesUnsettled > 0;
+    });
   }
 }

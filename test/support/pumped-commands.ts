@@ -5,6 +5,7 @@ import type { Dispatcher } from '../../src/commands/dispatcher.ts';
 import type { NodeApi } from '../../src/node/api/api.ts';
 import { type Answer, type FakeClient, fakeServer, showReply } from './fake-facts.ts';
 import type { PumpedCluster } from './pumped-cluster.ts';
+import { advanceUntil } from './pumped-faults.ts';
 
 /** The requests of `NodeApi` that read or write a key. */
 const requests: ReadonlySet<PropertyKey> = new Set([
@@ -50,6 +51,13 @@ export class PumpedClient {
     const answers = commands.map((command) => this.send(command));
     this.#cluster.pump();
     return shown(answers.at(-1)!);
+  }
+
+  /** Like `ask`, but lets time pass until the last command is answered. */
+  askAndWait(...commands: readonly (string | readonly string[])[]): string {
+    const last = commands.map((command) => this.send(command)).at(-1)!;
+    advanceUntil(this.#cluster, () => !last.pending);
+    return shown(last);
   }
 }
 

@@ -34,6 +34,7 @@ import {
   readInterestKind,
   readTopicKind,
 } from '../../src/wire/pubsub-messages.ts';
+import { ANSWERED } from '../../src/wire/request-messages.ts';
 import { TRACKING_ANY, TRACKING_CHANGED } from '../../src/wire/tracking-messages.ts';
 
 interface Pipe {
@@ -53,7 +54,14 @@ function newPipe(): Pipe {
 }
 
 /** Messages that come and go by themselves: not traced. */
-const background: ReadonlySet<string> = new Set(['ping', 'pong', 'past', 'interest', 'any-changed']);
+const background: ReadonlySet<string> = new Set([
+  'ping',
+  'pong',
+  'past',
+  'interest',
+  'any-changed',
+  'answered',
+]);
 
 export abstract class PumpedNetwork {
   readonly #ids: NodeId[] = [];
@@ -208,6 +216,11 @@ export abstract class PumpedNetwork {
     this.#pipe(from, to).frames = [];
   }
 
+  /** Replaces the frames that wait. */
+  refill(from: NodeId, to: NodeId, frames: readonly Uint8Array[]): void {
+    this.#pipe(from, to).frames = [...frames];
+  }
+
   /** From now on `send` answers false. */
   full(from: NodeId, to: NodeId, full: boolean): void {
     this.#pipe(from, to).full = full;
@@ -322,6 +335,11 @@ function skipFamily(type: number, reader: ByteReader): string {
     return 'repair';
   }
   if (Math.floor(type / 10) === FAMILY_PUBSUB) return skipPubSub(type, reader);
+  if (type === ANSWERED) {
+    reader.u48();
+    reader.u48();
+    return 'answered';
+  }
   if (type === TRACKING_ANY) return 'any-changed';
   if (type === TRACKING_CHANGED) {
     reader.text();

@@ -5,7 +5,7 @@ import type { UpdateFunction } from '../../src/node/api/api.ts';
 import type { Row, RowBody } from '../../src/rows/row.ts';
 import { BODY_TOMBSTONE, KIND_STRING, rowValue } from '../../src/rows/row.ts';
 
-/** `incr`: adds one; `append`: the bytes of its argument; `fail-if-there`: SET NX. */
+/** `incr`: adds one; `append`: the bytes of its argument; `look`: GET; `delete`: DEL; `take`: GETDEL. */
 export const updatesForTests: ReadonlyMap<string, UpdateFunction> = new Map<string, UpdateFunction>([
   [
     'incr',
@@ -23,6 +23,11 @@ export const updatesForTests: ReadonlyMap<string, UpdateFunction> = new Map<stri
   ],
   ['look', (current) => ({ reply: current === undefined ? null : byteString(current.value) })],
   ['delete', (current) => ({ reply: current === undefined ? 0 : 1, body: BODY_TOMBSTONE })],
+  [
+    'take',
+    (current) =>
+      current === undefined ? { reply: null } : { reply: byteString(current.value), body: BODY_TOMBSTONE },
+  ],
 ]);
 
 export function textBody(text: string, expireAt = 0): RowBody {

@@ -20,6 +20,7 @@ import { KIND_HASH } from '../../../src/rows/names.ts';
 import { compareRowTimestamps, rowActor, rowKind } from '../../../src/rows/row.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf, updatesForTests } from '../../support/pumped-cluster.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 
 const strict = { policy: { r: 2, w: 2, strict: true } };
 const loose = { policy: { r: 2, w: 2, strict: false } };
@@ -192,7 +193,7 @@ describe('an empty disk', () => {
     assert.equal(cluster.past('n1').state, 'lost');
     // n3 can reach it, and says why that does not help.
     const refused = cluster.read('n3', 'k', strict);
-    cluster.pump();
+    advanceUntil(cluster, () => refused.isDone);
     assert.match(
       refused.error?.message ?? '',
       /^only 1 of 3 .* can answer .* 1 more is reachable but not ready/,

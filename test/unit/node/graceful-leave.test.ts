@@ -81,13 +81,14 @@ describe('who goes', () => {
     cluster.finish();
   });
 
-  it('would leave a request without an owner if it went at once', async () => {
+  it('would leave a request waiting for an owner if it went at once', async () => {
     const cluster = lateCopy(await nodesWith('leaver-goes-at-once'));
     const key = keyBetween(cluster, 'n4');
     assert.equal(hasLeft(cluster, 'n4'), true);
     cluster.seat('n2').storage.writeError = undefined;
-    const write = cluster.answered(cluster.write('n2', key, 'value'));
-    assert.deepEqual([write.error?.code, write.error?.outcome], ['quorum-unreachable', 'fail']);
+    const write = cluster.write('n2', key, 'value');
+    cluster.pump();
+    assert.equal(write.isDone, false);
     cluster.advance(600);
     cluster.untilSteady();
     cluster.finish();

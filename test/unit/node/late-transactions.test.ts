@@ -9,26 +9,35 @@ import { type QueuedTransaction, UpdateBatches } from '../../../src/node/request
 import type { NodeContext } from '../../../src/node/shared/context.ts';
 
 it('a client that reads as soon as its write failed hears of both once', () => {
-  const context = { now: () => 10, counters: {}, inFlight: { closed: false } } as unknown as NodeContext;
+  const context = {
+    self: 'n1',
+    now: () => 10,
+    counters: {},
+    inFlight: { closed: false },
+    plans: { of: () => ({ primary: 'n2' }) },
+  } as unknown as NodeContext;
+  const policy = POLICY_PRESETS['PA/EL'];
   const rounds = new UpdateBatches(context, {} as SlotConsensus, () => {});
   const heard: string[] = [];
-  const program = (name: string, then: () => void, isReadOnly: boolean): QueuedTransaction => ({
+  const program = (name: string, then: () => void, goesFirst: boolean): QueuedTransaction => ({
     keys: [name],
-    policyOf: () => POLICY_PRESETS['PC/EC'],
+    policyOf: () => policy,
     run: () => null,
     deadline: 10,
     done: (error: CodedError | undefined) => {
       heard.push(`${name} ${error?.code}`);
       then();
     },
-    isReadOnly,
+    attempt: undefined,
+    goesFirst,
   });
   const read = program('read', () => {}, true);
   for (const name of ['a', 'b']) {
     rounds.enqueue(
       7,
-      true,
-      program(name, () => rounds.enqueue(7, true, read), false),
+      false,
+      policy,
+      program(name, () => rounds.enqueue(7, false, policy, read), false),
     );
   }
   rounds.endIteration();

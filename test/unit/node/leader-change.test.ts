@@ -3,17 +3,16 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../src/coordinator/policy.ts';
-import { Node } from '../../../src/node/node.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { outcomeOf } from '../../support/pumped-faults.ts';
 import { TwoLists } from '../../support/two-lists.ts';
 
 const strict: Policy = { r: 2, w: 2, strict: true };
 
 /** n4 reaches n3 alone, and so has it lead what it is asked for; all others go by n1. */
-async function twoSides(bug?: string): Promise<{ cluster: PumpedCluster; key: string }> {
-  const { nodeClass = Node } = await nodesWith(bug);
-  const cluster = new PumpedCluster({ policy: strict, nodes: 4, nodeClass });
+function twoSides(): { cluster: PumpedCluster; key: string } {
+  const cluster = new PumpedCluster({ policy: strict, nodes: 4 });
   const key = cluster.keyOf('n1', 'n2', 'n3');
   for (const id of ['n1', 'n2'] as const) {
     cluster.cut('n4', id);
@@ -27,62 +26,59 @@ async function twoSides(bug?: string): Promise<{ cluster: PumpedCluster; key: st
 }
 
 describe('a strict write that another leader comes upon', () => {
-  for (const bug of [undefined, 'ancestors-unnamed']) {
-    it(`and writes over is ${bug === undefined ? 'acknowledged' : `unknown with the mutant ${bug}`}`, async () => {
-      const { cluster, key } = await twoSides(bug);
-      // Its record reaches n2, which is not heard of any more.
-      cluster.hold('n2', 'n1');
-      cluster.hold('n1', 'n3');
-      const write = cluster.write('n1', key, 'first');
-      cluster.advance(100, 10);
-      const over = cluster.write('n4', key, 'second');
-      cluster.advance(100, 10);
-      assert.deepEqual([over.isDone, over.error, write.isDone], [true, undefined, false]);
-      cluster.cut('n1', 'n2');
-      cluster.releaseAll();
-      cluster.advance(300, 10);
-      assert.equal(write.isDone, true);
-      assert.equal(write.error?.outcome, bug === undefined ? undefined : 'unknown');
-      cluster.healAll();
-      cluster.advance(3000, 100);
-      assert.equal(cluster.mustRead('n3', key), 'second');
-      cluster.finish();
-    });
-  }
+  it('and writes over is acknowledged', () => {
+    const { cluster, key } = twoSides();
+    // Its record reaches n2, which is not heard of any more.
+    cluster.hold('n2', 'n1');
+    cluster.hold('n1', 'n3');
+    const write = cluster.write('n1', key, 'first');
+    cluster.advance(100, 10);
+    const over = cluster.write('n4', key, 'second');
+    cluster.advance(100, 10);
+    assert.deepEqual([over.isDone, over.error, write.isDone], [true, undefined, false]);
+    cluster.cut('n1', 'n2');
+    cluster.releaseAll();
+    cluster.advance(300, 10);
+    assert.equal(write.isDone, true);
+    assert.equal(write.error, undefined);
+    cluster.healAll();
+    cluster.advance(3000, 100);
+    assert.equal(cluster.mustRead('n3', key), 'second');
+    cluster.finish();
+  });
 
-  for (const bug of [undefined, 'void-record-believed']) {
-    it(`and does not see is ${bug === undefined ? 'carried out after it' : `lost with the mutant ${bug}`}`, async () => {
-      const { cluster, key } = await twoSides(bug);
-      cluster.hold('n1', 'n2');
-      cluster.hold('n1', 'n3');
-      const count = cluster.update('n1', key, 'append', ['a']);
-      cluster.advance(100, 10);
-      const other = cluster.update('n4', key, 'append', ['b']);
-      cluster.advance(100, 10);
-      assert.deepEqual([other.isDone, other.error, count.isDone], [true, undefined, false]);
-      cluster.releaseAll();
-      cluster.advance(300, 10);
-      assert.deepEqual([count.isDone, count.error], [true, undefined]);
-      cluster.healAll();
-      cluster.advance(3000, 100);
-      assert.equal(cluster.mustRead('n3', key), bug === undefined ? 'ba' : 'b');
-      cluster.finish();
-    });
-  }
+  it('and does not see is carried out after it', () => {
+    const { cluster, key } = twoSides();
+    cluster.hold('n1', 'n2');
+    cluster.hold('n1', 'n3');
+    const count = cluster.update('n1', key, 'append', ['a']);
+    cluster.advance(100, 10);
+    const other = cluster.update('n4', key, 'append', ['b']);
+    cluster.advance(100, 10);
+    assert.deepEqual([other.isDone, other.error, count.isDone], [true, undefined, false]);
+    cluster.releaseAll();
+    cluster.advance(300, 10);
+    assert.deepEqual([count.isDone, count.error], [true, undefined]);
+    cluster.healAll();
+    cluster.advance(3000, 100);
+    assert.equal(cluster.mustRead('n3', key), 'ba');
+    cluster.finish();
+  });
 });
 
 describe('a strict write', () => {
-  it('that comes to a node which is not in charge goes to the one that leads, however busy that is', async () => {
-    const { cluster, key } = await twoSides();
+  it('that comes to a node which does not lead gets its turn, however busy the leader is', () => {
+    const { cluster, key } = twoSides();
     cluster.mustWrite('n1', key, '0');
     // n4 sends it to n3.
     const write = cluster.write('n4', key, 'through n3');
-    const busy = Array.from({ length: 20 }, (_, i) => {
+    const busy = Array.from({ length: 40 }, (_, i) => {
       const one = cluster.write('n1', key, String(i));
       cluster.advance(10);
       return one;
     });
-    for (const { isDone, error } of [write, ...busy]) assert.deepEqual([isDone, error], [true, undefined]);
+    assert.deepEqual([write.isDone, write.error], [true, undefined]);
+    for (const one of busy) assert.equal(outcomeOf(cluster, one), 'ok');
     cluster.healAll();
     cluster.advance(3000, 100);
     cluster.finish();

@@ -1,10 +1,11 @@
-/** What a lead makes of the record that it found, after a flush, and what it tells the round that wrote it. */
+/** What a new leader keeps of a recovered record after a flush: its rows, and the replies in its receipts. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { LatestVersions, Leadership } from '../../../src/node/consensus/leadership.ts';
-import type { ConsensusRecord } from '../../../src/replica/consensus-record.ts';
+import { ReceiptIndex, receiptOf } from '../../../src/node/consensus/receipts.ts';
+import { type ConsensusRecord, NO_BASES, NO_ROWS } from '../../../src/replica/consensus-record.ts';
 import { databasePrefix, databaseSlot } from '../../../src/ring/databases.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, encodeTimestamp, KIND_STRING } from '../../../src/rows/row.ts';
@@ -16,52 +17,59 @@ const ballotOf = (round: number) => ({ round, node: 'n1', draw: 0 });
 const at = (time: number) => ({ time, logical: 0, actor: 1, counter: 1 });
 const body = { kind: KIND_STRING, value: bytesOf('6'), expireAt: 0 };
 
+const request = { origin: 1, number: 1 };
+
 function recordOf(databases: readonly (0 | 7)[]): ConsensusRecord {
   const rows = new Map(databases.map((one) => [keys[one], encodeRow(keys[one], body, at(20))]));
-  return { ballot: ballotOf(2), number: 3, ancestors: [], flushes: [], rows };
+  const receipts = receiptOf(request, 6, (writer, reply) => writer.u8(reply));
+  return { ballot: ballotOf(2), number: 3, flushes: [], rows, bases: NO_BASES, receipts };
 }
 
-/** The keys that the first record of a lead carries, and the fate of `own` once that is decided. */
-function decided(found: ConsensusRecord, own: ConsensusRecord, flushed: number | undefined) {
-  const won = {
+function leadershipAfter(found: ConsensusRecord): Leadership {
+  const prepared = {
     ballot: ballotOf(9),
     epoch: 1,
     preparedAt: 0,
+    fence: 1,
     allowsBlindWrites: true,
     isContested: false,
     leaderships: [],
+    recovered: new Map([[slot, found]]),
   };
-  const lead = new Leadership({ ...won, recovered: new Map([[slot, found]]) }, slot, new LatestVersions());
-  if (flushed !== undefined) lead.adoptFlushes([{ database: flushed, timestamp: encodeTimestamp(at(10)) }]);
-  const record = lead.nextRecord(new Map(), 0);
-  lead.onCommitted(record);
-  return [[...record.rows.keys()], lead.outcomeOf(own)];
+  return new Leadership(prepared, slot, new LatestVersions());
 }
 
-describe('a lead that finds the record of its own node', () => {
-  for (const [what, databases, flushed, carried, fate] of [
-    ['decides it where nothing was flushed', [0, 7], undefined, [0, 7], 'committed'],
-    ['drops it after a flush of its database, so that it is carried out anew', [7], 7, [], 'aborted'],
-    [
-      'leaves it in doubt after a flush of the other database, of which its round may have read',
-      [0],
-      7,
-      [0],
-      undefined,
-    ],
-    ['leaves it in doubt where only some of its rows are dropped', [0, 7], 7, [0], undefined],
+describe('the first record of a new leader', () => {
+  for (const [what, databases, flushed, carried, reply] of [
+    ['carries the recovered rows and replies if nothing was flushed', [0, 7], undefined, [0, 7], [6]],
+    ['carries neither rows nor replies after a flush of their database', [7], 7, [], []],
+    ['carries both after a flush of another database', [0], 7, [0], [6]],
+    ['carries no replies if some of the rows are dropped', [0, 7], 7, [0], []],
   ] as const) {
     it(what, () => {
-      const own = recordOf(databases);
-      assert.deepEqual(decided(own, own, flushed), [carried.map((one) => keys[one]), fate]);
+      const leadership = leadershipAfter(recordOf(databases));
+      if (flushed !== undefined)
+        leadership.adoptFlushes([{ database: flushed, timestamp: encodeTimestamp(at(10)) }]);
+      const { rows, receipts } = leadership.nextRecord({
+        rows: NO_ROWS,
+        bases: NO_BASES,
+        receipts: leadership.receipts,
+      });
+      assert.deepEqual(
+        [...rows.keys()],
+        carried.map((one) => keys[one]),
+      );
+      // Without its reply, the receipt still keeps a retry from being executed.
+      assert.deepEqual([...new ReceiptIndex(receipts).replyOf(request)!], reply);
     });
   }
+});
 
-  it('leaves it in doubt where another leader came in between, and may have shown it before the flush', () => {
-    const own = recordOf([7]);
-    assert.deepEqual(decided({ ...own, ballot: ballotOf(5), number: 1, ancestors: [own] }, own, 7), [
-      [],
-      undefined,
-    ]);
-  });
+it('a withdrawn record takes its rows and receipts with it', () => {
+  const found = recordOf([0]);
+  const leadership = leadershipAfter(found);
+  const receipts =
+    found.receipts + receiptOf({ origin: 1, number: 2 }, 7, (writer, reply) => writer.u8(reply));
+  leadership.withdraw(leadership.nextRecord({ ...recordOf([7]), receipts }));
+  assert.deepEqual([leadership.pending, leadership.receipts], [found.rows, found.receipts]);
 });

@@ -8,6 +8,7 @@ import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 
 /** n1 alone holds `text`: its write to the others was lost. */
 function onlyAtFirst(cluster: PumpedCluster, key: string, text: string | undefined): void {
@@ -117,7 +118,7 @@ describe('repair', () => {
       cluster.seat(id).storage.writeError = new CodedError('storage-full', 'fail', 'full');
     }
     const read = cluster.read('n1', key);
-    cluster.pump();
+    advanceUntil(cluster, () => read.isDone);
     assert.equal(read.error?.code, 'quorum-unreachable');
     cluster.finish();
   });
@@ -183,8 +184,7 @@ describe('repair', () => {
     assert.deepEqual(holders, ['n1'], 'one replica alone holds the newer row');
     assert.equal(textOf(read.value), 'old', 'so it must not be shown');
     cluster.seat('n1').storage.automatic = true;
-    cluster.advance(1100);
-    assert.equal(write.isDone, true);
+    advanceUntil(cluster, () => write.isDone);
     cluster.finish();
   });
 });

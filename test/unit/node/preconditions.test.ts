@@ -6,6 +6,7 @@ import { Node } from '../../../src/node/node.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 
 interface Scene {
   readonly cluster: PumpedCluster;
@@ -109,7 +110,7 @@ describe('a look at a key in the round of a write that fails', () => {
       const write = cluster.write('n1', other, 'next');
       cluster.pump();
       cluster.isolate('n1');
-      cluster.advance(300, 10);
+      advanceUntil(cluster, () => write.isDone && look.isDone);
       assert.equal(write.error?.outcome, 'unknown');
       assert.equal(look.error?.outcome ?? look.reply, bug === undefined ? 'fail' : '1');
       cluster.finish();

@@ -9,6 +9,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { rowTime } from '../../../src/rows/row.ts';
 import { FRAME_HEADER_BYTES } from '../../../src/wire/frame.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 
 const policies = ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC'] as const;
 
@@ -105,7 +106,8 @@ describe('two nodes down', () => {
       cluster.kill('n3');
       const write = cluster.write('n1', 'plum', 'blue');
       const read = cluster.read('n1', 'plum');
-      cluster.pump();
+      // A linearizable request first waits for a majority to return.
+      assert.equal(advanceUntil(cluster, () => write.isDone && read.isDone) > 0, policy === 'PC/EC');
       assert.equal(write.error?.code, 'quorum-unreachable');
       assert.equal(write.error?.outcome, 'fail');
       assert.equal(read.error?.outcome, 'none');
@@ -337,7 +339,7 @@ describe('answers from the past', () => {
     cluster.trace = [];
     cluster.pump();
     assert.deepEqual(cluster.trace, ['n3>n1 stored']);
-    cluster.advance(1100);
+    advanceUntil(cluster, () => write.isDone);
     assert.equal(write.error?.code, 'deadline-exceeded');
     cluster.finish();
   });

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
-import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 
 /** Three replicas whose horizons have passed the row `k`; then n2 lacks it, and n3 is away. */
 function clusterBehindFence(options: PumpedOptions = {}): PumpedCluster {
@@ -34,12 +34,11 @@ describe('a row behind the fence that a replica lacks', () => {
       cluster.finish();
     });
 
-    test(`fails a strict read at ${reader} where it is taken for a late message`, async () => {
+    test(`stalls a strict read at ${reader} where it is taken for a late message`, async () => {
       const cluster = clusterBehindFence(await nodesWith('handed-row-refused'));
       const read = cluster.read(reader, 'k');
       cluster.pump();
-      assert.equal(read.error?.code, 'quorum-unreachable');
-      assert.equal(textOf(read.value), undefined);
+      assert.deepEqual([read.isDone, cluster.stored('n2', 'k')], [false, undefined]);
       cluster.finish();
     });
   }

@@ -9,6 +9,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { UpdateError, type UpdateFunction } from '../../../src/node/api/api.ts';
 import { rowActor, rowCounter, rowLogical, rowTime } from '../../../src/rows/row.ts';
 import { PumpedCluster, textBody, textOf, updatesForTests } from '../../support/pumped-cluster.ts';
+import { advanceUntil, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
 
 describe('forwarding', () => {
   test('five nodes, N=3: every node reads, writes and updates every key', () => {
@@ -62,28 +63,34 @@ describe('forwarding', () => {
     cluster.finish();
   });
 
-  test('the coordinator dies: a read goes to the next replica, a write and an update are unknown', () => {
-    const cluster = new PumpedCluster({ nodes: 5, policy: 'PA/EC' });
-    const key = cluster.keyNotAt('n1');
-    cluster.mustWrite('n1', key, 'v');
-    for (const id of cluster.ids.slice(1)) cluster.hold(id, 'n1');
-    const read = cluster.read('n1', key);
-    const write = cluster.write('n1', key, 'w');
-    const update = cluster.update('n1', key, 'incr');
-    cluster.trace = [];
-    cluster.pump();
-    const target = cluster.trace.find((line) => line.endsWith(' forward'))!.slice(3, 5);
-    cluster.kill(target);
-    for (const call of [write, update]) {
-      assert.equal(call.error?.code, 'quorum-unreachable');
-      assert.equal(call.error?.outcome, 'unknown');
-    }
-    assert.equal(read.isDone, false);
-    cluster.releaseAll();
-    cluster.pump();
-    assert.equal(read.error, undefined);
-    cluster.finish();
-  });
+  for (const [policy, outcome] of [
+    ['PA/EC', 'ok'],
+    ['PA/EL', 'unknown'],
+  ] as const) {
+    test(`the coordinator dies under ${policy}: a read goes to the next replica, a write and an update are ${outcome}`, () => {
+      const cluster = new PumpedCluster({ nodes: 5, policy });
+      const key = cluster.keyNotAt('n1');
+      cluster.mustWrite('n1', key, 'v');
+      const requests = {
+        read: () => cluster.read('n1', key),
+        write: () => cluster.write('n1', key, 'w'),
+        update: () => cluster.update('n1', key, 'append', ['x']),
+      };
+      for (const [kind, request] of Object.entries(requests)) {
+        for (const id of cluster.ids.slice(1)) cluster.hold(id, 'n1');
+        cluster.trace = [];
+        const call = request();
+        cluster.pump();
+        const target = cluster.trace[0]!.slice(3, 5);
+        cluster.kill(target);
+        cluster.releaseAll();
+        assert.equal(outcomeOf(cluster, call), kind === 'read' ? 'ok' : outcome, kind);
+        cluster.restart(target);
+        cluster.advance(200, 20);
+      }
+      cluster.finish();
+    });
+  }
 
   test('nobody to forward to: fail, nothing was written', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
@@ -93,7 +100,7 @@ describe('forwarding', () => {
     const update = cluster.update('n1', key, 'incr');
     const read = cluster.read('n1', key);
     assert.deepEqual(
-      [write, update, read].map((call) => call.error?.outcome),
+      [write, update, read].map((call) => outcomeOf(cluster, call)),
       ['fail', 'fail', 'none'],
     );
     cluster.finish();
@@ -124,10 +131,12 @@ describe('forwarding', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
     const key = cluster.keyNotAt('n1');
     for (const id of cluster.ids.slice(1)) cluster.hold(id, 'n1');
-    const write = cluster.write('n1', key, 'v', { timeoutMs: 30 });
+    const write = cluster.write('n1', key, 'v', { timeoutMs: 30, policy: { r: 1, w: 1, strict: false } });
+    const update = cluster.update('n1', key, 'incr', [], { timeoutMs: 30 });
     const read = cluster.read('n1', key, { timeoutMs: 30 });
     cluster.advance(40);
     assert.equal(write.error?.outcome, 'unknown');
+    assert.equal(update.error?.outcome, 'unknown');
     assert.equal(read.error?.outcome, 'none');
     cluster.finish();
   });
@@ -146,8 +155,9 @@ describe('updates', () => {
       Array.from({ length: 200 }, (_, i) => i + 1),
     );
     assert.equal(cluster.mustRead('n1', 'counter'), '200');
-    const writes = cluster.trace.filter((line) => line.endsWith(' write')).length;
-    assert.ok(writes <= 20, `${writes} rows were sent for 200 increments`);
+    // PREPARE, ACCEPT and COMMIT count as `family`.
+    const messages = cluster.trace.filter((line) => line.endsWith(' family')).length;
+    assert.ok(messages > 0 && messages <= 30, `${messages} consensus messages for 200 increments`);
     cluster.finish();
   });
 
@@ -155,11 +165,12 @@ describe('updates', () => {
     const cluster = new PumpedCluster({ durability: 'interval' });
     const primary = 'n1';
     const key = cluster.keyOf(primary);
-    cluster.trace = [];
-    const look = cluster.update(primary, key, 'look');
-    cluster.pump();
-    assert.equal(look.reply, null);
-    assert.equal(cluster.trace.filter((line) => line.endsWith(' write')).length, 0);
+    // The first batch of a ballot commits a record in any case.
+    replyOf(cluster, cluster.update(primary, key, 'look'));
+    const commits = () => cluster.ids.map((id) => cluster.seat(id).storage.commits);
+    const before = commits();
+    assert.equal(replyOf(cluster, cluster.update(primary, key, 'look')), null);
+    assert.deepEqual(commits(), before);
     const [a, b, c] = [
       cluster.update(primary, key, 'append', ['x']),
       cluster.update(primary, key, 'append', ['y']),
@@ -168,8 +179,10 @@ describe('updates', () => {
     // The round applies all three and sends its row, which nobody acknowledges.
     cluster.hold('n2', primary);
     cluster.hold('n3', primary);
-    cluster.advance(1100);
-    for (const call of [a, b, c]) assert.equal(call.error?.outcome, 'unknown');
+    assert.deepEqual(
+      [a, b, c].map((call) => outcomeOf(cluster, call)),
+      ['unknown', 'unknown', 'fail'],
+    );
     cluster.finish();
   });
 
@@ -210,7 +223,7 @@ describe('updates', () => {
     const other = cluster.update(primary, key, 'append', ['b']);
     const all = cluster.update(primary, key, 'append', ['c'], { policy: { r: 1, w: 3, strict: false } });
     const last = cluster.update(primary, key, 'append', ['d']);
-    cluster.pump();
+    advanceUntil(cluster, () => [loose, other, all, last].every(({ isDone }) => isDone));
     assert.equal(loose.error, undefined);
     assert.equal(other.error, undefined);
     assert.equal(all.error?.code, 'quorum-unreachable', 'W=3 cannot be had with a node down');
@@ -238,6 +251,7 @@ describe('updates', () => {
   test('a round answers those whose time is up, and the others when it is done', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1');
+    replyOf(cluster, cluster.update('n1', key, 'look'));
     for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
     const brief = cluster.update('n1', key, 'incr', [], { timeoutMs: 50 });
     const patient = cluster.update('n1', key, 'incr', [], { timeoutMs: 500 });

@@ -10,6 +10,7 @@ import { hintKey } from '../../../src/node/handoff/hint-keys.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { advanceUntil, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
 
 function cluster5(options: PumpedOptions = {}): PumpedCluster {
   return new PumpedCluster({ nodes: 5, ...options });
@@ -175,9 +176,7 @@ describe('no replica at all', () => {
       [y, 3],
     ] as const) {
       const update = cluster.update(id, 'plum', 'append', ['!']);
-      cluster.pump();
-      assert.equal(update.error, undefined, update.error?.message);
-      assert.equal(update.reply, 'green'.length + reply);
+      assert.equal(replyOf(cluster, update), 'green'.length + reply);
     }
     for (const id of replicas) cluster.restart(id);
     cluster.advance(200);
@@ -197,13 +196,12 @@ describe('no replica at all', () => {
     cluster.kill(replicas[2]!);
     const write = cluster.write(replicas[0]!, 'plum', 'blue');
     const read = cluster.read(replicas[0]!, 'plum');
-    cluster.pump();
+    advanceUntil(cluster, () => write.isDone && read.isDone);
     assert.equal(write.error?.code, 'quorum-unreachable');
     assert.equal(write.error?.outcome, 'fail');
     assert.equal(read.error?.code, 'quorum-unreachable');
     const far = cluster.write(standIns[0]!, 'plum', 'blue');
-    cluster.pump();
-    assert.equal(far.error?.outcome, 'fail');
+    assert.equal(outcomeOf(cluster, far), 'fail');
     assert.equal(hintsEverywhere(cluster), 0);
     cluster.finish();
   });
@@ -220,9 +218,7 @@ describe('no replica at all', () => {
     cluster.cut(y, a);
     cluster.mustWrite(x, 'plum', 'blue');
     assert.equal(cluster.mustRead(x, 'plum'), 'blue');
-    const update = cluster.update(x, 'plum', 'append', ['!']);
-    cluster.pump();
-    assert.equal(update.error, undefined, update.error?.message);
+    assert.equal(replyOf(cluster, cluster.update(x, 'plum', 'append', ['!'])), 5);
     cluster.restart(b);
     cluster.restart(c);
     cluster.healAll();

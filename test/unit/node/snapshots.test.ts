@@ -228,7 +228,8 @@ describe('a snapshot', () => {
     'string-ahead-of-collection',
     [],
     async (mutant) => {
-      const cluster = newCluster(await nodesWith(mutant));
+      // Without a leader, the rows of a transaction are sent individually.
+      const cluster = newCluster({ ...(await nodesWith(mutant)), policy: 'PA/EL' });
       const tag = `{${cluster.keyOf('n1')}}`;
       const client = new PumpedClient(cluster, 'n1');
       client.ask('MULTI', `SET ${tag}count 1`, `SADD ${tag}jobs 1`);

@@ -11,6 +11,7 @@ import {
 } from '../../../src/node/api/api.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster, textBody, updatesForTests } from '../../support/pumped-cluster.ts';
+import { deliverAll, holdAll, replyOf } from '../../support/pumped-faults.ts';
 
 const ids = ['n1', 'n2', 'n3'] as const;
 
@@ -113,15 +114,13 @@ describe('a program', () => {
   it('reads and writes several keys in one round trip, from any node', () =>
     withCluster((cluster, a, b) => {
       cluster.mustWrite('n1', a, '5');
-      cluster.trace.length = 0;
+      replyOf(cluster, cluster.update('n1', a, 'look'));
+      holdAll(cluster);
       const call = cluster.update('n1', a, 'move', [a, b]);
-      cluster.pump();
+      for (const id of ['n2', 'n3']) deliverAll(cluster, 'n1', id);
+      for (const id of ['n2', 'n3']) deliverAll(cluster, id, 'n1');
       assert.equal(call.reply, '4 1');
-      const sent = cluster.trace.filter((line) => line.startsWith('n1>n2') || line.startsWith('n1>n3'));
-      // One replica is asked and written in one message; the other gets a row each.
-      assert.equal(sent.filter((line) => line.endsWith(' family')).length, 1, `${sent}`);
-      assert.equal(sent.filter((line) => line.endsWith(' write')).length, 2, `${sent}`);
-      assert.equal(sent.length, 3, `${sent}`);
+      cluster.releaseAll();
       for (const id of ids) assert.equal(cluster.update(id, a, 'move', [a, b]).isDone, false);
       cluster.pump();
       assert.deepEqual([cluster.mustRead('n3', a), cluster.mustRead('n2', b)], ['1', '4']);

@@ -2,9 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
+
+/** Longer than a write in flight can take. */
+const lateMs = NODE_LIMITS_DEFAULT.requestTimeoutMs + 2000;
 
 function begin(policy: PumpedOptions['policy'] = 'PA/EL') {
   const cluster = new PumpedCluster({ policy, updates: OPERATIONS });
@@ -34,7 +38,7 @@ describe('a conflict of types', () => {
     write('n1', 'SADD k a');
     cluster.isolate('n3');
     write('n1', 'DEL k', 'HSET k a 1');
-    cluster.advance(3000, 100);
+    cluster.advance(lateMs, 100);
     cluster.healAll();
     cluster.advance(5000, 100);
     assert.deepEqual(cluster.stored('n3', cluster.keyOf('n1')), cluster.stored('n1', cluster.keyOf('n1')));
@@ -64,7 +68,7 @@ describe('a conflict of types', () => {
     write('n1', 'SADD k a');
     cluster.kill('n3');
     write('n1', 'SET k 1');
-    cluster.advance(3000, 100);
+    cluster.advance(lateMs, 100);
     cluster.restart('n3');
     cluster.advance(5000, 100);
     assert.deepEqual(cluster.stored('n3', cluster.keyOf('n1')), cluster.stored('n1', cluster.keyOf('n1')));
@@ -76,7 +80,7 @@ describe('a conflict of types', () => {
     write('n1', 'SADD k a');
     cluster.isolate('n3');
     write('n1', 'DEL k', 'SET k 1');
-    cluster.advance(3000, 100);
+    cluster.advance(lateMs, 100);
     cluster.healAll();
     cluster.advance(5000, 100);
     assert.deepEqual(cluster.stored('n3', cluster.keyOf('n1')), cluster.stored('n1', cluster.keyOf('n1')));
@@ -89,7 +93,7 @@ describe('a conflict of types', () => {
     cluster.advance(500, 100);
     write('n2', 'SADD k x');
     write('n1', 'SET k 1');
-    cluster.advance(3000, 100);
+    cluster.advance(lateMs, 100);
     cluster.healAll();
     cluster.advance(5000, 100);
     assert.ok(

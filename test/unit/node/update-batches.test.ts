@@ -10,6 +10,7 @@ import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { TransactionFunction, UpdateFunction } from '../../../src/node/api/api.ts';
 import { rowExpireAt } from '../../../src/rows/row.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { replyOf } from '../../support/pumped-faults.ts';
 import { OPERATIONS as UPDATES } from '../../support/scripts.ts';
 
 const lasting: Policy = { r: 2, w: 2, strict: false };
@@ -217,7 +218,10 @@ describe('a transaction on keys of which some are linearizable', () => {
     const both: TransactionFunction = { ...two, keysOf: (args) => args.map((arg) => byteString(arg)) };
     const updates = new Map<string, UpdateFunction | TransactionFunction>([...UPDATES, ['both', both]]);
     const cluster = new PumpedCluster({ updates, policy: lasting });
-    const [first, second] = ['{t}a', '{t}b'];
+    const tag = `{${cluster.keyOf('n1')}}`;
+    const [first, second] = [`${tag}a`, `${tag}b`];
+    // n1 becomes the leader. A request that is returned to its origin gets the new policy.
+    replyOf(cluster, cluster.update('n1', first, 'both', [first]));
     cluster.hold('n2', 'n1');
     cluster.hold('n3', 'n1');
     const calls = [1, 2].map(() => cluster.update('n1', first, 'both', [first, second]));

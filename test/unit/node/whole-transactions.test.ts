@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { OPERATIONS } from '../../../sim/resp.ts';
 import { eventClassesOf } from '../../../src/node/api/events.ts';
 import { Node } from '../../../src/node/node.ts';
+import { slotOf } from '../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 
@@ -62,7 +63,7 @@ describe('a transaction larger than a frame is sent in one', () => {
   }
 
   it('after it was held back for its collection', () => {
-    const cluster = newCluster({});
+    const cluster = newCluster({ policy: 'PA/EL' });
     const tag = `{${cluster.keyOf('n1')}}`;
     const receivers = watchReceivers(cluster);
     const reply = new PumpedClient(cluster, 'n1').ask('MULTI', ...writes(tag), `SADD ${tag}set 1`, 'EXEC');
@@ -71,18 +72,20 @@ describe('a transaction larger than a frame is sent in one', () => {
   });
 
   it('to the fallback node of a replica that fails', () => {
-    const cluster = newCluster({ nodes: 3, replicas: 2, policy: { r: 1, w: 2, strict: false } });
-    const tag = `{${cluster.keyOf('n1', 'n2')}}`;
-    cluster.hold('n1', 'n2');
+    // W is no majority, so there is no leader.
+    const cluster = newCluster({ nodes: 5, replicas: 4, policy: { r: 1, w: 2, strict: false } });
+    const tag = `{${cluster.keyOf('n1')}}`;
+    const [, ...others] = cluster.table.preferenceList(slotOf(tag));
+    for (const id of others) cluster.hold('n1', id);
     const client = new PumpedClient(cluster, 'n1');
     client.ask('MULTI', ...writes(tag));
     const answer = client.send('EXEC');
     cluster.pump();
     const receivers = watchReceivers(cluster);
-    cluster.kill('n2');
+    cluster.kill(others[0]!);
     cluster.pump();
     assert.equal(answer.pending, false);
-    assert.deepEqual(receivers, ['n3']);
+    assert.deepEqual(receivers, cluster.table.fallbacks(slotOf(tag)));
   });
 });
 
@@ -94,9 +97,9 @@ describe('a transaction on keys with different write quorums', () => {
     const client = new PumpedClient(cluster, 'n1');
     cluster.kill('n3');
     cluster.pump();
-    assert.match(client.ask('MULTI', `SET most${tag} 1`, `SET all${tag} 1`, 'EXEC'), /TRYAGAIN/);
+    assert.match(client.askAndWait('MULTI', `SET most${tag} 1`, `SET all${tag} 1`, 'EXEC'), /TRYAGAIN/);
     assert.equal(cluster.stored('n1', `most${tag}`), undefined);
-    assert.match(client.ask('MULTI', `SET most${tag} 1`, `GET all${tag}`, 'EXEC'), /OK/);
+    assert.match(client.askAndWait('MULTI', `SET most${tag} 1`, `GET all${tag}`, 'EXEC'), /OK/);
   });
 });
 
@@ -113,7 +116,7 @@ describe('a transaction with a key that cannot be read', () => {
       const client = new PumpedClient(cluster, 'n1');
       cluster.kill('n3');
       cluster.advance(100);
-      assert.match(client.ask('MULTI', 'SET {t}other 1', 'SET {t}all 1', 'EXEC'), /TRYAGAIN/);
+      assert.match(client.askAndWait('MULTI', 'SET {t}other 1', 'SET {t}all 1', 'EXEC'), /TRYAGAIN/);
       assert.equal(cluster.stored('n1', '{t}other'), undefined);
     });
   }

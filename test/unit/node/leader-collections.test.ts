@@ -1,0 +1,110 @@
+/** Changes of collections under the default policy, where followers may hold a change before the leader does. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { CodedError } from '../../../src/base/errors.ts';
+import { versionsOfRow } from '../../../src/rows/siblings.ts';
+import { updatesWithEdit } from '../../support/edit-hash.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { deliverAll, holdAll, replyOf } from '../../support/pumped-faults.ts';
+
+function begin(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ durability: 'interval', updates: updatesWithEdit, ...options });
+  const key = cluster.keyOf('n1', 'n2');
+  const send = (...steps: string[]) => cluster.update('n1', key, 'edit', [key, ...steps]);
+  const change = (...steps: string[]) => {
+    return replyOf(cluster, send(...steps));
+  };
+  const setAt = (id: string) => versionsOfRow(cluster.stored(id, key));
+  const fieldsAt = (id: string) => setAt(id).siblings.map(({ name }) => name!.slice(1));
+  return { cluster, key, send, change, setAt, fieldsAt };
+}
+
+describe('a change of a small collection', () => {
+  it('takes one round trip, and one entry of the vector does for all', () => {
+    const { cluster, send, change, setAt, fieldsAt } = begin();
+    change('+a', '+b');
+    holdAll(cluster);
+    const call = send('+c', '-a');
+    for (const id of ['n2', 'n3']) deliverAll(cluster, 'n1', id);
+    for (const id of ['n2', 'n3']) deliverAll(cluster, id, 'n1');
+    assert.equal(call.reply, '2 b c');
+    cluster.releaseAll();
+    cluster.pump();
+    for (const id of cluster.ids) assert.deepEqual(fieldsAt(id), ['b', 'c'], id);
+    assert.equal(setAt('n1').vector.length, 1);
+    cluster.finish();
+  });
+
+  it('is stored alike on all replicas where the collection is large, becomes so, or was', () => {
+    const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 1000 } };
+    const { cluster, key, change } = begin({ limits });
+    for (const steps of [Array.from({ length: 20 }, (_, i) => `+f${i}`), ['+g'], ['*', '+h']]) {
+      change(...steps);
+      for (const id of ['n2', 'n3']) assert.deepEqual(cluster.stored(id, key), cluster.stored('n1', key));
+    }
+    assert.equal(change('+i'), '2 h i');
+    cluster.finish();
+  });
+
+  it('runs again on what its coordinator has not heard of, and nothing is left of the first run', () => {
+    const { cluster, key, send, fieldsAt } = begin();
+    cluster.isolate('n1');
+    cluster.advance(50);
+    const other = cluster.update('n2', key, 'edit', [key, '+a']);
+    cluster.advance(20);
+    assert.equal(other.reply, '1 a');
+    cluster.heal('n1', 'n3');
+    cluster.heal('n3', 'n1');
+    cluster.advance(200);
+    assert.equal(cluster.stored('n1', key), undefined);
+    assert.equal(replyOf(cluster, send('+b')), '2 a b');
+    assert.deepEqual(fieldsAt('n3'), ['a', 'b']);
+    cluster.healAll();
+    cluster.advance(3000, 100);
+    cluster.finish();
+  });
+});
+
+describe('a change that its leader lacks outlives the next one', () => {
+  function assertBothStay({ cluster, change, fieldsAt }: ReturnType<typeof begin>): void {
+    assert.equal(change('+b'), '2 a b');
+    cluster.finish();
+    for (const id of cluster.ids) assert.deepEqual(fieldsAt(id), ['a', 'b'], id);
+  }
+
+  it('if the leader crashed before it stored the record', () => {
+    const begun = begin();
+    const { cluster, send, change } = begun;
+    change();
+    cluster.seat('n1').storage.automatic = false;
+    assert.equal(change('+a'), '1 a');
+    cluster.kill('n1');
+    cluster.restart('n1');
+    assert.equal(replyOf(cluster, send()), '1 a');
+    assertBothStay(begun);
+  });
+
+  it("if the leader's disk was full", () => {
+    const begun = begin();
+    const { cluster, change, fieldsAt } = begun;
+    const { storage } = cluster.seat('n1');
+    change();
+    storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
+    assert.equal(change('+a'), '1 a');
+    assert.deepEqual(fieldsAt('n1'), []);
+    storage.writeError = undefined;
+    assertBothStay(begun);
+  });
+});
+
+it('restarts of the leader do not lengthen a vector', () => {
+  const { cluster, change, setAt } = begin();
+  for (let run = 0; run < 4; run++) {
+    change(`+f${run}`);
+    cluster.kill('n1');
+    cluster.restart('n1');
+  }
+  assert.deepEqual([setAt('n1').siblings.length, setAt('n1').vector.length], [4, 1]);
+  cluster.finish();
+});

@@ -1,0 +1,176 @@
+/** Requests whose first attempt was committed, and whose reply was lost: what receipts keep, and for how long. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { RECEIPT_REPLY_BYTES_MAX } from '../../../src/node/consensus/receipts.ts';
+import { RECEIPTS_KEPT_MS } from '../../../src/replica/consensus-record.ts';
+import { storedRecords } from '../../../src/replica/record-entries.ts';
+import { slotOf } from '../../../src/ring/slots.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { advanceUntil, cutBetween, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import type { Call } from '../../support/watched-calls.ts';
+
+/** n1 leads the key's slot, n2 and n3 follow, and n4 is no replica. */
+function begin(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ nodes: 4, ...options });
+  const key = cluster.keyOf('n1', 'n2', 'n3');
+  const neighbour = `{${key}}neighbour`;
+  replyOf(cluster, cluster.update('n4', neighbour, 'look'));
+
+  /** Lets a request of n4 commit, and holds back its reply. */
+  const unanswered = (request: Call<never>): Call<never> => {
+    cluster.hold('n1', 'n4');
+    cluster.pump();
+    assert.equal(request.isDone, false);
+    return request;
+  };
+
+  /** Commits another record, and returns the bytes of the receipts that it carried over from earlier ones. */
+  const carriedBytes = (): number => {
+    replyOf(cluster, cluster.update('n3', neighbour, 'delete'));
+    return storedBytes() - deleteReceiptBytes;
+  };
+  const storedBytes = (): number =>
+    storedRecords(cluster.seat('n3').storage.entries).get(slotOf(key))!.receipts.length;
+  replyOf(cluster, cluster.update('n3', neighbour, 'delete'));
+  const deleteReceiptBytes = storedBytes();
+  assert.ok(deleteReceiptBytes > 0);
+  return { cluster, key, unanswered, carriedBytes };
+}
+
+describe('a retry of a committed request', () => {
+  it('gets the first reply, although later records have changed the key', () => {
+    const { cluster, key, unanswered } = begin();
+    const first = unanswered(cluster.update('n4', key, 'incr'));
+    for (let i = 2; i <= 5; i++) assert.equal(replyOf(cluster, cluster.update('n2', key, 'incr')), i);
+    cluster.kill('n1');
+    assert.equal(replyOf(cluster, first), 1);
+    assert.equal(cluster.mustRead('n2', key), '5');
+    cluster.finish();
+  });
+
+  it('does not restore the value of a linearizable SET', () => {
+    const { cluster, key, unanswered } = begin({ policy: 'PC/EC' });
+    const first = unanswered(cluster.write('n4', key, 'first'));
+    assert.equal(cluster.mustRead('n2', key), 'first');
+    cluster.mustWrite('n2', key, 'second');
+    cluster.kill('n1');
+    assert.equal(outcomeOf(cluster, first), 'ok');
+    assert.equal(cluster.mustRead('n2', key), 'second');
+    cluster.finish();
+  });
+
+  it('finds its receipt after all replicas have restarted', () => {
+    const { cluster, key, unanswered } = begin();
+    const first = unanswered(cluster.update('n4', key, 'incr'));
+    cluster.advance(400, 50);
+    for (const id of ['n3', 'n2', 'n1']) cluster.kill(id);
+    cluster.releaseAll();
+    for (const id of ['n3', 'n2', 'n1']) cluster.restart(id);
+    assert.equal(replyOf(cluster, first), 1);
+    assert.equal(cluster.mustRead('n2', key), '1');
+    cluster.finish();
+  });
+
+  it('finds its receipt at the same leader, if only the connection broke', () => {
+    const { cluster, key, unanswered } = begin();
+    cutBetween(cluster, 'n4', 'n2', 'n3');
+    const first = unanswered(cluster.update('n4', key, 'incr'));
+    cluster.drop('n1', 'n4');
+    cluster.cut('n4', 'n1');
+    cluster.heal('n4', 'n1');
+    cluster.releaseAll();
+    assert.equal(replyOf(cluster, first), 1);
+    assert.equal(cluster.mustRead('n2', key), '1');
+    cluster.finish();
+  });
+
+  for (const [bytes, outcome] of [
+    [RECEIPT_REPLY_BYTES_MAX - 16, 'ok'],
+    [RECEIPT_REPLY_BYTES_MAX + 1, 'unknown'],
+  ] as const) {
+    it(`with a reply of ${bytes} bytes ends as ${outcome}, and is not executed again`, () => {
+      const { cluster, key, unanswered } = begin();
+      cluster.mustWrite('n1', key, 'x'.repeat(bytes));
+      const take = unanswered(cluster.update('n4', key, 'take'));
+      replyOf(cluster, cluster.update('n2', key, 'append', ['next']));
+      cluster.kill('n1');
+      assert.equal(outcomeOf(cluster, take), outcome);
+      if (outcome === 'ok') assert.equal((take.reply as string).length, bytes);
+      else assert.match(take.error!.message, /its reply was not kept/);
+      assert.equal(cluster.mustRead('n2', key), 'next');
+      cluster.finish();
+    });
+  }
+
+  it('is not executed again if its origin gives up while the leader reads the key', () => {
+    const { cluster, key, unanswered } = begin({ limits: { silenceMaxMs: 10_000 } });
+    cutBetween(cluster, 'n4', 'n2', 'n3');
+    cluster.kill('n3');
+    replyOf(cluster, cluster.update('n4', key, 'look'));
+    const first = unanswered(cluster.update('n4', key, 'incr', [], { timeoutMs: 2000 }));
+    // The retry arrives late, so the leader's deadline is later than the origin's.
+    cluster.drop('n1', 'n4');
+    cluster.cut('n4', 'n1');
+    cluster.heal('n4', 'n1');
+    cluster.releaseAll();
+    cluster.pump();
+    cluster.hold('n4', 'n1');
+    cluster.advance(1800, 20);
+    cluster.hold('n2', 'n1');
+    cluster.release('n4', 'n1');
+    cluster.pump();
+    advanceUntil(cluster, () => first.isDone);
+    assert.equal(first.error?.outcome, 'unknown');
+    cluster.advance(1200, 20);
+    cluster.finish();
+    assert.equal(cluster.mustRead('n2', key), '1');
+  });
+});
+
+describe('receipts', () => {
+  it('do not accumulate in a busy slot, even while a request in another slot is unanswered', () => {
+    const { cluster, key, carriedBytes } = begin();
+    cluster.hold('n2', 'n4');
+    const stuck = cluster.update('n4', cluster.keyOf('n2'), 'incr');
+    replyOf(cluster, cluster.update('n4', key, 'incr'));
+    const one = carriedBytes();
+    for (let i = 0; i < 50; i++) replyOf(cluster, cluster.update('n4', key, 'incr'));
+    assert.equal(stuck.isDone, false);
+    assert.ok(one > 0);
+    assert.equal(carriedBytes(), one);
+    cluster.finish();
+  });
+
+  it('of an idle slot are dropped by the followers too, once the origin has answered', () => {
+    const { cluster, key, carriedBytes } = begin();
+    const calls = Array.from({ length: 20 }, () => cluster.update('n4', key, 'incr'));
+    for (const call of calls) replyOf(cluster, call);
+    cluster.advance(1300, 50);
+    // The next leader takes its receipts from the promises.
+    cluster.kill('n1');
+    cluster.kill('n4');
+    assert.equal(carriedBytes(), 0);
+    cluster.finish();
+  });
+
+  for (const isBusy of [true, false]) {
+    it(`of a dead origin outlast any retry, and then expire in ${isBusy ? 'a busy' : 'an idle'} slot`, () => {
+      const { cluster, key, unanswered, carriedBytes } = begin();
+      cluster.abandon(unanswered(cluster.update('n4', key, 'incr')));
+      cluster.kill('n4');
+      const pass = (ms: number): void => {
+        for (let passed = 0; passed < ms; passed += 1000) {
+          cluster.advance(1000, 250);
+          if (isBusy) carriedBytes();
+        }
+      };
+      pass(RECEIPTS_KEPT_MS - 2000);
+      if (isBusy) assert.ok(carriedBytes() > 0);
+      pass(5000);
+      if (!isBusy) cluster.kill('n1');
+      assert.equal(carriedBytes(), 0);
+      cluster.finish();
+    });
+  }
+});

@@ -1,0 +1,123 @@
+/** An update is acknowledged before the followers have applied it. Reads that ask only them must still see it. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { ScanPage } from '../../../src/node/api/api.ts';
+import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { advanceUntil, deliverAll, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import type { Call } from '../../support/watched-calls.ts';
+
+/** Creates a key by an update at n1, whose COMMIT stays undelivered. */
+function acknowledged(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster(options);
+  const key = cluster.keyOf('n1', 'n2');
+  replyOf(cluster, cluster.update('n1', key, 'look'));
+  const followers = ['n2', 'n3'];
+  for (const id of followers) cluster.hold('n1', id);
+  const call = cluster.update('n1', key, 'incr');
+  while (!call.isDone) {
+    for (const id of followers) deliverAll(cluster, 'n1', id);
+    cluster.pump();
+  }
+  assert.equal(call.reply, 1);
+  for (const id of followers) assert.equal(cluster.stored(id, key), undefined);
+  return { cluster, key };
+}
+
+const reads: Readonly<Record<string, (cluster: PumpedCluster, key: string) => () => void>> = {
+  GET: (cluster, key) => expect(cluster, cluster.read('n2', key), textOf, '1'),
+  SCAN: (cluster, key) =>
+    expect(cluster, cluster.scan('n2', 0, 1000), (page) => (page as ScanPage).entries.map((one) => one.key), [
+      key,
+    ]),
+  DBSIZE: (cluster) => expect(cluster, cluster.count('n2') as Call<never>, Number, 1),
+};
+
+/** Returns a function that waits for the reply and checks it. */
+function expect<T>(
+  cluster: PumpedCluster,
+  call: Call<never>,
+  shown: (value: unknown) => T,
+  expected: T,
+): () => void {
+  return () => assert.deepEqual(shown(replyOf(cluster, call)), expected);
+}
+
+describe('an acknowledged update that the followers have not applied', () => {
+  for (const [name, read] of Object.entries(reads)) {
+    it(`is seen by ${name} when COMMIT is late`, () => {
+      const { cluster, key } = acknowledged();
+      const check = read(cluster, key);
+      cluster.advance(20);
+      cluster.releaseAll();
+      check();
+      cluster.finish();
+    });
+
+    it(`is seen by ${name} when the leader has died`, () => {
+      const { cluster, key } = acknowledged();
+      cluster.kill('n1');
+      read(cluster, key)();
+      cluster.finish();
+    });
+
+    it(`is seen by ${name} when the leader has died and the followers have restarted`, () => {
+      const { cluster, key } = acknowledged();
+      for (const id of cluster.ids) cluster.kill(id);
+      for (const id of ['n2', 'n3']) cluster.restart(id);
+      advanceUntil(cluster, () => ['n2', 'n3'].every((id) => cluster.seat(id).started!.isDone));
+      read(cluster, key)();
+      cluster.finish();
+    });
+  }
+
+  it('is seen by DBSIZE at a leader that has not stored the applied row', () => {
+    const cluster = new PumpedCluster();
+    const key = cluster.keyOf('n1');
+    replyOf(cluster, cluster.update('n1', key, 'look'));
+    const { storage } = cluster.seat('n1');
+    storage.automatic = false;
+    assert.equal(replyOf(cluster, cluster.update('n1', key, 'incr')), 1);
+    const check = reads.DBSIZE!(cluster, key);
+    cluster.pump();
+    storage.automatic = true;
+    while (storage.pending.length > 0) storage.complete();
+    check();
+    cluster.finish();
+  });
+
+  it('is seen by a local read under R=1 W=3', () => {
+    const { cluster, key } = acknowledged({ policy: { r: 1, w: 3, strict: false } });
+    const check = reads.GET!(cluster, key);
+    cluster.releaseAll();
+    check();
+    cluster.finish();
+  });
+
+  it('is overwritten by a later SET at a follower with a slow clock', () => {
+    const { cluster, key } = acknowledged();
+    cluster.seat('n2').clock.wallMs -= 200;
+    assert.equal(outcomeOf(cluster, cluster.write('n2', key, 'later')), 'ok');
+    cluster.finish();
+    assert.equal(cluster.mustRead('n1', key), 'later');
+  });
+
+  it('does not delay reads of other keys in its slot', () => {
+    const { cluster, key } = acknowledged();
+    const read = cluster.read('n2', `{${key}}other`);
+    // Enough for a hedge to n3, and too short to ask for a new record.
+    cluster.advance(30);
+    assert.deepEqual([read.isDone, read.error], [true, undefined]);
+    cluster.finish();
+  });
+
+  it('does not block a read at a replica that has no majority', () => {
+    const { cluster, key } = acknowledged();
+    cluster.kill('n1');
+    cluster.kill('n3');
+    const read = cluster.read('n2', key, { policy: { r: 1, w: 3, strict: false } });
+    cluster.pump();
+    assert.deepEqual([read.isDone, read.error], [true, undefined]);
+    cluster.finish();
+  });
+});

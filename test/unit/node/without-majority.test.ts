@@ -1,0 +1,121 @@
+/** Updates of a slot that has no majority: they wait for one, and then fail or use plain quorum rounds. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { CodedError } from '../../../src/base/errors.ts';
+import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { advanceUntil, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+
+const { silenceMaxMs } = NODE_LIMITS_DEFAULT;
+
+/** Five nodes, with a counter at 1 on n2, n1 and n3, in that order. */
+function begin(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({ nodes: 5, ...options });
+  const key = cluster.keyOf('n2', 'n1', 'n3');
+  const increment = (id: string) => cluster.update(id, key, 'incr');
+  replyOf(cluster, increment('n4'));
+  const fallbacks = (): number =>
+    cluster.ids.reduce((sum, id) => sum + cluster.node(id).figures().updatesWithoutMajority, 0);
+  return { cluster, key, increment, fallbacks };
+}
+
+function killFollowers(cluster: PumpedCluster): void {
+  cluster.kill('n1');
+  cluster.kill('n3');
+}
+
+describe('an update without a majority', () => {
+  for (const origin of ['n2', 'n4']) {
+    it(`waits a second at ${origin} before it uses fallback nodes, and later ones do not wait`, () => {
+      const { cluster, increment, fallbacks } = begin();
+      killFollowers(cluster);
+      const first = increment(origin);
+      const waitedMs = advanceUntil(cluster, () => first.isDone);
+      assert.ok(waitedMs >= silenceMaxMs && waitedMs < silenceMaxMs + 100, `${waitedMs} ms`);
+      const second = increment(origin);
+      cluster.pump();
+      assert.deepEqual([first.reply, second.reply, fallbacks()], [2, 3, 2]);
+      cluster.finish();
+    });
+  }
+
+  it('stays exact if a replica returns within that second', () => {
+    const { cluster, increment, fallbacks } = begin();
+    cluster.kill('n3');
+    cluster.isolate('n1');
+    const call = increment('n4');
+    cluster.advance(silenceMaxMs / 2, 20);
+    cluster.healAll();
+    assert.deepEqual([replyOf(cluster, call), fallbacks()], [2, 0]);
+    cluster.finish();
+  });
+
+  it('waits for at most half of its timeout', () => {
+    const { cluster, key } = begin();
+    killFollowers(cluster);
+    assert.equal(replyOf(cluster, cluster.update('n4', key, 'incr', [], { timeoutMs: 200 })), 2);
+    cluster.finish();
+  });
+
+  it('does not wait if it is read-only', () => {
+    const { cluster, key } = begin();
+    killFollowers(cluster);
+    const look = cluster.update('n4', key, 'look', [], { isReadOnly: true });
+    cluster.pump();
+    assert.equal(look.reply, '1');
+    cluster.finish();
+  });
+
+  it('fails with nothing written under a linearizable policy', () => {
+    const { cluster, key, increment, fallbacks } = begin({ policy: 'PC/EC' });
+    killFollowers(cluster);
+    assert.deepEqual([outcomeOf(cluster, increment('n4')), fallbacks()], ['fail', 0]);
+    const failures = cluster.ids.map((id) => cluster.node(id).figures().failuresQuorum);
+    assert.deepEqual(failures, [0, 0, 0, 1, 0], 'it counts as one failure, however often it was tried');
+    cluster.restart('n1');
+    cluster.finish();
+    assert.equal(cluster.mustRead('n2', key), '1');
+  });
+
+  for (const [when, outcome] of [
+    ['before', 'ok'],
+    ['after', 'unknown'],
+  ] as const) {
+    it(`never uses fallback nodes if it is in doubt, and is ${outcome} if a majority returns ${when} its deadline`, () => {
+      const { cluster, key, increment, fallbacks } = begin();
+      cluster.hold('n2', 'n4');
+      const call = increment('n4');
+      cluster.pump();
+      cluster.kill('n2');
+      cluster.isolate('n1');
+      cluster.releaseAll();
+      cluster.advance(2 * silenceMaxMs, 20);
+      assert.equal(call.isDone, false);
+      if (when === 'before') cluster.healAll();
+      assert.deepEqual([outcomeOf(cluster, call), fallbacks()], [outcome, 0]);
+      assert.doesNotMatch(call.error?.message ?? '', /nothing was/);
+      cluster.finish();
+      assert.equal(cluster.mustRead('n3', key), '2');
+    });
+  }
+
+  it('fails with nothing written if all disks are full', () => {
+    const { cluster, key } = begin({ policy: 'PC/EC' });
+    for (const id of ['n1', 'n2', 'n3'])
+      cluster.seat(id).storage.writeError = new CodedError('storage-full', 'fail', 'full');
+    assert.equal(outcomeOf(cluster, cluster.update('n4', key, 'incr')), 'fail');
+    cluster.finish();
+    assert.equal(cluster.mustRead('n3', key), '1');
+  });
+
+  it('is seen by the leader once the majority is back', () => {
+    const { cluster, increment } = begin();
+    killFollowers(cluster);
+    assert.equal(replyOf(cluster, increment('n4')), 2);
+    cluster.restart('n1');
+    cluster.restart('n3');
+    assert.equal(replyOf(cluster, increment('n4')), 3);
+    cluster.finish();
+  });
+});
