@@ -156,6 +156,8 @@ export interface Plan {
   readonly durability: 'always' | 'interval';
   readonly requestTimeoutMs: number;
   readonly requestsMax: number;
+  /** Present if a restarted node waits before it leads again. */
+  readonly warmUpMs?: number;
   /** Present if even small collections are split into parts. */
   readonly parts?: PartLimits;
   readonly tickMs: number;

@@ -179,6 +179,7 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
     requestTimeoutMs: prng.pick([200, 500, 1000]),
     requestsMax: prng.chance(0.1) ? 4 : 20_000,
     ...(collections?.parts === undefined ? {} : { parts: collections.parts }),
+    ...(new Prng(seed ^ 0x3a43).chance(0.5) ? { warmUpMs: 300 } : {}),
     tickMs: prng.pick([10, 10, 20]),
     iterationUs: bias.iterationUs ?? prng.pick([0, 0, 300, 1500]),
     network: drawNetwork(prng.fork()),

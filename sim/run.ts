@@ -131,6 +131,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       requestsMax: plan.requestsMax,
       siblingsMax: plan.siblings?.max ?? NODE_LIMITS_DEFAULT.siblingsMax,
       parts: plan.parts,
+      warmUpMs: plan.warmUpMs,
       vectorEntriesKept: 2,
       ...upkeep,
       // Two clocks with 200 ms of skew and some drift may be 450 ms apart.

@@ -48,10 +48,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/consensus-log.ts',
-        original:
-          "for (const [rowKey, row] of record.rows) this.#replica.merge(rowKey, row, merged, 'sync', record.bases.get(rowKey));",
-        mutated:
-          "const [[rowKey, row]] = record.rows; for (const _ of record.rows) this.#replica.merge(rowKey, row, merged, 'sync');",
+        original: "this.#replica.merge(rowKey, row, merged, 'sync', record.bases.get(rowKey));",
+        mutated: "this.#replica.merge(...[...record.rows][0], merged, 'sync');",
       },
     ],
   },

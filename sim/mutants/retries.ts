@@ -98,8 +98,8 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: routedRequest,
-        original: 'const mayWait = isLinearizable || !isReadOnly;',
-        mutated: 'const mayWait = isLinearizable;',
+        original: 'const mayWait = needsMajority || !isReadOnly;',
+        mutated: 'const mayWait = needsMajority;',
       },
     ],
   },

@@ -28,9 +28,9 @@ import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './orac
 /** The violations of a key; undefined if it was skipped. */
 type Verdict = string[] | undefined;
 
-/** Returns true if the plan's updates run at a leader. */
-export function hasExactUpdates({ n, w, siblings }: Plan): boolean {
-  return 2 * w > n && siblings === undefined;
+/** Returns true if the plan's updates run at a leader because of their W. A sole replica has no failover. */
+function hasExactUpdates({ n, w, siblings }: Plan): boolean {
+  return w > 1 && 2 * w > n && siblings === undefined;
 }
 
 export function checkExactlyOnce(run: RunRecord): Finding[] {
