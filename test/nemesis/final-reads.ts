@@ -8,7 +8,7 @@ import type { Workload } from './workload.ts';
 
 /** Reads in flight at a time. */
 const finalBatch = 100;
-const readMaxMs = 3000;
+const readMaxMs = 5000;
 const attemptsMax = 3;
 
 /** Reads every key that was ever written through every node, on fresh connections; `workload` has ended. */

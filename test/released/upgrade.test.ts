@@ -89,8 +89,8 @@ function testUpgrade(release: Release): void {
   }
 
   /**
-   * Checks the load's writes so far. While releases are mixed, the default policy may lose increments, and nodes of the
-   * release pass a draining leader's refusal on to their clients.
+   * Checks the load's writes so far. While releases are mixed, the default policy may lose increments, and an update
+   * whose leader changes may get UNKNOWN. Both are only reported.
    */
   async function verifyMixed(test: TestContext): Promise<void> {
     await load.pausedFor(async () => {

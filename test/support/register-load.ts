@@ -11,8 +11,10 @@ import type { Answer, Client } from '../nemesis/clients.ts';
 import type { Op } from '../nemesis/history.ts';
 import { delay } from './wait.ts';
 
-/** A request without an answer for so long counts as one of unknown outcome. */
-const deadlineMs = 1000;
+/** A worker gives up after this long, and the outcome counts as unknown. Milliseconds. */
+const workerDeadlineMs = 1000;
+/** A single request outlasts the node's own timeout, so that it gets the node's reply. */
+const singleDeadlineMs = 10_000;
 /** Between two requests of a worker. */
 const pauseMs = 10;
 
@@ -43,13 +45,14 @@ export class RegisterLoad {
   async #work(): Promise<void> {
     while (!this.#stop) {
       const client = this.#prng.pick(this.#clients);
-      if (client.isUp()) await this.request(client, this.#prng.pick(this.#keys), this.#prng.chance(0.4));
+      if (client.isUp())
+        await this.request(client, this.#prng.pick(this.#keys), this.#prng.chance(0.4), workerDeadlineMs);
       await delay(pauseMs);
     }
   }
 
   /** One request, recorded: a write of a new value, or a read. */
-  async request(client: Client, key: string, isWrite: boolean): Promise<Op> {
+  async request(client: Client, key: string, isWrite: boolean, deadlineMs = singleDeadlineMs): Promise<Op> {
     const value = isWrite ? `v${this.history.length}.` : '';
     const at = performance.now() - this.#origin;
     const kind = isWrite ? 'write' : 'read';
@@ -59,7 +62,7 @@ export class RegisterLoad {
       expireAt: Number.POSITIVE_INFINITY,
     };
     this.history.push(op);
-    const answer = await sendOnce(client, isWrite ? ['SET', key, value] : ['GET', key]);
+    const answer = await sendOnce(client, isWrite ? ['SET', key, value] : ['GET', key], deadlineMs);
     op.end = performance.now() - this.#origin;
     op.outcome = answer.outcome;
     op.code = answer.code;
@@ -68,7 +71,7 @@ export class RegisterLoad {
   }
 }
 
-function sendOnce(client: Client, words: readonly string[]): Promise<Answer> {
+function sendOnce(client: Client, words: readonly string[], deadlineMs: number): Promise<Answer> {
   return new Promise((done) => {
     const late: Answer = { outcome: 'unknown', code: 'deadline', value: null };
     const timer = setTimeout(() => done(late), deadlineMs);
