@@ -31,8 +31,29 @@ describe('one strict slot', () => {
     it(`is as promised with ${what}`, () => assert.equal(firstFailure(options, 1, 5000), undefined));
   }
 
+  for (const [what, options] of [
+    ['three owners', {}],
+    ['five', { nodes: 5 }],
+    ['owners that change', { isChanging: true }],
+    ['a flush', { isFlushing: true }],
+  ] as const) {
+    it(`executes a retried request once, with ${what}`, () =>
+      assert.equal(firstFailure({ ...options, isRetrying: true }, 1, 1500), undefined));
+  }
+
   it('counts no node for a flush that lost its disk meanwhile', () =>
     assert.ok(holds(58_824, { isFlushing: true })));
+
+  // One history in thousands shows these.
+  for (const [mutant, seed] of [
+    ['withdrawn-receipt-kept', 2165],
+    ['flushed-reply-kept', 7866],
+  ] as const) {
+    it(`is not with the mistake ${mutant}`, () => {
+      const options = { isRetrying: true, isFlushing: true };
+      assert.deepEqual([holds(seed, options), holds(seed, { ...options, mutant })], [true, false]);
+    });
+  }
 
   // The limits that docs/internals/consensus.md names.
   for (const [wish, options] of [
@@ -71,6 +92,11 @@ describe('one strict slot', () => {
     ['withdrawn-not-replaced', { isFlushing: true }, 5000],
     ['flush-not-learned', { isFlushing: true }, 5000],
     ['flush-shown-unspread', { isFlushing: true }, 15_000],
+    ['fence-ignored', { isRetrying: true }, 5000],
+    ['answered-retry-admitted', { isRetrying: true }, 5000],
+    ['receipts-not-recovered', { isRetrying: true }, 5000],
+    ['receipts-not-carried', { isRetrying: true }, 5000],
+    ['receipt-answered-at-once', { isRetrying: true }, 5000],
     ['expired-row-missing', { isExpiring: true }, 5000],
     ['expired-by-replica', { isExpiring: true }, 5000],
   ] as const) {

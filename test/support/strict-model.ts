@@ -1,7 +1,7 @@
 /**
  * A model of one strict slot (docs/internals/consensus.md): a few nodes that may all believe to lead it, messages that are late, lost and
- * doubled, crashes, clocks hours off, lost disks, a change of owners, a flush, and keys that expire. A random history is judged for
- * linearizability.
+ * doubled, crashes, clocks hours off, lost disks, a change of owners, a flush, keys that expire, and an origin that retries. A random
+ * history is judged for linearizability.
  *
  * It is the rules without the product around them, small enough for thousands of runs a second. A rule can be broken by name
  * (`mutant`), and some run must notice.
@@ -11,6 +11,7 @@
  */
 
 import { assert } from '../../src/base/assert.ts';
+import { type Attempt, Origin } from './model-origin.ts';
 
 export interface ModelOptions {
   readonly nodes?: 3 | 5;
@@ -20,6 +21,8 @@ export interface ModelOptions {
   readonly isFlushing?: boolean;
   /** Half of what SET and compare-and-set write expires, by clocks that differ by about as long as it lasts. */
   readonly isExpiring?: boolean;
+  /** Writes come from an origin that retries them at any node. Not with keys that expire. */
+  readonly isRetrying?: boolean;
   readonly hasOneClock?: boolean;
   /** Asks for more than is promised. */
   readonly wish?: 'unknown-flush-atomic' | 'expired-for-good';
@@ -33,10 +36,14 @@ interface Row {
 
 type Rows = Record<number, Row>;
 
+/** The reply of each request that wrote; undefined if it was not kept. */
+type Receipts = ReadonlyMap<Request, string | undefined>;
+
 interface Redo {
   readonly r: number;
   readonly n: number;
   readonly rows: Rows;
+  readonly receipts: Receipts;
   readonly page: number;
   /** The flush that its leader knew of. */
   readonly floor: number;
@@ -93,6 +100,13 @@ interface Flush {
 /** What a node does as coordinator: forgotten by a crash. */
 interface Lane {
   request: Request;
+  /** Set if the request came from the origin. */
+  attempt: Attempt<Request> | undefined;
+  /** The node's fence counter when it won its ballot. */
+  fence: number;
+  /** Those of its last record, and those that the record started from. */
+  receipts: Receipts;
+  receiptsBefore: Receipts;
   phase: 'idle' | 'look' | 'ask' | 'read' | 'confirm' | 'write';
   tries: number;
   isSlow: boolean;
@@ -144,6 +158,8 @@ interface ModelNode {
   highest: number;
   /** The highest stamp in a record that it voted for. */
   voted: number;
+  /** Counts the ballots that it has won. The product draws a new range at each start instead. */
+  fence: number;
   // Forgotten by a crash.
   /** Votes that wait for the stamp of a flush which asked for its clock; undefined while none did. */
   waiting: (() => void)[] | undefined;
@@ -263,6 +279,7 @@ class World {
   readonly nodes: ModelNode[];
   readonly pipes: Message[][];
   readonly requests: Request[] = [];
+  readonly origin: Origin<Request>;
   flush: Flush | undefined = undefined;
   readonly #count: number;
   /** Clocks go on only where something depends on it. */
@@ -279,6 +296,7 @@ class World {
     this.#isChanging = isChanging;
     this.#count = isChanging ? 4 : nodes;
     this.#mutant = mutant;
+    this.origin = new Origin(this.#count);
     this.pipes = Array.from({ length: this.#count ** 2 }, () => []);
     this.nodes = Array.from({ length: this.#count }, (_, x) => ({
       isUp: true,
@@ -291,6 +309,7 @@ class World {
       floor: 0,
       highest: 0,
       voted: 0,
+      fence: 0,
       waiting: undefined,
       isApplied: false,
       lane: undefined,
@@ -340,9 +359,11 @@ class World {
   }
 
   #finish(lane: Lane, state: 'ok' | 'fail' | 'unknown', out = ''): void {
-    const end = state === 'ok' ? this.#now : Number.POSITIVE_INFINITY;
-    Object.assign(lane.request, { state, out, end, told: this.#now++ });
+    const { request, attempt } = lane;
     lane.phase = 'idle';
+    if (attempt !== undefined && !this.origin.hear(attempt, state, this.nodes[attempt.to]!.fence)) return;
+    const end = state === 'ok' ? this.#now : Number.POSITIVE_INFINITY;
+    Object.assign(request, { state, out, end, told: this.#now++ });
   }
 
   // A replica.
@@ -492,7 +513,10 @@ class World {
     if (floor <= lane.floor) return;
     lane.floor = floor;
     if (!this.#has('flush-shown-unspread')) lane.isOpen = true;
-    if (lane.decided === undefined && !this.#has('found-outlives-flush')) lane.pending = {};
+    if (lane.decided !== undefined || this.#has('found-outlives-flush')) return;
+    if (Object.keys(lane.pending).length > 0 && !this.#has('flushed-reply-kept'))
+      lane.receipts = new Map([...lane.receipts.keys()].map((request) => [request, undefined]));
+    lane.pending = {};
   }
 
   giveUpFlush(): void {
@@ -502,9 +526,22 @@ class World {
 
   // A coordinator.
 
-  begin(x: number, request: Request): void {
-    const node = this.nodes[x]!;
+  /** The origin sends the first attempt of a request. */
+  submit(x: number, request: Request): void {
     Object.assign(request, { begin: this.#now++, state: 'unknown' });
+    this.origin.send(request, x, false);
+  }
+
+  /** The node reads its oldest attempt, if it can. */
+  readAttempt(x: number): void {
+    if (!this.nodes[x]!.isUp || this.isBusy(x) || !this.isOwner(x)) return;
+    const attempt = this.origin.unread[x]!.shift();
+    if (attempt !== undefined) this.begin(x, attempt.request, attempt);
+  }
+
+  begin(x: number, request: Request, attempt?: Attempt<Request>): void {
+    const node = this.nodes[x]!;
+    if (attempt === undefined) Object.assign(request, { begin: this.#now++, state: 'unknown' });
     const idle = {
       phase: 'idle',
       r: 0,
@@ -531,11 +568,12 @@ class World {
       ...rest,
       base: [none, none],
       known: new Set(),
+      receipts: new Map(),
       writtenIn: {},
       decided: undefined,
       applied: undefined,
     } as unknown as Lane;
-    Object.assign(node.lane, { request, tries: 0, isSlow: request.kind !== 'get', isReplacing: false });
+    Object.assign(node.lane, { request, attempt, tries: 0, isSlow: request.kind !== 'get', isReplacing: false });
     this.#go(x);
   }
 
@@ -614,6 +652,8 @@ class World {
     if (!this.#isEnough(lane.heard, 'ask', lane.page)) return;
     const { best } = lane;
     if (best !== undefined && !best.cleared && !this.#has('carry-forgotten')) lane.pending = { ...best.rows };
+    lane.receipts = (this.#has('receipts-not-recovered') ? undefined : best?.receipts) ?? new Map();
+    lane.fence = ++this.nodes[x]!.fence;
     lane.floor = best?.floor ?? 0;
     this.#learnFlush(this.nodes[x]!, lane.floor);
     this.#goByFlush(this.nodes[x]!, lane);
@@ -662,10 +702,27 @@ class World {
       this.#go(x);
       return;
     }
+    if (!this.#admits(lane)) {
+      this.#finish(lane, 'fail');
+      return;
+    }
+    const hasReceipt = lane.attempt?.isInDoubt === true && lane.receipts.has(request);
+    const kept = lane.receipts.get(request);
+    if (hasReceipt && kept === undefined) {
+      // The outcome stays unknown.
+      if (this.origin.open.get(request) === lane.attempt) this.origin.open.delete(request);
+      lane.phase = 'idle';
+      return;
+    }
+    if (hasReceipt && this.#has('receipt-answered-at-once')) {
+      this.#finish(lane, 'ok', kept);
+      return;
+    }
     const rowOf = (key: number): Row => newest(pending[key], base[key]!);
     Object.assign(request, { wall: this.#wall(node), stamp: 0 });
-    const { out, writes } = execute(request, (key) => rowOf(key).v);
-    if (Object.keys(writes).length === 0 && (!lane.isOpen || this.#has('undecided-shown'))) {
+    const { out, writes } = hasReceipt ? { out: kept!, writes: {} } : execute(request, (key) => rowOf(key).v);
+    const hasWritten = Object.keys(writes).length > 0;
+    if (!hasWritten && !hasReceipt && (!lane.isOpen || this.#has('undecided-shown'))) {
       if (isSure || this.#has('memory-unconfirmed')) this.#finish(lane, 'ok', out);
       else {
         lane.out = out;
@@ -682,11 +739,24 @@ class World {
       request.stamp = lane.top;
     }
     lane.out = out;
+    lane.receiptsBefore = lane.receipts;
+    const carried = this.#has('receipts-not-carried') ? [] : [...lane.receipts];
+    const receipts = new Map(carried.filter(([one]) => this.origin.open.has(one)));
+    if (hasWritten && lane.attempt !== undefined) receipts.set(request, out);
+    lane.receipts = receipts;
     this.#propose(x, lane, rows, guards);
   }
 
+  /** An attempt must be younger than the ballot, and a retry must come before its receipt may be dropped. */
+  #admits({ attempt, fence }: Lane): boolean {
+    if (attempt === undefined) return true;
+    if (attempt.fence < fence && !this.#has('fence-ignored')) return false;
+    return !attempt.isInDoubt || this.origin.open.has(attempt.request) || this.#has('answered-retry-admitted');
+  }
+
   #propose(x: number, lane: Lane, rows: Rows, guards?: readonly number[]): void {
-    const record = { r: lane.r, n: ++lane.n, rows, page: lane.page, floor: lane.floor, cleared: false };
+    const { r, receipts, page, floor } = lane;
+    const record = { r, n: ++lane.n, rows, receipts, page, floor, cleared: false };
     Object.assign(lane, {
       phase: 'write',
       heard: 0,
@@ -718,8 +788,10 @@ class World {
   /** Its record is from before a flush. Whoever leads next may find it, until another is decided in its place. */
   #replace(x: number, lane: Lane): void {
     lane.pending = lane.carried;
+    if (!this.#has('withdrawn-receipt-kept')) lane.receipts = lane.receiptsBefore;
     this.#goByFlush(this.nodes[x]!, lane);
     lane.carried = lane.pending;
+    lane.receiptsBefore = lane.receipts;
     lane.isReplacing = !this.#has('withdrawn-not-replaced');
     if (lane.isReplacing) this.#propose(x, lane, lane.pending);
     else this.#go(x);
@@ -889,7 +961,7 @@ class World {
 
   crash(x: number): void {
     const node = this.nodes[x]!;
-    if (node.lane !== undefined && node.lane.phase !== 'idle') node.lane.request.told = this.#now++;
+    if (this.isBusy(x) && node.lane!.attempt === undefined) node.lane!.request.told = this.#now++;
     if (this.flush?.x === x) this.giveUpFlush();
     const promised = this.#has('promise-lost') ? 0 : node.promised;
     Object.assign(node, { isUp: false, lane: undefined, isApplied: false, waiting: undefined, promised });
@@ -996,8 +1068,13 @@ export function holds(seed: number, options: ModelOptions = {}): boolean {
   const trouble = random(4);
   let next = 0;
   let valueSeen = '';
-  const isBusy = (): boolean => world.nodes.some((_, x) => world.isBusy(x));
-  for (let step = 0; step < 400 && (next < total || isBusy()); step++) {
+  const { open, unread } = world.origin;
+  const isBusy = (): boolean => open.size > 0 || world.nodes.some((_, x) => world.isBusy(x));
+  const hasWork = (): boolean => next < total || isBusy() || unread.some(({ length }) => length > 0);
+  // Its attempts wait long, as in the socket of a frozen node.
+  const slow = options.isRetrying ? random(count) : -1;
+  for (let step = 0; step < (options.isRetrying ? 1200 : 400) && hasWork(); step++) {
+    if (options.isRetrying) stepOrigin(world, random, slow);
     const dice = random(1000);
     const x = random(count);
     const node = world.nodes[x]!;
@@ -1010,7 +1087,9 @@ export function holds(seed: number, options: ModelOptions = {}): boolean {
       if (next >= total || !node.isUp || world.isBusy(x) || !world.isOwner(x)) continue;
       requests[next]!.expect = random(2) === 0 ? '' : valueSeen;
       world.requests.push(requests[next]!);
-      world.begin(x, requests[next++]!);
+      const request = requests[next++]!;
+      if (options.isRetrying && !['get', 'both'].includes(request.kind)) world.submit(x, request);
+      else world.begin(x, request);
     } else if (dice < 90 + 20 * trouble) world.repair(x, (x + 1 + random(count - 1)) % count, random(2));
     else if (dice < 155 + 5 * trouble) {
       if (!node.isUp) world.restart(x);
@@ -1042,6 +1121,18 @@ export function holds(seed: number, options: ModelOptions = {}): boolean {
     if (last?.state === 'ok' && last.kind === 'get') valueSeen = last.out;
   }
   return isAnswered(world, random, newRequest) && isAsPromised(world, options);
+}
+
+/** Lets a node read an attempt. Now and then the origin suspects a target and tries another, or gives up. */
+function stepOrigin(world: World, random: (below: number) => number, slow: number): void {
+  const { origin, nodes } = world;
+  const x = random(nodes.length);
+  if (random(x === slow ? 30 : 3) === 0) world.readAttempt(x);
+  for (const request of [...origin.open.keys()]) {
+    const dice = random(1000);
+    if (dice < 12) origin.send(request, x, true);
+    else if (dice === 12) origin.open.delete(request);
+  }
 }
 
 /** Faults end. Whoever is asked now must answer. */
