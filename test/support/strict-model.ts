@@ -573,7 +573,13 @@ class World {
       decided: undefined,
       applied: undefined,
     } as unknown as Lane;
-    Object.assign(node.lane, { request, attempt, tries: 0, isSlow: request.kind !== 'get', isReplacing: false });
+    Object.assign(node.lane, {
+      request,
+      attempt,
+      tries: 0,
+      isSlow: request.kind !== 'get',
+      isReplacing: false,
+    });
     this.#go(x);
   }
 
@@ -751,7 +757,9 @@ class World {
   #admits({ attempt, fence }: Lane): boolean {
     if (attempt === undefined) return true;
     if (attempt.fence < fence && !this.#has('fence-ignored')) return false;
-    return !attempt.isInDoubt || this.origin.open.has(attempt.request) || this.#has('answered-retry-admitted');
+    return (
+      !attempt.isInDoubt || this.origin.open.has(attempt.request) || this.#has('answered-retry-admitted')
+    );
   }
 
   #propose(x: number, lane: Lane, rows: Rows, guards?: readonly number[]): void {

@@ -66,9 +66,11 @@ export class Updates {
   /**
    * Asks the slot's leader to commit whatever an untruncated record left pending, and to notify the replicas.
    */
-  #finish(rowKey: RowKey, done: (isFinished: boolean) => void): void {
+  #finish(rowKey: RowKey, done: (hasLeader: boolean) => void): void {
     const options = { policy: policyFor('PC/EC', this.#dependencies.context.n), isReadOnly: true };
-    this.update(rowKeyUserKey(rowKey), finishName, [], options, false, (error) => done(error === undefined));
+    this.update(rowKeyUserKey(rowKey), finishName, [], options, false, (error) =>
+      done(error === undefined || error.code === 'overloaded'),
+    );
   }
 
   update(
@@ -119,7 +121,9 @@ export class Updates {
   ): void {
     const { context, admission, consensus } = this.#dependencies;
     const known = this.#table.get(operation) ?? internalTransactions.get(operation);
-    const refusal = admission.refusal(key, true) ?? unknownError(known, operation);
+    // A node that drains or is full still serves its peers' reads, which may be waiting for this record.
+    const isAwaited = operation === finishName && !forwarded && !context.unapplied.isIdle;
+    const refusal = (isAwaited ? undefined : admission.refusal(key, true)) ?? unknownError(known, operation);
     if (refusal !== undefined || known === undefined) {
       done(refusal, null, undefined);
       return;

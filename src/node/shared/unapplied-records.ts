@@ -43,7 +43,7 @@ export class UnappliedRecords {
   /** The slots for which a new record has been requested. */
   readonly #finishing: Set<number> = new Set();
   /** Asks the key's leader to commit a record that supersedes the slot's untruncated one. */
-  finishRecord: (rowKey: RowKey, done: (isFinished: boolean) => void) => void = (_, done) => done(false);
+  finishRecord: (rowKey: RowKey, done: (hasLeader: boolean) => void) => void = (_, done) => done(false);
 
   constructor(context: () => UnappliedContext) {
     this.#context = context;
@@ -114,9 +114,9 @@ export class UnappliedRecords {
       if (wait.record === undefined || records.hasAppliedSince(slot, wait.record)) continue;
       wait.finishAt = now + finishAfterMs;
       this.#finishing.add(slot);
-      this.finishRecord(wait.rowKey, (isFinished) => {
+      this.finishRecord(wait.rowKey, (hasLeader) => {
         this.#finishing.delete(slot);
-        if (!isFinished) this.#release(({ rowKey }) => rowKeySlot(rowKey) === slot);
+        if (!hasLeader) this.#release(({ rowKey }) => rowKeySlot(rowKey) === slot);
       });
     }
   }

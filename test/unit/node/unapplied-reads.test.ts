@@ -102,6 +102,24 @@ describe('an acknowledged update that the followers have not applied', () => {
     assert.equal(cluster.mustRead('n1', key), 'later');
   });
 
+  it('is seen if the leader has died, and only a follower that drains has the record', () => {
+    const cluster = new PumpedCluster();
+    const key = cluster.keyOf('n1', 'n2');
+    cluster.cut('n1', 'n3');
+    replyOf(cluster, cluster.update('n1', key, 'look'));
+    cluster.hold('n1', 'n2');
+    const call = cluster.update('n1', key, 'incr');
+    while (!call.isDone) {
+      deliverAll(cluster, 'n1', 'n2');
+      deliverAll(cluster, 'n2', 'n1');
+    }
+    assert.deepEqual([call.reply, cluster.stored('n2', key)], [1, undefined]);
+    cluster.node('n2').drain();
+    cluster.kill('n1');
+    assert.equal(textOf(replyOf(cluster, cluster.read('n3', key))), '1');
+    cluster.finish();
+  });
+
   it('does not delay reads of other keys in its slot', () => {
     const { cluster, key } = acknowledged();
     const read = cluster.read('n2', `{${key}}other`);
