@@ -2,8 +2,8 @@
  * Targeted searches for the mutants (`mutants/`) that the oracles must detect. A suite that misses a known
  * bug proves nothing about unknown ones.
  *
- * Each search has a bias towards plans that expose its mutant, and a budget of seeds. The same plans must
- * pass on the original code; otherwise the findings are false positives.
+ * Each search has a bias towards plans that expose its mutant, and a budget of seeds. The plan that detects it
+ * must pass on the original code; otherwise the finding is a false positive.
  */
 
 import type { FailoverBias } from './failover-plan.ts';
@@ -568,7 +568,10 @@ function isUndecided({ text }: Finding): boolean {
   return text.includes(UNDECIDED);
 }
 
-/** Runs seeds from 1 on both the original code and the mutant, until the mutant is detected. */
+/**
+ * Runs seeds from 1 on the mutant until one fails, and then that seed on the original code. A bug of the original
+ * is in the mutant too, so the other seeds need no second run.
+ */
 export async function runTargetedSearch({
   mutant,
   bias,
@@ -578,12 +581,12 @@ export async function runTargetedSearch({
   const falseAlarms: number[] = [];
   for (let seed = 1; seed <= seedsMax; seed++) {
     const plan = drawPlan(seed, bias);
+    const found = runMutant(plan).findings.find((finding) => !isUndecided(finding));
+    if (found === undefined) continue;
     const original = runPlan(plan).findings;
     // A plan that is undecided on the original code says nothing about the mutant.
     if (original.some(isUndecided)) continue;
     if (original.length > 0) falseAlarms.push(seed);
-    const found = runMutant(plan).findings.find((finding) => !isUndecided(finding));
-    if (found === undefined) continue;
     return { caughtBy: seed, finding: `${found.oracle}: ${found.text.split('\n')[0]}`, falseAlarms };
   }
   return { caughtBy: undefined, finding: '', falseAlarms };
