@@ -16,7 +16,7 @@ await Lab.run({ policies }, async (lab) => {
   for (const key of keys) await lab.type(1, 'SET', key, 'before');
 
   await lab.cutSilently([1, 2], [3]);
-  lab.say('n3 has not detected the fault yet. It sends three concurrent writes, which time out.');
+  lab.say('n3 has not detected the fault yet. It sends three concurrent writes, and nobody replies.');
   await lab.typeAtOnce([3, 'SET session:a bob'], [3, 'SET item:a bob'], [3, 'SET seat:a bob']);
 
   await lab.noticed([1, 2], [3]);
