@@ -65,11 +65,14 @@ it("kill -9 of the client's node is invisible with request ids, and not without"
     await progress();
     if (index === 0) await cluster.restart(index);
   }
+  // The control may have lost an element, and would wait for it until its deadline.
+  const failuresWithoutIds = control.problems.length;
+  await bare.close({ graceMs: 0 });
   await Promise.all([...loads, control].map((load) => load.stop()));
   assert.deepEqual(
     loads.flatMap(({ problems }) => problems),
     [],
   );
   assert.ok(client.metrics().retries > 0 && strict.metrics().retries > 0, 'the kills were felt');
-  assert.ok(control.problems.length > 0, 'calls fail without request ids');
+  assert.ok(failuresWithoutIds > 0, 'calls fail without request ids');
 });

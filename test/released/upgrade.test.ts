@@ -112,6 +112,7 @@ function testUpgrade(release: Release): void {
   it('goes on with the first node', async () => {
     await replace('n1', DURE);
     await talk('b');
+    await useClient(present!, addresses(), 'b:');
   });
 
   it('goes back on the same data, and forth again', async () => {

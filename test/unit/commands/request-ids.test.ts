@@ -5,6 +5,10 @@ import { describe, it } from 'node:test';
 import { isKey } from '../../../src/adapters/storage/counted-rows.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { policyFor } from '../../../src/coordinator/policy.ts';
+import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
+import type { SnapshotKey } from '../../../src/node/api/snapshot.ts';
+import { KeyAssembler, MemoryPartStore } from '../../../src/node/snapshots/key-assembler.ts';
+import { FlushMarks } from '../../../src/replica/flush-marks.ts';
 import { isReceiptKey, receiptKeyOf } from '../../../src/ring/receipt-keys.ts';
 import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyUserKey } from '../../../src/rows/key.ts';
@@ -211,7 +215,7 @@ describe('a request id', () => {
 
   it('leaves rows that no client sees', () => {
     const { cluster, ids, ask, leader, second, third } = setUp();
-    ask(leader, 'CONFIG SET notify-keyspace-events KEAn');
+    leader.node.setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('KEAn')]]), () => {});
     ask(second, 'PSUBSCRIBE __key*');
     ask(third, 'HELLO 3');
     ask(third, 'CLIENT TRACKING ON BCAST');
@@ -219,7 +223,11 @@ describe('a request id', () => {
     assert.equal(ask(leader, once('FIRST', 'LPOP {t}l')), '$-1|');
     cluster.advance(200, 50);
     const [rowKey] = receiptsOf(cluster, ids[0]!);
-    assert.equal(isKey(rowKey!, cluster.seat(ids[0]!).storage.entries.get(rowKey!)!), false);
+    const row = cluster.seat(ids[0]!).storage.entries.get(rowKey!)!;
+    assert.equal(isKey(rowKey!, row), false);
+    const exported: SnapshotKey[] = [];
+    new KeyAssembler(startMs, new FlushMarks(), new MemoryPartStore(0)).add(rowKey!, row, exported);
+    assert.deepEqual(exported, []);
     const replies = ['KEYS *', 'DBSIZE', 'RANDOMKEY'].map((command) => ask(leader, command));
     assert.deepEqual(replies, ['*0|', ':0|', '$-1|']);
     assert.deepEqual(cluster.mustScan(ids[0]!, 100), []);
@@ -229,6 +237,14 @@ describe('a request id', () => {
       ['EVAL', "return redis.call('GET', ARGV[1])", '0', key],
     ])
       assert.match(leader.client.askArgs(args), /reserved/);
+    ask(leader, 'SET {t}k v EX 360');
+    for (const { clock } of cluster.seats.values()) {
+      clock.wallMs += 359_000;
+      clock.monotonicMs += 359_000;
+    }
+    cluster.advance(3000, 100);
+    assert.match(second.client.messages.join(), /expired/);
+    assert.match(third.client.messages.join(), /invalidate/);
     assert.doesNotMatch([...second.client.messages, ...third.client.messages].join(), /receipt/);
   });
 
