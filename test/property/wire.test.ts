@@ -51,6 +51,10 @@ function message<A extends unknown[]>(
     .map((values) => ({ call: [name, ...values], write: (writer) => write(writer, ...(values as A)) }));
 }
 
+const attempt = fc.record(
+  { origin: u48, number: u48, lowest: u48, fence: u48, isInDoubt: fc.boolean() },
+  { noNullPrototype: true },
+);
 const forwardHead = fc.record(
   {
     id: u32,
@@ -63,6 +67,7 @@ const forwardHead = fc.record(
     ttlMs: u48,
     kind: u8,
     key: text,
+    attempt: fc.option(attempt, { nil: undefined }),
   },
   { noNullPrototype: true },
 );

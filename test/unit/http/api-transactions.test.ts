@@ -251,9 +251,9 @@ describe('what is no transaction', () => {
       await send(api, body, '?consistency=PC/EC&timeout=2s');
       await send(api, body, '?w=3');
       assert.deepEqual(seen, [
-        {},
-        { policy: { r: 2, w: 2, strict: true }, timeoutMs: 2000 },
-        { policy: { r: 2, w: 3, strict: false } },
+        { isReadOnly: true },
+        { isReadOnly: true, policy: { r: 2, w: 2, strict: true }, timeoutMs: 2000 },
+        { isReadOnly: true, policy: { r: 2, w: 3, strict: false } },
       ]);
     }));
 });
