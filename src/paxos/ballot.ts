@@ -15,7 +15,7 @@ export interface Ballot {
   readonly round: number;
   /** The proposer's id: up to 256 bytes of UTF-8. */
   readonly node: string;
-  /** 32 random bits, fresh for each attempt. */
+  /** 32 random bits. They differ whenever a node may repeat a round. */
   readonly draw: number;
 }
 
@@ -60,7 +60,7 @@ function nodeNamed(name: ByteString): string {
   return node;
 }
 
-/** Recently decoded ballots, indexed by the low bits of `draw`. Every message about a record repeats its ballot. */
+/** Recently decoded ballots, indexed by a hash. Every message about a record repeats its ballot. */
 const decoded: ({ readonly ballot: Ballot; readonly name: ByteString } | undefined)[] = new Array(8192).fill(
   undefined,
 );
@@ -79,7 +79,7 @@ export function readBallot(reader: ByteReader): Ballot {
   if (round === 0 || length > nodeBytesMax) throw new CodedError('protocol', 'none', 'not a ballot');
   reader.skip(length);
   const at = reader.offset - length;
-  const index = draw & (decoded.length - 1);
+  const index = (draw + round) & (decoded.length - 1);
   const known = decoded[index];
   const isSameAttempt = known !== undefined && known.ballot.round === round && known.ballot.draw === draw;
   if (isSameAttempt && known.name.length === length && isTextAt(reader.bytes, at, known.name))

@@ -23,6 +23,7 @@ import type { NodeContext } from '../shared/context.ts';
 import { deadlineError, isTooFarAhead, observeTimestamp, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
+import type { Ballots } from './ballots.ts';
 import type { PreparedBallot } from './leadership.ts';
 import { mayVote } from './leadership.ts';
 
@@ -40,6 +41,7 @@ export class PreparePhase extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #records: ConsensusLog;
   readonly #random: Random;
+  readonly #ballots: Ballots;
   /** Any slot of the group. */
   readonly #slot: number;
   readonly #otherLeader: () => NodeId | undefined;
@@ -74,6 +76,7 @@ export class PreparePhase extends InFlightRequest {
     context: NodeContext,
     records: ConsensusLog,
     random: Random,
+    ballots: Ballots,
     slot: number,
     round: number,
     failedBallots: number,
@@ -87,6 +90,7 @@ export class PreparePhase extends InFlightRequest {
     this.#context = context;
     this.#records = records;
     this.#random = random;
+    this.#ballots = ballots;
     this.#slot = slot;
     this.#otherLeader = otherLeader;
     this.#onPrepared = prepared;
@@ -128,8 +132,9 @@ export class PreparePhase extends InFlightRequest {
       this.#backOff();
       return;
     }
-    this.#round = Math.max(this.#round, this.#records.highestPromised(this.#slot)?.round ?? 0) + 1;
-    const ballot = { round: this.#round, node: self, draw: this.#random.u32() };
+    const above = Math.max(this.#round, this.#records.highestPromised(this.#slot)?.round ?? 0);
+    const ballot = this.#ballots.next(this.#records.groupOf(this.#slot), above);
+    this.#round = ballot.round;
     this.#ballot = ballot;
     const { id } = this;
     this.#waiting.add(self);

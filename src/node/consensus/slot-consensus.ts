@@ -64,6 +64,7 @@ import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeRow } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { type AcceptDone, AcceptPhase, isBusy } from './accept-phase.ts';
+import { Ballots } from './ballots.ts';
 import { adoptFlushMarks, sendFlushMarks, voteAfterFlushes } from './flushes.ts';
 import {
   LatestVersions,
@@ -105,6 +106,7 @@ export class SlotConsensus implements FamilyHandler {
   readonly #context: NodeContext;
   readonly #records: ConsensusLog;
   readonly #random: Random;
+  readonly #ballots: Ballots;
   /** The ballots that this node has won, by slot group. See `ConsensusLog.groupOf`. */
   readonly #preparedBallots: Map<number, PreparedBallot> = new Map();
   readonly #latestVersions: LatestVersions = new LatestVersions();
@@ -138,6 +140,7 @@ export class SlotConsensus implements FamilyHandler {
     this.#context = context;
     this.#records = records;
     this.#random = random;
+    this.#ballots = new Ballots(context.self, random.u32(), SLOT_COUNT / records.groupSlots);
     this.origins = new Origins(context, random);
     this.fence = (1 + random.u32()) * 2 ** 14;
     this.#leaderSeenAt = new Float64Array(SLOT_COUNT / records.groupSlots).fill(Number.NEGATIVE_INFINITY);
@@ -202,6 +205,7 @@ export class SlotConsensus implements FamilyHandler {
       this.#context,
       this.#records,
       this.#random,
+      this.#ballots,
       slot,
       highestRound,
       this.#failedBallots.get(group) ?? 0,
@@ -230,7 +234,7 @@ export class SlotConsensus implements FamilyHandler {
   ): void {
     const group = this.#records.groupOf(leadership.slot);
     const ended: AcceptDone = (outcome, code, progress) => {
-      if (outcome === 'committed') this.#failedBallots.delete(group);
+      if (outcome === 'committed' && this.#failedBallots.size > 0) this.#failedBallots.delete(group);
       else if (outcome === 'in-doubt')
         this.#failedBallots.set(group, (this.#failedBallots.get(group) ?? 0) + 1);
       done(outcome, code, progress);
