@@ -187,7 +187,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/accept-phase.ts',
-        original: 'if (this.#plan.selfIsTarget && this.#preconditions.length === 0) this.#acceptLocally();',
+        original: 'if (this.#plan.selfIsTarget && !this.#isConditional) this.#acceptLocally();',
         mutated: 'if (this.#plan.selfIsTarget) this.#acceptLocally();',
       },
     ],

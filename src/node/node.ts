@@ -190,7 +190,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.pubsub = new PubSubHandler(this.#context, wake);
     this.scripts = new ScriptHandler(this.#context);
     this.tracking = new TrackingHandler(this.#context, this.pubsub, wake);
-    this.#consensus = new SlotConsensus(this.#context, this.#context.records, random);
+    this.#consensus = new SlotConsensus(this.#context, this.#context.records, random, wake);
     const { updates } = options;
     this.#requests = new Requests(this.#context, this.#policies, updates, this.#consensus, wake);
     this.#events = new KeyEvents({

@@ -190,6 +190,10 @@ export class ConsensusLog {
     return quiescent?.isCommitted ? { ballot: quiescent.ballot, number: quiescent.number } : undefined;
   }
 
+  isLatest(slot: number, id: RecordId): boolean {
+    return compareRecords(this.#latest(slot), id) === 0;
+  }
+
   /** Returns the slot's record if it has rows that are not applied here. It may be committed. */
   unapplied(slot: number): ConsensusRecord | undefined {
     const state = this.#states[slot];

@@ -56,6 +56,12 @@ export const FETCHED_ALL = 109;
 /** Added to the slot of an ACCEPT or CONFIRM whose preconditions each have a kind. Protocol 7. */
 export const WITH_PRECONDITION_KINDS = 0x8000;
 
+/**
+ * Added to the slot of an ACCEPT or COMMIT if the body of another one follows. They share one reply: an acceptor
+ * that rejects one record rejects all. Protocol 7.
+ */
+export const WITH_NEXT_RECORD = 0x4000;
+
 export function writeSlotBallot(
   writer: ByteWriter,
   type: typeof PREPARE | typeof CONFIRM | typeof NACK,

@@ -1,5 +1,5 @@
 /**
- * Paxos phase 2 for one record, on the leader: steps 5 to 8 of the write path in docs/internals/consensus.md.
+ * Paxos phase 2, on the leader: steps 5 to 8 of the write path in docs/internals/consensus.md.
  *
  * - Accept (step 5): the leader sends ACCEPT (2a), and each acceptor replies STORED (2b).
  * - Commit (step 6): a write quorum has accepted, that is, a majority and at least W of each replica set. The
@@ -11,17 +11,22 @@
  * A record with preconditions (`preconditions.ts`) may have been computed from stale rows, and any acceptor
  * that holds it may report it to the next leader. So no node, the leader included, accepts it unconditionally
  * until one follower has met the preconditions. That follower and the leader form a read quorum.
+ *
+ * The small records of one event-loop iteration share these messages if their slots have the same replicas.
+ * If the followers reject them, each is proposed again by itself, so that one cannot fail the others.
  */
 
+import type { ByteWriter } from '../../base/bytes.ts';
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { AllStored } from '../../replica/all-stored.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { ConsensusRecord, RecordId } from '../../replica/consensus-record.ts';
 import { RECEIPTS_PROTOCOL, writeRecord, writeRecordId } from '../../replica/consensus-record.ts';
-import { rowLogical, rowTime } from '../../rows/row.ts';
-import { ACCEPT, COMMIT, WITH_PRECONDITION_KINDS } from '../../wire/consensus-messages.ts';
+import { type Row, rowLogical, rowTime } from '../../rows/row.ts';
+import { ACCEPT, COMMIT, WITH_NEXT_RECORD, WITH_PRECONDITION_KINDS } from '../../wire/consensus-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import type { WriteProgress } from '../api/api.ts';
 import type { Link } from '../peers/links.ts';
@@ -56,6 +61,19 @@ export type AcceptDone = (
   progress: WriteProgress,
 ) => void;
 
+/** A record built by `Leadership.nextRecord`, and how it is to be committed. */
+export interface Proposal {
+  readonly leadership: Leadership;
+  readonly record: ConsensusRecord;
+  /** The ballot's latest committed record of the slot. */
+  readonly lastCommitted: RecordId | undefined;
+  readonly preconditions: readonly Precondition[];
+  readonly w: number;
+  /** Monotonic milliseconds. */
+  readonly deadline: number;
+  readonly done: AcceptDone;
+}
+
 /**
  * How long to wait for the other follower after a precondition failed on one, in milliseconds. After that, a
  * new ballot is faster.
@@ -65,16 +83,16 @@ const unmetWaitMs = 50;
 export class AcceptPhase extends InFlightRequest implements WriteProgress {
   readonly #context: NodeContext;
   readonly #records: ConsensusLog;
-  readonly #leadership: Leadership;
-  readonly #record: ConsensusRecord;
-  readonly #lastCommitted: RecordId | undefined;
-  /** Empty once a follower has met them. */
-  #preconditions: readonly Precondition[];
+  readonly #proposals: readonly Proposal[];
+  /** False if there are no preconditions, and once a follower has met them. */
+  #isConditional: boolean;
   /** The follower on which a precondition failed, and the deadline for the other follower's reply. */
   #unmet: { readonly peer: NodeId; readonly until: number } | undefined = undefined;
+  /** The row with the latest clock reading. */
+  readonly #newestRow: Row | undefined;
   readonly #w: number;
   readonly #plan: Plan;
-  #done: AcceptDone | undefined;
+  #isReported = false;
   /**
    * The acceptors that have accepted the record. `#waiting` holds those whose reply to the current step is
    * outstanding.
@@ -91,28 +109,16 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   #isTruncated = false;
   #isFinished = false;
 
-  constructor(
-    context: NodeContext,
-    records: ConsensusLog,
-    leadership: Leadership,
-    record: ConsensusRecord,
-    preconditions: readonly Precondition[],
-    w: number,
-    deadline: number,
-    done: AcceptDone,
-  ) {
-    super(deadline);
+  /** @param proposals several only as grouped by `ProposalQueue` */
+  constructor(context: NodeContext, records: ConsensusLog, proposals: readonly Proposal[]) {
+    super(proposals.reduce((latest, { deadline }) => Math.max(latest, deadline), 0));
+    const { leadership, preconditions, w } = proposals[0]!;
     this.#context = context;
     this.#records = records;
-    this.#leadership = leadership;
-    this.#record = record;
-    this.#lastCommitted =
-      leadership.committedNumber === 0
-        ? undefined
-        : { ballot: leadership.ballot, number: leadership.committedNumber };
-    this.#preconditions = preconditions;
+    this.#proposals = proposals;
+    this.#isConditional = preconditions.length > 0;
+    this.#newestRow = newestRowOf(proposals);
     this.#w = w;
-    this.#done = done;
     this.#plan = context.plans.of(leadership.slot);
     this.#accepted = new ReplicaBits(this.#plan);
     this.#waiting = new ReplicaBits(this.#plan);
@@ -128,7 +134,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
 
   start(): void {
     const { inFlight, self } = this.#context;
-    const { epoch } = this.#leadership;
+    const { epoch } = this.#proposals[0]!.leadership;
     inFlight.add(this);
     if (this.#plan.epoch !== epoch) {
       this.#report('unsent', undefined);
@@ -141,20 +147,21 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       return;
     }
     for (const peer of this.#plan.targets) if (peer !== self) this.#send(peer);
-    if (this.#plan.selfIsTarget && this.#preconditions.length === 0) this.#acceptLocally();
+    if (this.#plan.selfIsTarget && !this.#isConditional) this.#acceptLocally();
     else this.#checkProgress();
   }
 
-  /** Accepts the record on the leader, which is an acceptor too. */
+  /** Accepts the records on the leader, which is an acceptor too. */
   #acceptLocally(): void {
-    const { self, replica } = this.#context;
-    const { slot } = this.#leadership;
+    const context = this.#context;
+    const { self } = context;
+    const proposals = this.#proposals;
     this.#waiting.add(self);
-    if (replica.flushes.isAbove(slot, this.#record.flushes)) {
+    if (this.#hasLaterFlush) {
       this.#onLaterFlush(self);
       return;
     }
-    if (!mayVote(this.#context, slot)) {
+    if (!proposals.every(({ leadership }) => mayVote(context, leadership.slot))) {
       this.refusedBy(self, 'unavailable');
       return;
     }
@@ -165,11 +172,23 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       if (error === undefined) this.storedBy(self);
       else this.refusedBy(self, refusalCode(error));
     };
-    const vote = voteAfterFlushes(this.#context, slot, this.#record, { stored }, () =>
-      this.#onLaterFlush(self),
-    );
-    const verdict = this.#records.accept(slot, this.#record, this.#lastCommitted, vote);
-    if (verdict !== 'accepted') this.outbid(self);
+    const all = new AllStored(proposals.length, { stored });
+    const flushed = (): void => this.#onLaterFlush(self);
+    for (const {
+      leadership: { slot },
+      record,
+      lastCommitted,
+    } of proposals) {
+      const vote = voteAfterFlushes(context, slot, record, all, flushed);
+      if (this.#records.accept(slot, record, lastCommitted, vote) === 'accepted') continue;
+      this.outbid(self);
+      return;
+    }
+  }
+
+  get #hasLaterFlush(): boolean {
+    const { flushes } = this.#context.replica;
+    return this.#proposals.some(({ leadership, record }) => flushes.isAbove(leadership.slot, record.flushes));
   }
 
   /**
@@ -190,18 +209,21 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     const writer = !link?.live ? undefined : piggyback ? links.deferredWriter(link) : links.writer(link);
     if (writer === undefined) return;
     this.#waiting.add(peer);
-    if (this.#applied === undefined) {
-      writeFamilyHeader(writer, ACCEPT, this.id);
-      const hasKinds = link!.version >= RECEIPTS_PROTOCOL;
-      writer.u16(this.#leadership.slot + (hasKinds ? WITH_PRECONDITION_KINDS : 0));
-      writePreconditions(writer, this.#preconditions, hasKinds);
-      writer.u32(this.#lastCommitted?.number ?? 0);
-      writeRecord(writer, this.#record, link!.version);
-    } else {
-      writeFamilyHeader(writer, COMMIT, this.id);
-      writer.u16(this.#leadership.slot);
-      writer.u8(0);
-      writeRecordId(writer, this.#record);
+    if (this.#applied !== undefined) {
+      writeCommit(writer, this.id, this.#proposals, false);
+      return;
+    }
+    const { version } = link!;
+    const hasKinds = version >= RECEIPTS_PROTOCOL;
+    let left = this.#proposals.length;
+    writeFamilyHeader(writer, ACCEPT, this.id);
+    for (const { leadership, record, preconditions, lastCommitted } of this.#proposals) {
+      writer.u16(
+        leadership.slot + (hasKinds ? WITH_PRECONDITION_KINDS : 0) + (--left > 0 ? WITH_NEXT_RECORD : 0),
+      );
+      writePreconditions(writer, this.#isConditional ? preconditions : NO_PRECONDITIONS, hasKinds);
+      writer.u32(lastCommitted?.number ?? 0);
+      writeRecord(writer, record, version);
     }
   }
 
@@ -210,12 +232,11 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     if (this.#isFinished || !this.#waiting.delete(peer)) return;
     const { peerRecords, self } = this.#context;
     // Track what the peer has acknowledged, so that it can be informed if it restarts with lost data.
-    if (peer !== self)
-      for (const row of this.#record.rows.values())
-        peerRecords.acknowledged(peer, rowTime(row), rowLogical(row));
+    const newest = peer === self ? undefined : this.#newestRow;
+    if (newest !== undefined) peerRecords.acknowledged(peer, rowTime(newest), rowLogical(newest));
     if (this.#applied === undefined) {
       this.#accepted.add(peer);
-      if (this.#preconditions.length > 0) this.#onPreconditionsMet();
+      if (this.#isConditional) this.#onPreconditionsMet();
       else if (this.#accepted.isQuorum(this.#w, true)) this.#commit();
       else this.#checkProgress();
       return;
@@ -231,7 +252,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
    * becomes unconditional.
    */
   #onPreconditionsMet(): void {
-    this.#preconditions = NO_PRECONDITIONS;
+    this.#isConditional = false;
     if (this.#unmet !== undefined) this.#send(this.#unmet.peer);
     this.#unmet = undefined;
     this.#acceptLocally();
@@ -241,7 +262,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   override readTimestamp(link: Link): void {
     const peer = link.member.id;
     if (this.#applied !== undefined || !this.#waiting.delete(peer)) return;
-    if (this.#preconditions.length === 0) this.#send(peer);
+    if (!this.#isConditional) this.#send(peer);
     else this.#unmet = { peer, until: this.#context.now() + unmetWaitMs };
     this.#checkProgress();
   }
@@ -259,21 +280,19 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
    */
   #truncate(): void {
     const { links, self } = this.#context;
-    const { slot, number } = this.#leadership;
     this.#isTruncated = true;
-    this.#leadership.onApplied(this.#record);
-    // A later record has replaced this one, or it has no rows to drop.
-    if (number !== this.#record.number || this.#record.rows.size === 0) return;
+    for (const { leadership, record } of this.#proposals) leadership.onApplied(record);
+    // A later record may have replaced one, or it has no rows to drop.
+    const current = this.#proposals.filter(
+      ({ leadership, record }) => leadership.number === record.number && record.rows.size > 0,
+    );
+    if (current.length === 0) return;
     for (const peer of this.#plan.targets) {
       const link = peer === self ? undefined : links.get(peer);
       const writer = link?.live ? links.deferredWriter(link) : undefined;
-      if (writer === undefined) continue;
-      writeFamilyHeader(writer, COMMIT, 0);
-      writer.u16(slot);
-      writer.u8(1);
-      writeRecordId(writer, this.#record);
+      if (writer !== undefined) writeCommit(writer, 0, current, true);
     }
-    this.#records.truncate(slot, this.#record);
+    for (const { leadership, record } of current) this.#records.truncate(leadership.slot, record);
   }
 
   /**
@@ -282,8 +301,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
    */
   #commit(): void {
     const { inFlight, self } = this.#context;
-    const { slot } = this.#leadership;
-    this.#leadership.onCommitted(this.#record);
+    for (const { leadership, record } of this.#proposals) leadership.onCommitted(record);
     inFlight.renumber(this);
     this.#waiting = new ReplicaBits(this.#plan);
     this.#applied = new ReplicaBits(this.#plan);
@@ -293,8 +311,9 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       if (error === undefined) this.storedBy(self);
       else this.#stopWaitingFor(self);
     };
-    if (this.#plan.selfIsTarget && !this.#records.apply(slot, this.#record, { stored }))
-      this.#stopWaitingFor(self);
+    const all = new AllStored(this.#proposals.length, { stored });
+    for (const { leadership, record } of this.#plan.selfIsTarget ? this.#proposals : [])
+      if (!this.#records.apply(leadership.slot, record, all)) this.#stopWaitingFor(self);
     this.#report('committed', undefined);
     this.#checkProgress();
   }
@@ -307,7 +326,8 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
 
   /** Handles NACK: the acceptor has promised a higher ballot. */
   outbid(peer: NodeId): void {
-    this.#isUncertain = true;
+    // Only one of several records may be outbid, and proposing each by itself shows which.
+    if (this.#proposals.length === 1) this.#isUncertain = true;
     this.#stopWaitingFor(peer);
   }
 
@@ -320,8 +340,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     if (this.#isFinished || this.#applied !== undefined || !this.#waiting.has(peer)) return;
     this.#isUncertain = true;
     // False if this node rejected the mark because its timestamp is too far ahead.
-    if (this.#context.replica.flushes.isAbove(this.#leadership.slot, this.#record.flushes))
-      this.#isFlushed = true;
+    if (this.#hasLaterFlush) this.#isFlushed = true;
     this.#stopWaitingFor(peer);
   }
 
@@ -364,17 +383,36 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
 
   #checkProgress(): void {
     if (this.#applied === undefined) {
-      if (this.#done === undefined || this.#accepted.isQuorum(this.#w, true, this.#waiting)) return;
+      if (this.#isReported || this.#accepted.isQuorum(this.#w, true, this.#waiting)) return;
       // One follower's acceptance suffices, because the leader then accepts too.
-      if (this.#preconditions.length > 0 && this.#isWaiting) return;
+      if (this.#isConditional && this.#isWaiting) return;
       // It takes a reply from every acceptor to know that none accepted the record.
       const noneAccepted =
         !this.#isUncertain && this.#plan.targets.every((peer) => !this.#accepted.has(peer));
       if (noneAccepted && this.#isWaiting) return;
+      if (noneAccepted && this.#proposals.length > 1) {
+        this.#split();
+        return;
+      }
       const rejection = this.#unmet === undefined ? 'refused' : 'precondition-failed';
       this.#report(this.#isFlushed ? 'flushed' : noneAccepted ? rejection : 'in-doubt', this.#refusal);
       this.#end();
     } else if (!this.#isWaiting) this.#end();
+  }
+
+  /**
+   * Proposes each record by itself. A follower whose storage refused one may hold the others, so it must be
+   * reachable to say so.
+   */
+  #split(): void {
+    const context = this.#context;
+    if (!this.#plan.targets.every((peer) => context.links.isLive(peer))) {
+      this.#leaveInDoubt(this.#refusal);
+      return;
+    }
+    this.#isReported = true;
+    this.#end();
+    for (const proposal of this.#proposals) new AcceptPhase(context, this.#records, [proposal]).start();
   }
 
   get #isWaiting(): boolean {
@@ -392,11 +430,10 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   }
 
   #report(outcome: AcceptOutcome, code: ErrorCode | undefined): void {
-    const done = this.#done;
-    if (done === undefined) return;
-    this.#done = undefined;
+    if (this.#isReported) return;
+    this.#isReported = true;
     this.#context.inFlight.markAnswered(this);
-    done(outcome, code, this);
+    for (const { done } of this.#proposals) done(outcome, code, this);
   }
 
   /**
@@ -412,9 +449,33 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     if (applied === undefined || !applied.has(self)) return;
     for (const peer of this.#plan.targets) {
       if (applied.has(peer) || !topology.has(peer)) continue;
-      for (const [rowKey, row] of this.#record.rows) hintMissedRow(this.#context, peer, rowKey, row);
+      for (const { record } of this.#proposals)
+        for (const [rowKey, row] of record.rows) hintMissedRow(this.#context, peer, rowKey, row);
     }
   }
+}
+
+function writeCommit(writer: ByteWriter, id: number, proposals: readonly Proposal[], isClear: boolean): void {
+  let left = proposals.length;
+  writeFamilyHeader(writer, COMMIT, id);
+  for (const { leadership, record } of proposals) {
+    writer.u16(leadership.slot + (--left > 0 ? WITH_NEXT_RECORD : 0));
+    writer.u8(isClear ? 1 : 0);
+    writeRecordId(writer, record);
+  }
+}
+
+function newestRowOf(proposals: readonly Proposal[]): Row | undefined {
+  let newest: Row | undefined;
+  for (const { record } of proposals) {
+    for (const row of record.rows.values())
+      if (
+        newest === undefined ||
+        (rowTime(row) - rowTime(newest) || rowLogical(row) - rowLogical(newest)) > 0
+      )
+        newest = row;
+  }
+  return newest;
 }
 
 /**

@@ -19,19 +19,14 @@ import { isLinearizablePolicy, isMajorityPolicy } from '../../coordinator/policy
 import { type Ballot, isBelow, readBallot, writeBallot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { AllStored } from '../../replica/all-stored.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { ConsensusRecord } from '../../replica/consensus-record.ts';
 import { RECEIPTS_KEPT_MS, readRecord, readRecordId, writeRecord } from '../../replica/consensus-record.ts';
 import { readFlushMarks } from '../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
-import { isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
-import {
-  isRowIntact,
-  ROW_HEADER_BYTES,
-  rowTimestamp,
-  TIMESTAMP_BYTES,
-  TIMESTAMP_NONE,
-} from '../../rows/row.ts';
+import { type RowKey, rowKeySlot } from '../../rows/key.ts';
+import { isRowIntact, rowTimestamp, TIMESTAMP_BYTES, TIMESTAMP_NONE } from '../../rows/row.ts';
 import {
   ACCEPT,
   COMMIT,
@@ -65,6 +60,15 @@ import { isTooFarAhead, observeRow } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { type AcceptDone, AcceptPhase, isBusy } from './accept-phase.ts';
 import { Ballots } from './ballots.ts';
+import {
+  type Accept,
+  type Commit,
+  checkedSlot,
+  readAccept,
+  readChain,
+  readCommit,
+  readSlot,
+} from './codec.ts';
 import { adoptFlushMarks, sendFlushMarks, voteAfterFlushes } from './flushes.ts';
 import {
   LatestVersions,
@@ -82,6 +86,7 @@ import {
   readPreconditions,
 } from './preconditions.ts';
 import { PreparePhase } from './prepare-phase.ts';
+import { ProposalQueue } from './proposal-queue.ts';
 import { withoutAnswered } from './receipts.ts';
 import { StateTransfer } from './state-transfer.ts';
 
@@ -107,6 +112,7 @@ export class SlotConsensus implements FamilyHandler {
   readonly #records: ConsensusLog;
   readonly #random: Random;
   readonly #ballots: Ballots;
+  readonly #proposals: ProposalQueue;
   /** The ballots that this node has won, by slot group. See `ConsensusLog.groupOf`. */
   readonly #preparedBallots: Map<number, PreparedBallot> = new Map();
   readonly #latestVersions: LatestVersions = new LatestVersions();
@@ -136,11 +142,12 @@ export class SlotConsensus implements FamilyHandler {
   #finishing = 0;
   #finishAt = 0;
 
-  constructor(context: NodeContext, records: ConsensusLog, random: Random) {
+  constructor(context: NodeContext, records: ConsensusLog, random: Random, wake: () => void) {
     this.#context = context;
     this.#records = records;
     this.#random = random;
     this.#ballots = new Ballots(context.self, random.u32(), SLOT_COUNT / records.groupSlots);
+    this.#proposals = new ProposalQueue(context, records, wake);
     this.origins = new Origins(context, random);
     this.fence = (1 + random.u32()) * 2 ** 14;
     this.#leaderSeenAt = new Float64Array(SLOT_COUNT / records.groupSlots).fill(Number.NEGATIVE_INFINITY);
@@ -240,16 +247,13 @@ export class SlotConsensus implements FamilyHandler {
       done(outcome, code, progress);
     };
     this.#markLeaderActive(leadership.slot);
-    new AcceptPhase(
-      this.#context,
-      this.#records,
-      leadership,
-      record,
-      preconditions,
-      w,
-      deadline,
-      ended,
-    ).start();
+    const { ballot, committedNumber: number } = leadership;
+    const lastCommitted = number === 0 ? undefined : { ballot, number };
+    this.#proposals.add({ leadership, record, lastCommitted, preconditions, w, deadline, done: ended });
+  }
+
+  endIteration(): void {
+    this.#proposals.endIteration();
   }
 
   /** Checks with a majority, and at least `r` replicas, that this node still leads the slot. */
@@ -330,33 +334,20 @@ export class SlotConsensus implements FamilyHandler {
         return;
       }
       case ACCEPT:
+        this.#handleAccept(link, id, readChain(reader, readAccept));
+        return;
       case CONFIRM: {
         const flagged = reader.u16();
         const slot = checkedSlot(flagged & ~WITH_PRECONDITION_KINDS);
-        if (type === ACCEPT) this.#handleAccept(link, id, slot, flagged !== slot, reader);
-        else this.#handleConfirm(link, id, slot, flagged !== slot, reader);
+        this.#handleConfirm(link, id, slot, flagged !== slot, reader);
         return;
       }
       case OVERTAKEN:
         request?.overtakenAt(peer);
         return;
-      case COMMIT: {
-        const slot = readSlot(reader);
-        const isClear = reader.u8() === 1;
-        const record = readRecordId(reader);
-        if (isClear) this.#records.truncate(slot, record);
-        else {
-          const reply = new PendingAcknowledgement(
-            this.#context,
-            link,
-            id,
-            writeStored,
-            isBusy(this.#context),
-          );
-          if (!this.#records.apply(slot, record, reply)) this.#refuse(link, id, 'unavailable');
-        }
+      case COMMIT:
+        this.#handleCommit(link, id, readChain(reader, readCommit));
         return;
-      }
       case FETCH:
         this.#handleFetch(link, id, reader.u16());
         return;
@@ -447,47 +438,61 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /**
-   * Handles ACCEPT (phase 2a, step 5). Replies STORED (2b) once the record is durable, unless a higher ballot
-   * was promised (invariant 1).
-   * @throws CodedError `protocol` for a malformed row, or one of another slot
+   * Handles ACCEPT (phase 2a, step 5). Replies STORED (2b) once all its records are durable, unless a higher
+   * ballot was promised for one (invariant 1).
    */
-  #handleAccept(link: Link, id: number, slot: number, hasKinds: boolean, reader: ByteReader): void {
+  #handleAccept(link: Link, id: number, accepts: readonly Accept[]): void {
+    const context = this.#context;
+    for (const accept of accepts) if (!this.#checkAccept(link, id, accept)) return;
+    const all = new AllStored(accepts.length, new PendingAcknowledgement(context, link, id));
+    for (const { slot, record, lastCommitted } of accepts) {
+      const vote = voteAfterFlushes(context, slot, record, all, () => this.#sendFlushed(link, id, slot));
+      this.#records.accept(slot, record, lastCommitted, vote);
+      this.#markLeaderActive(slot);
+    }
+  }
+
+  /** Returns true if the record may be accepted. Otherwise replies with the reason. */
+  #checkAccept(link: Link, id: number, { slot, record, preconditions }: Accept): boolean {
     const context = this.#context;
     const { replica } = context;
-    const preconditions = readPreconditions(reader, hasKinds);
-    const number = reader.u32();
-    const record = readRecord(reader);
-    const lastCommitted = number === 0 ? undefined : { ballot: record.ballot, number };
-    let refusal: ErrorCode | undefined = mayVote(this.#context, slot) ? undefined : 'unavailable';
+    let refusal: ErrorCode | undefined = mayVote(context, slot) ? undefined : 'unavailable';
     if (this.#records.hasTooManySuperseded) refusal ??= 'overloaded';
     if (!adoptFlushMarks(context, record.flushes)) refusal ??= 'clock-offset';
     for (const [rowKey, row] of record.rows) {
-      if (!isRowKey(rowKey) || rowKeySlot(rowKey) !== slot || row.length < ROW_HEADER_BYTES)
-        throw new CodedError('protocol', 'none', 'an ACCEPT with a truncated row or a row of another slot');
       if (isTooFarAhead(context, rowTimestamp(row))) refusal ??= 'clock-offset';
       else if (!isRowIntact(rowKey, row)) refusal ??= 'corrupt';
       else observeRow(context, row);
     }
     if (refusal !== undefined) {
       this.#refuse(link, id, refusal);
-      return;
+      return false;
     }
-    const flushed = (): void => this.#sendFlushed(link, id, slot);
     if (replica.flushes.isAbove(slot, record.flushes)) {
-      flushed();
+      this.#sendFlushed(link, id, slot);
+      return false;
+    }
+    const promised = this.#records.promised(slot);
+    if (isBelow(record.ballot, promised)) {
+      this.#sendOutbid(link, id, slot, promised!);
+      return false;
+    }
+    // A repeated ACCEPT must not be rejected if the first was accepted.
+    return this.#records.isLatest(slot, record) || this.#checkPreconditions(link, id, preconditions);
+  }
+
+  /** Handles COMMIT (steps 7 and 8). */
+  #handleCommit(link: Link, id: number, commits: readonly Commit[]): void {
+    const context = this.#context;
+    if (commits[0]!.isClear) {
+      for (const { slot, record } of commits) this.#records.truncate(slot, record);
       return;
     }
-    if (!this.#checkPreconditions(link, id, preconditions)) return;
-    const vote = voteAfterFlushes(
-      context,
-      slot,
-      record,
-      new PendingAcknowledgement(context, link, id),
-      flushed,
-    );
-    const verdict = this.#records.accept(slot, record, lastCommitted, vote);
-    if (verdict === 'outbid') this.#sendOutbid(link, id, slot, this.#records.promised(slot)!);
-    else this.#markLeaderActive(slot);
+    const reply = new PendingAcknowledgement(context, link, id, writeStored, isBusy(context));
+    const all = new AllStored(commits.length, reply);
+    let isApplied = true;
+    for (const { slot, record } of commits) if (!this.#records.apply(slot, record, all)) isApplied = false;
+    if (!isApplied) this.#refuse(link, id, 'unavailable');
   }
 
   /** Returns true if all preconditions are met. Otherwise replies READ_TIMESTAMP. */
@@ -603,14 +608,4 @@ export class SlotConsensus implements FamilyHandler {
     }
     this.#finishAt = now + finishEveryMs;
   }
-}
-
-function readSlot(reader: ByteReader): number {
-  return checkedSlot(reader.u16());
-}
-
-/** @throws CodedError `protocol` for a slot number that is out of range */
-function checkedSlot(slot: number): number {
-  if (slot < SLOT_COUNT) return slot;
-  throw new CodedError('protocol', 'none', `a message about slot ${slot}`);
 }
