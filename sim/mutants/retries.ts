@@ -73,7 +73,7 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     description: 'followers accept a record without its receipts',
     patches: [
       {
-        file: 'src/node/consensus/slot-consensus.ts',
+        file: 'src/node/consensus/codec.ts',
         original: 'const record = readRecord(reader);',
         mutated: "const record = { ...readRecord(reader), receipts: '' };",
       },
