@@ -1,6 +1,6 @@
 /**
  * Strict keys through the client, on real processes, judged as registers (`sim/linearizability`): a write of unknown
- * outcome that is not repeated keeps a register one, and a repeated one breaks it (docs/internals/client.md).
+ * outcome that is retried with its request id keeps a register one, and a blind repetition breaks it (docs/internals/client.md).
  */
 
 import assert from 'node:assert/strict';
@@ -123,7 +123,7 @@ describe('strict keys through the client', () => {
         assert.equal((await b.read(key)).seen, 'second');
         holding.cut();
         const { outcome, code } = await writing;
-        assert.deepEqual([outcome, code], repeat ? ['ok', ''] : ['unknown', 'connection-lost']);
+        assert.deepEqual([outcome, code], ['ok', '']);
         assert.equal((await b.read(key)).seen, repeat ? 'first' : 'second');
       } finally {
         await Promise.all([near.close(), far.close()]);
