@@ -43,7 +43,7 @@ export const KIND_SIBLINGS_DEAD = 3;
 /** The minimum timestamp, used for a missing row. */
 export const TIMESTAMP_NONE: Timestamp = new Uint8Array(TIMESTAMP_BYTES);
 
-/** A row's contents without its timestamp: what a request writes and an update function sees. */
+/** A row's contents without its timestamp: what a request writes and a transaction sees. */
 export interface RowBody {
   /** `KIND_STRING`, or `KIND_TOMBSTONE` for a delete. */
   readonly kind: number;

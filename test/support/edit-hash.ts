@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
-import type { TransactionFunction, UpdateFunction } from '../../src/node/api/api.ts';
+import type { TransactionFunction } from '../../src/node/api/api.ts';
 import { KIND_HASH } from '../../src/rows/names.ts';
 import { updatesForTests } from './pumped-cluster.ts';
+import type { UpdateFunction } from './update-functions.ts';
 
 /** Changes a hash: `+a` sets a field, `~a` one that expires in 100 ms, `-a` deletes it, `*` deletes all, `!` has all expire in 100 ms. Replies how many fields there are, and which. */
 const edit: TransactionFunction = {

@@ -14,13 +14,7 @@ import { bytesOf } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import type { Policy, PolicyPreset, PolicyRule } from '../../src/coordinator/policy.ts';
 import { PolicyTable, policyFor } from '../../src/coordinator/policy.ts';
-import type {
-  CountDone,
-  RequestOptions,
-  ScanPage,
-  TransactionFunction,
-  UpdateFunction,
-} from '../../src/node/api/api.ts';
+import type { CountDone, RequestOptions, ScanPage, TransactionFunction } from '../../src/node/api/api.ts';
 import { REQUEST_DEFAULTS } from '../../src/node/api/api.ts';
 import type { Member, NodeLimits } from '../../src/node/api/options.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
@@ -38,6 +32,7 @@ import { Topology } from '../../src/topology/topology.ts';
 import { ManualStorage } from './manual-storage.ts';
 import { PumpedNetwork } from './pumped-network.ts';
 import { textBody, textOf, updatesForTests } from './pumped-values.ts';
+import { asTransactions, type UpdateFunction } from './update-functions.ts';
 import { type Call, WatchedCalls } from './watched-calls.ts';
 
 export { messageNames } from './pumped-network.ts';
@@ -172,7 +167,7 @@ export class PumpedCluster extends PumpedNetwork {
         policies: this.#policies,
         durability: this.#options.durability ?? 'always',
         limits: { ...NODE_LIMITS_DEFAULT, ...this.#options.limits },
-        updates: this.#options.updates ?? updatesForTests,
+        updates: asTransactions(this.#options.updates ?? updatesForTests),
       },
       {
         clock: seat.clock,

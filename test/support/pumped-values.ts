@@ -1,9 +1,9 @@
 /** What tests of several nodes write and read: texts, and a few update functions. */
 
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
-import type { UpdateFunction } from '../../src/node/api/api.ts';
 import type { Row, RowBody } from '../../src/rows/row.ts';
 import { BODY_TOMBSTONE, KIND_STRING, rowValue } from '../../src/rows/row.ts';
+import type { UpdateFunction } from './update-functions.ts';
 
 /** `incr`: adds one; `append`: the bytes of its argument; `look`: GET; `delete`: DEL; `take`: GETDEL. */
 export const updatesForTests: ReadonlyMap<string, UpdateFunction> = new Map<string, UpdateFunction>([

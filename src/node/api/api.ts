@@ -124,40 +124,6 @@ export class UpdateError {
 /** The reply of an update. It is sent between nodes if the update was forwarded. */
 export type UpdateReply = null | number | bigint | string | Uint8Array | UpdateError | readonly UpdateReply[];
 
-export interface UpdateResult {
-  readonly reply: UpdateReply;
-  /** The value to store. If omitted, nothing is written. */
-  readonly body?: RowBody;
-  /**
-   * The body replaces the old value instead of modifying it. If it has no expiry, it gets the policy's, like
-   * a new key.
-   */
-  readonly isNew?: boolean;
-}
-
-/**
- * A read-modify-write of one key: a pure function that runs on the key's coordinator. `current` is undefined
- * if the key does not exist. The function may be retried on a different state, so it must keep no state
- * between calls.
- */
-export type UpdateFunction = (
-  current: RowBody | undefined,
-  args: readonly Uint8Array[],
-  context: UpdateContext,
-) => UpdateResult;
-
-export interface UpdateContext {
-  readonly key: ByteString;
-  /** Wall time, milliseconds. */
-  readonly wall: number;
-  /**
-   * Returns the causal context of `current` (`Versions.context`). If `current` was produced in the same
-   * update batch and is not yet written, returns an empty context that equals only itself; see
-   * `KeysView.versions`.
-   */
-  contextOf(): Uint8Array;
-}
-
 /**
  * Thrown by a view for a key that has not been read yet. The batch reads the key and then reruns its
  * transactions. A transaction may catch it, continue in order to discover the other keys it needs, and

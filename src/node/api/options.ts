@@ -13,7 +13,7 @@ import type { NodeId, Transport } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
 import type { PartLimits } from '../../rows/parts.ts';
 import type { Topology, TopologyMember } from '../../topology/topology.ts';
-import type { KeysApi, TransactionFunction, UpdateFunction } from './api.ts';
+import type { KeysApi, TransactionFunction } from './api.ts';
 import type { UpdateFamily } from './status.ts';
 
 /** A member of the cluster. `host` is what clients and peers dial; `weight` is 1 by default. */
@@ -104,7 +104,7 @@ export interface NodeOptions {
   readonly durability: Durability;
   readonly limits: NodeLimits;
   /** Read-modify-write operations by name. All nodes of a cluster must register the same ones. */
-  readonly updates: ReadonlyMap<string, UpdateFunction | TransactionFunction>;
+  readonly updates: ReadonlyMap<string, TransactionFunction>;
   /**
    * Identifies updates that are safe only under a strict policy. Called for each update of a key that has no
    * such policy.

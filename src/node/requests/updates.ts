@@ -15,13 +15,7 @@ import type { RowKey } from '../../rows/key.ts';
 import { rowKeyUserKey } from '../../rows/key.ts';
 import { FORWARD_UPDATE } from '../../wire/messages.ts';
 import type { Attempt } from '../../wire/request-messages.ts';
-import type {
-  RequestOptions,
-  TransactionFunction,
-  UpdateDone,
-  UpdateFunction,
-  UpdateReply,
-} from '../api/api.ts';
+import type { RequestOptions, TransactionFunction, UpdateDone } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
 import { deadlineError } from '../shared/context.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
@@ -47,8 +41,8 @@ const internalTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
   [FETCH_COLLECTION_NAME, FETCH_COLLECTION],
 ]);
 
-/** The update and transaction functions, by the names that nodes use to forward them. */
-export type UpdateTable = Pick<ReadonlyMap<string, UpdateFunction | TransactionFunction>, 'get'>;
+/** The transaction functions, by the names that nodes use to forward them. */
+export type UpdateTable = Pick<ReadonlyMap<string, TransactionFunction>, 'get'>;
 
 export class Updates {
   readonly #dependencies: RequestDependencies;
@@ -197,7 +191,11 @@ export class Updates {
     }
     let transaction: QueuedTransaction;
     try {
-      const { keys, run } = bindTransaction(known, key, args);
+      const prepared = known.prepare?.(args, key);
+      const declared = prepared?.keys ?? known.keysOf(args, key);
+      const keys = declared.length === 0 || declared.includes(key) ? declared : [key, ...declared];
+      const run = (view: TransactionView) =>
+        prepared === undefined ? known.run(view, args, key) : prepared.run(view);
       const policyOf = this.#policiesFrom(update, isLeader);
       for (const each of keys) policyOf(each);
       transaction = { keys, run, policyOf, deadline, attempt, done };
@@ -210,9 +208,9 @@ export class Updates {
   }
 }
 
-/** An admitted update or transaction. */
+/** An admitted transaction. */
 interface Update extends UpdateCall, Routable {
-  readonly known: UpdateFunction | TransactionFunction;
+  readonly known: TransactionFunction;
 }
 
 /**
@@ -240,34 +238,8 @@ function extraTimeMs({ timeoutMs }: RequestOptions, { length }: readonly Uint8Ar
   return timeoutMs !== undefined || length <= 256 ? 0 : Math.min(length - 256, 10_000);
 }
 
-/** Binds an update or transaction function to its arguments. */
-function bindTransaction(
-  known: UpdateFunction | TransactionFunction,
-  key: ByteString,
-  args: readonly Uint8Array[],
-): { readonly keys: readonly ByteString[]; readonly run: (view: TransactionView) => UpdateReply } {
-  if (typeof known !== 'function') {
-    const prepared = known.prepare?.(args, key);
-    const keys = prepared?.keys ?? known.keysOf(args, key);
-    return {
-      keys: keys.length === 0 || keys.includes(key) ? keys : [key, ...keys],
-      run: (view) => (prepared === undefined ? known.run(view, args, key) : prepared.run(view)),
-    };
-  }
-  const run = (view: TransactionView): UpdateReply => {
-    const context = { key, wall: view.wall, contextOf: () => view.contextOf(key) };
-    const { reply, body, isNew } = known(view.get(key), args, context);
-    if (body !== undefined) view.put(key, body, isNew === true);
-    return reply;
-  };
-  return { keys: [key], run };
-}
-
 /** Returns an error if this node does not know the update. */
-function unknownError(
-  known: UpdateFunction | TransactionFunction | undefined,
-  operation: string,
-): CodedError | undefined {
+function unknownError(known: TransactionFunction | undefined, operation: string): CodedError | undefined {
   if (known !== undefined) return undefined;
   const message = `this node does not know the update '${operation}'; nothing was written`;
   return new CodedError('unsupported', 'fail', message);

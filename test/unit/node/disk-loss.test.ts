@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { byteString, bytesOf, readU48 } from '../../../src/base/bytes.ts';
-import type { TransactionFunction, UpdateFunction } from '../../../src/node/api/api.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import type { NodeStatus } from '../../../src/node/api/status.ts';
 import { expectedRecordsKey } from '../../../src/node/recovery/expected-records.ts';
 import { identityKey } from '../../../src/node/shared/identity.ts';
@@ -21,6 +21,7 @@ import { compareRowTimestamps, rowActor, rowKind } from '../../../src/rows/row.t
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf, updatesForTests } from '../../support/pumped-cluster.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
+import type { UpdateFunction } from '../../support/update-functions.ts';
 
 const strict = { policy: { r: 2, w: 2, strict: true } };
 const loose = { policy: { r: 2, w: 2, strict: false } };

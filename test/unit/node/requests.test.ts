@@ -6,10 +6,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { UpdateError, type UpdateFunction } from '../../../src/node/api/api.ts';
+import { UpdateError } from '../../../src/node/api/api.ts';
 import { rowActor, rowCounter, rowLogical, rowTime } from '../../../src/rows/row.ts';
 import { PumpedCluster, textBody, textOf, updatesForTests } from '../../support/pumped-cluster.ts';
 import { advanceUntil, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import type { UpdateFunction } from '../../support/update-functions.ts';
 
 describe('forwarding', () => {
   test('five nodes, N=3: every node reads, writes and updates every key', () => {

@@ -3,9 +3,10 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import type { TransactionFunction, UpdateFunction } from '../../../src/node/api/api.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster, updatesForTests } from '../../support/pumped-cluster.ts';
+import type { UpdateFunction } from '../../support/update-functions.ts';
 
 const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 10_000 } };
 

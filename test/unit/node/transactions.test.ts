@@ -3,15 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
-import {
-  KeyNotLoaded,
-  type KeysView,
-  type TransactionFunction,
-  type UpdateFunction,
-} from '../../../src/node/api/api.ts';
+import { KeyNotLoaded, type KeysView, type TransactionFunction } from '../../../src/node/api/api.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster, textBody, updatesForTests } from '../../support/pumped-cluster.ts';
 import { deliverAll, holdAll, replyOf } from '../../support/pumped-faults.ts';
+import type { UpdateFunction } from '../../support/update-functions.ts';
 
 const ids = ['n1', 'n2', 'n3'] as const;
 

@@ -7,11 +7,12 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
-import type { TransactionFunction, UpdateFunction } from '../../../src/node/api/api.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { rowExpireAt } from '../../../src/rows/row.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { replyOf } from '../../support/pumped-faults.ts';
 import { OPERATIONS as UPDATES } from '../../support/scripts.ts';
+import type { UpdateFunction } from '../../support/update-functions.ts';
 
 const lasting: Policy = { r: 2, w: 2, strict: false };
 const expiring: Policy = { ...lasting, ttlMs: 5000 };

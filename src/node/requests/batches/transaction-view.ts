@@ -12,7 +12,6 @@ import { type CausalContext, contextOf } from '../../../causality/version-set.ts
 import { reachableNodes, reachableOthers } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy, quorumOf } from '../../../coordinator/policy.ts';
 import type { Replica } from '../../../replica/replica.ts';
-import { encodeContext } from '../../../rows/causal-context.ts';
 import { Collection, type WriterMark } from '../../../rows/collection.ts';
 import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
@@ -319,12 +318,6 @@ export class TransactionView implements KeysView {
    */
   rowOf(key: ByteString): Row | undefined {
     return this.#state(key).row;
-  }
-
-  /** See `UpdateContext.contextOf`. */
-  contextOf(key: ByteString): Uint8Array {
-    const state = this.#state(key);
-    return this.#writtenOf(state)?.context ?? encodeContext(state.rowKey, state.versions);
   }
 
   put(key: ByteString, newBody: RowBody, isNew: boolean): void {
