@@ -166,8 +166,8 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   {
     mutant: 'record-guards-ignored',
-    bias: { ...UPDATES, faultKinds: [...LINK_FAULTS, 'crash'], faults: [4, 10] },
-    seedsMax: 150,
+    bias: { ...STALE_LEADER, ...failover({ preset: 'PC/EC', faultKinds: ['crash'] }) },
+    seedsMax: 60,
   },
   {
     mutant: 'record-not-carried',
@@ -461,7 +461,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
       durationMs: 6000,
       collections: { families: ['list', 'set', 'hash', 'stream'], ops: 40, isGrowing: true },
     },
-    seedsMax: 60,
+    seedsMax: 150,
   },
   {
     mutant: 'pop-answered-early',
@@ -477,8 +477,8 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   {
     mutant: 'list-position-reused',
-    bias: { ...COLLECTIONS, bursts: 5, collections: { families: ['list'], ops: 80, deeds: ['add'] } },
-    seedsMax: 60,
+    bias: { ...COLLECTIONS, durationMs: 300, collections: { families: ['list'], ops: 120, deeds: ['add'] } },
+    seedsMax: 150,
   },
   {
     mutant: 'group-skips-other-side',

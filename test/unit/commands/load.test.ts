@@ -130,8 +130,8 @@ describe('the loader', () => {
       );
   });
 
-  it('keeps a string that its coordinator has missed, and loads the keys beside it', async () => {
-    const world = new PumpedLoad();
+  async function loadBesideMissedString(options: PumpedOptions): Promise<void> {
+    const world = new PumpedLoad(options);
     const { cluster } = world;
     const missed = cluster.keyOf('n1');
     const others = numbered(20, `{${missed}}`);
@@ -140,6 +140,13 @@ describe('the loader', () => {
     const loader = await world.load([missed, ...others].flatMap((key) => piecesOf(key, rdbValue('new'))));
     assert.deepEqual([loader.keys, world.skipped.map(({ key }) => key)], [20, [missed]]);
     assert.deepEqual(world.ask('MGET', missed, ...others), ['old', ...others.map(() => 'new')]);
+  }
+
+  it('keeps a string that its coordinator has missed, and loads the keys beside it', async () => {
+    await loadBesideMissedString({});
+    type Module = typeof import('../../../src/node/node.ts');
+    const { Node } = await loadMutant<Module>('guard-ignored', 'src/node/node.ts');
+    await assert.rejects(loadBesideMissedString({ nodeClass: Node }), assert.AssertionError);
   });
 
   it('skips what does not fit, as the check predicts, and leaves none of it behind', async () => {
