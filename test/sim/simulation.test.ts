@@ -49,7 +49,8 @@ describe('plans', () => {
     for (let seed = 1; seed <= 400; seed++) {
       const plan = drawPlan(seed);
       for (const fault of plan.faults) kinds.add(fault.kind);
-      if (plan.strict) assert.ok(plan.r + plan.w > plan.n);
+      // Only failover plans use PC/EL.
+      if (plan.strict && plan.failover === undefined) assert.ok(plan.r + plan.w > plan.n);
       const forgetful = plan.faults.filter(
         ({ kind }) => causesDataLoss(kind, plan.durability) || kind === 'rot',
       );
