@@ -52,7 +52,12 @@ export class RegisterLoad {
   }
 
   /** One request, recorded: a write of a new value, or a read. */
-  async request(client: Client, key: string, isWrite: boolean, deadlineMs = singleDeadlineMs): Promise<Op> {
+  async request(
+    client: Client,
+    key: string,
+    isWrite: boolean,
+    deadlineMs: number = singleDeadlineMs,
+  ): Promise<Op> {
     const value = isWrite ? `v${this.history.length}.` : '';
     const at = performance.now() - this.#origin;
     const kind = isWrite ? 'write' : 'read';
