@@ -102,8 +102,11 @@ const slowUnitTests = testFiles([
   'unit/deploy/install',
   'unit/engine/memory',
   'unit/engine/model',
+  'unit/node/clean-up',
   'unit/node/large-values',
   'unit/node/merge-rules',
+  'unit/node/siblings-limits',
+  'unit/node/vector-pruning',
   'unit/resp/fuzz',
   'unit/scripts/membership-table',
 ]);

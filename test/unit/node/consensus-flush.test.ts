@@ -32,6 +32,8 @@ async function unheard(bug?: string) {
   const flush = cluster.flush('n2');
   cluster.advance(5, 5);
   assert.deepEqual([flush.isDone, flush.error], [true, undefined]);
+  // Within the millisecond of the flush mark, random actors would decide whether a write of n1 is above it.
+  cluster.seat('n1').clock.wallMs++;
   return { cluster, key };
 }
 

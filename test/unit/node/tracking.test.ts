@@ -245,7 +245,8 @@ describe('caches at rest', () => {
   });
 
   it('do not where a replica that learns late says nothing', async () => {
-    for (let seed = 1; seed <= 40; seed++) {
+    // About one seed in thirty shows it. Which ones depends on how many random numbers the nodes draw.
+    for (let seed = 65; seed < 365; seed++) {
       if ((await torment(seed, 'coordinator-tells-alone')).wrong.length > 0) return;
     }
     assert.fail('the bug was not noticed');

@@ -139,13 +139,6 @@ describe('a program', () => {
 
   it('is stored whole by each replica, or not at all, however large it is', () => {
     const limits = { pairBytesMax: 2 ** 21 };
-    const cluster = new PumpedCluster({ updates, limits });
-    const tag = cluster.keyOf('n1');
-    const keys = Array.from({ length: 8 }, (_, i) => `{${tag}}${i}`);
-    const frames: number[] = [];
-    cluster.watch = (from, _to, frame) => {
-      if (from === 'n1' && frame.length > 100_000) frames.push(frame.length);
-    };
     const fill: TransactionFunction = {
       keysOf: () => keys,
       run(view): null {
@@ -153,7 +146,13 @@ describe('a program', () => {
         return null;
       },
     };
-    updates.set('fill', fill);
+    const cluster = new PumpedCluster({ updates: new Map([['fill', fill]]), limits });
+    const tag = cluster.keyOf('n1');
+    const keys: string[] = Array.from({ length: 8 }, (_, i) => `{${tag}}${i}`);
+    const frames: number[] = [];
+    cluster.watch = (from, _to, frame) => {
+      if (from === 'n1' && frame.length > 100_000) frames.push(frame.length);
+    };
     const call = cluster.update('n1', keys[0]!, 'fill');
     cluster.pump();
     assert.equal(call.error, undefined);
