@@ -140,6 +140,9 @@ describe('members that come, go and weigh otherwise while all is calm', () => {
       const plan = { ...drawn, network, disk, requestsMax: 20_000, requestTimeoutMs: 1000 };
       assert.ok(isFaultFree(plan));
       assert.deepEqual(runPlan(plan).findings, [], `seed ${seed}`);
+      // With W=N and slow disks, the leaving node once duelled with its successor in a fifth of the schedules.
+      for (const other of seed === 77 ? [9, 11, 15, 18, 20, 21] : [])
+        assert.deepEqual(runPlan({ ...plan, seed: other }).findings, [], `seed ${seed}, schedule ${other}`);
     }
   });
 });

@@ -57,6 +57,7 @@ export class PreparePhase extends InFlightRequest {
   #waiting: ReplicaBits;
   readonly #recovered: Map<number, ConsensusRecord> = new Map();
   #allowsBlindWrites = true;
+  /** True if another node leads the group, or holds a higher ballot. */
   #wasOutbid = false;
   /** The number of acceptors that are reachable but may not vote yet. */
   #notReady = 0;
@@ -129,6 +130,7 @@ export class PreparePhase extends InFlightRequest {
       return;
     }
     if (this.#otherLeader() !== undefined) {
+      this.#wasOutbid = true;
       this.#backOff();
       return;
     }
@@ -243,7 +245,12 @@ export class PreparePhase extends InFlightRequest {
       if (this.#waiters.length === 0) this.#end();
       for (const { done } of expired) done(deadlineError(this.#context, 'update', 'fail'));
     }
-    if (!this.#isFinished && now >= this.#retryAt) this.#sendPrepare();
+    if (this.#isFinished || now < this.#retryAt) return;
+    // The waiting requests may have been routed in an earlier epoch, and would then duel with the first replica
+    // until their deadlines. Their origins route them again.
+    if (this.#wasOutbid && this.#plan.primary !== this.#context.self)
+      this.#finish(new ReturnedRequest('fail'));
+    else this.#sendPrepare();
   }
 
   override expire(): void {
