@@ -10,6 +10,7 @@ import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { UpdateError, type UpdateReply } from '../../src/node/api/api.ts';
+import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import {
   readReply,
   readUpdateCall,
@@ -393,8 +394,8 @@ test('a hostile peer: the node never throws, answers every request once, and lea
       // Whoever gets a row looks into it.
       if (calls[0]!.error === undefined) textOf(calls[0]!.value);
     }
-    // Votes wait so long for a flush that was only announced.
-    cluster.advance(600, 50);
+    // The node's own requests, such as those that finish a record, have the default timeout.
+    cluster.advance(NODE_LIMITS_DEFAULT.requestTimeoutMs + 100, 100);
     const { framesDamaged, requestsInFlight } = cluster.node('n1').figures();
     assert.ok(framesDamaged > 0, 'damage is counted');
     assert.equal(cluster.seat('n1').resets.length >= framesDamaged, true, 'and the pipe starts over');
