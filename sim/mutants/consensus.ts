@@ -106,6 +106,11 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
         original: "if (isBelow(record.ballot, this.promised(slot))) return 'outbid';",
         mutated: '',
       },
+      {
+        file: 'src/node/consensus/slot-consensus.ts',
+        original: 'if (isBelow(record.ballot, promised)) {',
+        mutated: 'if (false) {',
+      },
     ],
   },
   {

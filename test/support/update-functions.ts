@@ -13,6 +13,9 @@ export type UpdateFunction = (
 export function asTransactions(
   updates: ReadonlyMap<string, UpdateFunction | TransactionFunction>,
 ): ReadonlyMap<string, TransactionFunction> {
+  // A test may change its map of transactions later.
+  if ([...updates.values()].every((update) => typeof update !== 'function'))
+    return updates as ReadonlyMap<string, TransactionFunction>;
   return new Map(
     [...updates].map(([name, update]) => [
       name,
