@@ -223,7 +223,8 @@ export class Writes {
       done: written,
       isBlind: true,
     };
-    this.#batches.enqueue(rowKeySlot(rowKey), true, policy, transaction);
+    // A blind write needs no read quorum.
+    this.#batches.enqueue(rowKeySlot(rowKey), true, { ...policy, r: 1 }, transaction);
   }
 }
 

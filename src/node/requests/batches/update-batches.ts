@@ -102,7 +102,7 @@ export class UpdateBatches {
     this.deferred = new DeferredDeletes(context);
   }
 
-  /** @param policy that of the transaction's first key */
+  /** @param policy the quorums that the transaction's first key needs */
   enqueue(slot: number, usesConsensus: boolean, policy: Policy, transaction: QueuedTransaction): void {
     const context = this.#context;
     const isFirst = context.plans.of(slot).primary === context.self;
