@@ -30,7 +30,7 @@ import {
   STATUS_ROW,
   STATUS_SCRIPT_UNKNOWN,
 } from './forward-codec.ts';
-import { coordinatorOf, leaderQuorumOf, NONE_TRIED, type Route } from './routing.ts';
+import { coordinatorOf, isLeaderQuorumLive, leaderQuorumOf, NONE_TRIED, type Route } from './routing.ts';
 import { olderLimitError } from './size-limit.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
 
@@ -255,9 +255,15 @@ export class RoutedRequest extends InFlightRequest {
       return;
     }
     const now = context.now();
-    this.#outageSince = Math.min(this.#outageSince, outages.failed(context.plans.of(slot), policy, now));
-    const graceMs = Math.min(context.limits.silenceMaxMs, (this.deadline - this.#startedAt) / 2);
-    const needsMajority = this.#request.needsMajority === true || isLinearizablePolicy(policy, context.n);
+    const plan = context.plans.of(slot);
+    const since = outages.failed(plan, policy, now);
+    // A live replica that has just restarted votes only after waiting a second for the members that are down.
+    const isLive = isLeaderQuorumLive(plan, policy);
+    this.#outageSince = isLive ? since : Math.min(this.#outageSince, since);
+    const patienceMs = (isLive ? 2 : 1) * context.limits.silenceMaxMs;
+    const graceMs = Math.min(patienceMs, (this.deadline - this.#startedAt) / 2);
+    const isStrict = isReadOnly ? isLinearizablePolicy(policy, context.n) : policy.strict;
+    const needsMajority = isStrict || this.#request.needsMajority === true;
     const mayWait = needsMajority || !isReadOnly;
     if (this.#isInDoubt || (mayWait && now - this.#outageSince < graceMs)) this.#pause();
     else if (needsMajority) this.#finish(this.#leaderlessError());

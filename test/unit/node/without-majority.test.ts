@@ -51,6 +51,26 @@ describe('an update without a majority', () => {
     cluster.finish();
   });
 
+  it('stays exact while a restarted replica waits for a member that is down', () => {
+    const { cluster, increment, fallbacks } = begin();
+    cluster.advance(2000, 100);
+    killFollowers(cluster);
+    cluster.restart('n1');
+    const first = increment('n4');
+    assert.deepEqual([replyOf(cluster, first), replyOf(cluster, increment('n2')), fallbacks()], [2, 3, 0]);
+    cluster.finish();
+  });
+
+  it('never runs without a leader under a strict quorum', () => {
+    const { cluster, key, fallbacks } = begin({ policy: 'PC/EL' });
+    cluster.advance(2000, 100);
+    killFollowers(cluster);
+    cluster.restart('n1');
+    const call = cluster.update('n2', key, 'incr', [], { timeoutMs: 200 });
+    assert.deepEqual([outcomeOf(cluster, call), fallbacks()], ['fail', 0]);
+    cluster.finish();
+  });
+
   it('waits for at most half of its timeout', () => {
     const { cluster, key } = begin();
     killFollowers(cluster);
