@@ -15,6 +15,7 @@ import { RECEIPTS_KEPT_MS, RECEIPTS_PROTOCOL } from '../../replica/consensus-rec
 import { readError, writeForwardHeader } from '../../wire/messages.ts';
 import type { Attempt } from '../../wire/request-messages.ts';
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
+import { olderLimitError } from '../api/large-values.ts';
 import type { RequestNumber } from '../consensus/request-numbers.ts';
 import { deadlineError, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
@@ -31,7 +32,6 @@ import {
   STATUS_SCRIPT_UNKNOWN,
 } from './forward-codec.ts';
 import { coordinatorOf, isLeaderQuorumLive, leaderQuorumOf, NONE_TRIED, type Route } from './routing.ts';
-import { olderLimitError } from './size-limit.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
 
 /** Receives an update's reply, a read's row, or neither (an absent key or a completed write). */
@@ -197,7 +197,10 @@ export class RoutedRequest extends InFlightRequest {
     if (this.#attempt !== undefined) link.fence = body.u48();
     if (status === STATUS_ERROR) {
       const error = readError(body);
-      this.#onError(olderLimitError(error, peer, link.version, limits.pairBytesMax) ?? error);
+      const isOlderLimit = error.code === 'pair-too-large' && link.version < RECEIPTS_PROTOCOL;
+      this.#onError(
+        (isOlderLimit ? olderLimitError(error.message, peer, limits.pairBytesMax) : undefined) ?? error,
+      );
     } else if (status === STATUS_RETURNED) this.#onError(readReturned(body));
     else if (status === STATUS_SCRIPT_UNKNOWN) this.#resendWithSources(peer);
     else if (status === STATUS_ROW) this.#finish(undefined, null, undefined, readRowReply(body));

@@ -4,8 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { policyFor } from '../../../src/coordinator/policy.ts';
-import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
-import { olderLimitError } from '../../../src/node/requests/size-limit.ts';
+import { LARGE_BYTES, olderLimitError } from '../../../src/node/api/large-values.ts';
 import { fakeServer, showReply } from '../../support/fake-facts.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
@@ -111,8 +110,10 @@ describe('a size error of a member', () => {
     );
 
   it('is retryable only if an upgrade would lift the limit', () => {
-    assert.match(olderLimitError(error(500), 'n2', 6, 500)!.message, /^n2 .* 500 bytes until it is upgraded/);
-    assert.equal(olderLimitError(error(501), 'n2', 6, 500), undefined);
-    assert.equal(olderLimitError(error(500), 'n2', 7, 500), undefined);
+    assert.match(
+      olderLimitError(error(500).message, 'n2', 500)!.message,
+      /^n2 .* 500 bytes until it is upgraded/,
+    );
+    assert.equal(olderLimitError(error(501).message, 'n2', 500), undefined);
   });
 });
