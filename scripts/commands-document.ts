@@ -48,7 +48,7 @@ Each command on keys is marked with its path:
 |---|---|
 | *Read* | Reads from a quorum of replicas. |
 | *Blind write* | Writes to a quorum of replicas without reading the old value. |
-| *Read-modify-write* | Runs serially at the slot's coordinator. Under \`PC/EC\` this holds through every failure. Under other policies, a network partition or a disagreement about which nodes are live can produce two coordinators: an increment can be lost, or two \`SET NX\` can both succeed. Use \`PC/EC\` for locks ([guarantees](../concepts/guarantees.md)). |
+| *Read-modify-write* | Runs serially at the slot's coordinator. Under \`PC/EC\` this holds through every failure. Under the default policy, only a network partition can produce two coordinators, and with W=1 or siblings also a failover: an increment can be lost, or two \`SET NX\` can both succeed. Use \`PC/EC\` for locks ([guarantees](../concepts/guarantees.md)). |
 
 ## Errors
 
