@@ -322,7 +322,7 @@ describe('a member that goes', () => {
     cluster.advance(5000);
     cluster.mustWrite('n1', 'key', 'value');
     const refused = cluster.read('n1', 'key', strict);
-    cluster.advance(1500);
+    cluster.advance(2000);
     assert.equal(refused.error?.code, 'quorum-unreachable', 'n3 might know more');
     const call = cluster.call<never>('removal');
     cluster.node('n1').changeTopology({ kind: 'remove', ids: ['n3'] }, call.done);
