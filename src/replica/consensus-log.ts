@@ -17,8 +17,8 @@
  *
  * Uncommitted rows never enter the key space, so anti-entropy, hints and rebalancing cannot spread them.
  * Knowledge of what is committed is not persisted: after a restart, a record that still has rows is committed
- * again, which is idempotent. The keys of a record that is replaced before step 3 stay unreadable for
- * linearizable reads (`superseded`). See docs/internals/consensus.md.
+ * again, which is idempotent. The keys of a record that is replaced before step 3 are withheld from
+ * quorum reads (`superseded`). See docs/internals/consensus.md.
  */
 
 import { ByteReader, type ByteString, ByteWriter } from '../base/bytes.ts';

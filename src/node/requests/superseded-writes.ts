@@ -2,7 +2,7 @@
  * Resolves the keys whose consensus record this replica replaced without applying it
  * (`ConsensusLog.superseded`). If that record was committed, a write quorum has applied it since, so a quorum
  * read that starts now finds the write, and read repair brings it here. Until then, the replica refuses
- * linearizable reads of the key. See "Reads" in docs/internals/consensus.md.
+ * linearizable reads of the key, and delays other quorum reads. See "Reads" in docs/internals/consensus.md.
  */
 
 import { CodedError } from '../../base/errors.ts';

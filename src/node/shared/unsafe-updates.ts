@@ -1,6 +1,7 @@
 /**
  * Counts locks, counters and WATCH transactions on keys whose policy does not make them safe: during a
- * failure, two clients may both succeed. The status shows each count with the prefix of the latest key, so
+ * network partition, or with W=1 any failover, two clients may both succeed.
+ * The status shows each count with the prefix of the latest key, so
  * that an operator learns which keys need a linearizable policy.
  *
  * Linearizable keys, plain reads and blind writes are not counted.
