@@ -83,6 +83,8 @@ export class Links implements Liveness, MembershipActions {
   epoch = 0;
   /** True if a member spoke an earlier protocol on its latest connection. */
   hasOlderPeer = false;
+  /** True also if a member has joined and not been connected yet. */
+  mayHaveOlderPeer = false;
 
   constructor(options: LinksOptions, events: LinkEvents, wake: () => void) {
     const { self, members, limits, random, now } = options;
@@ -119,6 +121,7 @@ export class Links implements Liveness, MembershipActions {
     this.#rebuildLinks(members);
     for (const link of this.#links.values()) if (!before.has(link.member.id)) link.isNewMember = true;
     for (const [id, link] of before) if (!this.#links.has(id)) this.#drop(link);
+    this.#checkVersions();
   }
 
   /** Creates or reuses a link for each peer, and renumbers the links to match the membership list. */
@@ -138,13 +141,13 @@ export class Links implements Liveness, MembershipActions {
       this.#byNumber[number] = link;
     }
     this.#majority.setPeerCount(this.#links.size);
-    this.#checkVersions();
   }
 
   #checkVersions(): void {
-    this.hasOlderPeer = [...this.#links.values()].some(
-      ({ version }) => version > 0 && version < PROTOCOL_VERSION,
-    );
+    const links = [...this.#links.values()];
+    this.hasOlderPeer = links.some(({ version }) => version > 0 && version < PROTOCOL_VERSION);
+    this.mayHaveOlderPeer =
+      this.hasOlderPeer || links.some(({ version, isNewMember }) => version === 0 && isNewMember);
   }
 
   #drop(link: Link): void {

@@ -17,6 +17,7 @@ import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import { reachableNodes } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../../../coordinator/policy.ts';
 import { NO_BASES, NO_ROWS } from '../../../replica/consensus-record.ts';
+import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import {
@@ -65,6 +66,7 @@ import { nextTimestamp } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
 import { isLeaderQuorumLive, leaderQuorumOf } from '../routing.ts';
 import type { CommitDone, CommitPath, Executed } from './commit-path.ts';
+import { outcomeOfRecord } from './record-outcome.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
 type ProposeDone = (error: CodedError | 'retry' | undefined, progress?: WriteProgress) => void;
@@ -88,6 +90,8 @@ export class LeaderPath implements CommitPath {
   /** Keys that were read only locally and may be stale. They are validated after execution (step 4). */
   #unvalidated: KeyState[] = [];
   #readsQuorumFirst = false;
+  /** The slot's flush marks when the batch began. */
+  #flushes: readonly FlushMark[] = NO_FLUSHES;
   /** The receipts when the attempts were admitted. An origin may give up later, which drops its receipt. */
   #admittedReceipts: ByteString = '';
   #receipts: ReceiptIndex | undefined = undefined;
@@ -110,6 +114,7 @@ export class LeaderPath implements CommitPath {
     this.#consensus.acquireLeadership(this.#slot, this.#deadline, (error, leadership) => {
       this.#leadership = leadership;
       leadership?.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
+      this.#flushes = leadership?.flushes ?? NO_FLUSHES;
       this.#admittedReceipts = leadership?.receipts ?? '';
       done(error ?? this.#clockError(leadership!));
     });
@@ -380,14 +385,52 @@ export class LeaderPath implements CommitPath {
       return;
     }
     const preconditions = this.#preconditions();
-    this.#propose(this.#leadership!, content, preconditions, (error, progress) => {
-      if (error !== undefined) for (const { rowKey } of states) context.collections.evict(rowKey);
-      else for (const read of preconditions) if (!content.rows.has(read.rowKey)) this.#onValidated(read);
+    const ended: ProposeDone = (error, progress) => {
       if (error !== 'retry') finish(error, progress);
       else {
         this.#readsQuorumFirst ||= preconditions.length > 0;
         done('retry');
       }
+    };
+    this.#propose(this.#leadership!, content, preconditions, (error, progress) => {
+      if (error !== undefined) for (const { rowKey } of states) context.collections.evict(rowKey);
+      else for (const read of preconditions) if (!content.rows.has(read.rowKey)) this.#onValidated(read);
+      if (error instanceof ReturnedRequest && error.outcome === 'unknown' && context.links.mayHaveOlderPeer)
+        this.#findOutcome(states[0]!, content.rows.get(states[0]!.rowKey)!, ended);
+      else ended(error, progress);
+    });
+  }
+
+  /**
+   * Finds out whether a record in doubt was committed, because its requests cannot be retried. A record without new
+   * writes, under a new ballot, either commits it or supersedes it.
+   */
+  #findOutcome(state: KeyState, written: Row, done: ProposeDone): void {
+    const { replica } = this.#context;
+    const giveUp = (): void => done(this.#inDoubtError());
+    const settled: ProposeDone = (failure, progress) => {
+      if (failure === 'retry') this.#findOutcome(state, written, done);
+      else if (failure !== undefined) giveUp();
+      else {
+        this.#quorumRead(state, (error, stored) => {
+          const latest = this.#withPending(state.rowKey, stored);
+          const mayBeGone =
+            replica.flushes.isAbove(this.#slot, this.#flushes) || (replica.evicts && !latest.row);
+          const outcome =
+            error !== undefined || mayBeGone ? 'unknown' : outcomeOfRecord(state, written, latest);
+          if (outcome === 'unknown') giveUp();
+          else done(outcome === 'committed' ? undefined : 'retry', progress);
+        });
+      }
+    };
+    this.#consensus.acquireLeadership(this.#slot, this.#deadline, (_, leadership) => {
+      if (leadership === undefined || this.#context.now() >= this.#deadline) {
+        giveUp();
+        return;
+      }
+      this.#leadership = leadership;
+      leadership.adoptFlushes(replica.flushes.ofSlot(this.#slot));
+      this.#propose(leadership, this.#noWrites, NO_PRECONDITIONS, settled);
     });
   }
 
