@@ -2,7 +2,8 @@
  * Failover plans: nodes are killed, restarted and frozen, and connections break, but the network is never partitioned. Every
  * update must then run exactly once (`oracles/exactly-once.ts`), and a single fault must be invisible (`oracles/failover.ts`).
  *
- * Clients use counters, locks and a list, which only updates change, and one register with blind writes.
+ * Clients use counters, locks and a list, which only updates change, and one register with blind writes. Bursts on
+ * further counters make leaders bundle their records.
  */
 
 import type { Prng } from '../src/base/prng.ts';
@@ -30,6 +31,8 @@ export const REJOIN_MS = 600;
 
 /** Numbers of the registers: two locks, and a key with blind writes. */
 const [locks, blindKey] = [[0, 1], 2] as const;
+
+const burstCounters = [2, 3, 4, 5, 6, 7, 8];
 
 /** Keeps the network, disks and maintenance of `base`, and replaces its cluster, policy, requests and faults. */
 export function asFailoverPlan(prng: Prng, base: Plan, bias: FailoverBias): Plan {
@@ -145,11 +148,18 @@ function drawRequests(prng: Prng, base: Plan, { nodes, durationMs, faults }: Req
   // A fault must meet requests in every stage, so half of them are sent within a few round trips before one begins or ends.
   const { network, disk } = base;
   const windowMs = (6 * (network.delayMinUs + network.delayMeanUs) + 2 * disk.delayMeanUs) / 1000;
-  const ops = [...strings, ...list].map((op): PlanOp => {
+  const nearFault = (op: PlanOp): PlanOp => {
     if (prng.chance(0.5)) return op;
     const { atMs, forMs } = prng.pick(faults);
     const nearMs = atMs + (prng.chance(0.3) ? forMs : 0) + windowMs * (0.2 - prng.unit());
     return { ...op, atMs: Math.max(0, Math.round(nearMs * 1000) / 1000) };
-  });
+  };
+  const ops = [...strings, ...list].map(nearFault);
+  for (let left = 8; left > 0; left--) {
+    const first = nearFault({ atMs: prng.below(durationMs), node: prng.below(nodes), kind: 'sum', key: 0 });
+    const atMs = first.atMs + Math.round(windowMs * prng.unit() * 1000) / 1000;
+    for (const key of burstCounters) ops.push({ ...first, kind: 'incr', key });
+    ops.push({ ...first, atMs, node: prng.below(nodes), key: prng.pick(burstCounters) });
+  }
   return inTimeOrder(ops);
 }

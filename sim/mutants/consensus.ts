@@ -37,8 +37,9 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/consensus-log.ts',
-        original: 'else this.#persist(slot, accepted, waiter);',
-        mutated: 'else { this.#persist(slot, accepted, waiter); this.apply(slot, record, undefined); }',
+        original: 'else this.#persist(bundle, waiter, encoded);',
+        mutated:
+          'else { this.#persist(bundle, waiter, encoded); this.apply(slots[0], records[0], undefined); }',
       },
     ],
   },
@@ -92,7 +93,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/consensus-log.ts',
-        original: 'return state !== undefined && !state.isApplied && state.record.rows.has(rowKey);',
+        original: 'return this.unapplied(rowKeySlot(rowKey))?.rows.has(rowKey) === true;',
         mutated: 'return false;',
       },
     ],
@@ -142,7 +143,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/flushes.ts',
-        original: 'if (!openFlushes.hasOpen) {\n    openFlushes.votedFor(record);',
+        original:
+          'if (!openFlushes.hasOpen) {\n    for (const { record } of proposed) openFlushes.votedFor(record);',
         mutated: 'if (true) {',
       },
     ],

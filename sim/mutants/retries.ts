@@ -74,8 +74,8 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/codec.ts',
-        original: 'const record = readRecord(reader);',
-        mutated: "const record = { ...readRecord(reader), receipts: '' };",
+        original: 'const record = readSlotRecord(records);',
+        mutated: "const record = { ...readSlotRecord(records), receipts: '' };",
       },
     ],
   },

@@ -13,7 +13,9 @@
  * 2. `accept` (phase 2b): it durably replaces the slot's record. The rows are not visible yet.
  * 3. `apply`: the record is known to be committed, and its rows are merged into the key space.
  * 4. `truncate`: a write quorum has applied the rows, so only the record's id and receipts are kept. The slot
- *    is quiescent.
+ *    is quiescent once its receipts are dropped too.
+ *
+ * Records that a leader proposes together form a bundle, and take steps 2 to 4 together (`record-bundle.ts`).
  *
  * Uncommitted rows never enter the key space, so anti-entropy, hints and rebalancing cannot spread them.
  * Knowledge of what is committed is not persisted: after a restart, a record that still has rows is committed
@@ -28,7 +30,6 @@ import { type Ballot, isBelow, readBallot, writeBallot } from '../paxos/ballot.t
 import type { Storage } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
-import { ActiveRecord, type ActiveRecordEvents, RowsApplied } from './active-record.ts';
 import { AllStored } from './all-stored.ts';
 import {
   type ConsensusRecord,
@@ -38,10 +39,11 @@ import {
   type RecordId,
   withoutRows,
 } from './consensus-record.ts';
+import { LatestRecords } from './latest-records.ts';
 import { type LoadCallback, loadEntries } from './load-entries.ts';
 import { MemoryReservations } from './memory-reservations.ts';
 import { PersistentMap } from './persistent-map.ts';
-import { QuiescentRecords } from './quiescent-records.ts';
+import { RecordBundle, type ReplacedRecord } from './record-bundle.ts';
 import { numberedKey, numberOfKey } from './record-entries.ts';
 import { RecordJournal } from './record-journal.ts';
 import { RecordSnapshot } from './record-snapshot.ts';
@@ -53,6 +55,14 @@ import type { StoredWaiter } from './write-batch.ts';
  * promised (`outbid`), or rejected because a later record is already stored (`superseded`).
  */
 export type AcceptResult = 'accepted' | 'outbid' | 'superseded';
+
+/** A record that a leader proposes for a slot. */
+export interface ProposedRecord {
+  readonly slot: number;
+  readonly record: ConsensusRecord;
+  /** A record of the slot that is known to be committed. If it is the one being replaced, it is applied first. */
+  readonly lastCommitted: RecordId | undefined;
+}
 
 /** Storage key prefix of promises; the group number follows. */
 const promisePrefix: ByteString = `${META_PREFIX}promise`;
@@ -66,6 +76,9 @@ const groupSlotsMax = 16;
 /** A healthy write is applied on all replicas and truncated within this many milliseconds. */
 const writeMsMax = 1000;
 
+/** Receipts are rarely dropped sooner than this after truncation, in milliseconds. */
+const receiptsMsMin = 100;
+
 /** With this many superseded keys, the acceptor takes no further records until some are resolved. */
 const supersededMax = 100_000;
 
@@ -73,12 +86,8 @@ export class ConsensusLog {
   readonly #replica: Replica;
   readonly #now: () => number;
   readonly #journal: RecordJournal;
-  readonly #reservations: MemoryReservations = new MemoryReservations();
-  /** The latest record of each slot that is not quiescent. */
-  readonly #states: (ActiveRecord | undefined)[] = new Array(SLOT_COUNT).fill(undefined);
-  #stateCount = 0;
-  /** The latest record of each slot that has no entry in `#states`. */
-  readonly #quiescent: QuiescentRecords = new QuiescentRecords();
+  readonly #latest: LatestRecords = new LatestRecords();
+  readonly #reservations: MemoryReservations = new MemoryReservations(this.#latest);
   /** The promised ballot per group. Records of lower ballots are rejected. */
   readonly #promises: PersistentMap<Ballot>;
   readonly #superseded: Map<RowKey, RecordId> = new Map();
@@ -94,10 +103,7 @@ export class ConsensusLog {
     const { metadata, horizons } = replica;
     const { slotFirst, slotEnd } = horizons.slotsOf(0);
     this.groupSlots = Math.min(groupSlotsMax, slotEnd - slotFirst);
-    this.#journal = new RecordJournal(metadata, {
-      active: (slot) => this.#states[slot]?.record,
-      quiescent: (slot) => this.#quiescent.get(slot),
-    });
+    this.#journal = new RecordJournal(metadata, this.#latest);
     this.#promises = new PersistentMap({
       metadata,
       storageKeyOf: (group) => numberedKey(promisePrefix, group),
@@ -115,8 +121,7 @@ export class ConsensusLog {
     };
     const loadRecord = (slot: number, record: ConsensusRecord): void => {
       this.hadRecordsAtStart = true;
-      this.#setState(slot, new ActiveRecord(this.#events, slot, record, undefined, 0));
-      this.#tryQuiesce(slot);
+      this.#addDurable(slot, record, undefined);
     };
     loadEntries(storage, [promisePrefix], loadPromise, (arePromisesRead, promisesDamaged) => {
       this.#journal.load(storage, loadRecord, (areRecordsRead, recordsDamaged) => {
@@ -139,10 +144,10 @@ export class ConsensusLog {
   snapshot(): RecordSnapshot {
     const snapshot = new RecordSnapshot();
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      const quiescent = this.#quiescent.get(slot);
+      const quiescent = this.#latest.quiescent(slot);
       if (quiescent !== undefined) snapshot.setQuiescent(slot, quiescent);
-      for (let state = this.#states[slot]; state !== undefined; state = state.previous)
-        if (!this.#replica.metadata.isOpen(state.writeBatch)) snapshot.addSubmitted(slot, state);
+      for (let each = this.#historyOf(slot); each !== undefined; each = each.previous)
+        if (!this.#replica.metadata.isOpen(each.bundle.writeBatch)) snapshot.addSubmitted(slot, each);
     }
     return snapshot;
   }
@@ -155,7 +160,7 @@ export class ConsensusLog {
   /** Returns the ballot promised for the slot, if any. Accepting a record implies a promise to its ballot. */
   promised(slot: number): Ballot | undefined {
     const promised = this.#promises.get(this.groupOf(slot));
-    const accepted = this.#latest(slot)?.ballot;
+    const accepted = this.#latest.ballotOf(slot);
     return accepted === undefined || isBelow(accepted, promised) ? promised : accepted;
   }
 
@@ -168,53 +173,38 @@ export class ConsensusLog {
   }
 
   record(slot: number): ConsensusRecord | undefined {
-    const state = this.#states[slot];
-    if (state !== undefined) return state.record;
-    const quiescent = this.#quiescent.get(slot);
-    return quiescent === undefined ? undefined : withoutRows(quiescent);
-  }
-
-  /**
-   * Returns the id of the slot's latest record without allocating. The result is mutable, so do not retain
-   * it.
-   */
-  #latest(slot: number): RecordId | undefined {
-    return this.#states[slot]?.record ?? this.#quiescent.get(slot);
-  }
-
-  /** Returns the id of the slot's latest record that is known to be committed. It has been applied here. */
-  #committed(slot: number): RecordId | undefined {
-    const state = this.#states[slot];
-    if (state !== undefined) return state.committed;
-    const quiescent = this.#quiescent.get(slot);
-    return quiescent?.isCommitted ? { ballot: quiescent.ballot, number: quiescent.number } : undefined;
+    const active = this.#latest.active(slot);
+    if (active !== undefined) return active;
+    const quiescent = this.#latest.quiescent(slot);
+    return quiescent && withoutRows({ ...quiescent, receipts: '' });
   }
 
   isLatest(slot: number, id: RecordId): boolean {
-    return compareRecords(this.#latest(slot), id) === 0;
+    return this.#latest.compare(id, slot) === 0;
   }
 
   /** Returns the slot's record if it has rows that are not applied here. It may be committed. */
   unapplied(slot: number): ConsensusRecord | undefined {
-    const state = this.#states[slot];
-    return state === undefined || state.isApplied ? undefined : state.record;
+    const bundle = this.#latest.bundleOf(slot);
+    return bundle === undefined || bundle.isApplied ? undefined : bundle.recordOf(slot);
   }
 
   /** Returns one key for each slot whose record has rows that are not in storage yet, applied or not. */
   unstoredKeys(): readonly RowKey[] {
-    // A record's rows are applied together, so one key stands for all.
-    return this.#activeRecords().flatMap(({ record, isAppliedDurably }) =>
-      isAppliedDurably ? [] : [record.rows.keys().next().value!],
-    );
+    return this.#keysOf(({ isAppliedDurably }) => !isAppliedDurably);
   }
 
-  #activeRecords(): readonly ActiveRecord[] {
-    const states: ActiveRecord[] = [];
-    for (let slot = 0; states.length < this.#stateCount; slot++) {
-      const state = this.#states[slot];
-      if (state !== undefined) states.push(state);
+  /** Returns one key of each record that has rows, in the selected bundles. */
+  #keysOf(isSelected: (bundle: RecordBundle) => boolean): readonly RowKey[] {
+    const keys: RowKey[] = [];
+    for (const bundle of this.#latest.bundles) {
+      if (bundle.isTruncated || !isSelected(bundle)) continue;
+      for (const record of bundle.records) {
+        const rowKey = record?.rows.keys().next().value;
+        if (rowKey !== undefined) keys.push(rowKey);
+      }
     }
-    return states;
+    return keys;
   }
 
   /**
@@ -222,18 +212,29 @@ export class ConsensusLog {
    * the later one lacked are `superseded`.
    */
   hasAppliedSince(slot: number, id: RecordId): boolean {
-    const state = this.#states[slot];
-    return state === undefined || state.isApplied || compareRecords(state.committed, id) >= 0;
+    const bundle = this.#latest.bundleOf(slot);
+    if (bundle === undefined || bundle.isApplied) return true;
+    return compareRecords(id, bundle.unappliedSince?.get(slot) ?? bundle.recordOf(slot)) < 0;
   }
 
   /**
    * Drops receipts of truncated records: all after `RECEIPTS_KEPT_MS`, and before that those that `prune`
-   * omits. Call it about once a second.
+   * omits. Call it several times a second.
    */
   pruneReceipts(prune: (receipts: ByteString) => ByteString): void {
-    this.#quiescent.pruneReceipts(this.#now() - RECEIPTS_KEPT_MS, prune, (slot) =>
-      this.#journal.markDirty(slot),
-    );
+    const now = this.#now();
+    for (const { isTruncated, since, slots, records } of this.#latest.bundles) {
+      if (!isTruncated || now - since < receiptsMsMin) continue;
+      for (let at = 0; at < records.length; at++) {
+        const record = records[at];
+        if (record === undefined) continue;
+        const receipts = now - since > RECEIPTS_KEPT_MS ? '' : prune(record.receipts);
+        if (receipts.length === record.receipts.length) continue;
+        if (receipts === '') this.#latest.quiesce(slots[at]!);
+        else records[at] = { ...record, receipts };
+        this.#journal.markDirty(slots[at]!);
+      }
+    }
   }
 
   /** Returns the latest record of every slot in this slot's group, as reported in a PROMISE. */
@@ -250,7 +251,7 @@ export class ConsensusLog {
   /** Deletes the records and promises of slots that this node no longer replicates. */
   retainOwned(isOwned: (slot: number) => boolean): void {
     for (let slot = 0; slot < SLOT_COUNT; slot++)
-      if (this.#latest(slot) !== undefined && !isOwned(slot)) this.forget(slot);
+      if (this.#latest.ballotOf(slot) !== undefined && !isOwned(slot)) this.forget(slot);
     for (const group of [...this.#promises.keys()])
       if (!isOwned(group * this.groupSlots)) this.#promises.delete(group);
   }
@@ -261,9 +262,7 @@ export class ConsensusLog {
    */
   hasUnappliedWrite(rowKey: RowKey): boolean {
     if (this.#superseded.size > 0 && this.#superseded.has(rowKey)) return true;
-    if (this.#stateCount === 0) return false;
-    const state = this.#states[rowKeySlot(rowKey)];
-    return state !== undefined && !state.isApplied && state.record.rows.has(rowKey);
+    return this.unapplied(rowKeySlot(rowKey))?.rows.has(rowKey) === true;
   }
 
   /**
@@ -287,7 +286,7 @@ export class ConsensusLog {
 
   /** Returns true if the slot's record is not truncated: a write quorum may not have applied its rows. */
   hasPendingRows(slot: number): boolean {
-    return (this.#states[slot]?.record.rows.size ?? 0) > 0;
+    return (this.#latest.active(slot)?.rows.size ?? 0) > 0;
   }
 
   /**
@@ -306,8 +305,8 @@ export class ConsensusLog {
     let oldest = Number.POSITIVE_INFINITY;
     for (let slot = slotFirst; slot < slotEnd; slot++) {
       oldest = Math.min(oldest, this.#journal.oldestRetiredTime(slot));
-      const state = this.#states[slot];
-      if (state !== undefined) oldest = Math.min(oldest, oldestRowTime(state.record));
+      const active = this.#latest.active(slot);
+      if (active !== undefined) oldest = Math.min(oldest, oldestRowTime(active));
     }
     return oldest;
   }
@@ -316,12 +315,7 @@ export class ConsensusLog {
    * Returns one key for each slot whose record was accepted before `acceptedBefore` and is still untruncated.
    */
   untruncated(acceptedBefore: number): readonly RowKey[] {
-    const keys: RowKey[] = [];
-    for (const { record, acceptedAt } of this.#activeRecords()) {
-      const { value: rowKey } = record.rows.keys().next();
-      if (rowKey !== undefined && acceptedAt < acceptedBefore) keys.push(rowKey);
-    }
-    return keys;
+    return this.#keysOf(({ since }) => since < acceptedBefore);
   }
 
   /**
@@ -335,88 +329,117 @@ export class ConsensusLog {
   }
 
   /**
-   * Phase 2b: replaces the slot's record, and notifies `waiter` once the new one is durable. A retransmission
-   * is acknowledged again. `waiter` is not called if the record is rejected.
-   * @param committed a record known to be committed; if it is the one being replaced, its rows are applied
-   *   first
+   * Phase 2b: replaces the records of some slots with a bundle, and notifies `waiter` once that is durable. A
+   * retransmission is acknowledged again. If one record is rejected, all are, and `waiter` is not called.
+   * @param encoded the records as `writeSlotRecord` writes them, which saves encoding them again
    */
-  accept(
-    slot: number,
-    record: ConsensusRecord,
-    committed: RecordId | undefined,
-    waiter: StoredWaiter,
-  ): AcceptResult {
-    if (isBelow(record.ballot, this.promised(slot))) return 'outbid';
-    const order = compareRecords(record, this.#latest(slot));
-    if (order < 0) return 'superseded';
-    if (order === 0) {
-      this.#whenDurable(slot, waiter);
-      return 'accepted';
+  accept(proposed: readonly ProposedRecord[], waiter: StoredWaiter, encoded?: Uint8Array): AcceptResult {
+    let isRepeated = false;
+    for (const { slot, record } of proposed) {
+      if (isBelow(record.ballot, this.promised(slot))) return 'outbid';
+      const order = this.#latest.compare(record, slot);
+      if (order < 0) return 'superseded';
+      isRepeated ||= order === 0;
     }
-    if (committed !== undefined) this.apply(slot, committed, undefined);
-    const accepted = new ActiveRecord(this.#events, slot, record, this.#committed(slot), this.#now());
-    const refusal = this.#reservations.reserve(accepted, this.#states[slot]);
-    if (refusal !== undefined) waiter.stored(refusal);
-    else this.#persist(slot, accepted, waiter);
+    if (!isRepeated) this.#acceptNew(proposed, waiter, encoded);
+    else {
+      // After a restart or a state transfer, this acceptor may have only some of the records.
+      const all = new AllStored(proposed.length, waiter);
+      for (const one of proposed) {
+        if (this.isLatest(one.slot, one.record)) this.#whenDurable(one.slot, all);
+        else this.#acceptNew([one], all, undefined);
+      }
+    }
     return 'accepted';
   }
 
-  /**
-   * Marks a record as committed and merges its rows into the key space. Notifies `waiter` once they are
-   * durable.
-   * @returns false if `id` is not the slot's latest record
-   */
-  apply(slot: number, id: RecordId, waiter: StoredWaiter | undefined): boolean {
-    if (compareRecords(this.#latest(slot), id) !== 0) return false;
-    const state = this.#states[slot];
-    if (state === undefined) {
-      this.#quiescent.get(slot)!.isCommitted = true;
-      waiter?.stored(undefined);
-      return true;
+  #acceptNew(
+    proposed: readonly ProposedRecord[],
+    waiter: StoredWaiter,
+    encoded: Uint8Array | undefined,
+  ): void {
+    const slots: number[] = [];
+    const records: ConsensusRecord[] = [];
+    for (const { slot, record, lastCommitted } of proposed) {
+      if (lastCommitted !== undefined && this.unapplied(slot) !== undefined)
+        this.apply(slot, lastCommitted, undefined);
+      slots.push(slot);
+      records.push(record);
     }
-    const { record } = state;
-    state.committed = { ballot: record.ballot, number: record.number };
-    if (state.isAppliedDurably) {
-      this.#tryQuiesce(slot);
-      waiter?.stored(undefined);
-      return true;
-    }
-    if (state.isApplied && waiter === undefined) return true;
-    state.isApplied = true;
-    const merged = new RowsApplied(this.#events, state, waiter);
-    for (const [rowKey, row] of record.rows)
-      this.#replica.merge(rowKey, row, merged, 'sync', record.bases.get(rowKey));
-    return true;
+    const bundle = new RecordBundle(slots, records, this.#now());
+    const refusal = this.#reservations.reserve(bundle);
+    if (refusal !== undefined) waiter.stored(refusal);
+    else this.#persist(bundle, waiter, encoded);
   }
 
   /**
-   * Truncates a committed record whose rows a write quorum has applied, applying them locally first if
-   * needed.
+   * Merges the rows of a committed record into the key space, and those of the other records in its bundle.
+   * Notifies `waiter` once they are durable.
+   * @param count how many records the leader's bundle has
+   * @returns false, and does not notify `waiter`, unless all of them are applied
+   */
+  apply(slot: number, id: RecordId, waiter: StoredWaiter | undefined, count = 1): boolean {
+    if (!this.isLatest(slot, id)) return false;
+    const bundle = this.#latest.bundleOf(slot);
+    const hasAll = count === 1 || (bundle?.slots.length === count && bundle.isComplete);
+    const notified = hasAll ? waiter : undefined;
+    if (bundle === undefined || bundle.isAppliedDurably) notified?.stored(undefined);
+    else if (!bundle.isApplied || notified !== undefined) this.#mergeRows(bundle, notified);
+    return hasAll;
+  }
+
+  #mergeRows(bundle: RecordBundle, waiter: StoredWaiter | undefined): void {
+    const stored = (error: CodedError | undefined): void => {
+      // If the write failed, the rows are not applied after all.
+      bundle.isApplied = bundle.isAppliedDurably = error === undefined;
+      for (const slot of bundle.slots)
+        if (error === undefined || this.#latest.bundleOf(slot) !== bundle)
+          this.#reservations.release(bundle, slot);
+      this.#tryTruncate(bundle);
+      waiter?.stored(error);
+    };
+    let rowCount = 0;
+    for (const record of bundle.records) rowCount += record?.rows.size ?? 0;
+    bundle.isApplied = true;
+    const merged = new AllStored(rowCount, { stored });
+    for (const record of bundle.records) {
+      if (record === undefined) continue;
+      for (const [rowKey, row] of record.rows)
+        this.#replica.merge(rowKey, row, merged, 'sync', record.bases.get(rowKey));
+    }
+  }
+
+  /**
+   * Truncates a committed record whose rows a write quorum has applied, and the other records in its bundle. They
+   * are applied locally first if needed.
    */
   truncate(slot: number, id: RecordId): void {
-    const state = this.#states[slot];
-    if (state === undefined || compareRecords(state.record, id) !== 0) return;
-    state.isAppliedOnQuorum = true;
-    if (state.isApplied) this.#tryQuiesce(slot);
-    else this.apply(slot, id, undefined);
+    const bundle = this.#latest.bundleOf(slot);
+    if (bundle === undefined || !this.isLatest(slot, id)) return;
+    bundle.isAppliedOnQuorum = true;
+    if (bundle.isApplied) this.#tryTruncate(bundle);
+    else this.#mergeRows(bundle, undefined);
   }
 
-  /** Makes the slot quiescent once its record is durable and its rows are no longer needed. */
-  #tryQuiesce(slot: number): void {
-    const state = this.#states[slot];
-    if (state === undefined || !state.isAppliedOnQuorum || !state.isAppliedDurably) return;
-    if (state.writeBatch !== undefined) return;
-    const { record, committed } = state;
-    const isCommitted = compareRecords(record, committed) === 0;
-    // A quiescent record cannot express that an earlier record is committed, so keep the full state.
-    if (!isCommitted && committed !== undefined) return;
-    this.#setState(slot, undefined);
-    this.#quiescent.set(slot, record, isCommitted, this.#now());
-    if (record.rows.size > 0) this.#journal.markChanged(slot);
+  /** Drops the rows of a bundle once it is durable and they are no longer needed. */
+  #tryTruncate(bundle: RecordBundle): void {
+    if (!bundle.isAppliedOnQuorum || !bundle.isAppliedDurably) return;
+    if (bundle.writeBatch !== undefined || bundle.isTruncated) return;
+    bundle.isTruncated = true;
+    bundle.since = this.#now();
+    const { slots, records } = bundle;
+    for (let at = 0; at < records.length; at++) {
+      const record = records[at];
+      if (record === undefined) continue;
+      if (record.rows.size > 0) this.#journal.truncate(slots[at]!, record);
+      if (record.receipts === '') this.#latest.quiesce(slots[at]!);
+      else records[at] = withoutRows(record);
+    }
   }
 
   /** Takes a checkpoint when one is due, which removes the rows of truncated records from storage. Call several times a second. */
   trimStaleRecords(): void {
+    this.#latest.dropEmptyBundles();
     this.#journal.tick(this.#now());
   }
 
@@ -430,64 +453,96 @@ export class ConsensusLog {
     const own = this.#promises.get(group);
     if (own !== undefined && !isBelow(own, promised)) this.#promises.whenDurable(group, both);
     else this.#promises.set(group, promised, both);
-    if (record === undefined || compareRecords(record, this.#latest(slot)) <= 0)
-      this.#whenDurable(slot, both);
-    else this.#persist(slot, new ActiveRecord(this.#events, slot, record, undefined, 0), both);
+    if (record === undefined || this.#latest.compare(record, slot) <= 0) this.#whenDurable(slot, both);
+    else this.#persist(new RecordBundle([slot], [record], 0), both, undefined);
   }
 
   /** Deletes the record of a slot that this node no longer replicates. */
   forget(slot: number): void {
-    this.#setState(slot, undefined);
-    this.#quiescent.delete(slot);
+    if (this.#latest.bundleOf(slot) !== undefined) this.#removeActive(slot);
+    this.#latest.forgetQuiescent(slot);
     this.#journal.markDirty(slot);
   }
 
-  #setState(slot: number, state: ActiveRecord | undefined): void {
-    const replaced = this.#states[slot];
-    this.#states[slot] = state;
-    if (state !== undefined) this.#stateCount++;
-    if (replaced === undefined) return;
-    this.#stateCount--;
-    this.#journal.retire(slot, replaced.record);
-    if (!replaced.isApplied) this.#reservations.release(replaced);
+  #removeActive(slot: number): void {
+    const bundle = this.#latest.bundleOf(slot)!;
+    this.#journal.retire(slot, this.#latest.remove(slot));
+    if (bundle.isApplied) return;
+    bundle.isComplete = false;
+    this.#reservations.release(bundle, slot);
   }
 
   /** Notifies `waiter` once the slot's record is durable, synchronously if it already is. */
   #whenDurable(slot: number, waiter: StoredWaiter): void {
-    const writeBatch = this.#states[slot]?.writeBatch;
+    const writeBatch = this.#latest.bundleOf(slot)?.writeBatch;
     if (writeBatch === undefined) waiter.stored(undefined);
     else writeBatch.waiters.push(waiter);
   }
 
-  #persist(slot: number, state: ActiveRecord, waiter: StoredWaiter): void {
-    const writeBatch = this.#journal.append(slot, state.record);
+  /** Returns the slot's active record, and those that would count if its write failed. */
+  #historyOf(slot: number): ReplacedRecord | undefined {
+    const bundle = this.#latest.bundleOf(slot);
+    return bundle && { record: bundle.recordOf(slot)!, bundle, previous: bundle.replaced?.get(slot) };
+  }
+
+  #persist(bundle: RecordBundle, waiter: StoredWaiter, encoded: Uint8Array | undefined): void {
+    const writeBatch = this.#journal.append(bundle, encoded);
     if (writeBatch instanceof CodedError) {
-      this.#reservations.release(state);
+      for (const slot of bundle.slots) this.#reservations.release(bundle, slot);
       waiter.stored(writeBatch);
       return;
     }
-    const replaced = this.#states[slot];
-    if (replaced !== undefined && !replaced.isApplied) {
-      const { ballot, number, rows } = replaced.record;
-      const id = { ballot, number };
-      for (const rowKey of rows.keys()) if (!state.record.rows.has(rowKey)) this.#superseded.set(rowKey, id);
-    }
-    state.previous = replaced;
-    state.writeBatch = writeBatch;
-    this.#setState(slot, state);
-    writeBatch.waiters.push(state, waiter);
+    for (const slot of bundle.slots)
+      if (this.#latest.bundleOf(slot) !== undefined) this.#replace(slot, bundle);
+    bundle.writeBatch = writeBatch;
+    this.#latest.add(bundle);
+    const stored = (error: CodedError | undefined): void => {
+      bundle.writeBatch = undefined;
+      if (error !== undefined) this.#rollBack(bundle);
+      else {
+        bundle.replaced = undefined;
+        this.#tryTruncate(bundle);
+      }
+      waiter.stored(error);
+    };
+    writeBatch.waiters.push({ stored });
   }
 
-  readonly #events: ActiveRecordEvents = {
-    written: (state) => {
-      if (state.isLost && this.#states[state.slot] === state) this.#setState(state.slot, state.rollBack());
-      this.#tryQuiesce(state.slot);
-    },
-    applied: (state) => {
-      if (state.isApplied || this.#states[state.slot] !== state) this.#reservations.release(state);
-      this.#tryQuiesce(state.slot);
-    },
-  };
+  /** Removes the slot's active record in favor of the one in `next`. */
+  #replace(slot: number, next: RecordBundle): void {
+    const replaced = this.#historyOf(slot)!;
+    next.replaced ??= new Map();
+    next.replaced.set(slot, replaced);
+    if (!replaced.bundle.isApplied) {
+      const { ballot, number, rows } = replaced.record;
+      const id = { ballot, number };
+      const carried = next.recordOf(slot)!.rows;
+      for (const rowKey of rows.keys()) if (!carried.has(rowKey)) this.#superseded.set(rowKey, id);
+      next.unappliedSince ??= new Map();
+      next.unappliedSince.set(slot, replaced.bundle.unappliedSince?.get(slot) ?? id);
+    }
+    this.#removeActive(slot);
+  }
+
+  /** Restores the records that a bundle replaced, because its write failed. */
+  #rollBack(bundle: RecordBundle): void {
+    bundle.isLost = true;
+    for (const slot of bundle.slots) {
+      if (this.#latest.bundleOf(slot) !== bundle) continue;
+      this.#removeActive(slot);
+      let last = bundle.replaced?.get(slot);
+      while (last?.bundle.isLost) last = last.previous;
+      // It counts as unapplied, because its rows may have been lost with the same write.
+      if (last !== undefined) this.#addDurable(slot, last.record, last.bundle.unappliedSince);
+    }
+  }
+
+  #addDurable(slot: number, record: ConsensusRecord, unappliedSince: RecordBundle['unappliedSince']): void {
+    const bundle = new RecordBundle([slot], [record], 0);
+    bundle.unappliedSince = unappliedSince;
+    this.#latest.add(bundle);
+    this.#tryTruncate(bundle);
+  }
 }
 
 function encodePromise(ballot: Ballot): Uint8Array {

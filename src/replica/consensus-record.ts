@@ -108,7 +108,8 @@ export function writeRecord(
   writer.rawText(record.receipts);
 }
 
-export function readRecord(reader: ByteReader): ConsensusRecord {
+/** @param isShared the reader's buffer will be reused, so the rows must be copied */
+export function readRecord(reader: ByteReader, isShared = true): ConsensusRecord {
   const { ballot, number } = readRecordId(reader);
   const layout = reader.u8();
   const isCurrent = layout === withReceipts;
@@ -118,10 +119,11 @@ export function readRecord(reader: ByteReader): ConsensusRecord {
   let bases: Map<RowKey, Timestamp> | undefined;
   for (let left = reader.u32(); left > 0; left--) {
     const rowKey = reader.text();
-    rows.set(rowKey, slab.copy(reader.blob()));
+    rows.set(rowKey, isShared ? slab.copy(reader.blob()) : reader.blob());
     if (!isCurrent || reader.u8() === 0) continue;
     bases ??= new Map();
-    bases.set(rowKey, slab.copy(reader.raw(TIMESTAMP_BYTES)));
+    const base = reader.raw(TIMESTAMP_BYTES);
+    bases.set(rowKey, isShared ? slab.copy(base) : base);
   }
   const length = isCurrent ? reader.u32() : 0;
   reader.skip(length);

@@ -3,16 +3,17 @@
  *
  * | Entry | Key suffix | Content |
  * |---|---|---|
- * | journal entry | sequence number | the slots that changed in one write batch |
+ * | journal entry | sequence number | the records that one write batch accepted, and the ids of those truncated |
  * | checkpoint page | page number | the slots of the page |
  * | slot entry | slot | one large record; after a clean stop, and in release 0.2.0, every record |
  *
  * Record ids only grow, so the order of entries does not matter: a slot's record is the highest in any entry.
  */
 
-import { ByteReader, type ByteString, type ByteWriter, byteString, transientWriter } from '../base/bytes.ts';
+import { ByteReader, type ByteString, ByteWriter, byteString, transientWriter } from '../base/bytes.ts';
 import { appendChecksum, verifiedBody } from '../base/checksummed-record.ts';
 import { crc32 } from '../base/crc32.ts';
+import { CodedError } from '../base/errors.ts';
 import { type Ballot, readBallot, writeBallot } from '../paxos/ballot.ts';
 import type { StorageEntry } from '../ports/storage.ts';
 import { META_PREFIX, type RowKey } from '../rows/key.ts';
@@ -21,9 +22,9 @@ import {
   type ConsensusRecord,
   compareRecords,
   RECEIPTS_PROTOCOL,
+  type RecordId,
   readRecord,
   recordBytes,
-  type TruncatedRecord,
   withoutRows,
   writeRecord,
 } from './consensus-record.ts';
@@ -63,25 +64,47 @@ export function numberOfKey(prefix: ByteString, key: ByteString): number {
 /** The tag that follows each slot number in a journal entry or page. */
 const tags = { record: 0, truncated: 1, truncatedInSameBallot: 2 } as const;
 
+/** A larger buffer is not kept for the next entries. */
+const bufferBytesMax = 1024 * 1024;
+
+/** Writes a record as it appears in an entry. An ACCEPT uses this layout too, so that an acceptor can copy it. */
+export function writeSlotRecord(writer: ByteWriter, slot: number, record: ConsensusRecord): void {
+  writer.u16(slot);
+  writer.u8(tags.record);
+  writeRecord(writer, record);
+}
+
+/** Reads what `writeSlotRecord` wrote after the slot. The rows are views of the reader's buffer. */
+export function readSlotRecord(reader: ByteReader): ConsensusRecord {
+  if (reader.u8() !== tags.record) throw new CodedError('protocol', 'none', 'not a consensus record');
+  return readRecord(reader, false);
+}
+
 /** Encodes journal entries and pages, one after the other, into one buffer. */
 export class EntryWriter {
-  readonly #writer: ByteWriter;
-  #start: number;
+  #writer: ByteWriter = new ByteWriter();
+  #start = 0;
   /** The ballot of the entry's last truncated record. Adjacent slots usually share it. */
   #ballot: Ballot | undefined = undefined;
 
-  constructor(writer: ByteWriter) {
-    this.#writer = writer;
-    this.#start = writer.length;
+  /** Discards the contents, which invalidates the views that `end` returned. */
+  clear(): void {
+    if (this.#writer.bytes.length > bufferBytesMax) this.#writer = new ByteWriter();
+    this.#writer.clear();
+    this.#start = 0;
+    this.#ballot = undefined;
   }
 
   record(slot: number, record: ConsensusRecord): void {
-    this.#writer.u16(slot);
-    this.#writer.u8(tags.record);
-    writeRecord(this.#writer, record);
+    writeSlotRecord(this.#writer, slot, record);
   }
 
-  truncated(slot: number, { ballot, number, receipts }: TruncatedRecord): void {
+  /** Adds records that `writeSlotRecord` wrote. */
+  encodedRecords(encoded: Uint8Array): void {
+    this.#writer.raw(encoded);
+  }
+
+  truncated(slot: number, { ballot, number }: RecordId, receipts: ByteString): void {
     const writer = this.#writer;
     writer.u16(slot);
     writer.u8(ballot === this.#ballot ? tags.truncatedInSameBallot : tags.truncated);
@@ -156,10 +179,15 @@ export function decodeEntry(key: ByteString, value: Uint8Array): readonly SlotRe
   return records;
 }
 
-/** Returns true if `record` replaces `other` when both are stored: it is higher, or the same and truncated. */
-export function replaces(record: ConsensusRecord, other: ConsensusRecord | undefined): boolean {
+/**
+ * Returns the record that counts when both are stored: the higher one. If they are the same, it is truncated if
+ * either copy is, and has the receipts of both. A journal entry omits them when it truncates a record.
+ */
+export function mergeStored(record: ConsensusRecord, other: ConsensusRecord | undefined): ConsensusRecord {
   const order = compareRecords(record, other);
-  return order > 0 || (order === 0 && record.rows.size === 0);
+  if (other === undefined || order !== 0) return order > 0 ? record : other!;
+  const { receipts } = record.receipts.length > other.receipts.length ? record : other;
+  return { ...(record.rows.size === 0 ? record : other), receipts };
 }
 
 /** Returns the records that a restart would find among these storage entries. For test oracles. */
@@ -169,6 +197,6 @@ export function storedRecords(
   const records: Map<number, ConsensusRecord> = new Map();
   for (const [key, value] of entries)
     for (const [slot, record] of (isRecordEntry(key) && decodeEntry(key, value)) || [])
-      if (replaces(record, records.get(slot))) records.set(slot, record);
+      records.set(slot, mergeStored(record, records.get(slot)));
   return records;
 }

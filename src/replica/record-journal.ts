@@ -1,16 +1,16 @@
 /**
  * Stores an acceptor's consensus records as a journal with checkpoints (formats: `record-entries.ts`).
  *
- * A write batch gets one journal entry with the current record of every slot that changed. Within a second of
+ * A write batch gets one journal entry with the records that were accepted or truncated since the last. Within a second of
  * the first change, a batch carries a checkpoint instead: it rewrites the pages that changed and deletes the whole
  * journal, atomically. A large record gets a slot entry of its own, which checkpoints leave in place. A node that
  * stops moves all records to slot entries, so that release 0.2.0 can take over its data.
  *
- * Entries are encoded when their batch is submitted. No other batch is in flight then, so every record in
+ * Pages and slot entries are encoded when their batch is submitted. No other batch is in flight then, so every record in
  * memory is either durable or part of that batch. Nothing is written to storage that a restart would lose.
  */
 
-import { type ByteString, ByteWriter } from '../base/bytes.ts';
+import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Storage, StorageWrite } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
@@ -20,11 +20,13 @@ import {
   oldestRowTime,
   type RecordId,
   recordBytes,
-  type TruncatedRecord,
   withoutRows,
 } from './consensus-record.ts';
+import { DirtyPages, PAGE_SLOTS, pageOf } from './dirty-pages.ts';
+import type { LatestRecords } from './latest-records.ts';
 import { type LoadCallback, loadEntries } from './load-entries.ts';
 import type { MetadataStore } from './metadata-store.ts';
+import type { RecordBundle } from './record-bundle.ts';
 import {
   CHECKPOINT_PREFIX,
   decodeEntry,
@@ -33,30 +35,19 @@ import {
   JOURNAL_MARKER,
   JOURNAL_PREFIX,
   journalKey,
+  mergeStored,
   numberedKey,
   numberOfKey,
   RECORD_PREFIXES,
-  replaces,
   SLOT_ENTRY_PREFIX,
 } from './record-entries.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
-
-/** The current records in memory. A slot's `active` record takes precedence. */
-export interface RecordSource {
-  active(slot: number): ConsensusRecord | undefined;
-  quiescent(slot: number): TruncatedRecord | undefined;
-}
-
-const pageSlots = 64;
 
 /** The time from the first change to its checkpoint grows with the pages to write, from 0.2 s to about 1 s. */
 const checkpointDelayMs = { least: 200, perPage: 3 };
 
 /** Larger records get a slot entry. The limit is lower for pages, which are rewritten whenever a slot changes. */
 const inlineBytesMax = { journal: 8192, page: 1024 };
-
-/** A larger encoding buffer is not kept for the next batch. */
-const bufferBytesMax = 1024 * 1024;
 
 interface SlotEntry extends RecordId {
   readonly hasRows: boolean;
@@ -67,25 +58,24 @@ type SlotEntryState = SlotEntry | 'unknown';
 
 export class RecordJournal {
   readonly #metadata: MetadataStore;
-  readonly #source: RecordSource;
+  readonly #source: LatestRecords;
   #mode: 'loading' | 'durable' | 'volatile' = 'loading';
-  #buffer: ByteWriter = new ByteWriter();
+  /** The next journal entry. Its buffer alternates with that of the batch in flight. */
+  #open: EntryWriter = new EntryWriter();
+  #submitted: EntryWriter = new EntryWriter();
   /** The open write batch, if the journal has joined it. */
   #joined: WriteBatch | undefined = undefined;
-  /** The slots for the next journal entry, as a list and as flags. */
-  #changed: number[] = [];
-  readonly #isChanged: Uint8Array = new Uint8Array(SLOT_COUNT);
+  /** The slots whose slot entry the next batch may have to write or delete. */
+  readonly #changed: Set<number> = new Set();
+  /** Each checkpoint restarts the sequence, so that storage sees few distinct keys. Damaged entries lie below it. */
+  #firstSequence = 0;
   #nextSequence = 0;
   /** The keys of the journal entries that may be in storage. */
   #entryKeys: ByteString[] = [];
   readonly #slotEntries: Map<number, SlotEntryState> = new Map();
-  /**
-   * The pages that changed since the last checkpoint. Each maps to the time of the oldest row that storage still
-   * holds in a record that is gone from memory, or Infinity.
-   */
-  #dirtyPages: Map<number, number> = new Map();
-  /** The same for the checkpoint in flight. */
-  #checkpointPages: ReadonlyMap<number, number> | undefined = undefined;
+  #dirtyPages: DirtyPages = new DirtyPages();
+  /** The pages of the checkpoint in flight. */
+  #checkpointPages: DirtyPages | undefined = undefined;
   /** The first tick that found a dirty page since the last checkpoint, in monotonic milliseconds. */
   #dirtySince: number | undefined = undefined;
   #isCheckpointDue = false;
@@ -96,7 +86,7 @@ export class RecordJournal {
   /** The slot entries that the batch in flight changes, each with its state if the batch fails. */
   #undo: [slot: number, state: SlotEntryState][] = [];
 
-  constructor(metadata: MetadataStore, source: RecordSource) {
+  constructor(metadata: MetadataStore, source: LatestRecords) {
     this.#metadata = metadata;
     this.#source = source;
   }
@@ -123,12 +113,15 @@ export class RecordJournal {
         if (isObsolete || !key.startsWith(CHECKPOINT_PREFIX)) this.markDirty(slot);
         if (isObsolete) continue;
         const other = records.get(slot);
-        if (replaces(record, other)) records.set(slot, record);
-        if (other !== undefined) this.retire(slot, records.get(slot) === record ? other : record);
+        const merged = mergeStored(record, other);
+        records.set(slot, merged);
+        for (const each of [record, other])
+          if (each !== undefined && each.rows !== merged.rows) this.retire(slot, each);
       }
       return true;
     };
     loadEntries(storage, RECORD_PREFIXES, load, (areRead, damaged) => {
+      this.#firstSequence = this.#nextSequence;
       this.#mode = storage.durable ? 'durable' : 'volatile';
       for (const [slot, record] of records) found(slot, record);
       done(areRead, damaged);
@@ -136,41 +129,42 @@ export class RecordJournal {
   }
 
   /**
-   * Stores the slot's new record with the open write batch. The source must return it by the time that the batch
-   * is submitted.
+   * Stores a new bundle with the open write batch. The source must have it by the time that the batch is submitted.
+   * @param encoded see `ConsensusLog.accept`
    * @returns that batch, or the reason why it takes no more writes
    */
-  append(slot: number, record: ConsensusRecord): WriteBatch | CodedError {
+  append({ slots, records }: RecordBundle, encoded: Uint8Array | undefined): WriteBatch | CodedError {
     if (this.#mode === 'loading') return new CodedError('unavailable', 'fail', 'the node is starting');
     const writeBatch = this.#join();
     if (writeBatch instanceof CodedError) return writeBatch;
-    writeBatch.bytes += recordBytes(record);
-    this.markChanged(slot);
+    const isInline = encoded !== undefined && (slots.length > 1 || encoded.length <= inlineBytesMax.journal);
+    if (encoded !== undefined) writeBatch.bytes += encoded.length;
+    else for (const record of records) writeBatch.bytes += recordBytes(record!);
+    if (this.#mode === 'volatile') return writeBatch;
+    if (isInline) this.#open.encodedRecords(encoded);
+    for (const slot of slots) {
+      if (!isInline) this.#changed.add(slot);
+      this.markDirty(slot);
+    }
     return writeBatch;
   }
 
-  /** Adds the slot to the next journal entry, without starting a write batch for it. */
-  markChanged(slot: number): void {
-    if (this.#mode !== 'durable' || this.#isChanged[slot] === 1) return;
-    this.#isChanged[slot] = 1;
-    this.#changed.push(slot);
-    this.markDirty(slot);
+  /** Adds the truncation of a record to the next journal entry, without starting a write batch for it. */
+  truncate(slot: number, record: ConsensusRecord): void {
+    if (this.#mode === 'volatile') return;
+    this.retire(slot, record);
+    if (this.#slotEntries.size > 0 && this.#slotEntries.has(slot)) this.#changed.add(slot);
+    else this.#open.truncated(slot, record, '');
   }
 
   /** Adds the slot to the next checkpoint. */
   markDirty(slot: number): void {
-    this.#lowerPageTime(pageOf(slot), Number.POSITIVE_INFINITY);
+    if (this.#mode !== 'volatile') this.#dirtyPages.add(pageOf(slot), Number.POSITIVE_INFINITY);
   }
 
   /** Records that memory no longer holds the rows of `record`. Storage does until the next checkpoint. */
   retire(slot: number, record: ConsensusRecord): void {
-    if (this.#mode !== 'volatile') this.#lowerPageTime(pageOf(slot), oldestRowTime(record));
-  }
-
-  #lowerPageTime(page: number, time: number): void {
-    if (this.#mode === 'volatile') return;
-    const known = this.#dirtyPages.get(page);
-    if (known === undefined || time < known) this.#dirtyPages.set(page, time);
+    if (this.#mode !== 'volatile') this.#dirtyPages.add(pageOf(slot), oldestRowTime(record));
   }
 
   /**
@@ -179,7 +173,7 @@ export class RecordJournal {
    */
   oldestRetiredTime(slot: number): number {
     const page = pageOf(slot);
-    return Math.min(this.#dirtyPages.get(page) ?? Infinity, this.#checkpointPages?.get(page) ?? Infinity);
+    return Math.min(this.#dirtyPages.oldestTime(page), this.#checkpointPages?.oldestTime(page) ?? Infinity);
   }
 
   /** Has the next checkpoint rewrite everything, because storage may have lost entries. */
@@ -195,20 +189,20 @@ export class RecordJournal {
     if (this.#mode !== 'durable') return;
     this.#isStopping = true;
     this.#markAllDirty();
-    if (this.#hasMarker || this.#dirtyPages.size > 0) this.#join();
+    if (this.#hasMarker || this.#dirtyPages.pages.length > 0) this.#join();
   }
 
   #markAllDirty(): void {
     for (let slot = 0; slot < SLOT_COUNT; slot++)
-      if ((this.#source.active(slot) ?? this.#source.quiescent(slot)) !== undefined) this.markDirty(slot);
+      if (this.#source.ballotOf(slot) !== undefined) this.markDirty(slot);
   }
 
   /** Starts a checkpoint when one is due. */
   tick(now: number): void {
-    if (this.#mode !== 'durable' || this.#dirtyPages.size === 0) return;
+    if (this.#mode !== 'durable' || this.#dirtyPages.pages.length === 0) return;
     this.#dirtySince ??= now;
     const { least, perPage } = checkpointDelayMs;
-    if (now < this.#dirtySince + least + perPage * this.#dirtyPages.size) return;
+    if (now < this.#dirtySince + least + perPage * this.#dirtyPages.pages.length) return;
     this.#isCheckpointDue = true;
     this.#join();
   }
@@ -223,20 +217,19 @@ export class RecordJournal {
   }
 
   readonly #addWrites = (writes: StorageWrite[]): void => {
-    const changed = this.#changed;
-    for (const slot of changed) this.#isChanged[slot] = 0;
-    this.#changed = [];
     this.#joined = undefined;
-    if (this.#buffer.bytes.length > bufferBytesMax) this.#buffer = new ByteWriter();
-    this.#buffer.clear();
-    const writer = new EntryWriter(this.#buffer);
     if (this.#mode === 'volatile') return;
+    const writer = this.#open;
+    this.#open = this.#submitted;
+    this.#open.clear();
+    this.#submitted = writer;
     if (this.#isCheckpointDue || this.#isStopping || !this.#hasMarker) this.#addCheckpoint(writer, writes);
-    else this.#addJournalEntry(changed, writer, writes);
+    else this.#addJournalEntry(writer, writes);
+    if (this.#changed.size > 0) this.#changed.clear();
   };
 
-  #addJournalEntry(slots: readonly number[], writer: EntryWriter, writes: StorageWrite[]): void {
-    for (const slot of slots) this.#addSlot(slot, inlineBytesMax.journal, writer, writes);
+  #addJournalEntry(writer: EntryWriter, writes: StorageWrite[]): void {
+    for (const slot of this.#changed) this.#addSlot(slot, inlineBytesMax.journal, writer, writes);
     const value = writer.end();
     if (value === undefined) return;
     const key = journalKey(this.#nextSequence++);
@@ -245,13 +238,14 @@ export class RecordJournal {
   }
 
   #addCheckpoint(writer: EntryWriter, writes: StorageWrite[]): void {
+    writer.clear();
     this.#checkpointPages = this.#dirtyPages;
-    this.#dirtyPages = new Map();
+    this.#dirtyPages = new DirtyPages();
     this.#dirtySince = undefined;
     this.#isCheckpointDue = false;
     const bytesMax = this.#isStopping ? -1 : inlineBytesMax.page;
-    for (const page of this.#checkpointPages.keys()) {
-      for (let slot = page * pageSlots; slot < (page + 1) * pageSlots; slot++)
+    for (const page of this.#checkpointPages.pages) {
+      for (let slot = page * PAGE_SLOTS; slot < (page + 1) * PAGE_SLOTS; slot++)
         if (!this.#addSlot(slot, bytesMax, writer, writes)) this.#deleteSlotEntry(slot, writes);
       writes.push({ key: numberedKey(CHECKPOINT_PREFIX, page), value: writer.end() });
     }
@@ -264,15 +258,16 @@ export class RecordJournal {
   /** Adds the slot's record to the entry that is being encoded, or to its slot entry. False if it has none. */
   #addSlot(slot: number, bytesMax: number, writer: EntryWriter, writes: StorageWrite[]): boolean {
     const active = this.#source.active(slot);
-    const quiescent = active === undefined ? this.#source.quiescent(slot) : undefined;
-    if (active !== undefined && recordBytes(active) <= bytesMax) writer.record(slot, active);
-    else if (quiescent !== undefined && quiescent.receipts.length <= bytesMax)
-      writer.truncated(slot, quiescent);
-    else {
-      const record = active ?? (quiescent && withoutRows(quiescent));
-      if (record !== undefined) this.#putSlotEntry(slot, record, writes);
-      return record !== undefined;
+    const id = active ?? this.#source.quiescent(slot);
+    if (id === undefined) return false;
+    const hasRows = active !== undefined && active.rows.size > 0;
+    const receipts = active?.receipts ?? '';
+    if ((hasRows ? recordBytes(active) : receipts.length) > bytesMax) {
+      this.#putSlotEntry(slot, active ?? withoutRows({ ...id, receipts }), writes);
+      return true;
     }
+    if (hasRows || (active?.flushes.length ?? 0) > 0) writer.record(slot, active!);
+    else writer.truncated(slot, id, receipts);
     this.#deleteSlotEntry(slot, writes);
     return true;
   }
@@ -298,19 +293,17 @@ export class RecordJournal {
     stored: (error) => {
       if (error !== undefined) {
         for (const [slot, state] of this.#undo) this.#slotEntries.set(slot, state);
-        for (const [page, time] of this.#checkpointPages ?? []) this.#lowerPageTime(page, time);
+        const failed = this.#checkpointPages;
+        for (const page of failed?.pages ?? []) this.#dirtyPages.add(page, failed!.oldestTime(page));
       } else if (this.#checkpointPages !== undefined) {
         this.#entryKeys = [];
+        this.#nextSequence = this.#firstSequence;
         this.#hasMarker ||= this.#isWritingMarker;
       }
       this.#checkpointPages = undefined;
       if (this.#undo.length > 0) this.#undo = [];
     },
   };
-}
-
-function pageOf(slot: number): number {
-  return Math.floor(slot / pageSlots);
 }
 
 function slotEntryOf({ ballot, number, rows }: ConsensusRecord): SlotEntry {

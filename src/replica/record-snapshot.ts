@@ -12,7 +12,7 @@ import { encodeSlotEntry, numberedKey, numberOfKey, SLOT_ENTRY_PREFIX } from './
 /** A record whose write was submitted before the snapshot. The write ends before the snapshot is read. */
 export interface SubmittedRecord {
   readonly record: ConsensusRecord;
-  readonly isLost: boolean;
+  readonly bundle: { readonly isLost: boolean };
 }
 
 export class RecordSnapshot {
@@ -49,7 +49,7 @@ export class RecordSnapshot {
   }
 
   #record(slot: number): ConsensusRecord | undefined {
-    const submitted = this.#submitted.get(slot)?.find(({ isLost }) => !isLost);
+    const submitted = this.#submitted.get(slot)?.find(({ bundle }) => !bundle.isLost);
     if (submitted !== undefined) return { ...submitted.record, receipts: '' };
     const ballot = this.#ballots[slot];
     return ballot && withoutRows({ ballot, number: this.#numbers[slot]!, receipts: '' });

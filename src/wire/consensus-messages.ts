@@ -34,18 +34,25 @@ export const PROMISE = 101;
 /** u16 slot, ballot, and a byte that is ignored. */
 export const NACK = 102;
 /**
- * u16 slot, u8 count and preconditions (key, timestamp), u32 number of the ballot's last committed record or
- * 0, record.
+ * A bundle of records: u16 `BUNDLE`, a blob of the records (u16 slot, u8 0, record), and for each the u32 number of its
+ * ballot's last committed record or 0, and its u8 count and preconditions. An acceptor that rejects one rejects all.
+ *
+ * Protocol 6 has one record: u16 slot, preconditions, u32 number, record.
  */
 export const ACCEPT = 103;
 /**
  * u16 slot, ballot, u8 count and the slot's flush marks known to the leader (u8 database, timestamp). With
- * `WITH_PRECONDITION_KINDS`, preconditions follow.
+ * `WITH_PRECONDITIONS`, preconditions follow.
  */
 export const CONFIRM = 104;
 /** Precedes the STORED for a flush mark if the sender has voted for a record above that mark. */
 export const OVERTAKEN = 105;
-/** u16 slot, u8 clear flag (1 if a write quorum has applied the rows), record id. */
+/**
+ * Names a bundle by one of its records: u16 slot, u8 flags, record id. The lowest bit of the flags is *clear*, set if a
+ * write quorum has applied the rows. The others count the bundle's further records.
+ *
+ * To a learner, which was not sent ACCEPT: u16 `BUNDLE` and the blob of the records.
+ */
 export const COMMIT = 106;
 /** u16 partition. */
 export const FETCH = 107;
@@ -53,14 +60,11 @@ export const FETCH = 107;
 export const FETCHED = 108;
 export const FETCHED_ALL = 109;
 
-/** Added to the slot of an ACCEPT or CONFIRM whose preconditions each have a kind. Protocol 7. */
-export const WITH_PRECONDITION_KINDS = 0x8000;
+/** Added to the slot of a CONFIRM that has preconditions. Protocol 7. */
+export const WITH_PRECONDITIONS = 0x8000;
 
-/**
- * Added to the slot of an ACCEPT or COMMIT if the body of another one follows. They share one reply: an acceptor
- * that rejects one record rejects all. Protocol 7.
- */
-export const WITH_NEXT_RECORD = 0x4000;
+/** In place of a slot, announces the records of a bundle. Protocol 7. */
+export const BUNDLE = 0x8000;
 
 export function writeSlotBallot(
   writer: ByteWriter,

@@ -12,31 +12,36 @@
  * that holds it may report it to the next leader. So no node, the leader included, accepts it unconditionally
  * until one follower has met the preconditions. That follower and the leader form a read quorum.
  *
- * The small records of one event-loop iteration share these messages if their slots have the same replicas.
+ * The records of a bundle (`proposal-queue.ts`) share these messages.
  * If the followers reject them, each is proposed again by itself, so that one cannot fail the others.
+ *
+ * ACCEPT may go to just enough followers for a quorum ("thrifty" Paxos). The others are *learners*: they get the rows
+ * with COMMIT, and are asked to accept only if a voter fails or is slow.
  */
 
-import type { ByteWriter } from '../../base/bytes.ts';
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { AllStored } from '../../replica/all-stored.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
-import type { ConsensusRecord, RecordId } from '../../replica/consensus-record.ts';
-import { RECEIPTS_PROTOCOL, writeRecord, writeRecordId } from '../../replica/consensus-record.ts';
+import { RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
 import { type Row, rowLogical, rowTime } from '../../rows/row.ts';
-import { ACCEPT, COMMIT, WITH_NEXT_RECORD, WITH_PRECONDITION_KINDS } from '../../wire/consensus-messages.ts';
-import { writeFamilyHeader } from '../../wire/messages.ts';
 import type { WriteProgress } from '../api/api.ts';
 import type { Link } from '../peers/links.ts';
 import { type NodeContext, refusalCode } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
 import { hintMissedRow } from '../shared/missed-rows.ts';
+import {
+  type ConditionalRecord,
+  encodeRecords,
+  writeAccept,
+  writeCommit,
+  writeCommittedRecords,
+  writeOlderAccept,
+} from './codec.ts';
 import { voteAfterFlushes } from './flushes.ts';
 import type { Leadership } from './leadership.ts';
 import { mayVote } from './leadership.ts';
-import { NO_PRECONDITIONS, type Precondition, writePreconditions } from './preconditions.ts';
 
 /**
  * - `committed`: a write quorum accepted the record.
@@ -62,12 +67,8 @@ export type AcceptDone = (
 ) => void;
 
 /** A record built by `Leadership.nextRecord`, and how it is to be committed. */
-export interface Proposal {
+export interface Proposal extends ConditionalRecord {
   readonly leadership: Leadership;
-  readonly record: ConsensusRecord;
-  /** The ballot's latest committed record of the slot. */
-  readonly lastCommitted: RecordId | undefined;
-  readonly preconditions: readonly Precondition[];
   readonly w: number;
   /** Monotonic milliseconds. */
   readonly deadline: number;
@@ -79,11 +80,17 @@ export interface Proposal {
  * new ballot is faster.
  */
 const unmetWaitMs = 50;
+/** How long to wait for the voters before the learners are asked too, in milliseconds. */
+const votersWaitMs = 20;
+
+const noNodes: readonly NodeId[] = [];
 
 export class AcceptPhase extends InFlightRequest implements WriteProgress {
   readonly #context: NodeContext;
   readonly #records: ConsensusLog;
   readonly #proposals: readonly Proposal[];
+  /** The records, encoded once for all acceptors. */
+  readonly #encoded: Uint8Array;
   /** False if there are no preconditions, and once a follower has met them. */
   #isConditional: boolean;
   /** The follower on which a precondition failed, and the deadline for the other follower's reply. */
@@ -92,6 +99,11 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   readonly #newestRow: Row | undefined;
   readonly #w: number;
   readonly #plan: Plan;
+  /** The followers that have not been sent ACCEPT, and the deadline for the others' replies. */
+  #learners: readonly NodeId[] = noNodes;
+  #askLearnersAt = Number.POSITIVE_INFINITY;
+  /** The followers that accepted before the commit, fastest first. */
+  readonly voters: NodeId[] = [];
   #isReported = false;
   /**
    * The acceptors that have accepted the record. `#waiting` holds those whose reply to the current step is
@@ -109,13 +121,14 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   #isTruncated = false;
   #isFinished = false;
 
-  /** @param proposals several only as grouped by `ProposalQueue` */
+  /** @param proposals several only as bundled by `ProposalQueue` */
   constructor(context: NodeContext, records: ConsensusLog, proposals: readonly Proposal[]) {
     super(proposals.reduce((latest, { deadline }) => Math.max(latest, deadline), 0));
     const { leadership, preconditions, w } = proposals[0]!;
     this.#context = context;
     this.#records = records;
     this.#proposals = proposals;
+    this.#encoded = encodeRecords(proposals);
     this.#isConditional = preconditions.length > 0;
     this.#newestRow = newestRowOf(proposals);
     this.#w = w;
@@ -128,11 +141,17 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     return this.#accepted.least;
   }
 
+  /** True once the outcome is known. */
+  get isReported(): boolean {
+    return this.#isReported;
+  }
+
   get settled(): boolean {
     return this.#isFinished;
   }
 
-  start(): void {
+  /** @param voters the followers to ask first, fastest first; all are asked if these are too few */
+  start(voters: readonly NodeId[] = noNodes): void {
     const { inFlight, self } = this.#context;
     const { epoch } = this.#proposals[0]!.leadership;
     inFlight.add(this);
@@ -146,9 +165,31 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       this.#end();
       return;
     }
-    for (const peer of this.#plan.targets) if (peer !== self) this.#send(peer);
+    if (voters.length > 0) this.#chooseLearners(voters);
+    for (const peer of this.#plan.targets)
+      if (peer !== self && !this.#learners.includes(peer)) this.#send(peer);
     if (this.#plan.selfIsTarget && !this.#isConditional) this.#acceptLocally();
     else this.#checkProgress();
+  }
+
+  #chooseLearners(voters: readonly NodeId[]): void {
+    const { self, links, now } = this.#context;
+    const asked = new ReplicaBits(this.#plan);
+    asked.add(self);
+    for (const peer of voters) {
+      if (links.isLive(peer)) asked.add(peer);
+      if (!asked.isQuorum(this.#w, true)) continue;
+      this.#learners = this.#plan.targets.filter((id) => !asked.has(id));
+      this.#askLearnersAt = now() + votersWaitMs;
+      return;
+    }
+  }
+
+  #askLearners(): void {
+    const learners = this.#learners;
+    this.#learners = noNodes;
+    for (const peer of learners) this.#send(peer);
+    this.#checkProgress();
   }
 
   /** Accepts the records on the leader, which is an acceptor too. */
@@ -161,7 +202,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       this.#onLaterFlush(self);
       return;
     }
-    if (!proposals.every(({ leadership }) => mayVote(context, leadership.slot))) {
+    if (!proposals.every(({ slot }) => mayVote(context, slot))) {
       this.refusedBy(self, 'unavailable');
       return;
     }
@@ -172,23 +213,13 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       if (error === undefined) this.storedBy(self);
       else this.refusedBy(self, refusalCode(error));
     };
-    const all = new AllStored(proposals.length, { stored });
-    const flushed = (): void => this.#onLaterFlush(self);
-    for (const {
-      leadership: { slot },
-      record,
-      lastCommitted,
-    } of proposals) {
-      const vote = voteAfterFlushes(context, slot, record, all, flushed);
-      if (this.#records.accept(slot, record, lastCommitted, vote) === 'accepted') continue;
-      this.outbid(self);
-      return;
-    }
+    const vote = voteAfterFlushes(context, proposals, { stored }, () => this.#onLaterFlush(self));
+    if (this.#records.accept(proposals, vote, this.#encoded) !== 'accepted') this.outbid(self);
   }
 
   get #hasLaterFlush(): boolean {
     const { flushes } = this.#context.replica;
-    return this.#proposals.some(({ leadership, record }) => flushes.isAbove(leadership.slot, record.flushes));
+    return this.#proposals.some(({ slot, record }) => flushes.isAbove(slot, record.flushes));
   }
 
   /**
@@ -205,26 +236,26 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   #send(peer: NodeId): void {
     const { links } = this.#context;
     const link = links.get(peer);
+    // The follower may have restarted with an earlier release since the bundle was formed.
+    if (link === undefined || (link.version < RECEIPTS_PROTOCOL && this.#proposals.length > 1)) return;
     const piggyback = this.#applied !== undefined && isBusy(this.#context);
-    const writer = !link?.live ? undefined : piggyback ? links.deferredWriter(link) : links.writer(link);
+    const writer = !link.live ? undefined : piggyback ? links.deferredWriter(link) : links.writer(link);
     if (writer === undefined) return;
     this.#waiting.add(peer);
-    if (this.#applied !== undefined) {
-      writeCommit(writer, this.id, this.#proposals, false);
-      return;
-    }
-    const { version } = link!;
-    const hasKinds = version >= RECEIPTS_PROTOCOL;
-    let left = this.#proposals.length;
-    writeFamilyHeader(writer, ACCEPT, this.id);
-    for (const { leadership, record, preconditions, lastCommitted } of this.#proposals) {
-      writer.u16(
-        leadership.slot + (hasKinds ? WITH_PRECONDITION_KINDS : 0) + (--left > 0 ? WITH_NEXT_RECORD : 0),
-      );
-      writePreconditions(writer, this.#isConditional ? preconditions : NO_PRECONDITIONS, hasKinds);
-      writer.u32(lastCommitted?.number ?? 0);
-      writeRecord(writer, record, version);
-    }
+    const proposals = this.#proposals;
+    if (this.#applied !== undefined && this.#learners.includes(peer))
+      writeCommittedRecords(writer, this.id, this.#encoded);
+    else if (this.#applied !== undefined)
+      writeCommit(writer, this.id, this.#current, proposals.length, false);
+    else if (link.version < RECEIPTS_PROTOCOL)
+      writeOlderAccept(writer, this.id, proposals[0]!, this.#isConditional);
+    else writeAccept(writer, this.id, proposals, this.#encoded, this.#isConditional);
+  }
+
+  /** The record by which acceptors find the bundle: if possible, one that its slot's next record has not replaced. */
+  get #current(): Proposal {
+    const proposals = this.#proposals;
+    return proposals.find(({ leadership, record }) => leadership.number === record.number) ?? proposals[0]!;
   }
 
   /** Handles STORED: an acceptance (phase 2b) before the commit, and an apply acknowledgement after it. */
@@ -236,6 +267,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     if (newest !== undefined) peerRecords.acknowledged(peer, rowTime(newest), rowLogical(newest));
     if (this.#applied === undefined) {
       this.#accepted.add(peer);
+      if (peer !== self) this.voters.push(peer);
       if (this.#isConditional) this.#onPreconditionsMet();
       else if (this.#accepted.isQuorum(this.#w, true)) this.#commit();
       else this.#checkProgress();
@@ -268,6 +300,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   }
 
   override tick(now: number): void {
+    if (now >= this.#askLearnersAt && this.#hasUnaskedLearners) this.#askLearners();
     if (this.#unmet === undefined || now < this.#unmet.until) return;
     // The other follower may be withholding its vote until the same flush completes.
     if (this.#context.openFlushes.hasOpen) this.#unmet = { peer: this.#unmet.peer, until: now + unmetWaitMs };
@@ -282,17 +315,14 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     const { links, self } = this.#context;
     this.#isTruncated = true;
     for (const { leadership, record } of this.#proposals) leadership.onApplied(record);
-    // A later record may have replaced one, or it has no rows to drop.
-    const current = this.#proposals.filter(
-      ({ leadership, record }) => leadership.number === record.number && record.rows.size > 0,
-    );
-    if (current.length === 0) return;
+    const current = this.#current;
+    if (current.record.rows.size === 0) return;
     for (const peer of this.#plan.targets) {
-      const link = peer === self ? undefined : links.get(peer);
+      const link = peer === self || this.#learners.includes(peer) ? undefined : links.get(peer);
       const writer = link?.live ? links.deferredWriter(link) : undefined;
-      if (writer !== undefined) writeCommit(writer, 0, current, true);
+      if (writer !== undefined) writeCommit(writer, 0, current, this.#proposals.length, true);
     }
-    for (const { leadership, record } of current) this.#records.truncate(leadership.slot, record);
+    this.#records.truncate(current.slot, current.record);
   }
 
   /**
@@ -311,9 +341,9 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       if (error === undefined) this.storedBy(self);
       else this.#stopWaitingFor(self);
     };
-    const all = new AllStored(this.#proposals.length, { stored });
-    for (const { leadership, record } of this.#plan.selfIsTarget ? this.#proposals : [])
-      if (!this.#records.apply(leadership.slot, record, all)) this.#stopWaitingFor(self);
+    const { slot, record } = this.#proposals[0]!;
+    if (this.#plan.selfIsTarget && !this.#records.apply(slot, record, { stored }, this.#proposals.length))
+      this.#stopWaitingFor(self);
     this.#report('committed', undefined);
     this.#checkProgress();
   }
@@ -386,6 +416,10 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       if (this.#isReported || this.#accepted.isQuorum(this.#w, true, this.#waiting)) return;
       // One follower's acceptance suffices, because the leader then accepts too.
       if (this.#isConditional && this.#isWaiting) return;
+      if (this.#hasUnaskedLearners) {
+        this.#askLearners();
+        return;
+      }
       // It takes a reply from every acceptor to know that none accepted the record.
       const noneAccepted =
         !this.#isUncertain && this.#plan.targets.every((peer) => !this.#accepted.has(peer));
@@ -400,19 +434,16 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     } else if (!this.#isWaiting) this.#end();
   }
 
-  /**
-   * Proposes each record by itself. A follower whose storage refused one may hold the others, so it must be
-   * reachable to say so.
-   */
+  /** Proposes each record by itself. */
   #split(): void {
     const context = this.#context;
-    if (!this.#plan.targets.every((peer) => context.links.isLive(peer))) {
-      this.#leaveInDoubt(this.#refusal);
-      return;
-    }
     this.#isReported = true;
     this.#end();
     for (const proposal of this.#proposals) new AcceptPhase(context, this.#records, [proposal]).start();
+  }
+
+  get #hasUnaskedLearners(): boolean {
+    return this.#learners.length > 0 && !this.#isReported && this.#applied === undefined;
   }
 
   get #isWaiting(): boolean {
@@ -452,16 +483,6 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       for (const { record } of this.#proposals)
         for (const [rowKey, row] of record.rows) hintMissedRow(this.#context, peer, rowKey, row);
     }
-  }
-}
-
-function writeCommit(writer: ByteWriter, id: number, proposals: readonly Proposal[], isClear: boolean): void {
-  let left = proposals.length;
-  writeFamilyHeader(writer, COMMIT, id);
-  for (const { leadership, record } of proposals) {
-    writer.u16(leadership.slot + (--left > 0 ? WITH_NEXT_RECORD : 0));
-    writer.u8(isClear ? 1 : 0);
-    writeRecordId(writer, record);
   }
 }
 

@@ -1,62 +1,182 @@
-/** Decodes the bodies of ACCEPT and COMMIT (`src/wire/consensus-messages.ts`). */
+/** Encodes and decodes ACCEPT and COMMIT (`src/wire/consensus-messages.ts`). */
 
-import type { ByteReader } from '../../base/bytes.ts';
+import { ByteReader, type ByteWriter, transientWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { Slab } from '../../base/slab.ts';
+import type { ProposedRecord } from '../../replica/consensus-log.ts';
 import {
   type ConsensusRecord,
+  RECEIPTS_PROTOCOL,
   type RecordId,
   readRecord,
   readRecordId,
+  recordBytes,
+  writeRecord,
+  writeRecordId,
 } from '../../replica/consensus-record.ts';
+import { readSlotRecord, writeSlotRecord } from '../../replica/record-entries.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
-import { isRowKey, rowKeySlot } from '../../rows/key.ts';
+import { isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { ROW_HEADER_BYTES } from '../../rows/row.ts';
-import { WITH_NEXT_RECORD, WITH_PRECONDITION_KINDS } from '../../wire/consensus-messages.ts';
-import { type Precondition, readPreconditions } from './preconditions.ts';
+import { ACCEPT, BUNDLE, COMMIT } from '../../wire/consensus-messages.ts';
+import { writeFamilyHeader } from '../../wire/messages.ts';
+import {
+  NO_PRECONDITIONS,
+  type Precondition,
+  readOlderPreconditions,
+  readPreconditions,
+  writeOlderPreconditions,
+  writePreconditions,
+} from './preconditions.ts';
+
+export interface ConditionalRecord extends ProposedRecord {
+  readonly preconditions: readonly Precondition[];
+}
 
 export interface Accept {
-  readonly slot: number;
-  readonly preconditions: readonly Precondition[];
-  readonly lastCommitted: RecordId | undefined;
-  readonly record: ConsensusRecord;
+  readonly proposed: readonly ConditionalRecord[];
+  /** See `encodeRecords`. Undefined in protocol 6. */
+  readonly encoded: Uint8Array | undefined;
 }
 
 export interface Commit {
   readonly slot: number;
-  readonly isClear: boolean;
   readonly record: RecordId;
+  /** The number of records in its bundle. */
+  readonly count: number;
+  readonly isClear: boolean;
 }
 
-/** Reads bodies for as long as they have `WITH_NEXT_RECORD`. */
-export function readChain<T>(
-  reader: ByteReader,
-  read: (reader: ByteReader, flagged: number) => T,
-): readonly T[] {
-  const bodies: T[] = [];
-  for (let hasNext = true; hasNext; ) {
-    const flagged = reader.u16();
-    hasNext = (flagged & WITH_NEXT_RECORD) !== 0;
-    bodies.push(read(reader, flagged & ~WITH_NEXT_RECORD));
+/** Backs the rows of received bundles, which are all dropped within seconds. */
+const slab = new Slab();
+
+/** Encodes the records of a bundle, for ACCEPT and for the journal. */
+export function encodeRecords(proposed: readonly ProposedRecord[]): Uint8Array {
+  let bytes = 0;
+  for (const { record } of proposed) bytes += 3 + recordBytes(record);
+  const writer = transientWriter(bytes);
+  for (const { slot, record } of proposed) writeSlotRecord(writer, slot, record);
+  return writer.view();
+}
+
+/** @param isConditional false to omit the preconditions */
+export function writeAccept(
+  writer: ByteWriter,
+  id: number,
+  proposed: readonly ConditionalRecord[],
+  encoded: Uint8Array,
+  isConditional: boolean,
+): void {
+  writeFamilyHeader(writer, ACCEPT, id);
+  writer.u16(BUNDLE);
+  writer.blob(encoded);
+  for (const { record, lastCommitted, preconditions } of proposed) {
+    writer.u32(lastCommitted?.number ?? 0);
+    writePreconditions(writer, isConditional ? preconditions : NO_PRECONDITIONS, firstKeyOf(record));
   }
-  return bodies;
 }
 
-/** @throws CodedError `protocol` for a malformed row, or one of another slot */
-export function readAccept(reader: ByteReader, flagged: number): Accept {
-  const slot = flagged & ~WITH_PRECONDITION_KINDS;
-  const preconditions = readPreconditions(reader, flagged !== slot);
-  const number = reader.u32();
-  const record = readRecord(reader);
+/** Like `writeAccept`, in protocol 6. */
+export function writeOlderAccept(
+  writer: ByteWriter,
+  id: number,
+  { slot, record, lastCommitted, preconditions }: ConditionalRecord,
+  isConditional: boolean,
+): void {
+  writeFamilyHeader(writer, ACCEPT, id);
+  writer.u16(slot);
+  writeOlderPreconditions(writer, isConditional ? preconditions : NO_PRECONDITIONS);
+  writer.u32(lastCommitted?.number ?? 0);
+  writeRecord(writer, record, RECEIPTS_PROTOCOL - 1);
+}
+
+/** @throws CodedError `protocol` for a malformed bundle */
+export function readAccept(reader: ByteReader): Accept {
+  const first = reader.u16();
+  if (first !== BUNDLE) {
+    const preconditions = readOlderPreconditions(reader);
+    const number = reader.u32();
+    return { proposed: [checked(first, readRecord(reader), number, preconditions)], encoded: undefined };
+  }
+  const encoded = slab.copy(reader.blob());
+  const records = new ByteReader(encoded);
+  const proposed: ConditionalRecord[] = [];
+  do {
+    const slot = records.u16();
+    for (const other of proposed)
+      if (other.slot === slot)
+        throw new CodedError('protocol', 'none', 'a bundle with two records of one slot');
+    const record = readSlotRecord(records);
+    const number = reader.u32();
+    proposed.push(checked(slot, record, number, readPreconditions(reader, firstKeyOf(record))));
+  } while (records.remaining > 0);
+  return { proposed, encoded };
+}
+
+function firstKeyOf({ rows }: ConsensusRecord): RowKey | undefined {
+  for (const rowKey of rows.keys()) return rowKey;
+  return undefined;
+}
+
+function checked(
+  slot: number,
+  record: ConsensusRecord,
+  committedNumber: number,
+  preconditions: readonly Precondition[],
+): ConditionalRecord {
+  const lastCommitted =
+    committedNumber === 0 ? undefined : { ballot: record.ballot, number: committedNumber };
+  return { slot: checkedSlot(slot), record: checkedRecord(slot, record), lastCommitted, preconditions };
+}
+
+function checkedRecord(slot: number, record: ConsensusRecord): ConsensusRecord {
   for (const [rowKey, row] of record.rows) {
     if (!isRowKey(rowKey) || rowKeySlot(rowKey) !== slot || row.length < ROW_HEADER_BYTES)
-      throw new CodedError('protocol', 'none', 'an ACCEPT with a truncated row or a row of another slot');
+      throw new CodedError('protocol', 'none', 'a record with a truncated row or a row of another slot');
   }
-  const lastCommitted = number === 0 ? undefined : { ballot: record.ballot, number };
-  return { slot, preconditions, lastCommitted, record };
+  return record;
 }
 
+/** @param count the number of records in the bundle */
+export function writeCommit(
+  writer: ByteWriter,
+  id: number,
+  { slot, record }: ProposedRecord,
+  count: number,
+  isClear: boolean,
+): void {
+  writeFamilyHeader(writer, COMMIT, id);
+  writer.u16(slot);
+  writer.u8(2 * (count - 1) + (isClear ? 1 : 0));
+  writeRecordId(writer, record);
+}
+
+/** Writes the COMMIT for a learner. */
+export function writeCommittedRecords(writer: ByteWriter, id: number, encoded: Uint8Array): void {
+  writeFamilyHeader(writer, COMMIT, id);
+  writer.u16(BUNDLE);
+  writer.blob(encoded);
+}
+
+/** Reads the COMMIT for a learner, after `BUNDLE`. */
+export function readCommittedRecords(reader: ByteReader): readonly ConsensusRecord[] {
+  const records: ConsensusRecord[] = [];
+  for (const bundle = new ByteReader(slab.copy(reader.blob())); bundle.remaining > 0; ) {
+    const slot = bundle.u16();
+    records.push(checkedRecord(slot, readSlotRecord(bundle)));
+  }
+  return records;
+}
+
+/** Reads the COMMIT for an acceptor, after its slot. */
 export function readCommit(reader: ByteReader, slot: number): Commit {
-  return { slot: checkedSlot(slot), isClear: reader.u8() === 1, record: readRecordId(reader) };
+  const flags = reader.u8();
+  return {
+    slot: checkedSlot(slot),
+    record: readRecordId(reader),
+    count: (flags >> 1) + 1,
+    isClear: (flags & 1) === 1,
+  };
 }
 
 export function readSlot(reader: ByteReader): number {

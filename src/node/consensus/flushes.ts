@@ -5,7 +5,7 @@
  * later mark withholds its vote; an acceptor with an earlier one adopts the record's marks.
  */
 
-import type { ConsensusRecord } from '../../replica/consensus-record.ts';
+import type { ProposedRecord } from '../../replica/consensus-log.ts';
 import type { FlushMark } from '../../replica/flush-marks.ts';
 import type { StoredWaiter } from '../../replica/write-batch.ts';
 import { writeFlushedUpTo } from '../../wire/messages.ts';
@@ -36,27 +36,29 @@ export function sendFlushMarks({ links, replica }: NodeContext, link: Link, slot
 
 /**
  * Wraps an acceptor's `vote` so that it is withheld while a flush is in progress (rule 2 of "Flushes"). The
- * record must carry all flush marks that this node knows.
+ * records must carry all flush marks that this node knows.
  *
- * Calls `flushed` instead of voting if a flush in progress covers the slot but leaves some of the record's
+ * Calls `flushed` instead of voting if a flush in progress covers a slot but leaves some of its record's
  * rows alive. A record whose rows are all deleted is ordered before the flush, and gets the vote.
  */
 export function voteAfterFlushes(
   { openFlushes, replica }: NodeContext,
-  slot: number,
-  record: ConsensusRecord,
+  proposed: readonly ProposedRecord[],
   vote: StoredWaiter,
-  flushed: () => void,
+  flushed: (slot: number) => void,
 ): StoredWaiter {
   if (!openFlushes.hasOpen) {
-    openFlushes.votedFor(record);
+    for (const { record } of proposed) openFlushes.votedFor(record);
     return vote;
   }
+  const survivesFlush = ({ slot, record }: ProposedRecord): boolean =>
+    replica.flushes.isAbove(slot, record.flushes) &&
+    [...record.rows].some(([rowKey, row]) => !replica.isFlushed(rowKey, row));
   const onFlushesEnded = (): void => {
-    const hasSurvivingRow = [...record.rows].some(([rowKey, row]) => !replica.isFlushed(rowKey, row));
-    if (hasSurvivingRow && replica.flushes.isAbove(slot, record.flushes)) flushed();
+    const survivor = proposed.find(survivesFlush);
+    if (survivor !== undefined) flushed(survivor.slot);
     else {
-      openFlushes.votedFor(record);
+      for (const { record } of proposed) openFlushes.votedFor(record);
       vote.stored(undefined);
     }
   };

@@ -11,7 +11,7 @@ import type { Plan } from '../../coordinator/plan.ts';
 import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { writeFlushMarks } from '../../replica/flush-marks.ts';
-import { CONFIRM, WITH_PRECONDITION_KINDS, writeSlotBallot } from '../../wire/consensus-messages.ts';
+import { CONFIRM, WITH_PRECONDITIONS, writeSlotBallot } from '../../wire/consensus-messages.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
@@ -63,15 +63,9 @@ export class LeadershipCheck extends InFlightRequest {
       const writer = links.writerTo(peer);
       if (writer === undefined) continue;
       this.#waiting.add(peer);
-      writeSlotBallot(
-        writer,
-        CONFIRM,
-        this.id,
-        slot + (hasPreconditions ? WITH_PRECONDITION_KINDS : 0),
-        ballot,
-      );
+      writeSlotBallot(writer, CONFIRM, this.id, slot + (hasPreconditions ? WITH_PRECONDITIONS : 0), ballot);
       writeFlushMarks(writer, flushes);
-      if (hasPreconditions) writePreconditions(writer, this.#preconditions, true);
+      if (hasPreconditions) writePreconditions(writer, this.#preconditions);
     }
     this.#checkQuorum();
   }

@@ -70,28 +70,56 @@ export function isSubsumed(held: Timestamp, read: Timestamp): boolean {
   );
 }
 
-/** @param hasKinds false for protocol 6, in which every precondition is exact */
+/** The flags that precede a precondition in protocol 7. With `firstRow`, its key is omitted. */
+const flags = { exact: 1, firstRow: 2 } as const;
+
+/** @param firstRowKey the key of the first row of the record that has these preconditions */
 export function writePreconditions(
   writer: ByteWriter,
   preconditions: readonly Precondition[],
-  hasKinds: boolean,
+  firstRowKey?: RowKey,
 ): void {
   writer.u8(preconditions.length);
   for (const { rowKey, timestamp, isExact } of preconditions) {
-    writer.text(rowKey);
+    writer.u8((isExact ? flags.exact : 0) | (rowKey === firstRowKey ? flags.firstRow : 0));
+    if (rowKey !== firstRowKey) writer.text(rowKey);
     writer.raw(timestamp);
-    if (hasKinds) writer.u8(isExact ? 1 : 0);
   }
 }
 
 /** @throws CodedError `protocol` for an invalid row key */
-export function readPreconditions(reader: ByteReader, hasKinds: boolean): readonly Precondition[] {
+export function readPreconditions(reader: ByteReader, firstRowKey?: RowKey): readonly Precondition[] {
   const preconditions: Precondition[] = [];
   for (let left = reader.u8(); left > 0; left--) {
-    const rowKey = reader.text();
-    if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a precondition with an invalid row key');
-    const timestamp = reader.raw(TIMESTAMP_BYTES);
-    preconditions.push({ rowKey, timestamp, isExact: !hasKinds || reader.u8() === 1 });
+    const bits = reader.u8();
+    const rowKey = checkedKey(bits & flags.firstRow ? firstRowKey : reader.text());
+    preconditions.push({
+      rowKey,
+      timestamp: reader.raw(TIMESTAMP_BYTES),
+      isExact: (bits & flags.exact) !== 0,
+    });
   }
   return preconditions;
+}
+
+/** Uses the layout of protocol 6, in which every precondition is exact. */
+export function writeOlderPreconditions(writer: ByteWriter, preconditions: readonly Precondition[]): void {
+  writer.u8(preconditions.length);
+  for (const { rowKey, timestamp } of preconditions) {
+    writer.text(rowKey);
+    writer.raw(timestamp);
+  }
+}
+
+export function readOlderPreconditions(reader: ByteReader): readonly Precondition[] {
+  return Array.from({ length: reader.u8() }, () => ({
+    rowKey: checkedKey(reader.text()),
+    timestamp: reader.raw(TIMESTAMP_BYTES),
+    isExact: true,
+  }));
+}
+
+function checkedKey(rowKey: RowKey | undefined): RowKey {
+  if (rowKey !== undefined && isRowKey(rowKey)) return rowKey;
+  throw new CodedError('protocol', 'none', 'a precondition with an invalid row key');
 }

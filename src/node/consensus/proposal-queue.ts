@@ -1,9 +1,14 @@
 /**
- * Groups the records of one event-loop iteration, so that they share the messages of one accept phase. Each
- * slot still has its own ballot and log. See "The write path" in docs/internals/consensus.md.
+ * Collects records into bundles, which share the messages and the bookkeeping of one accept phase. Each slot still
+ * has its own ballot and log. See "Bundles" in docs/internals/consensus.md.
+ *
+ * A replica set has one bundle in flight while the next one fills, as in group commit. Bundles thus grow with the
+ * load, and a lone record is not delayed. It also goes to all followers, which gives the lowest latency. Several records
+ * are a sign of load, and go to the fastest followers only, which takes the least CPU time.
  */
 
 import type { Plan } from '../../coordinator/plan.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { recordBytes } from '../../replica/consensus-record.ts';
 import type { NodeContext } from '../shared/context.ts';
@@ -12,18 +17,27 @@ import { AcceptPhase, type Proposal } from './accept-phase.ts';
 /** A larger record gains nothing from sharing messages. */
 const recordBytesMax = 16 * 1024;
 /** Bounds the size of a message, and the work to repeat if one record is rejected. */
-const groupRecordsMax = 64;
+const bundleRecordsMax = 64;
+/** One in so many bundles goes to all followers, to find the fastest. */
+const raceEvery = 64;
 
-interface Group {
+/** The records that may share a bundle: those with the same replicas, W, and presence of preconditions. */
+interface Stream {
   readonly plan: Plan;
-  readonly proposals: Proposal[];
+  readonly w: number;
+  readonly isConditional: boolean;
+  waiting: Proposal[];
+  latest: AcceptPhase | undefined;
+  /** See `AcceptPhase.voters`: those of the latest bundle that has ended. */
+  voters: readonly NodeId[];
+  sentCount: number;
 }
 
 export class ProposalQueue {
   readonly #context: NodeContext;
   readonly #records: ConsensusLog;
   readonly #wake: () => void;
-  #groups: Group[] = [];
+  #streams: Stream[] = [];
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(context: NodeContext, records: ConsensusLog, wake: () => void) {
@@ -32,36 +46,65 @@ export class ProposalQueue {
     this.#wake = wake;
   }
 
-  /** Only records with preconditions are grouped. Their slots have three live replicas, and are not being moved. */
   add(proposal: Proposal): void {
-    const { leadership, record, preconditions, w } = proposal;
+    const { slot, leadership, record } = proposal;
     const { plans, links } = this.#context;
-    const plan = plans.of(leadership.slot);
-    const isCurrent = leadership.epoch === plan.epoch && !links.hasOlderPeer;
-    if (preconditions.length === 0 || !isCurrent || recordBytes(record) > recordBytesMax) {
-      this.#start([proposal]);
+    const plan = plans.of(slot);
+    const isSteady = leadership.epoch === plan.epoch && plan.otherMask === 0 && !links.hasOlderPeer;
+    if (!isSteady || record.rows.size === 0 || recordBytes(record) > recordBytesMax) {
+      new AcceptPhase(this.#context, this.#records, [proposal]).start();
       return;
     }
-    const group = this.#groups.find(
-      ({ plan: other, proposals }) =>
-        proposals.length < groupRecordsMax && proposals[0]!.w === w && hasSameTargets(plan, other),
-    );
-    if (group !== undefined) group.proposals.push(proposal);
-    else {
-      this.#groups.push({ plan, proposals: [proposal] });
-      this.#wake();
-    }
+    const stream = this.#streamOf(plan, proposal);
+    stream.waiting.push(proposal);
+    if (stream.waiting.length === bundleRecordsMax) this.#send(stream);
+    else this.#wake();
+  }
+
+  #streamOf(plan: Plan, { w, preconditions }: Proposal): Stream {
+    const isConditional = preconditions.length > 0;
+    for (const stream of this.#streams)
+      if (stream.w === w && stream.isConditional === isConditional && hasSameTargets(plan, stream.plan))
+        return stream;
+    const stream: Stream = {
+      plan,
+      w,
+      isConditional,
+      waiting: [],
+      latest: undefined,
+      voters: [],
+      sentCount: 0,
+    };
+    this.#streams.push(stream);
+    return stream;
   }
 
   endIteration(): void {
-    if (this.#groups.length === 0) return;
-    const groups = this.#groups;
-    this.#groups = [];
-    for (const { proposals } of groups) this.#start(proposals);
+    for (const stream of this.#streams) if (stream.latest?.isReported !== false) this.#send(stream);
   }
 
-  #start(proposals: readonly Proposal[]): void {
-    new AcceptPhase(this.#context, this.#records, proposals).start();
+  /** Sends all waiting records, so that a bundle that is stuck delays others by one tick at most. */
+  tick(): void {
+    if (this.#streams.length === 0) return;
+    for (const stream of this.#streams) this.#send(stream);
+    const { epoch } = this.#context.topology;
+    if (this.#streams[0]!.plan.epoch !== epoch)
+      this.#streams = this.#streams.filter(({ plan, waiting }) => plan.epoch === epoch || waiting.length > 0);
+  }
+
+  #send(stream: Stream): void {
+    const { waiting, latest } = stream;
+    if (latest?.isReported) {
+      stream.voters = latest.voters;
+      stream.latest = undefined;
+    }
+    if (waiting.length === 0) return;
+    stream.waiting = [];
+    stream.latest = new AcceptPhase(this.#context, this.#records, waiting);
+    // A leader accepts after its voter if there are preconditions, and must not add a second fsync to the wait.
+    const isSlower = stream.isConditional && this.#context.replica.waitsForDisk;
+    const isThrifty = waiting.length > 1 && ++stream.sentCount % raceEvery !== 0 && !isSlower;
+    stream.latest.start(isThrifty ? stream.voters : undefined);
   }
 }
 

@@ -11,7 +11,7 @@
  *   `ConsensusLog`.
  */
 
-import type { ByteReader } from '../../base/bytes.ts';
+import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
@@ -29,6 +29,7 @@ import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { isRowIntact, rowTimestamp, TIMESTAMP_BYTES, TIMESTAMP_NONE } from '../../rows/row.ts';
 import {
   ACCEPT,
+  BUNDLE,
   COMMIT,
   CONFIRM,
   FETCH,
@@ -39,7 +40,7 @@ import {
   PREPARE,
   PROMISE,
   readOptional,
-  WITH_PRECONDITION_KINDS,
+  WITH_PRECONDITIONS,
   writeOptional,
   writeSlotBallot,
 } from '../../wire/consensus-messages.ts';
@@ -63,10 +64,11 @@ import { Ballots } from './ballots.ts';
 import {
   type Accept,
   type Commit,
+  type ConditionalRecord,
   checkedSlot,
   readAccept,
-  readChain,
   readCommit,
+  readCommittedRecords,
   readSlot,
 } from './codec.ts';
 import { adoptFlushMarks, sendFlushMarks, voteAfterFlushes } from './flushes.ts';
@@ -249,7 +251,16 @@ export class SlotConsensus implements FamilyHandler {
     this.#markLeaderActive(leadership.slot);
     const { ballot, committedNumber: number } = leadership;
     const lastCommitted = number === 0 ? undefined : { ballot, number };
-    this.#proposals.add({ leadership, record, lastCommitted, preconditions, w, deadline, done: ended });
+    this.#proposals.add({
+      slot: leadership.slot,
+      leadership,
+      record,
+      lastCommitted,
+      preconditions,
+      w,
+      deadline,
+      done: ended,
+    });
   }
 
   endIteration(): void {
@@ -334,20 +345,23 @@ export class SlotConsensus implements FamilyHandler {
         return;
       }
       case ACCEPT:
-        this.#handleAccept(link, id, readChain(reader, readAccept));
+        this.#handleAccept(link, id, readAccept(reader));
         return;
       case CONFIRM: {
         const flagged = reader.u16();
-        const slot = checkedSlot(flagged & ~WITH_PRECONDITION_KINDS);
+        const slot = checkedSlot(flagged & ~WITH_PRECONDITIONS);
         this.#handleConfirm(link, id, slot, flagged !== slot, reader);
         return;
       }
       case OVERTAKEN:
         request?.overtakenAt(peer);
         return;
-      case COMMIT:
-        this.#handleCommit(link, id, readChain(reader, readCommit));
+      case COMMIT: {
+        const slot = reader.u16();
+        if (slot === BUNDLE) this.#learn(link, id, readCommittedRecords(reader));
+        else this.#handleCommit(link, id, readCommit(reader, slot));
         return;
+      }
       case FETCH:
         this.#handleFetch(link, id, reader.u16());
         return;
@@ -441,29 +455,24 @@ export class SlotConsensus implements FamilyHandler {
    * Handles ACCEPT (phase 2a, step 5). Replies STORED (2b) once all its records are durable, unless a higher
    * ballot was promised for one (invariant 1).
    */
-  #handleAccept(link: Link, id: number, accepts: readonly Accept[]): void {
+  #handleAccept(link: Link, id: number, { proposed, encoded }: Accept): void {
     const context = this.#context;
-    for (const accept of accepts) if (!this.#checkAccept(link, id, accept)) return;
-    const all = new AllStored(accepts.length, new PendingAcknowledgement(context, link, id));
-    for (const { slot, record, lastCommitted } of accepts) {
-      const vote = voteAfterFlushes(context, slot, record, all, () => this.#sendFlushed(link, id, slot));
-      this.#records.accept(slot, record, lastCommitted, vote);
-      this.#markLeaderActive(slot);
-    }
+    for (const one of proposed) if (!this.#checkAccept(link, id, one)) return;
+    const reply = new PendingAcknowledgement(context, link, id);
+    const vote = voteAfterFlushes(context, proposed, reply, (slot) => this.#sendFlushed(link, id, slot));
+    this.#records.accept(proposed, vote, encoded);
+    const now = context.now();
+    for (const { slot } of proposed) this.#leaderSeenAt[this.#records.groupOf(slot)] = now;
   }
 
   /** Returns true if the record may be accepted. Otherwise replies with the reason. */
-  #checkAccept(link: Link, id: number, { slot, record, preconditions }: Accept): boolean {
+  #checkAccept(link: Link, id: number, { slot, record, preconditions }: ConditionalRecord): boolean {
     const context = this.#context;
     const { replica } = context;
     let refusal: ErrorCode | undefined = mayVote(context, slot) ? undefined : 'unavailable';
     if (this.#records.hasTooManySuperseded) refusal ??= 'overloaded';
-    if (!adoptFlushMarks(context, record.flushes)) refusal ??= 'clock-offset';
-    for (const [rowKey, row] of record.rows) {
-      if (isTooFarAhead(context, rowTimestamp(row))) refusal ??= 'clock-offset';
-      else if (!isRowIntact(rowKey, row)) refusal ??= 'corrupt';
-      else observeRow(context, row);
-    }
+    const rowsRefusal = this.#observe(record);
+    refusal ??= rowsRefusal;
     if (refusal !== undefined) {
       this.#refuse(link, id, refusal);
       return false;
@@ -482,17 +491,46 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /** Handles COMMIT (steps 7 and 8). */
-  #handleCommit(link: Link, id: number, commits: readonly Commit[]): void {
+  #handleCommit(link: Link, id: number, { slot, record, count, isClear }: Commit): void {
     const context = this.#context;
-    if (commits[0]!.isClear) {
-      for (const { slot, record } of commits) this.#records.truncate(slot, record);
+    if (isClear) {
+      this.#records.truncate(slot, record);
       return;
     }
     const reply = new PendingAcknowledgement(context, link, id, writeStored, isBusy(context));
-    const all = new AllStored(commits.length, reply);
-    let isApplied = true;
-    for (const { slot, record } of commits) if (!this.#records.apply(slot, record, all)) isApplied = false;
-    if (!isApplied) this.#refuse(link, id, 'unavailable');
+    if (!this.#records.apply(slot, record, reply, count)) this.#refuse(link, id, 'unavailable');
+  }
+
+  /** Handles the COMMIT for a learner (step 7). It stores the rows like any other write, and keeps no record. */
+  #learn(link: Link, id: number, records: readonly ConsensusRecord[]): void {
+    const context = this.#context;
+    let rowCount = 0;
+    for (const record of records) {
+      const refusal = this.#observe(record);
+      if (refusal !== undefined) {
+        this.#refuse(link, id, refusal);
+        return;
+      }
+      rowCount += record.rows.size;
+    }
+    const all = new AllStored(
+      rowCount,
+      new PendingAcknowledgement(context, link, id, writeStored, isBusy(context)),
+    );
+    for (const { rows, bases } of records)
+      for (const [rowKey, row] of rows) context.replica.merge(rowKey, row, all, 'request', bases.get(rowKey));
+  }
+
+  /** Checks a record's rows, and adopts their timestamps and its flush marks. Returns the reason to refuse it, if any. */
+  #observe({ flushes, rows }: ConsensusRecord): ErrorCode | undefined {
+    const context = this.#context;
+    let refusal: ErrorCode | undefined = adoptFlushMarks(context, flushes) ? undefined : 'clock-offset';
+    for (const [rowKey, row] of rows) {
+      if (isTooFarAhead(context, rowTimestamp(row))) refusal ??= 'clock-offset';
+      else if (!isRowIntact(rowKey, row)) refusal ??= 'corrupt';
+      else observeRow(context, row);
+    }
+    return refusal;
   }
 
   /** Returns true if all preconditions are met. Otherwise replies READ_TIMESTAMP. */
@@ -511,7 +549,7 @@ export class SlotConsensus implements FamilyHandler {
   #handleConfirm(link: Link, id: number, slot: number, hasPreconditions: boolean, reader: ByteReader): void {
     const ballot = readBallot(reader);
     const flushes = readFlushMarks(reader);
-    const preconditions = hasPreconditions ? readPreconditions(reader, true) : NO_PRECONDITIONS;
+    const preconditions = hasPreconditions ? readPreconditions(reader) : NO_PRECONDITIONS;
     const promised = this.#records.promised(slot);
     if (!mayVote(this.#context, slot)) this.#refuse(link, id, 'unavailable');
     else if (isBelow(ballot, promised)) this.#sendOutbid(link, id, slot, promised!);
@@ -563,19 +601,23 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   tick(now: number): void {
+    this.#proposals.tick();
     if (now < this.#tickAt) return;
     this.#tickAt = now + tickEveryMs;
     this.#context.openFlushes.tick(now, (node) => this.#context.links.isLive(node));
+    this.#records.pruneReceipts(this.#withoutAnswered);
     this.#records.trimStaleRecords();
     if (now >= this.#pruneAt) this.#pruneReceipts(now);
     if (now >= this.#finishAt) this.#finishSome(now);
   }
 
-  /** Drops the receipts that no later record has dropped: in idle slots, and those of origins that are gone. */
+  readonly #withoutAnswered = (receipts: ByteString): ByteString =>
+    withoutAnswered(receipts, this.origins.isAnswered);
+
+  /** Drops a leader's receipts that no later record has dropped: in idle slots, and those of origins that are gone. */
   #pruneReceipts(now: number): void {
     const { origins } = this;
     this.#pruneAt = now + pruneEveryMs;
-    this.#records.pruneReceipts((receipts) => withoutAnswered(receipts, origins.isAnswered));
     for (const { leaderships, preparedAt } of this.#preparedBallots.values()) {
       for (const leadership of leaderships) {
         if (leadership === undefined || leadership.receipts === '') continue;

@@ -1,15 +1,18 @@
-/** Records of several slots that share an accept phase. */
+/** Bundles: records of several slots that share an accept phase. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
-import { replyOf } from '../../support/pumped-faults.ts';
+import { deliverAll, freeze, holdAll, replyOf } from '../../support/pumped-faults.ts';
 
 /** Five counters at 1, in different slots that n1 leads. */
 function counters() {
-  const cluster = new PumpedCluster({ limits: { hintBytesMax: 1, repairIntervalMs: 600_000 } });
+  const cluster = new PumpedCluster({
+    durability: 'interval',
+    limits: { hintBytesMax: 1, repairIntervalMs: 600_000 },
+  });
   const { table } = cluster.node('n1');
   const keys = Array.from({ length: 100 }, (_, at) => `counter${at}`)
     .filter((key) => table.preferenceListOfPartition(table.partitionOfSlot(slotOf(key)))[0] === 'n1')
@@ -31,7 +34,7 @@ function setWithout(cluster: PumpedCluster, key: string, id: string): void {
 }
 
 describe('updates of several slots in one event-loop iteration', () => {
-  it('take as many messages as one update', () => {
+  it('take fewer messages than one update, which goes to both followers', () => {
     const { cluster, keys, incrementAll, storedAt } = counters();
     const messagesOf = (start: () => unknown): number => {
       const before = cluster.node('n1').figures().messagesSent;
@@ -40,7 +43,7 @@ describe('updates of several slots in one event-loop iteration', () => {
       return cluster.node('n1').figures().messagesSent - before;
     };
     const one = messagesOf(() => cluster.update('n1', keys[0]!, 'incr'));
-    assert.equal(messagesOf(incrementAll), one);
+    assert.deepEqual([one, messagesOf(incrementAll)], [6, 4]);
     cluster.advance(100);
     for (const id of cluster.ids) assert.deepEqual(storedAt(id), ['3', '2', '2', '2', '2']);
     cluster.finish();
@@ -79,6 +82,99 @@ describe('updates of several slots in one event-loop iteration', () => {
     );
     cluster.advance(100);
     assert.deepEqual(storedAt('n3'), ['2', '2', '2', '2', '2']);
+    cluster.finish();
+  });
+});
+
+/** Like `counters`, and n1 knows that n2 answers first. */
+function withVoter() {
+  const all = counters();
+  all.cluster.hold('n1', 'n3');
+  all.incrementAll();
+  all.cluster.pump();
+  all.cluster.releaseAll();
+  all.cluster.advance(100);
+  return all;
+}
+
+const repliesOf = (calls: readonly { reply: unknown }[]) => calls.map(({ reply }) => reply);
+const threes = ['3', '3', '3', '3', '3'];
+
+describe('a bundle', () => {
+  it('is accepted by the fastest follower, and the other gets its rows with the commit', () => {
+    const { cluster, incrementAll, storedAt } = withVoter();
+    holdAll(cluster);
+    const calls = incrementAll();
+    cluster.pump();
+    assert.deepEqual([cluster.waiting('n1', 'n2').length, cluster.waiting('n1', 'n3').length], [1, 0]);
+    deliverAll(cluster, 'n1', 'n2');
+    deliverAll(cluster, 'n2', 'n1');
+    assert.deepEqual(repliesOf(calls), [3, 3, 3, 3, 3]);
+    deliverAll(cluster, 'n1', 'n3');
+    assert.deepEqual(storedAt('n3'), threes);
+    cluster.releaseAll();
+    cluster.advance(100);
+    cluster.finish();
+  });
+
+  it('waits at most 25 ms for a voter that is frozen, and the next one does not wait', () => {
+    const { cluster, incrementAll } = withVoter();
+    const thaw = freeze(cluster, 'n2');
+    const first = incrementAll();
+    cluster.advance(25);
+    const second = incrementAll();
+    cluster.pump();
+    assert.deepEqual(repliesOf([...first, ...second]), [3, 3, 3, 3, 3, 4, 4, 4, 4, 4]);
+    thaw();
+    cluster.advance(5000, 50);
+    cluster.finish();
+  });
+
+  it('runs again on a write that only the followers have', () => {
+    const { cluster, keys, incrementAll } = withVoter();
+    setWithout(cluster, keys[2]!, 'n1');
+    const calls = incrementAll();
+    cluster.pump();
+    assert.deepEqual(repliesOf(calls), [3, 3, 11, 3, 3]);
+    cluster.advance(100);
+    cluster.finish();
+  });
+
+  for (const victim of ['n1', 'n2']) {
+    it(`survives if ${victim} dies before the learner has its rows`, () => {
+      const { cluster, keys, incrementAll } = withVoter();
+      holdAll(cluster);
+      const calls = incrementAll();
+      deliverAll(cluster, 'n1', 'n2');
+      deliverAll(cluster, 'n2', 'n1');
+      assert.deepEqual(repliesOf(calls), [3, 3, 3, 3, 3]);
+      cluster.drop('n1', 'n2');
+      cluster.drop('n1', 'n3');
+      cluster.kill(victim);
+      cluster.releaseAll();
+      const next = keys.map((key) => cluster.update('n3', key, 'incr'));
+      assert.deepEqual(
+        next.map((call) => replyOf(cluster, call)),
+        [4, 4, 4, 4, 4],
+      );
+      cluster.advance(5000, 50);
+      cluster.finish();
+    });
+  }
+
+  it('collects the records that are proposed while another is in flight, for one tick at most', () => {
+    const { cluster, keys } = withVoter();
+    holdAll(cluster);
+    const framesAfter = (key: string): number => {
+      cluster.update('n1', key, 'incr');
+      cluster.pump();
+      return cluster.waiting('n1', 'n2').length;
+    };
+    assert.deepEqual(keys.slice(0, 3).map(framesAfter), [1, 1, 1]);
+    cluster.advance(5);
+    assert.equal(cluster.waiting('n1', 'n2').length, 2);
+    cluster.releaseAll();
+    cluster.advance(100);
     cluster.finish();
   });
 });

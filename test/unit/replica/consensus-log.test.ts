@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
+import { encodeRecords } from '../../../src/node/consensus/codec.ts';
 import type { Ballot } from '../../../src/paxos/ballot.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { ConsensusLog } from '../../../src/replica/consensus-log.ts';
@@ -78,9 +79,13 @@ describe('redo records', () => {
   test('what several writes in a row did not store is not believed', () => {
     const one = house();
     one.records.promise(slot, ballotOf(1), one.waiter);
-    assert.equal(one.records.accept(slot, recordOf(1), undefined, one.waiter), 'accepted');
+    assert.equal(
+      one.records.accept([{ slot, record: recordOf(1), lastCommitted: undefined }], one.waiter),
+      'accepted',
+    );
     one.settle();
-    for (const number of [2, 3]) one.records.accept(slot, recordOf(number), undefined, one.waiter);
+    for (const number of [2, 3])
+      one.records.accept([{ slot, record: recordOf(number), lastCommitted: undefined }], one.waiter);
     one.records.promise(slot, ballotOf(2), one.waiter);
     one.settle(full);
     assert.deepEqual(one.answers, ['ok', 'ok', 'storage-full', 'storage-full', 'storage-full']);
@@ -97,10 +102,13 @@ describe('redo records', () => {
     assert.ok(one.records.promise(slot, ballotOf(3), one.waiter));
     const record = { ...recordOf(1), ballot: ballotOf(5) };
     assert.equal(
-      one.records.accept(slot, { ...record, ballot: ballotOf(2) }, undefined, one.waiter),
+      one.records.accept(
+        [{ slot, record: { ...record, ballot: ballotOf(2) }, lastCommitted: undefined }],
+        one.waiter,
+      ),
       'outbid',
     );
-    assert.equal(one.records.accept(slot, record, undefined, one.waiter), 'accepted');
+    assert.equal(one.records.accept([{ slot, record, lastCommitted: undefined }], one.waiter), 'accepted');
     one.settle();
     for (const records of [one.records, restarted(one)]) {
       assert.deepEqual(records.promised(slot), ballotOf(5));
@@ -124,7 +132,7 @@ describe('redo records', () => {
 describe('a record whose rows lie among those of a majority', () => {
   function cleared(): House {
     const one = house();
-    one.records.accept(slot, recordOf(1), undefined, one.waiter);
+    one.records.accept([{ slot, record: recordOf(1), lastCommitted: undefined }], one.waiter);
     one.settle();
     one.records.truncate(slot, recordOf(1));
     one.settle();
@@ -135,7 +143,7 @@ describe('a record whose rows lie among those of a majority', () => {
 
   test('keeps them until they are durable here too', () => {
     const one = house();
-    one.records.accept(slot, recordOf(1), undefined, one.waiter);
+    one.records.accept([{ slot, record: recordOf(1), lastCommitted: undefined }], one.waiter);
     one.settle();
     one.records.truncate(slot, recordOf(1));
     one.settle(full);
@@ -145,7 +153,7 @@ describe('a record whose rows lie among those of a majority', () => {
   test('is not believed if it was not stored itself', () => {
     const one = house();
     one.storage.entries.set(rowKey, row);
-    one.records.accept(slot, recordOf(1), undefined, one.waiter);
+    one.records.accept([{ slot, record: recordOf(1), lastCommitted: undefined }], one.waiter);
     one.records.truncate(slot, recordOf(1));
     one.settle(full);
     assert.equal(one.records.record(slot), undefined);
@@ -154,7 +162,7 @@ describe('a record whose rows lie among those of a majority', () => {
   test('still outbids', () => {
     const { records, waiter } = cleared();
     const lower = { ...recordOf(2), ballot: { ...ballotOf(1), draw: 4 } };
-    assert.equal(records.accept(slot, lower, undefined, waiter), 'outbid');
+    assert.equal(records.accept([{ slot, record: lower, lastCommitted: undefined }], waiter), 'outbid');
   });
 
   test('holds back the tombstone fence until its note is without them, which is tried again and again', () => {
@@ -179,7 +187,7 @@ describe('a record whose rows lie among those of a majority', () => {
   for (const error of [undefined, full]) {
     test(`is ${error ? 'noted without them if the next one is lost' : 'not noted over the next one'}`, () => {
       const one = cleared();
-      one.records.accept(slot, recordOf(2), undefined, one.waiter);
+      one.records.accept([{ slot, record: recordOf(2), lastCommitted: undefined }], one.waiter);
       one.pass(1000);
       one.settle(error);
       one.pass(1000);
@@ -206,7 +214,10 @@ test('superseded keys reach their limit at 100,000, and only their latest record
   const keys = Array.from({ length: 99_999 }, (_, at) => rowKeyOf(`{plum}${at}`));
   const accept = (number: number, rowKeys: readonly string[]): void => {
     const rows = new Map(rowKeys.map((key) => [key, row]));
-    assert.equal(records.accept(slot, { ...recordOf(number), rows }, undefined, waiter), 'accepted');
+    assert.equal(
+      records.accept([{ slot, record: { ...recordOf(number), rows }, lastCommitted: undefined }], waiter),
+      'accepted',
+    );
     settle();
   };
   accept(1, keys);
@@ -222,4 +233,81 @@ test('superseded keys reach their limit at 100,000, and only their latest record
   assert.equal(records.hasUnappliedWrite(rowKey), true);
   records.resolveSuperseded(rowKey, records.superseded.get(rowKey)!);
   assert.deepEqual([records.hasUnappliedWrite(rowKey), records.hasTooManySuperseded], [false, false]);
+});
+
+describe('a bundle', () => {
+  const keys = ['plum', 'pear', 'quince'].map((key) => rowKeyOf(key));
+  const slots = keys.map((key) => rowKeySlot(key));
+  const proposed = (number: number, ...chosen: number[]) =>
+    chosen.map((at) => {
+      const body = { kind: KIND_STRING, value: new Uint8Array(1), expireAt: 0 };
+      const event = { time: 1_700_000_000_000 + number, logical: 0, actor: 7, counter: number };
+      const rows = new Map([[keys[at]!, encodeRow(keys[at]!, body, event)]]);
+      return {
+        slot: slots[at]!,
+        record: { ...recordOf(number), rows, receipts: 'r' },
+        lastCommitted: undefined,
+      };
+    });
+  const accepted = (): House => {
+    const one = house();
+    // The first write is a checkpoint.
+    one.records.accept(
+      [{ slot: 0, record: { ...recordOf(1), rows: new Map() }, lastCommitted: undefined }],
+      one.waiter,
+    );
+    one.settle();
+    const bundle = proposed(1, 0, 1, 2);
+    one.records.accept(bundle, one.waiter, encodeRecords(bundle));
+    one.settle();
+    one.answers.length = 0;
+    return one;
+  };
+  const unapplied = (records: ConsensusLog): boolean[] => keys.map((key) => records.hasUnappliedWrite(key));
+
+  test('is rejected as a whole', () => {
+    const { records, waiter } = house();
+    records.promise(slots[2]!, ballotOf(2), waiter);
+    assert.equal(records.accept(proposed(1, 0, 1, 2), waiter), 'outbid');
+    assert.deepEqual(unapplied(records), [false, false, false]);
+  });
+
+  test('is applied and truncated by the id of any record, and keeps its receipts through a restart', () => {
+    const one = accepted();
+    assert.ok(one.records.apply(slots[1]!, recordOf(1), one.waiter, 3));
+    one.settle();
+    assert.deepEqual(
+      [one.answers, keys.map((key) => one.storage.entries.has(key))],
+      [['ok'], [true, true, true]],
+    );
+    one.records.truncate(slots[2]!, recordOf(1));
+    one.records.accept(proposed(2, 0), one.waiter);
+    one.settle();
+    for (const records of [one.records, restarted(one)]) {
+      assert.deepEqual(unapplied(records), [true, false, false]);
+      assert.deepEqual([records.record(slots[1]!)?.rows.size, records.record(slots[1]!)?.receipts], [0, 'r']);
+    }
+  });
+
+  test('is not reported as applied if a restart has split it', () => {
+    const { waiter, answers, ...one } = accepted();
+    const records = restarted({ ...one, waiter, answers });
+    assert.equal(records.accept(proposed(1, 0, 1, 2), waiter), 'accepted');
+    assert.deepEqual(answers, ['ok']);
+    assert.equal(records.apply(slots[0]!, recordOf(1), waiter, 3), false);
+  });
+
+  test('is not reported as applied if a record was replaced, which counts again if that write fails', () => {
+    const one = accepted();
+    one.records.accept(proposed(2, 0), one.waiter);
+    assert.equal(one.records.apply(slots[1]!, recordOf(1), one.waiter, 3), false);
+    assert.equal(one.records.hasAppliedSince(slots[0]!, recordOf(1)), false);
+    one.settle(full);
+    assert.ok(one.records.apply(slots[1]!, recordOf(1), undefined));
+    one.settle();
+    assert.deepEqual(
+      [one.records.record(slots[0]!)?.number, unapplied(one.records)],
+      [1, [true, false, false]],
+    );
+  });
 });

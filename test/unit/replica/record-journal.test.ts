@@ -60,7 +60,10 @@ class Acceptor<S extends Storage> {
   }
 
   accept(key: string, record: ConsensusRecord, stored: (error?: CodedError) => void = () => {}): void {
-    assert.equal(this.log.accept(slotOf(key), record, undefined, { stored }), 'accepted');
+    assert.equal(
+      this.log.accept([{ slot: slotOf(key), record, lastCommitted: undefined }], { stored }),
+      'accepted',
+    );
   }
 
   /** Stores and truncates a record. Requires storage that completes its writes at once. */
@@ -151,9 +154,18 @@ describe('the journal of consensus records', () => {
     const neighbour = slotOf('large') ^ 1;
     acceptor.accept('large', recordOf('large', 1, 100_000));
     for (let number = 1; number <= 5; number++) {
-      acceptor.log.accept(neighbour, withoutRows({ ballot, number, receipts: '' }), undefined, {
-        stored() {},
-      });
+      acceptor.log.accept(
+        [
+          {
+            slot: neighbour,
+            record: withoutRows({ ballot, number, receipts: '' }),
+            lastCommitted: undefined,
+          },
+        ],
+        {
+          stored() {},
+        },
+      );
       acceptor.replica.commit();
       acceptor.pass(1000);
     }

@@ -1,0 +1,68 @@
+/**
+ * A bundle: consensus records of different slots that are accepted, applied and truncated together. Most have
+ * several records under load, and the acceptor then does its bookkeeping once for all. See `consensus-log.ts`.
+ */
+
+import type { ConsensusRecord, RecordId } from './consensus-record.ts';
+import type { WriteBatch } from './write-batch.ts';
+
+/** A record that a bundle replaced. It counts again if the write of that bundle fails. */
+export interface ReplacedRecord {
+  readonly record: ConsensusRecord;
+  readonly bundle: RecordBundle;
+  /** The record that this one replaced, unless this one was durable by then. */
+  readonly previous: ReplacedRecord | undefined;
+}
+
+export class RecordBundle {
+  readonly slots: readonly number[];
+  /** The record of each slot, or undefined once it has been replaced or released. */
+  readonly records: (ConsensusRecord | undefined)[];
+  /** The number of records that are left. */
+  count: number;
+  /** When it was accepted, or truncated, in monotonic milliseconds; 0 if it was loaded from storage or adopted. */
+  since: number;
+  /** The batch that stores the records, until it completes. */
+  writeBatch: WriteBatch | undefined = undefined;
+  /** That batch failed. */
+  isLost = false;
+  /** By slot, until the bundle is durable. */
+  replaced: Map<number, ReplacedRecord> | undefined = undefined;
+  /** By slot, the first of a series of earlier records that were all replaced before they were applied. */
+  unappliedSince: Map<number, RecordId> | undefined = undefined;
+  /** False if a record was replaced before it was applied. */
+  isComplete = true;
+  /** The rows have been merged into the local key space. Not persisted. */
+  isApplied: boolean;
+  /** The applied rows are durable. */
+  isAppliedDurably: boolean;
+  /** A write quorum has applied the rows, so the records no longer need them. */
+  isAppliedOnQuorum: boolean;
+  /** The records are durable and have lost their rows. They are kept only for their receipts. */
+  isTruncated = false;
+
+  constructor(slots: readonly number[], records: ConsensusRecord[], since: number) {
+    this.slots = slots;
+    this.records = records;
+    this.count = records.length;
+    this.since = since;
+    let isEmpty = true;
+    for (const { rows } of records) isEmpty &&= rows.size === 0;
+    this.isApplied = isEmpty;
+    this.isAppliedDurably = isEmpty;
+    this.isAppliedOnQuorum = isEmpty;
+  }
+
+  recordOf(slot: number): ConsensusRecord | undefined {
+    return this.records[this.slots.indexOf(slot)];
+  }
+
+  /** Removes the record of a slot, and returns it. */
+  remove(slot: number): ConsensusRecord {
+    const at = this.slots.indexOf(slot);
+    const record = this.records[at]!;
+    this.records[at] = undefined;
+    this.count--;
+    return record;
+  }
+}
