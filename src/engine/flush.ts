@@ -1,7 +1,8 @@
 /**
  * Memtable flush: writes the rows of a full WAL file to SSTables. Large values stay in place, and the WAL
  * file becomes a value log file. In a large store, where values are long-lived, they are instead rewritten
- * compressed and in key order.
+ * compressed and in key order. So are a few values in a file that is mostly garbage, which garbage collection
+ * would otherwise read again to move them.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -26,6 +27,9 @@ export interface FlushInput {
   readonly isLarge: boolean;
 }
 
+/** A WAL file becomes a value log file only if this share of it is live. */
+const keptShareMin = 1 / 8;
+
 /** The job yields after this many rows, or block reads. */
 const rowsPerYield = 16;
 const readsPerYield = 4;
@@ -37,7 +41,9 @@ export function* flushMemtable(
   const { tree, files, compression, tableBytes, host } = context;
   const accounting = new LiveAccounting(tree);
   const run = new RunWriter(files, tableBytes);
-  const valueLog = isLarge ? new ValueLogWriter(files, compression, accounting, tableBytes) : undefined;
+  const liveBytes = memtable.valueBytesAbove(INLINE_VALUE_BYTES_MAX);
+  const isRewritten = isLarge || (liveBytes > 0 && liveBytes < end.bytes * keptShareMin);
+  const valueLog = isRewritten ? new ValueLogWriter(files, compression, accounting, tableBytes) : undefined;
   const find = sequentialFinder(yield* context.tables.open(tree.runs), host.store);
   let rows = 0;
   let reads = host.fileReads;

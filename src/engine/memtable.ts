@@ -125,6 +125,16 @@ export class Memtable {
     return new Uint8Array(bytes.buffer, bytes.byteOffset + this.#rows.get(row, AT), length);
   }
 
+  /** Returns the total length of the values that are longer than `bytes`. */
+  valueBytesAbove(bytes: number): number {
+    let total = 0;
+    for (let row = 0; row < this.size; row++) {
+      const length = this.#rows.get(row, LENGTH) - 1;
+      if (length > bytes) total += length;
+    }
+    return total;
+  }
+
   /** Returns the value's offset in the WAL file. */
   walOffsetOf(row: number): number {
     return this.#buffers[this.#rows.get(row, BUFFER)]!.base + this.#rows.get(row, AT);
