@@ -194,8 +194,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/accept-phase.ts',
-        original: 'if (this.#plan.selfIsTarget && !this.#isConditional) this.#acceptLocally();',
-        mutated: 'if (this.#plan.selfIsTarget) this.#acceptLocally();',
+        original: 'if (!this.#isConditional) this.#acceptLocally();',
+        mutated: 'if (true) this.#acceptLocally();',
       },
     ],
   },

@@ -535,6 +535,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#scans.advanceScans();
     for (const handler of this.#handlers) handler.endIteration?.();
     this.#replica.commit();
+    // A write that completed at once may have committed a bundle. The next one then shares the frames of its replies.
+    this.#consensus.endIteration();
     this.#links.flush();
   }
 

@@ -30,8 +30,8 @@ interface Entry extends Omit<LoggedCall, 'args'> {
 }
 
 export class CallLog {
-  /** Newest first. */
-  readonly #entries: Entry[] = [];
+  /** Oldest first. Only the last `#lengthMax` count: the others are removed in bulk. */
+  #entries: Entry[] = [];
   readonly #slab: Slab = new Slab();
   #next = 0;
   /** Calls that reach this amount are logged. Infinity disables the log. */
@@ -47,24 +47,30 @@ export class CallLog {
   }
 
   set lengthMax(entries: number) {
+    this.#trim();
     this.#lengthMax = entries;
-    this.#entries.length = Math.min(this.#entries.length, entries);
+    this.#trim();
+  }
+
+  #trim(): void {
+    this.#entries = this.#entries.slice(this.#entries.length - this.length);
   }
 
   record({ args, address, name, user, endedAt, amount }: LoggedCall): void {
     const truncatedArgs = encodeTruncatedArgs(args, this.#slab);
-    this.#entries.unshift({ id: this.#next++, truncatedArgs, address, name, user, endedAt, amount });
-    if (this.#entries.length > this.#lengthMax) this.#entries.pop();
+    this.#entries.push({ id: this.#next++, truncatedArgs, address, name, user, endedAt, amount });
+    if (this.#entries.length > 2 * this.#lengthMax) this.#trim();
   }
 
   get length(): number {
-    return this.#entries.length;
+    return Math.min(this.#entries.length, this.#lengthMax);
   }
 
   /** Returns the newest entries. @param user if given, only this user's commands are returned */
   last(count: number, user?: ByteString): readonly RespValue[] {
+    this.#trim();
     const visible = this.#entries.filter((entry) => user === undefined || entry.user === user);
-    return visible.slice(0, count).map(entryReply);
+    return visible.reverse().slice(0, count).map(entryReply);
   }
 
   clear(): void {

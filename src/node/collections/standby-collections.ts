@@ -110,7 +110,7 @@ export class StandbyCollections {
     }
     const peer = link.member.id;
     this.#loading.set(cached, peer);
-    for (const waiter of waiting.splice(0)) waiter(new InternalRedirect(peer, loadingMessage));
+    for (const waiter of waiting.splice(0)) waiter(new InternalRedirect(loadingMessage));
   }
 
   #startLoading(rowKey: RowKey): CachedCollection | undefined {
@@ -171,7 +171,7 @@ export class StandbyCollections {
     for (const [cached, peer] of this.#loading) {
       if (cached.waiting === undefined) this.#loading.delete(cached);
       else if (rowKeySlot(cached.rowKey) === slot && this.#context().links.isLive(peer))
-        return new InternalRedirect(peer, loadingMessage);
+        return new InternalRedirect(loadingMessage);
     }
     return undefined;
   }

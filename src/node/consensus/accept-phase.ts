@@ -37,11 +37,11 @@ import {
   writeAccept,
   writeCommit,
   writeCommittedRecords,
-  writeOlderAccept,
 } from './codec.ts';
 import { voteAfterFlushes } from './flushes.ts';
 import type { Leadership } from './leadership.ts';
 import { mayVote } from './leadership.ts';
+import { writeOlderAccept } from './protocol-6.ts';
 
 /**
  * - `committed`: a write quorum accepted the record.
@@ -168,7 +168,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     if (voters.length > 0) this.#chooseLearners(voters);
     for (const peer of this.#plan.targets)
       if (peer !== self && !this.#learners.includes(peer)) this.#send(peer);
-    if (this.#plan.selfIsTarget && !this.#isConditional) this.#acceptLocally();
+    if (!this.#isConditional) this.#acceptLocally();
     else this.#checkProgress();
   }
 
@@ -335,15 +335,14 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     inFlight.renumber(this);
     this.#waiting = new ReplicaBits(this.#plan);
     this.#applied = new ReplicaBits(this.#plan);
-    if (this.#plan.selfIsTarget) this.#waiting.add(self);
+    this.#waiting.add(self);
     for (const peer of this.#plan.targets) if (peer !== self) this.#send(peer);
     const stored = (error: CodedError | undefined): void => {
       if (error === undefined) this.storedBy(self);
       else this.#stopWaitingFor(self);
     };
     const { slot, record } = this.#proposals[0]!;
-    if (this.#plan.selfIsTarget && !this.#records.apply(slot, record, { stored }, this.#proposals.length))
-      this.#stopWaitingFor(self);
+    if (!this.#records.apply(slot, record, { stored }, this.#proposals.length)) this.#stopWaitingFor(self);
     this.#report('committed', undefined);
     this.#checkProgress();
   }

@@ -6,12 +6,9 @@ import { Slab } from '../../base/slab.ts';
 import type { ProposedRecord } from '../../replica/consensus-log.ts';
 import {
   type ConsensusRecord,
-  RECEIPTS_PROTOCOL,
   type RecordId,
-  readRecord,
   readRecordId,
   recordBytes,
-  writeRecord,
   writeRecordId,
 } from '../../replica/consensus-record.ts';
 import { readSlotRecord, writeSlotRecord } from '../../replica/record-entries.ts';
@@ -23,9 +20,7 @@ import { writeFamilyHeader } from '../../wire/messages.ts';
 import {
   NO_PRECONDITIONS,
   type Precondition,
-  readOlderPreconditions,
   readPreconditions,
-  writeOlderPreconditions,
   writePreconditions,
 } from './preconditions.ts';
 
@@ -76,28 +71,11 @@ export function writeAccept(
   }
 }
 
-/** Like `writeAccept`, in protocol 6. */
-export function writeOlderAccept(
-  writer: ByteWriter,
-  id: number,
-  { slot, record, lastCommitted, preconditions }: ConditionalRecord,
-  isConditional: boolean,
-): void {
-  writeFamilyHeader(writer, ACCEPT, id);
-  writer.u16(slot);
-  writeOlderPreconditions(writer, isConditional ? preconditions : NO_PRECONDITIONS);
-  writer.u32(lastCommitted?.number ?? 0);
-  writeRecord(writer, record, RECEIPTS_PROTOCOL - 1);
-}
-
-/** @throws CodedError `protocol` for a malformed bundle */
+/**
+ * Reads an ACCEPT, after `BUNDLE`.
+ * @throws CodedError `protocol` for a malformed bundle
+ */
 export function readAccept(reader: ByteReader): Accept {
-  const first = reader.u16();
-  if (first !== BUNDLE) {
-    const preconditions = readOlderPreconditions(reader);
-    const number = reader.u32();
-    return { proposed: [checked(first, readRecord(reader), number, preconditions)], encoded: undefined };
-  }
   const encoded = slab.copy(reader.blob());
   const records = new ByteReader(encoded);
   const proposed: ConditionalRecord[] = [];
@@ -108,7 +86,7 @@ export function readAccept(reader: ByteReader): Accept {
         throw new CodedError('protocol', 'none', 'a bundle with two records of one slot');
     const record = readSlotRecord(records);
     const number = reader.u32();
-    proposed.push(checked(slot, record, number, readPreconditions(reader, firstKeyOf(record))));
+    proposed.push(conditionalRecord(slot, record, number, readPreconditions(reader, firstKeyOf(record))));
   } while (records.remaining > 0);
   return { proposed, encoded };
 }
@@ -118,7 +96,8 @@ function firstKeyOf({ rows }: ConsensusRecord): RowKey | undefined {
   return undefined;
 }
 
-function checked(
+/** @throws CodedError `protocol` for a malformed row, or one of another slot */
+export function conditionalRecord(
   slot: number,
   record: ConsensusRecord,
   committedNumber: number,

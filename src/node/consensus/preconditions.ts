@@ -70,7 +70,7 @@ export function isSubsumed(held: Timestamp, read: Timestamp): boolean {
   );
 }
 
-/** The flags that precede a precondition in protocol 7. With `firstRow`, its key is omitted. */
+/** The flags that precede a precondition. With `firstRow`, its key is omitted. */
 const flags = { exact: 1, firstRow: 2 } as const;
 
 /** @param firstRowKey the key of the first row of the record that has these preconditions */
@@ -102,24 +102,7 @@ export function readPreconditions(reader: ByteReader, firstRowKey?: RowKey): rea
   return preconditions;
 }
 
-/** Uses the layout of protocol 6, in which every precondition is exact. */
-export function writeOlderPreconditions(writer: ByteWriter, preconditions: readonly Precondition[]): void {
-  writer.u8(preconditions.length);
-  for (const { rowKey, timestamp } of preconditions) {
-    writer.text(rowKey);
-    writer.raw(timestamp);
-  }
-}
-
-export function readOlderPreconditions(reader: ByteReader): readonly Precondition[] {
-  return Array.from({ length: reader.u8() }, () => ({
-    rowKey: checkedKey(reader.text()),
-    timestamp: reader.raw(TIMESTAMP_BYTES),
-    isExact: true,
-  }));
-}
-
-function checkedKey(rowKey: RowKey | undefined): RowKey {
+export function checkedKey(rowKey: RowKey | undefined): RowKey {
   if (rowKey !== undefined && isRowKey(rowKey)) return rowKey;
   throw new CodedError('protocol', 'none', 'a precondition with an invalid row key');
 }

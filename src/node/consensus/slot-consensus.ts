@@ -26,7 +26,7 @@ import { RECEIPTS_KEPT_MS, readRecord, readRecordId, writeRecord } from '../../r
 import { readFlushMarks } from '../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
-import { isRowIntact, rowTimestamp, TIMESTAMP_BYTES, TIMESTAMP_NONE } from '../../rows/row.ts';
+import { isRowIntact, TIMESTAMP_BYTES, TIMESTAMP_NONE } from '../../rows/row.ts';
 import {
   ACCEPT,
   BUNDLE,
@@ -57,7 +57,7 @@ import type { Attempt } from '../../wire/request-messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, observeRow } from '../shared/context.ts';
+import { isRowTooFarAhead, observeRow } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { type AcceptDone, AcceptPhase, isBusy } from './accept-phase.ts';
 import { Ballots } from './ballots.ts';
@@ -89,6 +89,7 @@ import {
 } from './preconditions.ts';
 import { PreparePhase } from './prepare-phase.ts';
 import { ProposalQueue } from './proposal-queue.ts';
+import { readOlderAccept } from './protocol-6.ts';
 import { withoutAnswered } from './receipts.ts';
 import { StateTransfer } from './state-transfer.ts';
 
@@ -344,9 +345,11 @@ export class SlotConsensus implements FamilyHandler {
         else if (request instanceof AcceptPhase || request instanceof LeadershipCheck) request.outbid(peer);
         return;
       }
-      case ACCEPT:
-        this.#handleAccept(link, id, readAccept(reader));
+      case ACCEPT: {
+        const slot = reader.u16();
+        this.#handleAccept(link, id, slot === BUNDLE ? readAccept(reader) : readOlderAccept(reader, slot));
         return;
+      }
       case CONFIRM: {
         const flagged = reader.u16();
         const slot = checkedSlot(flagged & ~WITH_PRECONDITIONS);
@@ -526,7 +529,7 @@ export class SlotConsensus implements FamilyHandler {
     const context = this.#context;
     let refusal: ErrorCode | undefined = adoptFlushMarks(context, flushes) ? undefined : 'clock-offset';
     for (const [rowKey, row] of rows) {
-      if (isTooFarAhead(context, rowTimestamp(row))) refusal ??= 'clock-offset';
+      if (isRowTooFarAhead(context, row)) refusal ??= 'clock-offset';
       else if (!isRowIntact(rowKey, row)) refusal ??= 'corrupt';
       else observeRow(context, row);
     }

@@ -16,13 +16,7 @@ import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { isRowKey, rowKeySlot } from '../../rows/key.ts';
 import type { Row, Timestamp } from '../../rows/row.ts';
-import {
-  compareTimestamps,
-  isRowIntact,
-  ROW_HEADER_BYTES,
-  rowTimestamp,
-  TIMESTAMP_NONE,
-} from '../../rows/row.ts';
+import { compareTimestamps, isRowIntact, ROW_HEADER_BYTES, TIMESTAMP_NONE } from '../../rows/row.ts';
 import { isDerivedTimestamp } from '../../rows/siblings.ts';
 import { OVERTAKEN } from '../../wire/consensus-messages.ts';
 import type { ForwardHeader, MessageHandler, ScanRow } from '../../wire/messages.ts';
@@ -45,7 +39,13 @@ import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from '../shared/context.ts';
+import {
+  isRowTooFarAhead,
+  isTooFarAhead,
+  losesToFuture,
+  observeRow,
+  observeTimestamp,
+} from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { ForwardedOptions } from './admission.ts';
@@ -287,8 +287,7 @@ export class PeerHandler implements MessageHandler<Link> {
     if (!isRowKey(rowKey) || row.length < ROW_HEADER_BYTES) {
       throw new CodedError('protocol', 'none', 'a WRITE with a malformed row');
     }
-    const timestamp = rowTimestamp(row);
-    if (isTooFarAhead(context, timestamp)) {
+    if (isRowTooFarAhead(context, row)) {
       context.counters.rowsRefusedClock++;
       context.log.write('alarm', 'row-refused-clock', {
         peer: link.member.id,

@@ -97,6 +97,11 @@ export function isTooFarAhead(context: NodeContext, timestamp: Timestamp): boole
   return timestampTime(timestamp) > timestampNow(context) + context.limits.clockOffsetMaxMs;
 }
 
+/** Like `isTooFarAhead`, without allocating the row's timestamp. */
+export function isRowTooFarAhead(context: NodeContext, row: Row): boolean {
+  return rowTime(row) > timestampNow(context) + context.limits.clockOffsetMaxMs;
+}
+
 /**
  * Returns true if a row would lose to one that was timestamped while this node's clock was ahead. Such a
  * write is really the later one, so it must not be acknowledged. This is possible only until the timestamp
@@ -128,7 +133,8 @@ export function observeTimestamp(context: NodeContext, timestamp: Timestamp): vo
  * Observes an intact row before it is stored: advances the HLC, and records which members wrote its siblings.
  */
 export function observeRow(context: NodeContext, row: Row): void {
-  observeTimestamp(context, rowTimestamp(row));
+  // Most rows are behind the HLC, and need no reading of the clock.
+  if (rowTime(row) >= context.identity.hlc.time) observeTimestamp(context, rowTimestamp(row));
   if (!isSiblingsRow(row)) return;
   try {
     const { peerRecords } = context;

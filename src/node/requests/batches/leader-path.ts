@@ -46,6 +46,7 @@ import {
   PRECONDITIONS_MAX,
   type Precondition,
 } from '../../consensus/preconditions.ts';
+import { outcomeOfRecord } from '../../consensus/protocol-6.ts';
 import { ReceiptIndex, receiptOf, withoutAnswered } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import type { PendingRows } from '../../shared/collections.ts';
@@ -66,7 +67,6 @@ import { nextTimestamp } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
 import { isLeaderQuorumLive, leaderQuorumOf } from '../routing.ts';
 import type { CommitDone, CommitPath, Executed } from './commit-path.ts';
-import { outcomeOfRecord } from './record-outcome.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
 type ProposeDone = (error: CodedError | 'retry' | undefined, progress?: WriteProgress) => void;
@@ -417,7 +417,7 @@ export class LeaderPath implements CommitPath {
           const mayBeGone =
             replica.flushes.isAbove(this.#slot, this.#flushes) || (replica.evicts && !latest.row);
           const outcome =
-            error !== undefined || mayBeGone ? 'unknown' : outcomeOfRecord(state, written, latest);
+            error !== undefined || mayBeGone ? 'unknown' : outcomeOfRecord(state.timestamp, written, latest);
           if (outcome === 'unknown') giveUp();
           else done(outcome === 'committed' ? undefined : 'retry', progress);
         });

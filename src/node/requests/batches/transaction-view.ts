@@ -108,6 +108,8 @@ export class KeyState {
   outcome: KeyWriteResult | undefined = undefined;
   /** The slot's pending rows: written, but not yet applied on this replica. */
   pending: PendingRows | undefined = undefined;
+  /** The view of the latest transaction that accessed the key. */
+  lastView: TransactionView | undefined = undefined;
   #versions: RowVersions | undefined = undefined;
   #collection: Collection | undefined = undefined;
 
@@ -207,7 +209,7 @@ export class TransactionView implements KeysView {
   /** Keys that the transaction deleted and found absent. */
   deletedUnseen: KeyState[] | undefined = undefined;
   /** Keys that the transaction read or wrote. */
-  readonly touched: Set<KeyState> = new Set();
+  readonly touched: KeyState[] = [];
   /** Bytes of keys and values written, including those overwritten within the transaction. */
   bytesWritten = 0;
   /** Valid after `commit`. */
@@ -239,7 +241,8 @@ export class TransactionView implements KeysView {
     const isUnread = state?.isBlind === true && !isWrite && this.#writtenOf(state) === undefined;
     if (state === undefined || isUnread) state = this.#keys.read(key, this.#policyOf(key));
     if (state === undefined) throw new KeyNotLoaded();
-    this.touched.add(state);
+    if (state.lastView !== this) this.touched.push(state);
+    state.lastView = this;
     if (state.error !== undefined) throw state.error;
     return state;
   }
@@ -345,7 +348,7 @@ export class TransactionView implements KeysView {
     const body = isFresh ? withDefaultExpiry(newBody, this.#policyOf(key), this.wall) : newBody;
     this.#close(state);
     this.#written ??= new Map();
-    this.#written.set(state, { body, context: new Uint8Array(0) });
+    this.#written.set(state, { body, context: noBytes });
   }
 
   /**
@@ -401,7 +404,7 @@ export class TransactionView implements KeysView {
    * @throws CodedError if only some of them could be written
    */
   commit(): void {
-    if (this.touched.size > 1) this.#checkWriteQuorums();
+    if (this.touched.length > 1) this.#checkWriteQuorums();
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;
     this.hasWritten = this.#written !== undefined;

@@ -1,0 +1,65 @@
+/** What consensus needs while a member speaks peer protocol 6. See "Upgrades" in docs/internals/consensus.md. */
+
+import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { RECEIPTS_PROTOCOL, readRecord, writeRecord } from '../../replica/consensus-record.ts';
+import { compareRowTimestamp, type Row, TIMESTAMP_BYTES, type Timestamp } from '../../rows/row.ts';
+import { isSiblingsRow } from '../../rows/siblings.ts';
+import { ACCEPT } from '../../wire/consensus-messages.ts';
+import { writeFamilyHeader } from '../../wire/messages.ts';
+import { type Accept, type ConditionalRecord, conditionalRecord } from './codec.ts';
+import type { StoredVersion } from './leadership.ts';
+import { checkedKey, NO_PRECONDITIONS } from './preconditions.ts';
+
+/** Like `writeAccept`. The message has one record, and all its preconditions are exact. */
+export function writeOlderAccept(
+  writer: ByteWriter,
+  id: number,
+  { slot, record, lastCommitted, preconditions }: ConditionalRecord,
+  isConditional: boolean,
+): void {
+  const sent = isConditional ? preconditions : NO_PRECONDITIONS;
+  writeFamilyHeader(writer, ACCEPT, id);
+  writer.u16(slot);
+  writer.u8(sent.length);
+  for (const { rowKey, timestamp } of sent) {
+    writer.text(rowKey);
+    writer.raw(timestamp);
+  }
+  writer.u32(lastCommitted?.number ?? 0);
+  writeRecord(writer, record, RECEIPTS_PROTOCOL - 1);
+}
+
+/** Like `readAccept`, after the slot. */
+export function readOlderAccept(reader: ByteReader, slot: number): Accept {
+  const preconditions = Array.from({ length: reader.u8() }, () => ({
+    rowKey: checkedKey(reader.text()),
+    timestamp: reader.raw(TIMESTAMP_BYTES),
+    isExact: true,
+  }));
+  const committedNumber = reader.u32();
+  return {
+    proposed: [conditionalRecord(slot, readRecord(reader), committedNumber, preconditions)],
+    encoded: undefined,
+  };
+}
+
+/**
+ * Infers from a key's latest version whether a record in doubt was committed. This stands in for receipts, which
+ * members on protocol 6 drop.
+ * @param read the key's timestamp that the record's batch read, if any
+ * @param written the key's row in the record
+ * @param latest the key's version at a quorum, after a later record of the slot has been committed
+ */
+export function outcomeOfRecord(
+  read: Timestamp | undefined,
+  written: Row,
+  { row, timestamp }: StoredVersion,
+): 'committed' | 'not-committed' | 'unknown' {
+  const order = compareRowTimestamp(written, timestamp);
+  if (order === 0) return 'committed';
+  // Timestamps do not order rows with siblings.
+  const isOrdered = !isSiblingsRow(written) && (row === undefined || !isSiblingsRow(row));
+  if (isOrdered) return order > 0 ? 'not-committed' : 'unknown';
+  const isUnchanged = row === undefined || (read !== undefined && compareRowTimestamp(row, read) === 0);
+  return isUnchanged ? 'not-committed' : 'unknown';
+}
