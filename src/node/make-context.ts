@@ -79,15 +79,16 @@ export function makeLinks(
   topology: Topology,
   offset: TimestampOffset,
   events: LinkEvents,
+  wake: () => void,
 ): Links {
   const { id, limits } = options;
   const { members, epoch } = topology;
-  const { log, clock, transport, random, eventLoop } = ports;
+  const { log, clock, transport, random } = ports;
   const self = topology.member(id);
   assert(self !== undefined, 'a node is one of its members');
   const now = clock.monotonic();
   const linked = { self, members, transport, random, limits, log, offset, now };
-  const links = new Links(linked, events, () => eventLoop.wake());
+  const links = new Links(linked, events, wake);
   links.epoch = epoch;
   return links;
 }

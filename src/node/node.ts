@@ -104,6 +104,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #scans: LocalScans;
   readonly #cleaner: PartCleaner;
   readonly #consensus: SlotConsensus;
+  /** True while an iteration ends. Its messages and bundles are sent at that end, and need no further iteration. */
+  #isAboutToSend = false;
   readonly #requests: Requests;
   readonly #events: KeyEvents;
   readonly #receiver: FrameReceiver;
@@ -141,6 +143,9 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.pairBytesMax = options.limits.pairBytesMax;
     const { storage, clock, random } = ports;
     const wake = (): void => ports.eventLoop.wake();
+    const wakeToSend = (): void => {
+      if (!this.#isAboutToSend) wake();
+    };
     const damaged = (rowKey: RowKey): boolean => this.#rowRepairer.damaged(rowKey);
     this.#identity = new Identity();
     const forest = new MerkleForest();
@@ -164,7 +169,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       rowDamaged: damaged,
       usesConsensus: (rowKey) => isLinearizablePolicy(this.policyOf(rowKeyUserKey(rowKey)), this.#context.n),
     });
-    this.#links = makeLinks(options, ports, topology, this.#identity.offset, this);
+    this.#links = makeLinks(options, ports, topology, this.#identity.offset, this, wakeToSend);
     this.#inFlight = new InFlightRequests(random.u32());
     this.#plans = new PlanCache(options.id, topology, this.#links);
     this.#hintRegistry = makeHints(options, ports, this.#replica);
@@ -190,7 +195,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.pubsub = new PubSubHandler(this.#context, wake);
     this.scripts = new ScriptHandler(this.#context);
     this.tracking = new TrackingHandler(this.#context, this.pubsub, wake);
-    this.#consensus = new SlotConsensus(this.#context, this.#context.records, random, wake);
+    this.#consensus = new SlotConsensus(this.#context, this.#context.records, random, wakeToSend);
     const { updates } = options;
     this.#requests = new Requests(this.#context, this.#policies, updates, this.#consensus, wake);
     this.#events = new KeyEvents({
@@ -531,12 +536,15 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   /** Ends an event-loop iteration: sends one write batch to storage and one frame to each peer. */
   endIteration(): void {
+    this.#isAboutToSend = true;
     this.#requests.endIteration();
     this.#scans.advanceScans();
     for (const handler of this.#handlers) handler.endIteration?.();
     this.#replica.commit();
     // A write that completed at once may have committed a bundle. The next one then shares the frames of its replies.
+    this.#requests.startBatches();
     this.#consensus.endIteration();
+    this.#isAboutToSend = false;
     this.#links.flush();
   }
 

@@ -108,8 +108,11 @@ export function writeRecord(
   writer.rawText(record.receipts);
 }
 
-/** @param isShared the reader's buffer will be reused, so the rows must be copied */
-export function readRecord(reader: ByteReader, isShared = true): ConsensusRecord {
+/**
+ * @param isShared the reader's buffer will be reused, so the rows must be copied
+ * @param keepsReceipts false to skip them
+ */
+export function readRecord(reader: ByteReader, isShared = true, keepsReceipts = true): ConsensusRecord {
   const { ballot, number } = readRecordId(reader);
   const layout = reader.u8();
   const isCurrent = layout === withReceipts;
@@ -127,6 +130,6 @@ export function readRecord(reader: ByteReader, isShared = true): ConsensusRecord
   }
   const length = isCurrent ? reader.u32() : 0;
   reader.skip(length);
-  const receipts = byteString(reader.bytes, reader.offset - length, reader.offset);
+  const receipts = !keepsReceipts ? '' : byteString(reader.bytes, reader.offset - length, reader.offset);
   return { ballot, number, flushes, rows, bases: bases ?? NO_BASES, receipts };
 }

@@ -75,9 +75,9 @@ export function writeSlotRecord(writer: ByteWriter, slot: number, record: Consen
 }
 
 /** Reads what `writeSlotRecord` wrote after the slot. The rows are views of the reader's buffer. */
-export function readSlotRecord(reader: ByteReader): ConsensusRecord {
+export function readSlotRecord(reader: ByteReader, keepsReceipts = true): ConsensusRecord {
   if (reader.u8() !== tags.record) throw new CodedError('protocol', 'none', 'not a consensus record');
-  return readRecord(reader, false);
+  return readRecord(reader, false, keepsReceipts);
 }
 
 /** Encodes journal entries and pages, one after the other, into one buffer. */

@@ -70,6 +70,8 @@ export type AcceptDone = (
 export interface Proposal extends ConditionalRecord {
   readonly leadership: Leadership;
   readonly w: number;
+  /** How many requests wait for the record. */
+  readonly requestCount: number;
   /** Monotonic milliseconds. */
   readonly deadline: number;
   readonly done: AcceptDone;
@@ -237,7 +239,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     const { links } = this.#context;
     const link = links.get(peer);
     // The follower may have restarted with an earlier release since the bundle was formed.
-    if (link === undefined || (link.version < RECEIPTS_PROTOCOL && this.#proposals.length > 1)) return;
+    if (link === undefined || (link.version < RECEIPTS_PROTOCOL && this.#needsProtocol7)) return;
     const piggyback = this.#applied !== undefined && isBusy(this.#context);
     const writer = !link.live ? undefined : piggyback ? links.deferredWriter(link) : links.writer(link);
     if (writer === undefined) return;
@@ -250,6 +252,10 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     else if (link.version < RECEIPTS_PROTOCOL)
       writeOlderAccept(writer, this.id, proposals[0]!, this.#isConditional);
     else writeAccept(writer, this.id, proposals, this.#encoded, this.#isConditional);
+  }
+
+  get #needsProtocol7(): boolean {
+    return this.#proposals.length > 1 || this.#learners.length > 0;
   }
 
   /** The record by which acceptors find the bundle: if possible, one that its slot's next record has not replaced. */

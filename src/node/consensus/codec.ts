@@ -142,7 +142,7 @@ export function readCommittedRecords(reader: ByteReader): readonly ConsensusReco
   const records: ConsensusRecord[] = [];
   for (const bundle = new ByteReader(slab.copy(reader.blob())); bundle.remaining > 0; ) {
     const slot = bundle.u16();
-    records.push(checkedRecord(slot, readSlotRecord(bundle)));
+    records.push(checkedRecord(slot, readSlotRecord(bundle, false)));
   }
   return records;
 }

@@ -3,7 +3,7 @@
  * has its own ballot and log. See "Bundles" in docs/internals/consensus.md.
  *
  * A replica set has one bundle in flight while the next one fills, as in group commit. Bundles thus grow with the
- * load, and a lone record is not delayed. It also goes to all followers, which gives the lowest latency. Several records
+ * load, and a lone record is not delayed. It also goes to all followers, which gives the lowest latency. Several requests
  * are a sign of load, and go to the fastest followers only, which takes the least CPU time.
  */
 
@@ -103,7 +103,8 @@ export class ProposalQueue {
     stream.latest = new AcceptPhase(this.#context, this.#records, waiting);
     // A leader accepts after its voter if there are preconditions, and must not add a second fsync to the wait.
     const isSlower = stream.isConditional && this.#context.replica.waitsForDisk;
-    const isThrifty = waiting.length > 1 && ++stream.sentCount % raceEvery !== 0 && !isSlower;
+    const isShared = waiting.length > 1 || waiting[0]!.requestCount > 1;
+    const isThrifty = isShared && ++stream.sentCount % raceEvery !== 0 && !isSlower;
     stream.latest.start(isThrifty ? stream.voters : undefined);
   }
 }

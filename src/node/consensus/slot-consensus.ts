@@ -59,7 +59,7 @@ import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isRowTooFarAhead, observeRow } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
-import { type AcceptDone, AcceptPhase, isBusy } from './accept-phase.ts';
+import { type AcceptDone, AcceptPhase, isBusy, type Proposal } from './accept-phase.ts';
 import { Ballots } from './ballots.ts';
 import {
   type Accept,
@@ -234,14 +234,8 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /** Runs phase 2 (steps 5 to 8) for a record built by `Leadership.nextRecord`. */
-  propose(
-    leadership: Leadership,
-    record: ConsensusRecord,
-    preconditions: readonly Precondition[],
-    w: number,
-    deadline: number,
-    done: AcceptDone,
-  ): void {
+  propose(proposal: Omit<Proposal, 'slot' | 'lastCommitted'>): void {
+    const { leadership, record, preconditions, w, requestCount, deadline, done } = proposal;
     const group = this.#records.groupOf(leadership.slot);
     const ended: AcceptDone = (outcome, code, progress) => {
       if (outcome === 'committed' && this.#failedBallots.size > 0) this.#failedBallots.delete(group);
@@ -259,6 +253,7 @@ export class SlotConsensus implements FamilyHandler {
       lastCommitted,
       preconditions,
       w,
+      requestCount,
       deadline,
       done: ended,
     });

@@ -67,6 +67,11 @@ export class Requests {
     this.#batches.endIteration();
   }
 
+  /** Starts the update batches that have become ready since `endIteration`. */
+  startBatches(): void {
+    this.#batches.endIteration();
+  }
+
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
     this.#batches.deferred.rowChanged(rowKey);

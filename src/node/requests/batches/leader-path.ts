@@ -90,6 +90,7 @@ export class LeaderPath implements CommitPath {
   /** Keys that were read only locally and may be stale. They are validated after execution (step 4). */
   #unvalidated: KeyState[] = [];
   #readsQuorumFirst = false;
+  #requestCount = 0;
   /** The slot's flush marks when the batch began. */
   #flushes: readonly FlushMark[] = NO_FLUSHES;
   /** The receipts when the attempts were admitted. An origin may give up later, which drops its receipt. */
@@ -384,6 +385,7 @@ export class LeaderPath implements CommitPath {
       else finish(new CodedError(error.code, 'fail', error.message));
       return;
     }
+    this.#requestCount = executed.length;
     const preconditions = this.#preconditions();
     const ended: ProposeDone = (error, progress) => {
       if (error !== 'retry') finish(error, progress);
@@ -511,7 +513,15 @@ export class LeaderPath implements CommitPath {
       if (outcome === 'refused') done(this.#refusalError(code));
       else done(outcome === 'unsent' || !hasWrites ? 'retry' : this.#inDoubtError());
     };
-    this.#consensus.propose(leadership, record, preconditions, this.#w, this.#deadline, ended);
+    this.#consensus.propose({
+      leadership,
+      record,
+      preconditions,
+      w: this.#w,
+      requestCount: this.#requestCount,
+      deadline: this.#deadline,
+      done: ended,
+    });
   }
 
   /**
