@@ -1,13 +1,13 @@
 /**
  * Stores an acceptor's consensus records as a journal with checkpoints (formats: `record-entries.ts`).
  *
- * A write batch gets one journal entry with the records that were accepted or truncated since the last. Within a second of
- * the first change, a batch carries a checkpoint instead: it rewrites the pages that changed and deletes the whole
- * journal, atomically. A large record gets a slot entry of its own, which checkpoints leave in place. A node that
- * stops moves all records to slot entries, so that release 0.2.0 can take over its data.
+ * A write batch gets one journal entry with the records that were accepted or truncated since the last. Within a
+ * second of the first change, a batch carries a checkpoint instead: it rewrites the pages that changed and deletes
+ * the whole journal, atomically. A large record gets a slot entry of its own, which checkpoints leave in place. A
+ * node that stops moves all records to slot entries, so that release 0.2.0 can take over its data.
  *
- * Pages and slot entries are encoded when their batch is submitted. No other batch is in flight then, so every record in
- * memory is either durable or part of that batch. Nothing is written to storage that a restart would lose.
+ * Pages and slot entries are encoded when their batch is submitted. No other batch is in flight then, so every
+ * record in memory is either durable or part of that batch. Nothing is written to storage that a restart would lose.
  */
 
 import type { ByteString } from '../base/bytes.ts';

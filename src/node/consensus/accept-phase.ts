@@ -12,8 +12,8 @@
  * that holds it may report it to the next leader. So no node, the leader included, accepts it unconditionally
  * until one follower has met the preconditions. That follower and the leader form a read quorum.
  *
- * The records of a bundle (`proposal-queue.ts`) share these messages.
- * If the followers reject them, each is proposed again by itself, so that one cannot fail the others.
+ * The records of a bundle (`proposal-queue.ts`) share these messages. If the followers reject them, each is
+ * proposed again by itself, so that one cannot fail the others.
  *
  * ACCEPT may go to just enough followers for a quorum ("thrifty" Paxos). The others are *learners*: they get the rows
  * with COMMIT, and are asked to accept only if a voter fails or is slow.
@@ -77,6 +77,11 @@ export interface Proposal extends ConditionalRecord {
   readonly done: AcceptDone;
 }
 
+/** The followers of a replica set that completed its latest quorum when all were asked, fastest first. */
+export interface FollowerRanking {
+  fastest: readonly NodeId[];
+}
+
 /**
  * How long to wait for the other follower after a precondition failed on one, in milliseconds. After that, a
  * new ballot is faster.
@@ -105,7 +110,8 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   #learners: readonly NodeId[] = noNodes;
   #askLearnersAt = Number.POSITIVE_INFINITY;
   /** The followers that accepted before the commit, fastest first. */
-  readonly voters: NodeId[] = [];
+  readonly #voters: NodeId[] = [];
+  #ranking: FollowerRanking | undefined = undefined;
   #isReported = false;
   /**
    * The acceptors that have accepted the record. `#waiting` holds those whose reply to the current step is
@@ -152,8 +158,11 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     return this.#isFinished;
   }
 
-  /** @param voters the followers to ask first, fastest first; all are asked if these are too few */
-  start(voters: readonly NodeId[] = noNodes): void {
+  /**
+   * @param ranking updated if all followers are asked
+   * @param isThrifty ask only the fastest followers at first, if enough of them are known and live
+   */
+  start(ranking?: FollowerRanking, isThrifty = false): void {
     const { inFlight, self } = this.#context;
     const { epoch } = this.#proposals[0]!.leadership;
     inFlight.add(this);
@@ -162,12 +171,13 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       this.#end();
       return;
     }
-    if (!this.#isQuorumLive) {
-      this.#report('refused', undefined);
+    if (inFlight.closed || !this.#isQuorumLive) {
+      this.#report('refused', inFlight.closed ? 'unavailable' : undefined);
       this.#end();
       return;
     }
-    if (voters.length > 0) this.#chooseLearners(voters);
+    this.#ranking = ranking;
+    if (isThrifty) this.#chooseLearners(ranking?.fastest ?? noNodes);
     for (const peer of this.#plan.targets)
       if (peer !== self && !this.#learners.includes(peer)) this.#send(peer);
     if (!this.#isConditional) this.#acceptLocally();
@@ -273,7 +283,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     if (newest !== undefined) peerRecords.acknowledged(peer, rowTime(newest), rowLogical(newest));
     if (this.#applied === undefined) {
       this.#accepted.add(peer);
-      if (peer !== self) this.voters.push(peer);
+      if (peer !== self) this.#voters.push(peer);
       if (this.#isConditional) this.#onPreconditionsMet();
       else if (this.#accepted.isQuorum(this.#w, true)) this.#commit();
       else this.#checkProgress();
@@ -338,6 +348,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   #commit(): void {
     const { inFlight, self } = this.#context;
     for (const { leadership, record } of this.#proposals) leadership.onCommitted(record);
+    if (this.#ranking !== undefined && this.#learners.length === 0) this.#ranking.fastest = this.#voters;
     inFlight.renumber(this);
     this.#waiting = new ReplicaBits(this.#plan);
     this.#applied = new ReplicaBits(this.#plan);

@@ -3,16 +3,15 @@
  * has its own ballot and log. See "Bundles" in docs/internals/consensus.md.
  *
  * A replica set has one bundle in flight while the next one fills, as in group commit. Bundles thus grow with the
- * load, and a lone record is not delayed. It also goes to all followers, which gives the lowest latency. Several requests
+ * load. A lone request is not delayed, and goes to all followers, which gives the lowest latency. Several requests
  * are a sign of load, and go to the fastest followers only, which takes the least CPU time.
  */
 
 import type { Plan } from '../../coordinator/plan.ts';
-import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { recordBytes } from '../../replica/consensus-record.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { AcceptPhase, type Proposal } from './accept-phase.ts';
+import { AcceptPhase, type FollowerRanking, type Proposal } from './accept-phase.ts';
 
 /** A larger record gains nothing from sharing messages. */
 const recordBytesMax = 16 * 1024;
@@ -22,14 +21,12 @@ const bundleRecordsMax = 64;
 const raceEvery = 64;
 
 /** The records that may share a bundle: those with the same replicas, W, and presence of preconditions. */
-interface Stream {
+interface Stream extends FollowerRanking {
   readonly plan: Plan;
   readonly w: number;
   readonly isConditional: boolean;
   waiting: Proposal[];
   latest: AcceptPhase | undefined;
-  /** See `AcceptPhase.voters`: those of the latest bundle that has ended. */
-  voters: readonly NodeId[];
   sentCount: number;
 }
 
@@ -72,7 +69,7 @@ export class ProposalQueue {
       isConditional,
       waiting: [],
       latest: undefined,
-      voters: [],
+      fastest: [],
       sentCount: 0,
     };
     this.#streams.push(stream);
@@ -93,11 +90,8 @@ export class ProposalQueue {
   }
 
   #send(stream: Stream): void {
-    const { waiting, latest } = stream;
-    if (latest?.isReported) {
-      stream.voters = latest.voters;
-      stream.latest = undefined;
-    }
+    const { waiting } = stream;
+    if (stream.latest?.isReported) stream.latest = undefined;
     if (waiting.length === 0) return;
     stream.waiting = [];
     stream.latest = new AcceptPhase(this.#context, this.#records, waiting);
@@ -105,7 +99,7 @@ export class ProposalQueue {
     const isSlower = stream.isConditional && this.#context.replica.waitsForDisk;
     const isShared = waiting.length > 1 || waiting[0]!.requestCount > 1;
     const isThrifty = isShared && ++stream.sentCount % raceEvery !== 0 && !isSlower;
-    stream.latest.start(isThrifty ? stream.voters : undefined);
+    stream.latest.start(stream, isThrifty);
   }
 }
 

@@ -162,6 +162,39 @@ describe('a bundle', () => {
     });
   }
 
+  it('stops waiting for a frozen voter although later bundles are always in flight', () => {
+    const { cluster, keys } = withVoter();
+    const thaw = freeze(cluster, 'n2');
+    const incrementTwice = (key: string) => [1, 2].map(() => cluster.update('n1', key, 'incr'));
+    const waits = Array.from({ length: 12 }, (_, at) => {
+      const calls = incrementTwice(keys[at % keys.length]!);
+      cluster.pump();
+      const hasWaited = !calls[0]!.isDone;
+      cluster.advance(5);
+      return hasWaited;
+    });
+    assert.deepEqual([waits[0], waits.slice(5).includes(true)], [true, false]);
+    thaw();
+    cluster.advance(5000, 50);
+    cluster.finish();
+  });
+
+  it('that is still waiting when its leader stops fails with nothing written', () => {
+    const { cluster, keys } = withVoter();
+    holdAll(cluster);
+    const calls = keys.slice(0, 2).map((key) => {
+      const call = cluster.update('n1', key, 'incr');
+      cluster.pump();
+      return call;
+    });
+    cluster.node('n1').stop();
+    cluster.pump();
+    assert.deepEqual(
+      calls.map(({ error }) => error?.outcome),
+      ['unknown', 'fail'],
+    );
+  });
+
   it('collects the records that are proposed while another is in flight, for one tick at most', () => {
     const { cluster, keys } = withVoter();
     holdAll(cluster);
