@@ -115,18 +115,47 @@ function outcomeOf(elements: readonly Element[], action: CollectionAction): Outc
   }
 }
 
+/** Returns true if the result shows that the request left the elements as they were. */
+function changesNothing({ deed, result }: CollectionAction): boolean {
+  switch (deed) {
+    case 'read':
+      return true;
+    case 'take':
+    case 'take-last':
+      return result?.popped.length === 0;
+    case 'remove':
+      return result?.count === 0;
+    case 'clear':
+      return result?.before?.length === 0;
+    default:
+      return false;
+  }
+}
+
 /**
- * Prunes impossible stream states. Entries are appended once and trimmed from the front, so the current
- * entries that a later read finds must be a suffix of the current state and a prefix of that read. Only
- * streams need this, because the reply to an add does not reveal its position.
+ * Returns true if a stream can change from `now` to `later`. Entries are appended once and trimmed from the
+ * front, so the current entries that a later read finds must be a suffix of `now` and a prefix of `later`.
+ * Only streams need this rule, because the reply to an add does not reveal its position.
  */
-function mayFitLater(state: KeyValue): (action: CollectionAction) => boolean {
+function streamMayBecome(now: readonly number[], later: readonly Element[]): boolean {
+  const kept = later.filter(({ id }) => now.includes(id)).length;
+  return now.slice(now.length - kept).every((id, at) => id === later[at]!.id);
+}
+
+/** A request can see or pop only elements that exist now, or that a remaining request adds. */
+function mayFitLater(
+  state: KeyValue,
+  remaining: readonly CollectionAction[],
+): (action: CollectionAction) => boolean {
   const now = elementsOf(state).map(({ id }) => id);
+  const possible = new Set(now);
+  for (const { deed, id, target } of remaining) possible.add(deed === 'again' ? target : id);
+  const isPossible = ({ id }: Element): boolean => possible.has(id);
   return ({ family, result }) => {
-    if (family !== 'stream' || result?.before === undefined) return true;
-    const later = result.before;
-    const kept = later.filter(({ id }) => now.includes(id)).length;
-    return now.slice(now.length - kept).every((id, at) => id === later[at]!.id);
+    if (result === undefined) return true;
+    if (!result.popped.every(isPossible)) return false;
+    if (result.before === undefined) return true;
+    return result.before.every(isPossible) && (family !== 'stream' || streamMayBecome(now, result.before));
   };
 }
 
@@ -143,7 +172,7 @@ export const COLLECTION: Model<KeyValue, CollectionAction> = {
     }
     return stateOf(after);
   },
-  isRead: ({ deed }) => deed === 'read',
+  isRead: changesNothing,
   mayFitLater,
   text({ family, deed, name, id, target, result }) {
     const what = target > 0 ? `${deed} #${target}` : `${deed} ${name}`.trim();

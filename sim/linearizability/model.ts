@@ -25,9 +25,9 @@ export interface Model<S extends KeyValue, A> {
   readonly registerValue?: (action: A) => S;
   /**
    * Optional look-ahead for pruning. The predicate may return false only for an action that is impossible in
-   * `state` and in every state that the history's other actions can reach from it.
+   * `state` and in every state that the `remaining` actions can reach from it.
    */
-  readonly mayFitLater?: (state: S) => (action: A) => boolean;
+  readonly mayFitLater?: (state: S, remaining: readonly A[]) => (action: A) => boolean;
   /** Describes the action. Actions with the same description are interchangeable. */
   text(action: A): string;
 }

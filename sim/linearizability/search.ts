@@ -278,12 +278,11 @@ class Search<S extends KeyValue, A> {
 
   /** Returns true if the model shows that a remaining completed operation can never be linearized. */
   #isDeadEnd(): boolean {
-    const mayFitLater = this.#model.mayFitLater?.(this.#state);
-    if (mayFitLater === undefined) return false;
-    for (let bit = 0; bit < this.#returning; bit++) {
-      if (!this.#linearized.has(bit) && !mayFitLater(this.#actionOf(bit))) return true;
-    }
-    return false;
+    if (this.#model.mayFitLater === undefined) return false;
+    const bits = [...this.#ofBit.keys()].filter((bit) => !this.#linearized.has(bit));
+    const remaining = bits.map((bit) => this.#actionOf(bit));
+    const mayFitLater = this.#model.mayFitLater(this.#state, remaining);
+    return remaining.some((action, at) => bits[at]! < this.#returning && !mayFitLater(action));
   }
 
   /** Memoizes the configuration. Returns false if it was already visited. */

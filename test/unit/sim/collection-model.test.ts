@@ -73,6 +73,28 @@ function streamSteps(prng: Prng): Step[] {
   return steps.with(steps.indexOf(wrong), { ...wrong, before });
 }
 
+/** Requests on a list, four at a time. Half of the time, one of them reports another element as popped. */
+function listSteps(prng: Prng): Step[] {
+  let list: readonly number[] = [];
+  const steps = Array.from({ length: 12 }, (_, i): Step => {
+    const deed = prng.pick<CollectionOperation>(['add', 'add', 'take', 'take', 'remove', 'clear', 'read']);
+    const [before, target, isLost] = [list, deed === 'remove' ? i : 0, prng.chance(0.2)];
+    const seen = deed === 'read' || prng.chance(0.3) ? { before } : {};
+    const step = { deed, target, at: i >> 2, isLost, ...seen };
+    if (isLost && prng.chance(0.5)) return step;
+    if (deed === 'add') list = [...before, i + 1];
+    if (deed === 'take') list = before.slice(1);
+    if (deed === 'remove') list = before.filter((id) => id !== target);
+    if (deed === 'clear') list = [];
+    const count = deed === 'remove' ? before.length - list.length : list.length;
+    return { ...step, count, given: deed === 'take' ? before.slice(0, 1) : [] };
+  });
+  const pops = steps.filter(({ deed }) => deed === 'take');
+  if (pops.length === 0 || prng.chance(0.5)) return steps;
+  const wrong = prng.pick(pops);
+  return steps.with(steps.indexOf(wrong), { ...wrong, given: prng.pick([[], [1], [2], [5], [9]]) });
+}
+
 const add = (count: number): Step => ({ deed: 'add', count });
 
 describe('the model of collections', () => {
@@ -121,16 +143,38 @@ describe('the model of collections', () => {
     assert.equal(verdictOf('stream', [...steps, read(ids.toSpliced(10, 1))]), 'violated');
   });
 
-  it('gives the same verdicts on streams without looking ahead', () => {
-    const { mayFitLater: _, ...blind } = COLLECTION;
-    const prng = new Prng(1);
-    const counts = { linearizable: 0, violated: 0, unknown: 0 };
-    for (let round = 0; round < 400; round++) {
-      const operations = operationsOf('stream', streamSteps(prng));
-      const { verdict } = search(COLLECTION, operations);
-      assert.equal(verdict, search(blind, operations).verdict, JSON.stringify(operations));
-      counts[verdict]++;
-    }
-    assert.ok(counts.linearizable > 40 && counts.violated > 40, JSON.stringify(counts));
+  it('decides a list whose requests piled up during a failover', () => {
+    // Each pair of a push and a pop may come anywhere after the read, and each empty pop between any two pairs.
+    const pairs = Array.from({ length: 12 }, (_, i): Step[] => [
+      { ...add(1), at: 1 },
+      { deed: 'take', given: [3 + 3 * i], at: 1 },
+      { deed: 'take', at: 1 },
+    ]);
+    const first: Step[] = [add(1), { deed: 'take', given: [1], at: 1 }];
+    const read: Step = { deed: 'read', before: [1, 40], count: 2, at: 1 };
+    const pushed: Step[] = [
+      { ...add(2), at: 1 },
+      { deed: 'take', given: [40], at: 1 },
+    ];
+    assert.equal(verdictOf('list', [...first, ...pairs.flat(), read, ...pushed]), 'linearizable');
   });
+
+  for (const [family, stepsOf] of [
+    ['stream', streamSteps],
+    ['list', listSteps],
+  ] as const) {
+    it(`gives the same verdicts on ${family}s without pruning`, () => {
+      const { mayFitLater: _, ...rest } = COLLECTION;
+      const unpruned = { ...rest, isRead: () => false };
+      const prng = new Prng(1);
+      const counts = { linearizable: 0, violated: 0, unknown: 0 };
+      for (let round = 0; round < 400; round++) {
+        const operations = operationsOf(family, stepsOf(prng));
+        const { verdict } = search(COLLECTION, operations);
+        assert.equal(verdict, search(unpruned, operations).verdict, JSON.stringify(operations));
+        counts[verdict]++;
+      }
+      assert.ok(counts.linearizable > 40 && counts.violated > 40, JSON.stringify(counts));
+    });
+  }
 });
