@@ -135,7 +135,7 @@ export class FakeNode implements NodeApi {
     const readiness = { changes: 0 };
     const wall = (): number => this.now;
     const plans = { of: () => ({ primary: this.id }) };
-    const own = { self: this.id, plans, limits: NODE_LIMITS_DEFAULT };
+    const own = { self: this.id, plans, limits: NODE_LIMITS_DEFAULT, warmingUp: new Set<string>() };
     const context = { ...own, links, now: wall, wall, replica, readiness };
     this.pubsub = new PubSubHandler(context, () => {});
     this.scripts = new ScriptHandler({ ...context, scripts: new ScriptRegistry() });

@@ -5,7 +5,7 @@
  * as a non-blocking command: on arrival, and whenever any node announces a change of the key. After a success
  * the next client tries, and each further success wakes two more. So a burst of elements is consumed in a few
  * round trips, and a single element causes no thundering herd. Notifications may be lost, so each key is also
- * retried about once a second.
+ * retried about once a second, and when a node fails, returns, joins or leaves.
  *
  * A key has one queue for each kind of request: that one client found no list says nothing about a client
  * that waits for a sorted set.
@@ -75,6 +75,8 @@ export class BlockedClients implements Subscriber {
   /** The monotonic time of the next deadline or periodic retry. */
   #pollAt = 0;
   #retryAt = 0;
+  /** `pubsub.viewChanges` at the last periodic retry. */
+  #viewChanges = 0;
 
   constructor(node: Pick<NodeApi, 'pubsub' | 'monotonic'>, server: Pick<ServerContext, 'poll'>) {
     this.#node = node;
@@ -106,6 +108,7 @@ export class BlockedClients implements Subscriber {
     this.#pollAt = Math.min(this.#pollAt, deadline);
     if (!this.#isPolling) {
       this.#isPolling = true;
+      this.#viewChanges = this.#node.pubsub.viewChanges;
       this.#retryAt = this.#node.monotonic() + retryMs;
       this.#pollAt = Math.min(this.#retryAt, deadline);
       this.#server.poll(() => this.#poll());
@@ -219,7 +222,8 @@ export class BlockedClients implements Subscriber {
   /** Ends expired waits and runs the periodic retry. Returns true when polling can stop. */
   #poll(): boolean {
     const now = this.#node.monotonic();
-    if (now < this.#pollAt) return false;
+    if (this.#viewChanges !== this.#node.pubsub.viewChanges) this.#retryAt = now;
+    else if (now < this.#pollAt) return false;
     for (const entry of this.#entries) {
       const { session, deadline } = entry.waiter;
       if (session.closed || now >= deadline) this.#end(entry, 'nothing');
@@ -236,6 +240,7 @@ export class BlockedClients implements Subscriber {
   /** Retries the least recently tried keys, and drops the keys that have no waiters. */
   #retry(now: number): void {
     this.#retryAt = now + retryMs;
+    this.#viewChanges = this.#node.pubsub.viewChanges;
     const topics: ByteString[] = [];
     let tries = 0;
     for (const [name, waiters] of this.#byTopic) {

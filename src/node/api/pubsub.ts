@@ -99,5 +99,7 @@ export interface PubSubApi {
   names(kind: TopicKind): ReadonlySet<ByteString>;
   /** The other nodes that are known to subscribe to a name under `TOPIC_NODES`. */
   subscribedNodes(name: ByteString): readonly string[];
+  /** Counts changes of liveness and topology. Notifications of `topicOfKey` may have been lost before each. */
+  readonly viewChanges: number;
   readonly figures: PubSubStats;
 }

@@ -69,6 +69,8 @@ const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
 export interface PubSubContext {
   readonly self: NodeId;
   readonly plans: { of(slot: number): Pick<Plan, 'primary'> };
+  /** The nodes that do not lead their slots yet (`warm-up.ts`). */
+  readonly warmingUp: ReadonlySet<NodeId>;
   readonly links: Pick<Links, 'all' | 'writer'>;
   readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs'>;
   /** Monotonic time in milliseconds. */
@@ -112,6 +114,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   readonly #changedKeys: Set<ByteString> = new Set();
   /** Called after a peer has announced its interest. */
   onInterest: (() => void) | undefined = undefined;
+  #viewChanges = 0;
   #published = 0;
   #forwarded = 0;
 
@@ -132,6 +135,10 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       delivered: this.#queue.delivered,
       dropped: this.#queue.dropped,
     };
+  }
+
+  get viewChanges(): number {
+    return this.#viewChanges;
   }
 
   // Requests from local clients.
@@ -254,10 +261,12 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
    * and may be lost.
    */
   rowChanged(rowKey: RowKey): void {
-    const { plans, self } = this.#context;
+    const { plans, self, warmingUp } = this.#context;
     const name = topicOfKey(rowKeyUserKey(rowKey));
     if (!this.#own.has(TOPIC_NODES, name) && !this.#interest.isWanted(TOPIC_NODES, name)) return;
-    if (plans.of(rowKeySlot(rowKey)).primary !== self) return;
+    const { primary } = plans.of(rowKeySlot(rowKey));
+    // A primary that warms up may receive the row late, so every replica notifies meanwhile.
+    if (primary !== self && (primary === undefined || !warmingUp.has(primary))) return;
     this.#changedKeys.add(name);
     this.#wake();
   }
@@ -428,6 +437,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   }
 
   livenessChanged(link: Link): void {
+    this.#viewChanges++;
     const peer = this.#interest.of(link);
     if (link.live && peer !== undefined) {
       // The peer may have restarted, or missed a change.
@@ -440,6 +450,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   }
 
   topologyChanged(_before: Topology, _now: Topology): void {
+    this.#viewChanges++;
     this.#interest.setLinks(this.#context.links.all());
     this.#completeSubscribes();
   }

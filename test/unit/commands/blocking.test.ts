@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
+import type { Link } from '../../../src/node/peers/links.ts';
 import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
@@ -155,6 +156,17 @@ describe('a blocking pop', () => {
     world.pass(999);
     assert.equal(answer(), 'waits');
     world.pass(1);
+    assert.equal(answer(), '*2|$1|q|$1|a|');
+  });
+
+  it('tries again at once after a node fails, because its notification may be lost', () => {
+    const world = new World();
+    const answer = world.begin('blpop q 0');
+    assert.equal(world.client().ask('rpush q a'), ':1|');
+    world.pass(5);
+    assert.equal(answer(), 'waits');
+    world.node.pubsub.livenessChanged({ live: false, member: { id: 'n2' } } as Link);
+    world.pass(5);
     assert.equal(answer(), '*2|$1|q|$1|a|');
   });
 

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
+import { TOPIC_NODES, topicOfKey } from '../../../src/node/api/pubsub.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
@@ -41,7 +42,7 @@ function start() {
     whileAway();
     cluster.restart('n1');
   };
-  return { cluster, reachesFirst, restart };
+  return { cluster, key, reachesFirst, restart };
 }
 
 describe('the warm-up of a restarted node', () => {
@@ -68,6 +69,18 @@ describe('the warm-up of a restarted node', () => {
     assert.ok(!reachesFirst('n3'));
     cluster.advance(11 * warmUpMs, 150);
     assert.ok(reachesFirst('n3'));
+  });
+
+  it('does not make blocked clients wait for its notifications', () => {
+    const { cluster, key, reachesFirst, restart } = start();
+    restart();
+    let notifications = 0;
+    const subscriber = { take: () => notifications++ };
+    cluster.node('n3').pubsub.subscribe(TOPIC_NODES, [topicOfKey(key)], subscriber, () => {});
+    cluster.advance(100);
+    cluster.hold('n2', 'n1');
+    assert.ok(!reachesFirst('n3'));
+    assert.ok(notifications > 0);
   });
 
   it('lets it vote, so that another replica may fail meanwhile', () => {
