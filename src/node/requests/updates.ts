@@ -61,7 +61,12 @@ export class Updates {
    * Asks the slot's leader to commit whatever an untruncated record left pending, and to notify the replicas.
    */
   #finish(rowKey: RowKey, done: (hasLeader: boolean) => void): void {
-    const options = { policy: policyFor('PC/EC', this.#dependencies.context.n), isReadOnly: true };
+    // The key's own policy may be `siblings` by now, which would bypass the leader.
+    const policy: Policy = {
+      ...policyFor('PC/EC', this.#dependencies.context.n),
+      conflicts: 'last-write-wins',
+    };
+    const options = { policy, isReadOnly: true };
     this.update(rowKeyUserKey(rowKey), finishName, [], options, false, (error) =>
       done(error === undefined || error.code === 'overloaded'),
     );

@@ -139,3 +139,23 @@ describe('an acknowledged update that the followers have not applied', () => {
     cluster.finish();
   });
 });
+
+describe('an untruncated record of a key under `siblings`', () => {
+  it('is applied after its leader has died', () => {
+    const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: false, conflicts: 'siblings' } });
+    const options = { policy: { r: 2, w: 2, strict: false, conflicts: 'last-write-wins' } } as const;
+    const key = cluster.keyOf('n1', 'n2');
+    replyOf(cluster, cluster.update('n1', key, 'look', [], options));
+    for (const id of ['n2', 'n3']) cluster.hold('n1', id);
+    const call = cluster.update('n1', key, 'incr', [], options);
+    for (let step = 0; step < 10 && !call.isDone; step++) {
+      deliverAll(cluster, 'n1', 'n2');
+      cluster.pump();
+    }
+    assert.deepEqual([call.reply, cluster.stored('n2', key)], [1, undefined]);
+    for (const id of ['n2', 'n3']) cluster.drop('n1', id);
+    cluster.kill('n1');
+    cluster.advance(5000, 50);
+    for (const id of ['n2', 'n3']) assert.equal(textOf(cluster.stored(id, key)), '1');
+  });
+});
