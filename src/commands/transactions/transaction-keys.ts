@@ -23,7 +23,11 @@ import { EVENTS_NEW, eventClassOf } from '../../node/api/events.ts';
 import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
 import { KEY_EVENT, type OutboxMessage } from '../core/outbox.ts';
 
-const commandErrors: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'clock-offset', 'siblings']);
+/**
+ * These follow from a command's arguments or the key's content, like WRONGTYPE. A temporary failure is never among
+ * them: a client that retries the transaction would repeat the commands that succeeded.
+ */
+const commandErrors: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'siblings']);
 
 /** Returns true if an error fails only one command, while the rest of its transaction continues. */
 export function isCommandError(error: unknown): error is CodedError {

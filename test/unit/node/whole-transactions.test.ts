@@ -6,7 +6,9 @@ import { OPERATIONS } from '../../../sim/resp.ts';
 import { eventClassesOf } from '../../../src/node/api/events.ts';
 import { Node } from '../../../src/node/node.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
+import { encodeRow } from '../../../src/rows/row.ts';
+import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 
 const newCluster = (options: PumpedOptions) =>
@@ -118,6 +120,30 @@ describe('a transaction with a key that cannot be read', () => {
       cluster.advance(100);
       assert.match(client.askAndWait('MULTI', 'SET {t}other 1', 'SET {t}all 1', 'EXEC'), /TRYAGAIN/);
       assert.equal(cluster.stored('n1', '{t}other'), undefined);
+    });
+  }
+});
+
+describe('a transaction that writes a key whose timestamp is too far ahead', () => {
+  const transactions = {
+    'MULTI/EXEC': ['MULTI', ['SET', '{t}other', 'x'], ['INCR', '{t}future'], 'EXEC'],
+    'MULTI/EXEC that begins with that key': [
+      'MULTI',
+      ['INCR', '{t}future'],
+      ['SET', '{t}other', 'x'],
+      'EXEC',
+    ],
+  };
+  for (const [name, commands] of Object.entries(transactions)) {
+    it(`fails as a whole: ${name}`, () => {
+      const cluster = newCluster({});
+      const rowKey = rowKeyOf('{t}future');
+      const event = { time: cluster.seat('n1').clock.wallMs + 3_600_000, logical: 0, actor: 7, counter: 1 };
+      const row = encodeRow(rowKey, textBody('5'), event);
+      for (const { storage } of cluster.seats.values()) storage.entries.set(rowKey, row);
+      assert.match(new PumpedClient(cluster, 'n1').ask(...commands), /^-TRYAGAIN .*too far ahead/);
+      cluster.advance(100);
+      for (const id of cluster.ids) assert.equal(cluster.stored(id, '{t}other'), undefined);
     });
   }
 });
