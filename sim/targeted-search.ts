@@ -137,6 +137,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   { mutant: 'receipts-for-one-record', bias: failover({ faultKinds: ['break'] }), seedsMax: 60 },
   { mutant: 'receipts-only-at-leader', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
+  { mutant: 'bundle-accepted-in-part', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
   { mutant: 'fallback-at-once', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
   {
     mutant: 'write-forwarded-again',

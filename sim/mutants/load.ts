@@ -9,6 +9,7 @@
 import { readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import { AGREEMENT_MUTANTS } from './agreement.ts';
+import { BUNDLE_MUTANTS } from './bundles.ts';
 import { CLIENT_MUTANTS } from './client.ts';
 import { CLOCK_MUTANTS } from './clocks.ts';
 import { COLLECTION_MUTANTS } from './collections.ts';
@@ -34,6 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SIBLING_MUTANTS,
   ...COLLECTION_MUTANTS,
   ...CONSENSUS_MUTANTS,
+  ...BUNDLE_MUTANTS,
   ...RETRY_MUTANTS,
   ...HINT_MUTANTS,
   ...REPAIR_MUTANTS,

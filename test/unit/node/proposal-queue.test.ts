@@ -4,12 +4,14 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
+import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { deliverAll, freeze, holdAll, replyOf } from '../../support/pumped-faults.ts';
 
 /** Five counters at 1, in different slots that n1 leads. */
-function counters() {
+function counters(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({
+    ...options,
     durability: 'interval',
     limits: { hintBytesMax: 1, repairIntervalMs: 600_000 },
   });
@@ -87,8 +89,8 @@ describe('updates of several slots in one event-loop iteration', () => {
 });
 
 /** Like `counters`, and n1 knows that n2 answers first. */
-function withVoter() {
-  const all = counters();
+function withVoter(options: PumpedOptions = {}) {
+  const all = counters(options);
   all.cluster.hold('n1', 'n3');
   all.incrementAll();
   all.cluster.pump();
@@ -100,49 +102,92 @@ function withVoter() {
 const repliesOf = (calls: readonly { reply: unknown }[]) => calls.map(({ reply }) => reply);
 const threes = ['3', '3', '3', '3', '3'];
 
+/** Runs a scenario on the original code, and on each mutant, which must fail it. */
+function itRevealing(
+  title: string,
+  mutants: readonly string[],
+  scenario: (options: PumpedOptions) => void,
+): void {
+  it(title, async () => {
+    scenario({});
+    for (const mutant of mutants) {
+      const options = await nodesWith(mutant);
+      assert.throws(() => scenario(options), assert.AssertionError, mutant);
+    }
+  });
+}
+
 describe('a bundle', () => {
-  it('is accepted by the fastest follower, and the other gets its rows with the commit', () => {
-    const { cluster, incrementAll, storedAt } = withVoter();
-    holdAll(cluster);
-    const calls = incrementAll();
-    cluster.pump();
-    assert.deepEqual([cluster.waiting('n1', 'n2').length, cluster.waiting('n1', 'n3').length], [1, 0]);
-    deliverAll(cluster, 'n1', 'n2');
-    deliverAll(cluster, 'n2', 'n1');
-    assert.deepEqual(repliesOf(calls), [3, 3, 3, 3, 3]);
-    deliverAll(cluster, 'n1', 'n3');
-    assert.deepEqual(storedAt('n3'), threes);
-    cluster.releaseAll();
-    cluster.advance(100);
-    cluster.finish();
-  });
+  itRevealing(
+    'is accepted by the fastest follower, and the other gets its rows with the commit',
+    ['learner-drops-rows'],
+    (options) => {
+      const { cluster, incrementAll, storedAt } = withVoter(options);
+      holdAll(cluster);
+      const calls = incrementAll();
+      cluster.pump();
+      assert.deepEqual([cluster.waiting('n1', 'n2').length, cluster.waiting('n1', 'n3').length], [1, 0]);
+      deliverAll(cluster, 'n1', 'n2');
+      deliverAll(cluster, 'n2', 'n1');
+      assert.deepEqual(repliesOf(calls), [3, 3, 3, 3, 3]);
+      deliverAll(cluster, 'n1', 'n3');
+      assert.deepEqual(storedAt('n3'), threes);
+      cluster.releaseAll();
+      cluster.advance(100);
+      cluster.finish();
+    },
+  );
 
-  it('waits at most 25 ms for a voter that is frozen, and the next one does not wait', () => {
-    const { cluster, incrementAll } = withVoter();
-    const thaw = freeze(cluster, 'n2');
-    const first = incrementAll();
-    cluster.advance(25);
-    const second = incrementAll();
-    cluster.pump();
-    assert.deepEqual(repliesOf([...first, ...second]), [3, 3, 3, 3, 3, 4, 4, 4, 4, 4]);
-    thaw();
-    cluster.advance(5000, 50);
-    cluster.finish();
-  });
+  itRevealing(
+    'waits at most 25 ms for a voter that is frozen, and the next one does not wait',
+    ['learner-never-asked'],
+    (options) => {
+      const { cluster, incrementAll } = withVoter(options);
+      const thaw = freeze(cluster, 'n2');
+      const first = incrementAll();
+      cluster.advance(25);
+      const second = incrementAll();
+      cluster.pump();
+      assert.deepEqual(repliesOf([...first, ...second]), [3, 3, 3, 3, 3, 4, 4, 4, 4, 4]);
+      thaw();
+      cluster.advance(5000, 50);
+      cluster.finish();
+    },
+  );
 
-  it('runs again on a write that only the followers have', () => {
-    const { cluster, keys, incrementAll } = withVoter();
-    setWithout(cluster, keys[2]!, 'n1');
-    const calls = incrementAll();
-    cluster.pump();
-    assert.deepEqual(repliesOf(calls), [3, 3, 11, 3, 3]);
-    cluster.advance(100);
-    cluster.finish();
-  });
+  itRevealing(
+    'runs again on a write that only the followers have',
+    ['bundle-checked-by-first'],
+    (options) => {
+      const { cluster, keys, incrementAll } = withVoter(options);
+      setWithout(cluster, keys[2]!, 'n1');
+      const calls = incrementAll();
+      cluster.pump();
+      assert.deepEqual(repliesOf(calls), [3, 3, 11, 3, 3]);
+      cluster.advance(100);
+      cluster.finish();
+    },
+  );
+
+  itRevealing(
+    'without preconditions is not committed before its voter has accepted it',
+    ['learner-counted-as-voter'],
+    (options) => {
+      const { cluster, incrementAll } = withVoter({ ...options, policy: 'PC/EC' });
+      holdAll(cluster);
+      const calls = incrementAll();
+      cluster.pump();
+      assert.ok(calls.every(({ isDone }) => !isDone));
+      deliverAll(cluster, 'n1', 'n2');
+      deliverAll(cluster, 'n2', 'n1');
+      assert.deepEqual(repliesOf(calls), [3, 3, 3, 3, 3]);
+    },
+  );
 
   for (const victim of ['n1', 'n2']) {
-    it(`survives if ${victim} dies before the learner has its rows`, () => {
-      const { cluster, keys, incrementAll } = withVoter();
+    const mutants = victim === 'n1' ? ['bundle-accepted-in-part'] : [];
+    itRevealing(`survives if ${victim} dies before the learner has its rows`, mutants, (options) => {
+      const { cluster, keys, incrementAll } = withVoter(options);
       holdAll(cluster);
       const calls = incrementAll();
       deliverAll(cluster, 'n1', 'n2');
