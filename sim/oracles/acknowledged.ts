@@ -25,8 +25,8 @@ import { keyOf } from '../keys.ts';
 import { describeOp, type Finding, type KeyState, type RunRecord } from './oracle.ts';
 import { timestampsFollowTime } from './order.ts';
 
-/** Maximum lag of a simulated clock: 200 ms of skew, plus drift. */
-const CLOCK_BEHIND_MAX_MS = 250;
+/** Maximum error of a simulated clock: 200 ms of skew, plus drift. */
+const CLOCK_OFFSET_MAX_MS = 250;
 
 export function checkAcknowledged(run: RunRecord): Finding[] {
   // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
@@ -39,7 +39,7 @@ export function checkAcknowledged(run: RunRecord): Finding[] {
     if (op.outcome !== 'ok' || !(isWrite || (op.kind === 'setnx' && op.reply === 1))) continue;
     const timestamp = run.witness.timestamps.get(op.id);
     if (timestamp === undefined) {
-      if (mayBeOverwrittenUnseen(run, op)) continue;
+      if (mayBeOverwrittenUnseen(run, op) || mayBeStoredAsDelete(run, op)) continue;
       findings.push({ oracle: 'P1', text: `${describeOp(op)} was acknowledged but no disk ever stored it` });
       continue;
     }
@@ -84,7 +84,7 @@ function isCollected(run: RunRecord, state: KeyState, timestamp: Timestamp): boo
  */
 function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
   if (hasLargeClockJumps(run.plan)) return true;
-  const earliestTime = EPOCH_MS + op.invokedAt / 1000 - CLOCK_BEHIND_MAX_MS;
+  const earliestTime = EPOCH_MS + op.invokedAt / 1000 - CLOCK_OFFSET_MAX_MS;
   const ordered = timestampsFollowTime(run.plan);
   return run.history.some((other) => {
     if (ordered && other.outcome === 'ok' && other.returnOrder < op.invokeOrder) return false;
@@ -93,6 +93,17 @@ function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
     const timestamp = other.key === op.key ? run.witness.timestamps.get(other.id) : undefined;
     return timestamp !== undefined && timestampTime(timestamp) >= earliestTime;
   });
+}
+
+/**
+ * Returns true if the write's TTL may have passed by the clock of the node that executed it, and a tombstone of
+ * that time or later was stored. SET with an expiry in the past deletes the key, as in Redis.
+ */
+function mayBeStoredAsDelete(run: RunRecord, op: OpRecord): boolean {
+  const latestTime = EPOCH_MS + op.returnedAt / 1000 + CLOCK_OFFSET_MAX_MS;
+  if (op.kind !== 'expire' || op.expireAt > latestTime) return false;
+  const dead = run.witness.deadMax.get(rowKeyOf(keyOf(op.kind, op.key)));
+  return dead !== undefined && timestampTime(dead) >= EPOCH_MS + op.invokedAt / 1000 - CLOCK_OFFSET_MAX_MS;
 }
 
 function checkDisks(run: RunRecord, states: readonly KeyState[], newest: Newest, where: string): Finding[] {
