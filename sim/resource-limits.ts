@@ -8,6 +8,7 @@
 import { COMPARISONS_MAX } from '../src/node/recovery/rebuild.ts';
 import type { Machine } from './cluster.ts';
 import { hintBytesOf } from './history.ts';
+import { hasTwins } from './keys.ts';
 import type { Plan } from './plan.ts';
 
 /** Returns a message for each resource of the node that currently exceeds its limit. */
@@ -19,9 +20,11 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   const check = (what: string, size: number, limit: number): void => {
     if (size > limit) over.push(`${machine.id}: ${size} ${what}, over the limit of ${limit}`);
   };
-  // An update counts once as a waiting request, and again while its read or write is in flight. An update of
-  // a collection may write any number of parts.
-  if (plan.parts === undefined) check('requests in flight', requestsInFlight, 2 * plan.requestsMax);
+  // An update counts once as a waiting request, and again for each key while its read or write is in flight. An
+  // update of a collection may write any number of parts.
+  const keysMax = plan.backups !== undefined ? 3 : hasTwins(plan) ? 2 : 1;
+  if (plan.parts === undefined)
+    check('requests in flight', requestsInFlight, (1 + keysMax) * plan.requestsMax);
   // The table of in-flight requests has its own limit (`src/node/shared/in-flight-requests.ts`). Each queued
   // update may add a read, a prepare phase and an accept phase. A rebuild also fetches the consensus records
   // of each partition that it compares.
