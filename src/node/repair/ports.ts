@@ -85,8 +85,8 @@ export interface LocalRows {
    */
   raiseFence(partition: number, time: number): boolean;
   /**
-   * Returns a token that changes whenever the partition receives a row from a node other than `peer`, which
-   * may invalidate a comparison with `peer`.
+   * Returns a token that changes whenever the partition receives a row from a node other than `peer`, or this
+   * node loses rows. Either may invalidate a comparison with `peer`.
    */
   token(partition: number, peer: NodeId): number;
 }

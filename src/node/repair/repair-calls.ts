@@ -1,6 +1,9 @@
 /**
  * Anti-entropy's request/reply layer: tracks this node's outstanding calls and dispatches peers' requests to
  * the responder. Bodies are length-prefixed, so that a reply that is no longer awaited can be skipped.
+ *
+ * A session fails if either node loses rows during it, which raises that node's generation. The session still relies
+ * on the node's earlier horizon, and would take the missing rows for deleted.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -8,9 +11,11 @@ import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import {
+  GENERATION_PROTOCOL,
   REPAIR_BUSY,
   REPAIR_MISSED,
   REPAIR_OK,
+  REPAIR_OK_GENERATION,
   REPAIR_PUSH,
   REPAIR_PUSHED,
   REPAIR_ROOTS,
@@ -29,7 +34,14 @@ const missedId = 0;
 /** Size of the type, id and length that precede a body. */
 const headerBytes = 9;
 
+/** The generations of the two nodes of a session. The peer's is known from its first reply on, modulo 256. */
+interface Generations {
+  readonly ours: number;
+  theirs: number | undefined;
+}
+
 interface Call {
+  readonly generations: Generations;
   readonly link: Link;
   readonly until: number;
   readonly count: (bytes: number) => void;
@@ -58,7 +70,13 @@ export class RepairCalls {
    * and reply
    */
   caller(peer: NodeId, count: (bytes: number) => void): RepairCall {
+    const { identity } = this.#context;
+    const generations: Generations = { ours: identity.generation, theirs: undefined };
     return (type, head, write, done) => {
+      if (identity.generation !== generations.ours) {
+        done(rowsLostError(), undefined);
+        return;
+      }
       const link = this.#context.links.get(peer);
       const writer = link?.live === true ? this.#context.links.writer(link) : undefined;
       if (link === undefined || writer === undefined) {
@@ -80,7 +98,7 @@ export class RepairCalls {
       const quick = type === REPAIR_ROOTS || type === REPAIR_PUSH;
       const withinMs = quick ? Math.min(rootsMs, this.#scanTimeoutMs) : this.#scanTimeoutMs;
       const until = this.#context.now() + withinMs + replyGraceMs;
-      this.#calls.set(this.#id, { link, until, count, done });
+      this.#calls.set(this.#id, { generations, link, until, count, done });
     };
   }
 
@@ -131,7 +149,9 @@ export class RepairCalls {
       const before = writer.length;
       writeFamilyHeader(writer, replyType, id);
       const at = writer.blobBegin();
-      writer.u8(status);
+      const hasGeneration = status === REPAIR_OK && link.version >= GENERATION_PROTOCOL;
+      writer.u8(hasGeneration ? REPAIR_OK_GENERATION : status);
+      if (hasGeneration) writer.u8(this.#context.identity.generation & 0xff);
       write?.(writer);
       writer.blobEnd(at);
       this.bytes += writer.length - before;
@@ -149,7 +169,12 @@ export class RepairCalls {
     this.#calls.delete(id);
     call.count(body.remaining + headerBytes);
     const status = body.u8();
-    if (status === REPAIR_OK) call.done(undefined, body);
+    const { generations } = call;
+    const theirs = status === REPAIR_OK_GENERATION ? body.u8() : generations.theirs;
+    generations.theirs ??= theirs;
+    if (theirs !== generations.theirs || this.#context.identity.generation !== generations.ours)
+      call.done(rowsLostError(), undefined);
+    else if (status === REPAIR_OK || status === REPAIR_OK_GENERATION) call.done(undefined, body);
     else if (status === REPAIR_BUSY) call.done(busyError(), undefined);
     else {
       call.done(new CodedError('unavailable', 'none', 'the storage of the peer does not answer'), undefined);
@@ -159,6 +184,10 @@ export class RepairCalls {
 
 export function peerUnavailableError(peer: NodeId): CodedError {
   return new CodedError('unavailable', 'none', `${peer} is unavailable`);
+}
+
+function rowsLostError(): CodedError {
+  return new CodedError('unavailable', 'none', 'one of the replicas lost rows during the comparison');
 }
 
 function lostError(): CodedError {

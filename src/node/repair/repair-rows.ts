@@ -453,10 +453,10 @@ export class RepairRows implements LocalRows {
 
   token(partition: number, peer: NodeId): number {
     // Rows that read repair wrote behind the fence may have come from any node.
-    const readRepairs = this.#context.replica.horizons.readRepairsBehindFence(partition);
-    return (
-      (this.#received[partition]! - (this.#receivedFrom.get(peer)?.[partition] ?? 0) + readRepairs) >>> 0
-    );
+    const { replica, identity } = this.#context;
+    const readRepairs = replica.horizons.readRepairsBehindFence(partition);
+    const fromOthers = this.#received[partition]! - (this.#receivedFrom.get(peer)?.[partition] ?? 0);
+    return (fromOthers + readRepairs + identity.generation) >>> 0;
   }
 }
 

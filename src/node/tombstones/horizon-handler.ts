@@ -82,6 +82,8 @@ const rebalancingReason = 'the partition is being rebalanced';
 interface ActiveRound {
   readonly id: number;
   readonly round: HorizonRound;
+  /** This node's generation when the round began. */
+  readonly generation: number;
   stepDeadline: number;
   /** The value of `Horizons.changesBehindFence` when the proof began. */
   changesBehind: number | undefined;
@@ -89,6 +91,8 @@ interface ActiveRound {
 
 /** The round for which this run raised a fence. Only that round's commit is accepted. */
 interface Fenced {
+  /** This node's generation when it raised the fence. */
+  readonly generation: number;
   readonly leader: NodeId;
   readonly id: number;
   readonly time: number;
@@ -210,7 +214,14 @@ export class HorizonHandler implements FamilyHandler {
     }
     this.#id = (this.#id + 1) >>> 0;
     const round = new HorizonRound(partition, time, peers);
-    const active: ActiveRound = { id: this.#id, round, stepDeadline: 0, changesBehind: undefined };
+    const { generation } = this.#context.identity;
+    const active: ActiveRound = {
+      id: this.#id,
+      round,
+      generation,
+      stepDeadline: 0,
+      changesBehind: undefined,
+    };
     this.#activeRounds.set(this.#id, active);
     this.#runStep(active);
   }
@@ -260,6 +271,10 @@ export class HorizonHandler implements FamilyHandler {
   /** Executes the round's current step. */
   #runStep(active: ActiveRound): void {
     const { round } = active;
+    if (active.generation !== this.#context.identity.generation) {
+      this.#abandon(active, this.#context.self, 'it lost rows');
+      return;
+    }
     active.stepDeadline = this.#context.now() + stepTimeoutMs;
     const changesBehind = this.#context.replica.horizons.changesBehindFence(round.partition);
     if (round.step === 'prove') active.changesBehind = changesBehind;
@@ -380,10 +395,11 @@ export class HorizonHandler implements FamilyHandler {
       return;
     }
     const { generation } = link;
+    const fenced = { leader: link.member.id, id, time, generation: context.identity.generation };
     context.replica.raiseFence(partition, time, {
       stored: (error) => {
         const answer = link.generation === generation ? context.links.writer(link) : undefined;
-        if (error === undefined) this.#fenced.set(partition, { leader: link.member.id, id, time });
+        if (error === undefined) this.#fenced.set(partition, fenced);
         if (answer === undefined) return;
         if (error === undefined) writeFenced(answer, id);
         else writeFenceRefused(answer, id, 3);
@@ -413,11 +429,13 @@ export class HorizonHandler implements FamilyHandler {
 
   /**
    * Handles a commit. It is accepted only for the round for which this run raised its fence, since a node
-   * that restarted from an older disk image was not part of the proof.
+   * that restarted from an older disk image was not part of the proof. Nor does the proof hold for a node that
+   * has lost rows since.
    */
   #onHorizon(link: Link, id: number, partition: number, time: number): void {
     const fenced = this.#fenced.get(partition);
-    const isOurs = fenced?.leader === link.member.id && fenced.id === id && fenced.time === time;
+    const isIntact = fenced?.generation === this.#context.identity.generation;
+    const isOurs = isIntact && fenced.leader === link.member.id && fenced.id === id && fenced.time === time;
     if (isOurs) this.#raiseHorizon(partition, time);
   }
 

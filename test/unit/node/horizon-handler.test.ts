@@ -34,6 +34,7 @@ class Leader {
   readonly peers: readonly string[];
   readonly key = rowKeyOf('plum');
   readonly partition: number;
+  readonly identity = { offset: new TimestampOffset(), generation: 0 };
   topology: Topology;
 
   constructor() {
@@ -68,7 +69,7 @@ class Leader {
       links: { isLive: () => true, writerTo: () => new ByteWriter(64), writer: () => new ByteWriter(64) },
       now: () => 1000,
       wall: () => wall,
-      identity: { offset: new TimestampOffset() },
+      identity: this.identity,
     } as unknown as NodeContext;
     this.handler = new HorizonHandler(context, {
       compare: (partition, peer, done) => {
@@ -160,6 +161,17 @@ describe('the leader of a round', () => {
     assert.equal(leader.handler.status.abandoned, abandoned + 1);
   });
 
+  test('raises no horizon if it has lost rows during the proof', () => {
+    const leader = new Leader();
+    leader.answer();
+    leader.answer();
+    leader.fencedAll();
+    leader.answer();
+    leader.identity.generation++;
+    leader.answer();
+    assert.equal(leader.horizon, 0);
+  });
+
   test('what came before the proof does not hold it up', () => {
     const leader = new Leader();
     leader.answer();
@@ -232,4 +244,15 @@ describe('a replica in a round of others', () => {
     replica.hear(FENCE, 902, time);
     assert.equal(replica.replica.horizons.fenceOf(replica.partition), time - 1000);
   });
+});
+
+test('a replica that has lost rows since its fence ignores the commit', () => {
+  const time = wall - NODE_LIMITS_DEFAULT.horizonMarginMs;
+  for (const losses of [0, 1]) {
+    const replica = new Leader();
+    replica.hear(FENCE, 900, time);
+    replica.identity.generation += losses;
+    replica.hear(HORIZON, 900, time);
+    assert.equal(replica.horizon, losses === 0 ? time : 0);
+  }
 });
