@@ -17,7 +17,7 @@ import {
   areInOneSlot,
   GROUP_KEYS_MAX,
   groupsOf,
-  isLinearizable,
+  hasLinearizablePolicy,
   isOneGroup,
   policyOf,
 } from './core/key-groups.ts';
@@ -116,7 +116,7 @@ function writeTogether(call: Call, byKey: Handler): void {
     if (error === undefined) call.reply(replies[0]!);
     else if (
       error.outcome === 'unknown' ||
-      (isLinearizable(call, call.key) && error.code !== 'pair-too-large')
+      (call.keys.some((key) => hasLinearizablePolicy(call, key)) && error.code !== 'pair-too-large')
     )
       call.fail(error);
     else performWith(call, byKey, (reply) => call.reply(reply));

@@ -27,10 +27,13 @@ export function policyOf({ node, requestOptions: { policy } }: Call, key: ByteSt
   return policy === undefined ? own : { ...own, ...policy };
 }
 
+export function hasLinearizablePolicy(call: Call, key: ByteString): boolean {
+  return isLinearizablePolicy(policyOf(call, key), call.node.table.listLength);
+}
+
 /** Returns true if the leader of the slot orders all changes of the key. A single node needs no leader. */
 export function isLinearizable(call: Call, key: ByteString): boolean {
-  const { members, replicaCount } = call.node.table;
-  return members.length > 1 && isLinearizablePolicy(policyOf(call, key), replicaCount);
+  return call.node.table.members.length > 1 && hasLinearizablePolicy(call, key);
 }
 
 /** Returns true if one transaction can access all keys of a call. */

@@ -16,7 +16,7 @@ import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { sendTransaction } from '../transactions/commands.ts';
 import type { Call, Handler } from './command.ts';
-import { GROUP_KEYS_MAX, isLinearizable, isOneGroup, policyOf } from './key-groups.ts';
+import { GROUP_KEYS_MAX, hasLinearizablePolicy, isLinearizable, isOneGroup, policyOf } from './key-groups.ts';
 import { gather, performWith, silent } from './node-requests.ts';
 
 /** The most double collects before the command fails. */
@@ -81,7 +81,7 @@ function countLookups({ command, context: { statistics }, keys }: Call, reply: R
 
 /** Reads key by key, and retries until no linearizable key changed during the read. */
 function readValidated(call: Call, byKey: Handler): void {
-  const linearizable = [...new Set(call.keys)].filter((key) => isLinearizable(call, key));
+  const linearizable = [...new Set(call.keys)].filter((key) => hasLinearizablePolicy(call, key));
   if (linearizable.length < 2) {
     performWith(call, byKey, (reply) => call.reply(reply));
     return;

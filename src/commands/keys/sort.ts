@@ -17,7 +17,7 @@ import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { areInOneSlot, GROUP_KEYS_MAX, isLinearizable } from '../core/key-groups.ts';
+import { areInOneSlot, GROUP_KEYS_MAX, hasLinearizablePolicy } from '../core/key-groups.ts';
 import { validateKey } from '../core/key-specs.ts';
 import { ERROR_WRONG_TYPE, gatherValues, updateKey } from '../core/node-requests.ts';
 import { push } from '../lists/commands.ts';
@@ -259,7 +259,7 @@ function sort(call: Call): void {
  */
 function mayFallBack(call: Call, { store }: Options, { code, outcome }: CodedError): boolean {
   if (outcome === 'unknown' && store !== undefined) return false;
-  return code === 'invalid' || !isLinearizable(call, call.key);
+  return code === 'invalid' || !hasLinearizablePolicy(call, call.key);
 }
 
 function sortByKey(call: Call, options: Options): void {

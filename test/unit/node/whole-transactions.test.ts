@@ -9,7 +9,7 @@ import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow } from '../../../src/rows/row.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../support/pumped-commands.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 
 const newCluster = (options: PumpedOptions) =>
   new PumpedCluster({ partitionCount: 16, updates: OPERATIONS, ...options });
@@ -146,4 +146,21 @@ describe('a transaction that writes a key whose timestamp is too far ahead', () 
       for (const id of cluster.ids) assert.equal(cluster.stored(id, '{t}other'), undefined);
     });
   }
+});
+
+describe('MSET of linearizable keys on a single node', () => {
+  it('is not repeated key by key after it has timed out', () => {
+    const cluster = newCluster({ nodes: 1, policy: 'PC/EC', storageAutomatic: false });
+    const { storage } = cluster.seat('n1');
+    // This update keeps the slot busy, because its write does not complete.
+    new PumpedClient(cluster, 'n1').send('INCR {t}2');
+    cluster.pump();
+    const mset = new PumpedClient(cluster, 'n1').send('MSET {t}1 a {t}2 b');
+    cluster.advance(4000, 100);
+    storage.automatic = true;
+    while (storage.pending.length > 0) storage.complete();
+    cluster.pump();
+    assert.match(shown(mset), /^-TRYAGAIN/);
+    assert.equal(cluster.stored('n1', '{t}1'), undefined);
+  });
 });
