@@ -256,7 +256,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   }
 
   /**
-   * Called when a local row changes, only if `hasNodeTopics`. If this node coordinates the key's updates, it
+   * Called when a local row changes, only if `hasNodeTopics`. If this node is the key's primary, it
    * notifies the subscribers of `topicOfKey` at the end of the iteration. Notifications are not acknowledged
    * and may be lost.
    */
