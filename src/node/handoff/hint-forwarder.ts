@@ -218,7 +218,7 @@ export class HintForwarder {
     this.#rowsInFlight++;
     this.#bytesInFlight += forwarded.bytes;
     if (isOwner) merge(rowKey, row, forwarded);
-    else for (const owner of to) registry.accept(owner, rowKey, row, forwarded);
+    else for (const owner of to) registry.accept(owner, rowKey, row, forwarded, true);
   }
 
   /** Like `HintRegistry.rowToForward`, but also returns undefined if the storage read fails. */

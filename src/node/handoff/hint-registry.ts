@@ -247,8 +247,10 @@ export class HintRegistry {
    * Stores a hint with a row for a target. `waiter` is notified when it is durable or rejected: `overloaded`
    * if the target's quota is full, `straggler` if the row is at or below the watermark. The caller must have
    * verified the row's checksum, and checked and observed its timestamp.
+   * @param isForwarded the row is a hint for another target already. It may exceed the quota if the target has no
+   * other hint, since it could otherwise never be delivered
    */
-  accept(id: NodeId, rowKey: RowKey, row: Row, waiter: HintWaiter): void {
+  accept(id: NodeId, rowKey: RowKey, row: Row, waiter: HintWaiter, isForwarded = false): void {
     if (rowTime(row) <= this.#watermark.enforced) {
       waiter.stored(new CodedError('straggler', 'fail', 'the row is not newer than the hint watermark'));
       return;
@@ -276,7 +278,9 @@ export class HintRegistry {
       return;
     }
     const before = old === undefined ? 0 : key.length + old.length;
-    const hasRoom = target.bytes - before + key.length + merged.length <= this.#options.bytesMax;
+    const others = target.bytes - before;
+    const hasRoom =
+      others + key.length + merged.length <= this.#options.bytesMax || (isForwarded && others === 0);
     const slot = rowKeySlot(rowKey);
     if (!target.admission.admits(slot, hasRoom)) {
       this.rejected++;

@@ -113,6 +113,21 @@ describe('rows kept for a member', () => {
     cluster.finish();
   });
 
+  test('are forwarded even if one exceeds the quota', () => {
+    const limits = { ...sloppy.limits, hintBytesMax: 1000 };
+    const { cluster, owner, at } = onlyHinted({ limits, nodes: 6 });
+    limits.hintBytesMax = 10;
+    cluster.kill(at);
+    cluster.restart(at);
+    cluster.advance(3000);
+    ask(cluster, at, { kind: 'force', gone: [owner] });
+    cluster.remove(owner);
+    settle(cluster);
+    assert.ok(!holders(cluster, 'plum').has(at), 'the holder of the hint is no replica');
+    assertWhole(cluster, at, 'plum', 'blue');
+    cluster.finish();
+  });
+
   test('are lost by nodes that drop them, and that is seen', async () => {
     const { cluster, owner, at } = onlyHinted(await nodesWith('hint-of-gone-dropped'));
     ask(cluster, at, { kind: 'force', gone: [owner] });
