@@ -90,8 +90,11 @@ function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
     if (ordered && other.outcome === 'ok' && other.returnOrder < op.invokeOrder) return false;
     if (other.id === op.id || other.kind === 'read' || other.invokeOrder > op.returnOrder) return false;
     if (other.kind === 'flush' || (other.kind === 'del' && other.key === op.key)) return true;
-    const timestamp = other.key === op.key ? run.witness.timestamps.get(other.id) : undefined;
-    return timestamp !== undefined && timestampTime(timestamp) >= earliestTime;
+    if (other.key !== op.key) return false;
+    const timestamp = run.witness.timestamps.get(other.id);
+    return timestamp === undefined
+      ? mayBeStoredAsDelete(run, other)
+      : timestampTime(timestamp) >= earliestTime;
   });
 }
 
