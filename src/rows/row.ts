@@ -56,8 +56,8 @@ export interface RowBody {
 export const BODY_TOMBSTONE: RowBody = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };
 
 /**
- * The body that a command writes to delete a key that it found absent; compared by identity. WATCH and
- * keyspace events do not see it as a change. The update batch checks that no other replica holds the key
+ * The body that a command writes to delete a key that it found absent; compared by identity. Keyspace events do
+ * not see it as a change, nor does WATCH unless it removes an expired value. The update batch checks that no other replica holds the key
  * (`src/node/requests/batches/unseen-rows.ts`).
  */
 export const BODY_DELETE_UNSEEN: RowBody = { ...BODY_TOMBSTONE };

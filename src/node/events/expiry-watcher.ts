@@ -144,6 +144,8 @@ export class ExpiryWatcher {
   /** Tracks the row's expiry, if it has one at or after `since`. */
   #track(rowKey: RowKey, row: Row | undefined, since = 0): void {
     if (isReceiptKey(rowKey, 2)) return;
+    // A delete of the expired value does not cancel its event.
+    if (row !== undefined && rowExpireAt(row) === this.#times.get(rowKey)) return;
     const expireAt = row === undefined || isTombstone(row) ? 0 : rowExpireAt(row);
     if (expireAt <= this.#since || expireAt >= this.#until) this.#times.delete(rowKey);
     else if (expireAt >= since) this.#remember(rowKey, expireAt);
@@ -209,7 +211,7 @@ export class ExpiryWatcher {
   #expire(rowKey: RowKey): void {
     const context = this.#context;
     const row = this.#localRow(rowKey);
-    if (row === undefined || isTombstone(row) || rowExpireAt(row) === 0) return;
+    if (row === undefined || rowExpireAt(row) === 0) return;
     const [wall, expireAt] = [context.wall(), rowExpireAt(row)];
     if (expireAt > wall) {
       this.#track(rowKey, row);

@@ -10,6 +10,7 @@ import { rowKeyOf } from '../../../src/rows/key.ts';
 import { isRowLive } from '../../../src/rows/row.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 const updates = new Map([...updatesWithEdit, ...OPERATIONS]);
@@ -230,3 +231,30 @@ describe('a delete under R=1 W=1 that cannot reach the last replica', () => {
     assert.equal(replicas.run('edit', key), '1 a');
   });
 });
+
+for (const [setting, policy] of Object.entries({
+  quorum,
+  linearizable,
+  siblings: { ...quorum, conflicts: 'siblings' },
+})) {
+  describe(`a key that has expired only by the clock of the node that deletes it, under ${setting}`, () => {
+    for (const [create, read, absent] of [
+      [`SET ${key} old`, `GET ${key}`, '$-1|'],
+      [`HSET ${key} field old`, `HLEN ${key}`, ':0|'],
+    ]) {
+      it(`stays deleted after ${create}`, () => {
+        const cluster = new PumpedCluster({ nodes: 3, policy: policy as Policy, updates: OPERATIONS });
+        const [leader, other] = cluster.table
+          .preferenceList(slotOf(key))
+          .map((id) => new PumpedClient(cluster, id));
+        cluster.seat(other!.node.id).clock.wallMs -= 200;
+        leader!.askAndWait(create!, `PEXPIRE ${key} 1000`);
+        cluster.advance(1050, 10);
+        assert.equal(leader!.askAndWait(`DEL ${key}`), ':0|');
+        cluster.advance(20, 10);
+        for (const { clock } of cluster.seats.values()) clock.wallMs -= 200;
+        assert.deepEqual([leader!.askAndWait(read!), other!.askAndWait(read!)], [absent, absent]);
+      });
+    }
+  });
+}

@@ -19,6 +19,8 @@ import { encodeRow, type RowBody } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, textBody } from '../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
 
 /** What a client of a node heard. */
 function hearer(cluster: PumpedCluster, id: string): string[] {
@@ -326,3 +328,19 @@ describe('an expiry notification', () => {
     cluster.finish();
   });
 });
+
+for (const create of ['SET a x', 'HSET a field x']) {
+  test(`a delete right after the expiry leaves one event for it, and none for the delete: ${create}`, () => {
+    const cluster = new PumpedCluster({ updates: OPERATIONS });
+    ask(cluster, 'n1', 'Egx');
+    const client = new PumpedClient(cluster, 'n1');
+    for (const lateMs of [1, 34, 67, 500]) {
+      client.askAndWait(create, 'PEXPIRE a 300');
+      const heard = hearer(cluster, 'n1');
+      cluster.advance(300 + lateMs, 1);
+      assert.equal(client.ask('DEL a'), ':0|');
+      cluster.advance(4000, 50);
+      assert.deepEqual(heard, [ofA]);
+    }
+  });
+}

@@ -20,10 +20,14 @@ import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
   compareRowTimestamps,
+  isRowLive,
+  isTombstone,
   KIND_TOMBSTONE,
   liveBody,
   type Row,
   type RowBody,
+  rowExpireAt,
+  rowKind,
   rowTimestamp,
   type Timestamp,
 } from '../../../rows/row.ts';
@@ -327,8 +331,7 @@ export class TransactionView implements KeysView {
     const context = this.#context;
     const state = this.#state(key, true);
     if (newBody === BODY_DELETE_UNSEEN) {
-      this.deletedUnseen ??= [];
-      this.deletedUnseen.push(state);
+      this.#deleteAbsent(key, state);
       return;
     }
     const tooLarge = pairError(key, newBody, context.limits.pairBytesMax);
@@ -349,6 +352,20 @@ export class TransactionView implements KeysView {
     this.#close(state);
     this.#written ??= new Map();
     this.#written.set(state, { body, context: noBytes });
+  }
+
+  /**
+   * Deletes a key that reads as absent. An expired value gets a tombstone, because a node with a slower clock would
+   * still return it. The tombstone keeps the expiry, for the `expired` event.
+   */
+  #deleteAbsent(key: ByteString, state: KeyState): void {
+    const { row } = state;
+    this.deletedUnseen ??= [];
+    this.deletedUnseen.push(state);
+    if (row === undefined || isTombstone(row) || isRowLive(row, this.wall)) return;
+    if (this.#writtenOf(state) !== undefined) return;
+    if (isCollectionKind(rowKind(row))) this.#collection(key).clear();
+    else this.put(key, { ...BODY_TOMBSTONE, expireAt: rowExpireAt(row) }, false);
   }
 
   /**
