@@ -14,12 +14,10 @@ import { compareRowTimestamp, type Row, type Timestamp } from '../../rows/row.ts
 import { writeList } from '../../wire/part-messages.ts';
 import type { Collections, Head, PartReader, PendingRows } from '../shared/collections.ts';
 import { deadlineError, type NodeContext, quorumError } from '../shared/context.ts';
-import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import { backgroundConcurrency, InFlightRequest } from '../shared/in-flight-requests.ts';
 import type { CachedCollection } from './collection-cache.ts';
 
-/** Limits on concurrent part reads: an absolute number, and a share of `limits.requestsMax`. */
 const concurrentReadsMax = 64;
-const concurrentReadsShare = 1 / 16;
 
 /** The subset of `open-collections.ts` that this file needs. */
 interface CachedCollections {
@@ -196,7 +194,7 @@ export class PartFetch extends InFlightRequest {
   #read(left: ByteString[], done: () => void): void {
     let reading = 0;
     const { requestsMax } = this.#context.limits;
-    const concurrency = Math.max(1, Math.min(concurrentReadsMax, requestsMax * concurrentReadsShare));
+    const concurrency = backgroundConcurrency(concurrentReadsMax, requestsMax);
     const next = (): void => {
       while (left.length > 0 && reading < concurrency && !this.#isFinished) {
         const element = left.pop()!;

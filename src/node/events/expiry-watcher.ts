@@ -24,6 +24,7 @@ import { isTombstone, type Row, rowExpireAt } from '../../rows/row.ts';
 import { versionsOfRow } from '../../rows/siblings.ts';
 import type { Reads } from '../requests/reads.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
 
 /** Interval between checks for due keys. */
 const checkIntervalMs = 100;
@@ -47,7 +48,7 @@ const readsInFlightMax = 256;
 
 /** The subset of `NodeContext` that the watcher uses. */
 export interface ExpiryContext extends Pick<NodeContext, 'self' | 'now' | 'wall'> {
-  readonly limits: Pick<NodeContext['limits'], 'silenceMaxMs'>;
+  readonly limits: Pick<NodeContext['limits'], 'silenceMaxMs' | 'requestsMax'>;
   readonly links: Pick<NodeContext['links'], 'isClockDoubted'>;
   readonly replica: Pick<NodeContext['replica'], 'current'>;
   readonly plans: { of(slot: number): { readonly primary: string | undefined } };
@@ -120,7 +121,8 @@ export class ExpiryWatcher {
     this.#changed.clear();
     if (isDoubted) return;
     this.#findDue();
-    while (this.#due.length > 0 && this.#readsInFlight < readsInFlightMax) this.#expire(this.#due.pop()!);
+    const readsMax = backgroundConcurrency(readsInFlightMax, this.#context.limits.requestsMax);
+    while (this.#due.length > 0 && this.#readsInFlight < readsMax) this.#expire(this.#due.pop()!);
   }
 
   #isClockDoubted(): boolean {

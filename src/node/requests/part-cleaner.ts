@@ -26,6 +26,7 @@ import { elementsOf, isAliveInPart, seriesIn } from '../../rows/parts.ts';
 import { BODY_TOMBSTONE, isRowIntact, isTombstone, type Row, rowTime } from '../../rows/row.ts';
 import { liveSet, rowOfVersions, versionsOfRow } from '../../rows/siblings.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
 
@@ -50,6 +51,7 @@ export class PartCleaner {
   readonly #storage: Storage;
   readonly #jobs: Map<RowKey, Job> = new Map();
   #isReading = false;
+  #writesInFlight = 0;
 
   constructor(context: NodeContext, storage: Storage) {
     this.#context = context;
@@ -118,7 +120,7 @@ export class PartCleaner {
 
   tick(): void {
     const [next] = this.#jobs;
-    if (next === undefined || this.#isReading) return;
+    if (next === undefined || this.#isReading || this.#writesInFlight > 0) return;
     const [name, job] = next;
     this.#isReading = true;
     this.#readHead(job, (error, head) => {
@@ -149,7 +151,8 @@ export class PartCleaner {
   }
 
   #cleanPage(name: RowKey, job: Job, head: Row | undefined): void {
-    const query = { from: job.from, to: job.to, limit: rowsPerTick, bytesMax: PAGE_BYTES };
+    const limit = backgroundConcurrency(rowsPerTick, this.#context.limits.requestsMax);
+    const query = { from: job.from, to: job.to, limit, bytesMax: PAGE_BYTES };
     this.#storage.range(query, (error, entries) => {
       this.#isReading = false;
       for (const { key, value } of entries) if (isRowIntact(key, value)) this.#clean(job, head, key, value);
@@ -177,7 +180,10 @@ export class PartCleaner {
       const { rows } = context.siblings.composeChange(context, rowKey, change, timestamp, plan.replicas);
       const deadline = context.now() + timeoutMs;
       const request = { rowKey, body: BODY_TOMBSTONE, row: rows.get(rowKey)!, plan, policy, deadline };
-      new QuorumWrite(context, { ...request, seen: contextOf(seen) }, () => {}).start(true);
+      this.#writesInFlight++;
+      new QuorumWrite(context, { ...request, seen: contextOf(seen) }, () => this.#writesInFlight--).start(
+        true,
+      );
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
     }

@@ -160,3 +160,11 @@ export class InFlightRequests {
     for (const request of [...this.#requests.values()]) request.expire();
   }
 }
+
+/**
+ * Returns how many requests a background job may have in flight: `wanted`, but at most a sixteenth of
+ * `limits.requestsMax`, so that clients are still admitted.
+ */
+export function backgroundConcurrency(wanted: number, requestsMax: number): number {
+  return Math.max(1, Math.min(wanted, Math.floor(requestsMax / 16)));
+}

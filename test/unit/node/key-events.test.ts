@@ -121,7 +121,7 @@ function watched(
     self: 'n1',
     now: () => now,
     wall: () => now,
-    limits: { silenceMaxMs: 1000 },
+    limits: { silenceMaxMs: 1000, requestsMax: 20_000 },
     links: { isClockDoubted: () => false },
     replica: { current: (rowKey: string) => rows.get(rowKey) },
     plans: { of: () => ({ primary: 'n1' }) },

@@ -23,13 +23,21 @@ const expire: TransactionFunction = {
   },
 };
 
+const clear: TransactionFunction = {
+  keysOf: expire.keysOf,
+  run(view, [key]) {
+    view.collection(byteString(key!)).clear();
+    return null;
+  },
+};
+
 /** A hash in many parts, of which n1 is the first replica. */
 class Hash {
   readonly cluster: PumpedCluster;
   readonly key: string;
 
   constructor({ limits, ...options }: PumpedOptions) {
-    const updates = new Map([...updatesWithEdit, ['expire', expire]]);
+    const updates = new Map([...updatesWithEdit, ['expire', expire], ['clear', clear]]);
     this.cluster = new PumpedCluster({
       ...options,
       updates,
@@ -138,4 +146,19 @@ describe('the part cleaner', () => {
     assert.equal(hash.partsLeft, 0);
     hash.cluster.finish();
   });
+});
+
+it('the part cleaner leaves room for clients while the disk is slow', () => {
+  const hash = new Hash({ limits: { requestsMax: 4 } });
+  const { cluster } = hash;
+  cluster.advance(1000, 50);
+  const { storage } = cluster.seat('n1');
+  hash.run('clear');
+  storage.automatic = false;
+  cluster.advance(200, 10);
+  assert.equal(cluster.mustRead('n1', 'other'), undefined);
+  storage.automatic = true;
+  storage.complete();
+  cluster.advance(5000, 10);
+  assert.equal(hash.partsLeft, 0);
 });

@@ -24,6 +24,7 @@ import {
 } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
 import { type NodeContext, timestampNow } from '../../shared/context.ts';
+import { backgroundConcurrency } from '../../shared/in-flight-requests.ts';
 import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 
 const bytesMax = 16 * 1024 * 1024;
@@ -33,11 +34,14 @@ const entryBytes = 150;
 /** Unavailable replicas get the tombstone as a hint. */
 const policy: Policy = { r: 1, w: 1, strict: false };
 
+const writesInFlightMax = 1024;
+
 export class DeferredDeletes {
   readonly #context: NodeContext;
   /** Oldest first. */
   readonly #timestamps: Map<RowKey, TimestampParts> = new Map();
   #bytes = 0;
+  #writesInFlight = 0;
   readonly #arrived: Set<RowKey> = new Set();
 
   constructor(context: NodeContext) {
@@ -66,7 +70,9 @@ export class DeferredDeletes {
 
   tick(): void {
     if (this.#timestamps.size === 0) return;
+    const writesMax = backgroundConcurrency(writesInFlightMax, this.#context.limits.requestsMax);
     for (const rowKey of this.#arrived) {
+      if (this.#writesInFlight >= writesMax) break;
       this.#arrived.delete(rowKey);
       try {
         this.#apply(rowKey);
@@ -100,6 +106,7 @@ export class DeferredDeletes {
     const plan = context.plans.of(rowKeySlot(rowKey));
     const deadline = context.now() + requestTimeoutMs;
     const request = { rowKey, body: BODY_TOMBSTONE, row, plan, policy, deadline, seen: undefined };
-    new QuorumWrite(context, request, () => {}).start(true);
+    this.#writesInFlight++;
+    new QuorumWrite(context, request, () => this.#writesInFlight--).start(true);
   }
 }
