@@ -185,6 +185,9 @@ export class OpenCollections implements Collections {
     this.#cache.delete(rowKey);
     if (cached.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost)
       return false;
+    // The slot's batch on the other commit path keeps this copy, with its uncommitted changes.
+    if (cached.user?.isRunning && cached.user !== head.user) return false;
+    cached.user = head.user;
     // A restarted batch may have left uncommitted changes.
     collection.rollBack(0);
     cached.pending = pending;

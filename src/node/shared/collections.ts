@@ -15,11 +15,17 @@ import type { RowVersions } from '../../rows/siblings.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { InternalRedirect } from './internal-redirect.ts';
 
+/** An update batch, as the user of cached collections. It changes them in place until it commits. */
+export interface CollectionUser {
+  isRunning: boolean;
+}
+
 /** A collection's head row, as read from a quorum. */
 export interface Head {
   readonly rowKey: RowKey;
   readonly row: Row | undefined;
   readonly versions: RowVersions;
+  readonly user?: CollectionUser | undefined;
 }
 
 /** Returns the rows that are written but may not be applied on this replica yet. */

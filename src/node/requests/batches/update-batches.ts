@@ -25,6 +25,7 @@ import type { Attempt } from '../../../wire/request-messages.ts';
 import { KeyNotLoaded, type UpdateDone, type UpdateReply, type WriteProgress } from '../../api/api.ts';
 import { nameOf, RECEIPT_REPLY_BYTES_MAX } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
+import type { CollectionUser } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { deadlineError } from '../../shared/context.ts';
 import { InternalRedirect } from '../../shared/internal-redirect.ts';
@@ -283,6 +284,7 @@ class UpdateBatch {
   #transactions: readonly QueuedTransaction[];
   readonly #answer: UpdateAnswer;
   readonly #ended: (unserved: readonly QueuedTransaction[]) => void;
+  readonly #user: CollectionUser = { isRunning: true };
   #states: Map<RowKey, KeyState> = new Map();
   /** The number of keys that are `isLoading`. */
   #pending = 0;
@@ -330,7 +332,7 @@ class UpdateBatch {
         for (const transaction of refused) this.#answerOne(transaction, refusal, null);
       }
       if (this.#transactions.length > 0) this.#readDeclaredKeys();
-      else this.#ended([]);
+      else this.#end([]);
     });
   }
 
@@ -365,6 +367,11 @@ class UpdateBatch {
       : transactions.filter((transaction) => !expired.has(transaction));
   }
 
+  #end(unserved: readonly QueuedTransaction[]): void {
+    this.#user.isRunning = false;
+    this.#ended(unserved);
+  }
+
   /** Restarts the batch. Nothing was written, and its reads may be stale. */
   #restart(): void {
     this.#isWriting = false;
@@ -372,7 +379,7 @@ class UpdateBatch {
     this.#states = new Map();
     this.expire(this.#context.now());
     this.#transactions = this.#withoutExpired(this.#transactions);
-    if (this.#transactions.length === 0) this.#ended([]);
+    if (this.#transactions.length === 0) this.#end([]);
     else this.start();
   }
 
@@ -400,6 +407,7 @@ class UpdateBatch {
     if (state === undefined) {
       state = new KeyState(key, rowKey, policy);
       state.isBlind = true;
+      state.user = this.#user;
       this.#states.set(rowKey, state);
     }
     return state;
@@ -522,7 +530,7 @@ class UpdateBatch {
         if (context.inFlight.closed) {
           const error = deadlineError(context, 'update', 'fail');
           for (const transaction of this.#transactions) this.#answerOne(transaction, error, null);
-          this.#ended([]);
+          this.#end([]);
           return;
         }
         // A transaction that timed out meanwhile was answered "nothing was written", so rerun without it.
@@ -577,7 +585,7 @@ class UpdateBatch {
           view?.deletedUnseen,
         );
     }
-    this.#ended(this.#withoutExpired(this.#unserved));
+    this.#end(this.#withoutExpired(this.#unserved));
   }
 
   #outcomeOf(view: TransactionView | undefined, hasWritten: boolean): KeyWriteResult {
