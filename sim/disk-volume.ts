@@ -371,6 +371,10 @@ class SimVolumeDisk implements Disk {
     }, done);
   }
 
+  freeBytes(): number {
+    return this.volume.bytesFree;
+  }
+
   syncNames(done: DiskDone): void {
     const names = new Map(this.#names);
     const order = ++this.#nameSyncs;

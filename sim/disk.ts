@@ -10,6 +10,7 @@
 import { type ByteString, equalBytes } from '../src/base/bytes.ts';
 import { CodedError } from '../src/base/errors.ts';
 import type { Prng } from '../src/base/prng.ts';
+import { SPACE_POLICY_DEFAULT } from '../src/engine/compaction-policy.ts';
 import { type EngineOptions, EngineStorage } from '../src/engine/storage.ts';
 import type { Compression } from '../src/engine/value-log-file.ts';
 import { LOG_SILENT, type Log } from '../src/ports/log.ts';
@@ -103,7 +104,7 @@ export class SimDisk {
 
   get #options(): Pick<
     EngineOptions,
-    'random' | 'compression' | 'logBytes' | 'largeBytes' | 'blockCacheBytes' | 'rowCacheBytes'
+    'random' | 'compression' | 'logBytes' | 'largeBytes' | 'space' | 'blockCacheBytes' | 'rowCacheBytes'
   > {
     return {
       random: this.#prng,
@@ -111,6 +112,8 @@ export class SimDisk {
       logBytes: this.#profile.logBytes,
       // Nodes hold a few thousand bytes, so some stores exceed this threshold.
       largeBytes: this.#profile.logBytes / 2,
+      // With the default allowance, value-log GC would hardly ever run on so little data.
+      space: { ...SPACE_POLICY_DEFAULT, allowanceWalFiles: this.#profile.logBytes > 4096 ? 0 : 2 },
       blockCacheBytes: cacheBytes,
       rowCacheBytes: cacheBytes,
     };

@@ -5,7 +5,7 @@
  * when none is larger than all newer ones together, so a row is rewritten once each time the data newer than
  * it grows to the size of its run. Small compactions preempt a large one in progress.
  *
- * Value-log GC bounds disk use to 1.5 times the live bytes plus four WAL files.
+ * Value-log GC bounds disk use to a multiple of the live bytes plus four WAL files (`SpacePolicy`).
  */
 
 import type { CompactionWindow } from './compaction.ts';
@@ -53,13 +53,38 @@ function sizeTieredWindow(sizes: readonly number[]): CompactionWindow | undefine
   return sizes.length > runsMax ? { first: 0, count: sizes.length } : undefined;
 }
 
+/** How much garbage a store may keep. More of it saves CPU time, because GC finds fewer live values to move. */
+export interface SpacePolicy {
+  /** The most disk use for each live byte. */
+  readonly amplification: number;
+  /** The garbage that even a small store may keep, in WAL files, but at most an eighth of the free space. */
+  readonly allowanceWalFiles: number;
+}
+
+export const SPACE_POLICY_DEFAULT: SpacePolicy = { amplification: 1.5, allowanceWalFiles: 8 };
+
+export interface SpaceTargets {
+  readonly gcStart: number;
+  readonly stall: number;
+}
+
 /**
  * Returns the disk usage at which value-log GC starts, and at which writes stall. They are about one WAL file
  * apart, because a job frees nothing until it ends. A running job's output, up to two WAL files, comes on
  * top.
  */
-export function spaceTargets(liveBytes: number, walBytes: number): { gcStart: number; stall: number } {
-  return { gcStart: liveBytes * 1.42 + 0.8 * walBytes, stall: liveBytes * 1.5 + 1.8 * walBytes };
+export function spaceTargets(
+  { amplification, allowanceWalFiles }: SpacePolicy,
+  liveBytes: number,
+  walBytes: number,
+  freeBytes: number,
+): SpaceTargets {
+  const allowance = Math.min(allowanceWalFiles * walBytes, freeBytes / 8);
+  const garbageMax = Math.max((amplification - 1) * liveBytes, allowance);
+  return {
+    gcStart: liveBytes + 0.84 * garbageMax + 0.8 * walBytes,
+    stall: liveBytes + garbageMax + 1.8 * walBytes,
+  };
 }
 
 /**

@@ -30,6 +30,9 @@ import {
   pickCompaction,
   pickSpaceReclamation,
   runsMax,
+  SPACE_POLICY_DEFAULT,
+  type SpacePolicy,
+  type SpaceTargets,
   spaceTargets,
 } from './compaction-policy.ts';
 import type { Direction } from './cursor.ts';
@@ -68,6 +71,7 @@ export interface EngineOptions {
   readonly logBytes?: number;
   /** Live bytes above which the store counts as large; see `largeStoreWalFiles`. */
   readonly largeBytes?: number;
+  readonly space?: SpacePolicy;
   /** The sizes of the block cache and the row cache. */
   readonly blockCacheBytes?: number;
   readonly rowCacheBytes?: number;
@@ -98,6 +102,10 @@ export class EngineStorage implements Storage {
   readonly engine = 'disk';
   readonly durable = true;
   onReopened: (() => void) | undefined = undefined;
+  readonly #disk: Disk;
+  readonly #space: SpacePolicy;
+  /** Free disk space as of the last tick. */
+  #freeBytes: number;
   readonly #later: (run: () => void) => void;
   readonly #events: Log;
   readonly #onFail: (failure: string) => void;
@@ -152,6 +160,9 @@ export class EngineStorage implements Storage {
    */
   constructor(options: EngineOptions) {
     const { disk, blockCacheBytes = 64 * mebibyte, rowCacheBytes = 64 * mebibyte } = options;
+    this.#disk = disk;
+    this.#space = options.space ?? SPACE_POLICY_DEFAULT;
+    this.#freeBytes = disk.freeBytes();
     this.#later = options.later;
     this.#events = options.log;
     this.#onFail = options.onFail ?? (() => {});
@@ -318,6 +329,7 @@ export class EngineStorage implements Storage {
   tick(): void {
     if (this.#failure !== undefined || this.#isClosing) return;
     this.#wal.tick();
+    this.#freeBytes = this.#disk.freeBytes();
     if ((this.#wal.bytesRejected > 0 || this.#isOutOfSpace) && this.#tree.pins.bytesObsolete > 0)
       this.#failSnapshots(
         new CodedError('storage-full', 'none', 'the disk is full, so the snapshot was given up'),
@@ -442,8 +454,12 @@ export class EngineStorage implements Storage {
 
   /** Returns the space pressure: 0 where value-log GC starts, 1 where writes stall. */
   #spacePressure(): number {
-    const { gcStart: from, stall: to } = spaceTargets(this.#tree.state.liveBytes, this.#walBytes);
+    const { gcStart: from, stall: to } = this.#spaceTargets();
     return (this.#bytesDisk() - this.#tree.bytesTransient - from) / (to - from);
+  }
+
+  #spaceTargets(): SpaceTargets {
+    return spaceTargets(this.#space, this.#tree.state.liveBytes, this.#walBytes, this.#freeBytes);
   }
 
   #fail(error: CodedError): void {
@@ -546,7 +562,7 @@ export class EngineStorage implements Storage {
 
   /** Returns the job that reclaims the most space, if disk use is above its target. */
   #reclamationDue(): JobSpec | undefined {
-    const isDue = this.#bytesDisk() > spaceTargets(this.#tree.state.liveBytes, this.#walBytes).gcStart;
+    const isDue = this.#bytesDisk() > this.#spaceTargets().gcStart;
     return isDue ? pickSpaceReclamation(this.#tree, this.#walBytes) : undefined;
   }
 

@@ -19,7 +19,7 @@ const iterationCostMax = 2000;
 const debtMax = 10_000;
 /** Debt per unit of write cost at full space pressure. Cubic, so an eighth of this at half. */
 const spaceFactor = 24;
-/** Additional debt per memtable beyond the one being flushed and a quarter of the next. */
+/** Additional debt per memtable beyond the one being flushed and a quarter of the next. Quadratic above one. */
 const memtableFactor = 4;
 const memtablesFree = 1.25;
 /**
@@ -53,8 +53,9 @@ export class WriteThrottle {
   /** Accounts for a write. */
   recordWrite(rows: number, bytes: number, { logs, runs, fullness }: Backlog): void {
     const cost = rows * rowCost + (bytes / 1024) * kibibyteCost;
+    const memtables = Math.max(0, logs - memtablesFree);
     const factor =
-      memtableFactor * Math.max(0, logs - memtablesFree) +
+      memtableFactor * memtables * Math.max(1, memtables) +
       runFactor * Math.max(0, Math.min(runsMax, runs) - runsFree) +
       spaceFactor * Math.max(0, Math.min(1, fullness)) ** 3;
     // The main thread also needs iterations to install the worker's results.

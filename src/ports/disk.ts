@@ -33,6 +33,8 @@ export interface Disk {
   remove(name: string, done: DiskDone): void;
   /** Fsyncs the directory, making earlier creations and removals durable. */
   syncNames(done: DiskDone): void;
+  /** Returns the space left on the device, or 0 if that is unknown. Other programs may take it at any time. */
+  freeBytes(): number;
 }
 
 export interface DiskFile {

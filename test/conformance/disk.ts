@@ -73,6 +73,8 @@ export function diskConformance(name: string, open: () => Promise<DiskOpened>, s
         file.close();
       }));
 
+    it('reports free space', () => withDisk(async (disk) => assert.ok(disk.freeBytes() > 1_000_000)));
+
     it('keeps a removed file readable while it is open', () =>
       withDisk(async (disk) => {
         const file = disk.create('a');

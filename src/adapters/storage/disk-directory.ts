@@ -17,6 +17,7 @@ import {
   openSync,
   readdirSync,
   readSync,
+  statfsSync,
   unlink,
   write,
   writeSync,
@@ -82,6 +83,15 @@ export class DirectoryDisk implements Disk {
       if (openError) end(openError);
       else fsync(descriptor, (error) => close(descriptor, () => end(error)));
     });
+  }
+
+  freeBytes(): number {
+    try {
+      const { bavail, bsize } = statfsSync(this.#directory);
+      return bavail * bsize;
+    } catch {
+      return 0;
+    }
   }
 
   #file(name: string, flags: string): DiskFile {

@@ -7,6 +7,7 @@
 
 import { join } from 'node:path';
 import type { CodedError } from '../../base/errors.ts';
+import type { SpacePolicy } from '../../engine/compaction-policy.ts';
 import { EngineStorage } from '../../engine/storage.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
@@ -27,6 +28,7 @@ export interface DiskStorageOptions {
   readonly syncIntervalMs?: number;
   /** The size of a WAL file (default 32 MiB). Up to five may be in memory. */
   readonly logBytes?: number;
+  readonly space?: SpacePolicy;
   /** The sizes of the block cache and the row cache (default 64 MiB each). */
   readonly blockCacheBytes?: number;
   readonly rowCacheBytes?: number;

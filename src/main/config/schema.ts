@@ -8,6 +8,7 @@ import { z } from 'zod';
 import { CodedError } from '../../base/errors.ts';
 import { POLICY_PRESETS } from '../../coordinator/policy.ts';
 import { POLICY_FIELDS, type PolicySpec, policySpecFromValue } from '../../coordinator/policy-text.ts';
+import { SPACE_POLICY_DEFAULT } from '../../engine/compaction-policy.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from '../../http/limits.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
 import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
@@ -162,6 +163,11 @@ const storage = z.strictObject({
     'disk engine: size of a write-ahead log file and its memtable; up to five are in memory under heavy writes',
   ),
   hotBytesMax: setting(bytes(0), 64 * MiB, 'disk engine: size of the row cache; 0 disables it'),
+  spaceAmplification: setting(
+    number(1.25, 5, false),
+    SPACE_POLICY_DEFAULT.amplification,
+    'disk engine: most disk use for each byte of live data; more saves CPU time when large values are overwritten',
+  ),
   memoryBytesMax: setting(bytes(0), 0, 'memory engine: limit on the size of its rows; 0 for no limit'),
   evictionPolicy: setting(
     choice(['none', 'lru', 'lfu']),
@@ -546,6 +552,7 @@ export interface StorageConfig {
   readonly cacheBytes: number;
   readonly writeBufferBytes: number;
   readonly hotBytesMax: number;
+  readonly spaceAmplification: number;
   readonly memoryBytesMax: number;
   readonly evictionPolicy: 'none' | 'lru' | 'lfu';
 }

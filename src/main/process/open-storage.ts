@@ -22,6 +22,7 @@ import { readLoss, writeLoss } from '../../adapters/storage/loss-marker.ts';
 import { MemoryStorage } from '../../adapters/storage/memory-storage.ts';
 import { makePrivateDirectory, restrictDataDirectory } from '../../adapters/storage/private-files.ts';
 import { CodedError } from '../../base/errors.ts';
+import { SPACE_POLICY_DEFAULT } from '../../engine/compaction-policy.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
@@ -58,6 +59,7 @@ export async function openStorage(options: OpenStorageOptions): Promise<Storage>
     syncIntervalMs,
     blockCacheBytes: cacheBytes,
     logBytes: writeBufferBytes,
+    space: { ...SPACE_POLICY_DEFAULT, amplification: config.storage.spaceAmplification },
     rowCacheBytes: hotBytesMax,
     onFail,
   });

@@ -97,6 +97,24 @@ describe('engine against a Map', () => {
     });
   }
 
+  it('keeps to the space amplification that is set, and writes less the higher it is', () => {
+    const runs = [1.25, 1.5, 3].map((amplification) =>
+      spaceTaken(seed, 1000, { space: { amplification, allowanceWalFiles: 0 } }),
+    );
+    // The engine adds up to 25 bytes to a row of 1,014, and counts them as live.
+    for (const { most, allowed } of runs) assert.ok(most <= 1.025 * allowed, `${most} of ${allowed} bytes`);
+    assert.ok(runs[0]!.written > runs[1]!.written && runs[1]!.written > runs[2]!.written);
+  });
+
+  it('lets a small store keep eight WAL files of garbage, unless the disk is small too', () => {
+    const dataBytes = 100_000;
+    const roomy = spaceTaken(seed, 1000, { dataBytes });
+    assert.ok(roomy.most > roomy.allowed && roomy.most <= roomy.allowedIfSmall, `${roomy.most} bytes`);
+    const tight = spaceTaken(seed, 1000, { dataBytes, diskBytes: 400_000 });
+    assert.ok(tight.most <= tight.allowed, `${tight.most} of ${tight.allowed} bytes`);
+    assert.ok(roomy.written < 0.8 * tight.written, `${roomy.written} against ${tight.written} bytes`);
+  });
+
   it('would take more if values that were replaced went on counting', async () => {
     const broken = await loadMutant<typeof import('./space-taken.ts')>(
       'dead-values-uncounted',
