@@ -21,6 +21,7 @@ export interface FailoverBias {
   readonly nodes?: number;
   readonly faultKinds?: readonly FaultKind[];
   readonly churn?: boolean;
+  readonly requestIds?: boolean;
 }
 
 /** The product's default `requestTimeoutMs`. */

@@ -124,6 +124,8 @@ export interface OpRecord {
   answers: number;
   /** True if the node froze or exited while the request was in flight, so its deadline does not apply. */
   disturbed: boolean;
+  /** True if the client retries it at other nodes, with a request id. No deadline applies then. */
+  hasId?: boolean;
 }
 
 /** Returns the value that a request writes. */

@@ -114,6 +114,7 @@ function describe(result: RunResult): string {
   return (
     `seed ${plan.seed}: ${plan.nodes} nodes, ${quorum}, ${plan.durability}, ${plan.faults.length} faults, ` +
     (plan.failover === undefined ? '' : `failover (${plan.failover}), `) +
+    (plan.usesRequestIds ? 'request ids, ' : '') +
     (plan.churn === undefined ? '' : `${plan.churn.changes.length} topology changes, `) +
     `${result.opsOk} of ${result.ops} requests ok, ${result.events} events in ${Math.round(result.virtualMs)} ms ` +
     `of virtual time, hash ${result.hash}`

@@ -147,6 +147,8 @@ export interface Plan {
   readonly siblings?: SiblingsPlan;
   /** Present in the plans of `failover-plan.ts`. */
   readonly failover?: FailoverMode;
+  /** Updates carry request ids, and are retried at other nodes (`retrying-client.ts`). */
+  readonly usesRequestIds?: boolean;
   /** Present if the topology changes. */
   readonly churn?: ChurnPlan;
   /** Present if keyspace notifications are on. */

@@ -107,7 +107,8 @@ export function drawPlan(seed: number, bias?: PlanBias): Plan {
   const failover = bias === undefined && isFailoverSeed(seed) ? {} : bias?.failover;
   if (failover !== undefined) {
     const prng = new Prng(seed ^ 0xfa11);
-    const drawn = asFailoverPlan(prng, plan, failover);
+    const usesRequestIds = failover.requestIds ?? new Prng(seed ^ 0x1d5).chance(1 / 3);
+    const drawn = { ...asFailoverPlan(prng, plan, failover), ...(usesRequestIds ? { usesRequestIds } : {}) };
     return prng.chance(0.3) ? withPipelines(prng, drawn) : drawn;
   }
   if (bias?.backups) return withBackups(new Prng(seed ^ 0xbac5), plan);

@@ -120,7 +120,9 @@ const STALE_LEADER: PlanBias = { ...failover({ faultKinds: ['crash'] }), upkeep:
 
 /** Returns a bias for failover plans of three nodes under the default policy, with overlapping faults. */
 function failover(bias: FailoverBias): PlanBias {
-  return { failover: { mode: 'overlapping', preset: 'PA/EC', nodes: 3, churn: false, ...bias } };
+  return {
+    failover: { mode: 'overlapping', preset: 'PA/EC', nodes: 3, churn: false, requestIds: false, ...bias },
+  };
 }
 
 export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
@@ -138,6 +140,12 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'receipts-for-one-record', bias: failover({ faultKinds: ['break'] }), seedsMax: 60 },
   { mutant: 'receipts-only-at-leader', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
   { mutant: 'bundle-accepted-in-part', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
+  { mutant: 'request-id-ignored', bias: failover({ faultKinds: ['crash'], requestIds: true }), seedsMax: 60 },
+  {
+    mutant: 'request-id-reused-blindly',
+    bias: failover({ faultKinds: ['freeze'], requestIds: true }),
+    seedsMax: 60,
+  },
   { mutant: 'fallback-at-once', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
   {
     mutant: 'write-forwarded-again',

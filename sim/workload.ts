@@ -2,7 +2,7 @@
  * The workload: simulated clients that send a plan's requests as Redis commands and record the replies.
  *
  * A client whose node is down uses the next one that is up. If a process exits during a request, the client
- * sees its connection break, and the outcome is unknown.
+ * sees its connection break, and the outcome is unknown, unless the request has an id (`retrying-client.ts`).
  */
 
 import { decodeBase64Url } from '../src/base/base64.ts';
@@ -18,6 +18,7 @@ import { formatResult, type OpRecord, type Phase, requestText } from './history.
 import { keyOf } from './keys.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { type Exchange, sendPipeline } from './resp.ts';
+import { RetryingClient } from './retrying-client.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
@@ -77,6 +78,7 @@ export class Workload {
   readonly #trace: Trace;
   readonly #cluster: Cluster;
   readonly #plan: Plan;
+  readonly #retrying: RetryingClient;
   #order = 0;
   #inFlight: Set<OpRecord> = new Set();
   /** The last context of each client and key. */
@@ -87,6 +89,7 @@ export class Workload {
     this.#schedule = schedule;
     this.#trace = trace;
     this.#cluster = cluster;
+    this.#retrying = new RetryingClient(schedule, cluster, (index) => this.#machineFor(index));
     cluster.onEnd = (machine) => this.#ended(machine);
     cluster.onFreeze = (machine) => {
       for (const record of this.#inFlight) if (record.node === machine.index) record.disturbed = true;
@@ -116,11 +119,26 @@ export class Workload {
       deadlines += deadlinesOf(op);
       return this.#record(machine, op, deadlines, options);
     });
+    if (ops.length === 1 && this.#trySendWithId(machine, ops[0]!, records[0]!)) return records;
     this.#cluster.input(machine, (node) => {
       const exchanges = ops.flatMap((op, at) => this.#prepare(node, op, records[at]!, options));
       sendPipeline(node, exchanges, { timeoutMs: options.timeoutMs });
     });
     return records;
+  }
+
+  /** Sends an update of one command with a request id, if the plan uses them. */
+  #trySendWithId(machine: Machine, op: PlanOp, record: OpRecord): boolean {
+    const plan = this.#plan;
+    if (!plan.usesRequestIds || record.phase !== 'work' || isReadOnly(record) || op.kind === 'write')
+      return false;
+    const request = requestOf(plan, op, record, undefined);
+    if (request.isTransaction || request.commands.length !== 1) return false;
+    record.hasId = record.disturbed = true;
+    this.#retrying.send(machine, request.commands[0]!, (reply) =>
+      this.#answered(op, record, resultOf(request, [reply])),
+    );
+    return true;
   }
 
   #record(machine: Machine, op: PlanOp, deadlines: number, options: InvokeOptions): OpRecord {
@@ -287,8 +305,9 @@ export class Workload {
   }
 
   #ended(machine: Machine): void {
+    this.#retrying.connectionLost(machine);
     for (const record of [...this.#inFlight]) {
-      if (record.node !== machine.index) continue;
+      if (record.node !== machine.index || record.hasId) continue;
       record.disturbed = true;
       record.code = 'connection-lost';
       this.#settle(record, isReadOnly(record) ? 'none' : 'unknown');

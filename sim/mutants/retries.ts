@@ -80,6 +80,28 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'request-id-ignored',
+    description: 'a retry with a request id is executed although its receipt row exists',
+    patches: [
+      {
+        file: 'src/commands/once/receipts.ts',
+        original: 'if (recordedTime === time) return',
+        mutated: 'if (false) return',
+      },
+    ],
+  },
+  {
+    name: 'request-id-reused-blindly',
+    description: 'a late attempt is executed after a later request has replaced its receipt row',
+    patches: [
+      {
+        file: 'src/commands/once/receipts.ts',
+        original: 'if (recordedTime > time) return errorSuperseded;',
+        mutated: '',
+      },
+    ],
+  },
+  {
     name: 'receipt-answered-without-quorum',
     description: 'a leader answers a retry from a recovered receipt before it has committed a record',
     patches: [

@@ -2,7 +2,7 @@
  * A fault is invisible to the clients of other nodes while a majority of the replicas remains.
  *
  * - In every run, no read answers `UNKNOWN`.
- * - In a failover plan with one fault at a time, no request to a surviving node fails.
+ * - In a failover plan with one fault at a time, no request to a surviving node fails, and none with a request id at any node.
  * - In a failover plan, a node runs updates without a majority only after faults have taken one away for most of a second.
  */
 
@@ -22,7 +22,7 @@ export function checkFailover({ plan, history, fallbacks, hasEarlierRelease }: R
     .filter((op) => isReadOnly(op) && op.code === 'UNKNOWN')
     .map((op) => `${describeOp(op)} writes nothing, but answered UNKNOWN`);
   for (const op of plan.failover === 'single' ? history : []) {
-    if (op.outcome !== 'ok' && isAtSurvivingNode(plan, op))
+    if (op.outcome !== 'ok' && (op.hasId || isAtSurvivingNode(plan, op)))
       texts.push(`with one fault at a time, ${describeOp(op)} returned ${op.outcome} ${op.code}`);
   }
   const early = plan.failover === undefined ? undefined : fallbacks.find((one) => !isJustified(plan, one));
