@@ -11,7 +11,7 @@ import type { Collection } from '../../rows/collection.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { PART_LIMITS, type PartLimits } from '../../rows/parts.ts';
 import type { Row, Timestamp } from '../../rows/row.ts';
-import type { CollectionUser, PendingRows } from '../shared/collections.ts';
+import type { PendingRows } from '../shared/collections.ts';
 
 /** The capacity of the list of slow collections, in values. The other list has half as much. */
 const cachedValuesDefault = 4_000_000;
@@ -122,8 +122,6 @@ export class CachedCollection {
   /** Parts that are corrupt locally and have not been read from a quorum yet. */
   readonly damaged: Set<ByteString> = new Set();
   pending: PendingRows | undefined = undefined;
-  /** The batch that used it last. */
-  user: CollectionUser | undefined = undefined;
   /** The entry's weight in the cache. */
   values = 0;
   /** When a request last used it, in monotonic milliseconds. */

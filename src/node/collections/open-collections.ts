@@ -46,12 +46,19 @@ const headsPerIteration = 1000;
 /** If more parts than this have changed, they are applied over several iterations. */
 const changedMax = 96;
 
+/** The batch that uses a slot's cached collections, and the calls of `open` that wait for it. */
+interface SlotUser {
+  readonly batch: object;
+  readonly waiting: (() => void)[];
+}
+
 export class OpenCollections implements Collections {
   readonly family: number = FAMILY_PARTS;
   readonly #context: () => NodeContext;
   readonly #scanner: PartScan;
   readonly #cache: CollectionCache;
   readonly #standbys: StandbyCollections;
+  readonly #users: Map<number, SlotUser> = new Map();
   /** The latest wall time at which cached values may have been expired, in milliseconds. */
   #wallMax = 0;
   onSeriesAbandoned: Collections['onSeriesAbandoned'] = undefined;
@@ -94,7 +101,23 @@ export class OpenCollections implements Collections {
     if (isSetBack || now > this.#wallMax) this.#wallMax = now;
   }
 
+  /** Makes the asking batch the user of the slot's collections, or else returns their current user. */
+  #acquire({ rowKey, batch }: Head): SlotUser | undefined {
+    const slot = rowKeySlot(rowKey);
+    const user = this.#users.get(slot);
+    if (user === undefined && batch !== undefined) this.#users.set(slot, { batch, waiting: [] });
+    return user?.batch === batch ? undefined : user;
+  }
+
+  release(slot: number, batch: object): void {
+    const user = this.#users.size === 0 ? undefined : this.#users.get(slot);
+    if (user?.batch !== batch) return;
+    this.#users.delete(slot);
+    for (const open of user.waiting) open();
+  }
+
   getIfLoaded(head: Head, pending?: PendingRows): Collection | undefined {
+    if (this.#acquire(head) !== undefined) return undefined;
     this.#checkClock();
     const cached = this.#cache.get(head.rowKey);
     if (cached === undefined || cached.waiting !== undefined || isFarBehind(cached)) return undefined;
@@ -118,6 +141,11 @@ export class OpenCollections implements Collections {
     reader: PartReader,
     done: (error: CodedError | undefined) => void,
   ): void {
+    const user = this.#acquire(head);
+    if (user !== undefined) {
+      user.waiting.push(() => this.open(head, pending, reader, done));
+      return;
+    }
     this.#checkClock();
     let cached = this.#cache.get(head.rowKey);
     if (cached !== undefined && cached.waiting === undefined && isFarBehind(cached))
@@ -185,9 +213,6 @@ export class OpenCollections implements Collections {
     this.#cache.delete(rowKey);
     if (cached.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost)
       return false;
-    // The slot's batch on the other commit path keeps this copy, with its uncommitted changes.
-    if (cached.user?.isRunning && cached.user !== head.user) return false;
-    cached.user = head.user;
     // A restarted batch may have left uncommitted changes.
     collection.rollBack(0);
     cached.pending = pending;

@@ -105,7 +105,7 @@ export class StandbyCollections {
     if (cached === undefined) return;
     const { waiting } = cached;
     if (waiting === undefined) {
-      if (now() - cached.usedAt > idleMs && !cached.user?.isRunning) cached.isStandby = true;
+      if (now() - cached.usedAt > idleMs) cached.isStandby = true;
       return;
     }
     const peer = link.member.id;

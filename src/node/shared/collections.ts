@@ -15,17 +15,13 @@ import type { RowVersions } from '../../rows/siblings.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { InternalRedirect } from './internal-redirect.ts';
 
-/** An update batch, as the user of cached collections. It changes them in place until it commits. */
-export interface CollectionUser {
-  isRunning: boolean;
-}
-
 /** A collection's head row, as read from a quorum. */
 export interface Head {
   readonly rowKey: RowKey;
   readonly row: Row | undefined;
   readonly versions: RowVersions;
-  readonly user?: CollectionUser | undefined;
+  /** The update batch that asks; see `Collections.release`. */
+  readonly batch?: object | undefined;
 }
 
 /** Returns the rows that are written but may not be applied on this replica yet. */
@@ -64,6 +60,11 @@ export interface Collections extends FamilyHandler {
     reader: PartReader,
     done: (error: CodedError | undefined) => void,
   ): void;
+  /**
+   * Reports that a batch ends or restarts. A batch changes cached collections in place, so those of a slot are its own from its
+   * first `getIfLoaded` or `open`. The slot's batch on the other commit path waits in `open` meanwhile.
+   */
+  release(slot: number, batch: object): void;
   /** Reports that a collection was written, so that its cached copy stays current. */
   wrote(rowKey: RowKey, collection: Collection, head: Row): void;
   /**

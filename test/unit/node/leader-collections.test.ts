@@ -111,7 +111,7 @@ it('restarts of the leader do not lengthen a vector', () => {
 
 describe("a batch without a leader, while the leader's batch on the same large collection validates its reads", () => {
   for (const step of [undefined, '+other']) {
-    it(`neither sees nor undoes its changes, if it ${step === undefined ? 'reads' : 'writes'}`, () => {
+    it(`waits, and does not undo its changes, if it ${step === undefined ? 'reads' : 'writes'}`, () => {
       const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 1000 } };
       const { cluster, key, send, change } = begin({ limits });
       change(...Array.from({ length: 20 }, (_, i) => `+f${i}`));
@@ -124,10 +124,10 @@ describe("a batch without a leader, while the leader's batch on the same large c
       const policy = { r: 1, w: 1, strict: false };
       const other = cluster.update('n1', key, 'edit', step === undefined ? [key] : [key, step], { policy });
       cluster.advance(20, 5);
-      assert.deepEqual([call.isDone, other.isDone], [false, true]);
-      assert.doesNotMatch(other.reply as string, /added/);
+      assert.deepEqual([call.isDone, other.isDone], [false, false]);
       cluster.releaseAll();
       replyOf(cluster, call);
+      assert.match(replyOf(cluster, other) as string, /^2[23] added/);
       assert.match(change() as string, step === undefined ? /^22 added/ : /^23 added.* other$/);
     });
   }

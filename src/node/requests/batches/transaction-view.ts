@@ -33,7 +33,7 @@ import {
 } from '../../../rows/row.ts';
 import { type RowVersions, versionsOfBody, versionsOfRow } from '../../../rows/siblings.ts';
 import { KeyNotLoaded, type KeysView, type Versions, type WriteProgress } from '../../api/api.ts';
-import { type CollectionUser, newestOf, type PendingRows } from '../../shared/collections.ts';
+import { newestOf, type PendingRows } from '../../shared/collections.ts';
 import { isTooFarAhead, type NodeContext, quorumError } from '../../shared/context.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
@@ -112,8 +112,8 @@ export class KeyState {
   outcome: KeyWriteResult | undefined = undefined;
   /** The slot's pending rows: written, but not yet applied on this replica. */
   pending: PendingRows | undefined = undefined;
-  /** The batch. */
-  user: CollectionUser | undefined = undefined;
+  /** See `Head.batch`. */
+  batch: object | undefined = undefined;
   /** The view of the latest transaction that accessed the key. */
   lastView: TransactionView | undefined = undefined;
   #versions: RowVersions | undefined = undefined;

@@ -25,7 +25,6 @@ import type { Attempt } from '../../../wire/request-messages.ts';
 import { KeyNotLoaded, type UpdateDone, type UpdateReply, type WriteProgress } from '../../api/api.ts';
 import { nameOf, RECEIPT_REPLY_BYTES_MAX } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
-import type { CollectionUser } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { deadlineError } from '../../shared/context.ts';
 import { InternalRedirect } from '../../shared/internal-redirect.ts';
@@ -284,7 +283,6 @@ class UpdateBatch {
   #transactions: readonly QueuedTransaction[];
   readonly #answer: UpdateAnswer;
   readonly #ended: (unserved: readonly QueuedTransaction[]) => void;
-  readonly #user: CollectionUser = { isRunning: true };
   #states: Map<RowKey, KeyState> = new Map();
   /** The number of keys that are `isLoading`. */
   #pending = 0;
@@ -368,12 +366,13 @@ class UpdateBatch {
   }
 
   #end(unserved: readonly QueuedTransaction[]): void {
-    this.#user.isRunning = false;
+    this.#context.collections.release(this.#slot, this);
     this.#ended(unserved);
   }
 
   /** Restarts the batch. Nothing was written, and its reads may be stale. */
   #restart(): void {
+    this.#context.collections.release(this.#slot, this);
     this.#isWriting = false;
     this.#unserved = [];
     this.#states = new Map();
@@ -407,7 +406,7 @@ class UpdateBatch {
     if (state === undefined) {
       state = new KeyState(key, rowKey, policy);
       state.isBlind = true;
-      state.user = this.#user;
+      state.batch = this;
       this.#states.set(rowKey, state);
     }
     return state;
