@@ -23,7 +23,7 @@ import { hasLargeClockJumps, mustConverge } from '../faults.ts';
 import { formatTimestamp, type OpRecord } from '../history.ts';
 import { keyOf } from '../keys.ts';
 import { describeOp, type Finding, type KeyState, type RunRecord } from './oracle.ts';
-import { timestampsFollowTime } from './order.ts';
+import { mayBeAbandonedAttempt, timestampsFollowTime } from './order.ts';
 
 /** Maximum error of a simulated clock: 200 ms of skew, plus drift. */
 const CLOCK_OFFSET_MAX_MS = 250;
@@ -43,7 +43,7 @@ export function checkAcknowledged(run: RunRecord): Finding[] {
       findings.push({ oracle: 'P1', text: `${describeOp(op)} was acknowledged but no disk ever stored it` });
       continue;
     }
-    if (isTimestampOfAbandonedAttempt(run, op)) continue;
+    if (mayBeAbandonedAttempt(run, op)) continue;
     if (op.returnedAt <= run.chaosEndedAt) keepNewest(inChaos, op, timestamp);
     if (op.phase === 'work') keepNewest(newest, op, timestamp);
   }
@@ -97,19 +97,6 @@ function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
       ? mayBeStoredAsDelete(run, other)
       : timestampTime(timestamp) >= earliestTime;
   });
-}
-
-/**
- * Returns true if the write's only known timestamp may be that of a record that was never committed. After a clock
- * correction, the retry gets a lower timestamp, and a concurrent write may replace it within their batch.
- */
-function isTimestampOfAbandonedAttempt({ plan, witness, history }: RunRecord, op: OpRecord): boolean {
-  if (witness.merged.has(op.id) || !hasLargeClockJumps(plan)) return false;
-  const isConcurrent = (other: OpRecord): boolean =>
-    other.invokeOrder < op.returnOrder && other.returnOrder > op.invokeOrder;
-  return history.some(
-    (other) => other !== op && other.key === op.key && other.kind !== 'read' && isConcurrent(other),
-  );
 }
 
 /**

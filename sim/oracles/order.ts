@@ -10,8 +10,10 @@
 import { compareTimestamps, type Timestamp } from '../../src/rows/row.ts';
 import { hasDataLoss } from '../faults.ts';
 import { formatTimestamp, type OpRecord } from '../history.ts';
+import { keyOf } from '../keys.ts';
 import type { Plan } from '../plan.ts';
-import { describeOp, type Finding, type RunRecord } from './oracle.ts';
+import { isReadOnly } from '../workload.ts';
+import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 /**
  * Returns true if a later write must have the greater timestamp. That excludes plans in which a disk loses
@@ -22,6 +24,25 @@ export function timestampsFollowTime(plan: Plan): boolean {
   const allReplicasSee =
     plan.w === plan.n && plan.churn === undefined && (plan.strict || plan.nodes === plan.n);
   return (learns || allReplicasSee) && !hasDataLoss(plan);
+}
+
+/**
+ * Returns true if a write's only known timestamp may be that of a record that was never committed, such as a deposed
+ * leader's. The attempt that succeeded left none if a concurrent write replaced it within their batch.
+ */
+export function mayBeAbandonedAttempt({ witness, history }: RunRecord, op: OpRecord): boolean {
+  if (witness.merged.has(op.id)) return false;
+  const isConcurrent = (other: OpRecord): boolean =>
+    other.invokeOrder < op.returnOrder && other.returnOrder > op.invokeOrder;
+  const name = keyOf(op.kind, op.key);
+  return history.some(
+    (other) =>
+      other !== op &&
+      keyOf(other.kind, other.key) === name &&
+      !isReadOnly(other) &&
+      mayHaveApplied(other) &&
+      isConcurrent(other),
+  );
 }
 
 interface TimestampedWrite {
@@ -64,6 +85,7 @@ function timestampedWritesByKey(run: RunRecord): Map<number, TimestampedWrite[]>
     // A deposed leader may assign a low timestamp, but its record is never committed and the request does not
     // succeed.
     if (timestamp === undefined || (op.outcome !== 'ok' && !run.witness.merged.has(op.id))) continue;
+    if (mayBeAbandonedAttempt(run, op)) continue;
     const list = byKey.get(op.key);
     if (list === undefined) byKey.set(op.key, [{ op, timestamp }]);
     else list.push({ op, timestamp });
