@@ -155,6 +155,7 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
       join: 'http://10.0.0.1:8371, n2.farm:8372/,http://[::1]:08373',
       zone: 'default',
       weight: '1',
+      'storage.spaceAmplification': '2',
       'limits.hedgeShareMax': '0.5',
       'limits.repairShareMax': '0.5',
       'limits.horizonMarginMs': '30s',
