@@ -54,7 +54,7 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key...',
     order: 'read',
     differs:
-      'The watched keys and the keys of the transaction must be in one slot. A command that leaves a key unchanged, such as `APPEND` of an empty string, does not abort the transaction.',
+      'The watched keys and the keys of the transaction must be in one slot. A command that leaves a key unchanged, such as `APPEND` of an empty string, does not abort the transaction. Deleting a key that has recently expired does.',
   },
   {
     name: 'unwatch',

@@ -335,9 +335,10 @@ for (const create of ['SET a x', 'HSET a field x']) {
     ask(cluster, 'n1', 'Egx');
     const client = new PumpedClient(cluster, 'n1');
     for (const lateMs of [1, 34, 67, 500]) {
-      client.askAndWait(create, 'PEXPIRE a 300');
+      // The expiry falls between two checks of the watcher, so the earliest delete comes before the event.
+      client.askAndWait(create, 'PEXPIRE a 320');
       const heard = hearer(cluster, 'n1');
-      cluster.advance(300 + lateMs, 1);
+      cluster.advance(320 + lateMs, 1);
       assert.equal(client.ask('DEL a'), ':0|');
       cluster.advance(4000, 50);
       assert.deepEqual(heard, [ofA]);
