@@ -9,17 +9,28 @@ import { isLeaderQuorumLive } from './routing.ts';
 
 export class QuorumOutages {
   readonly #plans: PlanCache;
+  readonly #pauseMs: number;
+  #tickedAt = Number.POSITIVE_INFINITY;
+  /**
+   * When this process last resumed from a pause, in monotonic milliseconds. Its view of the peers was stale then, so no
+   * outage counts from an earlier time.
+   */
+  resumedAt: number = Number.NEGATIVE_INFINITY;
   #changes = -1;
   /** When liveness or the topology last changed, in monotonic milliseconds. */
   #changedAt = 0;
   /** For plans with enough live replicas: since when no leader has succeeded, as when replicas are not ready. */
   readonly #failingSince: Map<Plan, number> = new Map();
 
-  constructor(plans: PlanCache) {
+  /** @param pauseMs a longer interval between ticks means that the process was paused */
+  constructor(plans: PlanCache, pauseMs: number) {
     this.#plans = plans;
+    this.#pauseMs = pauseMs;
   }
 
   tick(now: number): void {
+    if (now - this.#tickedAt > this.#pauseMs) this.resumedAt = now;
+    this.#tickedAt = now;
     if (this.#changes === this.#plans.changes) return;
     this.#changes = this.#plans.changes;
     this.#changedAt = now;

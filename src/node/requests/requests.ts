@@ -41,7 +41,7 @@ export class Requests {
     this.#superseded = new SupersededWrites(context);
     this.admission = new Admission(context, policies, this.#batches);
     this.#large = new LargeRequests(context, wake);
-    this.#outages = new QuorumOutages(context.plans);
+    this.#outages = new QuorumOutages(context.plans, context.limits.silenceMaxMs / 2);
     this.#unapplied = context.unapplied;
     this.consensus = consensus;
     const dependencies = {

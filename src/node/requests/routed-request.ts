@@ -268,7 +268,8 @@ export class RoutedRequest extends InFlightRequest {
     const isStrict = isReadOnly ? isLinearizablePolicy(policy, context.n) : policy.strict;
     const needsMajority = isStrict || this.#request.needsMajority === true;
     const mayWait = needsMajority || !isReadOnly;
-    if (this.#isInDoubt || (mayWait && now - this.#outageSince < graceMs)) this.#pause();
+    const outageMs = now - Math.max(this.#outageSince, outages.resumedAt);
+    if (this.#isInDoubt || (mayWait && outageMs < graceMs)) this.#pause();
     else if (needsMajority) this.#finish(this.#leaderlessError());
     else {
       if (!isReadOnly) context.counters.updatesWithoutMajority++;

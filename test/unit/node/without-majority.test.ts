@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { advanceUntil, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import { advanceUntil, freeze, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
 
 const { silenceMaxMs } = NODE_LIMITS_DEFAULT;
 
@@ -46,6 +46,21 @@ describe('an update without a majority', () => {
     cluster.isolate('n1');
     const call = increment('n4');
     cluster.advance(silenceMaxMs / 2, 20);
+    cluster.healAll();
+    assert.deepEqual([replyOf(cluster, call), fallbacks()], [2, 0]);
+    cluster.finish();
+  });
+
+  it('stays exact if the majority returned while its origin was frozen', () => {
+    const { cluster, increment, fallbacks } = begin();
+    cluster.isolate('n1');
+    cluster.isolate('n3');
+    const call = increment('n2');
+    cluster.advance(100, 20);
+    const thaw = freeze(cluster, 'n2');
+    cluster.advance(1.5 * silenceMaxMs, 20);
+    thaw();
+    cluster.advance(60, 20);
     cluster.healAll();
     assert.deepEqual([replyOf(cluster, call), fallbacks()], [2, 0]);
     cluster.finish();
