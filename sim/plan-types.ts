@@ -174,3 +174,6 @@ export interface Plan {
   readonly ops: readonly PlanOp[];
   readonly faults: readonly PlanFault[];
 }
+
+/** `limits.clockOffsetMaxMs` of the simulated nodes. */
+export const CLOCK_OFFSET_MAX_MS = 1000;

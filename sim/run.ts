@@ -38,7 +38,7 @@ import { Nemesis } from './nemesis.ts';
 import { ORACLES } from './oracles/all.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
-import { START_MS } from './plan-types.ts';
+import { CLOCK_OFFSET_MAX_MS, START_MS } from './plan-types.ts';
 import { Recovery } from './recovery.ts';
 import { overLimits } from './resource-limits.ts';
 import { OPERATIONS } from './resp.ts';
@@ -135,7 +135,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       vectorEntriesKept: 2,
       ...upkeep,
       // Two clocks with 200 ms of skew and some drift may be 450 ms apart.
-      clockOffsetMaxMs: 1000,
+      clockOffsetMaxMs: CLOCK_OFFSET_MAX_MS,
     },
     updates: OPERATIONS,
     writeAsUpdate,

@@ -6,6 +6,7 @@
 
 import type { OpRecord } from '../history.ts';
 import type { Plan } from '../plan.ts';
+import { CLOCK_OFFSET_MAX_MS } from '../plan-types.ts';
 import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
@@ -37,11 +38,13 @@ export function checkBounds(run: RunRecord): Finding[] {
       report('bounds', `after healing ${describeOp(op)} failed: ${op.code}`);
     }
     const tookMs = (op.returnedAt - op.invokedAt) / 1000;
+    // A flush waits out the clock offset while W members are unreachable.
+    const waitMs = op.kind === 'flush' && !isFaultFree(run.plan) ? CLOCK_OFFSET_MAX_MS : 0;
     if (
       !op.disturbed &&
       op.phase === 'work' &&
       op.outcome !== 'pending' &&
-      tookMs > (run.plan.requestTimeoutMs + slack) * op.deadlines
+      tookMs > (run.plan.requestTimeoutMs + slack) * op.deadlines + waitMs
     ) {
       report(
         'bounds',

@@ -10,6 +10,7 @@ import { PolicyDocument } from '../../../src/coordinator/policy-document.ts';
 import { Policies } from '../../../src/node/requests/policies.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { outcomeOf } from '../../support/pumped-faults.ts';
 
 const fast: Policy = { r: 1, w: 1, strict: false };
 const strict: Policy = { r: 2, w: 2, strict: true };
@@ -61,6 +62,19 @@ describe('FLUSHALL under policies of prefixes', () => {
     cluster.pump();
     assert.deepEqual([flush.isDone, flush.error], [true, undefined]);
     assert.equal(cluster.mustRead('n3', key), undefined);
+    cluster.finish();
+  });
+
+  test('a flush covers a write that only an unreachable member with a faster clock holds', () => {
+    const cluster = new PumpedCluster({ policy: fast });
+    cluster.seat('n2').clock.wallMs += 400;
+    cluster.isolate('n2');
+    const key = keyOf(cluster, 'k', 'n2');
+    cluster.mustWrite('n2', key, 'old');
+    assert.equal(outcomeOf(cluster, cluster.flush('n1', { timeoutMs: 200 })), 'ok');
+    cluster.healAll();
+    cluster.advance(2000, 100);
+    for (const id of cluster.ids) assert.equal(cluster.mustRead(id, key), undefined);
     cluster.finish();
   });
 

@@ -5,7 +5,8 @@
  * whenever it appears. There are two phases:
  *
  * 1. Collect the members' clocks, and pick a mark above all of them. Otherwise a coordinator with a slow
- *    clock could pick a mark below a row that it has never seen.
+ *    clock could pick a mark below a row that it has never seen. If so many members are down that they alone
+ *    may hold an acknowledged write, first wait out the clock offset, as Spanner's commit wait does.
  * 2. Send the mark. The flush succeeds when all but N-W members hold it durably, so that every read quorum
  *    includes one. W is the greatest among the policies with R+W>N. Other live members are awaited until the
  *    deadline; unavailable ones learn the mark from heartbeats and reads.
@@ -31,6 +32,11 @@ import type { NodeContext } from '../../shared/context.ts';
 import { clockDoubtedError, deadlineError, observeTimestamp } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 import { nextTimestamp } from '../quorum/quorum-write.ts';
+
+/** Returns true if the members that are down suffice to have acknowledged a write. */
+function mayMissWrites({ links, n }: NodeContext, wLeast: number): boolean {
+  return [...links.all()].filter((link) => !link.live).length >= quorumOf(wLeast, n);
+}
 
 export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   readonly #context: NodeContext;
@@ -62,11 +68,15 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
    * least `#needed`.
    */
   #clocksNeeded = 1;
+  /** From this monotonic time on, this node's clock is above that of any member when the flush arrived. */
+  readonly #offsetPassedAt: number;
+  #isAwaitingOffset = false;
 
   /**
    * @param database undefined to flush all databases
    * @param wMost the greatest W among the policies
    * @param wLeast the smallest W among the policies
+   * @param deadline is extended by the clock offset if the flush has to wait for that
    */
   constructor(
     context: NodeContext,
@@ -76,7 +86,9 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     deadline: number,
     done: FlushDone,
   ) {
-    super(deadline);
+    const { clockOffsetMaxMs } = context.limits;
+    super(deadline + (mayMissWrites(context, wLeast) ? clockOffsetMaxMs : 0));
+    this.#offsetPassedAt = context.now() + clockOffsetMaxMs;
     this.#database = database;
     this.#context = context;
     this.#wMost = wMost;
@@ -106,24 +118,28 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
       this.#answer(clockDoubtedError(context, 'flushed'));
       return;
     }
-    const live = [...context.links.all()].filter((link) => link.live);
-    if (1 + live.length < this.#needed) {
-      const have = 1 + live.length;
-      const message = `only ${have} of ${context.topology.members.length} nodes can be reached and a flush needs ${this.#needed}; nothing was flushed`;
-      this.#answer(new Coded('quorum-unreachable', 'fail', message));
-      return;
-    }
     context.inFlight.add(this);
-    context.openFlushes.open(context.self, this.id, context.now());
     this.#collectClocks();
+  }
+
+  override tick(now: number): void {
+    if (this.#isAwaitingOffset && now >= this.#offsetPassedAt) this.#collectClocks();
   }
 
   /** Phase 1: asks the members for their clocks. */
   #collectClocks(): void {
     const context = this.#context;
     const live = [...context.links.all()].filter((link) => link.live);
+    if (1 + live.length < this.#needed) {
+      const have = 1 + live.length;
+      const message = `only ${have} of ${context.topology.members.length} nodes can be reached and a flush needs ${this.#needed}; nothing was flushed`;
+      this.#refuse(new Coded('quorum-unreachable', 'fail', message));
+      return;
+    }
+    this.#isAwaitingOffset = context.now() < this.#offsetPassedAt && mayMissWrites(context, this.#wLeast);
+    if (this.#isAwaitingOffset) return;
+    context.openFlushes.open(context.self, this.id, context.now());
     const least = quorumOf(this.#wLeast, context.n) - 1;
-    // Members that are down cannot be asked. A row above the mark that only they hold survives the flush.
     const wanted = Math.max(this.#needed, context.topology.members.length - least);
     this.#clocksNeeded = Math.min(wanted, 1 + live.length);
     for (const link of live) {
