@@ -196,6 +196,9 @@ export class Backups {
     // A disk that lost data counts as one more missing copy.
     const copiesMissing = missing + (hasDataLoss(plan) ? 1 : 0);
     const hasAllAcknowledged = copiesMissing < plan.w || (isLinearizablePlan(plan) && !hasDataLoss(plan));
+    // Under siblings, each row is merged into the coordinator's own, and fails alone if that one is corrupt.
+    const mayRejectOneRow =
+      plan.siblings !== undefined && plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay');
     let latestSentAt = beganAt;
     for (const number of contents.keys())
       latestSentAt = Math.max(latestSentAt, this.#transactions[number]!.sentAt);
@@ -205,7 +208,9 @@ export class Backups {
       const isRequired = hasAllAcknowledged && acknowledgedAt < latestSentAt;
       // Handoff and repair copy row by row, so the rest of a transaction may be only on a missing node.
       const isAtomic =
-        copiesMissing === 0 || isLinearizablePlan(plan) || (hasAllAcknowledged && acknowledgedAt < Infinity);
+        (copiesMissing === 0 && !mayRejectOneRow) ||
+        isLinearizablePlan(plan) ||
+        (hasAllAcknowledged && acknowledgedAt < Infinity);
       this.#coverage.count('backups', isAtomic || found.length === 3);
       if (found.length === 3) continue;
       if (isRequired)

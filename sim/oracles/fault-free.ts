@@ -1,6 +1,5 @@
 /** Identifies fault-free plans, which the oracles check more strictly. */
 
-import type { DiskProfile } from '../disk.ts';
 import type { Plan } from '../plan.ts';
 
 /** Returns true if the plan has no faults, and nothing slow enough to look like one. */
@@ -9,7 +8,7 @@ export function isFaultFree(plan: Plan): boolean {
     plan.faults.length === 0 &&
     !plan.churn?.changes.some(({ kind }) => kind === 'remove' || kind === 'replace') &&
     plan.network.tailShare === 0 &&
-    !isDiskSlow(plan.disk) &&
+    !isDiskSlow(plan) &&
     plan.requestsMax > 100 &&
     plan.network.queueFramesMax > 100
   );
@@ -20,6 +19,6 @@ export function isFaultFree(plan: Plan): boolean {
  * flush and value-log garbage collection, which take dozens of disk operations. Such writes were measured at
  * 350 ms, and a request may need several.
  */
-function isDiskSlow({ delayMeanUs, logBytes }: DiskProfile): boolean {
-  return delayMeanUs > 2000 && logBytes <= 4096;
+function isDiskSlow({ disk: { delayMeanUs, logBytes }, requestTimeoutMs }: Plan): boolean {
+  return logBytes <= 4096 && (delayMeanUs > 2000 || (delayMeanUs === 2000 && requestTimeoutMs < 350));
 }
