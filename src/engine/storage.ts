@@ -202,7 +202,10 @@ export class EngineStorage implements Storage {
       commit: found.commit,
       fileNumber: found.fileNumber,
       onRotate: (number, file, before) => this.#onWalRotated(number, file, before),
-      onRows: (rows, memory, at) => this.#apply(rows, memory, at),
+      onRows: (rows, memory, at) => {
+        this.#apply(rows, memory, at);
+        return this.#active!.memtable.size;
+      },
       onFail: (error) => this.#fail(error),
       soon: options.soon,
     });

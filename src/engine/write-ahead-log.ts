@@ -53,8 +53,11 @@ export interface WriteAheadLogOptions {
   readonly fileNumber: () => number;
   /** Called on rotation, once the new file has its first commit. */
   readonly onRotate: (log: number, file: DiskFile, before: WalEnd) => void;
-  /** Called after rows are written. The first one starts at `at` in the buffer. */
-  readonly onRows: (rows: readonly StorageWrite[], buffer: WalBuffer, at: number) => void;
+  /**
+   * Called after rows are written. The first one starts at `at` in the buffer.
+   * @returns the number of distinct keys in the current file
+   */
+  readonly onRows: (rows: readonly StorageWrite[], buffer: WalBuffer, at: number) => number;
   /** Schedules `run` in about a millisecond. If omitted, an fsync is never delayed to gather more writers. */
   readonly soon?: ((run: () => void) => void) | undefined;
   /** Called after an error that leaves the disk contents unknown. */
@@ -62,10 +65,10 @@ export interface WriteAheadLogOptions {
 }
 
 /**
- * The minimum size that a row counts towards rotation: small rows still use memory, and deletes leave space
- * to reclaim.
+ * A file is also full when it has one key per so many bytes of its size limit: small rows still use memory, and
+ * deletes leave space to reclaim. An overwrite does neither.
  */
-const rowBytesMin = 256;
+const keyBytesMin = 256;
 const bufferBytes = 1024 * 1024;
 /**
  * The target size of a commit. Encoding it blocks the event loop for a millisecond or two, after which the
@@ -287,11 +290,11 @@ export class WriteAheadLog {
         this.#commit = commit;
         this.bytesTaken += payloadBytes - rows.length * WAL_ROW_HEADER_BYTES;
         this.bytesWritten += written.length;
-        this.#fill += Math.max(bytes, rows.length * rowBytesMin);
         this.#unsynced.add(file);
         if (bytes >= this.bytesRejected) this.bytesRejected = 0;
         if (isFirst) this.#options.onRotate(this.#number, file, before);
-        this.#options.onRows(rows, buffer, frameStart + FRAME_HEADER_BYTES);
+        const keyCount = this.#options.onRows(rows, buffer, frameStart + FRAME_HEADER_BYTES);
+        this.#fill = Math.max(this.#end.bytes, keyCount * keyBytesMin);
         // Cleared only now, because the callbacks above may submit more writes.
         this.#isWriting = false;
         this.#stored(batches);

@@ -86,3 +86,15 @@ test('however much is written, there is a turn between, and writes are slowed an
   assert.equal(engine.figures().files?.stalls, 0);
   assert.ok(longestUs < 2000, `${longestUs} µs`);
 });
+
+test('a WAL file is flushed for many small keys, but not for as many overwrites of one', () => {
+  const isFlushedBy = (keyOf: (at: number) => string): boolean => {
+    const world = new EngineWorld(1, { logBytes: 64 * 1024 });
+    world.open();
+    for (let at = 0; at < 300; at++) world.write([{ key: keyOf(at), value: Uint8Array.of(1) }]);
+    world.pass(10_000);
+    // An SSTable's index and filter count as dead bytes, and a WAL file has none.
+    return world.engine.figures().files!.bytesDead > 0;
+  };
+  assert.deepEqual([isFlushedBy((at) => `k${at}`), isFlushedBy(() => 'k')], [true, false]);
+});
