@@ -343,7 +343,7 @@ export class FakeNode implements NodeApi {
 
   /** As a round does it, with what is held here for what a quorum holds. */
   #run(run: (view: TransactionView) => UpdateReply, key: ByteString, done: UpdateDone): void {
-    const states: Map<RowKey, KeyState> = new Map();
+    const states: Map<ByteString, KeyState> = new Map();
     const context = {
       limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: this.pairBytesMax },
       topology: { members: [{}] },
@@ -393,12 +393,12 @@ export class FakeNode implements NodeApi {
     done(undefined, reply, written.length === 0 ? undefined : this.progress());
   }
 
-  #look(states: Map<RowKey, KeyState>, key: ByteString): undefined {
+  #look(states: Map<ByteString, KeyState>, key: ByteString): undefined {
     const state = new KeyState(key, rowKeyOf(key), this.policy);
     const row = this.rows.get(key);
     if (row !== undefined) [state.row, state.timestamp] = [row, rowTimestamp(row)];
     state.isReading = true;
-    states.set(state.rowKey, state);
+    states.set(key, state);
   }
 
   #write({ key, rowKey, versions, written }: KeyState): void {

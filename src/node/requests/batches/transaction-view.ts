@@ -58,7 +58,6 @@ interface OpenedCollection {
 }
 
 const noBytes = new Uint8Array(0);
-const noneOpened: ReadonlyMap<KeyState, OpenedCollection> = new Map();
 
 function isChanged({ collection, changes }: OpenedCollection): boolean {
   return collection.changes > changes;
@@ -116,6 +115,9 @@ export class KeyState {
   batch: object | undefined = undefined;
   /** The view of the latest transaction that accessed the key. */
   lastView: TransactionView | undefined = undefined;
+  /** What the running transaction has written or opened. Transactions run one at a time. */
+  uncommitted: KeyWrite | undefined = undefined;
+  opened: OpenedCollection | undefined = undefined;
   #versions: RowVersions | undefined = undefined;
   #collection: Collection | undefined = undefined;
 
@@ -197,8 +199,7 @@ export class KeyState {
 export interface BatchKeys {
   readonly slot: number;
   readonly wall: number;
-  /** By row key. */
-  readonly states: ReadonlyMap<RowKey, KeyState>;
+  readonly states: ReadonlyMap<ByteString, KeyState>;
   /** Reads an undeclared key. Returns undefined if the read does not complete synchronously. */
   readonly read: (key: ByteString, policy: Policy) => KeyState | undefined;
   /** Starts loading all parts of a large collection, for the next run of the transactions. */
@@ -209,9 +210,8 @@ export class TransactionView implements KeysView {
   readonly #context: NodeContext;
   readonly #keys: BatchKeys;
   readonly #policyOf: (key: ByteString) => Policy;
-  /** Both maps are created lazily: most transactions need only one. */
-  #written: Map<KeyState, KeyWrite> | undefined = undefined;
-  #opened: Map<KeyState, OpenedCollection> | undefined = undefined;
+  /** The key that was accessed last. */
+  #latest: KeyState | undefined = undefined;
   /** Keys that the transaction deleted and found absent. */
   deletedUnseen: KeyState[] | undefined = undefined;
   /** Keys that the transaction read or wrote. */
@@ -236,29 +236,29 @@ export class TransactionView implements KeysView {
   }
 
   #state(key: ByteString, isWrite = false): KeyState {
-    const rowKey = rowKeyOf(key);
-    if (rowKeySlot(rowKey) !== this.#keys.slot) {
+    let state = this.#latest?.key === key ? this.#latest : this.#keys.states.get(key);
+    if (rowKeySlot(state?.rowKey ?? rowKeyOf(key)) !== this.#keys.slot) {
       const message =
         'a transaction or script is limited to one slot, and this key is in another: give its keys a common {tag}';
       throw new CodedError('invalid', 'fail', message);
     }
-    let state = this.#keys.states.get(rowKey);
     if (state?.isReading === true) throw new KeyNotLoaded();
     const isUnread = state?.isBlind === true && !isWrite && this.#writtenOf(state) === undefined;
     if (state === undefined || isUnread) state = this.#keys.read(key, this.#policyOf(key));
     if (state === undefined) throw new KeyNotLoaded();
     if (state.lastView !== this) this.touched.push(state);
     state.lastView = this;
+    this.#latest = state;
     if (state.error !== undefined) throw state.error;
     return state;
   }
 
   #writtenOf(state: KeyState): KeyWrite | undefined {
-    const opened = this.#opened?.get(state);
+    const { opened } = state;
     if (opened !== undefined && isChanged(opened)) {
       return { collection: opened.collection, context: opened.collection.state };
     }
-    return this.#written?.get(state) ?? state.written;
+    return state.uncommitted ?? state.written;
   }
 
   /** See `KeysView.collection`. */
@@ -272,8 +272,7 @@ export class TransactionView implements KeysView {
   /** Opens a collection. For a large one, only the head row may be loaded. */
   #collection(key: ByteString): Collection {
     const state = this.#state(key);
-    const opened = this.#opened?.get(state);
-    if (opened !== undefined) return opened.collection;
+    if (state.opened !== undefined) return state.opened.collection;
     const written = this.#writtenOf(state);
     const { collections, limits, replica, topology, n } = this.#context;
     const flushedUpTo = replica.flushes.of(state.rowKey);
@@ -296,8 +295,7 @@ export class TransactionView implements KeysView {
     collection.mayReaffirm = topology.members.length > 1 && !isLinearizablePolicy(policy, n);
     const { ttlMs = 0 } = policy;
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
-    this.#opened ??= new Map();
-    this.#opened.set(state, { collection, changes: collection.changes });
+    state.opened = { collection, changes: collection.changes };
     return collection;
   }
 
@@ -352,8 +350,7 @@ export class TransactionView implements KeysView {
     const isFresh = isNew || this.get(key) === undefined;
     const body = isFresh ? withDefaultExpiry(newBody, this.#policyOf(key), this.wall) : newBody;
     this.#close(state);
-    this.#written ??= new Map();
-    this.#written.set(state, { body, context: noBytes });
+    state.uncommitted = { body, context: noBytes };
   }
 
   /**
@@ -386,11 +383,11 @@ export class TransactionView implements KeysView {
 
   /** Rolls back this transaction's changes to the key's collection, and releases it. */
   #close(state: KeyState): void {
-    const opened = this.#opened?.get(state);
+    const { opened } = state;
     if (opened === undefined) return;
     opened.collection.rollBack(opened.changes);
     opened.collection.onLost = undefined;
-    this.#opened?.delete(state);
+    state.opened = undefined;
   }
 
   /**
@@ -407,8 +404,8 @@ export class TransactionView implements KeysView {
     if (!isMixed) return;
     const plan = this.#context.plans.of(this.#keys.slot);
     for (const state of this.touched) {
-      const opened = this.#opened?.get(state);
-      if (!this.#written?.has(state) && (opened === undefined || !isChanged(opened))) continue;
+      const { opened, uncommitted } = state;
+      if (uncommitted === undefined && (opened === undefined || !isChanged(opened))) continue;
       const { w, strict } = state.policy;
       for (const [reachable, needed] of [
         [reachableNodes(plan, !strict), quorumOf(w, plan.replicas.length)],
@@ -426,10 +423,14 @@ export class TransactionView implements KeysView {
     if (this.touched.length > 1) this.#checkWriteQuorums();
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;
-    this.hasWritten = this.#written !== undefined;
-    if (this.#written !== undefined) for (const [state, written] of this.#written) state.written = written;
-    if (this.#opened === undefined) return;
-    for (const [state, opened] of this.#opened) {
+    for (const state of this.touched) {
+      const { uncommitted, opened } = state;
+      state.uncommitted = state.opened = undefined;
+      if (uncommitted !== undefined) {
+        this.hasWritten = true;
+        state.written = uncommitted;
+      }
+      if (opened === undefined) continue;
       const { collection } = opened;
       // The transaction has finished, so it can no longer be restarted.
       collection.onLost = undefined;
@@ -442,6 +443,9 @@ export class TransactionView implements KeysView {
 
   /** Rolls back a failed transaction. */
   rollBack(): void {
-    for (const state of [...(this.#opened ?? noneOpened).keys()]) this.#close(state);
+    for (const state of this.touched) {
+      state.uncommitted = undefined;
+      this.#close(state);
+    }
   }
 }

@@ -20,7 +20,7 @@ import { youngCopy } from '../../../base/young-map.ts';
 import type { Policy } from '../../../coordinator/policy.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import { type RowKey, rowKeyOf } from '../../../rows/key.ts';
+import { rowKeyOf } from '../../../rows/key.ts';
 import type { Attempt } from '../../../wire/request-messages.ts';
 import { KeyNotLoaded, type UpdateDone, type UpdateReply, type WriteProgress } from '../../api/api.ts';
 import { nameOf, RECEIPT_REPLY_BYTES_MAX } from '../../consensus/receipts.ts';
@@ -283,7 +283,7 @@ class UpdateBatch {
   #transactions: readonly QueuedTransaction[];
   readonly #answer: UpdateAnswer;
   readonly #ended: (unserved: readonly QueuedTransaction[]) => void;
-  #states: Map<RowKey, KeyState> = new Map();
+  #states: Map<ByteString, KeyState> = new Map();
   /** The number of keys that are `isLoading`. */
   #pending = 0;
   /** The slot's flush marks when the batch began. */
@@ -401,13 +401,12 @@ class UpdateBatch {
 
   /** Returns the state of a key, creating it if necessary. A new key is blind until it is read. */
   #stateOf(key: ByteString, policy: Policy): KeyState {
-    const rowKey = rowKeyOf(key);
-    let state = this.#states.get(rowKey);
+    let state = this.#states.get(key);
     if (state === undefined) {
-      state = new KeyState(key, rowKey, policy);
+      state = new KeyState(key, rowKeyOf(key), policy);
       state.isBlind = true;
       state.batch = this;
-      this.#states.set(rowKey, state);
+      this.#states.set(key, state);
     }
     return state;
   }
