@@ -53,6 +53,7 @@ export class FrameReceiver {
         if (!link.frameOrder.isFirst || link.frameOrder.hasRestarted) inFlight.framesLost(peer);
       }
       decodeMessages(frame, link, peers);
+      links.frameHandled(link);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       // Reset the connection after a malformed frame.

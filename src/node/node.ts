@@ -87,6 +87,10 @@ import { HorizonHandler } from './tombstones/horizon-handler.ts';
 import { knownTopology, TopologyHandler } from './topology/topology-handler.ts';
 import { TrackingHandler } from './tracking/tracking-handler.ts';
 
+/** With more unanswered requests than this, background jobs that have no work in progress get fewer ticks. */
+const busyRequestsMin = 4;
+const busyBackgroundTickMs = 25;
+
 export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly id: NodeId;
   readonly idHex: string;
@@ -106,6 +110,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #consensus: SlotConsensus;
   /** True while an iteration ends. Its messages and bundles are sent at that end, and need no further iteration. */
   #isAboutToSend = false;
+  /** Monotonic milliseconds. */
+  #backgroundTickedAt = 0;
   readonly #requests: Requests;
   readonly #events: KeyEvents;
   readonly #receiver: FrameReceiver;
@@ -123,6 +129,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** Handlers for the less frequent messages, one per message family. */
   readonly #warmUp: WarmUp;
   readonly #handlers: readonly FamilyHandler[];
+  /** The handlers that have `endIteration`. */
+  readonly #iterationHandlers: readonly FamilyHandler[];
   readonly #context: MutableContext;
   readonly #counters: NodeCounters = new NodeCounters();
   readonly #rowRepairer: RowRepairer;
@@ -266,6 +274,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.#warmUp,
       this.#snapshots,
     ];
+    this.#iterationHandlers = this.#handlers.filter(({ endIteration }) => endIteration !== undefined);
     this.#receiver = this.#makeReceiver();
   }
 
@@ -461,6 +470,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#topologyHandler.stop();
     this.#snapshots.local.closeAll('the node is stopping');
     this.#context.records.stop();
+    this.#replica.submitDeferred();
     this.#inFlight.expireAll();
     this.#links.leave();
     this.#links.flush();
@@ -508,9 +518,14 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#requests.tick(now);
     this.#links.tick(now, this.#ports.clock.wall(), this.#replica.flushes);
     this.#scans.sweep(now);
-    this.#cleaner.tick();
     this.#events.tick(now);
+    const isBusy = this.#requests.admission.waiting > busyRequestsMin;
+    this.#replica.submitDeferred(isBusy);
+    this.#consensus.sendWaiting();
     this.#context.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, this.#inFlight.unanswered);
+    if (isBusy && now - this.#backgroundTickedAt < busyBackgroundTickMs && this.#isBackgroundQuiet) return;
+    this.#backgroundTickedAt = now;
+    this.#cleaner.tick();
     // A departing node starts no background work. It only waits for the remaining members to adopt the epoch.
     const { isDeparting } = this.#topologyHandler;
     for (const handler of isDeparting ? [this.#topologyHandler] : this.#handlers) handler.tick?.(now);
@@ -522,9 +537,11 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** True if no work depends on ticks, so that they may be less frequent. */
   get isQuiet(): boolean {
     const isIdle = this.#inFlight.unanswered + this.#inFlight.answered === 0;
+    return isIdle && this.#context.unapplied.isIdle && this.#isBackgroundQuiet;
+  }
+
+  get #isBackgroundQuiet(): boolean {
     return (
-      isIdle &&
-      this.#context.unapplied.isIdle &&
       this.#cleaner.isIdle &&
       this.#snapshots.local.isIdle &&
       this.#repair.isQuiet &&
@@ -539,7 +556,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#isAboutToSend = true;
     this.#requests.endIteration();
     this.#scans.advanceScans();
-    for (const handler of this.#handlers) handler.endIteration?.();
+    for (const handler of this.#iterationHandlers) handler.endIteration!();
     this.#replica.commit();
     // A write that completed at once may have committed a bundle. The next one then shares the frames of its replies.
     this.#requests.startBatches();

@@ -106,6 +106,7 @@ export class ConsensusLog {
     this.#journal = new RecordJournal(metadata, this.#latest);
     this.#promises = new PersistentMap({
       metadata,
+      keyCount: SLOT_COUNT / this.groupSlots,
       storageKeyOf: (group) => numberedKey(promisePrefix, group),
       encode: encodePromise,
     });
@@ -252,7 +253,7 @@ export class ConsensusLog {
   retainOwned(isOwned: (slot: number) => boolean): void {
     for (let slot = 0; slot < SLOT_COUNT; slot++)
       if (this.#latest.ballotOf(slot) !== undefined && !isOwned(slot)) this.forget(slot);
-    for (const group of [...this.#promises.keys()])
+    for (const group of this.#promises.keys())
       if (!isOwned(group * this.groupSlots)) this.#promises.delete(group);
   }
 

@@ -17,6 +17,8 @@ interface Version<V> {
 
 export interface PersistentMapOptions<V> {
   readonly metadata: MetadataStore;
+  /** The keys are the integers below this number. */
+  readonly keyCount: number;
   /** Returns the storage key for a map key. */
   readonly storageKeyOf: (key: number) => ByteString;
   readonly encode: (value: V) => Uint8Array;
@@ -24,34 +26,35 @@ export interface PersistentMapOptions<V> {
 
 export class PersistentMap<V> {
   readonly #options: PersistentMapOptions<V>;
-  readonly #versions: Map<number, Version<V>> = new Map();
+  readonly #versions: (Version<V> | undefined)[];
 
   constructor(options: PersistentMapOptions<V>) {
     this.#options = options;
+    this.#versions = new Array(options.keyCount).fill(undefined);
   }
 
-  keys(): Iterable<number> {
-    return this.#versions.keys();
+  keys(): readonly number[] {
+    return this.#versions.flatMap((version, key) => (version === undefined ? [] : key));
   }
 
   get(key: number): V | undefined {
-    return this.#versions.get(key)?.value;
+    return this.#versions[key]?.value;
   }
 
   /** Adds a value read from storage, unless a newer one has been set since. */
   load(key: number, value: V): void {
-    if (!this.#versions.has(key)) this.#versions.set(key, { value, previous: undefined, isLost: false });
+    this.#versions[key] ??= { value, previous: undefined, isLost: false };
   }
 
   /** Sets a value, and notifies `waiter` once it is durable. */
   set(key: number, value: V, waiter: StoredWaiter): void {
-    const version: Version<V> = { value, previous: this.#versions.get(key), isLost: false };
-    this.#versions.set(key, version);
+    const version: Version<V> = { value, previous: this.#versions[key], isLost: false };
+    this.#versions[key] = version;
     const { metadata, storageKeyOf, encode } = this.#options;
     const stored = (error: CodedError | undefined): void => {
       version.isLost = error !== undefined;
       if (!version.isLost) version.previous = undefined;
-      else if (this.#versions.get(key) === version) this.#rollBack(key, version);
+      else if (this.#versions[key] === version) this.#rollBack(key, version);
       waiter.stored(error);
     };
     const rejection = metadata.put(storageKeyOf(key), encode(value), { stored });
@@ -67,14 +70,13 @@ export class PersistentMap<V> {
   /** Deletes a value from memory and storage. */
   delete(key: number): void {
     const { metadata, storageKeyOf } = this.#options;
-    this.#versions.delete(key);
+    this.#versions[key] = undefined;
     metadata.put(storageKeyOf(key), undefined, undefined);
   }
 
   #rollBack(key: number, { previous }: Version<V>): void {
     let last = previous;
     while (last?.isLost) last = last.previous;
-    if (last === undefined) this.#versions.delete(key);
-    else this.#versions.set(key, last);
+    this.#versions[key] = last;
   }
 }

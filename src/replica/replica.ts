@@ -92,6 +92,7 @@ export class Replica {
   rowsReplaced = 0;
   /** Rows rejected by backpressure since startup. */
   rowsRejectedFull = 0;
+  #isDeferring = false;
   readonly #marks: SlotMarks = new SlotMarks();
   readonly #admission: SlotAdmission = new SlotAdmission();
   /** The tombstone fence and horizon of each partition. */
@@ -109,7 +110,7 @@ export class Replica {
       inFlightBatch: () => this.#inFlightBatch,
       rejection: (slot) => this.#failure ?? (this.#admits(slot) ? undefined : fullError()),
       waitFor: (writeBatch, waiter) => this.#await(writeBatch, waiter),
-      wake: options.wake,
+      wake: () => this.#schedule(),
     });
     this.horizons = new Horizons(options.partitionCount ?? PARTITION_COUNT_DEFAULT, options.offset);
   }
@@ -219,7 +220,7 @@ export class Replica {
     else if (this.#isFull) {
       out.local(new CodedError('overloaded', 'none', 'storage cannot keep up'), TIMESTAMP_NONE, undefined);
     } else {
-      waitFor.waiters.push({
+      this.#await(waitFor, {
         stored: (error) => {
           if (error !== undefined) out.local(error, TIMESTAMP_NONE, undefined);
           else this.answer(rowKey, row, out);
@@ -252,7 +253,7 @@ export class Replica {
     if (this.#flushBatch === undefined) {
       this.#flushBatch = this.#writeBatch;
       this.#writeBatch.blindWrites.push(...this.flushes.toWrites());
-      this.#options.wake();
+      this.#schedule();
     }
     return this.#flushBatch;
   }
@@ -468,7 +469,7 @@ export class Replica {
     this.#writeBatch.bytes += rowKey.length + row.length;
     if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, false);
     this.#await(this.#writeBatch, waiter);
-    this.#options.wake();
+    this.#schedule();
   }
 
   /**
@@ -505,7 +506,7 @@ export class Replica {
       const value = this.horizons.encode(partition);
       this.#writeBatch.blindWrites.push({ key: this.horizons.metadataKey(partition), value });
     }
-    this.#options.wake();
+    this.#schedule();
   }
 
   /**
@@ -548,7 +549,7 @@ export class Replica {
     }
     if (dropped > 0) {
       this.#await(this.#writeBatch, waiter);
-      this.#options.wake();
+      this.#schedule();
     } else waiter?.stored(undefined);
     return dropped;
   }
@@ -591,7 +592,7 @@ export class Replica {
     if (!this.#isFlushDurable) return false;
     this.rowsReplaced++;
     this.#writeBatch.blindWrites.push({ key: rowKey, value: undefined });
-    this.#options.wake();
+    this.#schedule();
     return true;
   }
 
@@ -611,6 +612,36 @@ export class Replica {
 
   #await(writeBatch: WriteBatch, waiter: StoredWaiter | undefined): void {
     if (waiter !== undefined) writeBatch.waiters.push(waiter);
+    if (writeBatch.isDeferred) this.#schedule();
+  }
+
+  /** Has the open write batch submitted at the end of this iteration. */
+  #schedule(): void {
+    if (this.#isDeferring) return;
+    this.#writeBatch.isDeferred = false;
+    this.#options.wake();
+  }
+
+  /**
+   * Calls `change`, whose writes start no storage write of their own. They are submitted with the next other change,
+   * when one of them is read, or by `submitDeferred`.
+   */
+  deferring(change: () => void): void {
+    this.#writeBatch.isDeferred ||= isBatchEmpty(this.#writeBatch);
+    this.#isDeferring = true;
+    change();
+    this.#isDeferring = false;
+  }
+
+  /**
+   * Call it on every tick.
+   * @param mayWait another change is likely before the next tick, so the batch may skip this one
+   */
+  submitDeferred(mayWait = false): void {
+    const writeBatch = this.#writeBatch;
+    if (!writeBatch.isDeferred) return;
+    if (mayWait && !writeBatch.hasSkippedTick) writeBatch.hasSkippedTick = true;
+    else this.#schedule();
   }
 
   /**
@@ -626,7 +657,7 @@ export class Replica {
     this.#writeBatch.blindWrites.push({ key, value });
     if (isSynced) this.#writeBatch.isSynced = true;
     this.#writeBatch.waiters.push(waiter);
-    this.#options.wake();
+    this.#schedule();
   }
 
   /**
@@ -670,7 +701,7 @@ export class Replica {
       } else continue;
       cleaned++;
     }
-    if (cleaned > 0) this.#options.wake();
+    if (cleaned > 0) this.#schedule();
     return cleaned;
   }
 
@@ -701,6 +732,7 @@ export class Replica {
   commit(): void {
     this.#admission.endIteration();
     const writeBatch = this.#writeBatch;
+    if (writeBatch.isDeferred) return;
     if (this.#inFlightBatch !== undefined || isBatchEmpty(writeBatch) || this.holds.size > 0) return;
     this.#writeBatch = emptyBatch();
     this.#inFlightBatch = writeBatch;
@@ -750,6 +782,6 @@ export class Replica {
       this.#isFlushDurable = error === undefined;
     }
     for (const waiter of writeBatch.waiters) waiter.stored(error);
-    if (!isBatchEmpty(this.#writeBatch)) this.#options.wake();
+    if (!isBatchEmpty(this.#writeBatch) && !this.#writeBatch.isDeferred) this.#options.wake();
   }
 }

@@ -32,6 +32,9 @@ export interface WriteBatch {
   bytes: number;
   /** The batch must be fsynced regardless of the configured durability. */
   isSynced: boolean;
+  /** All its changes can wait. See `Replica.deferring`. */
+  isDeferred: boolean;
+  hasSkippedTick: boolean;
 }
 
 export function emptyBatch(): WriteBatch {
@@ -43,6 +46,8 @@ export function emptyBatch(): WriteBatch {
     waiters: [],
     bytes: 0,
     isSynced: false,
+    isDeferred: false,
+    hasSkippedTick: false,
   };
 }
 

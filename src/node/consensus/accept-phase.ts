@@ -346,7 +346,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
    * its rows enter the key space (invariant 2).
    */
   #commit(): void {
-    const { inFlight, self } = this.#context;
+    const { inFlight, replica, self } = this.#context;
     for (const { leadership, record } of this.#proposals) leadership.onCommitted(record);
     if (this.#ranking !== undefined && this.#learners.length === 0) this.#ranking.fastest = this.#voters;
     inFlight.renumber(this);
@@ -359,7 +359,11 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
       else this.#stopWaitingFor(self);
     };
     const { slot, record } = this.#proposals[0]!;
-    if (!this.#records.apply(slot, record, { stored }, this.#proposals.length)) this.#stopWaitingFor(self);
+    const apply = (): void => {
+      if (!this.#records.apply(slot, record, { stored }, this.#proposals.length)) this.#stopWaitingFor(self);
+    };
+    if (this.#learners.length > 0 || isBusy(this.#context)) replica.deferring(apply);
+    else apply();
     this.#report('committed', undefined);
     this.#checkProgress();
   }
@@ -516,8 +520,8 @@ function newestRowOf(proposals: readonly Proposal[]): Row | undefined {
 }
 
 /**
- * Above this many unanswered requests, another frame to each peer is imminent, so COMMIT and its reply are
- * piggybacked on it.
+ * Above this many unanswered requests, another frame to each peer and another write batch are imminent. COMMIT, its
+ * reply and the committed rows then wait for those.
  */
 const busyMin = 4;
 

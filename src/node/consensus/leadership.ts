@@ -151,6 +151,10 @@ export class Leadership {
     this.fence = prepared.fence;
   }
 
+  get lastCommitted(): RecordId | undefined {
+    return this.committedNumber === 0 ? undefined : { ballot: this.ballot, number: this.committedNumber };
+  }
+
   /**
    * Adopts the slot's current flush marks. Recovered rows that predate a flush are dropped: they were either
    * flushed or never committed. After a new mark, the next batch commits a record, so that a majority knows

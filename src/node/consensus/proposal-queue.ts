@@ -17,6 +17,8 @@ import { AcceptPhase, type FollowerRanking, type Proposal } from './accept-phase
 const recordBytesMax = 16 * 1024;
 /** Bounds the size of a message, and the work to repeat if one record is rejected. */
 const bundleRecordsMax = 64;
+/** How long a bundle in flight holds up the next one, in milliseconds. */
+const bundleWaitMs = 4;
 /** One in so many bundles goes to all followers, to find the fastest. */
 const raceEvery = 64;
 
@@ -27,6 +29,8 @@ interface Stream extends FollowerRanking {
   readonly isConditional: boolean;
   waiting: Proposal[];
   latest: AcceptPhase | undefined;
+  /** When `latest` was sent, in monotonic milliseconds. */
+  sentAt: number;
   sentCount: number;
 }
 
@@ -70,20 +74,30 @@ export class ProposalQueue {
       waiting: [],
       latest: undefined,
       fastest: [],
+      sentAt: Number.NEGATIVE_INFINITY,
       sentCount: 0,
     };
     this.#streams.push(stream);
     return stream;
   }
 
-  endIteration(): void {
-    for (const stream of this.#streams) if (stream.latest?.isReported !== false) this.#send(stream);
+  hasBundleInFlight(plan: Plan): boolean {
+    return this.#streams.some((each) => hasSameTargets(plan, each.plan) && this.#mustWait(each));
   }
 
-  /** Sends all waiting records, so that a bundle that is stuck delays others by one tick at most. */
+  endIteration(): void {
+    for (const stream of this.#streams)
+      if (stream.waiting.length > 0 && !this.#mustWait(stream)) this.#send(stream);
+  }
+
+  #mustWait({ latest, sentAt }: Stream): boolean {
+    return latest?.isReported === false && this.#context.now() - sentAt < bundleWaitMs;
+  }
+
+  /** Sends the records that wait for a slow bundle. */
   tick(): void {
     if (this.#streams.length === 0) return;
-    for (const stream of this.#streams) this.#send(stream);
+    for (const stream of this.#streams) if (!this.#mustWait(stream)) this.#send(stream);
     const { epoch } = this.#context.topology;
     if (this.#streams[0]!.plan.epoch !== epoch)
       this.#streams = this.#streams.filter(({ plan, waiting }) => plan.epoch === epoch || waiting.length > 0);
@@ -94,6 +108,7 @@ export class ProposalQueue {
     if (stream.latest?.isReported) stream.latest = undefined;
     if (waiting.length === 0) return;
     stream.waiting = [];
+    stream.sentAt = this.#context.now();
     stream.latest = new AcceptPhase(this.#context, this.#records, waiting);
     // A leader accepts after its voter if there are preconditions, and must not add a second fsync to the wait.
     const isSlower = stream.isConditional && this.#context.replica.waitsForDisk;

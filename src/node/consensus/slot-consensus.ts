@@ -59,7 +59,7 @@ import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isRowTooFarAhead, observeRow } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
-import { type AcceptDone, AcceptPhase, isBusy, type Proposal } from './accept-phase.ts';
+import { type AcceptOutcome, AcceptPhase, isBusy, type Proposal } from './accept-phase.ts';
 import { Ballots } from './ballots.ts';
 import {
   type Accept,
@@ -117,7 +117,7 @@ export class SlotConsensus implements FamilyHandler {
   readonly #ballots: Ballots;
   readonly #proposals: ProposalQueue;
   /** The ballots that this node has won, by slot group. See `ConsensusLog.groupOf`. */
-  readonly #preparedBallots: Map<number, PreparedBallot> = new Map();
+  readonly #preparedBallots: (PreparedBallot | undefined)[];
   readonly #latestVersions: LatestVersions = new LatestVersions();
   /** The prepare phases in progress, by group. */
   readonly #preparing: Map<number, PreparePhase> = new Map();
@@ -153,6 +153,7 @@ export class SlotConsensus implements FamilyHandler {
     this.#proposals = new ProposalQueue(context, records, wake);
     this.origins = new Origins(context, random);
     this.fence = (1 + random.u32()) * 2 ** 14;
+    this.#preparedBallots = new Array(SLOT_COUNT / records.groupSlots).fill(undefined);
     this.#leaderSeenAt = new Float64Array(SLOT_COUNT / records.groupSlots).fill(Number.NEGATIVE_INFINITY);
   }
 
@@ -183,14 +184,14 @@ export class SlotConsensus implements FamilyHandler {
    */
   acquireLeadership(slot: number, deadline: number, done: LeadershipDone): void {
     const group = this.#records.groupOf(slot);
-    const prepared = this.#preparedBallots.get(group);
+    const prepared = this.#preparedBallots[group];
     if (prepared !== undefined && !prepared.isContested && this.#isBallotCurrent(prepared, slot)) {
       const index = slot % this.#records.groupSlots;
       prepared.leaderships[index] ??= new Leadership(prepared, slot, this.#latestVersions);
       done(undefined, prepared.leaderships[index]);
       return;
     }
-    this.#preparedBallots.delete(group);
+    this.#preparedBallots[group] = undefined;
     const next = (error: CodedError | undefined): void => {
       if (error === undefined) this.acquireLeadership(slot, deadline, done);
       else done(error, undefined);
@@ -205,7 +206,7 @@ export class SlotConsensus implements FamilyHandler {
     const highestRound = this.#highestRounds.get(group) ?? 0;
     const prepared = (ballot: Omit<PreparedBallot, 'fence'>): void => {
       for (const { flushes } of ballot.recovered.values()) adoptFlushMarks(this.#context, flushes);
-      this.#preparedBallots.set(group, { ...ballot, fence: ++this.fence });
+      this.#preparedBallots[group] = { ...ballot, fence: ++this.fence };
       if (ballot.ballot.round > highestRound) this.#highestRounds.delete(group);
     };
     const onEnd = (): void => void this.#preparing.delete(group);
@@ -234,29 +235,22 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /** Runs phase 2 (steps 5 to 8) for a record built by `Leadership.nextRecord`. */
-  propose(proposal: Omit<Proposal, 'slot' | 'lastCommitted'>): void {
-    const { leadership, record, preconditions, w, requestCount, deadline, done } = proposal;
-    const group = this.#records.groupOf(leadership.slot);
-    const ended: AcceptDone = (outcome, code, progress) => {
-      if (outcome === 'committed' && this.#failedBallots.size > 0) this.#failedBallots.delete(group);
-      else if (outcome === 'in-doubt')
-        this.#failedBallots.set(group, (this.#failedBallots.get(group) ?? 0) + 1);
-      done(outcome, code, progress);
-    };
-    this.#markLeaderActive(leadership.slot);
-    const { ballot, committedNumber: number } = leadership;
-    const lastCommitted = number === 0 ? undefined : { ballot, number };
-    this.#proposals.add({
-      slot: leadership.slot,
-      leadership,
-      record,
-      lastCommitted,
-      preconditions,
-      w,
-      requestCount,
-      deadline,
-      done: ended,
-    });
+  propose(proposal: Proposal): void {
+    this.#markLeaderActive(proposal.slot);
+    this.#proposals.add(proposal);
+  }
+
+  /** Call it with the outcome of each proposal. */
+  proposalEnded(slot: number, outcome: AcceptOutcome): void {
+    const group = this.#records.groupOf(slot);
+    if (outcome === 'committed' && this.#failedBallots.size > 0) this.#failedBallots.delete(group);
+    else if (outcome === 'in-doubt')
+      this.#failedBallots.set(group, (this.#failedBallots.get(group) ?? 0) + 1);
+  }
+
+  /** Returns true if a new record of the slot would wait for a bundle in flight. */
+  hasBundleInFlight(slot: number): boolean {
+    return this.#proposals.hasBundleInFlight(this.#context.plans.of(slot));
   }
 
   endIteration(): void {
@@ -289,15 +283,14 @@ export class SlotConsensus implements FamilyHandler {
   /** Returns true if the leadership is still current, as far as this node knows. */
   isLeader({ slot, prepared }: Leadership): boolean {
     return (
-      this.#preparedBallots.get(this.#records.groupOf(slot)) === prepared &&
-      this.#isBallotCurrent(prepared, slot)
+      this.#preparedBallots[this.#records.groupOf(slot)] === prepared && this.#isBallotCurrent(prepared, slot)
     );
   }
 
   /** Gives up the ballot of the slot's whole group. The next batch prepares again. */
   stepDown({ slot, prepared }: Leadership): void {
     const group = this.#records.groupOf(slot);
-    if (this.#preparedBallots.get(group) === prepared) this.#preparedBallots.delete(group);
+    if (this.#preparedBallots[group] === prepared) this.#preparedBallots[group] = undefined;
   }
 
   /** Records that the slot's leader is active. */
@@ -356,8 +349,11 @@ export class SlotConsensus implements FamilyHandler {
         return;
       case COMMIT: {
         const slot = reader.u16();
-        if (slot === BUNDLE) this.#learn(link, id, readCommittedRecords(reader));
-        else this.#handleCommit(link, id, readCommit(reader, slot));
+        const commit = slot === BUNDLE ? readCommittedRecords(reader) : readCommit(reader, slot);
+        const apply = (): void =>
+          'slot' in commit ? this.#handleCommit(link, id, commit) : this.#learn(link, id, commit);
+        if (isBusy(this.#context)) this.#context.replica.deferring(apply);
+        else apply();
         return;
       }
       case FETCH:
@@ -403,7 +399,7 @@ export class SlotConsensus implements FamilyHandler {
   #onOutbid(slot: number, ballot: Ballot): void {
     const group = this.#records.groupOf(slot);
     this.#highestRounds.set(group, Math.max(this.#highestRounds.get(group) ?? 0, ballot.round));
-    const prepared = this.#preparedBallots.get(group);
+    const prepared = this.#preparedBallots[group];
     if (prepared !== undefined && isBelow(prepared.ballot, ballot)) prepared.isContested = true;
   }
 
@@ -585,7 +581,7 @@ export class SlotConsensus implements FamilyHandler {
   topologyChanged(): void {
     const { plans } = this.#context;
     this.#records.retainOwned((slot) => plans.of(slot).selfIsTarget);
-    this.#preparedBallots.clear();
+    this.#preparedBallots.fill(undefined);
     this.#highestRounds.clear();
     this.#leaderSeenAt.fill(Number.NEGATIVE_INFINITY);
   }
@@ -595,11 +591,15 @@ export class SlotConsensus implements FamilyHandler {
    * next write.
    */
   livenessChanged(): void {
-    this.#preparedBallots.clear();
+    this.#preparedBallots.fill(undefined);
+  }
+
+  /** Call it on every tick. See `ProposalQueue.tick`. */
+  sendWaiting(): void {
+    this.#proposals.tick();
   }
 
   tick(now: number): void {
-    this.#proposals.tick();
     if (now < this.#tickAt) return;
     this.#tickAt = now + tickEveryMs;
     this.#context.openFlushes.tick(now, (node) => this.#context.links.isLive(node));
@@ -616,7 +616,9 @@ export class SlotConsensus implements FamilyHandler {
   #pruneReceipts(now: number): void {
     const { origins } = this;
     this.#pruneAt = now + pruneEveryMs;
-    for (const { leaderships, preparedAt } of this.#preparedBallots.values()) {
+    for (const prepared of this.#preparedBallots) {
+      if (prepared === undefined) continue;
+      const { leaderships, preparedAt } = prepared;
       for (const leadership of leaderships) {
         if (leadership === undefined || leadership.receipts === '') continue;
         const open = withoutAnswered(leadership.receipts, origins.isAnswered);

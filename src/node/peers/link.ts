@@ -25,8 +25,14 @@ export class Link {
   readonly writer: ByteWriter = new ByteWriter(4096);
   /** The buffer of a large frame that the transport may still hold, to be reused when it has drained. */
   lentBuffer: Uint8Array | undefined = undefined;
-  /** The pending frame has only deferred messages. It waits for an urgent message or the next tick. */
+  /** The pending frame has only deferred messages. It waits for an urgent message or a tick. */
   isDeferred = false;
+  /** The pending frame has been deferred past a tick. */
+  hasSkippedTick = false;
+  /** The pending frame is also sent when a frame arrives from the peer. */
+  isPaced = false;
+  /** The requests that were sent to it as a leader, and that it has not answered. */
+  attempts = 0;
   /** The outgoing connection is open. */
   up = false;
   /**

@@ -37,6 +37,9 @@ const atomicFrameBytesFull = 48 * 1024 * 1024;
 /** The largest buffer that a link keeps after the transport has queued it. */
 const lentBytesMax = 20 * 1024 * 1024;
 
+/** If a peer was heard within so many milliseconds, an urgent message to it is likely before the next tick. */
+const activeMs = 3;
+
 export interface LinkEvents {
   /** Called when `link.live` changes. */
   livenessChanged(link: Link): void;
@@ -253,8 +256,15 @@ export class Links implements Liveness, MembershipActions {
     return this.#writer(link, false, staysWithPrevious);
   }
 
-  /** Like `writer`, for a message that is not urgent. It is sent with the next urgent message or tick. */
+  /** Like `writer`, for a message that is not urgent. It is sent with the next urgent message, or within two ticks. */
   deferredWriter(link: Link): ByteWriter | undefined {
+    return this.#writer(link, true);
+  }
+
+  /** Like `deferredWriter`, but the next frame from the peer also sends the message. Use it if one is due soon. */
+  pacedWriter(link: Link): ByteWriter | undefined {
+    link.awaitsReply = true;
+    link.isPaced = true;
     return this.#writer(link, true);
   }
 
@@ -283,7 +293,7 @@ export class Links implements Liveness, MembershipActions {
 
   /** Schedules a peer's frame for the end of this iteration. */
   #scheduleSend(link: Link): void {
-    link.isDeferred = false;
+    link.isDeferred = link.isPaced = link.hasSkippedTick = false;
     this.#dirty.push(link);
     this.#wake();
   }
@@ -367,6 +377,11 @@ export class Links implements Liveness, MembershipActions {
     if (!link.up || link.answers) return;
     link.answers = true;
     this.#setLive(link, !this.#membership.isAvoided(link.number), 'connected');
+  }
+
+  /** Call it after the messages of a frame from the peer were handled. */
+  frameHandled(link: Link): void {
+    if (link.isPaced && link.isDeferred) this.#scheduleSend(link);
   }
 
   // Actions requested by membership.
@@ -529,7 +544,10 @@ export class Links implements Liveness, MembershipActions {
     this.isClockDoubted(now, wall);
     for (const link of this.#links.values()) {
       if (!link.up) continue;
-      if (link.isDeferred) this.#scheduleSend(link);
+      if (link.isDeferred) {
+        if (link.hasSkippedTick || now - link.heardAt >= activeMs) this.#scheduleSend(link);
+        else link.hasSkippedTick = true;
+      }
       if (localPauseMs > 0) link.heardAt = Math.min(now, link.heardAt + localPauseMs);
       if (link.awaitsReply) {
         link.awaitsReply = false;

@@ -17,6 +17,7 @@ import type { Attempt } from '../../wire/request-messages.ts';
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import { olderLimitError } from '../api/large-values.ts';
 import type { RequestNumber } from '../consensus/request-numbers.ts';
+import type { Link } from '../peers/links.ts';
 import { deadlineError, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
@@ -64,6 +65,11 @@ export interface Routable {
 const pauseMs = 20;
 /** How often one coordinator may return a request before a pause. */
 const returnsMax = 4;
+/**
+ * A leader that has this many unanswered attempts is about to send a frame, so further ones wait for it. They still
+ * arrive in time for its next bundle.
+ */
+const pacedAttemptsMin = 2;
 /** A request in doubt is retried only while its receipt would certainly still exist. */
 const retryForMs = (2 * RECEIPTS_KEPT_MS) / 3;
 
@@ -76,6 +82,8 @@ export class RoutedRequest extends InFlightRequest {
   #number: RequestNumber | undefined = undefined;
   /** The coordinator of the current attempt. */
   #target: NodeId | undefined = undefined;
+  /** The link that counts the current attempt. */
+  #leader: Link | undefined = undefined;
   #tried: readonly NodeId[] = NONE_TRIED;
   #attempt: Attempt | undefined = undefined;
   /** True if an attempt may have written. The request can then only succeed or have an unknown outcome. */
@@ -151,7 +159,8 @@ export class RoutedRequest extends InFlightRequest {
   #send(target: NodeId): void {
     const { links, inFlight, counters, now } = this.#dependencies.context;
     const link = links.get(target);
-    const writer = link?.live ? links.writer(link) : undefined;
+    const isPaced = this.#route === 'leader' && link !== undefined && link.attempts >= pacedAttemptsMin;
+    const writer = !link?.live ? undefined : isPaced ? links.pacedWriter(link) : links.writer(link);
     if (writer === undefined) {
       this.#skip(target);
       return;
@@ -161,6 +170,10 @@ export class RoutedRequest extends InFlightRequest {
     this.#target = target;
     const attempt = link!.version < RECEIPTS_PROTOCOL ? undefined : this.#newAttempt(target);
     this.#attempt = attempt;
+    if (attempt !== undefined) {
+      this.#leader = link;
+      link!.attempts++;
+    }
     const { kind, key, policy } = this.#request;
     const { r, w, strict, ttlMs = 0 } = policy;
     const siblings = isSiblingsPolicy(policy);
@@ -222,6 +235,8 @@ export class RoutedRequest extends InFlightRequest {
 
   #endAttempt(): void {
     this.#target = undefined;
+    if (this.#leader !== undefined) this.#leader.attempts--;
+    this.#leader = undefined;
     if (this.id !== 0) this.#dependencies.context.inFlight.remove(this);
   }
 

@@ -240,7 +240,7 @@ describe('a bundle', () => {
     );
   });
 
-  it('collects the records that are proposed while another is in flight, for one tick at most', () => {
+  it('collects the records that are proposed while another is in flight, for 5 ms at most', () => {
     const { cluster, keys } = withVoter();
     holdAll(cluster);
     const framesAfter = (key: string): number => {
@@ -254,5 +254,36 @@ describe('a bundle', () => {
     cluster.releaseAll();
     cluster.advance(100);
     cluster.finish();
+  });
+});
+
+describe('an origin with unanswered updates at a leader', () => {
+  /** n3 forwards five updates, one per event-loop iteration, and none has arrived. */
+  function forwarding() {
+    const { cluster, keys } = withVoter();
+    assert.equal(replyOf(cluster, cluster.update('n3', keys[0]!, 'incr')), 3);
+    cluster.advance(100);
+    cluster.hold('n3', 'n1');
+    const calls = keys.map((key) => {
+      const call = cluster.update('n3', key, 'incr');
+      cluster.pump();
+      return call;
+    });
+    assert.equal(cluster.waiting('n3', 'n1').length, 2);
+    return { cluster, calls };
+  }
+
+  it('sends further ones when the next frame arrives from it', () => {
+    const { cluster, calls } = forwarding();
+    cluster.releaseAll();
+    cluster.pump();
+    assert.deepEqual(repliesOf(calls), [4, 3, 3, 3, 3]);
+  });
+
+  it('sends them at the next tick if the leader is silent', () => {
+    const { cluster } = forwarding();
+    cluster.hold('n1', 'n3');
+    cluster.advance(5);
+    assert.equal(cluster.waiting('n3', 'n1').length, 3);
   });
 });

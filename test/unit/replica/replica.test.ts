@@ -583,3 +583,52 @@ describe('damage', () => {
     assert.equal(read().error?.code, 'corrupt');
   });
 });
+
+describe('a deferred change', () => {
+  function deferred() {
+    const made = handler(new ManualStorage(true));
+    let waiter = new Stored();
+    made.replica.deferring(() => {
+      waiter = made.merge(row(5));
+    });
+    const stateAfterCommit = (): string => {
+      made.replica.commit();
+      return waiter.state;
+    };
+    assert.deepEqual([made.wakes, stateAfterCommit()], [0, 'waiting']);
+    return { made, stateAfterCommit };
+  }
+
+  const triggers: Record<string, (made: FamilyHandler) => unknown> = {
+    'another change': (made) => made.merge(row(6, 'other', otherKey), otherKey),
+    'an older row of its key': (made) => made.merge(row(4)),
+    'a read of its key': (made) => made.read(),
+    'a tick': (made) => made.replica.submitDeferred(),
+  };
+  for (const [name, trigger] of Object.entries(triggers)) {
+    test(`is stored after ${name}, in one write`, () => {
+      const { made, stateAfterCommit } = deferred();
+      const { commits } = made.storage;
+      trigger(made);
+      assert.ok(made.wakes > 0);
+      assert.deepEqual([stateAfterCommit(), made.storage.commits - commits], ['stored', 1]);
+    });
+  }
+
+  test('skips one tick at most', () => {
+    const { made, stateAfterCommit } = deferred();
+    const states = [1, 2].map(() => {
+      made.replica.submitDeferred(true);
+      return stateAfterCommit();
+    });
+    assert.deepEqual(states, ['waiting', 'stored']);
+  });
+
+  test('does not hold up a change that came before it', () => {
+    const made = handler(new ManualStorage(true));
+    const first = made.merge(row(6, 'other', otherKey), otherKey);
+    made.replica.deferring(() => made.merge(row(5)));
+    made.replica.commit();
+    assert.equal(first.state, 'stored');
+  });
+});

@@ -499,6 +499,7 @@ export class LeaderPath implements CommitPath {
     const record = leadership.nextRecord(content);
     const hasWrites = content.rows.size > 0;
     const ended: AcceptDone = (outcome, code, progress) => {
+      this.#consensus.proposalEnded(this.#slot, outcome);
       if (outcome === 'committed') {
         done(undefined, progress);
         return;
@@ -514,8 +515,10 @@ export class LeaderPath implements CommitPath {
       else done(outcome === 'unsent' || !hasWrites ? 'retry' : this.#inDoubtError());
     };
     this.#consensus.propose({
+      slot: this.#slot,
       leadership,
       record,
+      lastCommitted: leadership.lastCommitted,
       preconditions,
       w: this.#w,
       requestCount: this.#requestCount,

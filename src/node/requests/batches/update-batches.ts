@@ -151,7 +151,9 @@ export class UpdateBatches {
   #schedule(queue: SlotQueue): void {
     queue.isBusy = true;
     this.#ready.push(queue);
-    this.#wake();
+    // A write would wait for that bundle anyway, and its commit ends an iteration.
+    const isWrite = (queue.waiting[0]?.attempt?.number ?? 0) !== 0;
+    if (!isWrite || !this.#consensus.hasBundleInFlight(queue.slot)) this.#wake();
   }
 
   /**
@@ -167,6 +169,7 @@ export class UpdateBatches {
   /** Times out each transaction at its own deadline, whether it is queued or in a running batch. */
   tick(now: number): void {
     this.deferred.tick();
+    if (this.#ready.length > 0) this.#wake();
     this.#queues = youngCopy(this.#queues);
     for (const queue of this.#queues.values()) {
       queue.batch?.expire(now);
