@@ -1,5 +1,5 @@
 # The image that deploy/helm/dure runs: docker build -f deploy/Dockerfile -t dure:0.3.0 .
-# There is nothing to build: Node.js runs the sources. The native packages bring their binaries along, so no script is run.
+# It holds the package as `npm run build` makes it. The native packages bring their binaries along, so no script is run.
 
 FROM node:24-slim AS packages
 WORKDIR /app
@@ -10,16 +10,19 @@ RUN npm pkg set "dependencies.@kubernetes/client-node=$(npm pkg get 'peerDepende
   && npm pkg delete 'devDependencies.@kubernetes/client-node' 'devDependencies.@aws-sdk/client-s3' \
   && npm ci --omit=dev --ignore-scripts
 
+FROM node:24-slim AS build
+WORKDIR /app
+COPY . .
+RUN npm ci --ignore-scripts && node scripts/build.ts
+
 FROM node:24-slim
 LABEL org.opencontainers.image.title="dure" org.opencontainers.image.licenses="Apache-2.0"
 ENV NODE_ENV=production
 WORKDIR /app
 COPY --from=packages /app/node_modules ./node_modules
 COPY package.json LICENSE ./
-COPY client ./client
-COPY embed ./embed
-COPY page ./page
-COPY src ./src
+COPY --from=build /app/dist ./dist
+COPY src/main/bin.mjs ./src/main/
 RUN chmod +x src/main/bin.mjs && ln -s /app/src/main/bin.mjs /usr/local/bin/dure && install -d -o node -g node /data
 # The id of "node" in this image. Node.js takes SIGTERM as process 1: Dure listens for it.
 USER 1000

@@ -16,6 +16,7 @@ import { join } from 'node:path';
 const root = join(import.meta.dirname, '..');
 const dist = join(root, 'dist');
 const compiler = join(root, 'node_modules', '.bin', 'tsc');
+const bundler = join(root, 'node_modules', '.bin', 'rolldown');
 /** A relative import in what tsc did not give JavaScript's endings: files of types, and the page. */
 const importOfSource = /((?:from|import\() ?['"]\.{1,2}\/[^'"]*)\.ts(['"])/g;
 
@@ -30,15 +31,17 @@ function buildPage(): void {
   }
 }
 
+/** Returns true if the tool succeeded. Its output goes to stderr, because `npm pack --json` prints to stdout. */
+function run(tool: string, args: readonly string[]): boolean {
+  const { status, error } = spawnSync(tool, args, { cwd: root, stdio: ['ignore', 2, 2] });
+  if (error !== undefined) process.stderr.write(`build: ${error.message}\n`);
+  return status === 0;
+}
+
 /** @returns whether it was built. */
 function build(): boolean {
   rmSync(dist, { recursive: true, force: true });
-  const { status, error } = spawnSync(compiler, ['-p', 'tsconfig.build.json'], {
-    cwd: root,
-    stdio: 'inherit',
-  });
-  if (error !== undefined) process.stderr.write(`build: ${error.message}\n`);
-  if (status !== 0) {
+  if (!run(compiler, ['-p', 'tsconfig.build.json']) || !run(bundler, ['--config', 'scripts/bundle.ts'])) {
     rmSync(dist, { recursive: true, force: true });
     return false;
   }

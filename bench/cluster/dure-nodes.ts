@@ -1,6 +1,6 @@
 /** Nodes of Dure for a benchmark: real processes, each started as `dure start --config FILE`, with what it says in it. */
 
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { ask, freePort, type Started, start, until } from './processes.ts';
@@ -18,6 +18,8 @@ export interface NodesOptions {
   readonly isProfiled?: boolean;
   /** The checkout whose nodes they are, if it is not this one. */
   readonly source?: string;
+  /** Run the checkout's `dist/` instead of its sources. */
+  readonly isBuilt?: boolean;
 }
 
 export interface Nodes {
@@ -29,7 +31,7 @@ export interface Nodes {
 /** Starts nodes and waits until each answers quorum writes, so all of them know of each other. */
 export async function startNodes(options: NodesOptions): Promise<Nodes> {
   const { count, directory, settings, flags = [], isProfiled = false, source = checkout } = options;
-  const bin = join(source, 'src/main/bin.mjs');
+  const program = options.isBuilt ? builtProgram(source) : [join(source, 'src/main/bin.mjs')];
   const members: { id: string; host: string; respPort: number; peerPort: number; httpPort: number }[] = [];
   for (let index = 1; index <= count; index++) {
     const [respPort, peerPort, httpPort] = [await freePort(), await freePort(), await freePort()];
@@ -51,12 +53,19 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
     // JSON is YAML.
     writeFileSync(file, JSON.stringify(config));
     const profile = isProfiled ? ['--cpu-prof', `--cpu-prof-dir=${own}`, '--cpu-prof-interval=500'] : [];
-    const args = [...profile, bin, 'start', '--config', file, ...flags];
+    const args = [...profile, ...program, 'start', '--config', file, ...flags];
     return start(`dure ${id}`, process.execPath, args, join(own, 'output.txt'));
   });
   const respPorts = members.map(({ respPort }) => respPort);
   await until(processes, () => answer(respPorts));
   return { respPorts, httpPorts: members.map(({ httpPort }) => httpPort), processes };
+}
+
+/** Returns the arguments of `node` that `src/main/bin.mjs` amounts to in an installed package. */
+function builtProgram(source: string): readonly string[] {
+  const cli = join(source, 'dist/src/main/cli.js');
+  if (!existsSync(cli)) throw new Error(`${cli} does not exist: run "npm run build" in ${source}`);
+  return ['--max-semi-space-size=8', cli];
 }
 
 async function answer(ports: readonly number[]): Promise<boolean> {

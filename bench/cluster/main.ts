@@ -34,6 +34,7 @@ const usage = `npm run bench -- [options]
   --works INCR,...     only these workloads
   --systems dure,...   only these of dure, redis, etcd, bare
   --before DIR         also compare with the Dure of another checkout, in alternating rounds
+  --built              run each checkout's dist/ (npm run build), as the package and the image do
   --rounds N           rounds of each system and workload (default 5)
   --seconds S          measured time per round (default 6)
   --warm-up S          run each workload this long before the first round (default 3): V8 compiles for
@@ -73,6 +74,7 @@ interface Options {
   readonly valueBytes: number;
   readonly ownGenerator: boolean;
   readonly profile: boolean;
+  readonly isBuilt: boolean;
   readonly keep: boolean;
   readonly dure: readonly string[];
   readonly before: string | undefined;
@@ -104,6 +106,7 @@ function readOptions(installed: ReadonlySet<string>): Options {
       'value-bytes': { type: 'string', default: '1024' },
       generator: { type: 'string', default: 'redis-benchmark' },
       profile: { type: 'boolean', default: false },
+      built: { type: 'boolean', default: false },
       keep: { type: 'boolean', default: false },
       dure: { type: 'string', multiple: true, default: [] },
       before: { type: 'string' },
@@ -137,6 +140,7 @@ function readOptions(installed: ReadonlySet<string>): Options {
     valueBytes: whole(values['value-bytes'], 'value-bytes'),
     ownGenerator: values.generator === 'own' || !installed.has('redis-benchmark'),
     profile: values.profile,
+    isBuilt: values.built,
     keep: values.keep,
     dure: values.dure,
     before: values.before,
@@ -212,14 +216,14 @@ class Bench {
       }
       const own = join(directory, name);
       mkdirSync(own);
-      const { profile, dure, before } = this.#options;
+      const { profile, isBuilt, dure, before } = this.#options;
       const dureFlags = [...(scene.dure ?? []), ...dure].flatMap((setting) => {
         const [flag, ...value] = setting.split('=');
         return [`--${flag}`, value.join('=')];
       });
       const isRead =
         scene.durability !== 'memory' && scene.workloads.every(({ operation }) => operation === 'get');
-      const options = { durability: scene.durability, isRead, directory: own, profile, dureFlags };
+      const options = { durability: scene.durability, isRead, directory: own, profile, isBuilt, dureFlags };
       const started = name === 'before' ? startBefore(options, before!) : starters[name](options);
       systems.push(await started);
       console.log(`up: ${systems.at(-1)!.label}`);

@@ -16,7 +16,7 @@ export async function startBefore(options: SystemStart, source: string): Promise
 }
 
 async function startCheckout(options: SystemStart, source?: string): Promise<System> {
-  const { durability, isRead, directory, profile, dureFlags } = options;
+  const { durability, isRead, directory, profile, dureFlags, isBuilt = false } = options;
   const isMemory = durability === 'memory';
   const { respPorts, processes } = await startNodes({
     count: isMemory ? 1 : 3,
@@ -24,6 +24,7 @@ async function startCheckout(options: SystemStart, source?: string): Promise<Sys
     settings: { storage: isMemory ? { engine: 'memory' } : { engine: 'classic-level', durability } },
     flags: dureFlags,
     isProfiled: profile,
+    isBuilt,
     ...(source === undefined ? {} : { source }),
   });
   return {

@@ -30,6 +30,8 @@ export interface SystemStart {
   readonly directory: string;
   /** Record a CPU profile of each process in that directory (Node.js only). */
   readonly profile: boolean;
+  /** See `NodesOptions.isBuilt`. */
+  readonly isBuilt?: boolean;
   /** Settings of Dure other than the defaults, as flags: `--storage-hot-bytes-max`, `512MiB`. */
   readonly dureFlags: readonly string[];
 }

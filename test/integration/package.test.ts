@@ -18,6 +18,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { Redis } from 'ioredis';
 import { npmFolder } from '../support/npm.ts';
 import { freePortBase } from '../support/ports.ts';
 import { run, Started } from '../support/process.ts';
@@ -222,6 +223,28 @@ describe('the package', {
       assert.doesNotMatch(dev.stdout, /not running/);
     } finally {
       assert.equal((await dev.end('SIGTERM')).code, 0);
+    }
+  });
+
+  test('its bundled node runs scripts, serves the page, and flushes memtables in a thread', async () => {
+    const port = await freePortBase(1);
+    const words = ['start', '--ports-resp', String(port), '--data-dir', join(directory, 'disk')];
+    const node = new Started([process.execPath, join(installed, manifest.bin.dure!), ...words], {
+      cwd: directory,
+    });
+    const redis = new Redis({ port, lazyConnect: true });
+    try {
+      await node.says(/node-ready/);
+      assert.equal(await redis.eval("return redis.call('INCRBY', KEYS[1], 7)", 1, 'counter'), 7);
+      assert.equal((await fetch(`http://127.0.0.1:${port + 2000}/app/page/main.js`)).status, 200);
+      // Writes stall unless the earlier WAL files are flushed.
+      const value = 'x'.repeat(1024 * 1024);
+      for (let at = 0; at < 200; at++) await redis.set(`key${at}`, value);
+      assert.equal(await redis.get('key0'), value);
+      assert.doesNotMatch(node.stdout + node.stderr, /storage-worker-failed/);
+    } finally {
+      redis.disconnect();
+      assert.equal((await node.end('SIGTERM')).code, 0);
     }
   });
 

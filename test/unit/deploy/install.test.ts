@@ -59,7 +59,11 @@ describe('installing', () => {
     const checkout = copy('checkout', ['scripts/build.ts', 'page/style.css']);
     const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Record<string, unknown>;
     // Its scripts and files are looked at; a compiler that counts, and nothing else, is to be installed.
-    const tools = { name: 'tools', version: '1.0.0', bin: { tsc: 'tsc', node: 'node' } };
+    const tools = {
+      name: 'tools',
+      version: '1.0.0',
+      bin: { tsc: 'tsc', rolldown: 'rolldown', node: 'node' },
+    };
     const built = join(directory, 'built');
     const lean = {
       ...manifest,
@@ -73,6 +77,7 @@ describe('installing', () => {
     writeFileSync(join(checkout, 'tools', 'package.json'), JSON.stringify(tools));
     const compiler = `#!/bin/sh\nmkdir -p dist/client; echo 1 >> '${built}'; echo made > dist/client/index.js\n`;
     writeFileSync(join(checkout, 'tools', 'tsc'), compiler, { mode: 0o755 });
+    writeFileSync(join(checkout, 'tools', 'rolldown'), '#!/bin/sh\n', { mode: 0o755 });
     writeFileSync(join(checkout, 'tools', 'node'), `#!/bin/sh\nexec '${process.execPath}' "$@"\n`, {
       mode: 0o755,
     });
