@@ -400,6 +400,9 @@ test('a hostile peer: the node never throws, answers every request once, and lea
     assert.ok(framesDamaged > 0, 'damage is counted');
     assert.equal(cluster.seat('n1').resets.length >= framesDamaged, true, 'and the pipe starts over');
     assert.equal(requestsInFlight, 0);
+    // n1 may have passed a forged request on to its leader, with a timeout of up to 16 bits.
+    if (cluster.ids.some((id) => cluster.node(id).figures().requestsInFlight > 0))
+      cluster.advance(0xffff, 100);
     cluster.finish();
   }
 });
