@@ -139,7 +139,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   { mutant: 'receipts-for-one-record', bias: failover({ faultKinds: ['break'] }), seedsMax: 60 },
   { mutant: 'receipts-only-at-leader', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
-  { mutant: 'bundle-accepted-in-part', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
+  { mutant: 'bundle-accepted-in-part', bias: failover({ faultKinds: ['crash', 'freeze'] }), seedsMax: 60 },
   { mutant: 'request-id-ignored', bias: failover({ faultKinds: ['crash'], requestIds: true }), seedsMax: 60 },
   {
     mutant: 'request-id-reused-blindly',
