@@ -1,7 +1,7 @@
 /**
  * `npm run build`: the package as others install it, in `dist/`: JavaScript and types of `src/`, `client/` and
- * `embed/`, and the JavaScript and style sheet of `page/`, since Node.js strips no types below `node_modules`. Nothing in this checkout needs it: `npm start` and
- * `npm test` run the sources.
+ * `embed/`, and the JavaScript and style sheet of `page/`, since Node.js strips no types below `node_modules`.
+ * `bundle.ts` then bundles the command. `npm start` and `npm test` run the sources; `npm run bench -- --built` runs `dist/`.
  *
  * It runs by itself where a package is made: `prepack` for `npm pack` and for what pnpm and Yarn install from git;
  * `prepare` for what npm installs from git or from a folder. npm runs `prepare` after `npm ci` in a checkout too, but

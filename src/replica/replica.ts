@@ -3,7 +3,8 @@
  *
  * Incoming rows are merged with the stored ones and collected in the open write batch. At the end of the
  * event-loop iteration the batch is written atomically, and its waiters are notified once it is durable. One
- * batch is in flight at a time while the next one fills (group commit: one fsync for many requests).
+ * batch is in flight at a time while the next one fills (group commit: one fsync for many requests). A batch
+ * that holds only deferred changes waits for a later iteration (`deferring`).
  *
  * Later merges see a batched row at once, but readers do not: `read` waits until the batch is durable.
  *

@@ -19,7 +19,7 @@ export interface FamilyHandler {
    * @throws CodedError `protocol` for a malformed message; the connection is then reset.
    */
   message(link: Link, type: number, id: number, reader: ByteReader): void;
-  /** Called every few milliseconds, with the monotonic time in milliseconds. */
+  /** Called every 5 to 40 ms ("Ticks" in docs/internals/runtime.md), with the monotonic time in milliseconds. */
   tick?(now: number): void;
   /** Called at the end of an event-loop iteration: the last chance to add to its write batch and frames. */
   endIteration?(): void;

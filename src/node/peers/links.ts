@@ -6,7 +6,8 @@
  * been heard might receive a request and be unable to reply.
  *
  * The messages of an event-loop iteration are batched into one frame per peer, which is sealed and passed to
- * the transport when the iteration ends. Liveness only routes requests; it never changes replica sets.
+ * the transport when the iteration ends. A frame that holds only deferred or paced messages waits for a later
+ * iteration. Liveness only routes requests; it never changes replica sets.
  */
 
 import { assert } from '../../base/assert.ts';

@@ -66,7 +66,7 @@ const pauseMs = 20;
 /** How often one coordinator may return a request before a pause. */
 const returnsMax = 4;
 /**
- * A leader that has this many unanswered attempts is about to send a frame, so further ones wait for it. They still
+ * A leader that has this many unanswered attempts is about to send a frame, so further ones wait for it. They usually
  * arrive in time for its next bundle.
  */
 const pacedAttemptsMin = 2;
