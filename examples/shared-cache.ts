@@ -8,6 +8,7 @@
  * curl localhost:3001/page/42          rendered here: 250 ms
  * curl localhost:3002/page/42          from the cache, read locally in process 2
  * curl -X DELETE localhost:3003/page/42
+ * curl localhost:3001/cached/42        null, since this only looks the page up
  * curl localhost:3001/page/42          rendered again
  * curl localhost:3002/stats
  * ```
@@ -70,6 +71,7 @@ async function answer(
     await pages.delete(id);
     return { deleted: id };
   }
+  if (what === 'cached') return { page: (await pages.get(id)) ?? null };
   if (what === 'stats') {
     const { localReads, requests, failures } = node.metrics();
     const live = node.members().filter((member) => member.live);

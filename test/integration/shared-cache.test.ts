@@ -55,23 +55,27 @@ describe('three processes that share a cache', () => {
 
   const stats = (n: number): Promise<Stats> => ask<Stats>(n, '/stats');
   const page = (n: number, id: number): Promise<PageAnswer> => ask<PageAnswer>(n, `/page/${id}`);
+  // A request for a page that has not arrived yet would render it again, so waiting must only look it up.
+  const isCached = async (n: number, id: number): Promise<boolean> =>
+    (await ask<{ page: unknown }>(n, `/cached/${id}`)).page !== null;
   const ids = Array.from({ length: 40 }, (_, i) => i);
 
   it('what one made, all read from their own memory; what one deletes, all make anew', async () => {
     await Promise.all(ids.map((id) => page(1, id)));
     for (const n of [2, 3]) {
-      await until(async () => (await page(n, 39)).from === 'cache', `process ${n} has it`);
       for (const id of ids) {
+        await until(() => isCached(n, id), `process ${n} has page ${id}`);
         const { madeBy, from } = await page(n, id);
         assert.deepEqual([madeBy, from], ['app1', 'cache']);
       }
     }
     const { localReads, requests } = await stats(2);
     assert.ok(localReads >= 40, `${localReads} reads were local`);
-    // Requests are its writes; it made nothing, unless it looked for the last page before that had arrived.
+    // Requests are its writes, and it made nothing.
     assert.ok(requests <= 2, `${requests} requests`);
     await ask(3, '/page/7', 'DELETE');
-    await until(async () => (await page(1, 7)).from === 'made', 'it is made anew');
+    await until(async () => !(await isCached(1, 7)), 'the delete has arrived');
+    assert.equal((await page(1, 7)).from, 'made');
   });
 
   it('kill -9 of one: no read fails, nothing cached is lost, new pages are shared; it comes back with all', async () => {
@@ -104,7 +108,8 @@ describe('three processes that share a cache', () => {
     const readsAtKill = reads();
     await until(async () => !(await stats(2)).live.includes('app1'), 'its death is seen');
     assert.equal((await page(2, 1000)).from, 'made');
-    await until(async () => (await page(3, 1000)).madeBy === 'app2', 'the new page is shared');
+    await until(() => isCached(3, 1000), 'the new page is shared');
+    assert.equal((await page(3, 1000)).madeBy, 'app2');
     await until(() => reads() > readsAtKill + 500, 'the load goes on');
 
     processes[0] = start(1);
