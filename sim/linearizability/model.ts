@@ -103,6 +103,40 @@ export const UPDATES: Model<KeyValue, UpdateAction> = {
   },
 };
 
+/** A counter: its only actions are increments by 1, reads and deletes. */
+export const COUNTER: Model<KeyValue, UpdateAction> = {
+  ...UPDATES,
+  mayFitLater(state, remaining) {
+    const fits = canReachAllSums(Number(state), remaining);
+    return () => fits;
+  },
+};
+
+/**
+ * Returns false if the remaining increments cannot all return their sums, in any order. Each one that returns n needs its own
+ * predecessor that leaves n - 1: the present value, another increment, or for 0 a delete. Increments of unknown outcome fill gaps.
+ */
+function canReachAllSums(present: number, remaining: readonly UpdateAction[]): boolean {
+  const returning: number[] = [];
+  let unknown = 0;
+  let deletes = 0;
+  for (const action of remaining) {
+    if (action.kind === 'delete') deletes++;
+    if (action.kind !== 'increment') continue;
+    if (action.result === undefined) unknown++;
+    else returning[action.result] = (returning[action.result] ?? 0) + 1;
+  }
+  // How often the counter must pass through `sum + 1`.
+  let passes = 0;
+  for (let sum = returning.length - 1; sum > 0; sum--) {
+    const known = returning[sum] ?? 0;
+    const gaps = Math.max(0, passes - known - (sum === present ? 1 : 0));
+    unknown -= gaps;
+    passes = known + gaps;
+  }
+  return unknown >= 0 && passes <= deletes + (present === 0 ? 1 : 0);
+}
+
 function conditional(
   state: KeyValue,
   holds: boolean,

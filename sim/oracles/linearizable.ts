@@ -29,7 +29,13 @@ import type { OpRecord } from '../history.ts';
 import { isOnRegister, keyOf } from '../keys.ts';
 import { checkKey, type KeyVerdict } from '../linearizability/checker.ts';
 import { COLLECTION, type CollectionAction } from '../linearizability/collections.ts';
-import { REGISTER, type RegisterAction, UPDATES, type UpdateAction } from '../linearizability/model.ts';
+import {
+  COUNTER,
+  REGISTER,
+  type RegisterAction,
+  UPDATES,
+  type UpdateAction,
+} from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
 import { isLinearizablePlan } from '../plan.ts';
 import {
@@ -234,8 +240,9 @@ function checkUpdates(
   const mayGiveUp = ops.some(
     (op) => isDelete(op) || (op.kind === 'setnx' && op.key < (run.plan.twinned ?? 0)),
   );
-  if (!mayGiveUp) return findingsOf(name, checkKey(name, UPDATES, actions, undefined, formatPosition));
-  const verdict = checkKey(name, UPDATES, actions, limitsOfBursts, formatPosition);
+  const model = ops.some(({ kind }) => kind === 'write' || kind === 'setnx') ? UPDATES : COUNTER;
+  if (!mayGiveUp) return findingsOf(name, checkKey(name, model, actions, undefined, formatPosition));
+  const verdict = checkKey(name, model, actions, limitsOfBursts, formatPosition);
   return verdict.verdict === 'unknown' ? undefined : findingsOf(name, verdict);
 }
 

@@ -8,6 +8,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { checkKey, checkKeys } from '../../../sim/linearizability/checker.ts';
 import {
+  COUNTER,
   type KeyValue,
   type Model,
   REGISTER,
@@ -295,6 +296,38 @@ describe('the search on updates', () => {
       compare(UPDATES, history, counts);
     }
     assert.ok(counts.yes > 300 && counts.no > 300, JSON.stringify(counts));
+  });
+
+  it('prunes the histories of a counter without changing a verdict', () => {
+    const counts = { yes: 0, no: 0 };
+    const prng = new Prng(8);
+    for (let round = 0; round < 10_000; round++) {
+      const history = Array.from({ length: prng.between(3, 7) }, (): Operation<UpdateAction> => {
+        const invoke = prng.below(8);
+        const isLost = prng.chance(0.35);
+        const result = isLost ? undefined : prng.between(1, 4);
+        return {
+          invoke,
+          return: isLost ? Infinity : invoke + prng.below(10),
+          action: prng.chance(0.25) ? remove : { kind: 'increment', by: 1, result },
+        };
+      });
+      compare(COUNTER, history, counts);
+    }
+    assert.ok(counts.yes > 1000 && counts.no > 1000, JSON.stringify(counts));
+  });
+
+  it('does not try deletes that would leave increments without a predecessor', () => {
+    // Ten counts to 30, separated by deletes. All operations are concurrent, and the deletes are tried first.
+    const history: Operation<UpdateAction>[] = [];
+    for (let count = 0; count < 10; count++) {
+      for (let result = 1; result <= 30; result++)
+        history.push({ invoke: 1, return: 1000, action: { kind: 'increment', by: 1, result } });
+      history.push({ invoke: 0, return: 1000, action: remove });
+    }
+    const tight = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 5000 };
+    assert.equal(search(COUNTER, history, tight).verdict, 'linearizable');
+    assert.equal(search(UPDATES, history, tight).verdict, 'unknown');
   });
 
   it('does not try the orders of deletes that lie within each other', () => {
