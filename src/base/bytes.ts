@@ -97,6 +97,17 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
 const u16 = 0x1_0000;
 const u32 = 0x1_0000_0000;
 
+/** Reads the unsigned 16-bit integer at `offset`. */
+export function readU16(bytes: Uint8Array, offset: number): number {
+  return (bytes[offset]! << 8) | bytes[offset + 1]!;
+}
+
+/** Writes an unsigned 16-bit integer at `offset`. */
+export function writeU16(bytes: Uint8Array, offset: number, value: number): void {
+  bytes[offset] = value >>> 8;
+  bytes[offset + 1] = value;
+}
+
 /** Reads the unsigned 48-bit integer at `offset`. */
 export function readU48(bytes: Uint8Array, offset: number): number {
   return (

@@ -16,6 +16,7 @@ import { CodedError } from '../base/errors.ts';
 import type { SortedList } from '../base/sorted-list.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import {
+  ACTOR_OF_HORIZON,
   changeIn,
   covers,
   mergeVectors,
@@ -23,6 +24,7 @@ import {
   type Sibling,
   type WriteEvent,
 } from '../causality/version-set.ts';
+import { EncodedValues } from './encoded-values.ts';
 import type { RowKey } from './key.ts';
 import { type IsAlive, Layout } from './layout.ts';
 import {
@@ -41,6 +43,7 @@ import {
   deletedValue,
   deletionFingerprintOf,
   digestValue,
+  ENTRY_OVERHEAD_BYTES,
   headBytesOf,
   isSameDigest,
   PART_LIMITS,
@@ -49,7 +52,8 @@ import {
   seriesIn,
 } from './parts.ts';
 import { KIND_STRING, type Row, type Timestamp } from './row.ts';
-import { liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './siblings.ts';
+import { LazyVersions, liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './siblings.ts';
+import { splicedRow, type ValueChange } from './splice.ts';
 
 export type { NamedValue } from './part.ts';
 
@@ -115,12 +119,25 @@ export class Collection {
   #isAllVisible: boolean;
   /** The head row's deletion and expiry bounds at the time the parts were loaded. */
   readonly #limits: string;
+  /** Set until the first write, if the values are read in place. */
+  #encoded: EncodedValues | undefined;
 
   readonly #partLimits: PartLimits;
 
   /** @param set the versions of the head row. Parts are loaded later (`loadPart`) */
   constructor(set: RowVersions, wall: number, flushedUpTo: Timestamp, limits: PartLimits = PART_LIMITS) {
     this.#partLimits = limits;
+    const encoded = set instanceof LazyVersions ? EncodedValues.of(set.row, wall, flushedUpTo) : undefined;
+    this.#encoded = encoded;
+    if (encoded !== undefined) {
+      this.#kind = encoded.kind;
+      ({ expireAt: this.#expireAt, begunAt: this.#begunAt, offsetMs: this.#offsetMs } = encoded.lifetime);
+      this.#layout = new Layout(limits, encoded.kind, encoded);
+      this.#limits = '';
+      this.#isAllVisible = false;
+      this.#bytes = encoded.bytes + encoded.size * ENTRY_OVERHEAD_BYTES;
+      return;
+    }
     const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, wall, flushedUpTo);
     this.#kind = kind;
     this.#expireAt = expireAt;
@@ -373,6 +390,12 @@ export class Collection {
     const isTooLarge = this.maySplit && !this.#fitsHead && written.length > 0;
     if (isTooLarge) layout.parts ??= new Parts(this.#partLimits);
     const { parts, head } = layout;
+    const spliced = current === seen ? this.#splice(rowKey, seen, originals, event, prune) : undefined;
+    if (spliced !== undefined) {
+      layout.recordWholeWrite(written, originals.keys());
+      this.#endWrite();
+      return rows.set(rowKey, spliced);
+    }
     const keeps = this.#keepPredicate(originals);
     if (parts !== undefined) {
       for (const [part, entries] of parts.assign(written, originals, event)) {
@@ -407,10 +430,40 @@ export class Collection {
     layout.recordWrite(head, inHead, originals);
     if (!this.isCollection) this.#layout = new Layout(this.#partLimits, 0);
     this.#countHead();
+    this.#endWrite();
+    return rows;
+  }
+
+  #endWrite(): void {
     this.#bytesChanged = 0;
     this.#undoLog = [];
     this.#isAllVisible = false;
-    return rows;
+    this.#encoded = undefined;
+  }
+
+  /** Returns the new head row if only values change in it, and its vector gains at most the writer's entry. */
+  #splice(
+    rowKey: RowKey,
+    seen: RowVersions,
+    originals: ReadonlyMap<ByteString, unknown>,
+    event: WriteEvent,
+    prune: Prune,
+  ): Row | undefined {
+    const encoded = this.#encoded;
+    if (encoded === undefined || !(seen instanceof LazyVersions) || seen.row !== encoded.row)
+      return undefined;
+    if (this.hasParts || this.#isWholeKeyChange || seen.vector.at(-1)?.actor === ACTOR_OF_HORIZON)
+      return undefined;
+    // Values only protect entries from pruning, so a vector that is kept without them is also kept with them.
+    const bare = { vector: mergeVectors(seen.vector, [event]), register: undefined, siblings: [] };
+    if (prune(rowKey, bare) !== bare) return undefined;
+    const changes: ValueChange[] = [];
+    for (const name of originals.keys()) {
+      const entry = this.#layout.entries.get(name);
+      changes.push([name, entry && this.#sibling(entry, event)]);
+    }
+    if (changes.length > 1) changes.sort(([a], [b]) => (a < b ? -1 : 1));
+    return splicedRow(rowKey, encoded, bare.vector, event, changes);
   }
 
   get #fitsHead(): boolean {

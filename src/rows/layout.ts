@@ -7,6 +7,7 @@
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { Sibling } from '../causality/version-set.ts';
+import { EncodedValues } from './encoded-values.ts';
 import { EntryIndex, EntrySorter, scoreOfValue, valueOfScore } from './entry-index.ts';
 import { ExpiryQueue } from './expiry-queue.ts';
 import { KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
@@ -85,7 +86,7 @@ export class Layout {
   constructor(
     limits: PartLimits,
     kind: number,
-    siblings: readonly Sibling<SiblingValue>[] = [],
+    siblings: readonly Sibling<SiblingValue>[] | EncodedValues = [],
     series?: SeriesDigests,
   ) {
     this.kind = kind;
@@ -94,7 +95,8 @@ export class Layout {
       this.parts = new Parts(limits);
       for (const name of series.keys()) this.parts.series.set(name, [0, 0]);
     }
-    this.head.entries = entriesOf(siblings, kind, this.head);
+    this.head.entries =
+      siblings instanceof EncodedValues ? siblings.entries(this.head) : entriesOf(siblings, kind, this.head);
     this.entries = new EntryIndex(this.head.entries.slice());
     if (this.isClosed) {
       for (const entry of this.head.entries) this.#assignToPart(entry, this.head);
@@ -182,6 +184,13 @@ export class Layout {
       for (const { name } of part.entries) if (origins.has(name)) this.#expiring.changed(name);
     part.entries = part.entries.filter(({ name }) => !origins.has(name)).concat(entries);
     for (const entry of entries) this.#assignToPart(entry, part);
+  }
+
+  /** Like `recordWrite`, for a collection without parts. It decodes no other entry. */
+  recordWholeWrite(entries: readonly Entry[], names: Iterable<ByteString>): void {
+    if (this.#expiring !== undefined) for (const name of names) this.#expiring.changed(name);
+    this.head.entries = this.entries.byName.slice();
+    for (const entry of entries) this.#assignToPart(entry, this.head);
   }
 
   #assignToPart(entry: Entry, part: Part): void {

@@ -188,9 +188,12 @@ export class Parts {
   }
 }
 
+/** The approximate encoded size of an entry, without its name and value. */
+export const ENTRY_OVERHEAD_BYTES = 30;
+
 /** Returns the approximate encoded size of an entry. */
 export function bytesOfEntry({ name, value }: Entry): number {
-  return name.length + (value as NamedValue).value.length + 30;
+  return name.length + (value as NamedValue).value.length + ENTRY_OVERHEAD_BYTES;
 }
 
 /** Encodes a series digest for the head row. */

@@ -28,7 +28,15 @@
  * `last-write-wins` fast paths need not know about siblings.
  */
 
-import { ByteReader, type ByteString, ByteWriter, readU48, writeU32, writeU48 } from '../base/bytes.ts';
+import {
+  ByteReader,
+  type ByteString,
+  ByteWriter,
+  readU48,
+  writeU16,
+  writeU32,
+  writeU48,
+} from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3Triple } from '../base/murmur3.ts';
 import type { HlcReading } from '../causality/hlc.ts';
@@ -71,8 +79,17 @@ const formatVersion = 1;
 const formatVersionNamed = 2;
 const bodyNone: Uint8Array = new Uint8Array(0);
 const eventBytes = 20;
+/** The offsets of a named value's fields. */
+export const NAMED_VALUE = {
+  counter: 2,
+  time: 8,
+  logical: 14,
+  expireAt: 16,
+  nameLength: 22,
+  name: 24,
+} as const;
 /** The size of the fixed fields before a value's name. */
-const namedHeaderBytes = 22;
+const namedHeaderBytes = NAMED_VALUE.nameLength;
 /** Set in the actor index if the value ends with its origin. */
 export const ORIGIN_BIT = 0x8000;
 export const ORIGIN_BYTES = 8;
@@ -136,6 +153,36 @@ export function versionsOfRow(row: Row | undefined): RowVersions {
   return { vector: [], register: { event, expireAt, value }, siblings: [] };
 }
 
+/** The version set of a collection's row. Its values are decoded only if `siblings` is used. */
+export class LazyVersions implements RowVersions {
+  readonly row: Row;
+  readonly vector: readonly WriteEvent[];
+  readonly register = undefined;
+  #siblings: RowVersions['siblings'] | undefined = undefined;
+
+  constructor(row: Row) {
+    this.row = row;
+    this.vector = readVector(new ByteReader(row, ROW_HEADER_BYTES + 1));
+  }
+
+  get siblings(): RowVersions['siblings'] {
+    this.#siblings ??= versionsOfRow(this.row).siblings;
+    return this.#siblings;
+  }
+}
+
+/** Like `versionsOfRow`, but a `Collection` of the result decodes only the values that it accesses. */
+export function lazyVersionsOfRow(row: Row | undefined): RowVersions {
+  const isNamed = row !== undefined && isSiblingsRow(row) && namedValuesOf(row) !== undefined;
+  return isNamed ? new LazyVersions(row) : versionsOfRow(row);
+}
+
+function readVector(reader: ByteReader): WriteEvent[] {
+  const vector: WriteEvent[] = [];
+  for (let left = reader.u16(); left > 0; left--) vector.push(readEvent(reader));
+  return vector;
+}
+
 /** Returns the version set of a value that is not stored yet. */
 export function versionsOfBody({ kind, value, expireAt }: RowBody): RowVersions {
   if (kind === KIND_TOMBSTONE) return emptySet();
@@ -149,8 +196,7 @@ function decode(payload: Uint8Array): RowVersions {
   const version = reader.u8();
   if (version !== formatVersion && version !== formatVersionNamed)
     throw new CodedError('corrupt', 'none', 'a siblings row has an unknown format');
-  const vector: WriteEvent[] = [];
-  for (let left = reader.u16(); left > 0; left--) vector.push(readEvent(reader));
+  const vector = readVector(reader);
   let register: Register<SiblingValue> | undefined;
   if (reader.u8() === 1) {
     const event = readEvent(reader);
@@ -314,7 +360,7 @@ const scratch: readonly [ByteWriter, ByteWriter] = [
 ];
 
 /** Returns two empty writers for temporary use. They are shared unless `bytes` is large. */
-function scratchFor(bytes: number): readonly [ByteWriter, ByteWriter] {
+export function scratchFor(bytes: number): readonly [ByteWriter, ByteWriter] {
   if (bytes > scratchBytes) return [new ByteWriter(bytes), new ByteWriter(1024)];
   for (const writer of scratch) writer.clear();
   return scratch;
@@ -323,8 +369,7 @@ function scratchFor(bytes: number): readonly [ByteWriter, ByteWriter] {
 /** Encodes a version set as a row. Returns undefined if the set contains no write. */
 export function rowOfVersions(rowKey: RowKey, set: RowVersions): Row | undefined {
   const { register } = set;
-  const latest = latestReading(set.vector);
-  if (latest === undefined) {
+  if (set.vector.length === 0) {
     if (register === undefined) return undefined;
     // The register supersedes all other writes, so encode it as a plain row.
     const { kind, value } = register.value ?? { kind: KIND_TOMBSTONE, value: bodyNone };
@@ -332,9 +377,7 @@ export function rowOfVersions(rowKey: RowKey, set: RowVersions): Row | undefined
   }
   const isNamed = set.siblings.some(({ name }) => name !== undefined);
   const [payload, causal] = scratchFor(payloadBytes(set));
-  payload.u8(isNamed ? formatVersionNamed : formatVersion);
-  payload.u16(set.vector.length);
-  for (const event of set.vector) writeEvent(payload, event);
+  writeVector(payload, set.vector, isNamed);
   payload.u8(register === undefined ? 0 : 1);
   if (register !== undefined) {
     writeEvent(payload, register.event);
@@ -343,8 +386,10 @@ export function rowOfVersions(rowKey: RowKey, set: RowVersions): Row | undefined
   }
   causal.raw(payload.view());
   if (register?.value !== undefined) writeVersion(payload, register.value);
-  if (isNamed) writeNamed(payload, causal, set);
-  else {
+  if (isNamed) {
+    payload.u32(set.siblings.length);
+    writeNamedValues(payload, causal, set.vector, set.siblings);
+  } else {
     payload.u16(set.siblings.length);
     for (const { event, value } of set.siblings) {
       writeEvent(causal, event);
@@ -353,8 +398,6 @@ export function rowOfVersions(rowKey: RowKey, set: RowVersions): Row | undefined
       writeVersion(payload, value);
     }
   }
-  const { time, logical } = latest;
-  const [actor, counter] = digestOf(causal.view());
   const newest = newestOf(set);
   const kind = newest === undefined ? KIND_SIBLINGS_DEAD : kindOfName(newest.name);
   const body: RowBody = {
@@ -362,11 +405,35 @@ export function rowOfVersions(rowKey: RowKey, set: RowVersions): Row | undefined
     value: payload.view(),
     expireAt: lastExpiry(set),
   };
+  return rowOfPayload(rowKey, body, set.vector, causal);
+}
+
+/** Encodes a row whose timestamp is derived from a vector with at least one entry, and from its causal state. */
+export function rowOfPayload(
+  rowKey: RowKey,
+  body: RowBody,
+  vector: readonly WriteEvent[],
+  causal: ByteWriter,
+): Row {
+  const { time, logical } = latestReading(vector)!;
+  const [actor, counter] = digestOf(causal.view());
   return encodeRow(rowKey, body, { time, logical, actor, counter });
 }
 
-function writeNamed(payload: ByteWriter, causal: ByteWriter, { vector, siblings }: RowVersions): void {
-  payload.u32(siblings.length);
+/** Begins a payload: writes the format version and the vector. */
+export function writeVector(payload: ByteWriter, vector: readonly WriteEvent[], isNamed: boolean): void {
+  payload.u8(isNamed ? formatVersionNamed : formatVersion);
+  payload.u16(vector.length);
+  for (const event of vector) writeEvent(payload, event);
+}
+
+/** @param causal receives each value without its bytes */
+export function writeNamedValues(
+  payload: ByteWriter,
+  causal: ByteWriter,
+  vector: readonly WriteEvent[],
+  siblings: RowVersions['siblings'],
+): void {
   let length = 0;
   for (const { name = '' } of siblings) length += namedHeaderBytes + 2 + name.length;
   causal.reserve(length);
@@ -382,12 +449,12 @@ function writeNamed(payload: ByteWriter, causal: ByteWriter, { vector, siblings 
     const { origin = event } = value;
     const hasOrigin = origin.time !== time || origin.logical !== logical;
     writeU16(bytes, at, hasOrigin ? actorIndex | ORIGIN_BIT : actorIndex);
-    writeU48(bytes, at + 2, counter);
-    writeU48(bytes, at + 8, time);
-    writeU16(bytes, at + 14, logical);
-    writeU48(bytes, at + 16, value.expireAt);
-    writeU16(bytes, at + namedHeaderBytes, name.length);
-    at += namedHeaderBytes + 2;
+    writeU48(bytes, at + NAMED_VALUE.counter, counter);
+    writeU48(bytes, at + NAMED_VALUE.time, time);
+    writeU16(bytes, at + NAMED_VALUE.logical, logical);
+    writeU48(bytes, at + NAMED_VALUE.expireAt, value.expireAt);
+    writeU16(bytes, at + NAMED_VALUE.nameLength, name.length);
+    at += NAMED_VALUE.name;
     for (let i = 0; i < name.length; i++) bytes[at++] = name.charCodeAt(i);
     for (let i = from; i < at; i++) causal.bytes[causal.length++] = bytes[i]!;
     writeU32(bytes, at, value.value.length + (hasOrigin ? ORIGIN_BYTES : 0));
@@ -400,11 +467,6 @@ function writeNamed(payload: ByteWriter, causal: ByteWriter, { vector, siblings 
     at += ORIGIN_BYTES;
   }
   payload.length = at;
-}
-
-function writeU16(bytes: Uint8Array, at: number, value: number): void {
-  bytes[at] = value >>> 8;
-  bytes[at + 1] = value;
 }
 
 /** Returns the most recently written value, including the register's. It determines the key's type. */
@@ -443,20 +505,27 @@ function isLater(event: WriteEvent, other: WriteEvent | undefined): boolean {
 
 /** Returns when the last value expires; 0 if one never does, or there is none. */
 function lastExpiry({ register, siblings }: RowVersions): number {
-  const { expireAt: keyExpireAt, begunAt, offsetMs } = lifetimeOf(siblings);
+  const lifetime = lifetimeOf(siblings);
+  const { begunAt, offsetMs } = lifetime;
   if (register?.value?.expireAt === 0) return 0;
   let last = Math.max(begunAt - offsetMs, register?.value?.expireAt ?? 0);
   for (const { event, name, value } of siblings) {
     const { time } = value.origin ?? event;
     if (isMarkerName(name) || (name !== undefined && time < begunAt)) continue;
-    const expiresWithKey = name !== undefined && keyExpireAt !== 0 && time < keyExpireAt + offsetMs;
-    if (value.expireAt === 0 && !expiresWithKey) return 0;
-    last = Math.max(
-      last,
-      expiresWithKey ? Math.min(value.expireAt || keyExpireAt, keyExpireAt) : value.expireAt,
-    );
+    const expireAt = name === undefined ? value.expireAt : expiryOfValue(lifetime, time, value.expireAt);
+    if (expireAt === 0) return 0;
+    last = Math.max(last, expireAt);
   }
   return last;
+}
+
+/**
+ * Returns when a named value expires, by itself or with its collection; 0 for never.
+ * @param time the time of its origin
+ * @param own its own expiry
+ */
+export function expiryOfValue({ expireAt, offsetMs }: Lifetime, time: number, own: number): number {
+  return expireAt !== 0 && time < expireAt + offsetMs ? Math.min(own || expireAt, expireAt) : own;
 }
 
 /**

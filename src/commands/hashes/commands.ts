@@ -8,6 +8,7 @@ import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { fitsInteger64, parseInteger64 } from '../../resp/number.ts';
 import { MapReply, OK, PackedMapReply, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
+import { EncodedValues } from '../../rows/encoded-values.ts';
 import { KIND_HASH } from '../../rows/names.ts';
 import type { Values } from '../../rows/values.ts';
 import { integerOf, refuse } from '../core/arguments.ts';
@@ -131,10 +132,9 @@ export const HASHES_HANDLERS: HandlerTable = {
   hincrbyfloat: writingAny((call, hash) => hincrbyfloat(call, hash!)),
   hget: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value ?? null),
   hmget: readingValues(KIND_HASH, hmget),
-  hgetall: readingValues(KIND_HASH, (_, hash) => {
-    const { inRow } = hash;
-    return inRow === undefined ? new MapReply(hash.pairs()) : new PackedMapReply(inRow.row, inRow.offsets);
-  }),
+  hgetall: readingValues(KIND_HASH, (_, hash) =>
+    hash instanceof EncodedValues ? new PackedMapReply(hash.row, hash.offsets) : new MapReply(hash.pairs()),
+  ),
   hkeys: reading(KIND_HASH, (_, hash) => hash!.names().map(bytesOf)),
   hvals: readingValues(KIND_HASH, (_, hash) => hash.pairs().map(([, value]) => value)),
   hlen: readingValues(KIND_HASH, (_, hash) => hash.size),

@@ -14,7 +14,7 @@ import type { RowKey } from '../../rows/key.ts';
 import { rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { isRowLive, rowExpireAt } from '../../rows/row.ts';
-import { isSiblingsRow, versionsOfRow, withoutFlushed } from '../../rows/siblings.ts';
+import { isSiblingsRow, lazyVersionsOfRow, withoutFlushed } from '../../rows/siblings.ts';
 import { valuesOfRow } from '../../rows/values.ts';
 import { FORWARD_READ } from '../../wire/messages.ts';
 import type { Attempt } from '../../wire/request-messages.ts';
@@ -233,7 +233,7 @@ export class Reads {
           row,
           this.#policies.of(key, options.policy),
         );
-        answerWith(onCollection, () => new Collection(versionsOfRow(row), context.wall(), flushedUpTo));
+        answerWith(onCollection, () => new Collection(lazyVersionsOfRow(row), context.wall(), flushedUpTo));
       }
     };
     this.read(key, options, false, onRow, true);

@@ -31,7 +31,7 @@ import {
   rowTimestamp,
   type Timestamp,
 } from '../../../rows/row.ts';
-import { type RowVersions, versionsOfBody, versionsOfRow } from '../../../rows/siblings.ts';
+import { lazyVersionsOfRow, type RowVersions, versionsOfBody } from '../../../rows/siblings.ts';
 import { KeyNotLoaded, type KeysView, type Versions, type WriteProgress } from '../../api/api.ts';
 import { newestOf, type PendingRows } from '../../shared/collections.ts';
 import { isTooFarAhead, type NodeContext, quorumError } from '../../shared/context.ts';
@@ -128,7 +128,7 @@ export class KeyState {
   }
 
   get versions(): RowVersions {
-    this.#versions ??= versionsOfRow(this.row);
+    this.#versions ??= lazyVersionsOfRow(this.row);
     return this.#versions;
   }
 

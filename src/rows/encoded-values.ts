@@ -1,0 +1,209 @@
+/**
+ * A collection's values, read in place from the encoded row (format: `siblings.ts`).
+ *
+ * This works if every value in the row is visible: none has expired, none was written concurrently, and there
+ * are no parts. That is the usual case, and it avoids the several objects per value that decoding allocates.
+ */
+
+import { type ByteString, byteString, readU48 } from '../base/bytes.ts';
+import type { HlcReading } from '../causality/hlc.ts';
+import { EXPIRY_NAME, expiryOf, isCollectionKind, LIFETIME_NONE, type Lifetime, letterOf } from './names.ts';
+import type { Entry, NamedValue, Part } from './part.ts';
+import { type Row, rowKind, type Timestamp, timestampTime } from './row.ts';
+import { NAMED_VALUE, namedValuesOf, ORIGIN_BIT, ORIGIN_BYTES } from './siblings.ts';
+
+/**
+ * Offsets per value: the start (after the kind letter) and end of its name, and the start and end of its
+ * bytes.
+ */
+const offsetsPerValue = 4;
+/** The distance from the start of a value to the first of these offsets. */
+const nameAt = NAMED_VALUE.name + 1;
+
+export class EncodedValues {
+  readonly kind: number;
+  readonly isClosed = false;
+  readonly size: number;
+  readonly row: Row;
+  readonly offsets: readonly number[];
+  /** `LIFETIME_NONE` if the row has no expiry marker. */
+  readonly lifetime: Lifetime;
+
+  private constructor(row: Row, offsets: readonly number[], lifetime: Lifetime) {
+    this.kind = rowKind(row);
+    this.size = offsets.length / offsetsPerValue;
+    this.row = row;
+    this.offsets = offsets;
+    this.lifetime = lifetime;
+  }
+
+  /**
+   * Returns undefined unless the row has values, and all are visible.
+   * @throws CodedError if the row is malformed
+   */
+  static of(row: Row, wall: number, flushedUpTo: Timestamp): EncodedValues | undefined {
+    const kind = rowKind(row);
+    const reader = isCollectionKind(kind) ? namedValuesOf(row) : undefined;
+    if (reader === undefined) return undefined;
+    const flushedAt = timestampTime(flushedUpTo);
+    const letter = letterOf(kind).charCodeAt(0);
+    const offsets: number[] = [];
+    let lifetime = LIFETIME_NONE;
+    let lastName = 0;
+    let lastLength = -1;
+    for (let left = reader.u32(); left > 0; left--) {
+      const originBytes = (reader.u16() & ORIGIN_BIT) === 0 ? 0 : ORIGIN_BYTES;
+      reader.skip(6); // counter
+      const time = reader.u48();
+      reader.skip(2); // logical
+      const expireAt = reader.u48();
+      const length = reader.u16();
+      const name = reader.offset;
+      reader.skip(length);
+      if (time <= flushedAt || hasExpired(expireAt, wall) || length === 0) return undefined;
+      if (length === lastLength && isSameAt(row, name, lastName, length)) return undefined;
+      lastName = name;
+      lastLength = length;
+      if (row[name] === letter) {
+        const bytes = reader.u32();
+        if (bytes < originBytes) return undefined;
+        offsets.push(name + 1, name + length, reader.offset, reader.offset + bytes - originBytes);
+        reader.skip(bytes);
+      } else if (length === 1 && row[name] === EXPIRY_NAME.charCodeAt(0) && originBytes === 0) {
+        lifetime = expiryOf(reader.blob());
+        if (lifetime.begunAt !== 0 || hasExpired(lifetime.expireAt, wall)) return undefined;
+      } else return undefined;
+    }
+    return offsets.length === 0 ? undefined : new EncodedValues(row, offsets, lifetime);
+  }
+
+  /** The total length of all names and values. */
+  get bytes(): number {
+    const { offsets } = this;
+    let bytes = 0;
+    for (let at = 0; at < offsets.length; at += 2) bytes += offsets[at + 1]! - offsets[at]!;
+    return bytes;
+  }
+
+  get(name: ByteString): NamedValue | undefined {
+    const rank = this.rankOf(name);
+    return rank < 0 ? undefined : this.valueAt(rank);
+  }
+
+  /** Returns the rank of a name. If it is missing, returns the complement (`~`) of the rank that it would get. */
+  rankOf(name: ByteString): number {
+    const { offsets } = this;
+    let [low, high] = [0, this.size];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const at = middle * offsetsPerValue;
+      const order = this.#compare(offsets[at]!, offsets[at + 1]!, name);
+      if (order < 0) low = middle + 1;
+      else if (order > 0) high = middle;
+      else return middle;
+    }
+    return ~low;
+  }
+
+  #compare(from: number, to: number, name: ByteString): number {
+    const length = Math.min(to - from, name.length);
+    for (let i = 0; i < length; i++) {
+      const order = this.row[from + i]! - name.charCodeAt(i);
+      if (order !== 0) return order;
+    }
+    return to - from - name.length;
+  }
+
+  nameAt(rank: number): ByteString {
+    const at = rank * offsetsPerValue;
+    return byteString(this.row, this.offsets[at], this.offsets[at + 1]);
+  }
+
+  valueAt(rank: number): NamedValue {
+    const { row, offsets } = this;
+    const start = this.startOf(rank);
+    const at = rank * offsetsPerValue;
+    const end = offsets[at + 3]!;
+    return {
+      value: row.subarray(offsets[at + 2], end),
+      expireAt: readU48(row, start + NAMED_VALUE.expireAt),
+      origin: readingAt(row, hasOrigin(row, start) ? end : start + NAMED_VALUE.time),
+    };
+  }
+
+  /** Returns the offset in the row at which the value of a rank starts. For `size`, that is the end of the last. */
+  startOf(rank: number): number {
+    const { offsets } = this;
+    if (rank < this.size) return offsets[rank * offsetsPerValue]! - nameAt;
+    return offsets.at(-1)! + (hasOrigin(this.row, this.startOf(rank - 1)) ? ORIGIN_BYTES : 0);
+  }
+
+  pairs(): [Uint8Array, Uint8Array][] {
+    const { buffer, byteOffset } = this.row;
+    const { offsets } = this;
+    const pairs: [Uint8Array, Uint8Array][] = [];
+    for (let at = 0; at < offsets.length; at += offsetsPerValue) {
+      const name = offsets[at]!;
+      const value = offsets[at + 2]!;
+      pairs.push([
+        new Uint8Array(buffer, byteOffset + name, offsets[at + 1]! - name),
+        new Uint8Array(buffer, byteOffset + value, offsets[at + 3]! - value),
+      ]);
+    }
+    return pairs;
+  }
+
+  /** Returns the entries in order. Each decodes its name and value on first use. */
+  entries(head: Part): Entry[] {
+    const entries: Entry[] = [];
+    for (let rank = 0; rank < this.size; rank++) entries.push(new EncodedEntry(this, rank, head));
+    return entries;
+  }
+}
+
+class EncodedEntry implements Entry {
+  part: Part | undefined;
+  readonly #values: EncodedValues;
+  readonly #rank: number;
+  #name: ByteString | undefined = undefined;
+  #value: Entry['value'] = undefined;
+
+  constructor(values: EncodedValues, rank: number, head: Part) {
+    this.#values = values;
+    this.#rank = rank;
+    this.part = head;
+  }
+
+  get name(): ByteString {
+    this.#name ??= this.#values.nameAt(this.#rank);
+    return this.#name;
+  }
+
+  get value(): Entry['value'] {
+    this.#value ??= this.#values.valueAt(this.#rank);
+    return this.#value;
+  }
+
+  set value(value: Entry['value']) {
+    this.#value = value;
+  }
+}
+
+/** Returns true if the value that starts at `start` ends with its origin. */
+export function hasOrigin(bytes: Uint8Array, start: number): boolean {
+  return ((bytes[start]! << 8) & ORIGIN_BIT) !== 0;
+}
+
+function readingAt(row: Row, at: number): HlcReading {
+  return { time: readU48(row, at), logical: (row[at + 6]! << 8) | row[at + 7]! };
+}
+
+function hasExpired(expireAt: number, wall: number): boolean {
+  return expireAt !== 0 && expireAt <= wall;
+}
+
+/** Compares from the end, where adjacent sorted names differ. */
+function isSameAt(bytes: Uint8Array, one: number, other: number, length: number): boolean {
+  for (let i = length - 1; i >= 0; i--) if (bytes[one + i] !== bytes[other + i]) return false;
+  return true;
+}

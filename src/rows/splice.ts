@@ -1,0 +1,130 @@
+/**
+ * Changes a collection's row as bytes: unchanged values are copied without being decoded. The result equals that
+ * of `changeIn` and `rowOfVersions`, byte for byte.
+ */
+
+import {
+  type ByteString,
+  type ByteWriter,
+  readU16,
+  readU32,
+  readU48,
+  writeU16,
+  writeU32,
+} from '../base/bytes.ts';
+import type { Sibling, WriteEvent } from '../causality/version-set.ts';
+import { type EncodedValues, hasOrigin } from './encoded-values.ts';
+import type { RowKey } from './key.ts';
+import { letterOf } from './names.ts';
+import { ROW_HEADER_BYTES, type Row } from './row.ts';
+import {
+  expiryOfValue,
+  NAMED_VALUE,
+  namedValuesOf,
+  ORIGIN_BIT,
+  ORIGIN_BYTES,
+  rowOfPayload,
+  type SiblingValue,
+  scratchFor,
+  writeNamedValues,
+  writeVector,
+} from './siblings.ts';
+
+/** A name, and its new value unless it is deleted. */
+export type ValueChange = readonly [name: ByteString, sibling: Sibling<SiblingValue> | undefined];
+
+/**
+ * Returns the row after a write that leaves at least one value.
+ * @param vector the row's version vector after the write; it has lost no entry
+ * @param changes sorted by name
+ */
+export function splicedRow(
+  rowKey: RowKey,
+  values: EncodedValues,
+  vector: readonly WriteEvent[],
+  event: WriteEvent,
+  changes: readonly ValueChange[],
+): Row {
+  const { row } = values;
+  const reader = namedValuesOf(row)!;
+  let count = reader.u32();
+  let from = reader.offset;
+  const isNewActor = vector.length > readU16(row, ROW_HEADER_BYTES + 1);
+  const insertedAt = isNewActor ? vector.findIndex(({ actor }) => actor === event.actor) : undefined;
+  const [payload, causal] = scratchFor(row.length);
+  writeVector(payload, vector, true);
+  payload.u8(0);
+  const countAt = payload.blobBegin();
+  for (const [name, sibling] of changes) {
+    const rank = values.rankOf(name);
+    const start = values.startOf(rank < 0 ? ~rank : rank);
+    copyValues(payload, row, from, start, insertedAt);
+    from = rank < 0 ? start : values.startOf(rank + 1);
+    count += (sibling === undefined ? 0 : 1) - (rank < 0 ? 0 : 1);
+    if (sibling !== undefined) writeNamedValues(payload, causal, vector, [sibling]);
+  }
+  copyValues(payload, row, from, row.length, insertedAt);
+  writeU32(payload.bytes, countAt, count);
+  causal.clear();
+  writeCausalState(causal, payload, countAt);
+  const body = { kind: values.kind, value: payload.view(), expireAt: lastExpiry(values, payload, countAt) };
+  return rowOfPayload(rowKey, body, vector, causal);
+}
+
+/** @param insertedAt the index of the vector's new entry, if there is one; later actors move up */
+function copyValues(
+  payload: ByteWriter,
+  row: Row,
+  from: number,
+  to: number,
+  insertedAt: number | undefined,
+): void {
+  if (from === to) return;
+  const start = payload.length;
+  payload.raw(row.subarray(from, to));
+  if (insertedAt === undefined) return;
+  const { bytes } = payload;
+  for (let at = start; at < payload.length; at = endOfValue(bytes, at)) {
+    const index = readU16(bytes, at);
+    if ((index & ~ORIGIN_BIT) >= insertedAt) writeU16(bytes, at, index + 1);
+  }
+}
+
+/** Writes what the row's timestamp is a digest of: the payload without the count and the values' bytes. */
+function writeCausalState(causal: ByteWriter, { bytes, length }: ByteWriter, countAt: number): void {
+  causal.reserve(length);
+  const into = causal.bytes;
+  let to = 0;
+  for (; to < countAt; to++) into[to] = bytes[to]!;
+  for (let at = countAt + 4; at < length; at = endOfValue(bytes, at))
+    for (let i = at, end = endOfName(bytes, at); i < end; i++) into[to++] = bytes[i]!;
+  causal.length = to;
+}
+
+/** Returns when the last value expires; 0 if one never does. */
+function lastExpiry(
+  { kind, lifetime }: EncodedValues,
+  { bytes, length }: ByteWriter,
+  countAt: number,
+): number {
+  const letter = letterOf(kind).charCodeAt(0);
+  let last = 0;
+  for (let at = countAt + 4; at < length; at = endOfValue(bytes, at)) {
+    if (bytes[at + NAMED_VALUE.name] !== letter) continue;
+    const originAt = hasOrigin(bytes, at) ? endOfValue(bytes, at) - ORIGIN_BYTES : at + NAMED_VALUE.time;
+    const own = readU48(bytes, at + NAMED_VALUE.expireAt);
+    const expireAt = expiryOfValue(lifetime, readU48(bytes, originAt), own);
+    if (expireAt === 0) return 0;
+    last = Math.max(last, expireAt);
+  }
+  return last;
+}
+
+function endOfName(bytes: Uint8Array, start: number): number {
+  return start + NAMED_VALUE.name + readU16(bytes, start + NAMED_VALUE.nameLength);
+}
+
+function endOfValue(bytes: Uint8Array, start: number): number {
+  const lengthAt = endOfName(bytes, start);
+  return lengthAt + 4 + readU32(bytes, lengthAt);
+}
