@@ -1,8 +1,8 @@
 /**
  * Memtable flush: writes the rows of a full WAL file to SSTables. Large values stay in place, and the WAL
  * file becomes a value log file. In a large store, where values are long-lived, they are instead rewritten
- * compressed and in key order. So are a few values in a file that is mostly garbage, which garbage collection
- * would otherwise read again to move them.
+ * compressed and in key order. A few values in a file that is mostly garbage are rewritten too, uncompressed,
+ * because garbage collection would otherwise read the file again to move them.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -43,7 +43,8 @@ export function* flushMemtable(
   const run = new RunWriter(files, tableBytes);
   const liveBytes = memtable.valueBytesAbove(INLINE_VALUE_BYTES_MAX);
   const isRewritten = isLarge || (liveBytes > 0 && liveBytes < end.bytes * keptShareMin);
-  const valueLog = isRewritten ? new ValueLogWriter(files, compression, accounting, tableBytes) : undefined;
+  const codec = isLarge ? compression : undefined;
+  const valueLog = isRewritten ? new ValueLogWriter(files, codec, accounting, tableBytes) : undefined;
   const find = sequentialFinder(yield* context.tables.open(tree.runs), host.store);
   let rows = 0;
   let reads = host.fileReads;

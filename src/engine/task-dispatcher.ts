@@ -42,8 +42,7 @@ export class TaskDispatcher {
 
   /** Flushes the memtable of a durable WAL file. @param onInstalled called once its rows are in the tree */
   *flush({ end, memtable }: UnflushedWal, onInstalled: () => void): Job {
-    const { tree, largeBytes } = this.#options;
-    const spec = { kind: 'flush', end, isLarge: tree.state.liveBytes > largeBytes } as const;
+    const spec = { kind: 'flush', end } as const;
     let result = yield* this.#runTask(spec);
     // The memtable is still intact, so flush from memory.
     if (result.kind === 'log-damaged') result = yield* this.#runTask({ ...spec, rows: walRowsOf(memtable) });
@@ -94,11 +93,12 @@ export class TaskDispatcher {
   }
 
   #taskOf(spec: JobSpec): Task {
-    const { tree, tableBytes } = this.#options;
+    const { tree, tableBytes, largeBytes } = this.#options;
     const { store, info, fileNumberLeast } = tree;
     const storeBytes = tree.bytesDisk + (spec.kind === 'flush' ? spec.end.bytes : 0);
     const damaged = tree.tables.damagedIn(info.runs);
-    return { spec, store, tree: info, damaged, fileNumberLeast, tableBytes, storeBytes };
+    const isLarge = info.liveBytes > largeBytes;
+    return { spec, store, isLarge, tree: info, damaged, fileNumberLeast, tableBytes, storeBytes };
   }
 
   *#finish(result: TaskResult, onInstalled?: () => void): Job {

@@ -1,6 +1,6 @@
 /**
- * Value-log garbage collection: rewrites the live values of the victim files into a new file, compressed and
- * in key order, after which the victims are deleted. Only values that pass their checksum are moved. A
+ * Value-log garbage collection: rewrites the live values of the victim files into a new file, in key
+ * order, after which the victims are deleted. Only values that pass their checksum are moved. A
  * damaged file is kept, because its unreadable values may still be live.
  *
  * The victims' keys are collected first, and then checked for liveness in key order. In a large store, each
@@ -86,7 +86,12 @@ export interface ValueLogGcResult {
   readonly damagedFiles: readonly number[];
 }
 
-export function* valueLogGc(context: JobContext, victims: readonly ValueLogFile[]): Job<ValueLogGcResult> {
+/** @param isLarge compress the values. A small store collects garbage only while most are overwritten within a cycle. */
+export function* valueLogGc(
+  context: JobContext,
+  victims: readonly ValueLogFile[],
+  isLarge: boolean,
+): Job<ValueLogGcResult> {
   const { tree, files, compression, tableBytes } = context;
   const accounting = new LiveAccounting(tree);
   const rows = new CandidateRows();
@@ -96,7 +101,7 @@ export function* valueLogGc(context: JobContext, victims: readonly ValueLogFile[
   }
   const host: ValueHost = { blocks: new Cache(blocksBytes, blocksBytes), compression, fileReads: 0 };
   const find = sequentialFinder(yield* context.tables.open(tree.runs), files.store);
-  const writer = new ValueLogWriter(files, compression, accounting, tableBytes);
+  const writer = new ValueLogWriter(files, isLarge ? compression : undefined, accounting, tableBytes);
   const { prefixes } = rows;
   let memory = new Uint8Array(valueBytes);
   for (let prefix = prefixes.next(0, 1); prefix >= 0; prefix = prefixes.next(prefix + 1, 1)) {

@@ -1,5 +1,5 @@
 /**
- * Writes sorted rows: large values to a value log file of compressed blocks (`cold-N`), and keys to SSTables.
+ * Writes sorted rows: large values to a value log file of blocks (`cold-N`), and keys to SSTables.
  */
 
 import { type ByteString, ByteWriter } from '../base/bytes.ts';
@@ -37,7 +37,7 @@ export interface WrittenFiles {
 
 export class ValueLogWriter {
   readonly #files: OutputFiles;
-  readonly #compression: Compression;
+  readonly #compression: Compression | undefined;
   readonly #accounting: LiveAccounting;
   readonly #rows: RunWriter;
   #values: FileOutput | undefined;
@@ -47,7 +47,13 @@ export class ValueLogWriter {
   /** Key and value bytes of the rows stored in the value log file. */
   #rowBytes = 0;
 
-  constructor(files: OutputFiles, compression: Compression, accounting: LiveAccounting, tableBytes: number) {
+  /** @param compression undefined for values that will soon be overwritten */
+  constructor(
+    files: OutputFiles,
+    compression: Compression | undefined,
+    accounting: LiveAccounting,
+    tableBytes: number,
+  ) {
     this.#files = files;
     this.#compression = compression;
     this.#accounting = accounting;
@@ -112,7 +118,7 @@ export class ValueLogWriter {
     if (bytes.length === 0) return undefined;
     this.#values ??= new FileOutput(this.#files, 'cold');
     const output = this.#values;
-    const compressed = this.#compression.compress(bytes);
+    const compressed = this.#compression?.compress(bytes) ?? bytes;
     const shouldCompress = compressed.length < (bytes.length * 7) / 8;
     const frame = shouldCompress
       ? output.add(FRAME_KIND.values, bytes.length, compressed)

@@ -40,7 +40,6 @@ export type JobSpec =
   | {
       readonly kind: 'flush';
       readonly end: WalEnd;
-      readonly isLarge: boolean;
       readonly rows?: readonly WalRow[];
     }
   | { readonly kind: 'compact'; readonly window: CompactionWindow }
@@ -49,6 +48,8 @@ export type JobSpec =
 export interface Task {
   readonly spec: JobSpec;
   readonly store: number;
+  /** See `largeStoreWalFiles`. */
+  readonly isLarge: boolean;
   readonly tree: TreeInfo;
   /** The blocks known to be damaged. */
   readonly damaged: readonly DamagedBlock[];

@@ -125,7 +125,7 @@ export class LocalWorker implements JobWorker {
     this.#running = undefined;
   }
 
-  *#job({ spec, store, tree, damaged, tableBytes }: Task, running: RunningTask): Job {
+  *#job({ spec, store, isLarge, tree, damaged, tableBytes }: Task, running: RunningTask): Job {
     const { disk, compression, isCounted } = this.#options;
     this.#view ??= this.#viewOf(store);
     const context = { ...this.#view, tree, files: running.files, compression, tableBytes };
@@ -140,9 +140,9 @@ export class LocalWorker implements JobWorker {
       result = { kind: 'done', tree: yield* compact(context, spec.window), damagedFiles: [] };
     } else if (spec.kind === 'value-log-gc') {
       const victims = spec.victims.map((info) => new ValueLogFile(info, open(valueLogFileName(info)), store));
-      result = { kind: 'done', ...(yield* valueLogGc(context, victims)) };
+      result = { kind: 'done', ...(yield* valueLogGc(context, victims, isLarge)) };
     } else {
-      const { end, rows, isLarge } = spec;
+      const { end, rows } = spec;
       const memtable =
         rows === undefined
           ? yield* this.#readWal(open(fileName('log', end.log)), store, end, tableBytes)
