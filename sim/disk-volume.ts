@@ -345,6 +345,10 @@ class SimVolumeDisk implements Disk {
     this.#complete = complete;
   }
 
+  get hasSlowReads(): boolean {
+    return this.volume.slowFactor > 1;
+  }
+
   list(): string[] {
     return [...this.#names.keys()].sort();
   }
@@ -498,6 +502,11 @@ class SimFile implements DiskFile {
   write(at: number, bytes: Uint8Array, done: DiskDone): void {
     assert(!this.#closed, 'a closed file is not written');
     this.#disk.write({ content: this.#content, at, bytes }, done);
+  }
+
+  prefetch(_at: number, _bytes: number, done: () => void): void {
+    assert(!this.#closed, 'a closed file is not read');
+    this.#disk.later(() => undefined, done);
   }
 
   truncate(size: number): void {

@@ -90,7 +90,7 @@ export class LsmTree implements SSTableHost {
    */
   isAccountingUnreliable: boolean;
   /** Scratch buffers for point reads: one for SSTable blocks, one for values. */
-  readonly #blockScratch: ScratchBlock;
+  readonly blockScratch: ScratchBlock;
   readonly #valueScratch = new ScratchBlock();
   state: TreeState;
   /** Bytes that the current job has written and that are not installed yet. */
@@ -118,7 +118,7 @@ export class LsmTree implements SSTableHost {
     this.#disk = options.disk;
     this.compression = options.compression;
     this.blocks = new Cache(options.cacheBytes, SSTABLE_BLOCK_BYTES);
-    this.#blockScratch = new ScratchBlock(this.blocks);
+    this.blockScratch = new ScratchBlock(this.blocks);
     this.tables = new TableCache(options.disk, this, (file) => this.pins.close(file));
     this.fileNumberLeast = options.fileNumberLeast;
     this.#manifests = options.manifests;
@@ -189,7 +189,7 @@ export class LsmTree implements SSTableHost {
   find(key: ByteString): SSTableRow | undefined {
     const hash = murmur3(key, this.store);
     for (const run of this.state.runs) {
-      const row = run.find(key, hash, this.#blockScratch);
+      const row = run.find(key, hash, this.blockScratch);
       if (row !== undefined) return row;
     }
     return undefined;

@@ -32,8 +32,12 @@ export class SortedRun {
   }
 
   find(key: ByteString, hash: number, scratch?: ScratchBlock): SSTableRow | undefined {
-    if (key < this.from) return undefined;
-    return this.tables[countUpTo(this.#firstKeys, key) - 1]?.find(key, hash, scratch);
+    return this.tableWith(key)?.find(key, hash, scratch);
+  }
+
+  /** Returns the only table that can contain the key, if any. */
+  tableWith(key: ByteString): SSTable | undefined {
+    return key < this.from ? undefined : this.tables[countUpTo(this.#firstKeys, key) - 1];
   }
 
   /** Returns this run restricted to keys from `from` on, without the tables that end earlier. */

@@ -7,7 +7,7 @@
 
 import { ByteReader, type ByteString, byteString } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import type { Disk, DiskFile } from '../ports/disk.ts';
+import type { Disk, DiskFile, FileRange } from '../ports/disk.ts';
 import { buildFilter, mayContain } from './bloom-filter.ts';
 import { type Cache, cacheBaseOfFile } from './cache.ts';
 import { fileName } from './file-output.ts';
@@ -111,6 +111,14 @@ export class SSTable {
     if (at === count) return undefined;
     const start = rowStart(block, count, at);
     return compareKey(block, start, key) === 0 ? new SSTableRow(block, start) : undefined;
+  }
+
+  /** Returns the range that `find` would read from the file, if any. */
+  uncachedRangeOf(key: ByteString, hash: number): FileRange | undefined {
+    if (!mayContain(this.#filter, hash)) return undefined;
+    const index = this.blockOf(key);
+    if (this.#host.blocks.get(this.#cacheBase + index) !== undefined) return undefined;
+    return { file: this.file, at: this.#blocks.offsets[index]!, bytes: this.#blocks.bytes[index]! };
   }
 
   /**

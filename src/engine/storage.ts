@@ -12,12 +12,14 @@ import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { PackedKey } from '../base/packed-key.ts';
 import { Slab } from '../base/slab.ts';
-import type { Disk, DiskFile } from '../ports/disk.ts';
+import type { Disk, DiskFile, FileRange } from '../ports/disk.ts';
 import type { Log } from '../ports/log.ts';
 import type { Random } from '../ports/random.ts';
 import type {
   Durability,
+  Prefetcher,
   RangeQuery,
+  ReadExtent,
   RowCount,
   Storage,
   StorageEntry,
@@ -40,6 +42,7 @@ import type { IsCounted } from './flush.ts';
 import { type Job, JobRunner } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
 import { Memtable, type WalBuffer } from './memtable.ts';
+import { coldRangeOf, prefetchAll } from './prefetch.ts';
 import { readEntries } from './range-reader.ts';
 import { openStore, type UnflushedWal } from './recovery.ts';
 import { RowCache } from './row-cache.ts';
@@ -97,10 +100,11 @@ const memtablesMax = 4;
 /** The job cost that the main thread spends per iteration. */
 const jobCostPerIteration = 200;
 
-export class EngineStorage implements Storage {
+export class EngineStorage implements Storage, Prefetcher {
   /** The engine's name in INFO and in the configuration. */
   readonly engine = 'disk';
   readonly durable = true;
+  readonly prefetcher: Prefetcher = this;
   onReopened: (() => void) | undefined = undefined;
   readonly #disk: Disk;
   readonly #space: SpacePolicy;
@@ -241,6 +245,30 @@ export class EngineStorage implements Storage {
     }
     const row = this.#checkedRead(() => this.#tree.find(key));
     return row?.isDeleted === false ? row.valueLength : 0;
+  }
+
+  get hasSlowReads(): boolean {
+    return this.#disk.hasSlowReads;
+  }
+
+  isCold(key: ByteString, extent: ReadExtent): boolean {
+    return this.#coldRangeOf(key, extent) !== undefined;
+  }
+
+  prefetch(key: ByteString, extent: ReadExtent, done: () => void): void {
+    prefetchAll((loaded) => this.#coldRangeOf(key, extent, loaded), done);
+  }
+
+  #coldRangeOf(key: ByteString, extent: ReadExtent, loaded?: readonly FileRange[]): FileRange | undefined {
+    if (this.#failure !== undefined || this.#rowCache.get(key) !== undefined) return undefined;
+    if (this.#unflushed.some(({ memtable }) => memtable.find(key) !== undefined)) return undefined;
+    try {
+      return coldRangeOf(this.#tree, key, extent, loaded);
+    } catch (error) {
+      // The read that follows reports it.
+      if (error instanceof CodedError) return undefined;
+      throw error;
+    }
   }
 
   #get(key: ByteString, headerOnly: boolean): Uint8Array | undefined {

@@ -6,7 +6,7 @@
 import { crc32 } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import { Slab } from '../base/slab.ts';
-import type { DiskFile } from '../ports/disk.ts';
+import type { DiskFile, FileRange } from '../ports/disk.ts';
 import { type Cache, cacheBaseOfFile } from './cache.ts';
 import { readFrame, saltOf } from './frame.ts';
 import type { ValueLogFileInfo } from './manifest.ts';
@@ -88,6 +88,12 @@ export class ValueLogFile {
     const value = (into ?? scratch?.allocate(length))?.subarray(0, length) ?? slab.take(length);
     if (this.file.read(at, value) !== length || crc32(value) !== check) throw this.#corruptionError(at);
     return value;
+  }
+
+  /** Returns the range that `read` would read from the file, if any. */
+  uncachedRangeOf({ at, frameBytes }: ValuePointer, length: number, host: ValueHost): FileRange | undefined {
+    if (frameBytes > 0 && host.blocks.get(this.#cacheBase + at / 8) !== undefined) return undefined;
+    return { file: this.file, at, bytes: frameBytes > 0 ? frameBytes : length };
   }
 
   #block(at: number, bytes: number, host: ValueHost, scratch: ScratchBlock | undefined): Uint8Array {

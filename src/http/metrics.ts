@@ -81,6 +81,11 @@ const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
     (f) => f.updatesWithoutMajority,
   ],
   ['dure_reads_shared_total', 'Reads coalesced with an identical in-flight read', (f) => f.readsShared],
+  [
+    'dure_reads_prefetched_total',
+    'Reads that waited for a slow disk without blocking the node',
+    (f) => f.prefetches,
+  ],
   ['dure_writes_total', 'Writes this node coordinated', (f) => f.writes],
   ['dure_updates_total', 'Read-modify-writes this node coordinated', (f) => f.updates],
   ['dure_forwards_total', 'Requests forwarded to a replica', (f) => f.forwards],

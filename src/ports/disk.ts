@@ -35,6 +35,14 @@ export interface Disk {
   syncNames(done: DiskDone): void;
   /** Returns the space left on the device, or 0 if that is unknown. Other programs may take it at any time. */
   freeBytes(): number;
+  /** True if recent reads often had to wait for the device. See `DiskFile.prefetch`. */
+  readonly hasSlowReads: boolean;
+}
+
+export interface FileRange {
+  readonly file: DiskFile;
+  readonly at: number;
+  readonly bytes: number;
 }
 
 export interface DiskFile {
@@ -46,6 +54,8 @@ export interface DiskFile {
    * @throws CodedError
    */
   read(at: number, into: Uint8Array): number;
+  /** Calls `done` when a `read` of the range is unlikely to wait for the device. It reports no error. */
+  prefetch(at: number, bytes: number, done: () => void): void;
   /**
    * Writes at an offset, which may be past the end; the gap reads as zeros. The bytes must not change before
    * `done`, and concurrent writes must not overlap. A failed write may have been applied in part.

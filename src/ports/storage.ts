@@ -120,6 +120,19 @@ export interface StorageSnapshot {
   close(): void;
 }
 
+/** How much of a value a read needs: the first `VALUE_HEAD_BYTES`, or all. */
+export type ReadExtent = 'header' | 'value';
+
+/** Lets a caller wait for a slow disk without blocking. It only affects how long a later `get` or `head` takes. */
+export interface Prefetcher {
+  /** True while reads often wait for the device. */
+  readonly hasSlowReads: boolean;
+  /** Returns true if the read would access a file. */
+  isCold(key: ByteString, extent: ReadExtent): boolean;
+  /** Calls `done` when the read is unlikely to wait for the device. */
+  prefetch(key: ByteString, extent: ReadExtent, done: () => void): void;
+}
+
 export interface Storage {
   /** Name of the engine, for INFO: `memory`, `disk`, … */
   readonly engine: string;
@@ -154,6 +167,8 @@ export interface Storage {
    * Implemented only where it is cheaper than `get`.
    */
   head?(key: ByteString): Uint8Array | undefined;
+  /** Omitted by engines that read no files. */
+  readonly prefetcher?: Prefetcher;
   /**
    * Returns the length of the value without reading it, or 0 if there is none. Omitted by engines that cannot.
    * @throws CodedError as `get`

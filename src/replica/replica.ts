@@ -16,7 +16,7 @@
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { HlcReading } from '../causality/hlc.ts';
-import type { StorageSnapshot, StorageWrite } from '../ports/storage.ts';
+import type { ReadExtent, StorageSnapshot, StorageWrite } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { PARTITION_COUNT_DEFAULT } from '../ring/table.ts';
 import type { RowKey } from '../rows/key.ts';
@@ -268,6 +268,22 @@ export class Replica {
   peek(rowKey: RowKey, isBrief = false): Row | undefined {
     const row = this.#lookupStored(rowKey, isBrief);
     return row !== undefined && this.isFlushed(rowKey, row) ? undefined : row;
+  }
+
+  /** True while storage has to wait for its device on reads. */
+  get hasSlowReads(): boolean {
+    return this.#options.storage.prefetcher?.hasSlowReads === true;
+  }
+
+  /** Returns true if reading the row now would block the event loop on a slow disk. */
+  wouldBlock(rowKey: RowKey, extent: ReadExtent): boolean {
+    if (!this.hasSlowReads || this.#batchOf(rowKey) !== undefined) return false;
+    return this.#options.storage.prefetcher!.isCold(rowKey, extent);
+  }
+
+  /** See `Prefetcher.prefetch`. Call it only if `wouldBlock`. */
+  prefetch(rowKey: RowKey, extent: ReadExtent, done: () => void): void {
+    this.#options.storage.prefetcher!.prefetch(rowKey, extent, done);
   }
 
   /** Returns the size of the row without reading it, or 0 if that is unknown. */

@@ -73,6 +73,17 @@ export function diskConformance(name: string, open: () => Promise<DiskOpened>, s
         file.close();
       }));
 
+    it('completes many prefetches, also past the end of a file that is closed meanwhile', () =>
+      withDisk(async (disk) => {
+        const file = disk.create('a');
+        await write(file, 0, 'x'.repeat(300_000));
+        const all = Array.from({ length: 1100 }, (_, i) =>
+          done((end) => file.prefetch(i * 300, i % 100 === 0 ? 400_000 : 100, end)),
+        );
+        file.close();
+        await Promise.all(all);
+      }));
+
     it('reports free space', () => withDisk(async (disk) => assert.ok(disk.freeBytes() > 1_000_000)));
 
     it('keeps a removed file readable while it is open', () =>

@@ -507,6 +507,7 @@ export class FakeNode implements NodeApi {
       updates: 0,
       updatesWithoutMajority: 0,
       readsShared: 0,
+      prefetches: 0,
       forwards: 0,
       hedges: 0,
       repairsBlocking: 0,

@@ -26,7 +26,9 @@ import { join } from 'node:path';
 import { assert } from '../../base/assert.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Disk, DiskDone, DiskFile } from '../../ports/disk.ts';
+import { PREFETCHES } from './prefetch-queue.ts';
 import { PRIVATE_FILE } from './private-files.ts';
+import { ReadLatency } from './read-latency.ts';
 
 /** A write slower than this was throttled by the kernel; a normal one takes a few microseconds. */
 const slowMsDefault = 20;
@@ -41,6 +43,7 @@ const directorySyncUnsupported: readonly (string | undefined)[] = ['EPERM', 'EIS
 export class DirectoryDisk implements Disk {
   readonly #directory: string;
   readonly #slowMs: number;
+  readonly #reads: ReadLatency = new ReadLatency(() => performance.now());
 
   /**
    * @param directory must exist and be used only by this process
@@ -49,6 +52,10 @@ export class DirectoryDisk implements Disk {
   constructor(directory: string, slowMs: number = slowMsDefault) {
     this.#directory = directory;
     this.#slowMs = slowMs;
+  }
+
+  get hasSlowReads(): boolean {
+    return this.#reads.isSlow;
   }
 
   list(): string[] {
@@ -99,7 +106,7 @@ export class DirectoryDisk implements Disk {
     return this.#try(
       'open',
       name,
-      () => new DirectoryFile(path, openSync(path, flags, PRIVATE_FILE), this.#slowMs),
+      () => new DirectoryFile(path, openSync(path, flags, PRIVATE_FILE), this.#slowMs, this.#reads),
     );
   }
 
@@ -116,6 +123,7 @@ class DirectoryFile implements DiskFile {
   readonly #path: string;
   readonly #descriptor: number;
   readonly #slowMs: number;
+  readonly #reads: ReadLatency;
   #size: number;
   /**
    * Operations pending in the thread pool. The descriptor must stay open until they end, or its number could
@@ -126,10 +134,11 @@ class DirectoryFile implements DiskFile {
   /** Writes go to the thread pool until this time. */
   #slowUntil = 0;
 
-  constructor(path: string, descriptor: number, slowMs: number) {
+  constructor(path: string, descriptor: number, slowMs: number, reads: ReadLatency) {
     this.#path = path;
     this.#descriptor = descriptor;
     this.#slowMs = slowMs;
+    this.#reads = reads;
     this.#size = fstatSync(descriptor).size;
   }
 
@@ -139,6 +148,7 @@ class DirectoryFile implements DiskFile {
 
   read(at: number, into: Uint8Array): number {
     assert(!this.#closed, 'a closed file is not read');
+    const began = performance.now();
     let count = 0;
     try {
       while (count < into.length) {
@@ -149,7 +159,18 @@ class DirectoryFile implements DiskFile {
     } catch (error) {
       throw diskError('read', this.#path, error);
     }
+    this.#reads.sample(count, performance.now() - began);
     return count;
+  }
+
+  prefetch(at: number, bytes: number, done: () => void): void {
+    assert(!this.#closed, 'a closed file is not read');
+    this.#inFlight++;
+    const finished = (): void => {
+      this.#finished();
+      done();
+    };
+    PREFETCHES.add({ descriptor: this.#descriptor, at, bytes, done: finished });
   }
 
   write(at: number, bytes: Uint8Array, done: DiskDone): void {

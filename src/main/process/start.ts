@@ -9,6 +9,7 @@ import { SystemClock } from '../../adapters/clock.ts';
 import { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
 import { withFormerEventNames } from '../../adapters/former-event-names.ts';
 import { PinoLog } from '../../adapters/pino-log.ts';
+import { PREFETCHES } from '../../adapters/storage/prefetch-queue.ts';
 import { callTlsOf } from '../common/call-tls.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { StartError } from '../common/start-error.ts';
@@ -48,6 +49,7 @@ export async function runStart(options: StartOptions): Promise<void> {
     return;
   }
   const { config } = loaded;
+  PREFETCHES.poolThreads = Number(process.env.UV_THREADPOOL_SIZE) || PREFETCHES.poolThreads;
   disablePretenuring();
   if (config.storage.engine !== 'memory') collectByGrowth();
   const log = await openLog(config);

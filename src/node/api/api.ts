@@ -300,6 +300,8 @@ export interface NodeFigures extends HintStats, RepairStats {
   /** Updates that ran without a leader for lack of a majority. Concurrent ones may have overwritten each other. */
   readonly updatesWithoutMajority: number;
   readonly readsShared: number;
+  /** Reads that waited for a slow disk in the background. */
+  readonly prefetches: number;
   readonly forwards: number;
   readonly hedges: number;
   readonly repairsBlocking: number;

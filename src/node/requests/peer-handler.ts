@@ -9,6 +9,7 @@ import { CodedError } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { ReadCore } from '../../coordinator/read-core.ts';
+import type { ReadExtent } from '../../ports/storage.ts';
 import { mayListAll } from '../../replica/partition-readiness.ts';
 import { horizonOfRow, mergeReadRepair } from '../../replica/read-repair-write.ts';
 import type { ReadWaiter, StoredWaiter } from '../../replica/replica.ts';
@@ -16,7 +17,13 @@ import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { isRowKey, rowKeySlot } from '../../rows/key.ts';
 import type { Row, Timestamp } from '../../rows/row.ts';
-import { compareTimestamps, isRowIntact, ROW_HEADER_BYTES, TIMESTAMP_NONE } from '../../rows/row.ts';
+import {
+  compareTimestamps,
+  isRowIntact,
+  ROW_HEADER_BYTES,
+  TIMESTAMP_NONE,
+  timestampTime,
+} from '../../rows/row.ts';
 import { isDerivedTimestamp } from '../../rows/siblings.ts';
 import { OVERTAKEN } from '../../wire/consensus-messages.ts';
 import type { ForwardHeader, MessageHandler, ScanRow } from '../../wire/messages.ts';
@@ -47,6 +54,7 @@ import {
   observeTimestamp,
 } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
+import { Prefetch } from '../shared/prefetch.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { ForwardedOptions } from './admission.ts';
 import {
@@ -222,8 +230,29 @@ export class PeerHandler implements MessageHandler<Link> {
     strict: boolean,
     asLeader: boolean,
     isHeaderEnough: boolean,
+    isPrefetched = false,
   ): void {
     if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a READ with an invalid row key');
+    const extent = isPrefetched ? undefined : this.#coldExtentOf(rowKey, timestamp, isHeaderEnough);
+    if (extent !== undefined) {
+      const { generation } = link;
+      new Prefetch(this.#context, this.#context.now() + timeoutMs, (error) => {
+        if (error !== undefined || link.generation !== generation) return;
+        this.read(
+          link,
+          id,
+          timeoutMs,
+          timestampOnly,
+          rowKey,
+          timestamp,
+          strict,
+          asLeader,
+          isHeaderEnough,
+          true,
+        );
+      }).start(rowKey, extent);
+      return;
+    }
     const { readiness, plans, records, replica } = this.#context;
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
@@ -264,6 +293,14 @@ export class PeerHandler implements MessageHandler<Link> {
     } else this.#readRow(rowKey, plan, strict, pendingReply);
     // Nearly all reads complete synchronously, and need not read the clock.
     if (!pendingReply.isAnswered) pendingReply.deadline = this.#context.now() + timeoutMs;
+  }
+
+  /** Returns how much of a row to prefetch for a READ, if anything. A row that differs is rare, and may block. */
+  #coldExtentOf(rowKey: ByteString, timestamp: Timestamp, isHeaderEnough: boolean): ReadExtent | undefined {
+    const { replica } = this.#context;
+    if (!replica.hasSlowReads) return undefined;
+    const extent = isHeaderEnough && timestampTime(timestamp) !== 0 ? 'header' : 'value';
+    return replica.wouldBlock(rowKey, extent) ? extent : undefined;
   }
 
   #readRow(rowKey: ByteString, plan: Plan, strict: boolean, reply: ReadWaiter): void {

@@ -29,6 +29,7 @@ import type {
 import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { Prefetch } from '../shared/prefetch.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
@@ -98,6 +99,37 @@ export class Reads {
     forwarded: boolean,
     done: ReadDone,
     raw: boolean = forwarded,
+  ): void {
+    const context = this.#context;
+    if (!this.#wouldBlock(key) || this.#admission.refusal(key, false) !== undefined) {
+      this.#submit(key, options, forwarded, done, raw);
+      return;
+    }
+    const deadline = this.#admission.deadline(options);
+    new Prefetch(context, deadline, (error) => {
+      if (error !== undefined) done(error, undefined);
+      else
+        this.#submit(
+          key,
+          { ...options, timeoutMs: Math.max(0, deadline - context.now()) },
+          forwarded,
+          done,
+          raw,
+        );
+    }).start(rowKeyOf(key), 'value');
+  }
+
+  #wouldBlock(key: ByteString): boolean {
+    const { replica } = this.#context;
+    return replica.hasSlowReads && replica.wouldBlock(rowKeyOf(key), 'value');
+  }
+
+  #submit(
+    key: ByteString,
+    options: ReadOptions & ForwardedOptions,
+    forwarded: boolean,
+    done: ReadDone,
+    raw: boolean,
   ): void {
     const bytes = this.#queuedBytesOf(key);
     if (bytes === undefined) this.#read(key, options, forwarded, done, raw);
@@ -297,7 +329,7 @@ export class Reads {
     const policy = this.#policies.of(key, options.policy);
     if ((policy.r > 1 && this.#context.n > 1) || this.#admission.refusal(key, false) !== undefined)
       return undefined;
-    if (this.#queuedBytesOf(key) !== undefined) return undefined;
+    if (this.#wouldBlock(key) || this.#queuedBytesOf(key) !== undefined) return undefined;
     const rowKey = rowKeyOf(key);
     const row = this.#tryReadLocal(rowKey, this.#context.plans.of(rowKeySlot(rowKey)), policy, isBrief);
     if (row !== undefined) this.#context.counters.reads++;

@@ -7,6 +7,7 @@ export class NodeCounters {
   updates = 0;
   updatesWithoutMajority = 0;
   readsShared = 0;
+  prefetches = 0;
   forwards = 0;
   hedges = 0;
   repairsBlocking = 0;

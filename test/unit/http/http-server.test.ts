@@ -16,6 +16,7 @@ const figures: NodeFigures = {
   updates: 103,
   updatesWithoutMajority: 0,
   readsShared: 104,
+  prefetches: 204,
   forwards: 105,
   hedges: 106,
   repairsBlocking: 107,

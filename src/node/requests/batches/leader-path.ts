@@ -176,7 +176,9 @@ export class LeaderPath implements CommitPath {
   read(state: KeyState, done: (error: CodedError | undefined) => void): void {
     this.#includeQuorums(state.policy);
     state.pending = pendingOf(this.#leadership!);
-    const local = this.#readsQuorumFirst ? undefined : this.#readLocal(state.rowKey);
+    // The followers' disks are likely to be as slow. They prefetch for a READ, but not for a precondition.
+    const isQuorumFirst = this.#readsQuorumFirst || state.wasPrefetched;
+    const local = isQuorumFirst ? undefined : this.#readLocal(state.rowKey);
     if (local === undefined) {
       this.readQuorum(state, done);
       return;

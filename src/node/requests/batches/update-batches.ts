@@ -28,6 +28,7 @@ import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { deadlineError } from '../../shared/context.ts';
 import { InternalRedirect } from '../../shared/internal-redirect.ts';
+import { Prefetch } from '../../shared/prefetch.ts';
 import { ReturnedRequest } from '../../shared/returned-request.ts';
 import { readReply } from '../forward-codec.ts';
 import {
@@ -396,7 +397,7 @@ class UpdateBatch {
     this.#isAdvanceSuspended = true;
     for (const state of this.#states.values()) {
       state.isBlind &&= this.#path.allowsBlindWrite(state);
-      if (!state.isBlind) this.#read(state);
+      if (!state.isBlind) this.#read(state, true);
     }
     this.#isAdvanceSuspended = false;
     this.#advance();
@@ -414,10 +415,20 @@ class UpdateBatch {
     return state;
   }
 
-  #read(state: KeyState): void {
+  /** @param mayPrefetch false for an undeclared key, since each wait for one makes all transactions run again */
+  #read(state: KeyState, mayPrefetch: boolean): void {
     this.#markPending(state);
     state.isReading = true;
-    this.#path.read(state, (error) => this.#onRead(state, error));
+    const onRead = (error: CodedError | undefined): void => this.#onRead(state, error);
+    state.wasPrefetched = mayPrefetch && this.#context.replica.wouldBlock(state.rowKey, 'value');
+    if (!state.wasPrefetched) {
+      this.#path.read(state, onRead);
+      return;
+    }
+    new Prefetch(this.#context, this.#path.deadline, (error) => {
+      if (error === undefined) this.#path.read(state, onRead);
+      else onRead(error);
+    }).start(state.rowKey, 'value');
   }
 
   #markPending(state: KeyState): void {
@@ -456,7 +467,7 @@ class UpdateBatch {
     const state = this.#stateOf(key, policy);
     if (state.isBlind) {
       state.isBlind = false;
-      this.#read(state);
+      this.#read(state, false);
     }
     return state.isLoading ? undefined : state;
   }

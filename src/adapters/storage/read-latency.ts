@@ -1,0 +1,41 @@
+/**
+ * Detects that reads wait for the device instead of being served from the page cache, which Node.js cannot ask
+ * beforehand. See "Slow disks" in docs/internals/storage-engine.md.
+ */
+
+/** A read from the page cache takes a tenth of this, in milliseconds. */
+const fastReadMs = 0.05;
+/** One read counts for no more than this, since the thread may merely have been preempted. */
+const countedMsMax = 2;
+/** Reads are slow once they have taken this much longer in total than fast ones would have. */
+const excessMsMax = 5;
+/** Prefetched reads are fast and show nothing, so after this long they are synchronous again. */
+const slowForMs = 5000;
+/** Larger reads take long even from the page cache. */
+const sampledBytesMax = 64 * 1024;
+
+export class ReadLatency {
+  readonly #now: () => number;
+  #excessMs = 0;
+  /** 0 while reads are fast. */
+  #slowUntil = 0;
+
+  /** @param now monotonic milliseconds */
+  constructor(now: () => number) {
+    this.#now = now;
+  }
+
+  get isSlow(): boolean {
+    if (this.#slowUntil !== 0 && this.#now() >= this.#slowUntil) this.#slowUntil = 0;
+    return this.#slowUntil !== 0;
+  }
+
+  /** Records a synchronous read. */
+  sample(bytes: number, elapsedMs: number): void {
+    if (bytes > sampledBytesMax) return;
+    this.#excessMs = Math.max(0, this.#excessMs + Math.min(elapsedMs, countedMsMax) - fastReadMs);
+    if (this.#excessMs < excessMsMax) return;
+    this.#excessMs = 0;
+    this.#slowUntil = this.#now() + slowForMs;
+  }
+}

@@ -1,0 +1,36 @@
+/** Reads count as slow when they wait for a device, but not when the thread is preempted now and then. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ReadLatency } from '../../../src/adapters/storage/read-latency.ts';
+
+/** Returns the number of reads until they count as slow, if every `every`th takes `slowMs`. */
+function readsUntilSlow(every: number, slowMs: number, bytes = 4096): number {
+  const latency = new ReadLatency(() => 1);
+  for (let count = 1; count <= 100_000; count++) {
+    latency.sample(bytes, count % every === 0 ? slowMs : 0.005);
+    if (latency.isSlow) return count;
+  }
+  return Number.POSITIVE_INFINITY;
+}
+
+test('a network disk, a local SSD, and a hard disk with a tenth of the reads uncached', () => {
+  assert.ok(readsUntilSlow(1, 1) <= 6);
+  assert.ok(readsUntilSlow(1, 0.12) <= 100);
+  assert.ok(readsUntilSlow(10, 8) <= 40);
+});
+
+test('a busy machine, and large reads from the page cache', () => {
+  assert.equal(readsUntilSlow(100, 50), Number.POSITIVE_INFINITY);
+  assert.equal(readsUntilSlow(1, 1, 1024 * 1024), Number.POSITIVE_INFINITY);
+});
+
+test('reads are tried synchronously again after five seconds', () => {
+  let now = 1;
+  const latency = new ReadLatency(() => now);
+  for (let i = 0; i < 3; i++) latency.sample(4096, 10);
+  now += 4999;
+  assert.equal(latency.isSlow, true);
+  now += 1;
+  assert.equal(latency.isSlow, false);
+});
