@@ -272,6 +272,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.tracking,
       this.#context.collections,
       this.#warmUp,
+      this.#requests.readBatches,
       this.#snapshots,
     ];
     this.#iterationHandlers = this.#handlers.filter(({ endIteration }) => endIteration !== undefined);
@@ -561,6 +562,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     // A write that completed at once may have committed a bundle. The next one then shares the frames of its replies.
     this.#requests.startBatches();
     this.#consensus.endIteration();
+    this.#requests.reads.endIteration();
     this.#isAboutToSend = false;
     this.#links.flush();
   }

@@ -8,6 +8,7 @@ import assert from 'node:assert/strict';
 import type { ByteReader } from '../../src/base/bytes.ts';
 import { ByteWriter } from '../../src/base/bytes.ts';
 import type { NodeId, TransportHandler } from '../../src/ports/transport.ts';
+import { TIMESTAMP_BYTES } from '../../src/rows/row.ts';
 import {
   DISK_RECORD_MARK,
   DISK_RECORD_REPLY,
@@ -34,6 +35,7 @@ import {
   readInterestKind,
   readTopicKind,
 } from '../../src/wire/pubsub-messages.ts';
+import { READ_BATCH, READ_BATCH_REPLY } from '../../src/wire/read-batch-messages.ts';
 import { ANSWERED } from '../../src/wire/request-messages.ts';
 import { TRACKING_ANY, TRACKING_CHANGED } from '../../src/wire/tracking-messages.ts';
 
@@ -339,6 +341,17 @@ function skipFamily(type: number, reader: ByteReader): string {
     reader.u48();
     reader.u48();
     return 'answered';
+  }
+  if (type === READ_BATCH) {
+    for (let left = reader.u8(); left > 0; left--) {
+      reader.u8();
+      reader.skip(reader.u16() + TIMESTAMP_BYTES);
+    }
+    return 'read-batch';
+  }
+  if (type === READ_BATCH_REPLY) {
+    reader.skip(reader.u8());
+    return 'read-batch-reply';
   }
   if (type === TRACKING_ANY) return 'any-changed';
   if (type === TRACKING_CHANGED) {

@@ -43,13 +43,11 @@ import { writeReadCall } from './forward-codec.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
+import { type BatchedRead, type ReadBatches, SHARED_DEADLINE_MS } from './quorum/read-batches.ts';
 import { type Routable, type RoutedDone, RoutedRequest } from './routed-request.ts';
 import { coordinatorOf, mayCoordinate, NONE_TRIED } from './routing.ts';
 import type { Updates } from './updates.ts';
 import { visibleFlushMark, visibleRow, visibleVersions } from './visible-value.ts';
-
-/** Reads share a quorum read only if their deadlines are this close, in milliseconds. */
-const sharedDeadlineMs = 20;
 
 /** See `ReadOptions.isSmallOnly`. */
 const errorLargeRow = new CodedError(
@@ -67,10 +65,13 @@ export class Reads {
   readonly #consensus: SlotConsensus;
   readonly #large: LargeRequests;
   readonly #updates: Updates;
+  readonly #readBatches: ReadBatches;
   /** The reads started in this iteration, which other reads of the same key may join. */
-  #shared: Map<RowKey, QuorumRead> = new Map();
+  #shared: Map<RowKey, QuorumRead | BatchedRead> = new Map();
+  /** `Links.framesSent` before those reads. Once a peer has been asked, its answer may predate a later read. */
+  #framesSent = 0;
 
-  constructor(dependencies: RequestDependencies, updates: Updates) {
+  constructor(dependencies: RequestDependencies, updates: Updates, readBatches: ReadBatches) {
     const { context, policies, admission, batches, consensus, large } = dependencies;
     this.#dependencies = dependencies;
     this.#context = context;
@@ -80,12 +81,19 @@ export class Reads {
     this.#consensus = consensus;
     this.#large = large;
     this.#updates = updates;
+    this.#readBatches = readBatches;
   }
 
-  /** Stops sharing: a later read must not use a quorum read that started before it. */
+  /** Call it last before the iteration's frames are sent. */
   endIteration(): void {
+    this.#readBatches.send();
+    this.#stopSharing();
+  }
+
+  #stopSharing(): void {
     // Not `clear`: see `young-map.ts`.
     if (this.#shared.size > 0) this.#shared = new Map();
+    this.#framesSent = this.#context.links.framesSent;
   }
 
   /**
@@ -303,6 +311,7 @@ export class Reads {
   /** Starts a quorum read, or joins an equivalent one from this iteration. */
   #readByQuorum(rowKey: RowKey, plan: Plan, policy: Policy, deadline: number, onRow: ReadDone): void {
     const context = this.#context;
+    if (context.links.framesSent !== this.#framesSent) this.#stopSharing();
     const joined = this.#shared.get(rowKey);
     // Replicas refuse a linearizable read while they hold the key in an unapplied record. See "Reads" in
     // docs/internals/consensus.md.
@@ -312,16 +321,17 @@ export class Reads {
           if (error?.code !== 'quorum-unreachable') onRow(error, row);
           else this.#route('leader', rowKeyUserKey(rowKey), policy, deadline, false, onRow);
         };
-    const near = joined !== undefined && Math.abs(joined.deadline - deadline) <= sharedDeadlineMs;
+    const near = joined !== undefined && Math.abs(joined.deadline - deadline) <= SHARED_DEADLINE_MS;
     if (near && !joined.isFinished && joined.policy === policy) {
       context.counters.readsShared++;
       joined.join(onResult);
       return;
     }
-    const request = new QuorumRead(context, { rowKey, plan, policy, deadline }, onResult);
-    this.#shared.set(rowKey, request);
-    request.start();
-    if (request.localRowBytes > LARGE_BYTES && !request.isFinished) this.#large.noteLargeRow();
+    const request = { rowKey, plan, policy, deadline };
+    const read = this.#readBatches.start(request, onResult) ?? new QuorumRead(context, request, onResult);
+    this.#shared.set(rowKey, read);
+    if (read instanceof QuorumRead) read.start();
+    if (read.localRowBytes > LARGE_BYTES && !read.isFinished) this.#large.noteLargeRow();
   }
 
   /** See `NodeApi.readNow`. */

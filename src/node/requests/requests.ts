@@ -10,6 +10,7 @@ import { UpdateBatches } from './batches/update-batches.ts';
 import { Inserts } from './inserts/inserts.ts';
 import { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
+import { ReadBatches } from './quorum/read-batches.ts';
 import { QuorumOutages } from './quorum-outages.ts';
 import { Reads } from './reads.ts';
 import { SupersededWrites } from './superseded-writes.ts';
@@ -19,6 +20,7 @@ import { Writes } from './writes.ts';
 export class Requests {
   readonly admission: Admission;
   readonly reads: Reads;
+  readonly readBatches: ReadBatches;
   readonly writes: Writes;
   readonly inserts: Inserts;
   readonly updates: Updates;
@@ -56,14 +58,14 @@ export class Requests {
     this.writes = new Writes(dependencies);
     this.inserts = new Inserts(dependencies);
     this.updates = new Updates(dependencies, updateTable);
-    this.reads = new Reads(dependencies, this.updates);
+    this.readBatches = new ReadBatches(context, wake);
+    this.reads = new Reads(dependencies, this.updates, this.readBatches);
   }
 
   /** Starts the queued update batches. Call this at the end of each event-loop iteration. */
   endIteration(): void {
     this.#unapplied.endIteration();
     this.#large.endIteration();
-    this.reads.endIteration();
     this.#batches.endIteration();
   }
 

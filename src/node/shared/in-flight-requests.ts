@@ -71,6 +71,8 @@ export class InFlightRequests {
   #requests: Map<number, InFlightRequest> = new Map();
   #id: number;
   #answered = 0;
+  /** The number of unanswered requests that share the entry of another one. */
+  sharedCount = 0;
   /** True once the node is stopping. No new request may start. */
   closed = false;
 
@@ -83,7 +85,7 @@ export class InFlightRequests {
 
   /** The number of requests that are not answered yet. */
   get unanswered(): number {
-    return this.#requests.size - this.#answered;
+    return this.#requests.size - this.#answered + this.sharedCount;
   }
 
   /** The number of answered requests that still wait for replicas. */
