@@ -77,7 +77,7 @@ const groupSlotsMax = 16;
 const writeMsMax = 1000;
 
 /** Receipts are rarely dropped sooner than this after truncation, in milliseconds. */
-const receiptsMsMin = 100;
+const receiptsMsMin = 25;
 
 /** With this many superseded keys, the acceptor takes no further records until some are resolved. */
 const supersededMax = 100_000;

@@ -16,7 +16,8 @@ import type { NodeContext } from '../shared/context.ts';
 import type { IsAnswered } from './receipts.ts';
 import { RequestNumbers } from './request-numbers.ts';
 
-const announceEveryMs = 100;
+/** Receipts that are dropped this soon rarely survive a minor garbage collection. */
+const announceEveryMs = 25;
 
 interface RemoteOrigin {
   lowest: number;

@@ -101,7 +101,7 @@ const leaderStickinessMs = 50;
 /** How long an active leader can keep a candidate waiting, and when that is forgotten, in milliseconds. */
 const leaderTurnMs = 100;
 const contestForgottenMs = 1000;
-const tickEveryMs = 50;
+const tickEveryMs = 25;
 const pruneEveryMs = 1000;
 /** A record that stays untruncated for this long is superseded by a new one, in milliseconds. */
 const untruncatedMs = 2000;
