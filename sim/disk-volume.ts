@@ -22,7 +22,10 @@ import { type Micros, Schedule } from './schedule.ts';
 export type Complete = (run: () => void) => void;
 
 export interface VolumeProfile {
-  /** Fraction of writes that complete asynchronously; the others complete before the call returns. */
+  /**
+   * Fraction of writes that complete asynchronously; the others complete before the call returns. At 1, the disk
+   * also reports slow reads.
+   */
   readonly writeLaterShare: number;
   /**
    * Latency of an asynchronous operation: a minimum, plus an exponentially distributed delay with this mean.
@@ -346,7 +349,7 @@ class SimVolumeDisk implements Disk {
   }
 
   get hasSlowReads(): boolean {
-    return this.volume.slowFactor > 1;
+    return this.volume.slowFactor > 1 || this.volume.profile.writeLaterShare === 1;
   }
 
   list(): string[] {
