@@ -12,7 +12,9 @@ export interface Machine {
   readonly cores: number;
   readonly cpu: string | undefined;
   readonly node: string;
+  /** With the product's name, which may be Valkey. */
   readonly redis: string;
+  readonly kvrocks?: string;
   readonly etcd: string;
 }
 
@@ -80,10 +82,10 @@ const style = `
 text { font: 12px system-ui, sans-serif; fill: #57606a; } .title { font-size: 16px; font-weight: 600; fill: #1f2328; }
 .work { font-weight: 600; fill: #1f2328; } .end { text-anchor: end; } .middle { text-anchor: middle; } .axis { stroke: #d0d7de; }
 .dure { fill: #0969da; stroke: #0969da; } .redis { fill: #cf222e; stroke: #cf222e; } .etcd { fill: #1a7f37; stroke: #1a7f37; }
-.bare { fill: #8c959f; stroke: #8c959f; } .key { fill: #57606a; stroke: #57606a; } g rect { stroke: none; } g .hollow { fill: none; stroke-width: 1.5; }
+.kvrocks { fill: #8250df; stroke: #8250df; } .bare { fill: #8c959f; stroke: #8c959f; } .key { fill: #57606a; stroke: #57606a; } g rect { stroke: none; } g .hollow { fill: none; stroke-width: 1.5; }
 @media (prefers-color-scheme: dark) { text { fill: #9198a1; } .title, .work { fill: #e6edf3; } .axis { stroke: #30363d; }
 .dure { fill: #58a6ff; stroke: #58a6ff; } .redis { fill: #ff7b72; stroke: #ff7b72; } .etcd { fill: #3fb950; stroke: #3fb950; }
-.bare { fill: #6e7681; stroke: #6e7681; } .key { fill: #9198a1; stroke: #9198a1; } }`;
+.kvrocks { fill: #bc8cff; stroke: #bc8cff; } .bare { fill: #6e7681; stroke: #6e7681; } .key { fill: #9198a1; stroke: #9198a1; } }`;
 
 /** The drawing. A figure that is missing (NaN) is a dash. */
 export function chart(all: readonly Figures[], machine: Machine): string {
@@ -91,7 +93,7 @@ export function chart(all: readonly Figures[], machine: Machine): string {
   const height = headHeight + works.length * (lineHeight + 12) + all.length * lineHeight + 4;
   const scale = latencyScale(all);
   const parts = [
-    text(10, 24, 'Dure beside Redis, etcd and bare Node.js', 'title'),
+    text(10, 24, 'Dure beside other stores', 'title'),
     text(10, 44, hardware(machine)),
     ...columns.map(({ title, left }) => text(left, 72, title)),
     ...percentiles.flatMap(({ name, right, mark }) => [
@@ -151,9 +153,9 @@ function latencyScale(all: readonly Figures[]): { decades: number[]; x: (us: num
   };
 }
 
-function hardware({ cores, cpu, node, redis, etcd }: Machine): string {
-  const others = Object.entries({ Redis: redis, etcd }).filter(([, version]) => /^\d/.test(version));
-  const programs = [`Node.js ${node.replace('v', '')}`, ...others.map((words) => words.join(' '))];
+function hardware({ cores, cpu, node, redis, kvrocks, etcd }: Machine): string {
+  const others = [redis, `Kvrocks ${kvrocks}`, `etcd ${etcd}`].filter((program) => /\d/.test(program));
+  const programs = [`Node.js ${node.replace('v', '')}`, ...others];
   return [`${cores} cores${cpu === undefined ? '' : ` of ${cpu}`}`, ...programs].join(', ');
 }
 

@@ -1,5 +1,5 @@
 /**
- * The cluster benchmark: Dure beside Redis, etcd and a bare Node.js program, on this machine, now.
+ * The cluster benchmark: Dure beside Redis or Valkey, Kvrocks, etcd and a bare Node.js program, on this machine, now.
  *
  * `npm run bench -- [--rows 1,4] [--rounds N] [--seconds S] [--quick] [--json FILE] [--profile] …`
  * (`--help` lists the options; docs/reference/benchmarks.md says how to read what it prints.)
@@ -27,12 +27,13 @@ import type { Starter, System, SystemName } from './system.ts';
 import { startBare } from './system-bare.ts';
 import { startBefore, startDure } from './system-dure.ts';
 import { startEtcd } from './system-etcd.ts';
-import { startRedis } from './system-redis.ts';
+import { startKvrocks } from './system-kvrocks.ts';
+import { redisVersion, startRedis } from './system-redis.ts';
 
 const usage = `npm run bench -- [options]
   --rows 1,2,3         rows of the comparison in docs/reference/benchmarks.md (default: all)
   --works INCR,...     only these workloads
-  --systems dure,...   only these of dure, redis, etcd, bare
+  --systems dure,...   only these of dure, redis, kvrocks, etcd, bare; each is taken from the PATH
   --before DIR         also compare with the Dure of another checkout, in alternating rounds
   --built              run each checkout's dist/ (npm run build), as the package and the image do
   --rounds N           rounds of each system and workload (default 5)
@@ -58,6 +59,7 @@ const usage = `npm run bench -- [options]
 const starters: Readonly<Record<Exclude<SystemName, 'before'>, Starter>> = {
   dure: startDure,
   redis: startRedis,
+  kvrocks: startKvrocks,
   etcd: startEtcd,
   bare: startBare,
 };
@@ -93,9 +95,9 @@ function whole(text: string, name: string): number {
 function readOptions(installed: ReadonlySet<string>): Options {
   const { values } = parseArgs({
     options: {
-      rows: { type: 'string', default: '1,2,3,4,5,6,7,8,9,10,11' },
+      rows: { type: 'string', default: '1,2,3,4,5,6,7,8,9,10,11,12,13' },
       works: { type: 'string' },
-      systems: { type: 'string', default: 'dure,redis,etcd,bare' },
+      systems: { type: 'string', default: 'dure,redis,kvrocks,etcd,bare' },
       rounds: { type: 'string' },
       seconds: { type: 'string' },
       'warm-up': { type: 'string', default: '3' },
@@ -179,6 +181,7 @@ class Bench {
       wanted.some(({ workload }) => workload === undefined || workload === name),
     );
     const names = new Set<SystemName>(['dure', 'before', ...wanted.map(({ against }) => against)]);
+    if (names.has('redis') && scene.durability !== 'memory') names.add('kvrocks');
     const directory = mkdtempSync(join(tmpdir(), 'dure-bench-'));
     directories.add(directory);
     let systems: readonly System[] = [];
@@ -210,7 +213,7 @@ class Bench {
     const systems: System[] = [];
     for (const name of names) {
       if (!this.#options.systems.includes(name)) continue;
-      if ((name === 'redis' || name === 'etcd') && !installed.has(name)) {
+      if ((name === 'redis' || name === 'kvrocks' || name === 'etcd') && !installed.has(name)) {
         console.log(`${name} is not installed: left out`);
         continue;
       }
@@ -223,7 +226,8 @@ class Bench {
       });
       const isRead =
         scene.durability !== 'memory' && scene.workloads.every(({ operation }) => operation === 'get');
-      const options = { durability: scene.durability, isRead, directory: own, profile, isBuilt, dureFlags };
+      const { durability, nodes } = scene;
+      const options = { durability, nodes, isRead, directory: own, profile, isBuilt, dureFlags };
       const started = name === 'before' ? startBefore(options, before!) : starters[name](options);
       systems.push(await started);
       console.log(`up: ${systems.at(-1)!.label}`);
@@ -368,7 +372,8 @@ function machine() {
     cpu: cpu?.model.trim(),
     loadAverageAtStart: loadavg().map((value) => Number(value.toFixed(2))),
     node: process.version,
-    redis: versionOf('redis-server', '--version')?.match(/v=([\d.]+)/)?.[1] ?? 'not installed',
+    redis: redisVersion() ?? 'not installed',
+    kvrocks: versionOf('kvrocks', '--version')?.match(/\d[\d.]+/)?.[0] ?? 'not installed',
     etcd: versionOf('etcd', '--version')?.match(/[\d.]+/)?.[0] ?? 'not installed',
     commit: versionOf('git', 'rev-parse', '--short', 'HEAD') ?? 'unknown',
   };
@@ -377,7 +382,7 @@ function machine() {
 async function main(): Promise<void> {
   const about = machine();
   const installed = new Set<string>(
-    (['redis', 'etcd'] as const).filter((name) => about[name] !== 'not installed'),
+    (['redis', 'kvrocks', 'etcd'] as const).filter((name) => about[name] !== 'not installed'),
   );
   if (versionOf('redis-benchmark', '--version') !== undefined) installed.add('redis-benchmark');
   const options = readOptions(installed);

@@ -17,18 +17,20 @@ export interface Workload {
   readonly policy?: string;
 }
 
-export type SceneName = Durability | 'cached' | 'cold' | 'updates' | 'collections';
+export type SceneName = Durability | 'cached' | 'cold' | 'updates' | 'collections' | 'five' | 'lone';
 
 export interface Scene {
   readonly name: SceneName;
   readonly durability: Durability;
+  /** See `SystemStart.nodes`. */
+  readonly nodes?: number;
   /** Settings of Dure that the scene is about, `name=value`. */
   readonly dure?: readonly string[];
   readonly workloads: readonly Workload[];
 }
 
 export interface Row {
-  /** The row of the table of goals, 1 to 11. */
+  /** The row of the table of goals, 1 to 13. */
   readonly row: number;
   readonly scene: SceneName;
   /** The workload, by name; none: all of the scene. */
@@ -80,6 +82,13 @@ const collections: readonly Workload[] = [
   { name: 'HGETALL', operation: 'hgetall', pipeline: 1, policy: quorum, keys: 10_000 },
 ];
 
+/** One command of each kind: a blind write, an update and a read. */
+const basics: readonly Workload[] = [
+  { name: 'SET', operation: 'set', pipeline: 1 },
+  { name: 'INCR', operation: 'incr', pipeline: 1 },
+  { name: 'GET R=2', operation: 'get', pipeline: 1 },
+];
+
 export const scenes: readonly Scene[] = [
   { name: 'interval', durability: 'interval', workloads: replicated },
   { name: 'always', durability: 'always', workloads: replicated },
@@ -103,6 +112,12 @@ export const scenes: readonly Scene[] = [
     durability: 'interval',
     dure: ['storage-hot-bytes-max=1MiB', 'storage-cache-bytes=1MiB', 'storage-write-buffer-bytes=2MiB'],
     workloads: reads,
+  },
+  { name: 'five', durability: 'interval', nodes: 5, workloads: basics },
+  {
+    name: 'lone',
+    durability: 'interval',
+    workloads: basics.map((workload) => ({ ...workload, connections: 1, keys: 10_000 })),
   },
 ];
 
@@ -135,4 +150,6 @@ export const rows: readonly Row[] = [
       ...{ against: 'redis', goal: name === 'HGETALL' ? 0.7 : 0.5 },
     }),
   ),
+  { row: 12, scene: 'five', against: 'redis', goal: 0.5 },
+  { row: 13, scene: 'lone', against: 'redis', goal: 0.5 },
 ];

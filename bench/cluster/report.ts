@@ -137,10 +137,12 @@ function compare(row: Row, workload: string, all: readonly Measurement[]): Compa
 }
 
 export function comparisons(rows: readonly Row[], all: readonly Measurement[]): Comparison[] {
-  const before = rows
-    .filter(({ against }) => against === 'redis')
-    .map((row): Row => ({ ...row, against: 'before', goal: 1 }));
-  return [...rows, ...before].flatMap((row) => {
+  const likeRedis = (['before', 'kvrocks'] as const).flatMap((other) =>
+    rows
+      .filter(({ against }) => against === 'redis')
+      .map((row): Row => ({ ...row, against: other, goal: 1 })),
+  );
+  return [...rows, ...likeRedis].flatMap((row) => {
     const names = all.filter((one) => one.scene === row.scene).map((one) => one.workload);
     return [...new Set(names)]
       .filter((name) => row.workload === undefined || row.workload === name)

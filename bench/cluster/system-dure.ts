@@ -16,10 +16,10 @@ export async function startBefore(options: SystemStart, source: string): Promise
 }
 
 async function startCheckout(options: SystemStart, source?: string): Promise<System> {
-  const { durability, isRead, directory, profile, dureFlags, isBuilt = false } = options;
+  const { durability, isRead, directory, profile, dureFlags, isBuilt = false, nodes = 3 } = options;
   const isMemory = durability === 'memory';
   const { respPorts, processes } = await startNodes({
-    count: isMemory ? 1 : 3,
+    count: isMemory ? 1 : nodes,
     directory,
     settings: { storage: isMemory ? { engine: 'memory' } : { engine: 'classic-level', durability } },
     flags: dureFlags,
@@ -32,8 +32,8 @@ async function startCheckout(options: SystemStart, source?: string): Promise<Sys
     label: isMemory
       ? 'Dure, 1 node, memory'
       : isRead
-        ? 'Dure, 3 nodes, N=3'
-        : `Dure, 3 nodes, W=2, ${durability}`,
+        ? `Dure, ${nodes} nodes, N=3`
+        : `Dure, ${nodes} nodes, W=2, ${durability}`,
     protocol: 'resp',
     targets: respPorts.map((port) => target(port)),
     waitReplicas: 0,

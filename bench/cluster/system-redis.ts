@@ -1,5 +1,5 @@
 /**
- * Redis as it is measured. Replicated: a master and two replicas, all three with an append-only file,
+ * Redis as it is measured, or Valkey if that provides the `redis-server` on the PATH. Replicated: a master and two replicas, all three with an append-only file,
  * and each SET followed by WAIT 1, so that it is on two of three machines when it is answered, as with
  * W = 2. That is the nearest Redis comes to it; it is less: WAIT does not undo what too few replicas
  * have got, and (in Redis 7.0) does not wait for the replica's fsync.
@@ -7,7 +7,7 @@
 
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { ask, freePort, type Started, start, until } from './processes.ts';
+import { ask, freePort, type Started, start, until, versionOf } from './processes.ts';
 import { loopback, type Starter, type System, type SystemStart, target } from './system.ts';
 
 function startOne(port: number, options: SystemStart, name: string, extra: readonly string[]): Started {
@@ -17,9 +17,19 @@ function startOne(port: number, options: SystemStart, name: string, extra: reado
   return start(name, 'redis-server', args, join(directory, 'output.txt'));
 }
 
-async function isReplicated(port: number): Promise<boolean> {
+/** Returns the name and version of `redis-server`, such as `Valkey 9.1.0`, or undefined if it is not installed. */
+export function redisVersion(): string | undefined {
+  return versionOf('redis-server', '--version')?.replace(/ server v=(\S+).*/, ' $1');
+}
+
+const productName = (): string => redisVersion()!.split(' ')[0]!;
+
+/** Returns true once the master has two replicas, and accepts writes. */
+export async function isReplicated(port: number): Promise<boolean> {
   const info = await ask(port, 'INFO', 'replication');
-  return (info.match(/state=online/g) ?? []).length === 2 && (await ask(port, 'SET', 'ready', '1')) === '+OK';
+  // Kvrocks lists only replicas that are online, without a state.
+  const online = info.match(/^slave\d:(?!.*state=(?!online))/gm) ?? [];
+  return online.length === 2 && (await ask(port, 'SET', 'ready', '1')) === '+OK';
 }
 
 async function startSingle(options: SystemStart): Promise<System> {
@@ -28,7 +38,7 @@ async function startSingle(options: SystemStart): Promise<System> {
   await until([server], async () => (await ask(port, 'PING')) === '+PONG');
   return {
     name: 'redis',
-    label: 'Redis, 1 server, no disk',
+    label: `${productName()}, 1 server, no disk`,
     protocol: 'resp',
     targets: [target(port)],
     waitReplicas: 0,
@@ -51,7 +61,7 @@ async function startReplicated(options: SystemStart): Promise<System> {
   await until(processes, () => isReplicated(port));
   return {
     name: 'redis',
-    label: options.isRead ? 'Redis, 2 replicas, GET at the master' : `Redis, 2 replicas, ${fsync}, WAIT 1`,
+    label: `${productName()}, 2 replicas, ${options.isRead ? 'GET at the master' : `${fsync}, WAIT 1`}`,
     protocol: 'resp',
     targets: [target(port)],
     waitReplicas: 1,

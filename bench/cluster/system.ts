@@ -6,8 +6,8 @@ import type { Started } from './processes.ts';
 /** When a write counts as done with respect to the disk. `memory`: there is no disk, one node only. */
 export type Durability = 'always' | 'interval' | 'memory';
 
-/** `before`: Dure of another checkout. */
-export type SystemName = 'dure' | 'before' | 'redis' | 'etcd' | 'bare';
+/** `before`: Dure of another checkout. `redis`: the `redis-server` on the PATH, which may be Valkey. */
+export type SystemName = 'dure' | 'before' | 'redis' | 'kvrocks' | 'etcd' | 'bare';
 
 export interface System {
   readonly name: SystemName;
@@ -26,6 +26,8 @@ export interface SystemStart {
   readonly durability: Durability;
   /** What is measured are reads of a cluster. */
   readonly isRead: boolean;
+  /** The number of Dure's nodes on disk; 3 if omitted. */
+  readonly nodes?: number | undefined;
   /** A directory of its own, which exists. */
   readonly directory: string;
   /** Record a CPU profile of each process in that directory (Node.js only). */

@@ -7,7 +7,7 @@ const machine: Machine = {
   cores: 2,
   cpu: 'A<M>D & Co',
   node: 'v24.1.0',
-  redis: '7.0.15',
+  redis: 'Redis 7.0.15',
   etcd: 'not installed',
 };
 
