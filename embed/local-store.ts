@@ -153,7 +153,7 @@ export class LocalStore implements Store, CallHost {
     const request = this.#requestOptions.requestOf(prefix);
     this.cache?.trackRead(bytes);
     if (++this.#readsInARow > readsInARowMax) await this.#yieldToEventLoop();
-    const now = this.#readNow(bytes, request);
+    const now = this.#readNow(bytes, request, false);
     if (now !== undefined) return now;
     return this.#call(
       readAttempt<Uint8Array | null>((timeoutMs, done) => {
@@ -185,11 +185,11 @@ export class LocalStore implements Store, CallHost {
    */
   peek(prefix: ConsistencyArgs, key: string): Uint8Array | null | undefined {
     this.#check('none', undefined);
-    return this.#readNow(this.storedKey(key), this.#requestOptions.requestOf(prefix));
+    return this.#readNow(this.storedKey(key), this.#requestOptions.requestOf(prefix), true);
   }
 
-  #readNow(key: ByteString, request: RequestOptions): Uint8Array | null | undefined {
-    const row: Row | null | undefined = this.#node.readNow(key, request);
+  #readNow(key: ByteString, request: RequestOptions, mayBlock: boolean): Uint8Array | null | undefined {
+    const row: Row | null | undefined = this.#node.readNow(key, request, false, mayBlock);
     if (row === undefined || (row !== null && rowKind(row) !== KIND_STRING)) return undefined;
     this.counters.localReads += 1;
     return row === null ? null : rowValue(row);

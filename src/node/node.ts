@@ -638,9 +638,14 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#requests.reads.readValues(key, options, done);
   }
 
-  readNow(key: ByteString, options: RequestOptions, isBrief = false): Row | null | undefined {
+  readNow(
+    key: ByteString,
+    options: RequestOptions,
+    isBrief = false,
+    mayBlock = false,
+  ): Row | null | undefined {
     if (this.#events.reportsMisses) return undefined;
-    return this.#requests.reads.readNow(key, options, isBrief);
+    return this.#requests.reads.readNow(key, options, isBrief, mayBlock);
   }
 
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined {

@@ -444,8 +444,14 @@ export interface NodeApi extends KeysApi {
    * the live row, or null if the key does not exist. Returns undefined if the fast path does not apply or
    * fails; the caller then uses `read`.
    * @param isBrief the caller uses the row only until the next write, which may overwrite its bytes
+   * @param mayBlock read a row from a slow disk too, because the caller cannot wait for `read`
    */
-  readNow(key: ByteString, options: RequestOptions, isBrief?: boolean): Row | null | undefined;
+  readNow(
+    key: ByteString,
+    options: RequestOptions,
+    isBrief?: boolean,
+    mayBlock?: boolean,
+  ): Row | null | undefined;
   /**
    * Fast path for a purely local write (this node is the only replica, and the engine is synchronous).
    * Returns undefined, having done nothing, if the fast path does not apply or fails; the caller then uses

@@ -335,11 +335,16 @@ export class Reads {
   }
 
   /** See `NodeApi.readNow`. */
-  readNow(key: ByteString, options: RequestOptions, isBrief: boolean): Row | null | undefined {
+  readNow(
+    key: ByteString,
+    options: RequestOptions,
+    isBrief: boolean,
+    mayBlock: boolean,
+  ): Row | null | undefined {
     const policy = this.#policies.of(key, options.policy);
     if ((policy.r > 1 && this.#context.n > 1) || this.#admission.refusal(key, false) !== undefined)
       return undefined;
-    if (this.#wouldBlock(key) || this.#queuedBytesOf(key) !== undefined) return undefined;
+    if ((!mayBlock && this.#wouldBlock(key)) || this.#queuedBytesOf(key) !== undefined) return undefined;
     const rowKey = rowKeyOf(key);
     const row = this.#tryReadLocal(rowKey, this.#context.plans.of(rowKeySlot(rowKey)), policy, isBrief);
     if (row !== undefined) this.#context.counters.reads++;

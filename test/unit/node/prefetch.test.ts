@@ -10,6 +10,7 @@ import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-
 class SlowDisk implements Prefetcher {
   readonly hasSlowReads = true;
   readonly waiting: (() => void)[] = [];
+  mayBlock = false;
   #cold: string | undefined;
 
   constructor(cluster: PumpedCluster, id: string, key: string) {
@@ -17,7 +18,7 @@ class SlowDisk implements Prefetcher {
     const get = storage.get.bind(storage);
     this.#cold = rowKeyOf(key);
     storage.get = (rowKey) => {
-      assert.notEqual(rowKey, this.#cold, `${id} does not block on its disk`);
+      if (!this.mayBlock) assert.notEqual(rowKey, this.#cold, `${id} does not block on its disk`);
       return get(rowKey);
     };
     Object.assign(storage, { prefetcher: this });
@@ -89,6 +90,13 @@ describe('a cold row on a slow disk', () => {
     disks[0]!.load();
     cluster.pump();
     assert.deepEqual([textOf(read.value), update.reply], ['1', 2]);
+    cluster.finish();
+  });
+
+  test('a caller that cannot wait, such as `peek`, still gets the row', () => {
+    const { cluster, key, disks } = clusterWithColdKey(['n1'], { nodes: 1 });
+    disks[0]!.mayBlock = true;
+    assert.equal(textOf(cluster.node('n1').readNow(key, {}, false, true)), '1');
     cluster.finish();
   });
 
