@@ -42,7 +42,20 @@ function isAtSurvivingNode({ faults, churn }: Plan, op: OpRecord): boolean {
   );
   const isJoiningOrLeaving =
     (op.code === 'LOADING' || op.code === 'MOVED') && churn?.changes.some(({ node }) => node === op.node);
-  return !isStopping && !isJoiningOrLeaving;
+  // The cluster may have removed it while it was down, and then it reaches no member until it learns that.
+  const isBackWhileLeaving =
+    op.outcome === 'fail' &&
+    churn?.changes.some(
+      ({ kind, node, atMs }) =>
+        kind === 'leave' &&
+        node === op.node &&
+        faults.some((fault) => endsProcessOf(fault, node) && atMs <= fault.atMs && fault.atMs <= fromMs),
+    );
+  return !isStopping && !isJoiningOrLeaving && !isBackWhileLeaving;
+}
+
+function endsProcessOf({ kind, node }: Plan['faults'][number], which: number): boolean {
+  return node === which && (kind === 'crash' || kind === 'power' || kind === 'stop');
 }
 
 /** Returns true if too many nodes were faulty both a second or more before the fallback, and during that last second. */
