@@ -298,6 +298,11 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     seedsMax: 60,
   },
   {
+    mutant: 'batched-read-unchecked',
+    bias: { ...STRICT, keys: 1, nodes: [3], faultKinds: ['slow'], faults: [2, 6], iterationUs: 0 },
+    seedsMax: 60,
+  },
+  {
     mutant: 'hlc-not-observed',
     bias: { ...SLOPPY, r: 1, w: 3, skewMs: 200, faultKinds: ['cut', 'isolate'], faults: [0, 3] },
     seedsMax: 60,
