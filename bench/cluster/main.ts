@@ -38,8 +38,8 @@ const usage = `npm run bench -- [options]
   --built              run each checkout's dist/ (npm run build), as the package and the image do
   --rounds N           rounds of each system and workload (default 5)
   --seconds S          measured time per round (default 6)
-  --warm-up S          run each workload this long before the first round (default 3): V8 compiles for
-                       half a minute
+  --warm-up S          run each workload this long on Node.js before the first round (default 3): V8
+                       compiles for half a minute
   --quick              2 rounds of 2 seconds
   --connections N      (default 64)
   --routed             each request goes to the node of Dure that coordinates its key, as with a
@@ -242,7 +242,8 @@ class Bench {
     const { valueBytes, measureMs } = this.#options;
     const { connections = this.#options.connections, keys = this.#options.keys } = workload;
     const { protocol, targets, waitReplicas } = system;
-    const warmUpMs = round === 0 ? this.#options.warmUpMs : 1000;
+    const isCompiled = system.name === 'redis' || system.name === 'kvrocks' || system.name === 'etcd';
+    const warmUpMs = round === 0 && !isCompiled ? this.#options.warmUpMs : 1000;
     const common = { protocol, targets, waitReplicas, connections, keys, valueBytes, isOnce: false };
     // The others are asked at one place anyway.
     const isRouted = this.#options.isRouted && (system.name === 'dure' || system.name === 'before');

@@ -1,12 +1,14 @@
 /**
  * One node with many keys, as its clients and its operator see it: the time and memory that loading, overwriting and reading at random
- * take, how long it needs to count its keys, and to answer again after `kill -9`.
+ * take, how long it needs to count its keys, how much reads from the device delay another client, and how long it needs to answer
+ * again after `kill -9`.
  *
- * `npx node bench/large/main.ts [--keys 10000000] [--seconds 15]`; each key takes about 1 KiB in the temporary directory.
+ * `npx node bench/large/main.ts [--keys 10000000] [--seconds 15] [--source CHECKOUT]`; each key takes about 1 KiB in the temporary directory.
  */
 
+import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -20,12 +22,20 @@ import { count, median, ms } from '../cluster/report.ts';
 import { target } from '../cluster/system.ts';
 
 const { values: flags } = parseArgs({
-  options: { keys: { type: 'string', default: '10000000' }, seconds: { type: 'string', default: '15' } },
+  options: {
+    keys: { type: 'string', default: '10000000' },
+    seconds: { type: 'string', default: '15' },
+    source: { type: 'string' },
+  },
 });
 const keys = Number(flags.keys);
 const valueBytes = 1024;
 const asks = 21;
 const progressMs = 10_000;
+
+type Work = Pick<LoadJob, 'operation' | 'isOnce' | 'pipeline'>;
+
+const reading: Work = { operation: 'get', isOnce: false, pipeline: 1 };
 
 class LargeNode {
   readonly #load: LoadGenerator;
@@ -39,24 +49,8 @@ class LargeNode {
   }
 
   /** @throws if a request fails */
-  async work(name: string, work: Pick<LoadJob, 'operation' | 'isOnce' | 'pipeline'>): Promise<void> {
-    const job: LoadJob = {
-      ...{
-        protocol: 'resp',
-        targets: [target(this.#port)],
-        isRouted: false,
-        waitReplicas: 0,
-        connections: 64,
-      },
-      ...{
-        keys,
-        valueBytes,
-        warmUpMs: 0,
-        measureMs: Number(flags.seconds) * 1000,
-        seed: name.length,
-        ...work,
-      },
-    };
+  async work(name: string, work: Work): Promise<void> {
+    const job = this.#jobOf(work, name.length);
     const before = this.#cpuMs();
     const progress = setInterval(() => console.log(`  ${name}: ${this.#memory()}`), progressMs);
     const result = await this.#load.perform(job).finally(() => clearInterval(progress));
@@ -65,6 +59,35 @@ class LargeNode {
     const cpuUs = ((this.#cpuMs() - before) * 1000) / operations;
     const speed = `${count((operations * 1000) / elapsedMs)}/s, p99 ${ms(latency.p99Us)} ms`;
     console.log(`${name}: ${speed}, ${cpuUs.toFixed(1)} µs of processor time each; ${this.#memory()}`);
+  }
+
+  #jobOf(work: Work, seed: number): LoadJob {
+    return {
+      protocol: 'resp',
+      targets: [target(this.#port)],
+      isRouted: false,
+      waitReplicas: 0,
+      connections: 64,
+      keys,
+      valueBytes,
+      warmUpMs: 0,
+      measureMs: Number(flags.seconds) * 1000,
+      seed,
+      ...work,
+    };
+  }
+
+  /** Reads random keys from the device, while one connection reads a cached key. */
+  async readCold(): Promise<void> {
+    const store = join(directory, 'n1', 'data', 'store');
+    // GNU dd drops a file from the page cache. A file that a job has deleted meanwhile needs that no longer.
+    for (const name of readdirSync(store))
+      spawnSync('dd', [`if=${join(store, name)}`, 'iflag=nocache', 'count=0'], { stdio: 'ignore' });
+    const other = new LoadGenerator();
+    const cached = { ...this.#jobOf(reading, 1), keys: 1, connections: 1 };
+    const both = Promise.all([other.perform(cached), this.work('GET from the device', reading)]);
+    const [{ latency }] = await both.finally(() => other.end());
+    console.log(`GET of a cached key meanwhile: p50 ${ms(latency.p50Us)} ms, p99 ${ms(latency.p99Us)} ms`);
   }
 
   /** Each time on a new connection, as an exporter may. */
@@ -118,14 +141,20 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
 }
 
 try {
-  const { respPorts, processes } = await startNodes({ count: 1, directory, settings: { replicas: 1 } });
+  const { respPorts, processes } = await startNodes({
+    count: 1,
+    directory,
+    settings: { replicas: 1 },
+    ...(flags.source === undefined ? {} : { source: flags.source }),
+  });
   const node = new LargeNode(load, processes[0]!, respPorts[0]!);
   await node.work('load', { operation: 'set', isOnce: true, pipeline: 4 });
   // The count is exact once writes have paused.
   await sleep(5000);
   await node.time('DBSIZE');
   await node.time('INFO', 'keyspace');
-  await node.work('GET', { operation: 'get', isOnce: false, pipeline: 1 });
+  await node.work('GET', reading);
+  await node.readCold();
   await node.work('overwrite', { operation: 'set', isOnce: false, pipeline: 1 });
   await node.killAndStart();
 } finally {
