@@ -34,7 +34,8 @@ export function checkFailover({ plan, history, fallbacks, hasEarlierRelease }: R
 }
 
 /** Returns false if the client's own node froze, stopped, exited, joined or left during the request. */
-function isAtSurvivingNode({ faults, churn }: Plan, op: OpRecord): boolean {
+function isAtSurvivingNode(plan: Plan, op: OpRecord): boolean {
+  const { faults, churn } = plan;
   if (op.disturbed) return false;
   const [fromMs, untilMs] = [op.invokedAt / 1000 - START_MS, op.returnedAt / 1000 - START_MS];
   const isStopping = faults.some(
@@ -42,25 +43,27 @@ function isAtSurvivingNode({ faults, churn }: Plan, op: OpRecord): boolean {
   );
   const isJoiningOrLeaving =
     (op.code === 'LOADING' || op.code === 'MOVED') && churn?.changes.some(({ node }) => node === op.node);
-  // The cluster may have removed it while it was down, and then it reaches no member until it learns that.
-  const isBackWhileLeaving =
-    op.outcome === 'fail' &&
-    churn?.changes.some(
-      ({ kind, node, atMs }) =>
-        kind === 'leave' &&
-        node === op.node &&
-        faults.some((fault) => endsProcessOf(fault, node) && atMs <= fault.atMs && fault.atMs <= fromMs),
-    );
-  return !isStopping && !isJoiningOrLeaving && !isBackWhileLeaving;
+  const isRefusedAsRemoved = op.code === 'TRYAGAIN' && mayBeRemoved(plan, op.node, fromMs);
+  return !isStopping && !isJoiningOrLeaving && !isRefusedAsRemoved;
 }
 
-function endsProcessOf({ kind, node }: Plan['faults'][number], which: number): boolean {
-  return node === which && (kind === 'crash' || kind === 'power' || kind === 'stop');
+/**
+ * Returns true if the node's process ended while it was leaving. The cluster may have removed it meanwhile, and it
+ * then reaches no member until it learns that.
+ */
+function mayBeRemoved({ faults, churn }: Plan, node: number, timeMs: number): boolean {
+  const leave = churn?.changes.find((change) => change.kind === 'leave' && change.node === node);
+  if (leave === undefined) return false;
+  return faults.some(
+    ({ kind, node: faulty, atMs }) =>
+      faulty === node && ['crash', 'power', 'stop'].includes(kind) && leave.atMs <= atMs && atMs <= timeMs,
+  );
 }
 
 /** Returns true if too many nodes were faulty both a second or more before the fallback, and during that last second. */
-function isJustified(plan: Plan, { after, until }: Fallback): boolean {
+function isJustified(plan: Plan, { index, after, until }: Fallback): boolean {
   const [afterMs, untilMs] = [after / 1000 - START_MS, until / 1000 - START_MS];
+  if (mayBeRemoved(plan, index, untilMs)) return true;
   return (
     mayLackMajority(plan, afterMs - plan.requestTimeoutMs, untilMs - fallbackAfterMs) &&
     mayLackMajority(plan, afterMs - fallbackAfterMs, untilMs)
