@@ -1,10 +1,10 @@
 /**
- * Detects that reads wait for the device instead of being served from the page cache, which Node.js cannot ask
+ * Detects that reads wait for a slow device instead of being served from the page cache, which Node.js cannot ask
  * beforehand. See "Slow disks" in docs/internals/storage-engine.md.
  */
 
-/** A read from the page cache takes a tenth of this, in milliseconds. */
-const fastReadMs = 0.05;
+/** Up to this duration, in milliseconds, waiting is cheaper than the thread pool. A local SSD is faster. */
+const fastReadMs = 0.2;
 /** One read counts for no more than this, since the thread may merely have been preempted. */
 const countedMsMax = 2;
 /** Reads are slow once they have taken this much longer in total than fast ones would have. */

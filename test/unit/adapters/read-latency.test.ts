@@ -1,4 +1,4 @@
-/** Reads count as slow when they wait for a device, but not when the thread is preempted now and then. */
+/** Reads count as slow when they wait for a slow device, but not when the thread is preempted now and then. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -14,13 +14,13 @@ function readsUntilSlow(every: number, slowMs: number, bytes = 4096): number {
   return Number.POSITIVE_INFINITY;
 }
 
-test('a network disk, a local SSD, and a hard disk with a tenth of the reads uncached', () => {
-  assert.ok(readsUntilSlow(1, 1) <= 6);
-  assert.ok(readsUntilSlow(1, 0.12) <= 100);
-  assert.ok(readsUntilSlow(10, 8) <= 40);
+test('a network disk, and a hard disk with a fifth of the reads uncached', () => {
+  assert.ok(readsUntilSlow(1, 1) <= 7);
+  assert.ok(readsUntilSlow(5, 8) <= 25);
 });
 
-test('a busy machine, and large reads from the page cache', () => {
+test('a local SSD, a busy machine, and large reads from the page cache', () => {
+  assert.equal(readsUntilSlow(1, 0.12), Number.POSITIVE_INFINITY);
   assert.equal(readsUntilSlow(100, 50), Number.POSITIVE_INFINITY);
   assert.equal(readsUntilSlow(1, 1, 1024 * 1024), Number.POSITIVE_INFINITY);
 });
