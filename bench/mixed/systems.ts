@@ -26,7 +26,7 @@ export interface MixedOptions {
 /** A request that is not answered within this time has failed. All other options have their defaults. */
 const commandTimeout = 1000;
 
-function connect(options: RedisOptions): Redis {
+function connect(options: Pick<RedisOptions, 'host' | 'port' | 'sentinels' | 'name'>): Redis {
   const connection = new Redis({ ...options, commandTimeout });
   // Failures are counted by request.
   connection.on('error', () => {});
