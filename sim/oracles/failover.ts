@@ -4,6 +4,8 @@
  * - In every run, no read answers `UNKNOWN`.
  * - In a failover plan with one fault at a time, no request to a surviving node fails, and none with a request id at any node.
  * - In a failover plan, a node runs updates without a majority only after faults have taken one away for most of a second.
+ *
+ * A node whose process ended while it was leaving is exempt from the last rule, and may answer `TRYAGAIN`.
  */
 
 import { faultEndMs, REJOIN_MS } from '../failover-plan.ts';

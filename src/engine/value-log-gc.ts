@@ -86,7 +86,7 @@ export interface ValueLogGcResult {
   readonly damagedFiles: readonly number[];
 }
 
-/** @param isLarge compress the values. A small store collects garbage only while most are overwritten within a cycle. */
+/** @param isLarge true to compress the values. Those of a small store are assumed to be overwritten soon. */
 export function* valueLogGc(
   context: JobContext,
   victims: readonly ValueLogFile[],
