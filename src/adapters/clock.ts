@@ -3,6 +3,7 @@
  * goes back. The simulator's clock can skew both.
  */
 
+import { performance } from 'node:perf_hooks';
 import type { Clock } from '../ports/clock.ts';
 
 export class SystemClock implements Clock {

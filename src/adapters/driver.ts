@@ -42,6 +42,7 @@ export class NodeDriver implements EventLoop {
   readonly #run: () => void;
   #node: DrivenNode | undefined = undefined;
   #scheduled = false;
+  #isAboutToFlush = false;
   #stopped = false;
   #timer: ReturnType<typeof setInterval> | undefined = undefined;
   /** The current tick interval. */
@@ -82,6 +83,11 @@ export class NodeDriver implements EventLoop {
     setImmediate(this.#run);
   }
 
+  /** Like `wake`, for a server. Replies that the node completes as it ends an iteration need no further one. */
+  wakeToFlush(): void {
+    if (!this.#isAboutToFlush) this.wake();
+  }
+
   /** Runs `flush` at the end of each iteration, after the node. Servers use it to write out replies. */
   onIterationEnd(flush: () => void): void {
     this.#flushes.push(flush);
@@ -107,7 +113,9 @@ export class NodeDriver implements EventLoop {
     this.#scheduled = false;
     if (this.#node === undefined || this.#stopped) return;
     this.#iterations += 1;
+    this.#isAboutToFlush = true;
     this.#node.endIteration();
+    this.#isAboutToFlush = false;
     for (const flush of this.#flushes) flush();
     if (this.#intervalMs === this.#tickMs || this.#node.isQuiet) return;
     // Restarting the timer drops an overdue tick, so record its delay now.

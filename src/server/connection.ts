@@ -12,6 +12,7 @@
  */
 
 import type { Socket } from 'node:net';
+import { performance } from 'node:perf_hooks';
 import { type ByteWriter, WriterFull } from '../base/bytes.ts';
 import { Session, type SessionLink, type SessionOptions } from '../commands/core/session.ts';
 import { LARGE_BYTES } from '../node/api/large-values.ts';

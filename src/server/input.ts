@@ -55,9 +55,10 @@ export function readFrom(socket: Socket, onChunk: ChunkHandler): void {
   if (early !== null) process.nextTick(onChunk, early);
   const { buffer, bufferKey, callbackKey } = internals;
   const fields = socket as unknown as Record<symbol, unknown>;
+  const memory = buffer.buffer;
   fields[bufferKey] = buffer;
   fields[callbackKey] = (length: number): boolean => {
-    onChunk(new Uint8Array(buffer.buffer, 0, length));
+    onChunk(new Uint8Array(memory, 0, length));
     return true;
   };
   handle.useUserBuffer(buffer);

@@ -8,6 +8,7 @@
 
 import type { Socket } from 'node:net';
 import { ByteWriter } from '../base/bytes.ts';
+import { type DirectWrite, directWriteTo } from './direct-write.ts';
 
 /** Maximum size of one socket write. */
 const pieceBytes = 256 * 1024;
@@ -16,6 +17,7 @@ const smallBytes = 64 * 1024;
 
 export class Output {
   readonly #socket: Socket;
+  readonly #writeDirectly: DirectWrite;
   /** Bytes that the operating system has not accepted, as of the last refresh. */
   queuedBytes = 0;
   /** Output not yet passed to the socket, in order; `#small` holds its tail. */
@@ -25,6 +27,7 @@ export class Output {
 
   constructor(socket: Socket) {
     this.#socket = socket;
+    this.#writeDirectly = directWriteTo(socket);
   }
 
   /** Sends the contents of `writer`, which is then empty and reusable. */
@@ -40,7 +43,8 @@ export class Output {
       socket.write(writer.bytes.slice(0, length));
       writer.length = 0;
     } else {
-      socket.write(bufferOf(writer.bytes, 0, length));
+      const written = this.#writeDirectly(writer.bytes, length);
+      if (written < length) socket.write(bufferOf(writer.bytes, written, length - written));
       if (socket.writableLength === 0) writer.length = 0;
       else writer.take();
     }

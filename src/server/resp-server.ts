@@ -8,6 +8,7 @@
  */
 
 import { createServer, type Server, type Socket } from 'node:net';
+import { performance } from 'node:perf_hooks';
 import { ByteWriter } from '../base/bytes.ts';
 import type { Session } from '../commands/core/session.ts';
 import type { EventLoop } from '../ports/event-loop.ts';

@@ -44,6 +44,9 @@ export interface TransportTimes {
   readonly redialRefusedMs: number;
 }
 
+/** Returns a function that writes the bytes that the socket accepts at once, and returns their count. */
+export type DirectWriteTo = (socket: Socket) => (bytes: Uint8Array, length: number) => number;
+
 export interface OutboundOptions {
   readonly peer: NodeId;
   readonly target: () => DialTarget;
@@ -54,6 +57,7 @@ export interface OutboundOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly directWriteTo?: DirectWriteTo | undefined;
   /** Undefined for plaintext. */
   readonly tls?: PeerTls | undefined;
   /** @param version the connection's protocol version */
@@ -74,6 +78,7 @@ export class OutboundConnection {
   readonly #options: OutboundOptions;
   #state: State = 'waiting';
   #socket: Socket | undefined = undefined;
+  #writeDirectly: ReturnType<DirectWriteTo> | undefined = undefined;
   #timer: ReturnType<typeof setTimeout> | undefined = undefined;
   /** Failed attempts since the last stable connection. */
   #failures = 0;
@@ -114,7 +119,8 @@ export class OutboundConnection {
     const socket = this.#socket;
     if (this.#state !== 'up' || socket === undefined) return false;
     if (socket.writableLength + frame.length > this.#options.queueBytesMax) return false;
-    socket.write(frame);
+    const written = this.#writeDirectly?.(frame, frame.length) ?? 0;
+    if (written < frame.length) socket.write(frame.subarray(written));
     return true;
   }
 
@@ -291,6 +297,7 @@ export class OutboundConnection {
     }
     clearTimeout(this.#timer);
     this.#bootIdOfPeer = answer.bootId;
+    this.#writeDirectly = this.#options.directWriteTo?.(socket);
     this.#state = 'up';
     this.#upAt = clock.monotonic();
     this.#reasonLogged = '';

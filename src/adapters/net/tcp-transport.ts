@@ -18,7 +18,12 @@ import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../por
 import { FRAME_BYTES_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from '../../wire/frame.ts';
 import { checkHello, type HandshakeIdentity, type Hello } from '../../wire/handshake.ts';
 import { InboundConnection, type ReadFrom } from './inbound-connection.ts';
-import { type DialTarget, OutboundConnection, type TransportTimes } from './outbound-connection.ts';
+import {
+  type DialTarget,
+  type DirectWriteTo,
+  OutboundConnection,
+  type TransportTimes,
+} from './outbound-connection.ts';
 import type { PeerTls } from './peer-tls.ts';
 
 export type { DialTarget, TransportTimes } from './outbound-connection.ts';
@@ -66,6 +71,8 @@ export interface TcpTransportOptions {
   readonly tls?: PeerTls | undefined;
   /** How accepted sockets are read. Defaults to 'data' events. */
   readonly readFrom?: ReadFrom;
+  /** By default, all frames take the socket's stream. */
+  readonly directWriteTo?: DirectWriteTo;
   /** Bytes queued per peer above which `send` returns false. Defaults to `FRAME_BYTES_MAX`. */
   readonly queueBytesMax?: number;
   /** Overrides a member's address, so that a test can insert a proxy. */
@@ -222,6 +229,7 @@ export class TcpTransport implements Transport {
       random,
       log,
       tls,
+      directWriteTo: this.#options.directWriteTo,
       onUp: (version) => this.#handler?.peerUp(peer, version),
       onDown: (reason) => this.#handler?.peerDown(peer, reason),
     });

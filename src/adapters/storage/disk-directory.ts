@@ -23,6 +23,7 @@ import {
   writeSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { performance } from 'node:perf_hooks';
 import { assert } from '../../base/assert.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Disk, DiskDone, DiskFile } from '../../ports/disk.ts';

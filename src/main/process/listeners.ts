@@ -200,7 +200,7 @@ function makeRespServer(
     },
     dispatcher,
     log,
-    driver,
+    { wake: () => driver.wakeToFlush() },
   );
   serverContext.attach(server);
   if (config.self.respPort > 0) {

@@ -32,6 +32,7 @@ import type { ScriptLimits } from '../../ports/scripts.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { TransportHandler } from '../../ports/transport.ts';
 import { place } from '../../ring/placement.ts';
+import { directWriteTo } from '../../server/direct-write.ts';
 import { readFrom } from '../../server/input.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { EXIT } from '../common/exit-codes.ts';
@@ -346,6 +347,7 @@ function makeTransport(
     epoch: topology?.epoch,
     log,
     readFrom,
+    directWriteTo,
     tls,
   });
 }

@@ -22,6 +22,22 @@ describe('NodeDriver', () => {
     driver.stop();
   });
 
+  it('needs another iteration only for replies that miss the flush', async () => {
+    let iterations = 0;
+    const driver = new NodeDriver({ clock });
+    driver.onIterationEnd(() => {
+      if (iterations === 1) driver.wakeToFlush();
+    });
+    const endIteration = () => {
+      if (++iterations === 2) driver.wakeToFlush();
+    };
+    driver.start({ endIteration, tick: () => {}, isQuiet: false });
+    await until(() => iterations >= 2, 'two iterations');
+    await delay(10);
+    driver.stop();
+    assert.equal(iterations, 2);
+  });
+
   it('ends another turn for a wake from within a turn or a flush', async () => {
     let turns = 0;
     const driver = new NodeDriver({ clock });
