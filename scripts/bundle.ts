@@ -8,6 +8,7 @@
 
 import { dirname, isAbsolute, join, relative, sep } from 'node:path';
 import type { Plugin, RolldownOptions } from 'rolldown';
+import { lowerClasses } from './lower-classes.ts';
 
 const root = join(import.meta.dirname, '..');
 
@@ -29,13 +30,18 @@ function keepModuleUrls(entry: string): Plugin {
   };
 }
 
+const lowerCoreClasses: Plugin = {
+  name: 'lower-core-classes',
+  renderChunk: (code, { name }) => (name === 'core' || name === 'engine-thread' ? lowerClasses(code) : null),
+};
+
 function bundleOf(path: string): RolldownOptions {
   const entry = join(root, path);
   return {
     input: entry,
     platform: 'node',
     external: (id) => !id.startsWith('.') && !isAbsolute(id),
-    plugins: [keepModuleUrls(entry)],
+    plugins: [keepModuleUrls(entry), lowerCoreClasses],
     optimization: { inlineConst: { mode: 'all', pass: 2 } },
     output: {
       dir: join(root, 'dist', dirname(path)),
