@@ -17,7 +17,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { Prng } from '../../src/base/prng.ts';
 import type { EngineStorage } from '../../src/engine/storage.ts';
-import { collectByGrowth, disablePretenuring } from '../../src/main/process/gc-tuning.ts';
+import { collectByGrowth, disablePretenuring } from '../../src/main/process/v8-tuning.ts';
 import { SLOT_COUNT } from '../../src/ring/slots.ts';
 import { slotStart } from '../../src/rows/key.ts';
 import { isTombstone } from '../../src/rows/row.ts';

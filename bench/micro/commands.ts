@@ -11,7 +11,7 @@ import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { Prng } from '../../src/base/prng.ts';
-import { disablePretenuring } from '../../src/main/process/gc-tuning.ts';
+import { disablePretenuring } from '../../src/main/process/v8-tuning.ts';
 import type { NodeId } from '../../src/ports/transport.ts';
 
 const own = fileURLToPath(new URL('../..', import.meta.url));

@@ -26,7 +26,7 @@ import type { ByteString } from '../../src/base/bytes.ts';
 import { accelerateCrc32 } from '../../src/base/crc32.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { EngineStorage } from '../../src/engine/storage.ts';
-import { collectByGrowth, disablePretenuring } from '../../src/main/process/gc-tuning.ts';
+import { collectByGrowth, disablePretenuring } from '../../src/main/process/v8-tuning.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import type { StorageEntry, StorageWrite } from '../../src/ports/storage.ts';
 import { LevelDbStorage, type MeasuredStorage } from './leveldb-storage.ts';

@@ -32,7 +32,7 @@ import { formatProblems, loadConfig } from './config/config.ts';
 import { configJsonSchema, SETTINGS, type SettingInfo } from './config/schema.ts';
 import { type ConfigProblem, suggestion } from './config/sources.ts';
 import { DEV_NODES_DEFAULT, DEV_OWN_SETTINGS, DEV_PORT_DEFAULT, runDev } from './dev/dev-cluster.ts';
-import { collectByGrowth, disablePretenuring } from './process/gc-tuning.ts';
+import { collectByGrowth, disablePretenuring } from './process/v8-tuning.ts';
 import { VERSION } from './version.ts';
 
 const nodeSettings: readonly SettingInfo[] = SETTINGS;

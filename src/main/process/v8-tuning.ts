@@ -1,4 +1,4 @@
-/** V8 garbage collector flags for a process that runs only a node or a transfer (docs/internals/runtime.md). */
+/** V8 flags for a process that runs only a node or a transfer (docs/internals/runtime.md). */
 
 import { setFlagsFromString } from 'node:v8';
 
@@ -22,4 +22,15 @@ export function collectByGrowth(): void {
  */
 export function disablePretenuring(): void {
   if (process.versions.v8.startsWith(versionKnown)) setFlagsFromString('--no-allocation-site-pretenuring');
+}
+
+/**
+ * Optimizes functions after a third of the usual calls, and inlines more. Much of a node's code runs once per batch,
+ * and would otherwise stay unoptimized for the first half minute of full load.
+ */
+export function optimizeEagerly(): void {
+  if (!process.versions.v8.startsWith(versionKnown)) return;
+  setFlagsFromString('--invocation-count-for-maglev=100');
+  setFlagsFromString('--invocation-count-for-turbofan=1000');
+  setFlagsFromString('--max-inlined-bytecode-size-cumulative=1500');
 }

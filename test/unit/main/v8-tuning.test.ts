@@ -8,7 +8,7 @@ it('a process that holds 64 MiB of buffers and replaces them 20 times stays far 
   const program = `
     import { setImmediate } from 'node:timers/promises';
     import { cachedDataVersionTag } from 'node:v8';
-    import { collectByGrowth } from '${new URL('../../../src/main/process/gc-tuning.ts', import.meta.url)}';
+    import { collectByGrowth } from '${new URL('../../../src/main/process/v8-tuning.ts', import.meta.url)}';
     const flags = cachedDataVersionTag();
     collectByGrowth();
     const held = [];
@@ -30,7 +30,7 @@ it('a process that holds 64 MiB of buffers and replaces them 20 times stays far 
 it('objects are young when they are made, though a burst of their kind lived long', () => {
   const run = (call: string): string => {
     const program = `
-      import { disablePretenuring } from '${new URL('../../../src/main/process/gc-tuning.ts', import.meta.url)}';
+      import { disablePretenuring } from '${new URL('../../../src/main/process/v8-tuning.ts', import.meta.url)}';
       ${call}
       const make = (id) => ({ id });
       %PrepareFunctionForOptimization(make);
