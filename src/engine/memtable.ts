@@ -109,8 +109,10 @@ export class Memtable {
   /** Compares two rows by key. */
   readonly #isBefore: IsBefore = (one, other) => {
     const rows = this.#rows;
-    const [a, b] = [this.#bytesOf(one), this.#bytesOf(other)];
-    const [aEnd, bEnd] = [rows.get(one, AT), rows.get(other, AT)];
+    const a = this.#bytesOf(one);
+    const b = this.#bytesOf(other);
+    const aEnd = rows.get(one, AT);
+    const bEnd = rows.get(other, AT);
     let i = aEnd - rows.get(one, KEY_LENGTH);
     let j = bEnd - rows.get(other, KEY_LENGTH);
     for (; i < aEnd && j < bEnd; i++, j++) if (a[i] !== b[j]) return a[i]! < b[j]!;
@@ -145,13 +147,14 @@ export class Memtable {
   }
 
   /**
-   * Inserts or replaces a row.
+   * Inserts or replaces a row. Returns true if the key is new.
    * @param at the value's offset in the buffer
    * @param length the value length, or -1 for a deletion
    */
-  put(key: ByteString, buffer: WalBuffer, at: number, length: number): void {
+  put(key: ByteString, buffer: WalBuffer, at: number, length: number): boolean {
     const rows = this.#rows;
     let row = this.find(key);
+    const isNew = row === undefined;
     if (row === undefined) {
       row = rows.add(prefixOf(key));
       this.#index.insert(this.#keys.hashOf(key), row + 1);
@@ -166,6 +169,7 @@ export class Memtable {
     }
     if (this.#buffers.at(-1) !== buffer) this.#buffers.push(buffer);
     rows.fill(row, this.#buffers.length - 1, at, length + 1, key.length);
+    return isNew;
   }
 
   /** Records the row's effect on the row count. */

@@ -1,6 +1,7 @@
 /** Binary search in sorted keys, and sorting of rows by key. */
 
 import type { ByteString } from '../base/bytes.ts';
+import { prefixOf } from './prefix.ts';
 
 /** Returns the number of sorted `keys` below `key` (lower bound). */
 export function countBelow(keys: readonly ByteString[], key: ByteString): number {
@@ -14,10 +15,29 @@ export function countBelow(keys: readonly ByteString[], key: ByteString): number
   return low;
 }
 
-/** Returns the number of sorted `keys` at or below `key` (upper bound). */
-export function countUpTo(keys: readonly ByteString[], key: ByteString): number {
-  const count = countBelow(keys, key);
-  return keys[count] === key ? count + 1 : count;
+/** Sorted keys with their first bytes in a flat array, so that a search rarely has to load a string. */
+export class FenceKeys {
+  readonly #keys: readonly ByteString[];
+  readonly #prefixes: Uint16Array;
+
+  constructor(keys: readonly ByteString[]) {
+    this.#keys = keys;
+    this.#prefixes = Uint16Array.from(keys, prefixOf);
+  }
+
+  /** Returns the number of keys at or below `key` (upper bound). */
+  countUpTo(key: ByteString): number {
+    const prefix = prefixOf(key);
+    let low = 0;
+    let high = this.#keys.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const order = this.#prefixes[middle]! - prefix;
+      if (order < 0 || (order === 0 && this.#keys[middle]! <= key)) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
 }
 
 /**

@@ -7,7 +7,7 @@ import type { ByteString } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { Cursor, Direction } from './cursor.ts';
 import type { RunInfo } from './manifest.ts';
-import { countUpTo } from './ordered-keys.ts';
+import { FenceKeys } from './ordered-keys.ts';
 import { ScratchBlock } from './scratch-block.ts';
 import type { SSTable } from './sstable.ts';
 import { BLOCK_EMPTY, rowCountOf, rowStart, rowsBelow, SSTableRow } from './sstable-row.ts';
@@ -15,12 +15,12 @@ import { BLOCK_EMPTY, rowCountOf, rowStart, rowsBelow, SSTableRow } from './ssta
 export class SortedRun {
   readonly tables: readonly SSTable[];
   readonly from: ByteString;
-  readonly #firstKeys: readonly ByteString[];
+  readonly #firstKeys: FenceKeys;
 
   constructor(tables: readonly SSTable[], from: ByteString = '') {
     this.tables = tables;
     this.from = from;
-    this.#firstKeys = tables.map((table) => table.firstKey);
+    this.#firstKeys = new FenceKeys(tables.map((table) => table.firstKey));
   }
 
   get bytes(): number {
@@ -37,7 +37,7 @@ export class SortedRun {
 
   /** Returns the only table that can contain the key, if any. */
   tableWith(key: ByteString): SSTable | undefined {
-    return key < this.from ? undefined : this.tables[countUpTo(this.#firstKeys, key) - 1];
+    return key < this.from ? undefined : this.tables[this.#firstKeys.countUpTo(key) - 1];
   }
 
   /** Returns this run restricted to keys from `from` on, without the tables that end earlier. */
@@ -46,7 +46,7 @@ export class SortedRun {
   }
 
   tableOf(key: ByteString): number {
-    return Math.max(0, countUpTo(this.#firstKeys, key) - 1);
+    return Math.max(0, this.#firstKeys.countUpTo(key) - 1);
   }
 
   /**

@@ -12,7 +12,7 @@ import { buildFilter, mayContain } from './bloom-filter.ts';
 import { type Cache, cacheBaseOfFile } from './cache.ts';
 import { fileName } from './file-output.ts';
 import { FRAME_KIND, FrameScanner, readFrame, saltOf } from './frame.ts';
-import { countUpTo } from './ordered-keys.ts';
+import { FenceKeys } from './ordered-keys.ts';
 import type { ScratchBlock } from './scratch-block.ts';
 import { BLOCK_EMPTY, compareKey, rowCountOf, rowStart, rowsBelow, SSTableRow } from './sstable-row.ts';
 
@@ -61,7 +61,7 @@ export class SSTable {
   readonly #blocks: BlockIndex;
   readonly #filter: Uint8Array;
   readonly #cacheBase = cacheBaseOfFile();
-  #blockLast = 0;
+  readonly #fences: FenceKeys;
 
   constructor(host: SSTableHost, info: SSTableInfo, file: DiskFile, blocks: BlockIndex, filter: Uint8Array) {
     this.info = info;
@@ -69,6 +69,7 @@ export class SSTable {
     this.#host = host;
     this.#salt = saltOf(host.store, info.number);
     this.#blocks = blocks;
+    this.#fences = new FenceKeys(blocks.firstKeys);
     this.#filter = filter;
   }
 
@@ -129,7 +130,7 @@ export class SSTable {
     const at = this.#blocks.offsets[index]!;
     const cacheKey = this.#cacheBase + index;
     // Even if the block is still cached: the worker could not read its rows, so the accounting omits them.
-    if (this.damaged.has(at)) return this.reportDamage(at);
+    if (this.damaged.size > 0 && this.damaged.has(at)) return this.reportDamage(at);
     const cached = this.#host.blocks.get(cacheKey);
     if (cached !== undefined) return cached;
     if (scratch?.cacheKey === cacheKey) return scratch.block;
@@ -154,13 +155,7 @@ export class SSTable {
 
   /** Returns the index of the only block that can contain `key`. */
   blockOf(key: ByteString): number {
-    const { firstKeys } = this.#blocks;
-    // Jobs look up keys in order, so try the previous block first.
-    const last = this.#blockLast;
-    const next = firstKeys[last + 1];
-    if (firstKeys[last]! <= key && (next === undefined || key < next)) return last;
-    this.#blockLast = Math.max(0, countUpTo(firstKeys, key) - 1);
-    return this.#blockLast;
+    return Math.max(0, this.#fences.countUpTo(key) - 1);
   }
 }
 

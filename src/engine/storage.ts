@@ -457,9 +457,9 @@ export class EngineStorage implements Storage, Prefetcher {
     const { memtable } = this.#active!;
     let at = start;
     for (const { key, value } of rows) {
-      this.#rowCache.delete(key);
       at += WAL_ROW_HEADER_BYTES + key.length;
-      memtable.put(key, memory, at, value?.length ?? -1);
+      // Only rows of the tree are cached, so a key of the memtable is not.
+      if (memtable.put(key, memory, at, value?.length ?? -1)) this.#rowCache.delete(key);
       at += value?.length ?? 0;
     }
     this.#rowsOfTick += rows.length;
