@@ -9,8 +9,6 @@ import type { Micros, Schedule } from './schedule.ts';
 /** A node ran an update without a majority at some time between `after` and `until`. */
 export interface Fallback {
   readonly node: string;
-  /** Its number in the plan. */
-  readonly index: number;
   readonly after: Micros;
   readonly until: Micros;
 }
@@ -41,13 +39,13 @@ export class FallbackMonitor {
     this.#schedule.after(pollIntervalUs, () => this.poll());
   }
 
-  #read({ id, index, node }: Machine): void {
+  #read({ id, node }: Machine): void {
     if (node === undefined) return;
     const count: number | undefined = node.figures().updatesWithoutMajority;
     if (count === undefined) this.hasEarlierRelease = true;
     else if (count > (this.#counts.get(node) ?? 0)) {
       this.#counts.set(node, count);
-      this.fallbacks.push({ node: id, index, after: this.#polledAt, until: this.#schedule.now });
+      this.fallbacks.push({ node: id, after: this.#polledAt, until: this.#schedule.now });
     }
   }
 }

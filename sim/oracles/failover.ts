@@ -5,7 +5,7 @@
  * - In a failover plan with one fault at a time, no request to a surviving node fails, and none with a request id at any node.
  * - In a failover plan, a node runs updates without a majority only after faults have taken one away for most of a second.
  *
- * A node whose process ended while it was leaving is exempt from the last rule, and may answer `TRYAGAIN`.
+ * A node whose process ended while it was leaving may answer `TRYAGAIN`.
  */
 
 import { faultEndMs, REJOIN_MS } from '../failover-plan.ts';
@@ -63,9 +63,8 @@ function mayBeRemoved({ faults, churn }: Plan, node: number, timeMs: number): bo
 }
 
 /** Returns true if too many nodes were faulty both a second or more before the fallback, and during that last second. */
-function isJustified(plan: Plan, { index, after, until }: Fallback): boolean {
+function isJustified(plan: Plan, { after, until }: Fallback): boolean {
   const [afterMs, untilMs] = [after / 1000 - START_MS, until / 1000 - START_MS];
-  if (mayBeRemoved(plan, index, untilMs)) return true;
   return (
     mayLackMajority(plan, afterMs - plan.requestTimeoutMs, untilMs - fallbackAfterMs) &&
     mayLackMajority(plan, afterMs - fallbackAfterMs, untilMs)

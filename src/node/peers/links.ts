@@ -228,6 +228,10 @@ export class Links implements Liveness, MembershipActions {
     return id === this.#self.id || this.#links.get(id)?.live === true;
   }
 
+  get hasLivePeer(): boolean {
+    return [...this.#links.values()].some(({ live }) => live);
+  }
+
   /** The length in bytes of the longest queue to a live peer. */
   get queuedBytesMax(): number {
     let bytes = 0;

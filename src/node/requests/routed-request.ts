@@ -286,6 +286,8 @@ export class RoutedRequest extends InFlightRequest {
     const outageMs = now - Math.max(this.#outageSince, outages.resumedAt);
     if (this.#isInDoubt || (mayWait && outageMs < graceMs)) this.#pause();
     else if (needsMajority) this.#finish(this.#leaderlessError());
+    // W is above 1, so a node without peers could store nothing.
+    else if (!isReadOnly && !context.links.hasLivePeer) this.#finish(this.#leaderlessError());
     else {
       if (!isReadOnly) context.counters.updatesWithoutMajority++;
       this.#takeQuorumPath();

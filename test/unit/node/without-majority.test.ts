@@ -40,6 +40,15 @@ describe('an update without a majority', () => {
     });
   }
 
+  it('fails at a node without peers, and does not count as a fallback', () => {
+    const { cluster, increment, fallbacks } = begin();
+    for (const id of ['n1', 'n3', 'n4', 'n5']) cluster.kill(id);
+    const call = increment('n2');
+    advanceUntil(cluster, () => call.isDone);
+    assert.deepEqual([call.error?.code, call.error?.outcome, fallbacks()], ['quorum-unreachable', 'fail', 0]);
+    cluster.finish();
+  });
+
   it('stays exact if a replica returns within that second', () => {
     const { cluster, increment, fallbacks } = begin();
     cluster.kill('n3');
