@@ -12,7 +12,7 @@
 
 import { assert } from './assert.ts';
 import { CodedError } from './errors.ts';
-import { Slab } from './slab.ts';
+import { copyBytes, Slab } from './slab.ts';
 
 /** A string with one byte per character. */
 export type ByteString = string;
@@ -38,16 +38,17 @@ export function textOfCodes(codes: number[]): ByteString {
 
 /** Returns `bytes[start..end)` as a byte string. */
 export function byteString(bytes: Uint8Array, start = 0, end: number = bytes.length): ByteString {
-  let text = '';
-  for (let from = start; from < end; from += pieceLength) {
-    const length = Math.min(pieceLength, end - from);
-    const codes = codesOf(length);
-    for (let i = 0; i < length; i++) codes[i] = bytes[from + i]!;
-    const piece = textOfCodes(codes);
-    if (length === end - start) return piece;
-    text += piece;
-  }
-  return text;
+  if (end - start <= pieceLength) return start < end ? pieceOf(bytes, start, end) : '';
+  const texts: ByteString[] = [];
+  for (let from = start; from < end; from += pieceLength)
+    texts.push(pieceOf(bytes, from, Math.min(end, from + pieceLength)));
+  return texts.join('');
+}
+
+function pieceOf(bytes: Uint8Array, start: number, end: number): ByteString {
+  const codes = codesOf(end - start);
+  for (let i = 0; i < codes.length; i++) codes[i] = bytes[start + i]!;
+  return textOfCodes(codes);
 }
 
 /** Converts a byte string to bytes. */
@@ -192,8 +193,12 @@ export class ByteWriter {
 
   /** Ensures room for `count` more bytes. Doubling keeps the total copying linear. */
   reserve(count: number): void {
+    if (this.length + count > this.bytes.length) this.grow(count);
+  }
+
+  /** Separate, so that `reserve` is small enough to be inlined everywhere. */
+  private grow(count: number): void {
     const needed = this.length + count;
-    if (needed <= this.bytes.length) return;
     if (needed > this.bytesMax) throw new WriterFull();
     // The spare room keeps a few bytes after a large value from doubling the buffer.
     const larger = new Uint8Array(Math.max(needed + (count >>> 10), this.bytes.length * 2));
@@ -234,14 +239,16 @@ export class ByteWriter {
   /** Writes bytes without a length prefix. */
   raw(bytes: Uint8Array): void {
     this.reserve(bytes.length);
-    this.bytes.set(bytes, this.length);
+    copyBytes(bytes, this.bytes, this.length);
     this.length += bytes.length;
   }
 
   /** Writes a byte string without a length prefix. */
   rawText(text: ByteString): void {
     this.reserve(text.length);
-    for (let i = 0; i < text.length; i++) this.bytes[this.length++] = text.charCodeAt(i);
+    const { bytes, length } = this;
+    for (let i = 0; i < text.length; i++) bytes[length + i] = text.charCodeAt(i);
+    this.length = length + text.length;
   }
 
   /** Writes bytes with a u32 length prefix. */
@@ -298,6 +305,17 @@ export function transientWriter(capacity: number): ByteWriter {
   return new ByteWriter(capacity, transientSlab);
 }
 
+/** Like `bytesOf`, for bytes that live no longer than a request. */
+export function transientBytesOf(text: ByteString): Uint8Array {
+  const bytes = transientSlab.take(text.length);
+  for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i);
+  return bytes;
+}
+
+function truncatedError(count: number, { remaining }: ByteReader): CodedError {
+  return new CodedError('protocol', 'none', `truncated message: ${count} bytes needed, ${remaining} left`);
+}
+
 /**
  * Reads what a `ByteWriter` wrote. Reading past the end throws a `CodedError` (`protocol`): it is bad input,
  * not a bug.
@@ -321,13 +339,7 @@ export class ByteReader {
 
   private need(count: number): number {
     const at = this.offset;
-    if (at + count > this.end) {
-      throw new CodedError(
-        'protocol',
-        'none',
-        `truncated message: ${count} bytes needed, ${this.end - at} left`,
-      );
-    }
+    if (at + count > this.end) throw truncatedError(count, this);
     this.offset = at + count;
     return at;
   }
@@ -369,7 +381,10 @@ export class ByteReader {
   blobReader(): ByteReader {
     const length = this.u32();
     const at = this.need(length);
-    return new ByteReader(this.bytes, at, at + length);
+    const reader = new ByteReader(this.bytes, at, at + length);
+    this.#buffer ??= this.bytes.buffer;
+    reader.#buffer = this.#buffer;
+    return reader;
   }
 
   /** Reads a byte string with a u16 length prefix. */

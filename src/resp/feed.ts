@@ -41,16 +41,15 @@ function isOwnedBulk(bytes: Uint8Array): boolean {
 }
 
 /**
- * Copies arguments into one buffer, so that they outlive their chunk. Large ones need no copy.
+ * Copies arguments, so that they outlive their chunk. Large ones need no copy.
  * @param from the slab to allocate from, for a short-lived command
  */
 export function copyArguments(args: readonly Uint8Array[], from?: Slab): Uint8Array[] {
+  if (from !== undefined) return args.map((arg) => (isOwnedBulk(arg) ? arg : from.copy(arg)));
   let length = 0;
   for (const arg of args) if (!isOwnedBulk(arg)) length += arg.length;
-  const bytes = from === undefined ? new Uint8Array(length) : from.take(length);
-  // Read once, because this getter is a call into the V8 runtime.
-  const { buffer } = bytes;
-  let at = bytes.byteOffset;
+  const buffer = new ArrayBuffer(length);
+  let at = 0;
   return args.map((arg) => {
     if (isOwnedBulk(arg)) return arg;
     const own = new Uint8Array(buffer, at, arg.length);
@@ -81,6 +80,8 @@ export class ByteFeed {
 
   /** True if the current chunk still belongs to the caller. */
   #isBorrowed = false;
+  /** Caches `chunk.buffer`, whose getter is a call into the V8 runtime. */
+  #buffer: ArrayBufferLike | undefined = undefined;
   #queue: Uint8Array[] = [];
   #queueAt = 0;
   #queueBytes = 0;
@@ -112,6 +113,7 @@ export class ByteFeed {
     if (!this.#isBorrowed) return;
     const { at } = this;
     this.chunk = at === this.end ? BYTES_EMPTY : new Uint8Array(this.chunk.subarray(at, this.end));
+    this.#buffer = undefined;
     this.unitAt -= at;
     this.end -= at;
     this.at = 0;
@@ -138,6 +140,7 @@ export class ByteFeed {
     this.unitAt -= this.end;
     this.#isBorrowed = false;
     this.chunk = chunk;
+    this.#buffer = undefined;
     this.at = 0;
     this.end = chunk.length;
   }
@@ -251,7 +254,8 @@ export class ByteFeed {
       this.at = at + count;
       if (chunk[at + length] !== CR || chunk[at + length + 1] !== LF) return BULK_BROKEN;
       if (length === 0) return BYTES_EMPTY;
-      return new Uint8Array(chunk.buffer, chunk.byteOffset + at, length);
+      this.#buffer ??= chunk.buffer;
+      return new Uint8Array(this.#buffer, chunk.byteOffset + at, length);
     }
     while (this.#gathered < count) {
       if (this.at === this.end && !this.advance()) return undefined;

@@ -452,7 +452,9 @@ function decodeRareMessage<Peer>(
       const r = reader.u8();
       const w = reader.u8();
       const flags = reader.u8();
-      const [strict, siblings, siblingsError] = [(flags & 1) !== 0, (flags & 2) !== 0, (flags & 4) !== 0];
+      const strict = (flags & 1) !== 0;
+      const siblings = (flags & 2) !== 0;
+      const siblingsError = (flags & 4) !== 0;
       const ttlMs = (flags & 8) !== 0 ? reader.u48() : 0;
       const attempt = (flags & 16) !== 0 ? readAttempt(reader) : undefined;
       const kind = reader.u8();

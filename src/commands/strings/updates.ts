@@ -1,6 +1,6 @@
 /** The string commands that compute a value from the old one: APPEND, SETRANGE and the counters. */
 
-import { byteString, bytesOf } from '../../base/bytes.ts';
+import { byteString, bytesOf, transientBytesOf } from '../../base/bytes.ts';
 import type { ValuesView } from '../../node/api/api.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { clampedIntegerOf, integerOf, refuse } from '../core/arguments.ts';
@@ -59,7 +59,7 @@ function incrementing(deltaOf: (call: Call) => number | bigint): Handler {
     const current = currentString(call, view);
     const sum = incremented(current?.value, delta);
     if (sum instanceof ErrorReply) return sum;
-    changeString(call, view, current, bytesOf(String(sum)));
+    changeString(call, view, current, transientBytesOf(String(sum)));
     emit(call, 'incrby');
     return sum;
   });

@@ -90,7 +90,8 @@ export interface PlainCommand {
 
 /** Reverses `encodePlainCommand`. Returns undefined for any other transaction. */
 export function decodePlainCommand(args: readonly Uint8Array[]): PlainCommand | undefined {
-  const [header, counts] = args;
+  const header = args[0];
+  const counts = args[1];
   if (counts?.length !== 4 || args.length < 3 || readU32(counts, 0) !== args.length - 2) return undefined;
   const database = header![0]!;
   const protocol = header!.length === 5 ? 2 : 3;
@@ -145,7 +146,8 @@ function countsOf(commands: SlotTransaction['commands']): Uint8Array {
 }
 
 /** Returns true if an encoded transaction has watched keys. */
-export function isWatched([header]: readonly Uint8Array[]): boolean {
+export function isWatched(args: readonly Uint8Array[]): boolean {
+  const header = args[0];
   return header !== undefined && (header[1]! | header[2]! | header[3]! | header[4]!) !== 0;
 }
 

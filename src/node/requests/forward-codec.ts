@@ -3,6 +3,7 @@
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { BYTES_EMPTY, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { Slab } from '../../base/slab.ts';
 import type { RowBody } from '../../rows/row.ts';
 import { KIND_STRING, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../rows/row.ts';
 import type { UpdateReply } from '../api/api.ts';
@@ -30,6 +31,8 @@ const TAG_TEXT = 3;
 const TAG_BYTES = 4;
 const TAG_ERROR = 5;
 const TAG_LIST = 6;
+/** A list of one u32. Protocol 6 does not know it. */
+const TAG_SOLE_INTEGER = 7;
 
 /** @param context the client's causal context; empty if there is none */
 export function writeWriteCall(writer: ByteWriter, body: RowBody, context: Uint8Array): void {
@@ -87,14 +90,38 @@ export function writeUpdateCall(
   }
 }
 
+/** Consecutive updates mostly repeat their name and leading arguments: a header and the name of a command. */
+const previous = { operation: '', args: [BYTES_EMPTY, BYTES_EMPTY, BYTES_EMPTY] };
+const repeatedBytesMax = 16;
+const slab = new Slab();
+
+function readOperation(reader: ByteReader): string {
+  const { offset } = reader;
+  if (!reader.isText(previous.operation))
+    previous.operation = byteString(reader.bytes, offset + 2, reader.offset);
+  return previous.operation;
+}
+
+function readArgument(reader: ByteReader, index: number): Uint8Array {
+  const length = reader.u32();
+  if (index >= previous.args.length || length > repeatedBytesMax) return reader.raw(length);
+  const known = previous.args[index]!;
+  let isSame = length === known.length;
+  for (let i = 0; isSame && i < length; i++) isSame = known[i] === reader.bytes[reader.offset + i];
+  if (isSame) reader.skip(length);
+  // A view would retain its frame.
+  else previous.args[index] = slab.copy(reader.raw(length));
+  return previous.args[index]!;
+}
+
 /**
  * Decodes an update. Returns undefined if it names a script that is not registered here.
  * @throws CodedError `protocol`
  */
 export function readUpdateCall(reader: ByteReader, scripts: ScriptRegistry): UpdateCall | undefined {
-  const operation = reader.text();
+  const operation = readOperation(reader);
   const args: Uint8Array[] = [];
-  for (let left = reader.u32(); left > 0; left--) args.push(reader.blob());
+  for (let left = reader.u32(); left > 0; left--) args.push(readArgument(reader, args.length));
   while (reader.remaining > 0) {
     const at = reader.u32();
     const sha = reader.text();
@@ -137,10 +164,22 @@ export function writeReply(writer: ByteWriter, reply: UpdateReply): void {
   }
 }
 
+/** Like `writeReply`, for a receipt or the reply to an attempt. The most common reply is shorter. */
+export function writeAttemptReply(writer: ByteWriter, reply: UpdateReply): void {
+  const sole: unknown = Array.isArray(reply) && reply.length === 1 ? reply[0] : undefined;
+  if (typeof sole !== 'number' || !Object.is(sole, sole >>> 0)) writeReply(writer, reply);
+  else {
+    writer.u8(TAG_SOLE_INTEGER);
+    writer.u32(sole);
+  }
+}
+
 /** @throws CodedError `protocol` for an unknown tag or a reply nested deeper than any command gives. */
 export function readReply(reader: ByteReader, depth = 0): UpdateReply {
   const tag = reader.u8();
   switch (tag) {
+    case TAG_SOLE_INTEGER:
+      return [reader.u32()];
     case TAG_NULL:
       return null;
     case TAG_NUMBER:

@@ -68,6 +68,7 @@ import {
   STATUS_ROW,
   STATUS_SCRIPT_UNKNOWN,
   STATUS_WRITTEN,
+  writeAttemptReply,
   writeReply,
   writeReturned,
 } from './forward-codec.ts';
@@ -482,6 +483,7 @@ export class PeerHandler implements MessageHandler<Link> {
       if (isReturned) writeReturned(writer, error);
       else if (error !== undefined) writeError(writer, error);
       else if (row !== undefined) writer.blob(row);
+      else if (status === STATUS_REPLY && isAttempt) writeAttemptReply(writer, reply ?? null);
       else if (status === STATUS_REPLY) writeReply(writer, reply ?? null);
       // For WAIT.
       if (error === undefined && progress !== undefined) writer.u8(progress.acknowledgements);

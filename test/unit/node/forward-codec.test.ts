@@ -1,0 +1,39 @@
+/** The shortcuts of the codec for forwarded updates change no value. */
+
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import fc from 'fast-check';
+import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
+import {
+  readReply,
+  readUpdateCall,
+  writeAttemptReply,
+  writeUpdateCall,
+} from '../../../src/node/requests/forward-codec.ts';
+import { ScriptRegistry } from '../../../src/node/shared/script-registry.ts';
+
+it('consecutive updates with similar arguments decode to their own', () => {
+  const scripts = new ScriptRegistry();
+  const args = fc.array(fc.uint8Array({ max: 1, maxLength: 2 }), { maxLength: 5 });
+  const call = fc
+    .tuple(fc.constantFrom('exec', 'eval', ''), args)
+    .map(([operation, args]) => ({ operation, args }));
+  fc.assert(
+    fc.property(fc.array(call), (calls) => {
+      const decoded = calls.map((each) => {
+        const writer = new ByteWriter();
+        writeUpdateCall(writer, each, scripts, false);
+        return readUpdateCall(new ByteReader(writer.view()), scripts);
+      });
+      assert.deepEqual(decoded, calls);
+    }),
+  );
+});
+
+it('the reply to an attempt keeps numbers around the limits of its short form', () => {
+  for (const reply of [[0], [-0], [-1], [0.5], [2 ** 32 - 1], [2 ** 32], [1n], [1, 2], [null], [], 1]) {
+    const writer = new ByteWriter();
+    writeAttemptReply(writer, reply);
+    assert.deepEqual(readReply(new ByteReader(writer.view())), reply);
+  }
+});
