@@ -49,7 +49,8 @@ export const CONFIRM = 104;
 export const OVERTAKEN = 105;
 /**
  * Names a bundle by one of its records: u16 slot, u8 flags, record id. The lowest bit of the flags is *clear*, set if a
- * write quorum has applied the rows. The others count the bundle's further records.
+ * write quorum has applied the rows. The highest is set if the reply may wait for another frame. The others count the
+ * bundle's further records.
  *
  * To a learner, which was not sent ACCEPT: u16 `BUNDLE` and the blob of the records.
  */

@@ -258,7 +258,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     if (this.#applied !== undefined && this.#learners.includes(peer))
       writeCommittedRecords(writer, this.id, this.#encoded);
     else if (this.#applied !== undefined)
-      writeCommit(writer, this.id, this.#current, proposals.length, false);
+      writeCommit(writer, this.id, this.#current, proposals.length, false, this.#learners.length > 0);
     else if (link.version < RECEIPTS_PROTOCOL)
       writeOlderAccept(writer, this.id, proposals[0]!, this.#isConditional);
     else writeAccept(writer, this.id, proposals, this.#encoded, this.#isConditional);
@@ -362,7 +362,8 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     const apply = (): void => {
       if (!this.#records.apply(slot, record, { stored }, this.#proposals.length)) this.#stopWaitingFor(self);
     };
-    if (this.#learners.length > 0 || isBusy(this.#context)) replica.deferring(apply);
+    if ((this.#learners.length > 0 && isShared(this.#proposals)) || isBusy(this.#context))
+      replica.deferring(apply);
     else apply();
     this.#report('committed', undefined);
     this.#checkProgress();
@@ -504,6 +505,11 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
         for (const [rowKey, row] of record.rows) hintMissedRow(this.#context, peer, rowKey, row);
     }
   }
+}
+
+/** Returns true if several requests wait for a bundle. */
+export function isShared(proposals: readonly Proposal[]): boolean {
+  return proposals.length > 1 || proposals[0]!.requestCount > 1;
 }
 
 function newestRowOf(proposals: readonly Proposal[]): Row | undefined {

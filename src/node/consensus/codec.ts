@@ -40,7 +40,11 @@ export interface Commit {
   /** The number of records in its bundle. */
   readonly count: number;
   readonly isClear: boolean;
+  /** True if neither WAIT nor truncation needs the reply soon. */
+  readonly mayDelayReply: boolean;
 }
+
+const delayReplyFlag = 128;
 
 /** Backs the rows of received bundles, which are all dropped within seconds. */
 const slab = new Slab();
@@ -123,10 +127,11 @@ export function writeCommit(
   { slot, record }: ProposedRecord,
   count: number,
   isClear: boolean,
+  mayDelayReply = false,
 ): void {
   writeFamilyHeader(writer, COMMIT, id);
   writer.u16(slot);
-  writer.u8(2 * (count - 1) + (isClear ? 1 : 0));
+  writer.u8(2 * (count - 1) + (isClear ? 1 : 0) + (mayDelayReply ? delayReplyFlag : 0));
   writeRecordId(writer, record);
 }
 
@@ -153,7 +158,8 @@ export function readCommit(reader: ByteReader, slot: number): Commit {
   return {
     slot: checkedSlot(slot),
     record: readRecordId(reader),
-    count: (flags >> 1) + 1,
+    count: ((flags & ~delayReplyFlag) >> 1) + 1,
+    mayDelayReply: (flags & delayReplyFlag) !== 0,
     isClear: (flags & 1) === 1,
   };
 }

@@ -21,7 +21,9 @@ const announceEveryMs = 25;
 
 interface RemoteOrigin {
   lowest: number;
-  /** The time of its latest attempt or announcement, in monotonic milliseconds. */
+  /** True if it has sent an attempt or announcement since the last tick. */
+  isHeard: boolean;
+  /** The last tick at which it had, in monotonic milliseconds. */
   heardAt: number;
 }
 
@@ -53,10 +55,10 @@ export class Origins implements FamilyHandler {
   heardFrom(origin: number): RemoteOrigin {
     let remote = this.#remotes.get(origin);
     if (remote === undefined) {
-      remote = { lowest: 0, heardAt: 0 };
+      remote = { lowest: 0, isHeard: true, heardAt: 0 };
       this.#remotes.set(origin, remote);
     }
-    remote.heardAt = this.#context.now();
+    remote.isHeard = true;
     return remote;
   }
 
@@ -69,8 +71,11 @@ export class Origins implements FamilyHandler {
   tick(now: number): void {
     if (now < this.#announceAt) return;
     this.#announceAt = now + announceEveryMs;
-    for (const [origin, { heardAt }] of this.#remotes)
-      if (now - heardAt > RECEIPTS_KEPT_MS) this.#remotes.delete(origin);
+    for (const [origin, remote] of this.#remotes) {
+      if (remote.isHeard) remote.heardAt = now;
+      else if (now - remote.heardAt > RECEIPTS_KEPT_MS) this.#remotes.delete(origin);
+      remote.isHeard = false;
+    }
     const { lowest } = this.numbers;
     if (lowest === this.#announced) return;
     this.#announced = lowest;

@@ -3,20 +3,20 @@
  * has its own ballot and log. See "Bundles" in docs/internals/consensus.md.
  *
  * A replica set has one bundle in flight while the next one fills, as in group commit. Bundles thus grow with the
- * load. A lone request is not delayed, and goes to all followers, which gives the lowest latency. Several requests
- * are a sign of load, and go to the fastest followers only, which takes the least CPU time.
+ * load. A lone request is not delayed, and goes to all followers, which gives the lowest latency. Requests that
+ * come together or in quick succession go to the fastest followers only, which takes the least CPU time.
  */
 
 import type { Plan } from '../../coordinator/plan.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { recordBytes } from '../../replica/consensus-record.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { AcceptPhase, type FollowerRanking, type Proposal } from './accept-phase.ts';
+import { AcceptPhase, type FollowerRanking, isShared, type Proposal } from './accept-phase.ts';
 
 /** A larger record gains nothing from sharing messages. */
 const recordBytesMax = 16 * 1024;
 /** Bounds the size of a message, and the work to repeat if one record is rejected. */
-const bundleRecordsMax = 64;
+export const BUNDLE_RECORDS_MAX = 64;
 /** How long a bundle in flight holds up the next one, in milliseconds. */
 const bundleWaitMs = 4;
 /** One in so many bundles goes to all followers, to find the fastest. */
@@ -32,6 +32,8 @@ interface Stream extends FollowerRanking {
   /** When `latest` was sent, in monotonic milliseconds. */
   sentAt: number;
   sentCount: number;
+  /** True if it sent a bundle between the last two ticks. */
+  isActive: boolean;
 }
 
 export class ProposalQueue {
@@ -39,6 +41,7 @@ export class ProposalQueue {
   readonly #records: ConsensusLog;
   readonly #wake: () => void;
   #streams: Stream[] = [];
+  #tickedAt = 0;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(context: NodeContext, records: ConsensusLog, wake: () => void) {
@@ -58,7 +61,7 @@ export class ProposalQueue {
     }
     const stream = this.#streamOf(plan, proposal);
     stream.waiting.push(proposal);
-    if (stream.waiting.length === bundleRecordsMax) this.#send(stream);
+    if (stream.waiting.length === BUNDLE_RECORDS_MAX) this.#send(stream);
     else this.#wake();
   }
 
@@ -76,13 +79,14 @@ export class ProposalQueue {
       fastest: [],
       sentAt: Number.NEGATIVE_INFINITY,
       sentCount: 0,
+      isActive: false,
     };
     this.#streams.push(stream);
     return stream;
   }
 
   hasBundleInFlight(plan: Plan): boolean {
-    return this.#streams.some((each) => hasSameTargets(plan, each.plan) && this.#mustWait(each));
+    return this.#streams.some((each) => each.latest?.isReported === false && hasSameTargets(plan, each.plan));
   }
 
   endIteration(): void {
@@ -97,7 +101,11 @@ export class ProposalQueue {
   /** Sends the records that wait for a slow bundle. */
   tick(): void {
     if (this.#streams.length === 0) return;
-    for (const stream of this.#streams) if (!this.#mustWait(stream)) this.#send(stream);
+    for (const stream of this.#streams) {
+      stream.isActive = stream.sentAt >= this.#tickedAt;
+      if (!this.#mustWait(stream)) this.#send(stream);
+    }
+    this.#tickedAt = this.#context.now();
     const { epoch } = this.#context.topology;
     if (this.#streams[0]!.plan.epoch !== epoch)
       this.#streams = this.#streams.filter(({ plan, waiting }) => plan.epoch === epoch || waiting.length > 0);
@@ -105,15 +113,15 @@ export class ProposalQueue {
 
   #send(stream: Stream): void {
     const { waiting } = stream;
-    if (stream.latest?.isReported) stream.latest = undefined;
+    stream.latest = undefined;
     if (waiting.length === 0) return;
     stream.waiting = [];
     stream.sentAt = this.#context.now();
     stream.latest = new AcceptPhase(this.#context, this.#records, waiting);
     // A leader accepts after its voter if there are preconditions, and must not add a second fsync to the wait.
     const isSlower = stream.isConditional && this.#context.replica.waitsForDisk;
-    const isShared = waiting.length > 1 || waiting[0]!.requestCount > 1;
-    const isThrifty = isShared && ++stream.sentCount % raceEvery !== 0 && !isSlower;
+    const isLoaded = isShared(waiting) || stream.isActive;
+    const isThrifty = isLoaded && ++stream.sentCount % raceEvery !== 0 && !isSlower;
     stream.latest.start(stream, isThrifty);
   }
 }

@@ -451,7 +451,8 @@ export class SlotConsensus implements FamilyHandler {
    */
   #handleAccept(link: Link, id: number, { proposed, encoded }: Accept): void {
     const context = this.#context;
-    for (const one of proposed) if (!this.#checkAccept(link, id, one)) return;
+    const wall = context.wall();
+    for (const one of proposed) if (!this.#checkAccept(link, id, one, wall)) return;
     const reply = new PendingAcknowledgement(context, link, id);
     const vote = voteAfterFlushes(context, proposed, reply, (slot) => this.#sendFlushed(link, id, slot));
     this.#records.accept(proposed, vote, encoded);
@@ -460,12 +461,17 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /** Returns true if the record may be accepted. Otherwise replies with the reason. */
-  #checkAccept(link: Link, id: number, { slot, record, preconditions }: ConditionalRecord): boolean {
+  #checkAccept(
+    link: Link,
+    id: number,
+    { slot, record, preconditions }: ConditionalRecord,
+    wall: number,
+  ): boolean {
     const context = this.#context;
     const { replica } = context;
     let refusal: ErrorCode | undefined = mayVote(context, slot) ? undefined : 'unavailable';
     if (this.#records.hasTooManySuperseded) refusal ??= 'overloaded';
-    const rowsRefusal = this.#observe(record);
+    const rowsRefusal = this.#observe(record, wall);
     refusal ??= rowsRefusal;
     if (refusal !== undefined) {
       this.#refuse(link, id, refusal);
@@ -485,22 +491,29 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /** Handles COMMIT (steps 7 and 8). */
-  #handleCommit(link: Link, id: number, { slot, record, count, isClear }: Commit): void {
+  #handleCommit(link: Link, id: number, { slot, record, count, isClear, mayDelayReply }: Commit): void {
     const context = this.#context;
     if (isClear) {
       this.#records.truncate(slot, record);
       return;
     }
-    const reply = new PendingAcknowledgement(context, link, id, writeStored, isBusy(context));
+    const reply = new PendingAcknowledgement(
+      context,
+      link,
+      id,
+      writeStored,
+      mayDelayReply || isBusy(context),
+    );
     if (!this.#records.apply(slot, record, reply, count)) this.#refuse(link, id, 'unavailable');
   }
 
   /** Handles the COMMIT for a learner (step 7). It stores the rows like any other write, and keeps no record. */
   #learn(link: Link, id: number, records: readonly ConsensusRecord[]): void {
     const context = this.#context;
+    const wall = context.wall();
     let rowCount = 0;
     for (const record of records) {
-      const refusal = this.#observe(record);
+      const refusal = this.#observe(record, wall);
       if (refusal !== undefined) {
         this.#refuse(link, id, refusal);
         return;
@@ -516,11 +529,11 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /** Checks a record's rows, and adopts their timestamps and its flush marks. Returns the reason to refuse it, if any. */
-  #observe({ flushes, rows }: ConsensusRecord): ErrorCode | undefined {
+  #observe({ flushes, rows }: ConsensusRecord, wall: number): ErrorCode | undefined {
     const context = this.#context;
     let refusal: ErrorCode | undefined = adoptFlushMarks(context, flushes) ? undefined : 'clock-offset';
     for (const [rowKey, row] of rows) {
-      if (isRowTooFarAhead(context, row)) refusal ??= 'clock-offset';
+      if (isRowTooFarAhead(context, row, wall)) refusal ??= 'clock-offset';
       else if (!isRowIntact(rowKey, row)) refusal ??= 'corrupt';
       else observeRow(context, row);
     }

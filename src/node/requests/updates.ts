@@ -17,7 +17,6 @@ import { FORWARD_UPDATE } from '../../wire/messages.ts';
 import type { Attempt } from '../../wire/request-messages.ts';
 import type { RequestOptions, TransactionFunction, UpdateDone } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
-import { deadlineError } from '../shared/context.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type ForwardedOptions, notAReplica } from './admission.ts';
@@ -187,13 +186,9 @@ export class Updates {
 
   /** @param attempt undefined without a leader, and for a request from a member on protocol 6 */
   #enqueue(update: Update, attempt: Attempt | undefined, done: UpdateDone): void {
-    const { context, consensus, batches } = this.#dependencies;
+    const { consensus, batches } = this.#dependencies;
     const { known, key, args, slot, policy, deadline } = update;
     const isLeader = attempt !== undefined || consensus.needsConsensus(policy, slot);
-    if (deadline <= context.now()) {
-      done(deadlineError(context, 'update', 'fail'), null, undefined);
-      return;
-    }
     let transaction: QueuedTransaction;
     try {
       const prepared = known.prepare?.(args, key);

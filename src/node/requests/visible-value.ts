@@ -41,9 +41,10 @@ export function visibleRow(
   rowKey: RowKey,
   row: Row | undefined,
   policy: Policy,
+  wall: number = context.wall(),
 ): Row | undefined | CodedError {
-  if (row === undefined || !isSiblingsRow(row)) return isRowLive(row, context.wall()) ? row : undefined;
-  const versions = liveVersions(row, context.wall(), visibleFlushMark(context, rowKey, row, policy));
+  if (row === undefined || !isSiblingsRow(row)) return isRowLive(row, wall) ? row : undefined;
+  const versions = liveVersions(row, wall, visibleFlushMark(context, rowKey, row, policy));
   context.siblings.monitor.read(context.now(), rowKey, versions.length);
   const [newest] = versions;
   if (newest === undefined) return undefined;

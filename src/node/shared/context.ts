@@ -93,13 +93,21 @@ export function clockSetBackMs(context: NodeContext, now: number = timestampNow(
 }
 
 /** Returns true if a timestamp is ahead of the local clock by more than the tolerated offset. */
-export function isTooFarAhead(context: NodeContext, timestamp: Timestamp): boolean {
-  return timestampTime(timestamp) > timestampNow(context) + context.limits.clockOffsetMaxMs;
+export function isTooFarAhead(
+  context: NodeContext,
+  timestamp: Timestamp,
+  wall: number = context.wall(),
+): boolean {
+  return timestampTime(timestamp) > latestPlausibleTime(context, wall);
 }
 
 /** Like `isTooFarAhead`, without allocating the row's timestamp. */
-export function isRowTooFarAhead(context: NodeContext, row: Row): boolean {
-  return rowTime(row) > timestampNow(context) + context.limits.clockOffsetMaxMs;
+export function isRowTooFarAhead(context: NodeContext, row: Row, wall: number = context.wall()): boolean {
+  return rowTime(row) > latestPlausibleTime(context, wall);
+}
+
+function latestPlausibleTime({ identity, limits }: NodeContext, wall: number): number {
+  return wall + identity.offset.ms + limits.clockOffsetMaxMs;
 }
 
 /**
@@ -125,6 +133,8 @@ export function losesToFuture(context: NodeContext, rowKey: RowKey, row: Row): b
 
 /** Advances the HLC past a remote timestamp, unless that is too far ahead. */
 export function observeTimestamp(context: NodeContext, timestamp: Timestamp): void {
+  // Most timestamps are behind the HLC, and need no reading of the clock.
+  if (timestampTime(timestamp) < context.identity.hlc.time) return;
   if (isTooFarAhead(context, timestamp)) return;
   context.identity.observe(timestamp);
 }
@@ -133,7 +143,6 @@ export function observeTimestamp(context: NodeContext, timestamp: Timestamp): vo
  * Observes an intact row before it is stored: advances the HLC, and records which members wrote its siblings.
  */
 export function observeRow(context: NodeContext, row: Row): void {
-  // Most rows are behind the HLC, and need no reading of the clock.
   if (rowTime(row) >= context.identity.hlc.time) observeTimestamp(context, rowTimestamp(row));
   if (!isSiblingsRow(row)) return;
   try {

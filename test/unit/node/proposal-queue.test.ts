@@ -45,7 +45,8 @@ describe('updates of several slots in one event-loop iteration', () => {
       return cluster.node('n1').figures().messagesSent - before;
     };
     const one = messagesOf(() => cluster.update('n1', keys[0]!, 'incr'));
-    assert.deepEqual([one, messagesOf(incrementAll)], [6, 4]);
+    // The bundle's truncation follows with a later frame.
+    assert.deepEqual([one, messagesOf(incrementAll)], [6, 3]);
     cluster.advance(100);
     for (const id of cluster.ids) assert.deepEqual(storedAt(id), ['3', '2', '2', '2', '2']);
     cluster.finish();
@@ -285,5 +286,60 @@ describe('an origin with unanswered updates at a leader', () => {
     cluster.hold('n1', 'n3');
     cluster.advance(5);
     assert.equal(cluster.waiting('n3', 'n1').length, 3);
+  });
+});
+
+describe('a lone update', () => {
+  for (const [pauseMs, followers] of [
+    [5, 1],
+    [20, 2],
+  ] as const) {
+    it(`goes to ${followers} of the followers ${pauseMs} ms after another, and WAIT then counts all without a tick`, () => {
+      const { cluster, keys } = withVoter();
+      replyOf(cluster, cluster.update('n1', keys[0]!, 'incr'));
+      cluster.advance(pauseMs);
+      holdAll(cluster);
+      const call = cluster.update('n1', keys[1]!, 'incr');
+      cluster.pump();
+      assert.equal(cluster.waiting('n1', 'n2').length + cluster.waiting('n1', 'n3').length, followers);
+      cluster.releaseAll();
+      cluster.pump();
+      assert.deepEqual([call.reply, call.progress?.acknowledgements], [3, 3]);
+      cluster.advance(100);
+      cluster.finish();
+    });
+  }
+});
+
+describe('updates that arrive while a bundle is in flight', () => {
+  function withBundleInFlight() {
+    const all = withVoter();
+    holdAll(all.cluster);
+    all.cluster.update('n1', all.keys[0]!, 'incr');
+    all.cluster.pump();
+    return all;
+  }
+
+  it('share one record, although they arrive in different iterations', () => {
+    const { cluster, keys } = withBundleInFlight();
+    const calls = [1, 2].map(() => {
+      const call = cluster.update('n1', keys[1]!, 'incr');
+      cluster.node('n1').endIteration();
+      return call;
+    });
+    for (let bundle = 0; bundle < 2; bundle++) {
+      deliverAll(cluster, 'n1', 'n2');
+      deliverAll(cluster, 'n2', 'n1');
+    }
+    assert.deepEqual(repliesOf(calls), [3, 4]);
+  });
+
+  it('are sent after a tick if that bundle is slow', () => {
+    const { cluster, keys } = withBundleInFlight();
+    const call = cluster.update('n1', keys[1]!, 'incr');
+    cluster.advance(5);
+    deliverAll(cluster, 'n1', 'n2');
+    deliverAll(cluster, 'n2', 'n1');
+    assert.equal(call.reply, 3);
   });
 });

@@ -61,7 +61,7 @@ import {
 import { leaderActorOf } from '../../shared/identity.ts';
 import { ReturnedRequest } from '../../shared/returned-request.ts';
 import { reaffirmingIn } from '../../shared/sibling-composer.ts';
-import { writeReply } from '../forward-codec.ts';
+import { writeAttemptReply } from '../forward-codec.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
@@ -456,7 +456,8 @@ export class LeaderPath implements CommitPath {
       const leader = { ...event, actor: leaderActorOf(event.actor) };
       const writer = collection.differsSince(0) ? leader : (reaffirmingIn(versions.vector, leader) ?? leader);
       bases ??= new Map();
-      const [prune, offsetMs] = [vectorPruner(context), context.identity.offset.ms];
+      const prune = vectorPruner(context);
+      const offsetMs = context.identity.offset.ms;
       for (const [key, changed] of collection.rowsOfChange(
         rowKey,
         versions,
@@ -487,7 +488,7 @@ export class LeaderPath implements CommitPath {
       );
     }
     for (const { attempt, reply, view } of executed)
-      if (attempt !== undefined && view?.hasWritten) receipts += receiptOf(attempt, reply, writeReply);
+      if (attempt !== undefined && view?.hasWritten) receipts += receiptOf(attempt, reply, writeAttemptReply);
     return receipts;
   }
 

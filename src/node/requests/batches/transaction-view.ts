@@ -73,10 +73,16 @@ function bodyOf({ kind, expireAt }: Collection): RowBody | undefined {
  */
 function marksOf(context: NodeContext): () => WriterMark {
   const { identity, links, now } = context;
-  const wall = context.wall();
-  // If peers doubt this node's clock, the write will be refused. The HLC must not absorb the wrong time.
-  const time = links.isClockDoubted(now(), wall) ? 0 : wall + identity.offset.ms;
-  return () => ({ ...identity.hlc.next(time), actor: identity.actor });
+  let reading: number | undefined;
+  return () => {
+    if (reading === undefined) {
+      const wall = context.wall();
+      // If peers doubt this node's clock, the write will be refused. The HLC must not absorb the wrong time.
+      reading = links.isClockDoubted(now(), wall) ? 0 : wall + identity.offset.ms;
+    }
+    const { time, logical } = identity.hlc.next(reading);
+    return { time, logical, actor: identity.actor };
+  };
 }
 
 /** The result of writing a key. */
@@ -306,7 +312,7 @@ export class TransactionView implements KeysView {
     const written = this.#writtenOf(state);
     if (written?.collection !== undefined) return bodyOf(written.collection);
     if (written?.body !== undefined) return written.body.kind === KIND_TOMBSTONE ? undefined : written.body;
-    const visible = visibleRow(this.#context, state.rowKey, state.row, this.#policyOf(key));
+    const visible = visibleRow(this.#context, state.rowKey, state.row, this.#policyOf(key), this.wall);
     if (visible instanceof CodedError) throw new CodedError(visible.code, 'fail', visible.message);
     return liveBody(visible, this.wall);
   }
@@ -338,7 +344,7 @@ export class TransactionView implements KeysView {
     }
     const tooLarge = pairError(key, newBody, context.limits.pairBytesMax);
     if (tooLarge !== undefined) throw tooLarge;
-    if (state.timestamp !== undefined && isTooFarAhead(context, state.timestamp)) {
+    if (state.timestamp !== undefined && isTooFarAhead(context, state.timestamp, this.wall)) {
       // The new row would have a lower timestamp than the stored one, and would never be visible.
       const message = 'the newest row of this key has a timestamp too far ahead; nothing was written';
       throw new CodedError('clock-offset', 'fail', message);

@@ -23,6 +23,7 @@ import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { rowKeyOf } from '../../../rows/key.ts';
 import type { Attempt } from '../../../wire/request-messages.ts';
 import { KeyNotLoaded, type UpdateDone, type UpdateReply, type WriteProgress } from '../../api/api.ts';
+import { BUNDLE_RECORDS_MAX } from '../../consensus/proposal-queue.ts';
 import { nameOf, RECEIPT_REPLY_BYTES_MAX } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import type { NodeContext } from '../../shared/context.ts';
@@ -90,6 +91,8 @@ export class UpdateBatches {
   #queues: Map<number, SlotQueue> = new Map();
   /** Queues whose next batch starts at the end of this event-loop iteration. */
   #ready: SlotQueue[] = [];
+  /** False if they must start although a bundle is in flight: a tick has passed, or they fill a bundle. */
+  #mayPostpone = true;
   readonly #holds: Uint32Array = new Uint32Array(SLOT_COUNT);
   /** The number of unanswered transactions, including those in running batches. */
   waiting = 0;
@@ -152,9 +155,16 @@ export class UpdateBatches {
   #schedule(queue: SlotQueue): void {
     queue.isBusy = true;
     this.#ready.push(queue);
-    // A write would wait for that bundle anyway, and its commit ends an iteration.
-    const isWrite = (queue.waiting[0]?.attempt?.number ?? 0) !== 0;
-    if (!isWrite || !this.#consensus.hasBundleInFlight(queue.slot)) this.#wake();
+    if (this.#ready.length >= BUNDLE_RECORDS_MAX) this.#mayPostpone = false;
+    if (!this.#mayPostpone || !this.#awaitsBundle(queue)) this.#wake();
+  }
+
+  /**
+   * Returns true if the queue's next record would wait for a bundle in flight, whose commit ends an iteration. Batches
+   * that start together then take less CPU time, and include the updates that arrive meanwhile.
+   */
+  #awaitsBundle({ slot, waiting }: SlotQueue): boolean {
+    return (waiting[0]?.attempt?.number ?? 0) !== 0 && this.#consensus.hasBundleInFlight(slot);
   }
 
   /**
@@ -162,6 +172,8 @@ export class UpdateBatches {
    * have begun after a write that this batch's reads do not reflect.
    */
   endIteration(): void {
+    if (this.#mayPostpone && this.#ready.every((queue) => this.#awaitsBundle(queue))) return;
+    this.#mayPostpone = true;
     // A batch that completes synchronously may schedule its queue again.
     for (let queue = this.#ready.pop(); queue !== undefined; queue = this.#ready.pop())
       this.#startBatch(queue);
@@ -170,7 +182,10 @@ export class UpdateBatches {
   /** Times out each transaction at its own deadline, whether it is queued or in a running batch. */
   tick(now: number): void {
     this.deferred.tick();
-    if (this.#ready.length > 0) this.#wake();
+    if (this.#ready.length > 0) {
+      this.#mayPostpone = false;
+      this.#wake();
+    }
     this.#queues = youngCopy(this.#queues);
     for (const queue of this.#queues.values()) {
       queue.batch?.expire(now);
