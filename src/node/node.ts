@@ -523,7 +523,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     const isBusy = this.#requests.admission.waiting > busyRequestsMin;
     this.#replica.submitDeferred(isBusy);
     this.#consensus.sendWaiting();
-    this.#context.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, this.#inFlight.unanswered);
+    this.#context.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, this.#requests.admission.waiting);
     if (isBusy && now - this.#backgroundTickedAt < busyBackgroundTickMs && this.#isBackgroundQuiet) return;
     this.#backgroundTickedAt = now;
     this.#cleaner.tick();

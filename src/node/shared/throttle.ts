@@ -27,6 +27,8 @@ const spikeDecreaseFactor = 0.5;
 const shareMin = 1 / 16;
 /** Above this many requests in flight, all buckets fill at a quarter of the share. */
 const busyRequestsMin = 256;
+/** Above this many, routine anti-entropy gets only its guaranteed share, since each of its steps delays them all. */
+const routineRequestsMax = 8;
 
 /** Urgent anti-entropy may use this multiple of `repairShareMax`, within the bounds below. */
 const urgentFactor = 6;
@@ -124,14 +126,15 @@ export class Throttle {
   /**
    * Refills the buckets. Call this on every tick.
    * @param lateMs how late this tick is, in milliseconds
-   * @param requests the number of client requests in flight
+   * @param requests the number of unanswered requests
    */
   tick(now: number, lateMs: number, requests: number): void {
     this.#adjustShare(now, lateMs);
     const ms = now > this.#tickedAt ? now - this.#tickedAt : 0;
     this.#tickedAt = now;
     const share = requests > busyRequestsMin ? this.#share / 4 : this.#share;
-    for (const budget of [this.routine, this.urgent, this.moves, this.handoff]) budget.fill(ms, share);
+    this.routine.fill(ms, requests > routineRequestsMax ? 0 : share);
+    for (const budget of [this.urgent, this.moves, this.handoff]) budget.fill(ms, share);
   }
 
   #adjustShare(now: number, lateMs: number): void {

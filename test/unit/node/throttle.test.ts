@@ -55,6 +55,19 @@ describe('background work', () => {
     assert.ok(done > 2950 && done < 3050, `${done} ms in ten seconds, at 30 %`);
   });
 
+  it('gives routine anti-entropy a quarter of its time while many requests wait, and urgent work all', () => {
+    const routinePercent = (requests: number): number => {
+      const throttle = new Throttle(limits);
+      for (let now = 0; now < 10_000; now += 5) {
+        throttle.tick(now, 0, requests);
+        while (throttle.routine.isOpen) throttle.routine.spend(0.1);
+      }
+      return Math.round(throttle.routine.spent / 25) / 4;
+    };
+    assert.deepEqual([routinePercent(8), routinePercent(9)], [5, 1.25]);
+    assert.ok(work(new Throttle(limits), 0, 10_000, 0, 9) > 2950);
+  });
+
   it('gives way within half a second where ticks come late, and never stops', () => {
     const throttle = new Throttle(limits);
     work(throttle, 0, 500, 7);
