@@ -20,6 +20,7 @@ import {
   TIMESTAMP_BYTES,
   type Timestamp,
 } from '../../rows/row.ts';
+import type { WriteProgress } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { withoutReplies } from './receipts.ts';
 
@@ -104,6 +105,9 @@ export interface PreparedBallot {
 }
 
 export type LeadershipDone = (error: CodedError | undefined, leadership: Leadership | undefined) => void;
+
+/** `retry` means that the new rows were not committed and never will be. */
+export type ProposeDone = (error: CodedError | 'retry' | undefined, progress?: WriteProgress) => void;
 
 /** What a batch contributes to a record: its new rows, and all receipts to be kept. */
 export type RecordContent = Pick<ConsensusRecord, 'rows' | 'bases' | 'receipts'>;

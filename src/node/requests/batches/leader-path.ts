@@ -37,6 +37,7 @@ import {
   isSameVersion,
   type Leadership,
   mayVote,
+  type ProposeDone,
   type RecordContent,
   type StoredVersion,
 } from '../../consensus/leadership.ts';
@@ -46,7 +47,7 @@ import {
   PRECONDITIONS_MAX,
   type Precondition,
 } from '../../consensus/preconditions.ts';
-import { outcomeOfRecord } from '../../consensus/protocol-6.ts';
+import { findOutcome } from '../../consensus/protocol-6.ts';
 import { ReceiptIndex, receiptOf, withoutAnswered } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import type { PendingRows } from '../../shared/collections.ts';
@@ -68,8 +69,6 @@ import { vectorPruner } from '../quorum/vector-pruning.ts';
 import { isLeaderQuorumLive, leaderQuorumOf } from '../routing.ts';
 import type { CommitDone, CommitPath, Executed } from './commit-path.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
-
-type ProposeDone = (error: CodedError | 'retry' | undefined, progress?: WriteProgress) => void;
 
 /**
  * A separate function, so that a cached collection that retains the closure does not retain the whole batch.
@@ -405,36 +404,22 @@ export class LeaderPath implements CommitPath {
     });
   }
 
-  /**
-   * Finds out whether a record in doubt was committed, because its requests cannot be retried. A record without new
-   * writes, under a new ballot, either commits it or supersedes it.
-   */
+  /** See `findOutcome`. */
   #findOutcome(state: KeyState, written: Row, done: ProposeDone): void {
-    const { replica } = this.#context;
-    const giveUp = (): void => done(this.#inDoubtError());
-    const settled: ProposeDone = (failure, progress) => {
-      if (failure === 'retry') this.#findOutcome(state, written, done);
-      else if (failure !== undefined) giveUp();
-      else {
-        this.#quorumRead(state, (error, stored) => {
-          const latest = this.#withPending(state.rowKey, stored);
-          const mayBeGone =
-            replica.flushes.isAbove(this.#slot, this.#flushes) || (replica.evicts && !latest.row);
-          const outcome =
-            error !== undefined || mayBeGone ? 'unknown' : outcomeOfRecord(state.timestamp, written, latest);
-          if (outcome === 'unknown') giveUp();
-          else done(outcome === 'committed' ? undefined : 'retry', progress);
-        });
-      }
-    };
-    this.#consensus.acquireLeadership(this.#slot, this.#deadline, (_, leadership) => {
-      if (leadership === undefined || this.#context.now() >= this.#deadline) {
-        giveUp();
-        return;
-      }
-      this.#leadership = leadership;
-      leadership.adoptFlushes(replica.flushes.ofSlot(this.#slot));
-      this.#propose(leadership, this.#noWrites, NO_PRECONDITIONS, settled);
+    findOutcome(this.#context, this.#consensus, {
+      slot: this.#slot,
+      deadline: this.#deadline,
+      flushes: this.#flushes,
+      read: state.timestamp,
+      written,
+      proposeEmpty: (leadership, proposed) => {
+        this.#leadership = leadership;
+        this.#propose(leadership, this.#noWrites, NO_PRECONDITIONS, proposed);
+      },
+      readLatest: (onRead) =>
+        this.#quorumRead(state, (error, stored) => onRead(error, this.#withPending(state.rowKey, stored))),
+      giveUp: () => done(this.#inDoubtError()),
+      done,
     });
   }
 
@@ -492,7 +477,7 @@ export class LeaderPath implements CommitPath {
     return receipts;
   }
 
-  /** Proposes the next record (steps 5 and 6). `retry` means that the new rows were not committed and never will be. */
+  /** Proposes the next record (steps 5 and 6). */
   #propose(
     leadership: Leadership,
     content: RecordContent,
