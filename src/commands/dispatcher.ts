@@ -239,7 +239,7 @@ export class Dispatcher implements CallRunner {
       return;
     }
     const keys = storedKeysOf(command, args, session.database, named);
-    const mayWait = session.queued !== undefined || command.flags.has('blocking');
+    const mayWait = session.queued !== undefined || (command.barrier && command.flags.has('blocking'));
     const own = copyArguments(args, mayWait ? undefined : slab);
     const call = new Call(this, session, command, own, keys, options, complete, requestId);
     if (command.selects) session.gate.close();
@@ -317,7 +317,7 @@ export class Dispatcher implements CallRunner {
     session.lastCommand = command.fullName;
     if (this.statistics.activity !== undefined) recordKeys(this.statistics.activity, call);
     session.tracking?.onCommandStart(call);
-    if (!(isUpdate(call) || isScript(call)) || !this.#runBatched(call)) this.#runAlone(call);
+    if (!this.#runBatched(call)) this.#runAlone(call);
     if (!call.replied && call.startedAt === 0) call.waitingSince = call.node.monotonic();
   }
 
@@ -338,7 +338,7 @@ export class Dispatcher implements CallRunner {
    */
   #runBatched(call: Call): boolean {
     const { keys, session } = call;
-    if (session.pipeline.waiting === 0) return false;
+    if (session.pipeline.waiting === 0 || !(isUpdate(call) || isScript(call))) return false;
     const slot = slotOf(keys[0]!);
     if (!isInSlot(call, slot)) return false;
     const others = this.#takeFollowers(call, slot);

@@ -13,36 +13,38 @@ import { rowLogical, rowTime } from '../rows/row.ts';
 const logicalMax = 0xffff;
 
 export class SlotMarks {
-  readonly #times: Float64Array = new Float64Array(SLOT_COUNT).fill(Number.POSITIVE_INFINITY);
-  readonly #logicals: Uint16Array = new Uint16Array(SLOT_COUNT);
+  /** The time and the logical counter of each slot, side by side, so that a write loads one cache line. */
+  readonly #marks: Float64Array = new Float64Array(2 * SLOT_COUNT).fill(Number.POSITIVE_INFINITY);
 
   /** Initializes all marks to an upper bound on the stored rows. Until then, every row is looked up. */
   set(mark: HlcReading): void {
-    this.#times.fill(mark.time);
-    this.#logicals.fill(mark.logical);
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      this.#marks[2 * slot] = mark.time;
+      this.#marks[2 * slot + 1] = mark.logical;
+    }
   }
 
   /** Returns true if the slot has a mark. */
   isKnown(slot: number): boolean {
-    return this.#times[slot] !== Number.POSITIVE_INFINITY;
+    return this.#marks[2 * slot] !== Number.POSITIVE_INFINITY;
   }
 
   /** Raises the mark and returns true if the row is above it. */
   raise(slot: number, row: Row): boolean {
     const time = rowTime(row);
-    const mark = this.#times[slot]!;
+    const mark = this.#marks[2 * slot]!;
     if (time < mark) return false;
     const logical = rowLogical(row);
-    if (time === mark && logical <= this.#logicals[slot]!) return false;
-    this.#times[slot] = time;
-    this.#logicals[slot] = logical;
+    if (time === mark && logical <= this.#marks[2 * slot + 1]!) return false;
+    this.#marks[2 * slot] = time;
+    this.#marks[2 * slot + 1] = logical;
     return true;
   }
 
   /** Forces a lookup for rows up to `time`, so that the fast path cannot bypass a fence. */
   raiseTo(slot: number, time: number): void {
-    if (this.#times[slot]! > time) return;
-    this.#times[slot] = time;
-    this.#logicals[slot] = logicalMax;
+    if (this.#marks[2 * slot]! > time) return;
+    this.#marks[2 * slot] = time;
+    this.#marks[2 * slot + 1] = logicalMax;
   }
 }

@@ -93,7 +93,7 @@ export class UpdateBatches {
   #ready: SlotQueue[] = [];
   /** False if they must start although a bundle is in flight: a tick has passed, or they fill a bundle. */
   #mayPostpone = true;
-  readonly #holds: Uint32Array = new Uint32Array(SLOT_COUNT);
+  readonly #holds: Map<number, number> = new Map();
   /** The number of unanswered transactions, including those in running batches. */
   waiting = 0;
   readonly deferred: DeferredDeletes;
@@ -133,7 +133,7 @@ export class UpdateBatches {
     if (queue.waiting.length === 0) queue.waiting = [transaction];
     else if (transaction.goesFirst) queue.waiting.unshift(transaction);
     else queue.waiting.push(transaction);
-    if (!queue.isBusy && this.#holds[slot] === 0) this.#schedule(queue);
+    if (!queue.isBusy && !this.#holds.has(slot)) this.#schedule(queue);
   }
 
   /** Returns true if updates of the slot are queued or running. */
@@ -143,11 +143,16 @@ export class UpdateBatches {
 
   /** Delays the slot's batches until `release` has been called as often. */
   hold(slot: number): void {
-    this.#holds[slot]!++;
+    this.#holds.set(slot, (this.#holds.get(slot) ?? 0) + 1);
   }
 
   release(slot: number): void {
-    if (--this.#holds[slot]! > 0) return;
+    const count = this.#holds.get(slot)! - 1;
+    if (count > 0) {
+      this.#holds.set(slot, count);
+      return;
+    }
+    this.#holds.delete(slot);
     for (const queue of [this.#queues.get(slot), this.#queues.get(slot + SLOT_COUNT)])
       if (queue?.isBusy === false) this.#schedule(queue);
   }
