@@ -73,7 +73,7 @@ export class Side {
       n: 2,
       limits: NODE_LIMITS_DEFAULT,
       replica: this.replica,
-      identity: { observe: () => undefined, offset: new TimestampOffset(), generation: 0 },
+      identity: { hlc: { time: 0 }, observe: () => undefined, offset: new TimestampOffset(), generation: 0 },
       inFlight: { unanswered: 0 },
       counters: { rowsRefusedClock: 0 },
       now: () => this.nowMs,
