@@ -1,22 +1,25 @@
 /**
- * What a queue of BullMQ carries out a second: on three nodes of Dure, and on Redis with two replicas and WAIT 1.
+ * The throughput and CPU time of a BullMQ queue: on three nodes of Dure, and on Redis with two replicas and WAIT 1.
  *
- * `node bench/queue/main.ts [--producers 32] [--workers 32] [--connections 1] [--seconds 10] [--rounds 3] [--kept 10000] [--policy PC/EC] [--profile]`
+ * `node bench/queue/main.ts [--producers 32] [--workers 32] [--connections 1] [--seconds 10] [--rounds 3] [--kept 10000] [--policy PC/EC]
+ * [--before CHECKOUT] [--built] [--profile]`
  *
- * Jobs are added one by one by so many at once, and carried out by workers that do so many at once and nothing in them. Both are spread over
- * so many connections each: the scripts of one connection wait for each other.
- * Redis is sent WAIT 1 behind every script, so that each answer stands for two copies there too. `--kept` is the length of the
- * queue's stream of events, which BullMQ keeps at 10,000.
+ * Each producer adds one empty job at a time, and `--workers` jobs are processed concurrently. A round ends when the last job is done. Producers
+ * and workers each use `--connections` connections, and the scripts of one connection run one after the other.
+ * Redis is sent WAIT 1 after every script, so that a reply means two copies there too. `--kept` is the length of the
+ * queue's event stream, which BullMQ keeps at 10,000.
  */
 
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Queue, Worker } from 'bullmq';
 import { Command, Redis } from 'ioredis';
 import { startNodes } from '../cluster/dure-nodes.ts';
 import { cpuTime, endAll, endStarted, type Started } from '../cluster/processes.ts';
+import { median } from '../cluster/report.ts';
 import { startRedis } from '../cluster/system-redis.ts';
 
 const { values: flags } = parseArgs({
@@ -28,9 +31,13 @@ const { values: flags } = parseArgs({
     rounds: { type: 'string', default: '3' },
     kept: { type: 'string', default: '10000' },
     policy: { type: 'string', default: 'PC/EC' },
+    before: { type: 'string' },
+    built: { type: 'boolean', default: false },
     profile: { type: 'boolean', default: false },
   },
 });
+
+const warmUpMs = 10_000;
 
 interface System {
   readonly name: string;
@@ -61,7 +68,7 @@ async function measure({ port, processes, isWaiting }: System, ms: number): Prom
   const clients = Array.from({ length: 2 * count }, open);
   const streams = { events: { maxLen: Number(flags.kept) } };
   const queues = clients.slice(count).map((connection) => new Queue('bench', { connection, streams }));
-  let done = 0;
+  let [added, done] = [0, 0];
   const workers = clients.slice(0, count).map((connection) => {
     const concurrency = Math.ceil(Number(flags.workers) / count);
     return new Worker('bench', async () => void done++, {
@@ -74,22 +81,37 @@ async function measure({ port, processes, isWaiting }: System, ms: number): Prom
   const beganAt = performance.now();
   const produce = async (_: unknown, at: number): Promise<void> => {
     const queue = queues[at % count]!;
-    while (performance.now() < beganAt + ms) await queue.add('job', { text: 'x'.repeat(100) });
+    for (; performance.now() < beganAt + ms; added++) await queue.add('job', { text: 'x'.repeat(100) });
   };
   await Promise.all(Array.from({ length: Number(flags.producers) }, produce));
+  while (done < added) {
+    if (performance.now() > beganAt + 20 * ms)
+      throw new Error(`only ${done} of ${added} jobs were processed`);
+    await sleep(5);
+  }
   const seconds = (performance.now() - beganAt) / 1000;
   const after = cpuTime(processes)!;
-  const carriedOut = done;
   await Promise.all(workers.map((worker) => worker.close()));
   await queues[0]!.obliterate({ force: true });
   await Promise.all(queues.map((queue) => queue.close()));
   for (const client of clients) client.disconnect();
   const serverMs = after.userMs + after.systemMs - before.userMs - before.systemMs;
-  return { perSecond: carriedOut / seconds, serverUs: (serverMs * 1000) / carriedOut };
+  return { perSecond: done / seconds, serverUs: (serverMs * 1000) / done };
 }
 
-const median = (values: readonly number[]): number =>
-  values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)]!;
+/** @param source another checkout */
+async function startDure(directory: string, source?: string): Promise<System> {
+  const { respPorts, processes } = await startNodes({
+    count: 3,
+    directory,
+    // On a busy machine, requests should be slow rather than fail.
+    settings: { policy: flags.policy, limits: { requestTimeoutMs: 20_000 } },
+    isBuilt: flags.built,
+    ...(source === undefined ? { isProfiled: flags.profile } : { source }),
+  });
+  const name = `${source === undefined ? 'Dure' : 'before'}, ${flags.policy}`;
+  return { name, port: respPorts[0]!, processes, isWaiting: false };
+}
 
 async function main(): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), 'dure-bench-queue-'));
@@ -103,26 +125,15 @@ async function main(): Promise<void> {
       profile: false,
       dureFlags: [],
     });
-    const nodes = await startNodes({
-      count: 3,
-      directory,
-      // A busy machine is to be slow, not to fail.
-      settings: { policy: flags.policy, limits: { requestTimeoutMs: 20_000 } },
-      isProfiled: flags.profile,
-    });
     const systems: readonly System[] = [
       { name: 'Redis + WAIT 1', port: redis.targets[0]!.port, processes: redis.processes, isWaiting: true },
-      {
-        name: `Dure, ${flags.policy}`,
-        port: nodes.respPorts[0]!,
-        processes: nodes.processes,
-        isWaiting: false,
-      },
+      await startDure(directory),
+      ...(flags.before === undefined ? [] : [await startDure(join(directory, 'before'), flags.before)]),
     ];
     const runs = systems.map((): Run[] => []);
     for (let round = -1; round < Number(flags.rounds); round++) {
-      for (const [at, system] of systems.entries()) {
-        const run = await measure(system, round < 0 ? 2000 : Number(flags.seconds) * 1000);
+      for (const [at, system] of round % 2 === 0 ? systems.entries() : [...systems.entries()].reverse()) {
+        const run = await measure(system, round < 0 ? warmUpMs : Number(flags.seconds) * 1000);
         if (round >= 0) runs[at]!.push(run);
       }
     }
@@ -137,6 +148,11 @@ async function main(): Promise<void> {
     for (const [at, { perSecond, serverUs }] of medians.entries()) {
       const cells = `${perSecond.toFixed(0).padStart(8)} ${serverUs.toFixed(0).padStart(19)}`;
       console.log(`${systems[at]!.name.padEnd(16)} ${cells}`);
+    }
+    const [, current, before] = runs;
+    if (before !== undefined) {
+      const ratio = median(current!.map(({ serverUs }, round) => serverUs / before[round]!.serverUs));
+      console.log(`CPU time over that of ${flags.before}, median of the rounds: ${ratio.toFixed(2)}`);
     }
     if (flags.profile) console.log(`profiles: ${directory}`);
   } finally {
