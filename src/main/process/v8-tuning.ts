@@ -34,3 +34,11 @@ export function optimizeEagerly(): void {
   setFlagsFromString('--invocation-count-for-turbofan=1000');
   setFlagsFromString('--max-inlined-bytecode-size-cumulative=1500');
 }
+
+/**
+ * Keeps optimized code through idle periods. By default V8's idle collection frees the hidden classes that have no
+ * instance, as those of requests then do, and discards all code that depends on them.
+ */
+export function retainOptimizedCode(): void {
+  if (process.versions.v8.startsWith(versionKnown)) setFlagsFromString('--no-memory-reducer-favors-memory');
+}

@@ -2,7 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { constants } from 'node:perf_hooks';
 import { it } from 'node:test';
+import { fileURLToPath } from 'node:url';
 
 it('a process that holds 64 MiB of buffers and replaces them 20 times stays far below what it made', () => {
   const program = `
@@ -58,4 +60,38 @@ it('objects are young when they are made, though a burst of their kind lived lon
   };
   assert.equal(run(''), 'false 1000000\n');
   assert.equal(run('disablePretenuring();'), 'true 1000000\n');
+});
+
+it('a function stays optimized through an idle collection that finds no instance of its class', () => {
+  const source = fileURLToPath(new URL('../../../src/main/process/v8-tuning.ts', import.meta.url));
+  const run = (call: string): string => {
+    // The setup is synchronous, so that the collection follows it.
+    const program = `
+      const { retainOptimizedCode } = require(${JSON.stringify(source)});
+      ${call}
+      // Growth of the old generation schedules the collection.
+      globalThis.held = { ['x'.repeat(2_000_000)]: 1 };
+      globalThis.Update = class { constructor(id) { this.id = id; } };
+      const idOf = (update) => update.id;
+      const serve = () => idOf(new Update(1));
+      %PrepareFunctionForOptimization(idOf);
+      serve();
+      %OptimizeFunctionOnNextCall(idOf);
+      serve();
+      const before = %ActiveTierIsTurbofan(idOf);
+      setInterval(() => {}, 10);
+      new PerformanceObserver((list) => {
+        if (!list.getEntries().some(({ detail }) => detail.kind === ${constants.NODE_PERFORMANCE_GC_MAJOR})) return;
+        console.log([before, %ActiveTierIsTurbofan(idOf)].join());
+        process.exit();
+      }).observe({ type: 'gc' });`;
+    // The collection then starts without waiting for a low allocation rate.
+    const soon = ['--memory-saver-mode', '--gc-memory-reducer-start-delay-ms=100'];
+    const args = ['--allow-natives-syntax', '--single-threaded', ...soon, '-e', program];
+    const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000 });
+    assert.equal(stderr, '');
+    return stdout;
+  };
+  assert.equal(run(''), 'true,false\n');
+  assert.equal(run('retainOptimizedCode();'), 'true,true\n');
 });
