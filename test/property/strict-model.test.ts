@@ -41,6 +41,16 @@ describe('one strict slot', () => {
       assert.equal(firstFailure({ ...options, isRetrying: true }, 1, 1500), undefined));
   }
 
+  for (const [what, options, seeds] of [
+    ['three replicas', {}, 6000],
+    ['five replicas', { nodes: 5 }, 3000],
+    ['a flush', { isFlushing: true }, 3000],
+    ['retries', { isRetrying: true }, 1000],
+  ] as const) {
+    it(`is linearizable with learners and ${what}`, () =>
+      assert.equal(firstFailure({ ...options, hasLearners: true }, 1, seeds), undefined));
+  }
+
   it('counts no node for a flush that lost its disk meanwhile', () =>
     assert.ok(holds(58_824, { isFlushing: true })));
 
@@ -92,6 +102,8 @@ describe('one strict slot', () => {
     ['withdrawn-not-replaced', { isFlushing: true }, 5000],
     ['flush-not-learned', { isFlushing: true }, 5000],
     ['flush-shown-unspread', { isFlushing: true }, 15_000],
+    ['learned-before-commit', { hasLearners: true }, 5000],
+    ['learner-stores-nothing', { hasLearners: true }, 5000],
     ['fence-ignored', { isRetrying: true }, 5000],
     ['answered-retry-admitted', { isRetrying: true }, 5000],
     ['receipts-not-recovered', { isRetrying: true }, 5000],

@@ -23,6 +23,8 @@ export interface ModelOptions {
   readonly isExpiring?: boolean;
   /** Writes come from an origin that retries them at any node. Not with keys that expire. */
   readonly isRetrying?: boolean;
+  /** A record goes to just a majority. The other replicas get its rows with the commit. Not while owners change. */
+  readonly hasLearners?: boolean;
   readonly hasOneClock?: boolean;
   /** Asks for more than is promised. */
   readonly wish?: 'unknown-flush-atomic' | 'expired-for-good';
@@ -130,6 +132,8 @@ interface Lane {
   isOpen: boolean;
   /** Of its record, until an owner met them. */
   guards: readonly number[] | undefined;
+  /** The followers that were not asked to accept its record. */
+  learners: readonly number[];
   /** The flush that what is pending, and its next record, go by. */
   floor: number;
   /** Its record takes the place of one from before a flush: the request is carried out when that is decided. */
@@ -285,6 +289,7 @@ class World {
   /** Clocks go on only where something depends on it. */
   readonly #tick: number;
   readonly #isChanging: boolean;
+  readonly #hasLearners: boolean;
   readonly #mutant: string | undefined;
   #now = 0;
   #questions = 0;
@@ -295,6 +300,7 @@ class World {
     this.#tick = isFlushing || isExpiring ? tick : 0;
     this.#isChanging = isChanging;
     this.#count = isChanging ? 4 : nodes;
+    this.#hasLearners = options.hasLearners ?? false;
     this.#mutant = mutant;
     this.origin = new Origin(this.#count);
     this.pipes = Array.from({ length: this.#count ** 2 }, () => []);
@@ -349,8 +355,9 @@ class World {
     this.pipes[from * this.#count + to]!.push(message);
   }
 
-  #sendAll(from: number, message: Message): void {
-    for (let to = 0; to < this.#count; to++) if (to !== from) this.#send(from, to, message);
+  #sendAll(from: number, message: Message, except: readonly number[] = []): void {
+    for (let to = 0; to < this.#count; to++)
+      if (to !== from && !except.includes(to)) this.#send(from, to, message);
   }
 
   isBusy(x: number): boolean {
@@ -774,8 +781,21 @@ class World {
       isOpen: true,
       guards,
     });
-    this.#sendAll(x, { t: 'write', record, decided: lane.decided, guards });
+    lane.learners = this.#hasLearners ? this.#chooseLearners(x) : [];
+    this.#sendAll(x, { t: 'write', record, decided: lane.decided, guards }, lane.learners);
+    if (this.#has('learned-before-commit')) this.#sendToLearners(x, lane);
     if (guards === undefined || this.#has('guarded-taken-first')) this.#takeOwn(x, lane, record);
+  }
+
+  /** Returns the largest minority, of followers that vary from record to record. */
+  #chooseLearners(leader: number): readonly number[] {
+    const followers = [...this.nodes.keys()].filter((x) => x !== leader);
+    const first = (this.#now + this.#questions) % followers.length;
+    return [...followers, ...followers].slice(first, first + followers.length / 2);
+  }
+
+  #sendToLearners(x: number, { learners, record }: Lane): void {
+    for (const to of learners) this.#send(x, to, { t: 'learn', record });
   }
 
   #takeOwn(x: number, lane: Lane, record: Redo): void {
@@ -812,7 +832,8 @@ class World {
     else this.#finish(lane, 'ok', lane.out);
     const id = idOf(lane.record);
     Object.assign(lane, { isOpen: false, decided: id, applied: { id, by: 0, page: lane.page } });
-    this.#sendAll(x, { t: 'done', r: id[0], n: id[1] });
+    this.#sendAll(x, { t: 'done', r: id[0], n: id[1] }, lane.learners);
+    this.#sendToLearners(x, lane);
     if (compare(idOf(node.record), id) !== 0)
       lane.r = 0; // another one leads already
     else {
@@ -889,6 +910,14 @@ class World {
         if (isLast) this.#apply(node);
         if (isLast) answer('applied', { n: m.n! });
         return true;
+      case 'learn': {
+        const { floor, rows, n } = m.record!;
+        this.#learnFlush(node, floor);
+        if (!this.#has('learner-stores-nothing'))
+          for (const [key, row] of Object.entries(rows)) this.merge(node, Number(key), row);
+        answer('applied', { n });
+        return true;
+      }
       case 'clear':
         if (isLast) {
           this.#apply(node);
@@ -939,7 +968,7 @@ class World {
     const { record, decided } = lane;
     lane.guards = undefined;
     lane.heard |= 1 << by;
-    this.#sendAll(x, { t: 'write', record, decided });
+    this.#sendAll(x, { t: 'write', record, decided }, lane.learners);
     this.#takeOwn(x, lane, record!);
   }
 
