@@ -12,7 +12,7 @@ import type { Policy } from '../src/coordinator/policy.ts';
 import { mayTakeBackups, withBackups } from './backup-plan.ts';
 import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
 import { withWrongDate } from './clock-plan.ts';
-import { type CollectionBias, drawCollectionOps, drawReAddOps } from './collection-plan.ts';
+import { type CollectionBias, drawCollectionOps, drawReAddOps, FAMILIES } from './collection-plan.ts';
 import {
   withDels,
   withExpiry,
@@ -92,9 +92,12 @@ function drawCollections(seed: number): CollectionBias {
   const prng = new Prng(seed ^ 0x9a27);
   const hasParts = prng.chance(0.5);
   const reAddShare = prng.pick([0, 0.2, 0.6]);
-  const cacheLimit = prng.chance(0.4) ? { cachedValuesMax: 1 } : {};
-  const parts = { headBytes: 40, partBytes: 60, standbyBytes: 100, ...cacheLimit };
-  return hasParts ? { parts, reAddShare } : { reAddShare };
+  if (!hasParts) return { reAddShare };
+  const isEvicting = prng.chance(0.4);
+  const parts = { headBytes: 40, partBytes: prng.pick([60, 200]), standbyBytes: 100, partsPerIteration: 1 };
+  if (!isEvicting) return { parts, reAddShare };
+  // Collections evict each other only if they have the same coordinator.
+  return { parts: { ...parts, cachedValuesMax: 1 }, families: FAMILIES, reAddShare };
 }
 
 function isFailoverSeed(seed: number): boolean {

@@ -444,6 +444,26 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     seedsMax: 150,
   },
   {
+    mutant: 'part-missed-by-load',
+    bias: {
+      ...{ ...STRICT, keys: 1, ops: 10, faults: [0, 0] },
+      ...{ iterationUs: 1500, durability: 'interval', durationMs: 300 },
+      collections: {
+        families: ['set', 'list', 'sorted', 'stream'],
+        ops: 40,
+        isGrowing: false,
+        parts: {
+          headBytes: 40,
+          partBytes: 200,
+          standbyBytes: 100_000,
+          cachedValuesMax: 1,
+          partsPerIteration: 1,
+        },
+      },
+    },
+    seedsMax: 200,
+  },
+  {
     mutant: 'collection-returns',
     bias: { ...COLLECTIONS, collections: { families: ['list'], ops: 40 } },
     seedsMax: 30,

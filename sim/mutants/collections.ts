@@ -38,6 +38,23 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'part-missed-by-load',
+    description:
+      'loading a collection misses a part that is not stored yet, and the index counts as complete',
+    patches: [
+      {
+        file: 'src/node/collections/part-scan.ts',
+        original: 'unsubmitted.map(',
+        mutated: 'this.#replica().pendingRows(rowKey + series).map(',
+      },
+      {
+        file: 'src/node/collections/part-fetch.ts',
+        original: '!this.#cached.collection.hasPart(element, timestamp)',
+        mutated: '!this.#context.replica.holdsTimestamp(this.#head.rowKey + element, timestamp)',
+      },
+    ],
+  },
+  {
     name: 'added-again-unwritten',
     description: 're-adding an existing member writes nothing, so an earlier concurrent remove wins',
     patches: [

@@ -570,8 +570,7 @@ export class Collection {
     return metadata;
   }
 
-  // True if the collection has part rows.
-
+  /** True if the collection has part rows. */
   get hasParts(): boolean {
     return this.#layout.parts !== undefined;
   }
@@ -641,6 +640,11 @@ export class Collection {
     this.#layout.expire(wall);
     // The key disappears with its last field, but concurrent writers may still add others.
     this.#kind = this.size === 0 ? 0 : this.#layout.kind;
+  }
+
+  /** Returns true if this version of a part is the loaded one. */
+  hasPart(element: ByteString, timestamp: Timestamp): boolean {
+    return this.#layout.parts?.has(element, timestamp) === true;
   }
 
   /** Returns true if the loaded parts match the digests in the head row. */

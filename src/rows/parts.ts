@@ -19,7 +19,7 @@ import {
 } from '../causality/version-set.ts';
 import { DELETED_NAME, isCollectionKind, isSeriesName, KIND_HASH, partsLetterOf } from './names.ts';
 import { type Digest, type Entry, type NamedValue, Part, SERIES_BYTES } from './part.ts';
-import type { Row, Timestamp } from './row.ts';
+import { compareTimestamps, type Row, type Timestamp } from './row.ts';
 import { isAliveIn, type RowVersions, readEvent, type SiblingValue, writeEvent } from './siblings.ts';
 
 /**
@@ -41,6 +41,8 @@ export interface PartLimits {
   readonly standbyBytes: number;
   /** The number of values of large collections that a node caches. Simulations lower it. */
   readonly cachedValuesMax?: number;
+  /** The number of parts that are loaded per event-loop iteration. Simulations lower it. */
+  readonly partsPerIteration?: number;
 }
 
 export const PART_LIMITS: PartLimits = {
@@ -103,6 +105,12 @@ export class Parts {
       this.#all.set(element, part);
     }
     return part;
+  }
+
+  /** Returns true if the part has a row with this timestamp. */
+  has(element: ByteString, timestamp: Timestamp): boolean {
+    const part = this.#all.get(element);
+    return part !== undefined && part.bytes > 0 && compareTimestamps(part.timestamp, timestamp) === 0;
   }
 
   /** Records a new version of a part's row, and updates the digest of its series. */

@@ -41,7 +41,7 @@ import { NO_ROW, PartScan } from './part-scan.ts';
 import { StandbyCollections } from './standby-collections.ts';
 
 /** The number of parts read per event-loop iteration: a few thousand values. */
-const partsPerIteration = 24;
+const partsPerIterationDefault = 24;
 const headsPerIteration = 1000;
 /** If more parts than this have changed, they are applied over several iterations. */
 const changedMax = 96;
@@ -56,6 +56,7 @@ export class OpenCollections implements Collections {
   readonly family: number = FAMILY_PARTS;
   readonly #context: () => NodeContext;
   readonly #scanner: PartScan;
+  readonly #partsPerIteration: number;
   readonly #cache: CollectionCache;
   readonly #standbys: StandbyCollections;
   readonly #users: Map<number, SlotUser> = new Map();
@@ -71,6 +72,7 @@ export class OpenCollections implements Collections {
     limits: PartLimits | undefined,
   ) {
     this.#context = context;
+    this.#partsPerIteration = limits?.partsPerIteration ?? partsPerIterationDefault;
     this.#cache = new CollectionCache(limits);
     this.#scanner = new PartScan(() => context().replica, storage, wake);
     this.#standbys = new StandbyCollections(context, this, this.#cache);
@@ -178,8 +180,8 @@ export class OpenCollections implements Collections {
     const step = (): void => {
       let failure: CodedError | undefined;
       try {
-        for (const element of cached.firstChanged(partsPerIteration)) {
-          collection.loadPart(element, this.rowOf(cached, element), isAlive);
+        for (const element of cached.firstChanged(this.#partsPerIteration)) {
+          collection.loadPart(element, this.#rowOf(cached, element), isAlive);
           changed.delete(element);
         }
       } catch (error) {
@@ -187,7 +189,7 @@ export class OpenCollections implements Collections {
         failure = error;
       }
       if (cached.damaged.size > 0) this.#finishLoading(cached, undefined);
-      else if (failure === undefined && changed.size > partsPerIteration) this.#scanner.later(step);
+      else if (failure === undefined && changed.size > this.#partsPerIteration) this.#scanner.later(step);
       else this.#finishLoading(cached, failure);
     };
     this.#scanner.later(step);
@@ -233,7 +235,7 @@ export class OpenCollections implements Collections {
     if (changed.size > 0) {
       const isAlive = isAliveInPart(head.versions, now, flushedUpTo);
       for (const element of [...changed]) {
-        collection.loadPart(element, this.rowOf(cached, element), isAlive);
+        collection.loadPart(element, this.#rowOf(cached, element), isAlive);
         changed.delete(element);
       }
     }
@@ -250,11 +252,11 @@ export class OpenCollections implements Collections {
 
   /** A separate method, because a closure retains every variable that its sibling closures capture. */
   #readParts(cached: CachedCollection): void {
-    cached.collection.readParts((element) => this.rowOf(cached, element));
+    cached.collection.readParts((element) => this.#rowOf(cached, element));
   }
 
   /** @throws CodedError if the row is corrupt */
-  rowOf(cached: CachedCollection, element: ByteString): Row | undefined {
+  #rowOf(cached: CachedCollection, element: ByteString): Row | undefined {
     const { replica } = this.#context();
     const rowKey = cached.rowKey + element;
     const fetched = cached.fetched.get(element);
@@ -314,7 +316,7 @@ export class OpenCollections implements Collections {
     this.#scanner.scan(
       rowKey,
       collection.series,
-      { limit: partsPerIteration, headsOnly: false },
+      { limit: this.#partsPerIteration, headsOnly: false },
       (error, entries) => {
         if (error !== undefined) onScanEnd(error);
         else if (entries === undefined) onScanEnd();

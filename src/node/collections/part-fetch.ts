@@ -10,7 +10,7 @@ import { hasStrictQuorumOverlap, quorumOf } from '../../coordinator/policy.ts';
 import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { rowKeySlot } from '../../rows/key.ts';
-import { compareRowTimestamp, type Row, type Timestamp } from '../../rows/row.ts';
+import type { Timestamp } from '../../rows/row.ts';
 import { writeList } from '../../wire/part-messages.ts';
 import type { Collections, Head, PartReader, PendingRows } from '../shared/collections.ts';
 import { deadlineError, type NodeContext, quorumError } from '../shared/context.ts';
@@ -24,7 +24,6 @@ interface CachedCollections {
   open: Collections['open'];
   follow(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean;
   complete(cached: CachedCollection, head: Head): void;
-  rowOf(cached: CachedCollection, element: ByteString): Row | undefined;
 }
 
 export class PartFetch extends InFlightRequest {
@@ -42,7 +41,7 @@ export class PartFetch extends InFlightRequest {
    */
   #listed: ReplicaBits;
   #outstanding: Map<NodeId, number> = new Map();
-  /** Parts whose version on another replica differs from the local one. */
+  /** Parts whose version on another replica differs from the indexed one. */
   readonly #differing: Set<ByteString> = new Set();
 
   constructor(
@@ -139,16 +138,8 @@ export class PartFetch extends InFlightRequest {
   listedBy(peer: NodeId, parts: ReadonlyMap<ByteString, Timestamp>): void {
     const left = this.#outstanding.get(peer);
     if (left === undefined || this.#isFinished) return;
-    for (const [element, timestamp] of parts) {
-      if (this.#differing.has(element)) continue;
-      let row: Row | undefined;
-      try {
-        row = this.#collections.rowOf(this.#cached, element);
-      } catch {
-        // The local row is corrupt, so fetch it from the other replicas.
-      }
-      if (row === undefined || compareRowTimestamp(row, timestamp) !== 0) this.#differing.add(element);
-    }
+    for (const [element, timestamp] of parts)
+      if (!this.#cached.collection.hasPart(element, timestamp)) this.#differing.add(element);
     if (left > 1) this.#outstanding.set(peer, left - 1);
     else {
       this.#outstanding.delete(peer);

@@ -37,6 +37,7 @@ export class PartScan {
     this.#wake = wake;
   }
 
+  /** Reports every part that the replica holds now. A part that changes during the scan may be reported in any of its versions. */
   scan(
     rowKey: RowKey,
     allSeries: readonly ByteString[],
@@ -50,6 +51,8 @@ export class PartScan {
     }
     const { limit, headsOnly } = options;
     const [first, end] = elementsOf(series);
+    // Taken first: by the end of the scan, storage may have received one of these rows behind the cursor.
+    const unsubmitted = this.#replica().pendingRows(rowKey + series);
     const page = (from: RowKey): void => {
       const query = { from, to: rowKey + end, limit, bytesMax: PAGE_BYTES, headsOnly };
       this.#storage.range(query, (error, entries) => {
@@ -65,8 +68,6 @@ export class PartScan {
         this.later(() => {
           if (isPageFull(query, entries)) page(`${entries.at(-1)!.key}\0`);
           else {
-            // Add the rows that have not been submitted to storage yet.
-            const unsubmitted = this.#replica().pendingRows(rowKey + series);
             next(
               undefined,
               unsubmitted.map(([key, row]) => [key.slice(rowKey.length), headsOnly ? NO_ROW : row]),

@@ -132,3 +132,40 @@ describe("a batch without a leader, while the leader's batch on the same large c
     });
   }
 });
+
+describe("a large collection that is loaded while the leader's disk is behind its followers'", () => {
+  const fields = Array.from({ length: 600 }, (_, i) => `f${String(i).padStart(3, '0')}`);
+  const parts = {
+    headBytes: 40,
+    partBytes: 600,
+    standbyBytes: 100_000,
+    cachedValuesMax: 1,
+    partsPerIteration: 4,
+  };
+
+  for (const policy of ['PA/EC', 'PC/EC'] as const) {
+    it(`has every acknowledged change under ${policy}, whenever the disk catches up`, () => {
+      for (let iterations = 1; iterations <= 6; iterations++) {
+        const { cluster, key, send, change } = begin({ policy, limits: { parts } });
+        const other = `{${key}}other`;
+        const adds = fields.map((field) => `+${field}`);
+        change(...adds);
+        // The next field reuses the first part, which is loaded first.
+        change(...fields.slice(0, 20).map((field) => `-${field}`));
+        replyOf(cluster, cluster.update('n1', other, 'edit', [other, ...adds]));
+        const { storage } = cluster.seat('n1');
+        storage.automatic = false;
+        change('+added');
+        // The cache holds one collection, so this evicts the first.
+        replyOf(cluster, cluster.update('n1', other, 'edit', [other]));
+
+        const read = send();
+        for (let i = 0; i < iterations; i++) cluster.endIteration('n1');
+        storage.automatic = true;
+        storage.complete();
+        assert.match(replyOf(cluster, read) as string, /^581 added f020 /, `iteration ${iterations}`);
+        cluster.finish();
+      }
+    });
+  }
+});
