@@ -603,11 +603,11 @@ export class Collection {
   }
 
   /**
-   * Loads the current row of a part.
+   * Loads the current row of a part. Returns false if that changes nothing.
    * @param isAlive selects its live values (`isAliveInPart`)
    */
-  loadPart(element: ByteString, row: Row | undefined, isAlive: IsAlive): void {
-    if (this.#layout.parts !== undefined) this.#layout.loadPart(element, row, isAlive);
+  loadPart(element: ByteString, row: Row | undefined, isAlive: IsAlive): boolean {
+    return this.#layout.parts !== undefined && this.#layout.loadPart(element, row, isAlive);
   }
 
   /**

@@ -132,7 +132,8 @@ export class Layout {
     try {
       return this.rowOf(element);
     } catch (error) {
-      if (error instanceof CodedError && error.code === 'corrupt') this.#throwLost();
+      if (error instanceof CodedError && (error.code === 'corrupt' || error.code === 'storage-failed'))
+        this.#throwLost();
       throw error;
     }
   }
@@ -205,19 +206,19 @@ export class Layout {
     else if (this.parts !== undefined) entry.value = { ...value, value: new Uint8Array(value.value) };
   }
 
-  /** Loads the current row of a part. */
-  loadPart(element: ByteString, row: Row | undefined, isAlive: IsAlive): void {
+  /** Loads the current row of a part. Returns false if that changes nothing. */
+  loadPart(element: ByteString, row: Row | undefined, isAlive: IsAlive): boolean {
     const parts = this.parts!;
     // A part may arrive before the head row that names its series, or long after the series was deleted.
-    if (!parts.series.has(seriesOf(element))) return;
+    if (!parts.series.has(seriesOf(element))) return false;
     const part = parts.part(element);
     if (
       row === undefined ? part.timestamp === TIMESTAMP_NONE : compareRowTimestamp(row, part.timestamp) === 0
     )
-      return;
+      return false;
     if (this.#sorter !== undefined && part.timestamp !== TIMESTAMP_NONE) {
       this.#deferredLoads.push(() => this.loadPart(element, row, isAlive));
-      return;
+      return true;
     }
     const siblings = row === undefined ? [] : versionsOfRow(row).siblings.filter(isAlive);
     parts.recordWrite(part, row);
@@ -229,11 +230,12 @@ export class Layout {
         this.isLost = true;
         throw error;
       }
-      return;
+      return true;
     }
     part.entries = entriesOf(siblings, this.kind, part);
     for (const entry of part.entries) this.#assignToPart(entry, part);
     this.#sorter.add(part.entries);
+    return true;
   }
 
   /**

@@ -9,6 +9,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { Collection } from '../../rows/collection.ts';
 import type { RowKey } from '../../rows/key.ts';
+import type { IsAlive } from '../../rows/layout.ts';
 import { PART_LIMITS, type PartLimits } from '../../rows/parts.ts';
 import type { Row, Timestamp } from '../../rows/row.ts';
 import type { PendingRows } from '../shared/collections.ts';
@@ -117,7 +118,7 @@ export class CachedCollection {
   timestamp: Timestamp | undefined = undefined;
   /** Parts whose rows have changed. */
   readonly changed: Set<ByteString> = new Set();
-  /** Rows from quorum reads that this replica has not stored yet. */
+  /** Rows from quorum reads, or written on top of those, that this replica has not stored yet. */
   readonly fetched: Map<ByteString, Row | undefined> = new Map();
   /** Parts that are corrupt locally and have not been read from a quorum yet. */
   readonly damaged: Set<ByteString> = new Set();
@@ -137,6 +138,15 @@ export class CachedCollection {
     this.rowKey = rowKey;
     this.collection = collection;
     this.flushes = flushes;
+  }
+
+  /**
+   * Indexes the row of a changed part. It may be older than the indexed one, if this replica failed to store a write, so the
+   * parts must then be verified again.
+   */
+  applyChanged(element: ByteString, row: Row | undefined, isAlive: IsAlive): void {
+    if (this.collection.loadPart(element, row, isAlive)) this.timestamp = undefined;
+    this.changed.delete(element);
   }
 
   /** Returns the first `count` changed parts, without iterating over the rest. */

@@ -32,6 +32,7 @@ import {
   newestOf,
   type PartReader,
   type PendingRows,
+  withPending,
 } from '../shared/collections.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { InternalRedirect } from '../shared/internal-redirect.ts';
@@ -180,10 +181,8 @@ export class OpenCollections implements Collections {
     const step = (): void => {
       let failure: CodedError | undefined;
       try {
-        for (const element of cached.firstChanged(this.#partsPerIteration)) {
-          collection.loadPart(element, this.#rowOf(cached, element), isAlive);
-          changed.delete(element);
-        }
+        for (const element of cached.firstChanged(this.#partsPerIteration))
+          cached.applyChanged(element, this.#rowOf(cached, element), isAlive);
       } catch (error) {
         if (!(error instanceof CodedError)) throw error;
         failure = error;
@@ -234,12 +233,10 @@ export class OpenCollections implements Collections {
     }
     if (changed.size > 0) {
       const isAlive = isAliveInPart(head.versions, now, flushedUpTo);
-      for (const element of [...changed]) {
-        collection.loadPart(element, this.#rowOf(cached, element), isAlive);
-        changed.delete(element);
-      }
+      for (const element of [...changed]) cached.applyChanged(element, this.#rowOf(cached, element), isAlive);
     }
-    if (!isSame && collection.hasAll(head.versions, now, flushedUpTo)) this.complete(cached, head);
+    if (cached.timestamp === undefined && collection.hasAll(head.versions, now, flushedUpTo))
+      this.complete(cached, head);
     if (cached.timestamp !== undefined) collection.expire(now);
     this.#use(cached);
     return true;
@@ -260,11 +257,12 @@ export class OpenCollections implements Collections {
     const { replica } = this.#context();
     const rowKey = cached.rowKey + element;
     const fetched = cached.fetched.get(element);
+    const pending = cached.pending?.().get(rowKey);
     let current: Row | undefined;
     try {
-      current = newestOf(replica, rowKey, cached.pending?.().get(rowKey));
+      current = newestOf(replica, rowKey, pending);
     } catch (error) {
-      if (cached.fetched.has(element)) return fetched;
+      if (cached.fetched.has(element)) return withPending(replica, rowKey, fetched, pending);
       cached.damaged.add(element);
       throw error;
     }
@@ -274,7 +272,7 @@ export class OpenCollections implements Collections {
     return row;
   }
 
-  wrote(rowKey: RowKey, collection: Collection, head: Row): void {
+  wrote(rowKey: RowKey, collection: Collection, rows: ReadonlyMap<RowKey, Row>): void {
     for (const series of collection.abandonedSeries) this.onSeriesAbandoned?.(rowKey, series);
     // Only the head row changed.
     if (collection.isClosed) return;
@@ -283,12 +281,17 @@ export class OpenCollections implements Collections {
       this.evict(rowKey);
       return;
     }
+    // The replica cannot merge a write into a corrupt part, so the fetched copy must follow it.
+    for (const [key, row] of cached.fetched.size > 0 ? rows : []) {
+      const element = key.slice(rowKey.length);
+      if (cached.fetched.has(element)) cached.fetched.set(element, row);
+    }
     // A collection that was cleared and refilled has lost its part reader.
     this.#readParts(cached);
     this.#cache.set(cached);
     // Make the next reader verify the parts against the current head row.
     if (collection.isBehind) cached.timestamp = undefined;
-    else this.complete(cached, { row: head });
+    else this.complete(cached, { row: rows.get(rowKey) });
   }
 
   evict(rowKey: RowKey): void {

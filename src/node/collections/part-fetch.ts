@@ -77,7 +77,8 @@ export class PartFetch extends InFlightRequest {
     });
   }
 
-  #refresh(): void {
+  /** @param isCompared true once the parts that differ from those of the other replicas have been read */
+  #refresh(isCompared = false): void {
     if (this.#isFinished) return;
     const { damaged } = this.#cached;
     let isSame = true;
@@ -94,7 +95,7 @@ export class PartFetch extends InFlightRequest {
     if (isSame && damaged.size > 0) {
       const elements = [...damaged];
       damaged.clear();
-      this.#read(elements, () => this.#refresh());
+      this.#read(elements, () => this.#refresh(isCompared));
       return;
     }
     if (!isSame) {
@@ -102,8 +103,10 @@ export class PartFetch extends InFlightRequest {
       this.#isFinished = true;
       this.#context.inFlight.remove(this);
       this.#collections.open(this.#head, this.#pending, this.#reader, this.#done);
-    } else if (this.#cached.timestamp !== undefined) this.#finish(undefined);
-    else this.#requestLists();
+    } else if (isCompared || this.#cached.timestamp !== undefined) {
+      this.#collections.complete(this.#cached, this.#head);
+      this.#finish(undefined);
+    } else this.#requestLists();
   }
 
   #requestLists(): void {
@@ -174,11 +177,7 @@ export class PartFetch extends InFlightRequest {
     else {
       const elements = [...this.#differing];
       this.#differing.clear();
-      this.#read(elements, () => {
-        // The fetched parts are applied when the batch next opens the collection.
-        this.#collections.complete(this.#cached, this.#head);
-        this.#finish(undefined);
-      });
+      this.#read(elements, () => this.#refresh(true));
     }
   }
 

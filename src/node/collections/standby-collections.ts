@@ -129,16 +129,14 @@ export class StandbyCollections {
   /** Applies some of the changed parts, so that few remain at failover. */
   #followSome(cached: CachedCollection): void {
     const { replica, wall } = this.#context();
-    const { rowKey, collection, changed } = cached;
+    const { rowKey, collection } = cached;
     // Only the next batch may roll back uncommitted changes: the batch that made them may still be running.
     if (cached.waiting !== undefined || collection.changes > 0) return;
     try {
       const head = newestOf(replica, rowKey, undefined);
       const isAlive = isAliveInPart(versionsOfRow(head), wall(), replica.flushes.of(rowKey));
-      for (const element of cached.firstChanged(partsPerTick)) {
-        collection.loadPart(element, newestOf(replica, rowKey + element, undefined), isAlive);
-        changed.delete(element);
-      }
+      for (const element of cached.firstChanged(partsPerTick))
+        cached.applyChanged(element, newestOf(replica, rowKey + element, undefined), isAlive);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       // A part is corrupt. The next command that needs the collection repairs it.

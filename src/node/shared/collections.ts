@@ -65,8 +65,8 @@ export interface Collections extends FamilyHandler {
    * first `getIfLoaded` or `open`. The slot's batch on the other commit path waits in `open` meanwhile.
    */
   release(slot: number, batch: object): void;
-  /** Reports that a collection was written, so that its cached copy stays current. */
-  wrote(rowKey: RowKey, collection: Collection, head: Row): void;
+  /** Reports the rows that a change of a collection wrote, so that its cached copy stays current. */
+  wrote(rowKey: RowKey, collection: Collection, rows: ReadonlyMap<RowKey, Row>): void;
   /**
    * Returns a redirect if this node is still loading a large collection of the slot that another node has
    * cached.
@@ -83,7 +83,15 @@ export interface Collections extends FamilyHandler {
  * @throws CodedError if the row is corrupt
  */
 export function newestOf(replica: Replica, rowKey: RowKey, pending: Row | undefined): Row | undefined {
-  const current = replica.current(rowKey);
+  return withPending(replica, rowKey, replica.current(rowKey), pending);
+}
+
+export function withPending(
+  replica: Replica,
+  rowKey: RowKey,
+  current: Row | undefined,
+  pending: Row | undefined,
+): Row | undefined {
   if (pending === undefined || replica.isFlushed(rowKey, pending)) return current;
   return current === undefined ? pending : mergeRows(rowKey, current, pending);
 }

@@ -78,9 +78,11 @@ export class SortedCollection extends Collection {
   }
 
   /** Each part may be loaded only once. */
-  override loadPart(element: ByteString, row: Row | undefined, isAlive: IsAlive): void {
+  override loadPart(element: ByteString, row: Row | undefined, isAlive: IsAlive): boolean {
     // The parts of a deleted series may remain for a while.
-    if (this.#series.has(seriesOf(element))) this.#add(versionsOfRow(row).siblings.filter(isAlive));
+    if (!this.#series.has(seriesOf(element))) return false;
+    this.#add(versionsOfRow(row).siblings.filter(isAlive));
+    return true;
   }
 
   #add(siblings: readonly Sibling<SiblingValue>[]): void {

@@ -326,3 +326,19 @@ it('programs see with the parts what the head knows by then, so that they delete
   state.collection(context as unknown as NodeContext, 1000);
   assert.equal(state.versions.vector[0]!.counter, 2);
 });
+
+it("a disk error while a part is read restarts the transaction, instead of becoming the command's reply", () => {
+  const none = versionsOfRow(undefined);
+  const collection = new Collection(none, 1000, TIMESTAMP_NONE);
+  collection.maySplit = true;
+  collection.kindNew = KIND_HASH;
+  collection.set('field', new Uint8Array(20_000));
+  collection.rowsOfChange(rowKeyOf('key'), none, none, { time: 1000, logical: 0, actor: 1, counter: 1 });
+  collection.readParts(() => {
+    throw new CodedError('storage-failed', 'unknown', 'input/output error');
+  });
+  collection.onLost = () => {
+    throw new Error('restart');
+  };
+  assert.throws(() => collection.get('field'), /restart/);
+});

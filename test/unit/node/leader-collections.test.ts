@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
+import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
@@ -166,6 +167,32 @@ describe("a large collection that is loaded while the leader's disk is behind it
         assert.match(replyOf(cluster, read) as string, /^581 added f020 /, `iteration ${iterations}`);
         cluster.finish();
       }
+    });
+  }
+});
+
+describe('a part that is corrupt on the leader', () => {
+  for (const policy of ['PA/EC', 'PC/EC'] as const) {
+    it(`keeps successive changes under ${policy}`, () => {
+      const limits = { parts: { headBytes: 40, partBytes: 600, standbyBytes: 100_000 } };
+      const { cluster, key, send, change } = begin({ policy, limits });
+      change('+a', '+b', '+c');
+      cluster.advance(100);
+      const { entries } = cluster.seat('n1').storage;
+      // With a wrong but recent timestamp, neither a write nor a repair replaces the row at once.
+      for (const [rowKey, row] of entries) {
+        if (rowKey.startsWith(rowKeyOf(key)) && !isHeadKey(rowKey))
+          entries.set(rowKey, row.with(20, row[20]! ^ 1));
+      }
+      change();
+      const first = send('+a');
+      cluster.endIteration('n1');
+      // The second change finds the first one pending, and the third finds both applied.
+      for (const call of [first, send('+b')]) assert.equal(replyOf(cluster, call), '3 a b c');
+      assert.equal(change('+c'), '3 a b c');
+      cluster.advance(100);
+      cluster.kill('n1');
+      assert.equal(replyOf(cluster, cluster.update('n2', key, 'edit', [key])), '3 a b c');
     });
   }
 });

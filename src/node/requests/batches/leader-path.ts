@@ -443,18 +443,10 @@ export class LeaderPath implements CommitPath {
       bases ??= new Map();
       const prune = vectorPruner(context);
       const offsetMs = context.identity.offset.ms;
-      for (const [key, changed] of collection.rowsOfChange(
-        rowKey,
-        versions,
-        versions,
-        writer,
-        prune,
-        bases,
-        offsetMs,
-      ))
-        rows.set(key, changed);
+      const changed = collection.rowsOfChange(rowKey, versions, versions, writer, prune, bases, offsetMs);
+      for (const [key, changedRow] of changed) rows.set(key, changedRow);
       if (row !== undefined) bases.set(rowKey, timestamp);
-      context.collections.wrote(rowKey, collection, rows.get(rowKey)!);
+      context.collections.wrote(rowKey, collection, changed);
     }
     return { rows, bases: bases ?? NO_BASES, receipts: this.#receiptsAfter(executed) };
   }

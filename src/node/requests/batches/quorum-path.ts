@@ -158,7 +158,7 @@ export class QuorumPath implements CommitPath {
       return;
     }
     const { rows, bases } = changed;
-    context.collections.wrote(rowKey, collection, rows.get(rowKey)!);
+    context.collections.wrote(rowKey, collection, rows);
     const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
     const seen = contextOf(state.versions);
     const outcomes: KeyWriteResult[] = [];
