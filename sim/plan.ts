@@ -157,10 +157,9 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
   const generator = new Prng(seed ^ 0x51b1);
   const churnPrng = new Prng(seed ^ 0x70b0);
   const churns = bias.churn ?? (given === undefined && churnPrng.chance(0.3));
-  const churn =
-    churns && nodes > 1
-      ? drawChurn(churnPrng, { nodes, w, durationMs, kinds: bias.changeKinds, count: bias.changes })
-      : undefined;
+  const churn = churns
+    ? drawChurn(churnPrng, { nodes, w, durationMs, kinds: bias.changeKinds, count: bias.changes })
+    : undefined;
   const machines = nodes + (churn?.spares ?? 0);
   const siblings = bias.siblings ?? (given === undefined && generator.chance(0.35));
   // Half of the linearizable plans also use INCR and SETNX.

@@ -373,6 +373,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#ports.transport.setPeers(topology.members, topology.epoch);
     this.#context.peerRecords.setMembers([...this.#links.all()].map(({ member }) => member.id));
     this.#plans.setTopology(topology);
+    this.#requests.topologyChanged(before, topology);
     for (const handler of this.#handlers) handler.topologyChanged?.(before, topology);
     this.#inFlight.topologyChanged();
     if (!topology.has(this.id)) this.#leaveCluster();

@@ -37,6 +37,10 @@ export class RequestNumbers {
     return this.#firstInSlot[slot]?.number ?? this.#next;
   }
 
+  hasOpen(slot: number): boolean {
+    return this.#firstInSlot[slot] !== undefined;
+  }
+
   open(slot: number): RequestNumber {
     const request = new RequestNumber(this.#next++, slot);
     request.previous = this.#last;

@@ -161,14 +161,18 @@ export class SlotConsensus implements FamilyHandler {
    * Returns true if updates under `policy` go through the slot's leader: those of linearizable keys, and those
    * that need a majority anyway. Replicas on protocol 6 would not delay reads of the latter.
    *
-   * A single member needs no leader, unless the slot has an untruncated record. Linearizable keys need one even
-   * for N=1, because another member may flush the slot.
+   * A single member needs no leader, unless the slot has an untruncated record or an unanswered request for the leader.
+   * Linearizable keys need one even for N=1, because another member may flush the slot.
    */
   usesConsensus(policy: Policy, slot: number): boolean {
     const { n, topology, links } = this.#context;
     const isMajority = isMajorityPolicy(policy, topology.read.replicaCount) && !links.hasOlderPeer;
     if (!isMajority && !isLinearizablePolicy(policy, n)) return false;
-    return topology.members.length !== 1 || this.#records.hasPendingRows(slot);
+    return (
+      topology.members.length !== 1 ||
+      this.#records.hasPendingRows(slot) ||
+      this.origins.numbers.hasOpen(slot)
+    );
   }
 
   /** Returns true if all writes under `policy` must go through the leader, with no fallback. */

@@ -3,6 +3,7 @@
  */
 
 import type { RowKey } from '../../rows/key.ts';
+import type { Topology } from '../../topology/topology.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { Admission } from './admission.ts';
@@ -77,6 +78,10 @@ export class Requests {
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
     this.#batches.deferred.rowChanged(rowKey);
+  }
+
+  topologyChanged(before: Topology, after: Topology): void {
+    if (before.members.length === 1 && after.members.length > 1) this.#batches.drainLeaderless();
   }
 
   tick(now: number): void {

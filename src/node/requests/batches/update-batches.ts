@@ -17,7 +17,7 @@
 import { ByteReader, type ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { youngCopy } from '../../../base/young-map.ts';
-import type { Policy } from '../../../coordinator/policy.ts';
+import { type Policy, policyFor } from '../../../coordinator/policy.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { rowKeyOf } from '../../../rows/key.ts';
@@ -94,6 +94,8 @@ export class UpdateBatches {
   /** False if they must start although a bundle is in flight: a tick has passed, or they fill a bundle. */
   #mayPostpone = true;
   readonly #holds: Map<number, number> = new Map();
+  /** Slots whose leader waits for updates without consensus. See `drainLeaderless`. */
+  readonly #draining: Set<number> = new Set();
   /** The number of unanswered transactions, including those in running batches. */
   waiting = 0;
   readonly deferred: DeferredDeletes;
@@ -133,7 +135,7 @@ export class UpdateBatches {
     if (queue.waiting.length === 0) queue.waiting = [transaction];
     else if (transaction.goesFirst) queue.waiting.unshift(transaction);
     else queue.waiting.push(transaction);
-    if (!queue.isBusy && !this.#holds.has(slot)) this.#schedule(queue);
+    this.#scheduleIfFree(queue);
   }
 
   /** Returns true if updates of the slot are queued or running. */
@@ -154,7 +156,36 @@ export class UpdateBatches {
     }
     this.#holds.delete(slot);
     for (const queue of [this.#queues.get(slot), this.#queues.get(slot + SLOT_COUNT)])
-      if (queue?.isBusy === false) this.#schedule(queue);
+      this.#scheduleIfFree(queue);
+  }
+
+  /**
+   * Makes each slot's leader wait for the updates that are now queued or running without consensus. Call it when a sole member
+   * gets a peer: later updates of the same keys go through the leader, and must not run concurrently with those.
+   */
+  drainLeaderless(): void {
+    const { n, now, limits } = this.#context;
+    for (const { slot, usesConsensus, waiting } of this.#queues.values()) {
+      if (usesConsensus) continue;
+      this.#draining.add(slot);
+      this.waiting++;
+      waiting.push({
+        keys: [],
+        policyOf: () => policyFor('PA/EC', n),
+        run: () => null,
+        deadline: Math.max(now() + limits.requestTimeoutMs, ...waiting.map(({ deadline }) => deadline)),
+        attempt: undefined,
+        done: () => {
+          this.#draining.delete(slot);
+          this.#scheduleIfFree(this.#queues.get(slot + SLOT_COUNT));
+        },
+      });
+    }
+  }
+
+  #scheduleIfFree(queue: SlotQueue | undefined): void {
+    if (queue === undefined || queue.isBusy || this.#holds.has(queue.slot)) return;
+    if (!queue.usesConsensus || !this.#draining.has(queue.slot)) this.#schedule(queue);
   }
 
   #schedule(queue: SlotQueue): void {
