@@ -110,6 +110,14 @@ export function isLinearizablePolicy(policy: Policy, n: number): boolean {
 }
 
 /**
+ * Returns how many replicas a read needs. For a linearizable key they must intersect every majority, whatever its W:
+ * a write in doubt is committed by the slot's next record, which may need no more than that.
+ */
+export function readQuorumOf(policy: Policy, n: number): number {
+  return isLinearizablePolicy(policy, n) ? Math.max(policy.r, Math.ceil(n / 2)) : policy.r;
+}
+
+/**
  * Returns true if every write reaches a majority of N replicas, so that updates can go through a leader
  * without needing more replicas than the policy does.
  */

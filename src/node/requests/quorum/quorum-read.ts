@@ -30,6 +30,7 @@ import {
   isLinearizablePolicy,
   type Policy,
   quorumOf,
+  readQuorumOf,
 } from '../../../coordinator/policy.ts';
 import { ReadCore } from '../../../coordinator/read-core.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -144,7 +145,8 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   }
 
   #coreOf(plan: Plan): ReadCore {
-    return new ReadCore(quorumOf(this.policy.r, plan.replicas.length), this.#rowKey);
+    const r = this.#isRepair ? this.policy.r : readQuorumOf(this.policy, this.#context.n);
+    return new ReadCore(quorumOf(r, plan.replicas.length), this.#rowKey);
   }
 
   /** Adds another reader of the same key from the same event-loop iteration. */

@@ -1,0 +1,35 @@
+/** Under `R=1 W=3 STRICT`, a write in doubt can be committed on a mere majority, by a batch with a lower W. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+
+/** Returns a cluster in which n1 and n3 have applied a counter's first increment, and n2 leads without it. */
+function commitWithoutN2() {
+  const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: true } });
+  const key = cluster.keyOf('n1', 'n2');
+  const majority = { policy: { r: 2, w: 2, strict: true } };
+  cluster.mustWrite('n1', `{${key}}other`, 'x');
+  cluster.hold('n1', 'n2');
+  cluster.update('n1', key, 'incr', []);
+  cluster.advance(10);
+  cluster.isolate('n2');
+  cluster.mustWrite('n1', `{${key}}other`, 'y', majority);
+  cluster.advance(100);
+  assert.equal(cluster.mustRead('n3', key, majority), '1');
+  cluster.kill('n1');
+  cluster.heal('n2', 'n3');
+  cluster.heal('n3', 'n2');
+  cluster.advance(100);
+  assert.equal(cluster.stored('n2', key), undefined);
+  return { cluster, key };
+}
+
+describe('a linearizable key with R=1 whose write reached only a majority', () => {
+  it('is not reported absent by the other replica', () => {
+    const { cluster, key } = commitWithoutN2();
+    const read = cluster.read('n2', key);
+    cluster.advance(4000, 50);
+    assert.equal(read.error?.code, 'quorum-unreachable');
+  });
+});
