@@ -240,7 +240,7 @@ export class Cluster {
     this.input(machine, (node) =>
       node.start((error) => {
         if (machine.incarnation !== incarnation) return;
-        if (error === undefined) machine.ready = true;
+        if (error === undefined) machine.ready = !machine.isStopping;
         else this.#startFailed(machine, error);
       }),
     );
