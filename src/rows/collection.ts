@@ -50,6 +50,7 @@ import {
   type PartLimits,
   Parts,
   seriesIn,
+  UNKNOWN_DIGEST,
 } from './parts.ts';
 import { KIND_STRING, type Row, type Timestamp } from './row.ts';
 import { LazyVersions, liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './siblings.ts';
@@ -378,6 +379,8 @@ export class Collection {
   ): Map<RowKey, Row> {
     if (this.#isWholeKeyChange) this.#offsetMs = offsetMs;
     const layout = this.#layout;
+    // Deleting the key with its last visible value would delete those in the missing parts too.
+    if (this.#kind === 0 && layout.mayLackParts) this.#kind = layout.kind;
     const rows: Map<RowKey, Row> = new Map();
     const originals = this.#originalEntries();
     const written: Entry[] = [];
@@ -538,7 +541,8 @@ export class Collection {
     const declared = seriesIn(seen.siblings, this.#kind);
     for (const [series, digest] of parts.series) {
       if (isSameDigest(declared.get(series), digest)) continue;
-      metadata.push(this.#metadataSibling(partsLetterOf(this.#kind) + series, digestValue(digest), event));
+      const value = this.mayLackParts ? UNKNOWN_DIGEST : digestValue(digest);
+      metadata.push(this.#metadataSibling(partsLetterOf(this.#kind) + series, value, event));
     }
     return metadata;
   }
@@ -590,6 +594,15 @@ export class Collection {
   /** True if a loaded part has disappeared or cannot be read. */
   get isLost(): boolean {
     return this.#layout.isLost;
+  }
+
+  /** See `Layout.mayLackParts`. */
+  get mayLackParts(): boolean {
+    return this.#layout.mayLackParts;
+  }
+
+  set mayLackParts(mayLack: boolean) {
+    this.#layout.mayLackParts = mayLack;
   }
 
   /** See `Layout.onLost`. */

@@ -64,6 +64,8 @@ export class Layout {
   parts: Parts | undefined = undefined;
   /** True until the parts are loaded and indexed. Only whole-collection operations are possible meanwhile. */
   isClosed = false;
+  /** True if the parts do not match the head row's digests, and the missing ones may be on unreachable replicas. */
+  mayLackParts = false;
   /** True if a loaded row has disappeared, because its write to storage failed. */
   isLost = false;
   /**

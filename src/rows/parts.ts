@@ -204,6 +204,9 @@ export function bytesOfEntry({ name, value }: Entry): number {
   return name.length + (value as NamedValue).value.length + ENTRY_OVERHEAD_BYTES;
 }
 
+/** An encoded digest that no parts match. */
+export const UNKNOWN_DIGEST: Uint8Array = new Uint8Array(0);
+
 /** Encodes a series digest for the head row. */
 export function digestValue([high, low]: Digest): Uint8Array {
   const writer = new ByteWriter(8);
@@ -217,7 +220,7 @@ export function isSameDigest(a: Digest | undefined, b: Digest | undefined): bool
 }
 
 /**
- * The series named in a head row, with their digests. A digest is undefined if it was written concurrently.
+ * The series named in a head row, with their digests. A digest is undefined if it is unknown or was written concurrently.
  */
 export type SeriesDigests = ReadonlyMap<ByteString, Digest | undefined>;
 

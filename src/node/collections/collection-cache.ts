@@ -127,6 +127,8 @@ export class CachedCollection {
   values = 0;
   /** When a request last used it, in monotonic milliseconds. */
   usedAt: number = Number.NEGATIVE_INFINITY;
+  /** When its parts were last compared with those of other replicas, in monotonic milliseconds. */
+  comparedAt = 0;
   /**
    * True if another node coordinates the collection and this is a standby copy (`standby-collections.ts`).
    */

@@ -46,6 +46,8 @@ const partsPerIterationDefault = 24;
 const headsPerIteration = 1000;
 /** If more parts than this have changed, they are applied over several iterations. */
 const changedMax = 96;
+/** How often a collection that may lack parts is compared with the other replicas, in milliseconds. */
+const compareAgainMs = 1000;
 
 /** The batch that uses a slot's cached collections, and the calls of `open` that wait for it. */
 interface SlotUser {
@@ -222,6 +224,8 @@ export class OpenCollections implements Collections {
     // The whole collection has expired. Values that a fast clock timestamped after the expiry survive,
     // scattered among the dead ones.
     if (collection.expireAt !== 0 && collection.expireAt <= now) return false;
+    if (collection.mayLackParts && this.#context().now() >= cached.comparedAt + compareAgainMs)
+      cached.timestamp = undefined;
     const isSame = cached.timestamp !== undefined && compareRowTimestamp(head.row, cached.timestamp) === 0;
     if (!isSame) {
       cached.timestamp = undefined;
@@ -235,8 +239,10 @@ export class OpenCollections implements Collections {
       const isAlive = isAliveInPart(head.versions, now, flushedUpTo);
       for (const element of [...changed]) cached.applyChanged(element, this.#rowOf(cached, element), isAlive);
     }
-    if (cached.timestamp === undefined && collection.hasAll(head.versions, now, flushedUpTo))
+    if (cached.timestamp === undefined && collection.hasAll(head.versions, now, flushedUpTo)) {
+      collection.mayLackParts = false;
       this.complete(cached, head);
+    }
     if (cached.timestamp !== undefined) collection.expire(now);
     this.#use(cached);
     return true;

@@ -95,7 +95,7 @@ export class PartFetch extends InFlightRequest {
     if (isSame && damaged.size > 0) {
       const elements = [...damaged];
       damaged.clear();
-      this.#read(elements, () => this.#refresh(isCompared));
+      this.#read(elements, 1, () => this.#refresh(isCompared));
       return;
     }
     if (!isSame) {
@@ -103,7 +103,10 @@ export class PartFetch extends InFlightRequest {
       this.#isFinished = true;
       this.#context.inFlight.remove(this);
       this.#collections.open(this.#head, this.#pending, this.#reader, this.#done);
-    } else if (isCompared || this.#cached.timestamp !== undefined) {
+    } else if (this.#cached.timestamp !== undefined) this.#finish(undefined);
+    else if (isCompared) {
+      this.#cached.collection.mayLackParts = this.#listed.least < this.#sufficient;
+      this.#cached.comparedAt = this.#context.now();
       this.#collections.complete(this.#cached, this.#head);
       this.#finish(undefined);
     } else this.#requestLists();
@@ -134,8 +137,14 @@ export class PartFetch extends InFlightRequest {
     return Math.max(quorumOf(policy.r, n), hasStrictQuorumOverlap(policy, n) ? Math.floor(n / 2) + 1 : 1);
   }
 
+  /** The number of replicas that intersects every write quorum. If R+W≤N, it is more than `#needed`. */
+  get #sufficient(): number {
+    const { length } = this.#context.plans.of(rowKeySlot(this.#head.rowKey)).replicas;
+    return length - quorumOf(this.#reader.policy.w, length) + 1;
+  }
+
   get #needsOthers(): boolean {
-    return this.#listed.least < this.#needed;
+    return this.#listed.least < Math.max(this.#needed, this.#sufficient);
   }
 
   listedBy(peer: NodeId, parts: ReadonlyMap<ByteString, Timestamp>): void {
@@ -177,11 +186,11 @@ export class PartFetch extends InFlightRequest {
     else {
       const elements = [...this.#differing];
       this.#differing.clear();
-      this.#read(elements, () => this.#refresh(true));
+      this.#read(elements, Math.min(have, this.#sufficient), () => this.#refresh(true));
     }
   }
 
-  #read(left: ByteString[], done: () => void): void {
+  #read(left: ByteString[], replicasMin: number, done: () => void): void {
     let reading = 0;
     const { requestsMax } = this.#context.limits;
     const concurrency = backgroundConcurrency(concurrentReadsMax, requestsMax);
@@ -189,7 +198,7 @@ export class PartFetch extends InFlightRequest {
       while (left.length > 0 && reading < concurrency && !this.#isFinished) {
         const element = left.pop()!;
         reading++;
-        this.#reader.read(this.#head.rowKey + element, (error, row) => {
+        this.#reader.read(this.#head.rowKey + element, replicasMin, (error, row) => {
           reading--;
           if (error !== undefined) this.#finish(error);
           else this.#cached.fetched.set(element, row);

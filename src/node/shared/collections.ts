@@ -32,7 +32,12 @@ export interface PartReader {
   readonly policy: Policy;
   /** Monotonic milliseconds. */
   readonly deadline: number;
-  read(rowKey: RowKey, done: (error: CodedError | undefined, row: Row | undefined) => void): void;
+  /** @param replicasMin raises the policy's R */
+  read(
+    rowKey: RowKey,
+    replicasMin: number,
+    done: (error: CodedError | undefined, row: Row | undefined) => void,
+  ): void;
 }
 
 export interface Collections extends FamilyHandler {

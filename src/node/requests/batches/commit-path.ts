@@ -64,11 +64,16 @@ export function openParts(
   done: (error: CodedError | undefined) => void,
 ): void {
   const { key, policy } = state;
-  const read: PartReader['read'] = (rowKey, onRead) => {
-    const part = new KeyState(key, rowKey, policy);
+  const readPolicy = path.readPolicyOf(policy);
+  const read: PartReader['read'] = (rowKey, replicasMin, onRead) => {
+    const part = new KeyState(
+      key,
+      rowKey,
+      replicasMin > readPolicy.r ? { ...policy, r: replicasMin } : policy,
+    );
     path.readQuorum(part, (error) => onRead(error, part.row));
   };
-  const reader = { policy: path.readPolicyOf(policy), deadline: path.deadline, read };
+  const reader = { policy: readPolicy, deadline: path.deadline, read };
   context.collections.open(state, state.pending, reader, done);
 }
 

@@ -37,7 +37,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { horizonOfRow, mergeReadRepair } from '../../../replica/read-repair-write.ts';
 import type { ReadWaiter, StoredWaiter } from '../../../replica/replica.ts';
 import { databaseOf } from '../../../ring/databases.ts';
-import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
+import { isHeadKey, type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import {
   compareTimestamps,
   type Row,
@@ -149,6 +149,11 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     return new ReadCore(quorumOf(r, plan.replicas.length), this.#rowKey);
   }
 
+  /** A fallback node never answers for a part row: the collection would seem complete without it. */
+  get #usesFallbacks(): boolean {
+    return !this.policy.strict && isHeadKey(this.#rowKey);
+  }
+
   /** Adds another reader of the same key from the same event-loop iteration. */
   join(done: QuorumReadDone): void {
     this.#done.push(done);
@@ -193,7 +198,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     this.#corruptTolerated = this.#corruptToleratedMax;
     const isJoint = otherMask !== 0 && strict && !this.#timestampOnly && !this.#isRepair;
     this.#second = isJoint ? secondReplicaSetOf(this.#plan) : undefined;
-    const reachable = reachableNodes(this.#plan, !this.policy.strict, this.#localWaiting);
+    const reachable = reachableNodes(this.#plan, this.#usesFallbacks, this.#localWaiting);
     if (reachable >= this.#core.needed) return true;
     this.#fail(quorumError(context, 'read', reachable, this.#core.needed, 'none', this.#notReady));
     return false;
@@ -304,7 +309,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
       const link = context.links.get(peer);
       if (link !== undefined && this.#ask(link)) return true;
     }
-    return !this.policy.strict && this.#askFallback();
+    return this.#usesFallbacks && this.#askFallback();
   }
 
   /** Asks the next fallback node, which may be this node. Returns false if none is left. */

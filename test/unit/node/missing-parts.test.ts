@@ -1,0 +1,71 @@
+/** A coordinator has the head row of a large collection but not all its parts. It must not remove elements that it has not seen. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
+import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+
+const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 100_000 } };
+const policy = { r: 1, w: 1, strict: false };
+const fields = Array.from({ length: 12 }, (_, i) => `f${i + 10}`);
+
+/** Returns a cluster in which n2 is next in line for the key, and has only its head row. */
+function withoutPartsAtN2() {
+  const cluster = new PumpedCluster({ updates, policy, limits });
+  const key = cluster.keyOf('n1', 'n2');
+  /** Returns the fields that remain. */
+  const change = (at: string, ...steps: string[]) => {
+    const call = cluster.update(at, key, 'edit', [key, ...steps]);
+    for (let i = 0; i < 40 && !call.isDone; i++) cluster.advance(20);
+    assert.ok(call.isDone);
+    assert.equal(call.error, undefined);
+    return (call.reply as string).trim().split(' ').slice(1);
+  };
+  for (const field of fields) change('n1', `+${field}`);
+  const { entries } = cluster.seat('n2').storage;
+  for (const at of [...entries.keys()])
+    if (at.startsWith(rowKeyOf(key)) && !isHeadKey(at)) entries.delete(at);
+  return { cluster, key, change };
+}
+
+describe('a coordinator that lacks parts under W=1', () => {
+  it('reads them from a live replica', () => {
+    const { cluster, change } = withoutPartsAtN2();
+    cluster.kill('n1');
+    cluster.advance(100);
+    assert.deepEqual(change('n2'), fields);
+  });
+
+  it('keeps their elements when it removes the last one that it sees', () => {
+    const { cluster, key, change } = withoutPartsAtN2();
+    cluster.isolate('n2');
+    cluster.advance(2000);
+    const seen = change('n2', '+x');
+    assert.ok(seen.length > 1 && seen.length < fields.length);
+    for (const field of seen) {
+      change('n2', `-${field}`);
+      cluster.advance(1500, 50);
+    }
+    assert.deepEqual(change('n2'), []);
+
+    cluster.healAll();
+    cluster.advance(3000);
+    const unseen = fields.filter((field) => !seen.includes(field));
+    assert.deepEqual(change('n1'), unseen);
+    change('n1', ...unseen.map((field) => `-${field}`));
+    assert.equal(cluster.mustRead('n1', key), undefined);
+  });
+
+  it('finds them once a replica that has them is back', () => {
+    const { cluster, change } = withoutPartsAtN2();
+    cluster.kill('n1');
+    cluster.isolate('n2');
+    cluster.advance(2000);
+    assert.ok(change('n2').length < fields.length);
+    cluster.heal('n2', 'n3');
+    cluster.heal('n3', 'n2');
+    cluster.advance(1500);
+    assert.deepEqual(change('n2'), fields);
+  });
+});
