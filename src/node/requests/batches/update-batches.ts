@@ -165,15 +165,16 @@ export class UpdateBatches {
    */
   drainLeaderless(): void {
     const { n, now, limits } = this.#context;
-    for (const { slot, usesConsensus, waiting } of this.#queues.values()) {
+    for (const { slot, usesConsensus, waiting, batch } of this.#queues.values()) {
       if (usesConsensus) continue;
       this.#draining.add(slot);
       this.waiting++;
+      const lastDeadline = Math.max(batch?.deadline ?? now(), ...waiting.map(({ deadline }) => deadline));
       waiting.push({
         keys: [],
         policyOf: () => policyFor('PA/EC', n),
         run: () => null,
-        deadline: Math.max(now() + limits.requestTimeoutMs, ...waiting.map(({ deadline }) => deadline)),
+        deadline: lastDeadline + limits.requestTimeoutMs,
         attempt: undefined,
         done: () => {
           this.#draining.delete(slot);
@@ -435,6 +436,10 @@ class UpdateBatch {
     this.#transactions = this.#withoutExpired(this.#transactions);
     if (this.#transactions.length === 0) this.#end([]);
     else this.start();
+  }
+
+  get deadline(): number {
+    return this.#path.deadline;
   }
 
   /** Reads all declared keys in parallel, except those that are only written blindly. */
