@@ -9,8 +9,15 @@ const fastReadMs = 0.2;
 const countedMsMax = 2;
 /** Reads are slow once they have taken this much longer in total than fast ones would have. */
 const excessMsMax = 5;
-/** Prefetched reads are fast and show nothing, so after this long they are synchronous again. */
-const slowForMs = 5000;
+/**
+ * Prefetched reads are fast and show nothing, so reads become synchronous again after a period. The first one is
+ * short, because a few cache misses in a row also happen by chance.
+ */
+const periodMsMin = 80;
+const periodMsMax = 5000;
+/** The period grows by `periodGrowth` if reads are slow again within this many. */
+const confirmingReadsMax = 100;
+const periodGrowth = 4;
 /** Larger reads take long even from the page cache. */
 const sampledBytesMax = 64 * 1024;
 
@@ -19,6 +26,9 @@ export class ReadLatency {
   #excessMs = 0;
   /** 0 while reads are fast. */
   #slowUntil = 0;
+  #periodMs = 0;
+  /** The reads since the last period ended. */
+  #reads = 0;
 
   /** @param now monotonic milliseconds */
   constructor(now: () => number) {
@@ -33,9 +43,13 @@ export class ReadLatency {
   /** Records a synchronous read. */
   sample(bytes: number, elapsedMs: number): void {
     if (bytes > sampledBytesMax) return;
+    if (this.#slowUntil === 0) this.#reads++;
     this.#excessMs = Math.max(0, this.#excessMs + Math.min(elapsedMs, countedMsMax) - fastReadMs);
     if (this.#excessMs < excessMsMax) return;
     this.#excessMs = 0;
-    this.#slowUntil = this.#now() + slowForMs;
+    const grownMs = this.#reads <= confirmingReadsMax ? periodGrowth * this.#periodMs : 0;
+    this.#periodMs = Math.min(periodMsMax, Math.max(periodMsMin, grownMs));
+    this.#reads = 0;
+    this.#slowUntil = this.#now() + this.#periodMs;
   }
 }
