@@ -58,6 +58,10 @@ class RelayedRequest extends InFlightRequest {
   override peerLost(peer: NodeId): void {
     if (peer === this.#peer) this.finish(unreachable(peer), undefined);
   }
+
+  override framesLost(peer: NodeId): void {
+    this.peerLost(peer);
+  }
 }
 
 function unreachable(peer: NodeId): CodedError {

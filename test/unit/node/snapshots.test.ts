@@ -9,7 +9,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { SnapshotOutdated } from '../../../src/node/api/snapshot.ts';
 import * as original from '../../../src/node/snapshots/cluster-snapshot.ts';
-import { decodeRequest, encodeRequest } from '../../../src/node/snapshots/codec.ts';
+import { decodeRequest, encodeRequest, SNAPSHOT_ID_BYTES } from '../../../src/node/snapshots/codec.ts';
 import { MemoryPartStore } from '../../../src/node/snapshots/key-assembler.ts';
 import { HOLD_MS_MAX, LEASE_MS } from '../../../src/node/snapshots/local-snapshots.ts';
 import { openSnapshot } from '../../../src/node/snapshots/opening.ts';
@@ -338,5 +338,22 @@ describe('a snapshot', () => {
     ] as const)
       assert.equal(codeOf(encodeRequest(id, { type: 'read', prefix, from: '', to, limit: 10 })), 'invalid');
     for (const text of ['', 'text', '\x01\x03\x00']) assert.notEqual(codeOf(bytesOf(text)), undefined);
+  });
+});
+
+describe('a snapshot request to a peer', () => {
+  it('fails without waiting for its timeout if the reply is lost', () => {
+    const cluster = newCluster();
+    const codes: unknown[] = [];
+    const ping = encodeRequest('s'.repeat(SNAPSHOT_ID_BYTES), { type: 'ping' });
+    cluster.hold('n2', 'n1');
+    cluster.node('n1').snapshotRequest('n2', ping, (error) => codes.push(error?.code));
+    cluster.pump();
+    cluster.drop('n2', 'n1');
+    // The test network numbers frames on delivery, so this leaves the gap that the lost frame would.
+    cluster.forge('n2', 'n1', () => {});
+    cluster.release('n2', 'n1');
+    cluster.mustWrite('n2', 'k', 'v');
+    assert.deepEqual(codes, ['unavailable']);
   });
 });
