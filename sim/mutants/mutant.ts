@@ -30,3 +30,10 @@ export const DISABLE_CONSENSUS: Patch = {
   original: 'usesConsensus(policy: Policy, slot: number): boolean {',
   mutated: 'usesConsensus() {\n    return false;',
 };
+
+/** Reads exactly R replicas, as strict siblings do. A search with R=1 needs it beside `DISABLE_CONSENSUS`. */
+export const READ_EXACTLY_R: Patch = {
+  file: 'src/node/requests/quorum/quorum-read.ts',
+  original: 'readQuorumOf(this.policy, this.#context.n)',
+  mutated: 'this.policy.r',
+};

@@ -1,6 +1,6 @@
 /** Mutants of reads and writes: quorums, read repair and reported outcomes. */
 
-import { DISABLE_CONSENSUS, type Mutant } from './mutant.ts';
+import { DISABLE_CONSENSUS, type Mutant, READ_EXACTLY_R } from './mutant.ts';
 
 export const REQUEST_MUTANTS: readonly Mutant[] = [
   {
@@ -8,6 +8,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     description: 'a write returns after W-1 acknowledgements',
     patches: [
       DISABLE_CONSENSUS,
+      READ_EXACTLY_R,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
         original: 'quorumOf(w, plan.replicas.length)',
@@ -21,8 +22,8 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
-        original: 'quorumOf(this.policy.r, plan.replicas.length)',
-        mutated: 'Math.max(1, quorumOf(this.policy.r, plan.replicas.length) - 1)',
+        original: 'quorumOf(r, plan.replicas.length)',
+        mutated: 'Math.max(1, quorumOf(r, plan.replicas.length) - 1)',
       },
     ],
   },
@@ -43,6 +44,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     description: 'a write with a strict quorum counts acknowledgements from fallback nodes',
     patches: [
       DISABLE_CONSENSUS,
+      READ_EXACTLY_R,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
         original: 'this.#sloppy = !policy.strict;',
@@ -67,6 +69,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     description: 'a linearizable read returns before its result is stored on enough replicas',
     patches: [
       DISABLE_CONSENSUS,
+      READ_EXACTLY_R,
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
         original: 'const linearizable = hasStrictQuorumOverlap(this.policy, context.n) && !this.#isRepair;',
