@@ -396,13 +396,13 @@ test('a hostile peer: the node never throws, answers every request once, and lea
     }
     // The node's own requests, such as those that finish a record, have the default timeout.
     cluster.advance(NODE_LIMITS_DEFAULT.requestTimeoutMs + 100, 100);
-    const { framesDamaged, requestsInFlight } = cluster.node('n1').figures();
+    const { framesDamaged } = cluster.node('n1').figures();
     assert.ok(framesDamaged > 0, 'damage is counted');
     assert.equal(cluster.seat('n1').resets.length >= framesDamaged, true, 'and the pipe starts over');
-    assert.equal(requestsInFlight, 0);
-    // n1 may have passed a forged request on to its leader, with a timeout of up to 16 bits.
+    // A forged request has a timeout of up to 16 bits, and may wait that long at n1 or at its leader.
     if (cluster.ids.some((id) => cluster.node(id).figures().requestsInFlight > 0))
       cluster.advance(0xffff, 100);
+    assert.equal(cluster.node('n1').figures().requestsInFlight, 0);
     cluster.finish();
   }
 });
