@@ -23,7 +23,8 @@ export class ScratchBlock {
 
   /** Returns true if the block should be read into this buffer instead of the cache. */
   bypassesCache(cacheKey: number): boolean {
-    return this.#cache?.admission.isRepeat(Math.imul(cacheKey, 0x9e3779b1)) !== true;
+    // The filter takes hash 0 for seen, which without the increment is that of every 64th file's first block.
+    return this.#cache?.admission.isRepeat(Math.imul(cacheKey + 1, 0x9e3779b1)) !== true;
   }
 
   /** Returns the buffer for the next block, invalidating the current one. */
