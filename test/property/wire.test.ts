@@ -394,15 +394,18 @@ test('a hostile peer: the node never throws, answers every request once, and lea
       // Whoever gets a row looks into it.
       if (calls[0]!.error === undefined) textOf(calls[0]!.value);
     }
+    // Resets lost frames in both directions. The test network numbers frames on delivery, so add the gaps that show it.
+    cluster.forge('n2', 'n1', () => {});
+    cluster.forge('n1', 'n2', () => {});
     // The node's own requests, such as those that finish a record, have the default timeout.
     cluster.advance(NODE_LIMITS_DEFAULT.requestTimeoutMs + 100, 100);
-    const { framesDamaged } = cluster.node('n1').figures();
+    const { framesDamaged, requestsInFlight } = cluster.node('n1').figures();
     assert.ok(framesDamaged > 0, 'damage is counted');
     assert.equal(cluster.seat('n1').resets.length >= framesDamaged, true, 'and the pipe starts over');
-    // A forged request has a timeout of up to 16 bits, and may wait that long at n1 or at its leader.
+    assert.equal(requestsInFlight, 0);
+    // n1 may have passed a forged request on to its leader, with a timeout of up to 16 bits.
     if (cluster.ids.some((id) => cluster.node(id).figures().requestsInFlight > 0))
       cluster.advance(0xffff, 100);
-    assert.equal(cluster.node('n1').figures().requestsInFlight, 0);
     cluster.finish();
   }
 });
