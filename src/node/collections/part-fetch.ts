@@ -1,7 +1,7 @@
 /**
  * Completes a cached large collection, so that it contains every part that its head row covers. The local
  * parts are applied first. If some are missing, the other replicas list the timestamps of their parts, and
- * each part that differs is read from a quorum.
+ * each part that differs is read from a quorum. If R+W≤N, parts may still be missing (`Layout.mayLackParts`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';

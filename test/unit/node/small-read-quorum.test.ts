@@ -33,3 +33,15 @@ describe('a linearizable key with R=1 whose write reached only a majority', () =
     assert.equal(read.error?.code, 'quorum-unreachable');
   });
 });
+
+describe('a linearizable key with R=1 on which all replicas agree', () => {
+  it('is read in one round trip', () => {
+    const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: true } });
+    cluster.mustWrite('n1', 'k', 'v');
+    cluster.advance(500);
+    const before = cluster.trace.length;
+    assert.equal(cluster.mustRead('n1', 'k'), 'v');
+    const sent = cluster.trace.slice(before).filter((line) => line.startsWith('n1>'));
+    assert.deepEqual(sent.toSorted(), ['n1>n2 read', 'n1>n3 read']);
+  });
+});

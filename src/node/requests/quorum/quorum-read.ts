@@ -5,7 +5,8 @@
  * The coordinator reads its own row and sends its timestamp to R-1 other replicas. Each replies that it has
  * the same row, or with an older timestamp, or with a newer row. R replies are reconciled, and stale replicas
  * are repaired. With a strict quorum and R+W>N, the repair is a blocking write-back, so that no later read
- * sees an older value (ABD: Attiya, Bar-Noy and Dolev 1995). Otherwise it follows the reply.
+ * sees an older value (ABD: Attiya, Bar-Noy and Dolev 1995). Otherwise it follows the reply. A linearizable
+ * read may need more than R replies (`readQuorumOf`).
  *
  * During rebalancing, some nodes read the old replica set and some the new. The result of a linearizable read
  * must then be on enough replicas of both, so the read prefers nodes that are in both and writes back to
@@ -243,35 +244,41 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   /** Asks as many peers as the quorum still lacks. Fails the read if there are too few. */
   #askEnough(): void {
     while (this.#possible() < this.#core.needed && this.#askNext());
-    if (this.#second !== undefined) this.#askSecond(this.#second);
+    const holders = this.#holdersToAsk;
+    if (holders !== undefined) this.#askHolders(holders);
     this.#checkReachable();
     const isReading = !this.#finished && !this.#writingBack;
     if (isReading) this.#concludeIfEnough();
   }
 
-  /** Asks further replicas until those in the second replica set could form its quorum of holders. */
-  #askSecond(second: readonly NodeId[]): void {
+  /** The replica set of which more than the read quorum is asked, so that no write-back need follow. */
+  get #holdersToAsk(): readonly NodeId[] | undefined {
+    return this.#second ?? (this.#core.needed > this.policy.r ? this.#plan.replicas : undefined);
+  }
+
+  /** Asks further replicas until those in a replica set could form its quorum of holders. */
+  #askHolders(list: readonly NodeId[]): void {
     const { remotesLive } = this.#plan;
-    const needed = holdersNeeded(this.policy, second.length);
-    const self = this.#localWaiting && second.includes(this.#context.self) ? 1 : 0;
+    const needed = holdersNeeded(this.policy, list.length);
+    const self = this.#localWaiting && list.includes(this.#context.self) ? 1 : 0;
     const counts = (id: NodeId): boolean => this.#waiting.includes(id) || this.#core.hasAnswered(id);
-    while (second.filter(counts).length + self < needed && this.#nextRemote < remotesLive.length) {
+    while (list.filter(counts).length + self < needed && this.#nextRemote < remotesLive.length) {
       if (!this.#askNext()) return;
     }
   }
 
-  /** Returns true if an outstanding reply could make the write-back to the second replica set unnecessary. */
+  /** Returns true if an outstanding reply could make the write-back unnecessary. */
   #mayAvoidWriteBack(): boolean {
-    const second = this.#second;
+    const list = this.#holdersToAsk;
     if (
-      second === undefined ||
+      list === undefined ||
       this.#writingBack ||
       compareTimestamps(this.#core.timestamp, TIMESTAMP_NONE) === 0
     )
       return false;
-    if (this.#isReplicatedIn(second)) return false;
-    if (this.#localWaiting && second.includes(this.#context.self)) return true;
-    return this.#waiting.some((id) => second.includes(id));
+    if (this.#isReplicatedIn(list)) return false;
+    if (this.#localWaiting && list.includes(this.#context.self)) return true;
+    return this.#waiting.some((id) => list.includes(id));
   }
 
   #possible(): number {
@@ -358,7 +365,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     if (now < this.#hedgeAt || this.#writingBack || this.#waiting.length === 0) return;
     this.#hedgeAt = Number.POSITIVE_INFINITY;
     if (this.#core.hasQuorum) {
-      // Only the second replica set is unconfirmed, and the peer that could confirm it is slow.
+      // Only the holders are unconfirmed, and the peer that could complete them is slow.
       this.#conclude();
     } else if (this.#nextRemote < this.#plan.remotesLive.length && this.#context.hedgeBudget.spend()) {
       if (this.#askNext()) this.#context.counters.hedges++;
