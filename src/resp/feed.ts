@@ -128,8 +128,8 @@ export class ByteFeed {
     }
     const chunk = this.#queue[this.#queueAt++]!;
     this.#queueBytes -= chunk.length;
-    if (this.#queueAt === this.#queue.length) {
-      this.#queue = [];
+    if (this.#queueAt * 2 >= this.#queue.length) {
+      this.#queue = this.#queue.slice(this.#queueAt);
       this.#queueAt = 0;
     }
     this.#setChunk(chunk);

@@ -43,7 +43,7 @@ const weights: Readonly<Record<KeyMode, number>> = { read: 1, write: -1, update:
 export class PipelineOrder {
   /** For each key in use: the number of reads, the negated number of writes, or `-updateWeight`. */
   readonly #keys = new Map<ByteString, number>();
-  readonly #queue: Footprint[] = [];
+  readonly #queue: (Footprint | undefined)[] = [];
   #queueAt = 0;
   #running = 0;
   /**
@@ -127,7 +127,7 @@ export class PipelineOrder {
   takeNext(joins: (next: Footprint) => boolean): Footprint[] {
     const taken: Footprint[] = [];
     while (this.#queueAt < this.#queue.length && joins(this.#queue[this.#queueAt]!)) {
-      const next = this.#queue[this.#queueAt++]!;
+      const next = this.#dequeue();
       this.#begin(next);
       taken.push(next);
     }
@@ -189,21 +189,20 @@ export class PipelineOrder {
   #drain(): void {
     if (this.#draining) return;
     this.#draining = true;
-    while (this.#queueAt < this.#queue.length) {
-      const next = this.#queue[this.#queueAt]!;
-      if (!this.#canStart(next)) break;
-      this.#queueAt++;
-      if (this.#queueAt > 64 && this.#queueAt * 2 > this.#queue.length) {
-        this.#queue.splice(0, this.#queueAt);
-        this.#queueAt = 0;
-      }
-      this.#run(next);
-    }
-    if (this.#queueAt === this.#queue.length) {
-      this.#queue.length = 0;
+    while (this.#queueAt < this.#queue.length && this.#canStart(this.#queue[this.#queueAt]!))
+      this.#run(this.#dequeue());
+    this.#draining = false;
+  }
+
+  /** Removes the first queued command, and keeps no reference to it or its arguments. */
+  #dequeue(): Footprint {
+    const next = this.#queue[this.#queueAt]!;
+    this.#queue[this.#queueAt++] = undefined;
+    if (this.#queueAt > 64 && this.#queueAt * 2 > this.#queue.length) {
+      this.#queue.splice(0, this.#queueAt);
       this.#queueAt = 0;
     }
-    this.#draining = false;
+    return next;
   }
 
   #canStart(command: Footprint): boolean {

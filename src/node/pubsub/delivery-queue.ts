@@ -82,11 +82,9 @@ export class DeliveryQueue {
       this.#waitingBytes -= channel.length + payload.length + messageBytes;
       done(this.#deliver(kind, channel, payload));
     }
-    if (this.#waitingAt < this.#waiting.length) {
-      this.#wake();
-      return;
-    }
-    this.#waiting = [];
+    if (this.#waitingAt < this.#waiting.length) this.#wake();
+    if (this.#waitingAt * 2 < this.#waiting.length) return;
+    this.#waiting = this.#waiting.slice(this.#waitingAt);
     this.#waitingAt = 0;
   }
 }
