@@ -24,7 +24,7 @@ const pieceLength = 64;
 const pieces: number[][] = Array.from({ length: pieceLength + 1 }, (_, length) => new Array(length).fill(0));
 
 /**
- * Returns a reused scratch array of `length` (1 to 64) character codes, to fill and pass to `textOfCodes`.
+ * Returns a reused scratch array of `length` (0 to 64) character codes, to fill and pass to `textOfCodes`.
  * That yields a flat string, whereas one built with `+` must be flattened on its first lookup.
  */
 export function codesOf(length: number): number[] {

@@ -11,7 +11,15 @@
  *   step: side u8, run (time u48, actor u48), created at (time u48, logical u16)
  */
 
-import { type ByteString, ByteWriter, byteString, bytesOf, readU48 } from '../../base/bytes.ts';
+import {
+  type ByteString,
+  ByteWriter,
+  byteString,
+  bytesOf,
+  codesOf,
+  readU48,
+  textOfCodes,
+} from '../../base/bytes.ts';
 import type { WriterMark } from '../../rows/collection.ts';
 
 export type Side = 'left' | 'right';
@@ -23,11 +31,12 @@ const actorAt = 7;
 const createdAt = 13;
 const stepLength = 21;
 const loadedRun = String.fromCharCode(sideRight).padEnd(createdAt, '\0');
+const writer = new ByteWriter(stepLength);
 
 function mirrored(step: ByteString): ByteString {
-  const bytes = bytesOf(step);
-  for (let i = 0; i < bytes.length; i++) bytes[i] = 0xff - bytes[i]!;
-  return byteString(bytes);
+  const codes = codesOf(step.length);
+  for (let i = 0; i < codes.length; i++) codes[i] = 0xff - step.charCodeAt(i);
+  return textOfCodes(codes);
 }
 
 function sideOf(step: ByteString): Side | undefined {
@@ -40,7 +49,7 @@ function sideOf(step: ByteString): Side | undefined {
  * created it.
  */
 function nextRightStep(last: ByteString, { time, logical, actor }: WriterMark): ByteString {
-  const writer = new ByteWriter(stepLength);
+  writer.length = 0;
   writer.u8(sideRight);
   writer.u48(last === '' ? time : Math.max(time, readU48(bytesOf(last), 1) + 1));
   writer.u48(actor);
