@@ -39,7 +39,7 @@ export function startThread(directory: string): Worker {
     // other writers.
     stdout: true,
     stderr: true,
-    // Three times a node's `--max-semi-space-size` (docs/internals/runtime.md).
+    // A semi-space of 8 MiB, unless the process has `--max-semi-space-size`.
     resourceLimits: { maxYoungGenerationSizeMb: 24 },
   });
 }
