@@ -1,6 +1,6 @@
 /** Nodes of Dure for a benchmark: real processes, each started as `dure start --config FILE`, with what it says in it. */
 
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { ask, freePort, type Started, start, until } from './processes.ts';
@@ -65,9 +65,7 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
 function builtProgram(source: string): readonly string[] {
   const cli = join(source, 'dist/src/main/cli.js');
   if (!existsSync(cli)) throw new Error(`${cli} does not exist: run "npm run build" in ${source}`);
-  // Releases differ in this flag. Its first occurrence is the one for nodes.
-  const [young] = /--max-semi-space-size=\d+/.exec(readFileSync(join(source, 'src/main/bin.mjs'), 'utf8'))!;
-  return [young, cli];
+  return ['--max-semi-space-size=8', cli];
 }
 
 async function answer(ports: readonly number[]): Promise<boolean> {

@@ -8,7 +8,7 @@
  * medians of the rounds and of the ratios within a round; a busy machine shows in the spread.
  *
  * With `--engine dure` or `leveldb` the steps run once, in the directory as it is, and each is told when it ends. So large stores are
- * measured step by step: `--steps load,kill`, then `--steps count,offer,kill`, and so on, by `node --max-semi-space-size=16`, as nodes
+ * measured step by step: `--steps load,kill`, then `--steps count,offer,kill`, and so on, by `node --max-semi-space-size=8`, as nodes
  * run. `load` begins with row `--from`. `--writes` says how many rows `overwrite` and `offer` write; `offer` writes `--rate` rows a second.
  */
 
@@ -303,7 +303,7 @@ function runProcess(engine: string): Figures {
   try {
     const options = [
       // As the command does for a node (src/main/bin.mjs).
-      '--max-semi-space-size=16',
+      '--max-semi-space-size=8',
       import.meta.filename,
       '--engine',
       engine,

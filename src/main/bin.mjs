@@ -16,9 +16,8 @@ const source = new URL('./cli.ts', import.meta.url);
 const url = existsSync(source) ? source : new URL('../../dist/src/main/cli.js', import.meta.url);
 const cli = fileURLToPath(url);
 
-const runsNodes = ['start', 'dev'].includes(process.argv[2]);
-/** Semi-space size in MiB. V8's default is 64 (docs/internals/runtime.md). */
-const young = runsNodes ? '--max-semi-space-size=16' : '--max-semi-space-size=8';
+/** Semi-space size in MiB. V8's default is eight times larger (docs/internals/runtime.md). */
+const young = '--max-semi-space-size=8';
 const { NODE_OPTIONS: given = '' } = process.env;
 const isChosen = [given, ...process.execArgv].some((flags) => /max.semi.space.size/.test(flags));
 // Child processes inherit the flag through the environment.

@@ -39,7 +39,7 @@ export function startThread(directory: string): Worker {
     // other writers.
     stdout: true,
     stderr: true,
-    // A semi-space of 8 MiB, unless the process has `--max-semi-space-size`.
+    // Three times a node's `--max-semi-space-size` (docs/internals/runtime.md).
     resourceLimits: { maxYoungGenerationSizeMb: 24 },
   });
 }

@@ -169,12 +169,12 @@ describe('installing', () => {
       return stdout.trim().split('\n');
     };
     const [small, large] = [
-      await limits('--max-semi-space-size=16', cli),
+      await limits('--max-semi-space-size=8', cli),
       await limits('--max-semi-space-size=32', cli),
     ];
     assert.notDeepEqual(small, large);
     assert.deepEqual(await limits('', bin, 'start'), small);
-    assert.deepEqual(await limits('', bin, 'backup'), await limits('--max-semi-space-size=8', cli));
+    assert.deepEqual(await limits('', bin, 'backup'), small);
     assert.deepEqual((await limits('', bin, 'dev')).slice(1), small);
     assert.deepEqual(await limits('--max-semi-space-size=32', bin, 'start'), large);
   });
