@@ -5,8 +5,8 @@
  * (`--help` lists the options; docs/reference/benchmarks.md says how to read what it prints.)
  *
  * The systems of a scene are up at the same time, and get the same load one after the other, round after round: A B C,
- * C B A, … While one is measured the others have no clients and do nothing but their heartbeats; what that took is
- * measured too. So a disturbance of the machine hits neighbours alike, and the ratio within a round is what counts.
+ * C B A, … While one is measured the others have no clients and do only background work, whose CPU time is
+ * reported too. So a disturbance of the machine hits neighbours alike, and the ratio within a round is what counts.
  */
 
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -188,14 +188,8 @@ class Bench {
     try {
       systems = await this.#start(scene, names, installed, directory);
       const running = { scene, systems, directory };
-      await this.#prepare(running, workloads);
-      for (let round = 1; round <= this.#options.rounds; round += 1) {
-        for (const workload of workloads) {
-          // Who comes first has it harder than who follows.
-          const order = round % 2 === 1 ? running.systems : running.systems.toReversed();
-          for (const system of order) await this.#measure(running, system, workload, round);
-        }
-      }
+      await this.#fill(running, workloads);
+      for (const workload of workloads) await this.#runRounds(running, workload);
     } finally {
       await endStarted();
       if (this.#options.profile) this.#tellProfiles({ scene, systems, directory });
@@ -250,21 +244,32 @@ class Bench {
     return { ...common, isRouted, operation, pipeline, warmUpMs, measureMs, seed: round + 1 };
   }
 
-  /** Where keys will be read, sets each once and reads it once at each node. Then a warm-up with each work: V8 compiles its code. */
-  async #prepare({ systems }: Running, workloads: readonly Workload[]): Promise<void> {
+  /** If a workload reads keys, sets each once and reads it once at each node. */
+  async #fill({ systems }: Running, workloads: readonly Workload[]): Promise<void> {
     const read = workloads.find(({ operation }) => fillingOf(operation) !== undefined);
+    if (read === undefined) return;
     for (const system of systems) {
-      if (read !== undefined) {
-        const reading = { ...(await this.#job(system, read, 0)), pipeline: 4, isOnce: true, isRouted: false };
-        const filling: LoadJob = { ...reading, operation: fillingOf(read.operation)! };
-        for (const job of [filling, ...system.targets.map((target) => ({ ...reading, targets: [target] }))]) {
-          const { errors, firstError } = await this.#load.perform(job);
-          if (errors > 0) console.log(`${system.label}: ${errors} errors: ${firstError}`);
-        }
+      const reading = { ...(await this.#job(system, read, 0)), pipeline: 4, isOnce: true, isRouted: false };
+      const filling: LoadJob = { ...reading, operation: fillingOf(read.operation)! };
+      for (const job of [filling, ...system.targets.map((target) => ({ ...reading, targets: [target] }))]) {
+        const { errors, firstError } = await this.#load.perform(job);
+        if (errors > 0) console.log(`${system.label}: ${errors} errors: ${firstError}`);
       }
-      for (const workload of workloads) {
-        await this.#load.perform({ ...(await this.#job(system, workload, 0)), measureMs: 100 });
-      }
+    }
+  }
+
+  /**
+   * Runs a workload's warm-up and then all its rounds. V8 compiles during the warm-up, and the compaction that the
+   * previous workload caused can finish without being charged to this one.
+   */
+  async #runRounds(running: Running, workload: Workload): Promise<void> {
+    const { systems } = running;
+    for (const system of systems)
+      await this.#load.perform({ ...(await this.#job(system, workload, 0)), measureMs: 100 });
+    for (let round = 1; round <= this.#options.rounds; round += 1) {
+      // The first system of a round is at a disadvantage.
+      const order = round % 2 === 1 ? systems : systems.toReversed();
+      for (const system of order) await this.#measure(running, system, workload, round);
     }
   }
 
