@@ -18,11 +18,18 @@ import { chart } from './chart.ts';
 import { fillingOf } from './commands.ts';
 import type { LoadJob, LoadResult } from './job.ts';
 import { LoadGenerator } from './load-generator.ts';
-import { type Row, rows, type Scene, scenes, type Workload } from './plan.ts';
+import { type Row, rows, type Scene, scenes, selectRows, type Workload } from './plan.ts';
 import { cpuTime, endAll, endStarted, threadTimes, versionOf } from './processes.ts';
 import { describe, describeParts, type Span, summarise } from './profile.ts';
 import { redisBenchmark } from './redis-benchmark.ts';
-import { comparisons, comparisonsTable, figures, figuresTable, type Measurement } from './report.ts';
+import {
+  comparisons,
+  comparisonsTable,
+  figures,
+  figuresTable,
+  type Measurement,
+  withEarlier,
+} from './report.ts';
 import type { Starter, System, SystemName } from './system.ts';
 import { startBare } from './system-bare.ts';
 import { startBefore, startDure } from './system-dure.ts';
@@ -53,8 +60,8 @@ const usage = `npm run bench -- [options]
   --keep               leave the data directories and profiles in place, and print their paths
   --json FILE          where to write the results (default bench/results/<time>.json)
   --chart FILE         where to write the SVG chart (default: beside the results)
-  --add FILE           include the results of an earlier run in the tables and chart, for the rows
-                       that this run omits; may be repeated`;
+  --add FILE           include the results of an earlier run in the tables and chart, for the
+                       workloads that this run omits; may be repeated`;
 
 const starters: Readonly<Record<Exclude<SystemName, 'before'>, Starter>> = {
   dure: startDure,
@@ -128,10 +135,7 @@ function readOptions(installed: ReadonlySet<string>): Options {
   const stamp = new Date().toISOString().slice(0, 16).replace(':', '');
   const json = values.json ?? fileURLToPath(new URL(`../results/${stamp}.json`, import.meta.url));
   return {
-    rows: rows.filter(
-      ({ row, workload }) =>
-        wanted.has(row) && (works === undefined || workload === undefined || works.includes(workload)),
-    ),
+    rows: selectRows(wanted, works),
     systems: values.before === undefined ? systems : [...systems, 'before'],
     rounds: whole(values.rounds ?? (values.quick ? '2' : '5'), 'rounds'),
     measureMs: Number(values.seconds ?? (values.quick ? '2' : '6')) * 1000,
@@ -177,9 +181,7 @@ class Bench {
   async run(scene: Scene, installed: ReadonlySet<string>): Promise<void> {
     const wanted = this.#options.rows.filter((row) => row.scene === scene.name);
     if (wanted.length === 0) return;
-    const workloads = scene.workloads.filter(({ name }) =>
-      wanted.some(({ workload }) => workload === undefined || workload === name),
-    );
+    const workloads = scene.workloads.filter(({ name }) => wanted.some(({ workload }) => workload === name));
     const names = new Set<SystemName>(['dure', 'before', ...wanted.map(({ against }) => against)]);
     if (names.has('redis') && scene.durability !== 'memory') names.add('kvrocks');
     const directory = mkdtempSync(join(tmpdir(), 'dure-bench-'));
@@ -410,10 +412,7 @@ async function main(): Promise<void> {
     await endAll();
   }
   const { rows: _, added, ...settings } = options;
-  const measuredNow = new Set(bench.measurements.map(({ scene }) => scene));
-  const measurements = scenes.flatMap(({ name }) =>
-    (measuredNow.has(name) ? bench.measurements : added).filter(({ scene }) => scene === name),
-  );
+  const measurements = withEarlier(bench.measurements, added);
   const summary = figures(measurements);
   const compared = comparisons(rows, measurements);
   console.log(`\n${figuresTable(summary).join('\n')}\n\n${comparisonsTable(compared).join('\n')}`);

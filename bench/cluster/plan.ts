@@ -153,3 +153,15 @@ export const rows: readonly Row[] = [
   { row: 12, scene: 'five', against: 'redis', goal: 0.5 },
   { row: 13, scene: 'lone', against: 'redis', goal: 0.5 },
 ];
+
+/** Returns one entry for each workload of the numbered rows, or for the named workloads only. */
+export function selectRows(numbers: ReadonlySet<number>, names?: readonly string[]): Row[] {
+  return rows
+    .filter(({ row }) => numbers.has(row))
+    .flatMap((row) => {
+      const { workloads } = scenes.find(({ name }) => name === row.scene)!;
+      return workloads
+        .filter(({ name }) => name === (row.workload ?? name) && (names?.includes(name) ?? true))
+        .map(({ name }) => ({ ...row, workload: name }));
+    });
+}

@@ -5,7 +5,7 @@
  */
 
 import type { Latency } from './latency.ts';
-import type { Row, SceneName } from './plan.ts';
+import { type Row, type SceneName, scenes } from './plan.ts';
 import type { SystemName } from './system.ts';
 
 /** One system, one workload, one round. */
@@ -69,6 +69,16 @@ export function median(numbers: readonly number[]): number {
   if (sorted.length === 0) return Number.NaN;
   const middle = sorted.length >> 1;
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2;
+}
+
+/** Adds the earlier measurements of the workloads that `current` lacks, in the order of the plan. */
+export function withEarlier(current: readonly Measurement[], earlier: readonly Measurement[]): Measurement[] {
+  return scenes.flatMap((scene) =>
+    scene.workloads.flatMap(({ name }) => {
+      const matches = (one: Measurement): boolean => one.scene === scene.name && one.workload === name;
+      return (current.some(matches) ? current : earlier).filter(matches);
+    }),
+  );
 }
 
 /** Measurements of one system and workload, over the rounds. */
