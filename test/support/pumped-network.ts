@@ -218,6 +218,13 @@ export abstract class PumpedNetwork {
     this.#pipe(from, to).frames = [];
   }
 
+  /** Like `drop`, but the receiver sees a gap in the frame numbers. */
+  dropWithGap(from: NodeId, to: NodeId): void {
+    const pipe = this.#pipe(from, to);
+    assert.ok(pipe.frames.length > 0, `a frame waits from ${from} to ${to}`);
+    pipe.sequence += pipe.frames.splice(0).length;
+  }
+
   /** Replaces the frames that wait. */
   refill(from: NodeId, to: NodeId, frames: readonly Uint8Array[]): void {
     this.#pipe(from, to).frames = [...frames];

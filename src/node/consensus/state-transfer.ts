@@ -83,6 +83,11 @@ export class StateTransfer extends InFlightRequest {
     if (peer === this.#peer) this.#fail('unavailable');
   }
 
+  /** The reply can span frames, so FETCHED_ALL would not prove that every slot has arrived. */
+  override framesLost(peer: NodeId): void {
+    this.peerLost(peer);
+  }
+
   override expire(): void {
     this.#fail('deadline-exceeded');
   }

@@ -126,6 +126,26 @@ describe('a write that comes between the two rounds of a flush', () => {
     );
   }
 
+  it('makes a late flush answer that it may be partial, also if OVERTAKEN is lost', async () => {
+    const { cluster, key, flush } = await halfway();
+    const count = cluster.update('n1', key, 'incr');
+    cluster.advance(600, 10);
+    assert.deepEqual([count.error, count.reply], [undefined, 6]);
+    // A slow disk separates OVERTAKEN from the STORED that follows it.
+    const { storage } = cluster.seat('n3');
+    storage.automatic = false;
+    cluster.releaseAll();
+    cluster.hold('n3', 'n2');
+    cluster.pump();
+    cluster.dropWithGap('n3', 'n2');
+    cluster.releaseAll();
+    storage.automatic = true;
+    storage.complete();
+    cluster.advance(100, 10);
+    assert.deepEqual([flush.isDone, flush.error?.outcome], [true, 'unknown']);
+    cluster.finish();
+  });
+
   it('does not wait for a node that died with its flush', async () => {
     const { cluster, key, flush } = await halfway();
     const count = cluster.update('n1', key, 'incr');

@@ -349,9 +349,7 @@ describe('a snapshot request to a peer', () => {
     cluster.hold('n2', 'n1');
     cluster.node('n1').snapshotRequest('n2', ping, (error) => codes.push(error?.code));
     cluster.pump();
-    cluster.drop('n2', 'n1');
-    // The test network numbers frames on delivery, so this leaves the gap that the lost frame would.
-    cluster.forge('n2', 'n1', () => {});
+    cluster.dropWithGap('n2', 'n1');
     cluster.release('n2', 'n1');
     cluster.mustWrite('n2', 'k', 'v');
     assert.deepEqual(codes, ['unavailable']);

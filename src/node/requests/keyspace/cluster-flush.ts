@@ -46,10 +46,10 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   #waiting: NodeId[] = [];
   #storedBy: NodeId[] = [];
   /**
-   * Members that restarted before storing the mark. They do not count, since they may have lost the record of
-   * their votes.
+   * Members that may have voted above the mark without this node learning of it: they restarted before storing
+   * the mark, or their OVERTAKEN may have been lost.
    */
-  readonly #restarted: NodeId[] = [];
+  readonly #uncounted: NodeId[] = [];
   /** Undefined until local storage has answered. */
   #storedHere: boolean | undefined = undefined;
   #isOvertakenHere = false;
@@ -234,7 +234,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
 
   override storedBy(peer: NodeId): void {
     if (this.#isCollectingClocks || !this.#stopWaitingFor(peer)) return;
-    if (!this.#restarted.includes(peer)) this.#storedBy.push(peer);
+    if (!this.#uncounted.includes(peer)) this.#storedBy.push(peer);
     this.#advance();
   }
 
@@ -242,7 +242,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   override peerRestarted(peer: NodeId): void {
     const at = this.#storedBy.indexOf(peer);
     if (at < 0) {
-      this.#restarted.push(peer);
+      this.#uncounted.push(peer);
       return;
     }
     this.#storedBy.splice(at, 1);
@@ -251,6 +251,18 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     this.#waiting.push(peer);
     if (writer === undefined) this.peerLost(peer);
     else writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
+  }
+
+  /** Repeats the current phase's message, because its reply may have been lost. */
+  override framesLost(peer: NodeId): void {
+    if (!this.#waiting.includes(peer)) return;
+    const writer = this.#context.links.writerTo(peer);
+    if (writer === undefined) this.peerLost(peer);
+    else if (this.#isCollectingClocks) writeFlushedUpTo(writer, this.id, TIMESTAMP_NONE);
+    else {
+      this.#uncounted.push(peer);
+      writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
+    }
   }
 
   override overtakenAt(peer: NodeId): void {

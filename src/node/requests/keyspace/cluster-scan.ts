@@ -238,6 +238,10 @@ export class ClusterScan extends InFlightRequest {
     this.#askEnough();
   }
 
+  override framesLost(peer: NodeId): void {
+    if (!this.#finished && this.#waiting.includes(peer)) this.#ask(peer);
+  }
+
   override expire(): void {
     this.#finish(deadlineError(this.#context, 'scan', 'none'));
   }
@@ -314,12 +318,7 @@ export class ClusterCount extends InFlightRequest {
       return;
     }
     const own = this.#shares.get(context.self);
-    for (const [peer, ranges] of [...this.#shares]) {
-      if (peer === context.self) continue;
-      const writer = context.links.writerTo(peer);
-      if (writer === undefined) this.peerLost(peer);
-      else writeCount(writer, this.id, this.deadline - context.now(), ranges);
-    }
+    for (const [peer, ranges] of [...this.#shares]) if (peer !== context.self) this.#askPeer(peer, ranges);
     if (own !== undefined && !mayListAll(context.readiness, own)) {
       this.refusedBy(context.self, 'unavailable');
     } else if (own !== undefined) {
@@ -331,6 +330,17 @@ export class ClusterCount extends InFlightRequest {
       });
     }
     this.#checkDone();
+  }
+
+  #askPeer(peer: NodeId, ranges: readonly number[]): void {
+    const writer = this.#context.links.writerTo(peer);
+    if (writer === undefined) this.peerLost(peer);
+    else writeCount(writer, this.id, this.deadline - this.#context.now(), ranges);
+  }
+
+  override framesLost(peer: NodeId): void {
+    const share = this.#shares.get(peer);
+    if (!this.#finished && share !== undefined) this.#askPeer(peer, share);
   }
 
   /** Assigns each range of slots to its first live replica. Returns false if a range has none. */
