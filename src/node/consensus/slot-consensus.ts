@@ -58,6 +58,7 @@ import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isRowTooFarAhead, observeRow } from '../shared/context.ts';
+import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { type AcceptOutcome, AcceptPhase, isBusy, type Proposal } from './accept-phase.ts';
 import { Ballots } from './ballots.ts';
@@ -652,6 +653,7 @@ export class SlotConsensus implements FamilyHandler {
     const finished = (): void => {
       this.#finishing--;
     };
+    const concurrency = backgroundConcurrency(finishingMax, this.#context.limits.requestsMax);
     for (const rowKey of this.#records.untruncated(now - untruncatedMs)) {
       const slot = rowKeySlot(rowKey);
       if (!this.#context.plans.of(slot).selfIsTarget) {
@@ -661,7 +663,7 @@ export class SlotConsensus implements FamilyHandler {
         continue;
       }
       // Continue with the rest on the next tick.
-      if (this.#finishing >= finishingMax) return;
+      if (this.#finishing >= concurrency) return;
       this.#finishing++;
       this.#context.unapplied.finishRecord(rowKey, finished);
     }

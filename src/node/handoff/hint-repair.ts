@@ -20,6 +20,7 @@ import { compareTimestamps, timestampTime } from '../../rows/row.ts';
 import { QuorumRead } from '../requests/quorum/quorum-read.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, timestampNow } from '../shared/context.ts';
+import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
 import type { HintRegistry } from './hint-registry.ts';
 import type { HintTarget, UnreadableHint } from './hint-target.ts';
 
@@ -44,9 +45,10 @@ export class HintRepairer {
   tick(now: number): void {
     if (now < this.#tickAt) return;
     this.#tickAt = now + tickMs;
+    const concurrency = backgroundConcurrency(checksMax, this.#context.limits.requestsMax);
     for (const target of this.#registry.targets()) {
       for (const [rowKey, hint] of target.unreadable) {
-        if (this.#checksInFlight >= checksMax) return;
+        if (this.#checksInFlight >= concurrency) return;
         if (!hint.isChecking && now >= hint.checkAt) this.#check(target, rowKey, hint, now);
       }
     }

@@ -27,6 +27,7 @@ import type { Policies } from '../requests/policies.ts';
 import { QuorumRead } from '../requests/quorum/quorum-read.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { isTooFarAhead, observeTimestamp, timestampNow } from '../shared/context.ts';
+import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
 
 /** Maximum queued keys. */
 const keysMax = 10_000;
@@ -77,8 +78,9 @@ export class RowRepairer {
   tick(now: number): void {
     if (this.#damaged.size === 0 || now < this.#tickAt) return;
     this.#tickAt = now + tickMs;
+    const concurrency = backgroundConcurrency(repairsMax, this.#context.limits.requestsMax);
     for (const [rowKey, damaged] of this.#damaged) {
-      if (this.#inProgress.size >= repairsMax) return;
+      if (this.#inProgress.size >= concurrency) return;
       if (now >= damaged.retryAt && !this.#inProgress.has(rowKey)) this.#repair(rowKey, damaged, now);
     }
   }
@@ -95,6 +97,9 @@ export class RowRepairer {
     const others = plan.replicas.length - (plan.selfIsReplica ? 1 : 0);
     if (plan.remotesLive.length < others) return;
     this.#inProgress.add(rowKey);
+    // Move the row to the end of the queue, so that a repair that keeps failing does not starve the others.
+    this.#damaged.delete(rowKey);
+    this.#damaged.set(rowKey, damaged);
     const onRead = (error: unknown, row: Row | undefined, timestamp: Timestamp): void => {
       this.#inProgress.delete(rowKey);
       if (error === undefined) this.#replace(rowKey, now - damaged.noticedAt, row, timestamp);

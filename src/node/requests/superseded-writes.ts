@@ -11,6 +11,7 @@ import type { RecordId } from '../../replica/consensus-record.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { compareRowTimestamp, type Timestamp } from '../../rows/row.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 
 const readsInFlightMax = 256;
@@ -27,12 +28,14 @@ export class SupersededWrites {
   }
 
   tick(now: number): void {
-    const { records, plans } = this.#context;
+    const { records, plans, limits } = this.#context;
     if (records.superseded.size === 0 || now < this.#passAt) return;
     this.#passAt = now + passIntervalMs;
+    const concurrency = backgroundConcurrency(readsInFlightMax, limits.requestsMax);
+    // A read that fails at once frees its place, but still counts towards the work of this pass.
     let started = this.#reading.size;
     for (const [rowKey, record] of records.superseded) {
-      if (started >= readsInFlightMax) return;
+      if (started >= readsInFlightMax || this.#reading.size >= concurrency) return;
       if (this.#reading.has(rowKey)) continue;
       started++;
       if (plans.of(rowKeySlot(rowKey)).selfIsTarget) this.#read(rowKey, record, now);
