@@ -203,6 +203,11 @@ export class Session {
     return this.#writes.every((progress) => progress.settled);
   }
 
+  /** See `WriteProgress.expedite`. */
+  expediteWrites(): void {
+    for (const progress of this.#writes) progress.expedite?.();
+  }
+
   /** Marks a WAIT as completed, so that the next write starts a new count. */
   writesAnswered(): void {
     this.#foldWrites(0);

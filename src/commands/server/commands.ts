@@ -91,6 +91,7 @@ function waitFor(
   };
   if (answer()) return;
   session.blocked = true;
+  session.expediteWrites();
   call.context.server.poll(answer);
 }
 

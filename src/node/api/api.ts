@@ -97,6 +97,8 @@ export interface WriteProgress {
   readonly acknowledgements: number;
   /** True when no more acknowledgements will come. */
   readonly settled: boolean;
+  /** Sends the write now to replicas that would get it with a later frame. Call it before waiting for them. */
+  expedite?(): void;
 }
 
 export type WriteDone = (error: CodedError | undefined, progress: WriteProgress | undefined) => void;

@@ -158,6 +158,10 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     return this.#isFinished;
   }
 
+  expedite(): void {
+    for (const peer of this.#learners) if (this.#waiting.has(peer)) this.#context.links.sendDeferred(peer);
+  }
+
   /**
    * @param ranking updated if all followers are asked
    * @param isThrifty ask only the fastest followers at first, if enough of them are known and live
@@ -250,7 +254,9 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     const link = links.get(peer);
     // The follower may have restarted with an earlier release since the bundle was formed.
     if (link === undefined || (link.version < RECEIPTS_PROTOCOL && this.#needsProtocol7)) return;
-    const piggyback = this.#applied !== undefined && isBusy(this.#context);
+    // A learner holds no record, so no read waits for its COMMIT. Consecutive lone requests can share a frame.
+    const mayWait = this.#learners.includes(peer) && !isShared(this.#proposals);
+    const piggyback = this.#applied !== undefined && (mayWait || isBusy(this.#context));
     const writer = !link.live ? undefined : piggyback ? links.deferredWriter(link) : links.writer(link);
     if (writer === undefined) return;
     this.#waiting.add(peer);

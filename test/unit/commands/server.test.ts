@@ -234,6 +234,21 @@ describe('WAIT', () => {
     assert.equal(client.session.blocked, false);
   });
 
+  it('expedites a write only if it needs more replicas', (t) => {
+    const node = new FakeNode();
+    const { client } = fakeServer(node);
+    const expedite = t.mock.fn();
+    node.progress = () => ({ acknowledgements: 2, settled: false, expedite });
+    for (const [replicas, calls] of [
+      ['1', 0],
+      ['2', 1],
+    ] as const) {
+      client.ask('set a 1');
+      client.send(['wait', replicas, '100']);
+      assert.equal(expedite.mock.callCount(), calls);
+    }
+  });
+
   it('ends at its timeout, when nothing more can come, and when the client is gone', () => {
     const node = new FakeNode();
     const { client, facts } = fakeServer(node);

@@ -304,11 +304,26 @@ describe('a lone update', () => {
       assert.equal(cluster.waiting('n1', 'n2').length + cluster.waiting('n1', 'n3').length, followers);
       cluster.releaseAll();
       cluster.pump();
+      assert.equal(call.progress?.acknowledgements, 1 + followers);
+      call.progress?.expedite?.();
+      cluster.pump();
       assert.deepEqual([call.reply, call.progress?.acknowledgements], [3, 3]);
       cluster.advance(100);
       cluster.finish();
     });
   }
+
+  it('shares a frame to the learner with the next ones, within two ticks', () => {
+    const { cluster, keys, storedAt } = withVoter();
+    replyOf(cluster, cluster.update('n1', keys[0]!, 'incr'));
+    cluster.advance(5);
+    cluster.hold('n1', 'n3');
+    for (const key of keys.slice(1)) replyOf(cluster, cluster.update('n1', key, 'incr'));
+    cluster.advance(10);
+    assert.equal(cluster.waiting('n1', 'n3').length, 1);
+    deliverAll(cluster, 'n1', 'n3');
+    assert.deepEqual(storedAt('n3'), threes);
+  });
 });
 
 describe('updates that arrive while a bundle is in flight', () => {

@@ -97,6 +97,9 @@ export function combineOutcomes(outcomes: readonly KeyWriteResult[], hasWritten 
     get settled() {
       return all.every(({ settled }) => settled);
     },
+    expedite() {
+      for (const each of all) each.expedite?.();
+    },
   };
   return { error, progress };
 }
