@@ -296,13 +296,13 @@ export class Links implements Liveness, MembershipActions {
     return writer;
   }
 
-  /** Schedules a peer's frame for the end of this iteration. */
   /** Sends the deferred messages for a peer at the end of this iteration. */
   sendDeferred(id: NodeId): void {
     const link = this.#links.get(id);
     if (link?.isDeferred) this.#scheduleSend(link);
   }
 
+  /** Schedules a peer's frame for the end of this iteration. */
   #scheduleSend(link: Link): void {
     link.isDeferred = link.isPaced = link.hasSkippedTick = false;
     this.#dirty.push(link);
