@@ -18,7 +18,7 @@ import type { ConfigProblem, Sources } from '../config/sources.ts';
 import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
 import type { Departure } from './departure.ts';
 import { type NodeProcess, startNode } from './node-process.ts';
-import { collectByGrowth, disablePretenuring, optimizeEagerly, retainOptimizedCode } from './v8-tuning.ts';
+import { collectByGrowth, disablePretenuring, retainOptimizedCode } from './v8-tuning.ts';
 
 /** Shutdown is aborted after this many milliseconds plus the drain grace period. */
 const stopMaxMs = 8000;
@@ -51,7 +51,6 @@ export async function runStart(options: StartOptions): Promise<void> {
   const { config } = loaded;
   PREFETCHES.poolThreads = Number(process.env.UV_THREADPOOL_SIZE) || PREFETCHES.poolThreads;
   disablePretenuring();
-  optimizeEagerly();
   retainOptimizedCode();
   if (config.storage.engine !== 'memory') collectByGrowth();
   const log = await openLog(config);

@@ -25,17 +25,6 @@ export function disablePretenuring(): void {
 }
 
 /**
- * Optimizes functions after a third of the usual calls, and inlines more. Much of a node's code runs once per batch,
- * and would otherwise stay unoptimized for the first half minute of full load.
- */
-export function optimizeEagerly(): void {
-  if (!process.versions.v8.startsWith(versionKnown)) return;
-  setFlagsFromString('--invocation-count-for-maglev=100');
-  setFlagsFromString('--invocation-count-for-turbofan=1000');
-  setFlagsFromString('--max-inlined-bytecode-size-cumulative=1500');
-}
-
-/**
  * Keeps optimized code through idle periods. By default V8's idle collection frees the hidden classes that have no
  * instance, as those of requests then do, and discards all code that depends on them.
  */
