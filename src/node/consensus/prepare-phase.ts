@@ -130,8 +130,9 @@ export class PreparePhase extends InFlightRequest {
       return;
     }
     if (this.#otherLeader() !== undefined) {
+      // Nothing is sent, so the backoff need not grow. The delay keeps this tick from visiting the renumbered request again.
       this.#wasOutbid = true;
-      this.#backOff();
+      this.#retryAt = this.#context.now() + 1;
       return;
     }
     const above = Math.max(this.#round, this.#records.highestPromised(this.#slot)?.round ?? 0);
