@@ -6,8 +6,9 @@
  * changes.
  *
  * A restarted node has an empty cache, and lacks the parts that were written meanwhile. The interim coordinator
- * announces its collections to it. The restarted node prolongs its warm-up until it has caught up (`isCatchingUp`),
- * and redirects any update that reaches it while one of the slot's collections is loading (`redirectFor`).
+ * announces its collections to it, including the smaller ones that it used last: a new process loads even those
+ * slowly, and would load them one after another. The restarted node prolongs its warm-up until it has caught up
+ * (`isCatchingUp`), and redirects any update that reaches it while one of the slot's collections is loading (`redirectFor`).
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -26,6 +27,8 @@ import type { CachedCollection, CollectionCache } from './collection-cache.ts';
 /** How often a collection is announced, and for how long after its last use, in milliseconds. */
 const announceEveryMs = 1000;
 const announceForMs = 60_000;
+/** The most collections below `standbyBytes` that are announced at a time to replicas that are warming up. */
+const quickAnnouncedMax = 64;
 /** A collection counts as in use at a peer for this long after its announcement, in milliseconds. */
 const announcementValidMs = 2500;
 /**
@@ -73,7 +76,20 @@ export class StandbyCollections {
     if (now - this.#announcedAt < announceEveryMs) return;
     this.#announcedAt = now;
     for (const cached of this.#cache.slow)
-      if (!cached.isStandby && now - cached.usedAt < announceForMs) this.#announce(cached);
+      if (!cached.isStandby && now - cached.usedAt < announceForMs)
+        this.#announce(cached, this.#standbysOf(cached));
+    if (this.#context().warmingUp.size > 0) this.#announceQuick(now);
+  }
+
+  #announceQuick(now: number): void {
+    const { warmingUp } = this.#context();
+    let left = quickAnnouncedMax;
+    for (const cached of [...this.#cache.quick].reverse()) {
+      if (cached.isStandby || now - cached.usedAt >= announceEveryMs) continue;
+      const peers = this.#standbysOf(cached).filter((id) => warmingUp.has(id));
+      this.#announce(cached, peers);
+      if (peers.length > 0 && --left === 0) return;
+    }
   }
 
   /** Announces on the next tick, since the coordinator or its successor may have changed. */
@@ -81,13 +97,17 @@ export class StandbyCollections {
     this.#announcedAt = -announceEveryMs;
   }
 
-  /** Announces a collection to the first two live replicas: the coordinator and its successor. */
-  #announce({ rowKey, waiting }: CachedCollection): void {
+  /** Returns the peers among the first two live replicas: the coordinator and its successor. */
+  #standbysOf({ rowKey }: CachedCollection): readonly NodeId[] {
     const { links, plans, self } = this.#context();
+    const live = plans.of(rowKeySlot(rowKey)).replicas.filter((id) => links.isLive(id));
+    return live.slice(0, 2).filter((id) => id !== self);
+  }
+
+  #announce({ rowKey, waiting }: CachedCollection, peers: readonly NodeId[]): void {
     if (waiting !== undefined) return;
-    const live = plans.of(rowKeySlot(rowKey)).replicas.filter((id) => id === self || links.isLive(id));
-    for (const id of live.slice(0, 2)) {
-      const writer = id === self ? undefined : links.writerTo(id);
+    for (const id of peers) {
+      const writer = this.#context().links.writerTo(id);
       if (writer !== undefined) writeCached(writer, rowKey);
     }
   }

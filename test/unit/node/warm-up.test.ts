@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { TOPIC_NODES, topicOfKey } from '../../../src/node/api/pubsub.ts';
+import { isHeadKey, isRowKey, rowKeyUserKey } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
@@ -43,6 +44,21 @@ function start() {
     cluster.restart('n1');
   };
   return { cluster, key, reachesFirst, restart };
+}
+
+/** Counts from now on how often a node starts to read the parts of each collection. */
+function countScans(cluster: PumpedCluster, id: string): Map<string, number> {
+  const { storage } = cluster.seat(id);
+  const range = storage.range.bind(storage);
+  const scans = new Map<string, number>();
+  storage.range = (query, done) => {
+    if (isRowKey(query.to) && !isHeadKey(query.to) && !query.headsOnly) {
+      const key = rowKeyUserKey(query.to);
+      scans.set(key, (scans.get(key) ?? 0) + 1);
+    }
+    range(query, done);
+  };
+  return scans;
 }
 
 describe('the warm-up of a restarted node', () => {
@@ -116,5 +132,52 @@ describe('the warm-up of a restarted node', () => {
     cluster.advance(3 * warmUpMs);
     storage.range = () => assert.fail('the index is built again');
     assert.ok(reachesFirst('n3'));
+  });
+
+  it('indexes a collection in use that is too small for a standby copy, before it leads again', () => {
+    const { cluster, reachesFirst, restart } = start();
+    reachesFirst('n3', 40);
+    restart(() => reachesFirst('n3'));
+    const scans = countScans(cluster, 'n1');
+    cluster.advance(warmUpMs / 2);
+    assert.ok(!reachesFirst('n3'));
+    cluster.advance(warmUpMs);
+    assert.deepEqual([...scans.values()], [1]);
+    assert.ok(reachesFirst('n3'));
+    assert.deepEqual([...scans.values()], [1]);
+  });
+
+  it('indexes no more than the 64 small collections that were used last', () => {
+    const { cluster, key, restart } = start();
+    const fields = Array.from({ length: 40 }, (_, at) => `field ${at}`);
+    const keys = Array.from({ length: 70 }, (_, at) => `{${key}}${at}`);
+    const fillAll = (): void => {
+      for (const each of keys) {
+        cluster.update('n3', each, 'fill', [each, ...fields]);
+        cluster.advance(5);
+      }
+    };
+    fillAll();
+    restart(fillAll);
+    const scans = countScans(cluster, 'n1');
+    cluster.advance(8 * warmUpMs);
+    assert.deepEqual([...scans.keys()].sort(), keys.slice(-64).sort());
+  });
+
+  it('leads within a tick after its predecessor has been idle for 50 ms', () => {
+    const { cluster, key, restart } = start();
+    restart();
+    // The interim leader is active up to the first update that goes to the restarted node.
+    for (let step = 0; step < 200; step++) {
+      const before = cluster.node('n1').figures().updates;
+      const call = cluster.update('n3', key, 'fill', [key, 'field']);
+      cluster.advance(5);
+      if (cluster.node('n1').figures().updates === before) continue;
+      assert.ok(!call.isDone, 'the predecessor still counts as active');
+      cluster.advance(50);
+      assert.deepEqual([call.isDone, call.error], [true, undefined]);
+      return;
+    }
+    assert.fail('the warm-up did not end');
   });
 });
