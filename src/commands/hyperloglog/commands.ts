@@ -1,17 +1,17 @@
 /**
- * PFADD, PFCOUNT and PFMERGE. PFADD is a merge: the receiving node builds a sketch of the elements, and the
- * key's coordinator merges it into the stored one. Siblings are merged on read.
+ * PFADD, PFCOUNT and PFMERGE. Both writes merge sketches into the stored one. Siblings are merged on read.
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import type { TransactionFunction, Versions } from '../../node/api/api.ts';
+import type { TransactionFunction, ValuesView, Versions } from '../../node/api/api.ts';
 import { UpdateError } from '../../node/api/api.ts';
-import { OK } from '../../resp/value.ts';
+import { OK, type RespValue } from '../../resp/value.ts';
 import { KIND_STRING } from '../../rows/row.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { ERROR_WRONG_TYPE, gather, updateKey } from '../core/node-requests.ts';
+import { emit, updating } from '../core/updates.ts';
 import {
   addElement,
   cachedEstimate,
@@ -27,7 +27,7 @@ import {
 const notHyperLogLog = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
 const corrupted = 'INVALIDOBJ Corrupted HLL object detected';
 
-/** The name of the transaction function of PFADD and PFMERGE. */
+/** The transaction's name in the peer protocol. Members on protocol 6 also send it for PFADD. */
 export const HYPERLOGLOG_TRANSACTION = 'hyperloglog';
 
 /** Merges all versions of a key into `registers`. Returns an error message if one is not a valid sketch. */
@@ -40,49 +40,41 @@ function mergeAll(registers: Registers, { versions }: Versions): string | undefi
   return undefined;
 }
 
-/**
- * `hyperloglog key value …`: merges sketches into the key. Replies 0 if nothing changed, 1 if a register
- * changed, or 2 if the key is new.
- */
-export const HYPERLOGLOG: TransactionFunction = {
-  keysOf: ([key]) => [byteString(key!)],
-  run(view, [key, ...values]) {
-    const name = byteString(key!);
-    const seen = view.versions(name);
-    const registers: Registers = new Uint8Array(REGISTER_COUNT);
-    const problem = mergeAll(registers, seen);
-    if (problem !== undefined) return new UpdateError(problem);
-    const raised = values.reduce((sum, value) => sum + (mergeInto(registers, value) ?? 0), 0);
-    const [newest] = seen.versions;
-    if (raised === 0 && seen.versions.length === 1) return 0;
-    const mayBeSparse = ![...seen.versions.map(({ value }) => value), ...values].some(isDense);
-    const value = encodedRegisters(registers, mayBeSparse);
-    view.put(name, { kind: KIND_STRING, value, expireAt: newest?.expireAt ?? 0 }, newest === undefined);
-    if (newest === undefined) return 2;
-    return raised === 0 ? 0 : 1;
-  },
-};
-
-/** Merges sketches into the first key, and tells `then` whether it changed. */
-function merge(call: Call, values: readonly Uint8Array[], then: (isChanged: boolean) => void): void {
-  const { key, data } = call;
-  updateKey(call, key, HYPERLOGLOG_TRANSACTION, [bytesOf(key), ...values], (error, reply) => {
-    if (error !== undefined) call.fail(error);
-    else if (reply instanceof UpdateError) call.reply(errorReply(reply.message));
-    else {
-      if (reply === 2) data.notifyKeyspaceEvent(key, 'new');
-      then(reply !== 0);
-    }
-  });
+/** Merges sketches into a key. Returns 0 if nothing changed, 1 if a register changed, or 2 if the key is new. */
+function mergeSketches(
+  view: ValuesView,
+  key: ByteString,
+  values: readonly Uint8Array[],
+): number | UpdateError {
+  const seen = view.versions(key);
+  const registers: Registers = new Uint8Array(REGISTER_COUNT);
+  const problem = mergeAll(registers, seen);
+  if (problem !== undefined) return new UpdateError(problem);
+  const raised = values.reduce((sum, value) => sum + (mergeInto(registers, value) ?? 0), 0);
+  const [newest] = seen.versions;
+  if (raised === 0 && seen.versions.length === 1) return 0;
+  const mayBeSparse = ![...seen.versions.map(({ value }) => value), ...values].some(isDense);
+  const value = encodedRegisters(registers, mayBeSparse);
+  view.put(key, { kind: KIND_STRING, value, expireAt: newest?.expireAt ?? 0 }, newest === undefined);
+  if (newest === undefined) return 2;
+  return raised === 0 ? 0 : 1;
 }
 
-function pfadd(call: Call): void {
+/** `hyperloglog key value …`: writes the destination of PFMERGE, whose sources may be in other slots. */
+export const HYPERLOGLOG: TransactionFunction = {
+  keysOf: ([key]) => [byteString(key!)],
+  run: (view, [key, ...values]) => mergeSketches(view, byteString(key!), values),
+};
+
+function pfadd(call: Call, view: ValuesView): RespValue {
   const registers: Registers = new Uint8Array(REGISTER_COUNT);
   for (const element of call.args.slice(2)) addElement(registers, element);
-  merge(call, [encodedRegisters(registers, true)], (isChanged) => {
-    if (isChanged) call.data.notifyKeyspaceEvent(call.key, 'pfadd');
-    call.reply(isChanged ? 1 : 0);
-  });
+  const result = mergeSketches(view, call.key, [encodedRegisters(registers, true)]);
+  if (result instanceof UpdateError) return errorReply(result.message);
+  if (result === 0) return 0;
+  if (result === 2) emit(call, 'new');
+  emit(call, 'pfadd');
+  return 1;
 }
 
 function readAll(call: Call, then: (read: readonly Versions[]) => void): void {
@@ -130,11 +122,16 @@ function pfmerge(call: Call): void {
       return;
     }
     const values = read.slice(1).flatMap(({ versions }) => versions.map(({ value }) => value));
-    merge(call, values, () => {
-      call.data.notifyKeyspaceEvent(call.key, 'pfadd');
-      call.reply(OK);
+    updateKey(call, call.key, HYPERLOGLOG_TRANSACTION, [bytesOf(call.key), ...values], (error, result) => {
+      if (error !== undefined) call.fail(error);
+      else if (result instanceof UpdateError) call.reply(errorReply(result.message));
+      else {
+        if (result === 2) emit(call, 'new');
+        emit(call, 'pfadd');
+        call.reply(OK);
+      }
     });
   });
 }
 
-export const HYPERLOGLOGS_HANDLERS: HandlerTable = { pfadd, pfcount, pfmerge };
+export const HYPERLOGLOGS_HANDLERS: HandlerTable = { pfadd: updating(pfadd), pfcount, pfmerge };
