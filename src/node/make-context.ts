@@ -130,7 +130,7 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     peerRecords: new PeerRecords([...links.all()].map(({ member }) => member.id)),
     links,
     plans,
-    warmingUp: new Set(),
+    warmingUp: new Map(),
     inFlight,
     siblings: new SiblingComposer(random),
     scripts: new ScriptRegistry(),

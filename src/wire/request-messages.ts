@@ -9,7 +9,10 @@ import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 
 /** u48 origin, u48 number. The origin has answered all its requests below that number. No reply. */
 export const ANSWERED = 170;
-/** u16 milliseconds. For so long, origins should prefer other leaders to the sender; 0 ends that. No reply. */
+/**
+ * u16 milliseconds, u16 slot. For so long, origins should prefer other leaders to the sender for this slot and all
+ * higher ones; 0 ms ends that. No reply.
+ */
 export const WARMING_UP = 180;
 
 /** One attempt to have a request executed by the leader of its slot. */

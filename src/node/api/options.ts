@@ -61,8 +61,8 @@ export interface NodeLimits {
   /** A horizon that has not advanced for this long raises an alarm. Milliseconds. */
   readonly horizonAlarmMs: number;
   /**
-   * A restarted node leads its slots again once its event loop has kept up for this many milliseconds. If undefined,
-   * it leads at once.
+   * A restarted node begins to take its slots back once its event loop has kept up for this many milliseconds. If
+   * undefined, it leads them all at once.
    */
   readonly warmUpMs?: number | undefined;
   /** When a collection is split into part rows, and their size. Defaults to `PART_LIMITS`. */

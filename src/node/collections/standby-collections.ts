@@ -20,7 +20,7 @@ import { versionsOfRow } from '../../rows/siblings.ts';
 import { writeCached } from '../../wire/part-messages.ts';
 import type { Link } from '../peers/links.ts';
 import { type Head, newestOf, type PendingRows } from '../shared/collections.ts';
-import type { NodeContext } from '../shared/context.ts';
+import { isWarmingUp, type NodeContext } from '../shared/context.ts';
 import { InternalRedirect } from '../shared/internal-redirect.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
 
@@ -82,11 +82,12 @@ export class StandbyCollections {
   }
 
   #announceQuick(now: number): void {
-    const { warmingUp } = this.#context();
+    const context = this.#context();
     let left = quickAnnouncedMax;
     for (const cached of [...this.#cache.quick].reverse()) {
       if (cached.isStandby || now - cached.usedAt >= announceEveryMs) continue;
-      const peers = this.#standbysOf(cached).filter((id) => warmingUp.has(id));
+      const slot = rowKeySlot(cached.rowKey);
+      const peers = this.#standbysOf(cached).filter((id) => isWarmingUp(context, id, slot));
       this.#announce(cached, peers);
       if (peers.length > 0 && --left === 0) return;
     }

@@ -69,8 +69,8 @@ const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
 export interface PubSubContext {
   readonly self: NodeId;
   readonly plans: { of(slot: number): Pick<Plan, 'primary'> };
-  /** The nodes that do not lead their slots yet (`warm-up.ts`). */
-  readonly warmingUp: ReadonlySet<NodeId>;
+  /** The nodes that do not lead all their slots yet (`warm-up.ts`). */
+  readonly warmingUp: Pick<ReadonlySet<NodeId>, 'has'>;
   readonly links: Pick<Links, 'all' | 'writer'>;
   readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs'>;
   /** Monotonic time in milliseconds. */

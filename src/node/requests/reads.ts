@@ -192,7 +192,8 @@ export class Reads {
     }
     context.counters.reads++;
     const rowKey = rowKeyOf(key);
-    const plan = context.plans.of(rowKeySlot(rowKey));
+    const slot = rowKeySlot(rowKey);
+    const plan = context.plans.of(slot);
     const policy = this.#admission.policyOf(key, options, forwarded);
     if (forwarded && !mayCoordinate(context, plan, 'read', policy)) {
       done(notAReplica('none'), undefined);
@@ -209,7 +210,7 @@ export class Reads {
       );
       return;
     }
-    if (!forwarded && coordinatorOf(context, plan, 'read', policy, NONE_TRIED) !== context.self) {
+    if (!forwarded && coordinatorOf(context, slot, 'read', policy, NONE_TRIED) !== context.self) {
       this.#route(
         'read',
         key,

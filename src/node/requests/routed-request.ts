@@ -116,7 +116,7 @@ export class RoutedRequest extends InFlightRequest {
   #tryNext(): void {
     const { context, admission } = this.#dependencies;
     const { slot, policy } = this.#request;
-    const target = coordinatorOf(context, context.plans.of(slot), this.#route, policy, this.#tried);
+    const target = coordinatorOf(context, slot, this.#route, policy, this.#tried);
     if (context.inFlight.closed) this.#finish(deadlineError(context, this.#operation, 'fail'));
     else if (this.#isInDoubt && !this.#mayRetryInDoubt) this.#finish(this.#refusal);
     else if (target === undefined) this.#onAllTried();

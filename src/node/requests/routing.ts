@@ -3,7 +3,7 @@
 import { type Plan, reachableNodes } from '../../coordinator/plan.ts';
 import { type Policy, quorumOf } from '../../coordinator/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { NodeContext } from '../shared/context.ts';
+import { isWarmingUp, type NodeContext } from '../shared/context.ts';
 
 /**
  * What a request needs of its coordinator:
@@ -24,17 +24,19 @@ export const NONE_TRIED: readonly NodeId[] = [];
  * @param tried the nodes that have refused the request, or were lost
  */
 export function coordinatorOf(
-  { self, warmingUp }: NodeContext,
-  plan: Plan,
+  context: NodeContext,
+  slot: number,
   route: Route,
   policy: Policy,
   tried: readonly NodeId[],
 ): NodeId | undefined {
+  const { self, warmingUp, plans } = context;
+  const plan = plans.of(slot);
   const { replicas, remotesLive, selfIsReplica, primary } = plan;
   const isSerial = route === 'update' || route === 'leader';
   if (route === 'leader' && warmingUp.size > 0) {
     const isLive = (id: NodeId): boolean => id === self || remotesLive.includes(id);
-    const ready = replicas.find((id) => isLive(id) && !warmingUp.has(id) && !tried.includes(id));
+    const ready = replicas.find((id) => isLive(id) && !isWarmingUp(context, id, slot) && !tried.includes(id));
     if (ready !== undefined) return ready;
   }
   if (isSerial) {

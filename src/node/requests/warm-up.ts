@@ -4,12 +4,16 @@
  * A new process runs unoptimized code, receives hints and indexes large collections, all at once. As a follower it
  * delays no update, because the other replicas form a majority. So it sends WARMING_UP to all members, and origins
  * prefer the other replicas as leaders (`routing.ts`). Safety does not depend on it.
+ *
+ * The node then takes its slots back in steps, as in a load balancer's slow start. Only leading optimizes the leader's
+ * code, and each group of slots needs a new ballot. Under load, taking all slots at once would build a backlog.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
+import { SLOT_COUNT } from '../../ring/slots.ts';
 import { FAMILY_WARM_UP, writeFamilyHeader } from '../../wire/messages.ts';
 import { WARMING_UP } from '../../wire/request-messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
@@ -18,7 +22,11 @@ import type { NodeContext } from '../shared/context.ts';
 
 /** A longer interval between ticks shows that the event loop is busy, in milliseconds. */
 const tickIntervalMaxMs = 100;
-/** A node that stays busy ends its warm-up after this many times `limits.warmUpMs`. */
+/** The slots that one step takes back: a sixteenth, and whole groups of `ConsensusLog`. */
+const slotsPerStep = SLOT_COUNT / 16;
+/** After the first step, so many follow in each `limits.warmUpMs`. */
+const stepsPerPeriod = 4;
+/** After this many times `limits.warmUpMs`, the steps no longer wait for a busy node. */
 const periodsMax = 20;
 /** WARMING_UP is a lease, so that a lost message cannot exclude a node for good. Milliseconds. */
 const renewEveryMs = 200;
@@ -32,6 +40,7 @@ export class WarmUp implements FamilyHandler {
   #startedAt = 0;
   #tickedAt = 0;
   #calmSince = 0;
+  #steppedAt = 0;
   #renewAt = 0;
 
   constructor(context: NodeContext) {
@@ -42,18 +51,19 @@ export class WarmUp implements FamilyHandler {
   begin(): void {
     const { limits, warmingUp, self, now } = this.#context;
     if (limits.warmUpMs === undefined) return;
-    warmingUp.add(self);
+    warmingUp.set(self, 0);
     this.#startedAt = now();
     this.#tickedAt = this.#startedAt;
     this.#calmSince = this.#startedAt;
-    this.#sendToAll(leaseMs);
+    this.#steppedAt = this.#startedAt;
+    this.#sendToAll();
   }
 
   /** The peer will consider this node live from its first frame on, so that frame carries the lease. */
   peerUp(peer: NodeId): void {
     const { warmingUp, self, links } = this.#context;
     const link = links.get(peer);
-    if (link !== undefined && warmingUp.has(self)) this.#send(link, leaseMs);
+    if (link !== undefined && warmingUp.has(self)) this.#send(link);
   }
 
   /** Hints and announcements of large collections follow a new link. */
@@ -65,46 +75,58 @@ export class WarmUp implements FamilyHandler {
     if (type !== WARMING_UP) throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
     const { warmingUp, now } = this.#context;
     const durationMs = reader.u16();
+    const slot = reader.u16();
     this.#leases.set(id, now() + durationMs);
-    if (durationMs > 0) warmingUp.add(id);
+    if (durationMs > 0) warmingUp.set(id, slot);
     else warmingUp.delete(id);
   }
 
   tick(now: number): void {
-    const { warmingUp, self } = this.#context;
+    const { warmingUp, self, links } = this.#context;
     for (const [peer, endsAt] of this.#leases) {
       if (now < endsAt) continue;
       this.#leases.delete(peer);
       warmingUp.delete(peer);
     }
-    if (!warmingUp.has(self)) return;
+    const slot = warmingUp.get(self);
+    if (slot === undefined) return;
     if (now - this.#tickedAt > tickIntervalMaxMs) this.#calmSince = now;
     this.#tickedAt = now;
-    if (this.#isOver(now)) {
-      warmingUp.delete(self);
-      this.#sendToAll(0);
-    } else if (now >= this.#renewAt) {
-      this.#renewAt = now + renewEveryMs;
-      this.#sendToAll(leaseMs);
-    }
-  }
-
-  #isOver(now: number): boolean {
-    const { limits, links, collections } = this.#context;
-    const periodMs = limits.warmUpMs!;
     // Origins on protocol 6 would send their requests here anyway, and two leaders would duel.
-    if (links.hasOlderPeer || now - this.#startedAt >= periodsMax * periodMs) return true;
-    return now - this.#calmSince >= periodMs && !collections.isCatchingUp();
+    if (links.hasOlderPeer) this.#leadBelow(SLOT_COUNT, now);
+    else if (this.#isStepDue(slot, now)) this.#leadBelow(slot + slotsPerStep, now);
+    else if (now >= this.#renewAt) this.#sendToAll();
   }
 
-  #sendToAll(durationMs: number): void {
-    for (const link of this.#context.links.all()) this.#send(link, durationMs);
+  #isStepDue(slot: number, now: number): boolean {
+    const { limits, collections } = this.#context;
+    const periodMs = limits.warmUpMs!;
+    const waitMs = slot === 0 ? periodMs : periodMs / stepsPerPeriod;
+    if (now - this.#steppedAt < waitMs) return false;
+    if (now - this.#startedAt >= periodsMax * periodMs) return true;
+    return now - this.#calmSince >= waitMs && !collections.isCatchingUp();
   }
 
-  #send(link: Link, durationMs: number): void {
-    const writer = link.version >= RECEIPTS_PROTOCOL ? this.#context.links.deferredWriter(link) : undefined;
+  #leadBelow(slot: number, now: number): void {
+    const { warmingUp, self } = this.#context;
+    if (slot < SLOT_COUNT) warmingUp.set(self, slot);
+    else warmingUp.delete(self);
+    this.#steppedAt = now;
+    this.#sendToAll();
+  }
+
+  #sendToAll(): void {
+    const { links, now } = this.#context;
+    this.#renewAt = now() + renewEveryMs;
+    for (const link of links.all()) this.#send(link);
+  }
+
+  #send(link: Link): void {
+    const { links, warmingUp, self } = this.#context;
+    const writer = link.version >= RECEIPTS_PROTOCOL ? links.deferredWriter(link) : undefined;
     if (writer === undefined) return;
     writeFamilyHeader(writer, WARMING_UP, 0);
-    writer.u16(durationMs);
+    writer.u16(warmingUp.has(self) ? leaseMs : 0);
+    writer.u16(warmingUp.get(self) ?? SLOT_COUNT);
   }
 }

@@ -156,7 +156,7 @@ export class Writes {
     const isHere =
       route !== 'leader' &&
       seen === undefined &&
-      coordinatorOf(context, plan, route, policy, NONE_TRIED) === context.self;
+      coordinatorOf(context, slot, route, policy, NONE_TRIED) === context.self;
     if (forwarded) {
       if (mayCoordinate(context, plan, route, policy)) this.#coordinate(write, options.attempt, done);
       else done(notAReplica('fail'), undefined);

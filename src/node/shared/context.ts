@@ -54,8 +54,11 @@ export interface NodeContext {
   readonly peerRecords: PeerRecords;
   readonly links: Links;
   readonly plans: PlanCache;
-  /** The members, possibly including this one, that have just restarted and should not lead yet. */
-  readonly warmingUp: Set<NodeId>;
+  /**
+   * The members, possibly including this one, that have just restarted, each with the first slot that it should not
+   * lead yet. See `isWarmingUp`.
+   */
+  readonly warmingUp: Map<NodeId, number>;
   readonly inFlight: InFlightRequests;
   /** Large collections that this node coordinates. */
   readonly collections: Collections;
@@ -221,4 +224,9 @@ export function deadlineError(
     return new CodedError('unavailable', outcome, `this node stopped before the ${operation} was done`);
   }
   return new CodedError('deadline-exceeded', outcome, `the ${operation} did not finish in time`);
+}
+
+/** Returns true if the member has restarted, and has not taken this slot back yet. */
+export function isWarmingUp({ warmingUp }: NodeContext, id: NodeId, slot: number): boolean {
+  return slot >= (warmingUp.get(id) ?? Number.POSITIVE_INFINITY);
 }

@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { TOPIC_NODES, topicOfKey } from '../../../src/node/api/pubsub.ts';
+import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
 import { isHeadKey, isRowKey, rowKeyUserKey } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
@@ -61,6 +62,44 @@ function countScans(cluster: PumpedCluster, id: string): Map<string, number> {
   return scans;
 }
 
+/** Returns a function that updates a key in each partition that `id` is first for, and returns the slots that it led. */
+function ledSlotsProbe(cluster: PumpedCluster, id: string, origin: string) {
+  const table = cluster.node(origin).table;
+  const keys = new Map<number, string>();
+  for (let at = 0; at < 2000; at++) {
+    const slot = slotOf(`key ${at}`);
+    if (table.preferenceList(slot)[0] === id) keys.set(table.partitionOfSlot(slot), `key ${at}`);
+  }
+  const probe = (): number[] => {
+    const slots: number[] = [];
+    const calls = [...keys.values()].map((key) => {
+      const before = cluster.node(id).figures().updates;
+      const call = cluster.update(origin, key, 'fill', [key, 'field']);
+      cluster.pump();
+      if (cluster.node(id).figures().updates > before) slots.push(slotOf(key));
+      return call;
+    });
+    cluster.advance(warmUpMs / 4);
+    for (const { isDone, error } of calls) assert.deepEqual([isDone, error], [true, undefined]);
+    return slots;
+  };
+  return { probe, slots: [...keys.values()].map((key) => slotOf(key)) };
+}
+
+/** Checks that the node takes its slots in ascending order, a sixteenth of the slot range at a time. */
+function assertSlowStart(cluster: PumpedCluster, id: string, origin: string): void {
+  const { probe, slots } = ledSlotsProbe(cluster, id, origin);
+  const rounds = Array.from({ length: 24 }, probe);
+  const firstRounds = slots.map((slot) => rounds.findIndex((led) => led.includes(slot)));
+  const steps = slots.map((slot) => Math.floor(slot / (SLOT_COUNT / 16)));
+  assert.ok(new Set(steps).size > 8);
+  assert.deepEqual(rounds[0], []);
+  assert.deepEqual(rounds.at(-1), slots);
+  // A probe lasts as long as a step, so it sees a step in its own round or the next.
+  const delays = firstRounds.map((round, at) => round - steps[at]!);
+  assert.ok(Math.max(...delays) - Math.min(...delays) <= 1, `${firstRounds} for ${steps}`);
+}
+
 describe('the warm-up of a restarted node', () => {
   it('does not apply to its first start', () => {
     assert.ok(start().reachesFirst('n3'));
@@ -85,6 +124,24 @@ describe('the warm-up of a restarted node', () => {
     assert.ok(!reachesFirst('n3'));
     cluster.advance(11 * warmUpMs, 150);
     assert.ok(reachesFirst('n3'));
+  });
+
+  it('ends in steps, each for a range of slots', () => {
+    const { cluster, restart } = start();
+    restart();
+    assertSlowStart(cluster, 'n1', 'n3');
+  });
+
+  it('takes no further step while its ticks are late', () => {
+    const { cluster, restart } = start();
+    restart();
+    const { probe, slots } = ledSlotsProbe(cluster, 'n1', 'n3');
+    cluster.advance(3 * warmUpMs);
+    cluster.advance(8 * warmUpMs, 150);
+    const led = probe().length;
+    assert.ok(led > 0 && led < slots.length);
+    cluster.advance(3 * warmUpMs);
+    assert.deepEqual(probe(), slots);
   });
 
   it('does not make blocked clients wait for its notifications', () => {

@@ -13,7 +13,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { compareRowTimestamp, encodeRow, type Row, type RowBody, type Timestamp } from '../../../rows/row.ts';
 import type { InsertDone, NewKey, RequestOptions } from '../../api/api.ts';
-import type { NodeContext } from '../../shared/context.ts';
+import { isWarmingUp, type NodeContext } from '../../shared/context.ts';
 import type { RequestDependencies } from '../admission.ts';
 import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 import { pairError } from '../size-limit.ts';
@@ -109,7 +109,7 @@ export class Inserts {
     const { batches } = this.#dependencies;
     const plan = plans.of(slot);
     const n = plan.replicas.length;
-    if (policy.strict || isSiblingsPolicy(policy) || this.#context.warmingUp.has(self)) return false;
+    if (policy.strict || isSiblingsPolicy(policy) || isWarmingUp(this.#context, self, slot)) return false;
     if (plan.primary !== self || plan.otherLength > 0 || replica.evicts || batches.isBusy(slot)) return false;
     if (!readiness.servesAllReads && !readiness.mayServeRead(slot, false)) return false;
     const readQuorum = quorumOf(policy.r, n);
