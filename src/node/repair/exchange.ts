@@ -233,10 +233,13 @@ export class Exchange {
         outcome.horizonTheirs > outcome.horizonOurs && time <= outcome.horizonTheirs;
       if (isBehindPeerHorizon) drops.push({ key: rowKey, timestamp });
       else this.#push(outcome, rowKey, time);
+      outcome.oldestChangeTime = Math.min(outcome.oldestChangeTime, time);
     }
     for (const { index, timestamp } of diff.others) {
       const own = entries[index]!;
       const order = compareTimestamps(own.timestamp, timestamp);
+      const changeTime = Math.max(timestampTime(own.timestamp), timestampTime(timestamp));
+      outcome.oldestChangeTime = Math.min(outcome.oldestChangeTime, changeTime);
       if (isDerivedTimestamp(own.timestamp) || isDerivedTimestamp(timestamp)) {
         // With siblings, each side may have versions that the other lacks. Fetch theirs first, then push the
         // merged row.
@@ -245,7 +248,10 @@ export class Exchange {
       } else if (order > 0) this.#push(outcome, own.rowKey, timestampTime(own.timestamp));
       else if (order < 0) this.#fetch(outcome, leaf, own.key, timestampTime(timestamp));
     }
-    for (const { key, time } of diff.only) this.#fetch(outcome, leaf, key, time);
+    for (const { key, time } of diff.only) {
+      this.#fetch(outcome, leaf, key, time);
+      outcome.oldestChangeTime = Math.min(outcome.oldestChangeTime, time);
+    }
     const lost = diff.dropped + diff.unresolved + diff.damaged;
     // A node that pushes orphaned rows waits until the replica's copy is repaired, since its own may be the
     // only intact one.
@@ -465,6 +471,16 @@ export class Exchange {
     for (const { rowKey, row } of rows) outcome.rowBytesSent += rowKey.length + row.length;
     // The reply does not say which rows were rejected, so none of these partitions counts as complete.
     if (rejected > 0 && outcome.partition === partition) outcome.unresolved += rejected;
+  }
+
+  /** Notifies the peer of partitions that are caught up, in a PUSH without rows. Protocol 6 ignores the list. */
+  reportCaughtUp(partitions: readonly number[], done: () => void): void {
+    const write = (writer: ByteWriter): void => {
+      writer.u8(0);
+      writeCount(writer, 0);
+      for (const partition of partitions) writer.u16(partition);
+    };
+    this.#call(REPAIR_PUSH, write, done);
   }
 
   /** Notifies the peer that the whole partition was compared, so that it may adopt our horizon. */

@@ -21,6 +21,11 @@ export interface RepairSessionOptions {
    * has none yet. Wide sessions only.
    */
   readonly moves?: boolean;
+  /**
+   * Returns the timestamp time at which an earlier session began that repaired the partition; Infinity if this is
+   * no recheck. See `PartitionOutcome.isCaughtUp`. Narrow sessions only.
+   */
+  readonly repairedUpTo?: (partition: number) => number;
   /** 16 bits, different in each session. */
   readonly salt: number;
   /** Timeout for a scan of local storage, in milliseconds. */
@@ -36,6 +41,11 @@ export interface PartitionOutcome {
   compared: boolean;
   /** Both replicas had the same rows and horizon. */
   equal: boolean;
+  /**
+   * They differed only in rows written since the previous session repaired them, and these were exchanged. Under
+   * continuous writes a partition is never `equal`, because some write is always in flight.
+   */
+  isCaughtUp: boolean;
   horizonOurs: number;
   horizonTheirs: number;
   /** Rows that differed, including those deleted. */
@@ -49,6 +59,8 @@ export interface PartitionOutcome {
    * unknown.
    */
   oldestDifferenceTime: number;
+  /** The lowest timestamp time among the rows to exchange, each counted by its newer version; Infinity for none. */
+  oldestChangeTime: number;
   /** The lowest timestamp time among the rows that the peer lacked; Infinity for none. */
   oldestLackingTime: number;
   rowsSent: number;

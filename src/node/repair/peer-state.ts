@@ -71,8 +71,8 @@ export class PeerRepairState {
   /** Partitions already rechecked in this round. Further rechecks are deferred to idle time. */
   readonly #rechecked: Set<number> = new Set();
   /**
-   * Partitions that differed again, typically under continuous writes, and the time of their next
-   * low-priority comparison.
+   * Partitions that differed again without being caught up, and the time of their next low-priority
+   * comparison.
    */
   readonly #later: Set<number> = new Set();
   #laterAt = 0;
@@ -218,8 +218,8 @@ export class PeerRepairState {
   }
 
   /**
-   * Like `takeSoon`, for partitions that differed again on recheck. They may be written continuously, or have
-   * been repaired by other replicas since.
+   * Like `takeSoon`, for partitions that differed again on recheck. Other replicas may have repaired
+   * them since.
    */
   takeLater(now: number): number[] {
     if (this.#later.size === 0 || now < this.#laterAt) return [];
@@ -269,17 +269,18 @@ export class PeerRepairState {
       this.#lacking.set(partition, outcome.oldestLackingTime);
     } else if (!isIncomplete) this.#lacking.delete(partition);
     // A comparison that began before a hint arrived says nothing about that row.
-    if (outcome.equal && !this.#hinted.has(partition)) this.#states[partition] = stateEqual;
-    else if (outcome.compared && !outcome.equal) this.#states[partition] = stateDiffering;
+    const isInSync = outcome.equal || outcome.isCaughtUp;
+    if (isInSync && !this.#hinted.has(partition)) this.#states[partition] = stateEqual;
+    else if (outcome.compared && !isInSync) this.#states[partition] = stateDiffering;
     if (!isIncomplete) this.#completedAt[partition] = beganAt;
-    if (!outcome.equal && this.#isShared[partition] === 1) this.#scheduleRecheck(partition, now);
+    if (!isInSync && this.#isShared[partition] === 1) this.#scheduleRecheck(partition, now);
     // Back off if the peer rejected rows, as on a full disk.
     if (outcome.unresolved > 0 && outcome.rowsSent > 0) {
       this.#laterAt = Math.max(this.#laterAt, now + rejectedFactor * this.recheckMs);
     }
   }
 
-  /** Records the result of a root comparison that the peer initiated. */
+  /** Records the result of a comparison that the peer initiated. */
   comparedByPeer(partition: number, equal: boolean, now: number): void {
     this.#states[partition] = equal ? stateEqual : stateDiffering;
     if (!equal) return;
@@ -290,6 +291,13 @@ export class PeerRepairState {
   /** Returns the start time of the last comparison that left no differences; -Infinity for never. */
   completedAt(partition: number): number {
     return this.#completedAt[partition] ?? Number.NEGATIVE_INFINITY;
+  }
+
+  /** Like `completedAt`, if the partition has differed and waits for its recheck; otherwise Infinity. */
+  repairedAt(partition: number): number {
+    const at = this.completedAt(partition);
+    const isRepaired = this.#states[partition] === stateDiffering && at > Number.NEGATIVE_INFINITY;
+    return isRepaired ? at : Number.POSITIVE_INFINITY;
   }
 
   /** Discards all results, because either node has a new disk. */

@@ -386,6 +386,7 @@ export class RepairHandler implements FamilyHandler {
     ) => void,
   ): void {
     const beganAt = this.#context.now();
+    const beganAtTime = timestampNow(this.#context);
     let outgoing: ActiveSession | undefined;
     const session = new RepairSession(
       {
@@ -394,6 +395,7 @@ export class RepairHandler implements FamilyHandler {
         partitions,
         wide: kind === 'wide',
         ...mode,
+        repairedUpTo: (partition) => beganAtTime - (beganAt - work.state.repairedAt(partition)),
         salt: this.#random.u32() & 0xffff,
         scanTimeoutMs: this.#scanTimeoutMs,
         local: this.#rows,

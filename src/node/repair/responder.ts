@@ -105,7 +105,7 @@ export class Responder {
 
   /**
    * @param scanTimeoutMs timeout for a storage scan, in milliseconds
-   * @param compared called for each partition whose root a peer compared
+   * @param compared called for each partition whose root a peer compared, or that it reports as caught up
    */
   constructor(local: LocalRows, scanTimeoutMs: number, compared: ComparedByPeer) {
     this.#local = local;
@@ -445,6 +445,11 @@ export class Responder {
         areOurs &&= this.#local.isReplica(partition);
         rows.push({ rowKey, row, source: isBehind ? 'request' : 'sync' });
       }
+    }
+    while (reader.remaining > 0) {
+      const caughtUp = reader.u16();
+      if (caughtUp >= this.#local.partitionCount) throw malformed('an invalid partition');
+      this.#compared(peer, caughtUp, true);
     }
     if (!areOurs) {
       answer(REPAIR_PUSHED, REPAIR_BUSY);

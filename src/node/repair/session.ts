@@ -102,12 +102,14 @@ export class RepairSession {
       partition,
       compared: false,
       equal: false,
+      isCaughtUp: false,
       horizonOurs: this.#local.horizonOf(partition),
       horizonTheirs: 0,
       differing: 0,
       unresolved: 0,
       damaged: 0,
       oldestDifferenceTime: Number.POSITIVE_INFINITY,
+      oldestChangeTime: Number.POSITIVE_INFINITY,
       oldestLackingTime: Number.POSITIVE_INFINITY,
       rowsSent: 0,
       rowsTaken: 0,
@@ -170,8 +172,28 @@ export class RepairSession {
     } else if (this.#nodes.length > 0) this.#sendNodes();
     else if (this.#exchange.hasBuckets) this.#exchange.bucketsStep();
     else if (this.#roots.length > 0) this.#sendRoots();
-    else if (this.options.wide && !this.#isReconciling) this.#reconcileHorizons();
+    else if (!this.options.wide) this.#reportCaughtUp();
+    else if (!this.#isReconciling) this.#reconcileHorizons();
     else this.#finish(undefined);
+  }
+
+  /** Ends a narrow session. The peer has seen only that the roots differ, so it is told the result. */
+  #reportCaughtUp(): void {
+    const caughtUp = [...this.#outcomes.values()].filter(
+      ({ partition, equal, unresolved, damaged, rowsDropped, oldestChangeTime }) =>
+        !equal &&
+        unresolved + damaged + rowsDropped === 0 &&
+        oldestChangeTime > (this.options.repairedUpTo?.(partition) ?? Number.POSITIVE_INFINITY),
+    );
+    if (caughtUp.length === 0) {
+      this.#finish(undefined);
+      return;
+    }
+    const partitions = caughtUp.map(({ partition }) => partition);
+    this.#exchange.reportCaughtUp(partitions, () => {
+      for (const outcome of caughtUp) outcome.isCaughtUp = true;
+      this.#finish(undefined);
+    });
   }
 
   #finish(error: CodedError | undefined): void {
@@ -324,24 +346,18 @@ export class RepairSession {
     });
   }
 
+  /** If all children of a node match, a write in flight has arrived, or short hashes collide. The recheck shows which. */
   #onNodesReply(nodes: readonly number[], reader: ByteReader): void {
     const children = nodes.reduce((sum, node) => sum + childCount(node), 0);
     const differs = readBits(reader, children);
     let at = 0;
     for (const node of nodes) {
-      let found = false;
       for (let i = 0; i < childCount(node); i++) {
         if (!differs[at++]) continue;
-        found = true;
         const child = childOf(node, i);
         this.#recordDescent(child);
         if (nodeLevel(child) === 0) this.#exchange.addBucket(nodeFirst(child));
         else this.#nodes.push(child);
-      }
-      // All children match by short hash: either a collision, or the difference has disappeared.
-      if (!found && !this.options.wide) {
-        const partition = partitionOfLeaf(nodeFirst(node), this.#local.partitionCount);
-        this.#outcomes.get(partition)!.unresolved++;
       }
     }
     this.#next(undefined);

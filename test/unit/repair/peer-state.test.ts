@@ -15,6 +15,8 @@ function outcome(partition: number, more: Partial<PartitionOutcome> = {}): Parti
     partition,
     compared: true,
     equal: true,
+    isCaughtUp: false,
+    oldestChangeTime: Number.POSITIVE_INFINITY,
     horizonOurs: 0,
     horizonTheirs: 0,
     differing: 0,
