@@ -1,6 +1,6 @@
 /**
  * A mixed workload at a fixed rate, on Dure and on Redis with Sentinel: YCSB A, YCSB B, and A again while one server is
- * killed. See "A mixed workload" in docs/reference/benchmarks.md.
+ * killed and while it returns. See "A mixed workload" in docs/reference/benchmarks.md.
  *
  * `node bench/mixed/main.ts [--rate 3000] [--seconds 15] [--records 100000] [--connections 64] [--down-after-ms 5000] [--built]`
  */
@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { endAll, endStarted } from '../cluster/processes.ts';
+import { endAll, endStarted, start as startProcess } from '../cluster/processes.ts';
 import { count, ms } from '../cluster/report.ts';
 import { type MixedOptions, type MixedSystem, startDure, startSentinel } from './systems.ts';
 import { loadRecords, type Outcome, runLoad, UPDATE_SHARES } from './workload.ts';
@@ -33,8 +33,10 @@ function positive(name: Exclude<keyof typeof values, 'built'>): number {
 
 const [rate, seconds, records] = [positive('rate'), positive('seconds'), positive('records')];
 const [connections, downAfterMs] = [positive('connections'), positive('down-after-ms')];
-/** The time from the start of the last run to the kill, in milliseconds. */
+/** The time from the start of its run to the kill, in milliseconds. */
 const killAfterMs = 2000;
+/** Long enough for a node of Dure to start and to take all its slots back. */
+const restartSeconds = 30;
 
 function lineOf(system: MixedSystem, workload: string, outcome: Outcome): string {
   const { p50Us, p99Us, p999Us } = outcome.latency;
@@ -59,12 +61,12 @@ async function measure(start: (options: MixedOptions) => Promise<MixedSystem>): 
     await loadRecords(system, records);
     await run('warm-up', 'A', seconds);
     const lines = [await run('A', 'A', seconds), await run('B', 'B', seconds)];
-    const { child } = system.victim;
+    const { name, child, logFile } = system.victim;
     setTimeout(() => child.kill('SIGKILL'), killAfterMs);
-    return [
-      ...lines,
-      await run('A, kill -9', 'A', Math.max(seconds, (killAfterMs + 2 * downAfterMs) / 1000)),
-    ];
+    lines.push(await run('A, kill -9', 'A', Math.max(seconds, (killAfterMs + 2 * downAfterMs) / 1000)));
+    startProcess(name, child.spawnfile, child.spawnargs.slice(1), logFile);
+    lines.push(await run('A, restart', 'A', Math.max(seconds, restartSeconds)));
+    return lines;
   } finally {
     for (const connection of system?.connections ?? []) connection.disconnect();
     await endStarted();
