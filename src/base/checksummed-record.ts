@@ -7,15 +7,21 @@
  */
 
 import { type ByteWriter, readU32, writeU32 } from './bytes.ts';
-import { crc32 } from './crc32.ts';
+import { crc32, crc32Of } from './crc32.ts';
 
-const crcBytes = 4;
+export const CHECKSUM_BYTES = 4;
 
 /** Returns the body followed by its CRC-32. */
 export function withChecksum(body: Uint8Array): Uint8Array {
-  const record = new Uint8Array(body.length + crcBytes);
+  const record = new Uint8Array(body.length + CHECKSUM_BYTES);
   record.set(body);
-  writeU32(record, body.length, crc32(body));
+  return fillChecksum(record);
+}
+
+/** Writes the CRC-32 of a record's body into its last bytes, and returns the record. */
+export function fillChecksum(record: Uint8Array): Uint8Array {
+  const end = record.length - CHECKSUM_BYTES;
+  writeU32(record, end, crc32Of(record, 0, end));
   return record;
 }
 
@@ -30,7 +36,7 @@ export function appendChecksum(writer: ByteWriter): Uint8Array {
  * or has no checksum.
  */
 export function verifiedBody(record: Uint8Array): Uint8Array | undefined {
-  const end = record.length - crcBytes;
+  const end = record.length - CHECKSUM_BYTES;
   if (end < 0) return undefined;
   const body = record.slice(0, end);
   return readU32(record, end) === crc32(body) ? body : undefined;
@@ -38,5 +44,5 @@ export function verifiedBody(record: Uint8Array): Uint8Array | undefined {
 
 /** Like `verifiedBody`, but also treats a record as corrupt unless its body has the expected length. */
 export function verifiedFixedBody(record: Uint8Array, bodyBytes: number): Uint8Array | undefined {
-  return record.length === bodyBytes + crcBytes ? verifiedBody(record) : undefined;
+  return record.length === bodyBytes + CHECKSUM_BYTES ? verifiedBody(record) : undefined;
 }

@@ -30,9 +30,18 @@ function crc32Table(bytes: Uint8Array, seed: number): number {
 
 let accelerated: Crc32 = crc32Table;
 
+/** Up to this length, the portable version is faster than a native call. */
+const portableBytesMax = 384;
+
 /** Returns the CRC-32 of `bytes`, continuing from `seed`. */
 export function crc32(bytes: Uint8Array, seed = 0): number {
-  return accelerated(bytes, seed);
+  return bytes.length <= portableBytesMax ? crc32Table(bytes, seed) : accelerated(bytes, seed);
+}
+
+/** Like `crc32`, for `bytes[start..end)`. */
+export function crc32Of(bytes: Uint8Array, start: number, end: number, seed = 0): number {
+  if (end - start <= portableBytesMax) return crc32Short(bytes, start, end, seed);
+  return accelerated(new Uint8Array(bytes.buffer, bytes.byteOffset + start, end - start), seed);
 }
 
 /**

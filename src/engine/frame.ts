@@ -17,7 +17,7 @@
  */
 
 import { readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
-import { crc32 } from '../base/crc32.ts';
+import { crc32Of } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import type { DiskFile } from '../ports/disk.ts';
 
@@ -66,7 +66,7 @@ export function frameBytes(payloadLength: number): number {
 }
 
 function crcOf(bytes: Uint8Array, start: number, length: number, marker: number): number {
-  return crc32(new Uint8Array(bytes.buffer, bytes.byteOffset + start + 8, length + 12), marker);
+  return crc32Of(bytes, start + 8, start + FRAME_HEADER_BYTES + length, marker);
 }
 
 /** The inputs of a frame's header and checksum. */
@@ -95,7 +95,7 @@ export function sealFrame(
   writeU48(bytes, start + 12, number);
   bytes[start + 18] = 0;
   bytes[start + 19] = kind;
-  bytes.fill(0, start + FRAME_HEADER_BYTES + payloadLength, start + total);
+  for (let pad = start + FRAME_HEADER_BYTES + payloadLength; pad < start + total; pad++) bytes[pad] = 0;
   writeU32(bytes, start + 4, crcOf(bytes, start, payloadLength, marker));
   return total;
 }

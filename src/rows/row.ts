@@ -18,8 +18,8 @@
  */
 
 import { readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
-import { crc32, crc32Short, crc32Text } from '../base/crc32.ts';
-import { Slab } from '../base/slab.ts';
+import { crc32Of, crc32Text } from '../base/crc32.ts';
+import { copyBytes, Slab } from '../base/slab.ts';
 import type { RowKey } from './key.ts';
 
 /** An encoded row. Immutable. */
@@ -110,7 +110,7 @@ function encodeInto(row: Uint8Array, rowKey: RowKey, body: RowBody, timestamp: T
   writeU48(row, 10, timestamp.actor);
   writeU48(row, 16, timestamp.counter);
   writeU48(row, 22, body.expireAt);
-  row.set(body.value, ROW_HEADER_BYTES);
+  copyBytes(body.value, row, ROW_HEADER_BYTES);
   writeU32(row, 28, checksum(rowKey, row));
   return row;
 }
@@ -134,10 +134,7 @@ export function isRowIntact(rowKey: RowKey, row: Row): boolean {
 }
 
 function checksum(rowKey: RowKey, row: Row): number {
-  const seed = crc32Short(row, 0, 28, crc32Text(rowKey));
-  const length = row.length - ROW_HEADER_BYTES;
-  if (length <= 64) return crc32Short(row, ROW_HEADER_BYTES, row.length, seed);
-  return crc32(new Uint8Array(row.buffer, row.byteOffset + ROW_HEADER_BYTES, length), seed);
+  return crc32Of(row, ROW_HEADER_BYTES, row.length, crc32Of(row, 0, 28, crc32Text(rowKey)));
 }
 
 export function rowKind(row: Row): number {

@@ -16,7 +16,7 @@
  */
 
 import { type ByteWriter, readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
-import { crc32 } from '../base/crc32.ts';
+import { crc32Of } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 
 /**
@@ -48,12 +48,9 @@ export const FRAME_BYTES_MAX: number = 256 * 1024 * 1024;
  * @param version the connection's protocol version
  */
 export function openFrame(writer: ByteWriter, version: number = PROTOCOL_VERSION): void {
-  writer.u32(0);
-  writer.u32(0);
-  writer.u8(version);
-  writer.u32(0);
-  writer.u48(0);
-  writer.u32(0);
+  writer.reserve(FRAME_HEADER_BYTES);
+  writer.bytes[writer.length + versionAt] = version;
+  writer.length += FRAME_HEADER_BYTES;
 }
 
 /** Returns true if an open frame has no message yet. */
@@ -85,7 +82,7 @@ export function sealFrameInPlace(
   writeU32(frame, bootIdAt, bootId);
   writeU48(frame, sequenceAt, sequence);
   writeU32(frame, epochAt, epoch);
-  writeU32(frame, 4, crc32(new Uint8Array(frame.buffer, frame.byteOffset + 8, frame.length - 8)));
+  writeU32(frame, 4, crc32Of(frame, 8, frame.length));
   return frame;
 }
 
@@ -97,8 +94,7 @@ export function checkFrame(frame: Uint8Array): void {
   if (frame.length < FRAME_HEADER_BYTES || readU32(frame, 0) !== frame.length) {
     throw new CodedError('protocol', 'none', `frame of ${frame.length} bytes has a wrong length`);
   }
-  const body = new Uint8Array(frame.buffer, frame.byteOffset + 8, frame.length - 8);
-  if (readU32(frame, 4) !== crc32(body)) {
+  if (readU32(frame, 4) !== crc32Of(frame, 8, frame.length)) {
     throw new CodedError('corrupt', 'none', `frame of ${frame.length} bytes fails its checksum`);
   }
   const version = frame[versionAt]!;

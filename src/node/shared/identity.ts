@@ -12,7 +12,12 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { readU32, readU48, writeU32, writeU48 } from '../../base/bytes.ts';
-import { verifiedFixedBody, withChecksum } from '../../base/checksummed-record.ts';
+import {
+  CHECKSUM_BYTES,
+  fillChecksum,
+  verifiedFixedBody,
+  withChecksum,
+} from '../../base/checksummed-record.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { HlcReading } from '../../causality/hlc.ts';
 import { Hlc } from '../../causality/hlc.ts';
@@ -283,7 +288,7 @@ export class Identity {
     const { time, logical } = this.hlc;
     this.#markSubmitted = { time, logical };
     const { ms, since } = this.offset;
-    const value = new Uint8Array(ms === 0 ? clockBytes : clockWithOffsetBytes);
+    const value = new Uint8Array((ms === 0 ? clockBytes : clockWithOffsetBytes) + CHECKSUM_BYTES);
     writeU48(value, 0, time);
     value[6] = logical >>> 8;
     value[7] = logical;
@@ -291,7 +296,7 @@ export class Identity {
       writeU48(value, 8, ms);
       writeU48(value, 14, since);
     }
-    return { key: clockKey, value: withChecksum(value) };
+    return { key: clockKey, value: fillChecksum(value) };
   }
 
   /** Reports that the write batch with the last `clockRecord` is durable. Only one is in flight at a time. */

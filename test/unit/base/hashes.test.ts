@@ -6,7 +6,14 @@ import zlib from 'node:zlib';
 import fc from 'fast-check';
 import { byteString } from '../../../src/base/bytes.ts';
 import { crc16 } from '../../../src/base/crc16.ts';
-import { accelerateCrc32, type Crc32, crc32, crc32Short, crc32Text } from '../../../src/base/crc32.ts';
+import {
+  accelerateCrc32,
+  type Crc32,
+  crc32,
+  crc32Of,
+  crc32Short,
+  crc32Text,
+} from '../../../src/base/crc32.ts';
 import { murmur3 } from '../../../src/base/murmur3.ts';
 
 const fox = 'The quick brown fox jumps over the lazy dog';
@@ -53,7 +60,12 @@ test('CRC-32: a platform function is used when right and refused when wrong', ()
   });
   const callsToCheck = calls;
   assert.equal(crc32(Buffer.from('123456789')), 0xcbf43926);
+  assert.equal(calls, callsToCheck, 'a short input takes the portable version');
+  const long = Uint8Array.from({ length: 1024 }, (_, at) => at * 7);
+  assert.equal(crc32(long), table(long, 0));
   assert.equal(calls, callsToCheck + 1);
+  for (let end = 3; end <= long.length; end++)
+    assert.equal(crc32Of(long.subarray(1), 2, end - 1, 9), zlib.crc32(long.subarray(3, end), 9));
 
   const wrong: Record<string, Crc32> = {
     'always zero': () => 0,
