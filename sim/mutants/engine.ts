@@ -9,7 +9,7 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/engine/write-ahead-log.ts',
-        original: 'const syncs: Wait[] = [...this.#unsynced].map((file) => (done) => file.sync(done));',
+        original: 'const syncs: Wait[] = this.#unsynced.map((file) => (done) => file.sync(done));',
         mutated: 'const syncs = [];',
       },
     ],

@@ -40,21 +40,30 @@ interface Sorted {
 /** The order of fewer rows than this is not cached. */
 const sortedMin = 32;
 
+/** The most keys for one `Memtable.preload`. A processor tracks about so many cache misses at a time. */
+export const GROUP_KEYS_MAX = 16;
+/** Receives what `preload` reads, so that the compiler cannot omit the reads. */
+const preloaded = { rows: new Int32Array(GROUP_KEYS_MAX), ends: new Int32Array(GROUP_KEYS_MAX) };
+
 export type OrderedMemtable = Pick<Memtable, 'cursor'>;
 
 export class Memtable {
   readonly log: number;
-  /** The known change to the tree's row counts, by prefix. */
-  readonly counts: Map<number, number> = new Map();
   /** The number of rows whose effect on the counts is not known yet. */
   uncounted = 0;
-  /** The same by prefix, indexed by its first and second byte. */
-  readonly #uncounted: (Int32Array | undefined)[] = new Array(256).fill(undefined);
+  /**
+   * For each prefix, that number and the known change to the tree's row count, side by side. Indexed by the prefix's first
+   * byte, and then by twice its second.
+   */
+  readonly #counts: (Int32Array | undefined)[] = new Array(256).fill(undefined);
   readonly #keys: PackedKey;
   /** Maps key hashes to row numbers plus one. */
   readonly #index: RowIndex = new RowIndex();
   readonly #rows: PackedRows;
-  readonly #buffers: WalBuffer[];
+  /** The fields of each `WalBuffer`. */
+  readonly #buffers: Uint8Array[];
+  readonly #bases: number[];
+  #lastBuffer: WalBuffer | undefined = undefined;
   readonly #sorted: Map<number, Sorted> = new Map();
 
   /**
@@ -66,6 +75,7 @@ export class Memtable {
     this.#keys = keys;
     this.#rows = new PackedRows(5, original === undefined ? undefined : original.#rows);
     this.#buffers = original === undefined ? [] : [...original.#buffers];
+    this.#bases = original === undefined ? [] : [...original.#bases];
   }
 
   /** Returns a copy that later writes do not change. It shares the keys and values, and has no hash index. */
@@ -79,8 +89,7 @@ export class Memtable {
   }
 
   /** Returns the row number of a key, if present. */
-  find(key: ByteString): number | undefined {
-    const hash = this.#keys.hashOf(key);
+  find(key: ByteString, hash: number = this.#keys.hashOf(key)): number | undefined {
     const index = this.#index;
     for (let found = index.find(hash); found !== 0; found = index.find(hash, found)) {
       const row = found - 1;
@@ -88,6 +97,17 @@ export class Memtable {
       if (isTextAt(this.#bytesOf(row), this.#rows.get(row, AT) - key.length, key)) return row;
     }
     return undefined;
+  }
+
+  /**
+   * Reads the memory that `find` needs for some keys. One lookup is three dependent cache misses, and this overlaps those
+   * of different keys (group prefetching: Chen et al. 2004).
+   */
+  preload(hashes: Int32Array, count: number): void {
+    const { rows, ends } = preloaded;
+    for (let i = 0; i < count; i++) rows[i] = this.#index.find(hashes[i]!) - 1;
+    for (let i = 0; i < count; i++) ends[i] = rows[i]! < 0 ? 0 : this.#rows.get(rows[i]!, AT);
+    for (let i = 0; i < count; i++) if (ends[i]! > 0) ends[i] = this.#bytesOf(rows[i]!)[ends[i]! - 1]!;
   }
 
   keyOf(row: number): ByteString {
@@ -103,7 +123,7 @@ export class Memtable {
   }
 
   #bytesOf(row: number): Uint8Array {
-    return this.#buffers[this.#rows.get(row, BUFFER)]!.bytes;
+    return this.#buffers[this.#rows.get(row, BUFFER)]!;
   }
 
   /** Compares two rows by key. */
@@ -123,8 +143,8 @@ export class Memtable {
   valueOf(row: number): Uint8Array | undefined {
     const length = this.#rows.get(row, LENGTH) - 1;
     if (length < 0) return undefined;
-    const bytes = this.#bytesOf(row);
-    return new Uint8Array(bytes.buffer, bytes.byteOffset + this.#rows.get(row, AT), length);
+    const at = this.#rows.get(row, AT);
+    return this.#bytesOf(row).subarray(at, at + length);
   }
 
   /** Returns the total length of the values that are longer than `bytes`. */
@@ -139,7 +159,7 @@ export class Memtable {
 
   /** Returns the value's offset in the WAL file. */
   walOffsetOf(row: number): number {
-    return this.#buffers[this.#rows.get(row, BUFFER)]!.base + this.#rows.get(row, AT);
+    return this.#bases[this.#rows.get(row, BUFFER)]! + this.#rows.get(row, AT);
   }
 
   isCounted(row: number): boolean {
@@ -151,23 +171,32 @@ export class Memtable {
    * @param at the value's offset in the buffer
    * @param length the value length, or -1 for a deletion
    */
-  put(key: ByteString, buffer: WalBuffer, at: number, length: number): boolean {
+  put(
+    key: ByteString,
+    buffer: WalBuffer,
+    at: number,
+    length: number,
+    hash: number = this.#keys.hashOf(key),
+  ): boolean {
     const rows = this.#rows;
-    let row = this.find(key);
+    let row = this.find(key, hash);
     const isNew = row === undefined;
     if (row === undefined) {
       row = rows.add(prefixOf(key));
-      this.#index.insert(this.#keys.hashOf(key), row + 1);
-      this.#addUncounted(key, 1);
+      this.#index.insert(hash, row + 1);
+      this.#count(prefixOf(key), 1, 0);
     } else {
       const counted = rows.get(row, COUNTED);
       if (counted !== 0) {
-        this.#addUncounted(key, 1);
-        this.#count(key, 2 - counted);
+        this.#count(prefixOf(key), 1, 2 - counted);
         rows.set(row, COUNTED, 0);
       }
     }
-    if (this.#buffers.at(-1) !== buffer) this.#buffers.push(buffer);
+    if (this.#lastBuffer !== buffer) {
+      this.#lastBuffer = buffer;
+      this.#buffers.push(buffer.bytes);
+      this.#bases.push(buffer.base);
+    }
     rows.fill(row, this.#buffers.length - 1, at, length + 1, key.length);
     return isNew;
   }
@@ -175,20 +204,24 @@ export class Memtable {
   /** Records the row's effect on the row count. */
   setCountDelta(row: number, counted: number): void {
     this.#rows.set(row, COUNTED, counted + 2);
-    const key = this.keyOf(row);
-    this.#addUncounted(key, -1);
-    this.#count(key, counted);
+    this.#count(this.prefixOf(row), -1, counted);
   }
 
   uncountedOf(prefix: number): number {
-    return this.#uncounted[prefix >>> 8]?.[prefix & 0xff] ?? 0;
+    return this.#counts[prefix >>> 8]?.[2 * (prefix & 0xff)] ?? 0;
   }
 
-  #addUncounted(key: ByteString, change: number): void {
-    const prefix = prefixOf(key);
-    this.uncounted += change;
-    this.#uncounted[prefix >>> 8] ??= new Int32Array(256);
-    this.#uncounted[prefix >>> 8]![prefix & 0xff]! += change;
+  /** Returns the known change to the tree's row count of a prefix. */
+  countDeltaOf(prefix: number): number {
+    return this.#counts[prefix >>> 8]?.[2 * (prefix & 0xff) + 1] ?? 0;
+  }
+
+  #count(prefix: number, uncounted: number, delta: number): void {
+    this.uncounted += uncounted;
+    this.#counts[prefix >>> 8] ??= new Int32Array(2 * 256);
+    const counts = this.#counts[prefix >>> 8]!;
+    counts[2 * (prefix & 0xff)]! += uncounted;
+    counts[2 * (prefix & 0xff) + 1]! += delta;
   }
 
   /**
@@ -213,12 +246,6 @@ export class Memtable {
     const rows = sorted === undefined ? added : mergeSorted(sorted.rows, added, this.#isBefore);
     if (rows.length >= sortedMin) this.#sorted.set(prefix, { rows, end: this.size });
     return rows;
-  }
-
-  #count(key: ByteString, change: number): void {
-    if (change === 0) return;
-    const prefix = prefixOf(key);
-    this.counts.set(prefix, (this.counts.get(prefix) ?? 0) + change);
   }
 }
 

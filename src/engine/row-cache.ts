@@ -135,8 +135,7 @@ export class RowCache {
    * Invalidates a written key and resets its access history, so that read-modify-write workloads do not fill
    * the cache.
    */
-  delete(key: ByteString): void {
-    const hash = this.#keys.hashOf(key);
+  delete(key: ByteString, hash: number = this.#keys.hashOf(key)): void {
     this.#admission.forget(hash);
     this.#recent.delete(key, hash);
     this.#old.delete(key, hash);

@@ -32,7 +32,7 @@ export function countRows(
     for (let prefix = ranges[i]!; prefix < ranges[i + 1]!; prefix++) {
       rows += numbers[prefix]!;
       for (let at = 0; at < memtables.length; at++) {
-        rows += memtables[at]!.counts.get(prefix) ?? 0;
+        rows += memtables[at]!.countDeltaOf(prefix);
         uncountedByMemtable[at]! += memtables[at]!.uncountedOf(prefix);
       }
     }

@@ -41,7 +41,7 @@ import type { Direction } from './cursor.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, JobRunner } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
-import { Memtable, type WalBuffer } from './memtable.ts';
+import { GROUP_KEYS_MAX, Memtable, type WalBuffer } from './memtable.ts';
 import { coldRangeOf, prefetchAll } from './prefetch.ts';
 import { readEntries } from './range-reader.ts';
 import { openStore, type UnflushedWal } from './recovery.ts';
@@ -123,6 +123,7 @@ export class EngineStorage implements Storage, Prefetcher {
   /** Rows read from the tree lately. */
   readonly #rowCache: RowCache;
   readonly #keys: PackedKey;
+  readonly #groupHashes: Int32Array = new Int32Array(GROUP_KEYS_MAX);
   readonly #slab: Slab = new Slab();
   readonly #snapshots: Set<EngineSnapshot> = new Set();
   /** The unflushed WAL files with their memtables, newest first. */
@@ -456,11 +457,19 @@ export class EngineStorage implements Storage, Prefetcher {
   #apply(rows: readonly StorageWrite[], memory: WalBuffer, start: number): void {
     const { memtable } = this.#active!;
     let at = start;
-    for (const { key, value } of rows) {
-      at += WAL_ROW_HEADER_BYTES + key.length;
-      // Only rows of the tree are cached, so a key of the memtable is not.
-      if (memtable.put(key, memory, at, value?.length ?? -1)) this.#rowCache.delete(key);
-      at += value?.length ?? 0;
+    const hashes = this.#groupHashes;
+    for (let first = 0; first < rows.length; first += GROUP_KEYS_MAX) {
+      const count = Math.min(GROUP_KEYS_MAX, rows.length - first);
+      for (let i = 0; i < count; i++) hashes[i] = this.#keys.hashOf(rows[first + i]!.key);
+      memtable.preload(hashes, count);
+      for (let i = 0; i < count; i++) {
+        const { key, value } = rows[first + i]!;
+        at += WAL_ROW_HEADER_BYTES + key.length;
+        // Only rows of the tree are cached, so a key of the memtable is not.
+        if (memtable.put(key, memory, at, value?.length ?? -1, hashes[i]!))
+          this.#rowCache.delete(key, hashes[i]!);
+        at += value?.length ?? 0;
+      }
     }
     this.#rowsOfTick += rows.length;
     this.#isIdle = false;

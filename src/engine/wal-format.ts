@@ -5,6 +5,7 @@
  */
 
 import { readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
+import { copyBytes } from '../base/slab.ts';
 import type { DiskFile } from '../ports/disk.ts';
 import type { StorageWrite } from '../ports/storage.ts';
 import { FRAME_KIND, frameBytes, readFrame, saltOf } from './frame.ts';
@@ -63,7 +64,7 @@ export function writeWalRow(bytes: Uint8Array, at: number, { key, value }: Stora
   let to = at + WAL_ROW_HEADER_BYTES;
   for (let i = 0; i < key.length; i++) bytes[to++] = key.charCodeAt(i);
   if (value === undefined) return to;
-  bytes.set(value, to);
+  copyBytes(value, bytes, to);
   return to + value.length;
 }
 

@@ -7,6 +7,7 @@
  */
 
 import { CodedError } from '../base/errors.ts';
+import { appended } from '../base/short-list.ts';
 import type { Disk, DiskDone, DiskFile } from '../ports/disk.ts';
 import type { Durability, StorageWrite } from '../ports/storage.ts';
 import type { DurableWatermark } from './durable-watermark.ts';
@@ -119,7 +120,7 @@ export class WriteAheadLog {
   #isGroupDelayed = false;
   /** The last fsync took longer than that delay. Otherwise delaying would cost more than it saves. */
   #isSyncSlow = false;
-  readonly #unsynced: Set<DiskFile> = new Set();
+  #unsynced: DiskFile[] = [];
   #durableWaits: { readonly commit: number; readonly done: DiskDone }[] = [];
   #failure: CodedError | undefined;
 
@@ -149,7 +150,7 @@ export class WriteAheadLog {
     let bytes = 0;
     for (const row of rows) bytes += walRowBytes(row);
     const mustSync = durability === 'always';
-    this.#queue.push({ rows, bytes, mustSync, done });
+    this.#queue = appended(this.#queue, { rows, bytes, mustSync, done });
     this.bytesQueued += bytes;
     if (mustSync && ++this.#syncBatchesQueued >= this.#expectedGroupSize) this.#isGroupDelayed = false;
     else if (mustSync && this.#syncBatchesQueued === 1) this.#limitGroupDelay();
@@ -193,10 +194,10 @@ export class WriteAheadLog {
     if (this.#isSyncing || this.#failure !== undefined) return;
     const commit = this.#commit;
     const { disk, durable } = this.#options;
-    const syncs: Wait[] = [...this.#unsynced].map((file) => (done) => file.sync(done));
+    const syncs: Wait[] = this.#unsynced.map((file) => (done) => file.sync(done));
     if (!this.#isDirectorySynced) syncs.push((done) => disk.syncNames(done));
     if (!this.#isWatermarkSynced) syncs.push((done) => durable.sync(done));
-    this.#unsynced.clear();
+    this.#unsynced = [];
     this.#isDirectorySynced = true;
     this.#isWatermarkSynced = true;
     let left = syncs.length;
@@ -277,7 +278,7 @@ export class WriteAheadLog {
     const frame = { salt: this.#salt, at: at + headerBytes, kind: FRAME_KIND.commit, number: commit };
     const bytes = sealFrame(buffer.bytes, frameStart, payloadBytes, frame);
     const file = this.#file!;
-    const written = new Uint8Array(buffer.bytes.buffer, start, headerBytes + bytes);
+    const written = buffer.bytes.subarray(start, frameStart + bytes);
     this.#isWriting = true;
     file.write(at, written, (error) => {
       if (this.#failure !== undefined || error !== undefined) {
@@ -290,7 +291,7 @@ export class WriteAheadLog {
         this.#commit = commit;
         this.bytesTaken += payloadBytes - rows.length * WAL_ROW_HEADER_BYTES;
         this.bytesWritten += written.length;
-        this.#unsynced.add(file);
+        if (!this.#unsynced.includes(file)) this.#unsynced.push(file);
         if (bytes >= this.bytesRejected) this.bytesRejected = 0;
         if (isFirst) this.#options.onRotate(this.#number, file, before);
         const keyCount = this.#options.onRows(rows, buffer, frameStart + FRAME_HEADER_BYTES);
@@ -311,7 +312,9 @@ export class WriteAheadLog {
       bytes += this.#queue[count++]!.bytes;
     }
     this.bytesQueued -= bytes;
-    const batches = this.#queue.splice(0, count);
+    const queue = this.#queue;
+    const batches = count === queue.length ? queue : queue.splice(0, count);
+    if (batches === queue) this.#queue = [];
     for (const { mustSync } of batches) if (mustSync) this.#syncBatchesQueued--;
     return batches;
   }
@@ -342,7 +345,7 @@ export class WriteAheadLog {
   #stored(batches: readonly Batch[]): void {
     this.commits += batches.length;
     for (const { mustSync, done } of batches) {
-      this.#completions.push({ commit: this.#commit, mustSync, done });
+      this.#completions = appended(this.#completions, { commit: this.#commit, mustSync, done });
     }
     this.#complete();
   }
@@ -415,7 +418,8 @@ export class WriteAheadLog {
       this.#completed++;
       next.done();
     }
-    this.#completions.splice(0, this.#completed);
+    if (this.#completed === this.#completions.length) this.#completions = [];
+    else this.#completions.splice(0, this.#completed);
     this.#completed = 0;
     if (this.#durableWaits.length > 0) {
       const waits = this.#durableWaits;

@@ -57,7 +57,7 @@ export class WriteThrottle {
     const factor =
       memtableFactor * memtables * Math.max(1, memtables) +
       runFactor * Math.max(0, Math.min(runsMax, runs) - runsFree) +
-      spaceFactor * Math.max(0, Math.min(1, fullness)) ** 3;
+      (fullness > 0 ? spaceFactor * Math.min(1, fullness) ** 3 : 0);
     // The main thread also needs iterations to install the worker's results.
     this.#iterationCost += (1 + factor) * cost;
     if (this.#isWorkerBusy) this.#debt = Math.min(3 * this.#debtMax, this.#debt + factor * cost);
