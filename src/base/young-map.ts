@@ -10,10 +10,10 @@
 /** Larger maps take too long to copy. */
 const entriesMax = 1024;
 
-/**
- * Returns a fresh copy to use in place of `map`, or `map` itself if it is large. Call it every few
- * milliseconds.
- */
+/** How often to call `youngCopy`, in milliseconds. A busy node takes longer to fill its young generation twice. */
+export const YOUNG_COPY_EVERY_MS = 25;
+
+/** Returns a fresh copy to use in place of `map`, or `map` itself if it is large. */
 export function youngCopy<K, V>(map: Map<K, V>): Map<K, V> {
   if (map.size > entriesMax) return map;
   const copy: Map<K, V> = new Map();

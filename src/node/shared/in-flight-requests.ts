@@ -8,7 +8,7 @@
 
 import type { ByteReader } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
-import { youngCopy } from '../../base/young-map.ts';
+import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../base/young-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Timestamp } from '../../rows/row.ts';
 import type { ScanRow } from '../../wire/messages.ts';
@@ -71,6 +71,7 @@ export class InFlightRequests {
   #requests: Map<number, InFlightRequest> = new Map();
   #id: number;
   #answered = 0;
+  #copyAt = 0;
   /** The number of unanswered requests that share the entry of another one. */
   sharedCount = 0;
   /** True once the node is stopping. No new request may start. */
@@ -129,8 +130,14 @@ export class InFlightRequests {
   }
 
   tick(now: number): void {
-    this.#requests = youngCopy(this.#requests);
+    if (now >= this.#copyAt) {
+      this.#copyAt = now + YOUNG_COPY_EVERY_MS;
+      this.#requests = youngCopy(this.#requests);
+    }
+    // A request that takes a new id moves to the end of the table, and could otherwise be visited forever.
+    let left = this.#requests.size;
     for (const request of this.#requests.values()) {
+      if (left-- === 0) return;
       if (now >= request.deadline) request.expire();
       else request.tick(now);
     }

@@ -18,9 +18,9 @@ function growth(ticks: boolean): number {
     gc();
     const before = old();
     for (let i = 0; i < 30_000; i++) {
-      if (${ticks} && i % 100 === 0) table.tick(0);
+      if (${ticks} && i % 100 === 0) table.tick(i / 4);
       if (i >= 50) table.remove(underway[i % 50]);
-      table.add((underway[i % 50] = { deadline: 1, tick() {}, rest: Array(100).fill(0).slice() }));
+      table.add((underway[i % 50] = { deadline: 1e9, tick() {}, rest: Array(100).fill(0).slice() }));
     }
     console.log(String((old() - before) / 2 ** 20));`;
   const flags = [
