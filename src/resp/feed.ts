@@ -45,7 +45,14 @@ function isOwnedBulk(bytes: Uint8Array): boolean {
  * @param from the slab to allocate from, for a short-lived command
  */
 export function copyArguments(args: readonly Uint8Array[], from?: Slab): Uint8Array[] {
-  if (from !== undefined) return args.map((arg) => (isOwnedBulk(arg) ? arg : from.copy(arg)));
+  if (from === undefined) return copyToOwnBuffer(args);
+  const own: Uint8Array[] = new Array(args.length);
+  for (let at = 0; at < args.length; at++)
+    own[at] = isOwnedBulk(args[at]!) ? args[at]! : from.copy(args[at]!);
+  return own;
+}
+
+function copyToOwnBuffer(args: readonly Uint8Array[]): Uint8Array[] {
   let length = 0;
   for (const arg of args) if (!isOwnedBulk(arg)) length += arg.length;
   const buffer = new ArrayBuffer(length);

@@ -95,6 +95,7 @@ function prepare(
     barrier: order === 'barrier' || flags.has('blocking') || spec.keys?.isIncomplete === true,
     afterWrites: order === 'after-writes',
     beforeAuth: flags.has('no_auth'),
+    isLogged: !flags.has('blocking') && !flags.has('no_auth') && !/^(wait|acl|config)/.test(fullName),
     selects: fullName === 'select' || fullName === 'reset',
     namesDatabase: fullName === 'copy' || fullName === 'move',
     takesPolicy:

@@ -191,6 +191,11 @@ export interface Command {
   readonly afterWrites: boolean;
   /** Allowed before authentication. */
   readonly beforeAuth: boolean;
+  /**
+   * May appear in SLOWLOG and COMMANDLOG. Blocking commands do not, because their wait is not slowness, nor do those that
+   * may contain a password (AUTH, HELLO, ACL, CONFIG).
+   */
+  readonly isLogged: boolean;
   /** Changes the connection's database, so later commands wait for it. */
   readonly selects: boolean;
   /** One of its arguments names the database of its second key. */

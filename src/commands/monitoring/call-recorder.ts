@@ -11,14 +11,6 @@ import { replyBytes, requestBytes } from './call-size.ts';
 import type { CallLog } from './slow-log.ts';
 import type { Statistics } from './statistics.ts';
 
-/**
- * Returns true for blocking commands, whose wait is not slowness, and for commands that may contain a
- * password (AUTH, HELLO, ACL, CONFIG).
- */
-function isUnlogged({ beforeAuth, flags, fullName }: Command): boolean {
-  return flags.has('blocking') || beforeAuth || /^(wait|acl|config)/.test(fullName);
-}
-
 /** A completed command. */
 export interface CompletedCall {
   readonly session: Session;
@@ -46,7 +38,7 @@ export class CallRecorder {
     const isSlow = milliseconds * 1000 >= slowLog.threshold;
     const isEvent = milliseconds >= latencyEvents.thresholdMs;
     const isLarge = requestSize >= largeRequests.threshold || replySize >= largeReplies.threshold;
-    if ((!isSlow && !isEvent && !isLarge) || isUnlogged(call.command)) return;
+    if ((!isSlow && !isEvent && !isLarge) || !call.command.isLogged) return;
     if (isSlow) this.#log(slowLog, call, milliseconds * 1000);
     if (isEvent) latencyEvents.record('command', milliseconds, this.#wall());
     if (requestSize >= largeRequests.threshold) this.#log(largeRequests, call, requestSize);

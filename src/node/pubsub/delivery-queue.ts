@@ -77,6 +77,7 @@ export class DeliveryQueue {
 
   endIteration(): void {
     this.#cost = 0;
+    if (this.#waiting.length === 0) return;
     while (this.#waitingAt < this.#waiting.length && this.#cost < costMax) {
       const { kind, channel, payload, done } = this.#waiting[this.#waitingAt++]!;
       this.#waitingBytes -= channel.length + payload.length + messageBytes;

@@ -134,7 +134,9 @@ export class Throttle {
     this.#tickedAt = now;
     const share = requests > busyRequestsMin ? this.#share / 4 : this.#share;
     this.routine.fill(ms, requests > routineRequestsMax ? 0 : share);
-    for (const budget of [this.urgent, this.moves, this.handoff]) budget.fill(ms, share);
+    this.urgent.fill(ms, share);
+    this.moves.fill(ms, share);
+    this.handoff.fill(ms, share);
   }
 
   #adjustShare(now: number, lateMs: number): void {
