@@ -215,7 +215,7 @@ export class Witness {
     } else if (isRecordEntry(key)) {
       this.#isRecord = true;
       for (const [, { rows }] of decodeEntry(key, value) ?? [])
-        for (const [rowKey, row] of rows) this.#recordRow(rowKey, row);
+        for (const { rowKey, row } of rows) this.#recordRow(rowKey, row);
       this.#isRecord = false;
     } else if (key === FLUSH_MARK_KEY || key === FLUSH_MARKS_KEY) {
       this.#recordFlushMark(now, value.subarray(0, TIMESTAMP_BYTES));

@@ -104,7 +104,7 @@ function intactCopies(cluster: Cluster, rowKeys: readonly RowKey[]): Map<RowKey,
   };
   for (const { disk } of cluster.present) {
     for (const { rows } of storedRecords(disk.entries()).values())
-      for (const [rowKey, row] of rows) if (rowKeys.includes(rowKey)) add(rowKey, row);
+      for (const { rowKey, row } of rows) if (rowKeys.includes(rowKey)) add(rowKey, row);
     for (const [storageKey, value] of disk.entries()) {
       const rowKey = rowKeys.find((one) => storageKey.endsWith(one));
       if (!isRecordEntry(storageKey)) add(rowKey, value);
@@ -145,7 +145,7 @@ export function inspectRecords({ disk }: Machine): number {
   let count = 0;
   for (const [key, metadata] of disk.entries())
     if (isRecordEntry(key))
-      count += decodeEntry(key, metadata)?.filter(([, { rows }]) => rows.size > 0).length ?? 0;
+      count += decodeEntry(key, metadata)?.filter(([, { rows }]) => rows.length > 0).length ?? 0;
   return count;
 }
 

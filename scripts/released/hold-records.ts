@@ -6,14 +6,19 @@
 
 import { join } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
-import type { ConsensusLog } from '../../src/replica/consensus-log.ts';
+
+/** The part of the release's class that is patched. */
+interface RedoRecords {
+  record(slot: number): { readonly rows: ReadonlyMap<string, Uint8Array> } | undefined;
+  apply(slot: number, id: unknown, waiter: unknown): boolean;
+}
 
 if (isMainThread) {
   const root = new URL(import.meta.url).searchParams.get('package')!;
   const released = await import(join(root, 'dist', 'src', 'replica', 'redo-records.js'));
-  const records: ConsensusLog = released.RedoRecords.prototype;
+  const records: RedoRecords = released.RedoRecords.prototype;
   const { apply } = records;
-  records.apply = function (this: ConsensusLog, slot, id, waiter): boolean {
+  records.apply = function (this: RedoRecords, slot, id, waiter): boolean {
     const rows = [...(this.record(slot)?.rows.values() ?? [])];
     return rows.some((row) => Buffer.from(row).includes('unapplied')) || apply.call(this, slot, id, waiter);
   };

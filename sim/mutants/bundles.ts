@@ -36,8 +36,8 @@ export const BUNDLE_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: acceptPhase,
-        original: 'this.#askLearnersAt = now() + votersWaitMs;',
-        mutated: 'for (const learner of this.#learners) this.#accepted.add(learner);',
+        original: 'this.#askLearnersAt = this.#context.now() + votersWaitMs;',
+        mutated: 'this.#accepted |= this.#learners;',
       },
     ],
   },
@@ -47,7 +47,7 @@ export const BUNDLE_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: acceptPhase,
-        original: 'return this.#learners.length > 0 && !this.#isReported && this.#applied === undefined;',
+        original: 'return this.#learners !== 0 && !this.#isReported && !this.#isCommitted;',
         mutated: 'return false;',
       },
     ],
@@ -58,7 +58,7 @@ export const BUNDLE_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: slotConsensus,
-        original: "context.replica.merge(rowKey, row, all, 'request', bases.get(rowKey));",
+        original: "context.replica.merge(rowKey, row, all, 'request', base);",
         mutated: 'all.stored(undefined);',
       },
     ],

@@ -105,9 +105,9 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/requests/batches/leader-path.ts',
-        original: 'this.#propose(this.#leadership!, content, preconditions, (error, progress) => {',
+        original: 'this.#propose(this.#leadership!, content, reads, (error, progress) => {',
         mutated:
-          'finish(undefined);\n    this.#propose(this.#leadership!, content, preconditions, (error, progress) => {\n      return;',
+          'this.#endCommit(undefined);\n    this.#propose(this.#leadership!, content, reads, (error, progress) => {\n      return;',
       },
     ],
   },

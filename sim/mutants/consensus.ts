@@ -49,8 +49,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/consensus-log.ts',
-        original: "this.#replica.merge(rowKey, row, merged, 'sync', record.bases.get(rowKey));",
-        mutated: "this.#replica.merge(...[...record.rows][0], merged, 'sync');",
+        original: "this.#replica.merge(rowKey, row, merged, 'sync', base);",
+        mutated: "this.#replica.merge(record.rows[0].rowKey, record.rows[0].row, merged, 'sync');",
       },
     ],
   },
@@ -71,8 +71,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/leadership.ts',
-        original: 'this.pending = found?.rows ?? noRows;',
-        mutated: 'this.pending = noRows;',
+        original: 'this.pending = found?.rows ?? NO_ROWS;',
+        mutated: 'this.pending = NO_ROWS;',
       },
     ],
   },
@@ -82,7 +82,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/accept-phase.ts',
-        original: 'this.#commit();\n      else this.#checkProgress();',
+        original: 'this.#commit();\n    else this.#checkProgress();',
         mutated: 'this.#commit();',
       },
     ],
@@ -93,7 +93,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/consensus-log.ts',
-        original: 'return this.unapplied(rowKeySlot(rowKey))?.rows.has(rowKey) === true;',
+        original: 'return this.unappliedWith(rowKey) !== undefined;',
         mutated: 'return false;',
       },
     ],
@@ -143,9 +143,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/flushes.ts',
-        original:
-          'if (!openFlushes.hasOpen) {\n    for (const { record } of proposed) openFlushes.votedFor(record);',
-        mutated: 'if (true) {',
+        original: 'if (openFlushes.hasOpen) return withheld(context, proposed, vote, flushed);',
+        mutated: 'return vote;',
       },
     ],
   },
@@ -172,7 +171,8 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/requests/batches/leader-path.ts',
-        original: 'if (!this.#isKnownLatest(state, local)) this.#unvalidated.push(state);',
+        original:
+          'if (!this.#isKnownLatest(state, local)) this.#unvalidated = appended(this.#unvalidated, state);',
         mutated: '',
       },
     ],
@@ -205,7 +205,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/accept-phase.ts',
-        original: 'if (this.#applied !== undefined) return;',
+        original: 'if (this.#isCommitted) return;',
         mutated: '',
       },
     ],
@@ -215,7 +215,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     description: 'a leader returns read results although the record of their batch was not committed',
     patches: [
       {
-        file: 'src/node/requests/batches/update-batches.ts',
+        file: 'src/node/requests/batches/update-batch.ts',
         original: 'const shared = this.#path.outcome;',
         mutated: 'const shared = hasWritten ? this.#path.outcome : undefined;',
       },

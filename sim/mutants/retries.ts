@@ -106,7 +106,7 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     description: 'a leader answers a retry from a recovered receipt before it has committed a record',
     patches: [
       {
-        file: 'src/node/requests/batches/update-batches.ts',
+        file: 'src/node/requests/batches/update-batch.ts',
         original: 'if (kept !== undefined) {',
         mutated: `if (kept !== undefined) {
           this.#answerOne(transaction, undefined, decodeKeptReply(kept));

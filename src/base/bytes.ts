@@ -372,6 +372,12 @@ export class ByteReader {
     return new Uint8Array(this.#buffer, this.bytes.byteOffset + at, count);
   }
 
+  /** Returns the unread bytes as a view, without consuming them. */
+  rest(): Uint8Array {
+    this.#buffer ??= this.bytes.buffer;
+    return new Uint8Array(this.#buffer, this.bytes.byteOffset + this.offset, this.remaining);
+  }
+
   /** Reads bytes with a u32 length prefix, as a view. */
   blob(): Uint8Array {
     return this.raw(this.u32());

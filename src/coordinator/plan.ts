@@ -31,6 +31,8 @@ export interface Plan extends JointMasks {
   readonly others: readonly NodeId[];
   /** The recipients of writes: `replicas`, then `others`. */
   readonly targets: readonly NodeId[];
+  /** The same number for all plans of an epoch that have these targets, in any order. */
+  readonly targetSet: number;
   /** True if this node is in `replicas`, and so may coordinate. */
   readonly selfIsReplica: boolean;
   /** True if this node is in `targets`, and so stores the partition's rows. */
@@ -102,9 +104,11 @@ export class PlanCache {
   readonly #self: NodeId;
   readonly #liveness: Liveness;
   #topology: Topology;
-  #plans: (Plan | undefined)[] = [];
+  /** By partition. Filled, because V8 would make a sparse array a hash table. */
+  readonly #plans: (Plan | undefined)[];
   /** Interns equal plans, so that the few plans of a small cluster stay in the CPU cache. */
   readonly #distinct: Map<string, Plan> = new Map();
+  readonly #targetSets: Map<string, number> = new Map();
   /** The number of invalidations so far. */
   changes = 0;
 
@@ -112,13 +116,16 @@ export class PlanCache {
     this.#self = self;
     this.#topology = topology;
     this.#liveness = liveness;
+    this.#plans = new Array(topology.partitionCount).fill(undefined);
   }
 
   /** Returns the plan of the slot's partition. */
   of(slot: number): Plan {
     const partition = this.#topology.read.partitionOfSlot(slot);
-    const known = this.#plans[partition];
-    if (known !== undefined) return known;
+    return this.#plans[partition] ?? this.#add(partition, slot);
+  }
+
+  #add(partition: number, slot: number): Plan {
     const built = this.#build(partition, slot);
     const content = JSON.stringify(built);
     const plan = this.#distinct.get(content) ?? built;
@@ -129,7 +136,7 @@ export class PlanCache {
 
   /** Discards all plans. Call this when liveness changes. */
   invalidate(): void {
-    this.#plans = [];
+    this.#plans.fill(undefined);
     this.#distinct.clear();
     this.changes++;
   }
@@ -137,6 +144,7 @@ export class PlanCache {
   /** Switches to a new epoch. */
   setTopology(topology: Topology): void {
     this.#topology = topology;
+    this.#targetSets.clear();
     this.invalidate();
   }
 
@@ -162,6 +170,7 @@ export class PlanCache {
       replicas,
       others,
       targets,
+      targetSet: this.#targetSetOf(targets),
       readMask: maskOf(replicas),
       otherMask: maskOf(second),
       otherLength: second.length,
@@ -174,6 +183,13 @@ export class PlanCache {
       fallbacks: read.fallbacks(slot).filter(maySubstitute),
       primary: replicas.find((id) => this.#isLive(id)),
     };
+  }
+
+  #targetSetOf(targets: readonly NodeId[]): number {
+    const name = JSON.stringify(targets.toSorted());
+    const number = this.#targetSets.get(name) ?? this.#targetSets.size;
+    this.#targetSets.set(name, number);
+    return number;
   }
 
   /** Returns false for a removed node, even if a replica set still lists it. */

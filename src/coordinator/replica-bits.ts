@@ -41,10 +41,14 @@ export class ReplicaBits {
    * @param more further replicas to count, such as those whose reply is outstanding
    */
   isQuorum(least: number, joint: boolean, more?: ReplicaBits): boolean {
-    const { readMask, otherMask } = this.#plan;
     const bits = this.#bits | (more === undefined ? 0 : more.#bits);
-    return isEnough(bits, readMask, least) && (!joint || isEnough(bits, otherMask, least));
+    return joint ? isJointQuorum(bits, this.#plan, least) : isEnough(bits, this.#plan.readMask, least);
   }
+}
+
+/** Returns true if `bits` contain a majority, and at least `least`, of each replica set. */
+export function isJointQuorum(bits: number, { readMask, otherMask }: JointMasks, least: number): boolean {
+  return isEnough(bits, readMask, least) && (otherMask === 0 || isEnough(bits, otherMask, least));
 }
 
 function isEnough(bits: number, list: number, least: number): boolean {
@@ -56,8 +60,8 @@ function isEnough(bits: number, list: number, least: number): boolean {
 
 /** Returns the bit of a replica, or 0 for any other node. */
 export function bitOf({ targets }: Plan, id: NodeId): number {
-  const at = targets.indexOf(id);
-  return at < 0 ? 0 : 1 << at;
+  for (let at = 0; at < targets.length; at++) if (targets[at] === id) return 1 << at;
+  return 0;
 }
 
 /** Counts the bits in each replica set, and returns the smaller count. */

@@ -129,8 +129,6 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** Handlers for the less frequent messages, one per message family. */
   readonly #warmUp: WarmUp;
   readonly #handlers: readonly FamilyHandler[];
-  /** The handlers that have `endIteration`. */
-  readonly #iterationHandlers: readonly FamilyHandler[];
   readonly #context: MutableContext;
   readonly #counters: NodeCounters = new NodeCounters();
   readonly #rowRepairer: RowRepairer;
@@ -275,7 +273,6 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.#requests.readBatches,
       this.#snapshots,
     ];
-    this.#iterationHandlers = this.#handlers.filter(({ endIteration }) => endIteration !== undefined);
     this.#receiver = this.#makeReceiver();
   }
 
@@ -558,7 +555,14 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#isAboutToSend = true;
     this.#requests.endIteration();
     this.#scans.advanceScans();
-    for (const handler of this.#iterationHandlers) handler.endIteration!();
+    this.#diskLoss.endIteration();
+    this.#hints.endIteration();
+    this.#topologyHandler.endIteration();
+    this.#consensus.endIteration();
+    this.pubsub.endIteration();
+    this.tracking.endIteration();
+    this.#context.collections.endIteration();
+    this.#snapshots.endIteration();
     this.#replica.commit();
     // A write that completed at once may have committed a bundle. The next one then shares the frames of its replies.
     this.#requests.startBatches();

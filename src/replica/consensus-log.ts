@@ -12,8 +12,7 @@
  * 1. `promise` (phase 1b): the acceptor durably promises to reject lower ballots.
  * 2. `accept` (phase 2b): it durably replaces the slot's record. The rows are not visible yet.
  * 3. `apply`: the record is known to be committed, and its rows are merged into the key space.
- * 4. `truncate`: a write quorum has applied the rows, so only the record's id and receipts are kept. The slot
- *    is quiescent once its receipts are dropped too.
+ * 4. `truncate`: a write quorum has applied the rows, so only the record's id and receipts are kept.
  *
  * Records that a leader proposes together form a bundle, and take steps 2 to 4 together (`record-bundle.ts`).
  *
@@ -35,7 +34,6 @@ import {
   type ConsensusRecord,
   compareRecords,
   oldestRowTime,
-  RECEIPTS_KEPT_MS,
   type RecordId,
   withoutRows,
 } from './consensus-record.ts';
@@ -46,6 +44,7 @@ import { PersistentMap } from './persistent-map.ts';
 import { RecordBundle, type ReplacedRecord } from './record-bundle.ts';
 import { numberedKey, numberOfKey } from './record-entries.ts';
 import { RecordJournal } from './record-journal.ts';
+import { NO_ROWS, rowIn } from './record-rows.ts';
 import { RecordSnapshot } from './record-snapshot.ts';
 import type { Replica } from './replica.ts';
 import type { StoredWaiter } from './write-batch.ts';
@@ -75,9 +74,6 @@ const groupSlotsMax = 16;
 
 /** A healthy write is applied on all replicas and truncated within this many milliseconds. */
 const writeMsMax = 1000;
-
-/** Receipts are rarely dropped sooner than this after truncation, in milliseconds. */
-const receiptsMsMin = 25;
 
 /** With this many superseded keys, the acceptor takes no further records until some are resolved. */
 const supersededMax = 100_000;
@@ -145,8 +141,8 @@ export class ConsensusLog {
   snapshot(): RecordSnapshot {
     const snapshot = new RecordSnapshot();
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      const quiescent = this.#latest.quiescent(slot);
-      if (quiescent !== undefined) snapshot.setQuiescent(slot, quiescent);
+      const truncated = this.#latest.truncated(slot);
+      if (truncated !== undefined) snapshot.setTruncated(slot, truncated);
       for (let each = this.#historyOf(slot); each !== undefined; each = each.previous)
         if (!this.#replica.metadata.isOpen(each.bundle.writeBatch)) snapshot.addSubmitted(slot, each);
     }
@@ -168,16 +164,19 @@ export class ConsensusLog {
   /** Returns the highest ballot promised for any slot in this slot's group. */
   highestPromised(slot: number): Ballot | undefined {
     let highest = this.#promises.get(this.groupOf(slot));
-    for (const { ballot } of this.recordsOfGroup(slot).values())
-      if (!isBelow(ballot, highest)) highest = ballot;
+    const first = this.groupOf(slot) * this.groupSlots;
+    for (let member = first; member < first + this.groupSlots; member++) {
+      const ballot = this.#latest.ballotOf(member);
+      if (ballot !== undefined && !isBelow(ballot, highest)) highest = ballot;
+    }
     return highest;
   }
 
   record(slot: number): ConsensusRecord | undefined {
     const active = this.#latest.active(slot);
     if (active !== undefined) return active;
-    const quiescent = this.#latest.quiescent(slot);
-    return quiescent && withoutRows({ ...quiescent, receipts: '' });
+    const truncated = this.#latest.truncated(slot);
+    return truncated && withoutRows(truncated);
   }
 
   isLatest(slot: number, id: RecordId): boolean {
@@ -190,6 +189,12 @@ export class ConsensusLog {
     return bundle === undefined || bundle.isApplied ? undefined : bundle.recordOf(slot);
   }
 
+  /** Like `unapplied`, if that record contains the key. */
+  unappliedWith(rowKey: RowKey): ConsensusRecord | undefined {
+    const record = this.unapplied(rowKeySlot(rowKey));
+    return record !== undefined && rowIn(record.rows, rowKey) !== undefined ? record : undefined;
+  }
+
   /** Returns one key for each slot whose record has rows that are not in storage yet, applied or not. */
   unstoredKeys(): readonly RowKey[] {
     return this.#keysOf(({ isAppliedDurably }) => !isAppliedDurably);
@@ -198,12 +203,9 @@ export class ConsensusLog {
   /** Returns one key of each record that has rows, in the selected bundles. */
   #keysOf(isSelected: (bundle: RecordBundle) => boolean): readonly RowKey[] {
     const keys: RowKey[] = [];
-    for (const bundle of this.#latest.bundles) {
-      if (bundle.isTruncated || !isSelected(bundle)) continue;
-      for (const record of bundle.records) {
-        const rowKey = record?.rows.keys().next().value;
-        if (rowKey !== undefined) keys.push(rowKey);
-      }
+    for (const [slot, bundle] of this.#latest.bundles) {
+      const rowKey = isSelected(bundle) ? bundle.recordOf(slot)!.rows[0]?.rowKey : undefined;
+      if (rowKey !== undefined) keys.push(rowKey);
     }
     return keys;
   }
@@ -223,19 +225,7 @@ export class ConsensusLog {
    * omits. Call it several times a second.
    */
   pruneReceipts(prune: (receipts: ByteString) => ByteString): void {
-    const now = this.#now();
-    for (const { isTruncated, since, slots, records } of this.#latest.bundles) {
-      if (!isTruncated || now - since < receiptsMsMin) continue;
-      for (let at = 0; at < records.length; at++) {
-        const record = records[at];
-        if (record === undefined) continue;
-        const receipts = now - since > RECEIPTS_KEPT_MS ? '' : prune(record.receipts);
-        if (receipts.length === record.receipts.length) continue;
-        if (receipts === '') this.#latest.quiesce(slots[at]!);
-        else records[at] = { ...record, receipts };
-        this.#journal.markDirty(slots[at]!);
-      }
-    }
+    this.#latest.pruneReceipts(this.#now(), prune, (slot) => this.#journal.markDirty(slot));
   }
 
   /** Returns the latest record of every slot in this slot's group, as reported in a PROMISE. */
@@ -263,7 +253,7 @@ export class ConsensusLog {
    */
   hasUnappliedWrite(rowKey: RowKey): boolean {
     if (this.#superseded.size > 0 && this.#superseded.has(rowKey)) return true;
-    return this.unapplied(rowKeySlot(rowKey))?.rows.has(rowKey) === true;
+    return this.unappliedWith(rowKey) !== undefined;
   }
 
   /**
@@ -287,7 +277,7 @@ export class ConsensusLog {
 
   /** Returns true if the slot's record is not truncated: a write quorum may not have applied its rows. */
   hasPendingRows(slot: number): boolean {
-    return (this.#latest.active(slot)?.rows.size ?? 0) > 0;
+    return (this.#latest.active(slot)?.rows ?? NO_ROWS).length > 0;
   }
 
   /**
@@ -359,14 +349,11 @@ export class ConsensusLog {
     waiter: StoredWaiter,
     encoded: Uint8Array | undefined,
   ): void {
-    const slots: number[] = [];
-    const records: ConsensusRecord[] = [];
-    for (const { slot, record, lastCommitted } of proposed) {
+    for (const { slot, lastCommitted } of proposed)
       if (lastCommitted !== undefined && this.unapplied(slot) !== undefined)
         this.apply(slot, lastCommitted, undefined);
-      slots.push(slot);
-      records.push(record);
-    }
+    const slots = proposed.map(({ slot }) => slot);
+    const records = proposed.map(({ record }) => record);
     const bundle = new RecordBundle(slots, records, this.#now());
     const refusal = this.#reservations.reserve(bundle);
     if (refusal !== undefined) waiter.stored(refusal);
@@ -400,13 +387,12 @@ export class ConsensusLog {
       waiter?.stored(error);
     };
     let rowCount = 0;
-    for (const record of bundle.records) rowCount += record?.rows.size ?? 0;
+    for (const record of bundle.records) rowCount += record?.rows.length ?? 0;
     bundle.isApplied = true;
     const merged = new AllStored(rowCount, { stored });
     for (const record of bundle.records) {
       if (record === undefined) continue;
-      for (const [rowKey, row] of record.rows)
-        this.#replica.merge(rowKey, row, merged, 'sync', record.bases.get(rowKey));
+      for (const { rowKey, row, base } of record.rows) this.#replica.merge(rowKey, row, merged, 'sync', base);
     }
   }
 
@@ -425,22 +411,19 @@ export class ConsensusLog {
   /** Drops the rows of a bundle once it is durable and they are no longer needed. */
   #tryTruncate(bundle: RecordBundle): void {
     if (!bundle.isAppliedOnQuorum || !bundle.isAppliedDurably) return;
-    if (bundle.writeBatch !== undefined || bundle.isTruncated) return;
-    bundle.isTruncated = true;
-    bundle.since = this.#now();
+    if (bundle.writeBatch !== undefined) return;
+    const now = this.#now();
     const { slots, records } = bundle;
     for (let at = 0; at < records.length; at++) {
       const record = records[at];
       if (record === undefined) continue;
-      if (record.rows.size > 0) this.#journal.truncate(slots[at]!, record);
-      if (record.receipts === '') this.#latest.quiesce(slots[at]!);
-      else records[at] = withoutRows(record);
+      if (record.rows.length > 0) this.#journal.truncate(slots[at]!, record);
+      this.#latest.truncate(slots[at]!, now);
     }
   }
 
   /** Takes a checkpoint when one is due, which removes the rows of truncated records from storage. Call several times a second. */
   trimStaleRecords(): void {
-    this.#latest.dropEmptyBundles();
     this.#journal.tick(this.#now());
   }
 
@@ -461,7 +444,7 @@ export class ConsensusLog {
   /** Deletes the record of a slot that this node no longer replicates. */
   forget(slot: number): void {
     if (this.#latest.bundleOf(slot) !== undefined) this.#removeActive(slot);
-    this.#latest.forgetQuiescent(slot);
+    this.#latest.forget(slot);
     this.#journal.markDirty(slot);
   }
 
@@ -518,7 +501,8 @@ export class ConsensusLog {
       const { ballot, number, rows } = replaced.record;
       const id = { ballot, number };
       const carried = next.recordOf(slot)!.rows;
-      for (const rowKey of rows.keys()) if (!carried.has(rowKey)) this.#superseded.set(rowKey, id);
+      for (const { rowKey } of rows)
+        if (rowIn(carried, rowKey) === undefined) this.#superseded.set(rowKey, id);
       next.unappliedSince ??= new Map();
       next.unappliedSince.set(slot, replaced.bundle.unappliedSince?.get(slot) ?? id);
     }

@@ -4,11 +4,12 @@
  */
 
 import { type ByteReader, type ByteString, type ByteWriter, byteString } from '../base/bytes.ts';
+import { appended } from '../base/short-list.ts';
 import { Slab } from '../base/slab.ts';
 import { type Ballot, compareBallots, readBallot, writeBallot } from '../paxos/ballot.ts';
-import type { RowKey } from '../rows/key.ts';
-import { type Row, rowTime, TIMESTAMP_BYTES, type Timestamp } from '../rows/row.ts';
+import { rowTime, TIMESTAMP_BYTES } from '../rows/row.ts';
 import { type FlushMark, NO_FLUSHES, readFlushMarks, writeFlushMarks } from './flush-marks.ts';
+import { NO_ROWS, type RecordRow } from './record-rows.ts';
 
 /** Identifies a record. Numbers start at 1 in each ballot. */
 export interface RecordId {
@@ -20,9 +21,7 @@ export interface ConsensusRecord extends RecordId {
   /** The slot's flush marks that the leader computed the rows under. Empty once the record is truncated. */
   readonly flushes: readonly FlushMark[];
   /** Empty once the record is truncated, that is, once a write quorum has applied the rows. */
-  readonly rows: ReadonlyMap<RowKey, Row>;
-  /** For some rows, the timestamp of a version that the row subsumes. See `Replica.merge`. */
-  readonly bases: ReadonlyMap<RowKey, Timestamp>;
+  readonly rows: readonly RecordRow[];
   /**
    * The ids and replies of executed requests that may still be retried (`src/node/consensus/receipts.ts`).
    * They outlast truncation.
@@ -32,9 +31,6 @@ export interface ConsensusRecord extends RecordId {
 
 /** What remains of a record after truncation. */
 export type TruncatedRecord = Pick<ConsensusRecord, 'ballot' | 'number' | 'receipts'>;
-
-export const NO_ROWS: ReadonlyMap<RowKey, Row> = new Map();
-export const NO_BASES: ReadonlyMap<RowKey, Timestamp> = new Map();
 
 /** An acceptor keeps a truncated record's receipts for at least this long, in milliseconds. */
 export const RECEIPTS_KEPT_MS = 30_000;
@@ -58,20 +54,20 @@ export function compareRecords(a: RecordId | undefined, b: RecordId | undefined)
 }
 
 export function withoutRows({ ballot, number, receipts }: TruncatedRecord): ConsensusRecord {
-  return { ballot, number, flushes: NO_FLUSHES, rows: NO_ROWS, bases: NO_BASES, receipts };
+  return { ballot, number, flushes: NO_FLUSHES, rows: NO_ROWS, receipts };
 }
 
 /** Returns the time of the record's oldest row, or Infinity if it has none. */
 export function oldestRowTime({ rows }: ConsensusRecord): number {
   let oldest = Number.POSITIVE_INFINITY;
-  for (const row of rows.values()) oldest = Math.min(oldest, rowTime(row));
+  for (const { row } of rows) oldest = Math.min(oldest, rowTime(row));
   return oldest;
 }
 
 /** Returns an upper bound on the size of the record's encoding. */
 export function recordBytes({ ballot, flushes, rows, receipts }: ConsensusRecord): number {
   let bytes = 24 + 3 * ballot.node.length + (1 + TIMESTAMP_BYTES) * flushes.length + receipts.length;
-  for (const [rowKey, row] of rows) bytes += 7 + TIMESTAMP_BYTES + rowKey.length + row.length;
+  for (const { rowKey, row } of rows) bytes += 7 + TIMESTAMP_BYTES + rowKey.length + row.length;
   return bytes;
 }
 
@@ -94,12 +90,11 @@ export function writeRecord(
   writeRecordId(writer, record);
   writer.u8(isCurrent ? withReceipts : 0);
   writeFlushMarks(writer, record.flushes);
-  writer.u32(record.rows.size);
-  for (const [rowKey, row] of record.rows) {
+  writer.u32(record.rows.length);
+  for (const { rowKey, row, base } of record.rows) {
     writer.text(rowKey);
     writer.blob(row);
     if (!isCurrent) continue;
-    const base = record.bases.get(rowKey);
     writer.u8(base === undefined ? 0 : 1);
     if (base !== undefined) writer.raw(base);
   }
@@ -118,18 +113,18 @@ export function readRecord(reader: ByteReader, isShared = true, keepsReceipts = 
   const isCurrent = layout === withReceipts;
   if (!isCurrent) for (let left = layout; left > 0; left--) readRecordId(reader);
   const flushes = readFlushMarks(reader);
-  const rows: Map<RowKey, Row> = new Map();
-  let bases: Map<RowKey, Timestamp> | undefined;
+  let rows: RecordRow[] = [];
   for (let left = reader.u32(); left > 0; left--) {
     const rowKey = reader.text();
-    rows.set(rowKey, isShared ? slab.copy(reader.blob()) : reader.blob());
-    if (!isCurrent || reader.u8() === 0) continue;
-    bases ??= new Map();
-    const base = reader.raw(TIMESTAMP_BYTES);
-    bases.set(rowKey, isShared ? slab.copy(base) : base);
+    const row = reader.blob();
+    const base = isCurrent && reader.u8() !== 0 ? reader.raw(TIMESTAMP_BYTES) : undefined;
+    const own = isShared
+      ? { rowKey, row: slab.copy(row), base: base && slab.copy(base) }
+      : { rowKey, row, base };
+    rows = appended(rows, own);
   }
   const length = isCurrent ? reader.u32() : 0;
   reader.skip(length);
   const receipts = !keepsReceipts ? '' : byteString(reader.bytes, reader.offset - length, reader.offset);
-  return { ballot, number, flushes, rows, bases: bases ?? NO_BASES, receipts };
+  return { ballot, number, flushes, rows, receipts };
 }

@@ -76,7 +76,8 @@ export class FlushMarks {
   /** Returns true if this node knows a later flush affecting the slot than `marks` contains. */
   isAbove(slot: number, marks: readonly FlushMark[]): boolean {
     const own = this.ofSlot(slot);
-    return own !== marks && own.some((mark) => isLaterFlush(mark, marks));
+    if (own !== marks) for (const mark of own) if (isLaterFlush(mark, marks)) return true;
+    return false;
   }
 
   /** Returns the mark of the row's database. */

@@ -1,39 +1,61 @@
 /**
- * The latest consensus record of each slot, in memory. It is either in a bundle, or *quiescent*: durable, truncated
- * and without receipts, so that only its id remains. Nearly all slots are quiescent at any time. Their ids are kept in
- * flat arrays, because an object per slot would cost a cache miss per access and burden the garbage collector.
+ * The latest consensus record of each slot, in memory. It is either *active*, in a bundle, or *truncated*: durable and
+ * without rows, so that only its id and receipts remain.
+ *
+ * Nearly all slots are truncated and without receipts at any time. Their ids are kept in flat arrays. Bundles and
+ * receipts are kept in small maps, because a pointer from a large, old array to a new object costs several cache misses
+ * in the garbage collector's write barrier.
  */
 
+import type { ByteString } from '../base/bytes.ts';
+import { youngCopy } from '../base/young-map.ts';
 import { type Ballot, compareBallots } from '../paxos/ballot.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
-import { type ConsensusRecord, compareRecords, type RecordId } from './consensus-record.ts';
+import {
+  type ConsensusRecord,
+  compareRecords,
+  RECEIPTS_KEPT_MS,
+  type RecordId,
+  type TruncatedRecord,
+} from './consensus-record.ts';
 import type { RecordBundle } from './record-bundle.ts';
 
+/** Receipts are rarely dropped sooner than this after truncation, in milliseconds. */
+const receiptsMsMin = 25;
+
+interface KeptReceipts {
+  receipts: ByteString;
+  /** When the record was truncated, in monotonic milliseconds. */
+  readonly since: number;
+}
+
 export class LatestRecords {
-  readonly #bundleOf: (RecordBundle | undefined)[] = new Array(SLOT_COUNT).fill(undefined);
+  #bundles: Map<number, RecordBundle> = new Map();
+  /** The latest truncated record of each slot. It counts again if the write of the active one fails. */
   readonly #ballots: (Ballot | undefined)[] = new Array(SLOT_COUNT).fill(undefined);
   readonly #numbers: Uint32Array = new Uint32Array(SLOT_COUNT);
-  /** All bundles that have records, and some empty ones, in the order in which they were added. */
-  #bundles: RecordBundle[] = [];
+  #receipts: Map<number, KeptReceipts> = new Map();
 
-  get bundles(): readonly RecordBundle[] {
+  /** The bundles of the active records, by slot, oldest first. */
+  get bundles(): ReadonlyMap<number, RecordBundle> {
     return this.#bundles;
   }
 
-  /** Returns the bundle with the slot's latest record, unless the slot is quiescent. */
+  /** Returns the bundle with the slot's latest record, unless that is truncated. */
   bundleOf(slot: number): RecordBundle | undefined {
-    return this.#bundles.length === 0 ? undefined : this.#bundleOf[slot];
+    return this.#bundles.get(slot);
   }
 
-  /** Returns the slot's latest record, unless the slot is quiescent. */
+  /** Returns the slot's latest record, unless it is truncated. */
   active(slot: number): ConsensusRecord | undefined {
     return this.bundleOf(slot)?.recordOf(slot);
   }
 
-  /** Returns the id of the slot's latest quiescent record. An `active` one takes precedence. */
-  quiescent(slot: number): RecordId | undefined {
+  /** Returns the slot's latest truncated record. An `active` one takes precedence. */
+  truncated(slot: number): TruncatedRecord | undefined {
     const ballot = this.#ballots[slot];
-    return ballot && { ballot, number: this.#numbers[slot]! };
+    if (ballot === undefined) return undefined;
+    return { ballot, number: this.#numbers[slot]!, receipts: this.#receipts.get(slot)?.receipts ?? '' };
   }
 
   ballotOf(slot: number): Ballot | undefined {
@@ -50,30 +72,50 @@ export class LatestRecords {
 
   /** Adds a bundle. Its slots must have no active record. */
   add(bundle: RecordBundle): void {
-    this.#bundles.push(bundle);
-    for (const slot of bundle.slots) this.#bundleOf[slot] = bundle;
+    for (const slot of bundle.slots) this.#bundles.set(slot, bundle);
   }
 
   /** Removes the slot's active record, and returns it. */
   remove(slot: number): ConsensusRecord {
-    const record = this.#bundleOf[slot]!.remove(slot);
-    this.#bundleOf[slot] = undefined;
+    const record = this.#bundles.get(slot)!.remove(slot);
+    this.#bundles.delete(slot);
     return record;
   }
 
-  /** Keeps only the id of the slot's active record. */
-  quiesce(slot: number): void {
-    const { ballot, number } = this.remove(slot);
+  /**
+   * Keeps only the id and the receipts of the slot's active record.
+   * @param now monotonic milliseconds
+   */
+  truncate(slot: number, now: number): void {
+    const { ballot, number, receipts } = this.remove(slot);
     if (this.#ballots[slot] !== ballot) this.#ballots[slot] = ballot;
     this.#numbers[slot] = number;
+    if (receipts === '') this.#receipts.delete(slot);
+    else this.#receipts.set(slot, { receipts, since: now });
   }
 
-  forgetQuiescent(slot: number): void {
+  /** Deletes the slot's truncated record. */
+  forget(slot: number): void {
     this.#ballots[slot] = undefined;
+    this.#receipts.delete(slot);
   }
 
-  /** Call it several times a second. */
-  dropEmptyBundles(): void {
-    if (this.#bundles.length > 0) this.#bundles = this.#bundles.filter(({ count }) => count > 0);
+  /** See `ConsensusLog.pruneReceipts`. Calls `changed` with each slot that loses some. */
+  pruneReceipts(
+    now: number,
+    prune: (receipts: ByteString) => ByteString,
+    changed: (slot: number) => void,
+  ): void {
+    this.#bundles = youngCopy(this.#bundles);
+    const all = this.#receipts;
+    this.#receipts = new Map();
+    all.forEach((kept, slot) => {
+      const ageMs = now - kept.since;
+      const receipts =
+        ageMs < receiptsMsMin ? kept.receipts : ageMs > RECEIPTS_KEPT_MS ? '' : prune(kept.receipts);
+      if (receipts.length !== kept.receipts.length) changed(slot);
+      kept.receipts = receipts;
+      if (receipts !== '') this.#receipts.set(slot, kept);
+    });
   }
 }

@@ -9,6 +9,7 @@ import type { Storage } from '../ports/storage.ts';
 import type { ConsensusRecord } from './consensus-record.ts';
 import type { LatestRecords } from './latest-records.ts';
 import type { RecordBundle } from './record-bundle.ts';
+import { NO_ROWS, rowIn } from './record-rows.ts';
 
 export class MemoryReservations {
   storage: Pick<Storage, 'bytesFree' | 'growthOf'> = {};
@@ -53,8 +54,8 @@ export class MemoryReservations {
   /** @param applied the record that this one replaces, if it is applied. Rows carried over from it must not count twice */
   #growthOf({ rows }: ConsensusRecord, applied: ConsensusRecord | undefined): number {
     let growth = 0;
-    for (const [rowKey, row] of rows)
-      if (applied?.rows.get(rowKey)?.length !== row.length)
+    for (const { rowKey, row } of rows)
+      if (rowIn(applied?.rows ?? NO_ROWS, rowKey)?.length !== row.length)
         growth += this.storage.growthOf!(rowKey, row.length);
     return growth;
   }

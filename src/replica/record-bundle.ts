@@ -16,12 +16,10 @@ export interface ReplacedRecord {
 
 export class RecordBundle {
   readonly slots: readonly number[];
-  /** The record of each slot, or undefined once it has been replaced or released. */
+  /** The record of each slot, or undefined once it has been replaced or truncated. */
   readonly records: (ConsensusRecord | undefined)[];
-  /** The number of records that are left. */
-  count: number;
-  /** When it was accepted, or truncated, in monotonic milliseconds; 0 if it was loaded from storage or adopted. */
-  since: number;
+  /** When it was accepted, in monotonic milliseconds; 0 if it was loaded from storage or adopted. */
+  readonly since: number;
   /** The batch that stores the records, until it completes. */
   writeBatch: WriteBatch | undefined = undefined;
   /** That batch failed. */
@@ -38,31 +36,35 @@ export class RecordBundle {
   isAppliedDurably: boolean;
   /** A write quorum has applied the rows, so the records no longer need them. */
   isAppliedOnQuorum: boolean;
-  /** The records are durable and have lost their rows. They are kept only for their receipts. */
-  isTruncated = false;
 
   constructor(slots: readonly number[], records: ConsensusRecord[], since: number) {
     this.slots = slots;
     this.records = records;
-    this.count = records.length;
     this.since = since;
     let isEmpty = true;
-    for (const { rows } of records) isEmpty &&= rows.size === 0;
+    for (const { rows } of records) isEmpty &&= rows.length === 0;
     this.isApplied = isEmpty;
     this.isAppliedDurably = isEmpty;
     this.isAppliedOnQuorum = isEmpty;
   }
 
   recordOf(slot: number): ConsensusRecord | undefined {
-    return this.records[this.slots.indexOf(slot)];
+    return this.records[this.#indexOf(slot)];
+  }
+
+  /** Most bundles are so small that a loop is faster than `indexOf`. Returns their size if the slot is missing. */
+  #indexOf(slot: number): number {
+    const { slots } = this;
+    let at = 0;
+    while (at < slots.length && slots[at] !== slot) at++;
+    return at;
   }
 
   /** Removes the record of a slot, and returns it. */
   remove(slot: number): ConsensusRecord {
-    const at = this.slots.indexOf(slot);
+    const at = this.#indexOf(slot);
     const record = this.records[at]!;
     this.records[at] = undefined;
-    this.count--;
     return record;
   }
 }

@@ -10,14 +10,21 @@
  * Record ids only grow, so the order of entries does not matter: a slot's record is the highest in any entry.
  */
 
-import { ByteReader, type ByteString, ByteWriter, byteString, transientWriter } from '../base/bytes.ts';
+import {
+  ByteReader,
+  type ByteString,
+  ByteWriter,
+  byteString,
+  transientWriter,
+  writeU48,
+} from '../base/bytes.ts';
 import { appendChecksum, verifiedBody } from '../base/checksummed-record.ts';
-import { crc32 } from '../base/crc32.ts';
+import { crc32Of } from '../base/crc32.ts';
 import { CodedError } from '../base/errors.ts';
 import { type Ballot, readBallot, writeBallot } from '../paxos/ballot.ts';
 import type { StorageEntry } from '../ports/storage.ts';
-import { META_PREFIX, type RowKey } from '../rows/key.ts';
-import { TIMESTAMP_BYTES, type Timestamp } from '../rows/row.ts';
+import { META_PREFIX } from '../rows/key.ts';
+import { TIMESTAMP_BYTES } from '../rows/row.ts';
 import {
   type ConsensusRecord,
   compareRecords,
@@ -47,11 +54,9 @@ export function numberedKey(prefix: ByteString, number: number): ByteString {
 }
 
 export function journalKey(sequence: number): ByteString {
-  const [high, low] = [Math.floor(sequence / 2 ** 32), sequence >>> 0];
-  return (
-    numberedKey(JOURNAL_PREFIX, high) +
-    String.fromCharCode(low >>> 24, (low >>> 16) & 0xff, (low >>> 8) & 0xff, low & 0xff)
-  );
+  const key = new Uint8Array(6);
+  writeU48(key, 0, sequence);
+  return JOURNAL_PREFIX + byteString(key);
 }
 
 /** Returns the number that follows the prefix in a key. */
@@ -119,7 +124,7 @@ export class EntryWriter {
     const writer = this.#writer;
     const start = this.#start;
     if (writer.length === start) return undefined;
-    writer.u32(crc32(writer.bytes.subarray(start, writer.length)));
+    writer.u32(crc32Of(writer.bytes, start, writer.length));
     this.#start = writer.length;
     this.#ballot = undefined;
     return writer.bytes.subarray(start, writer.length);
@@ -130,8 +135,7 @@ export class EntryWriter {
 export function encodeSlotEntry(record: ConsensusRecord): Uint8Array {
   const writer = transientWriter(recordBytes(record) + 4);
   writeRecord(writer, record, RECEIPTS_PROTOCOL - 1);
-  for (const rowKey of record.rows.keys()) {
-    const base = record.bases.get(rowKey);
+  for (const { base } of record.rows) {
     writer.u8(base === undefined ? 0 : 1);
     if (base !== undefined) writer.raw(base);
   }
@@ -146,10 +150,10 @@ export function decodeSlotEntry(value: Uint8Array): ConsensusRecord | undefined 
   const reader = new ByteReader(body);
   const record = readRecord(reader);
   if (reader.remaining === 0) return record;
-  const bases: Map<RowKey, Timestamp> = new Map();
-  for (const rowKey of record.rows.keys())
-    if (reader.u8() === 1) bases.set(rowKey, reader.raw(TIMESTAMP_BYTES).slice());
-  return { ...record, bases, receipts: byteString(body, reader.offset) };
+  const rows = record.rows.map((each) =>
+    reader.u8() === 1 ? { ...each, base: reader.raw(TIMESTAMP_BYTES).slice() } : each,
+  );
+  return { ...record, rows, receipts: byteString(body, reader.offset) };
 }
 
 export type SlotRecord = readonly [slot: number, record: ConsensusRecord];
@@ -187,7 +191,7 @@ export function mergeStored(record: ConsensusRecord, other: ConsensusRecord | un
   const order = compareRecords(record, other);
   if (other === undefined || order !== 0) return order > 0 ? record : other!;
   const { receipts } = record.receipts.length > other.receipts.length ? record : other;
-  return { ...(record.rows.size === 0 ? record : other), receipts };
+  return { ...(record.rows.length === 0 ? record : other), receipts };
 }
 
 /** Returns the records that a restart would find among these storage entries. For test oracles. */

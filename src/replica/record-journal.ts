@@ -1,8 +1,8 @@
 /**
  * Stores an acceptor's consensus records as a journal with checkpoints (formats: `record-entries.ts`).
  *
- * A write batch gets one journal entry with the records that were accepted or truncated since the last. Within a
- * second of the first change, a batch carries a checkpoint instead: it rewrites the pages that changed and deletes
+ * A write batch gets one journal entry with the records that were accepted or truncated since the last. Within a few
+ * seconds of the first change, a batch carries a checkpoint instead: it rewrites the pages that changed and deletes
  * the whole journal, atomically. A large record gets a slot entry of its own, which checkpoints leave in place. A
  * node that stops moves all records to slot entries, so that release 0.2.0 can take over its data.
  *
@@ -43,8 +43,8 @@ import {
 } from './record-entries.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
 
-/** The time from the first change to its checkpoint grows with the pages to write, from 0.2 s to about 1 s. */
-const checkpointDelayMs = { least: 200, perPage: 3 };
+/** The time from the first change to its checkpoint grows with the pages to write, from 0.2 s to about 3 s. */
+const checkpointDelayMs = { least: 200, perPage: 10 };
 
 /** Larger records get a slot entry. The limit is lower for pages, which are rewritten whenever a slot changes. */
 const inlineBytesMax = { journal: 8192, page: 1024 };
@@ -70,6 +70,8 @@ export class RecordJournal {
   /** Each checkpoint restarts the sequence, so that storage sees few distinct keys. Damaged entries lie below it. */
   #firstSequence = 0;
   #nextSequence = 0;
+  /** Caches the keys from `#firstSequence` on. */
+  readonly #keys: ByteString[] = [];
   /** The keys of the journal entries that may be in storage. */
   #entryKeys: ByteString[] = [];
   readonly #slotEntries: Map<number, SlotEntryState> = new Map();
@@ -229,10 +231,14 @@ export class RecordJournal {
   };
 
   #addJournalEntry(writer: EntryWriter, writes: StorageWrite[]): void {
-    for (const slot of this.#changed) this.#addSlot(slot, inlineBytesMax.journal, writer, writes);
+    if (this.#changed.size > 0)
+      for (const slot of this.#changed) this.#addSlot(slot, inlineBytesMax.journal, writer, writes);
     const value = writer.end();
     if (value === undefined) return;
-    const key = journalKey(this.#nextSequence++);
+    const index = this.#nextSequence - this.#firstSequence;
+    this.#keys[index] ??= journalKey(this.#nextSequence);
+    this.#nextSequence++;
+    const key = this.#keys[index];
     this.#entryKeys.push(key);
     writes.push({ key, value });
   }
@@ -258,12 +264,12 @@ export class RecordJournal {
   /** Adds the slot's record to the entry that is being encoded, or to its slot entry. False if it has none. */
   #addSlot(slot: number, bytesMax: number, writer: EntryWriter, writes: StorageWrite[]): boolean {
     const active = this.#source.active(slot);
-    const id = active ?? this.#source.quiescent(slot);
+    const id = active ?? this.#source.truncated(slot);
     if (id === undefined) return false;
-    const hasRows = active !== undefined && active.rows.size > 0;
-    const receipts = active?.receipts ?? '';
+    const hasRows = active !== undefined && active.rows.length > 0;
+    const { receipts } = id;
     if ((hasRows ? recordBytes(active) : receipts.length) > bytesMax) {
-      this.#putSlotEntry(slot, active ?? withoutRows({ ...id, receipts }), writes);
+      this.#putSlotEntry(slot, active ?? withoutRows(id), writes);
       return true;
     }
     if (hasRows || (active?.flushes.length ?? 0) > 0) writer.record(slot, active!);
@@ -307,5 +313,5 @@ export class RecordJournal {
 }
 
 function slotEntryOf({ ballot, number, rows }: ConsensusRecord): SlotEntry {
-  return { ballot, number, hasRows: rows.size > 0 };
+  return { ballot, number, hasRows: rows.length > 0 };
 }

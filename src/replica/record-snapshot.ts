@@ -21,7 +21,7 @@ export class RecordSnapshot {
   readonly #submitted: Map<number, SubmittedRecord[]> = new Map();
 
   /** Sets the record that counts if all submitted ones of the slot are lost. */
-  setQuiescent(slot: number, { ballot, number }: RecordId): void {
+  setTruncated(slot: number, { ballot, number }: RecordId): void {
     this.#ballots[slot] = ballot;
     this.#numbers[slot] = number;
   }

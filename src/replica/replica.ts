@@ -646,8 +646,11 @@ export class Replica {
   deferring(change: () => void): void {
     this.#writeBatch.isDeferred ||= isBatchEmpty(this.#writeBatch);
     this.#isDeferring = true;
-    change();
-    this.#isDeferring = false;
+    try {
+      change();
+    } finally {
+      this.#isDeferring = false;
+    }
   }
 
   /**

@@ -367,7 +367,13 @@ export class FakeNode implements NodeApi {
     const read = (unnamed: ByteString): undefined => this.#look(states, unnamed);
     // All parts are at hand.
     const open = (): void => {};
-    const keys = { slot: slotOf(key), wall: this.now, states, read, open };
+    const keys = {
+      slot: slotOf(key),
+      wall: this.now,
+      find: (one: ByteString) => states.get(one),
+      read,
+      open,
+    };
     let reply: UpdateReply | undefined;
     while (reply === undefined) {
       this.programRuns++;
@@ -375,7 +381,7 @@ export class FakeNode implements NodeApi {
         state.isReading = false;
         state.reset();
       }
-      const view = new TransactionView(context, keys, () => this.policy);
+      const view = new TransactionView(context, keys, { policyOf: () => this.policy });
       try {
         reply = run(view);
         view.commit();

@@ -232,7 +232,7 @@ export class OpenCollections implements Collections {
       if (!collection.refresh(head.versions, now, flushedUpTo)) return false;
     }
     this.#cache.set(cached);
-    for (const key of pending?.().keys() ?? []) {
+    for (const { rowKey: key } of pending?.pending ?? []) {
       if (!isHeadKey(key) && key.startsWith(rowKey)) changed.add(key.slice(rowKey.length));
     }
     if (changed.size > 0) {
@@ -263,7 +263,7 @@ export class OpenCollections implements Collections {
     const { replica } = this.#context();
     const rowKey = cached.rowKey + element;
     const fetched = cached.fetched.get(element);
-    const pending = cached.pending?.().get(rowKey);
+    const pending = cached.pending?.pendingRow(rowKey);
     let current: Row | undefined;
     try {
       current = newestOf(replica, rowKey, pending);

@@ -20,11 +20,13 @@
  */
 
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
+import { appended } from '../../base/short-list.ts';
 import type { Plan } from '../../coordinator/plan.ts';
-import { ReplicaBits } from '../../coordinator/replica-bits.ts';
+import { bitOf, isJointQuorum, leastOf } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
+import type { StoredWaiter } from '../../replica/write-batch.ts';
 import { type Row, rowLogical, rowTime } from '../../rows/row.ts';
 import type { WriteProgress } from '../api/api.ts';
 import type { Link } from '../peers/links.ts';
@@ -60,12 +62,6 @@ export type AcceptOutcome =
   | 'flushed'
   | 'precondition-failed';
 
-export type AcceptDone = (
-  outcome: AcceptOutcome,
-  code: ErrorCode | undefined,
-  progress: WriteProgress,
-) => void;
-
 /** A record built by `Leadership.nextRecord`, and how it is to be committed. */
 export interface Proposal extends ConditionalRecord {
   readonly leadership: Leadership;
@@ -74,7 +70,7 @@ export interface Proposal extends ConditionalRecord {
   readonly requestCount: number;
   /** Monotonic milliseconds. */
   readonly deadline: number;
-  readonly done: AcceptDone;
+  ended(outcome: AcceptOutcome, code: ErrorCode | undefined, progress: WriteProgress): void;
 }
 
 /** The followers of a replica set that completed its latest quorum when all were asked, fastest first. */
@@ -90,9 +86,8 @@ const unmetWaitMs = 50;
 /** How long to wait for the voters before the learners are asked too, in milliseconds. */
 const votersWaitMs = 20;
 
-const noNodes: readonly NodeId[] = [];
-
-export class AcceptPhase extends InFlightRequest implements WriteProgress {
+/** Sets of replicas are bit masks over the plan's targets; see `bitOf`. */
+export class AcceptPhase extends InFlightRequest implements WriteProgress, StoredWaiter {
   readonly #context: NodeContext;
   readonly #records: ConsensusLog;
   readonly #proposals: readonly Proposal[];
@@ -101,26 +96,27 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   /** False if there are no preconditions, and once a follower has met them. */
   #isConditional: boolean;
   /** The follower on which a precondition failed, and the deadline for the other follower's reply. */
-  #unmet: { readonly peer: NodeId; readonly until: number } | undefined = undefined;
+  #unmet: { readonly peer: number; readonly until: number } | undefined = undefined;
   /** The row with the latest clock reading. */
   readonly #newestRow: Row | undefined;
   readonly #w: number;
   readonly #plan: Plan;
+  readonly #self: number;
+  readonly #followers: number;
   /** The followers that have not been sent ACCEPT, and the deadline for the others' replies. */
-  #learners: readonly NodeId[] = noNodes;
+  #learners = 0;
   #askLearnersAt = Number.POSITIVE_INFINITY;
-  /** The followers that accepted before the commit, fastest first. */
-  readonly #voters: NodeId[] = [];
+  /** The followers that accepted while all were asked, fastest first. */
+  #voters: NodeId[] | undefined = undefined;
   #ranking: FollowerRanking | undefined = undefined;
   #isReported = false;
-  /**
-   * The acceptors that have accepted the record. `#waiting` holds those whose reply to the current step is
-   * outstanding.
-   */
-  #accepted: ReplicaBits;
-  #waiting: ReplicaBits;
-  /** The replicas that have applied the rows; undefined until the record is committed. */
-  #applied: ReplicaBits | undefined = undefined;
+  /** The acceptors that have accepted the record. */
+  #accepted = 0;
+  /** The replicas whose reply to the current step is outstanding. */
+  #waiting = 0;
+  #isCommitted = false;
+  /** The replicas that have applied the committed rows. */
+  #applied = 0;
   /** True if an acceptor may have accepted the record without acknowledging it, or may still do so. */
   #isUncertain = false;
   #refusal: ErrorCode | undefined = undefined;
@@ -131,8 +127,9 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
 
   /** @param proposals several only as bundled by `ProposalQueue` */
   constructor(context: NodeContext, records: ConsensusLog, proposals: readonly Proposal[]) {
-    super(proposals.reduce((latest, { deadline }) => Math.max(latest, deadline), 0));
-    const { leadership, preconditions, w } = proposals[0]!;
+    super(latestDeadlineOf(proposals));
+    const { slot, preconditions, w } = proposals[0]!;
+    const plan = context.plans.of(slot);
     this.#context = context;
     this.#records = records;
     this.#proposals = proposals;
@@ -140,13 +137,13 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     this.#isConditional = preconditions.length > 0;
     this.#newestRow = newestRowOf(proposals);
     this.#w = w;
-    this.#plan = context.plans.of(leadership.slot);
-    this.#accepted = new ReplicaBits(this.#plan);
-    this.#waiting = new ReplicaBits(this.#plan);
+    this.#plan = plan;
+    this.#self = bitOf(plan, context.self);
+    this.#followers = (plan.readMask | plan.otherMask) & ~this.#self;
   }
 
   get acknowledgements(): number {
-    return this.#accepted.least;
+    return leastOf(this.#accepted, this.#plan);
   }
 
   /** True once the outcome is known. */
@@ -159,7 +156,20 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   }
 
   expedite(): void {
-    for (const peer of this.#learners) if (this.#waiting.has(peer)) this.#context.links.sendDeferred(peer);
+    for (const peer of this.#idsOf(this.#learners & this.#waiting)) this.#context.links.sendDeferred(peer);
+  }
+
+  #idsOf(replicas: number): readonly NodeId[] {
+    return this.#plan.targets.filter((_, at) => (replicas & (1 << at)) !== 0);
+  }
+
+  /** Returns the link to the follower with the lowest bit among `followers`. */
+  #linkOf(followers: number): Link | undefined {
+    return this.#context.links.get(this.#plan.targets[31 - Math.clz32(followers & -followers)]!);
+  }
+
+  #isQuorum(replicas: number): boolean {
+    return isJointQuorum(replicas, this.#plan, this.#w);
   }
 
   /**
@@ -167,138 +177,144 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
    * @param isThrifty ask only the fastest followers at first, if enough of them are known and live
    */
   start(ranking?: FollowerRanking, isThrifty = false): void {
-    const { inFlight, self } = this.#context;
-    const { epoch } = this.#proposals[0]!.leadership;
+    const { inFlight } = this.#context;
     inFlight.add(this);
-    if (this.#plan.epoch !== epoch) {
+    if (this.#plan.epoch !== this.#proposals[0]!.leadership.epoch) {
       this.#report('unsent', undefined);
       this.#end();
       return;
     }
-    if (inFlight.closed || !this.#isQuorumLive) {
+    let live = this.#self;
+    for (let left = this.#followers; left !== 0; left &= left - 1)
+      if (this.#linkOf(left)?.live) live |= left & -left;
+    // The record is not sent at all, so the write fails with nothing written.
+    if (inFlight.closed || !this.#isQuorum(live)) {
       this.#report('refused', inFlight.closed ? 'unavailable' : undefined);
       this.#end();
       return;
     }
+    if (isThrifty && ranking !== undefined) this.#chooseLearners(ranking.fastest, live);
     this.#ranking = ranking;
-    if (isThrifty) this.#chooseLearners(ranking?.fastest ?? noNodes);
-    for (const peer of this.#plan.targets)
-      if (peer !== self && !this.#learners.includes(peer)) this.#send(peer);
+    this.#send(this.#followers & ~this.#learners);
     if (!this.#isConditional) this.#acceptLocally();
     else this.#checkProgress();
   }
 
-  #chooseLearners(voters: readonly NodeId[]): void {
-    const { self, links, now } = this.#context;
-    const asked = new ReplicaBits(this.#plan);
-    asked.add(self);
+  #chooseLearners(voters: readonly NodeId[], live: number): void {
+    let asked = this.#self;
     for (const peer of voters) {
-      if (links.isLive(peer)) asked.add(peer);
-      if (!asked.isQuorum(this.#w, true)) continue;
-      this.#learners = this.#plan.targets.filter((id) => !asked.has(id));
-      this.#askLearnersAt = now() + votersWaitMs;
+      asked |= bitOf(this.#plan, peer) & live;
+      if (!this.#isQuorum(asked)) continue;
+      this.#learners = this.#followers & ~asked;
+      this.#askLearnersAt = this.#context.now() + votersWaitMs;
       return;
     }
   }
 
   #askLearners(): void {
     const learners = this.#learners;
-    this.#learners = noNodes;
-    for (const peer of learners) this.#send(peer);
+    this.#learners = 0;
+    this.#send(learners);
     this.#checkProgress();
   }
 
   /** Accepts the records on the leader, which is an acceptor too. */
   #acceptLocally(): void {
     const context = this.#context;
-    const { self } = context;
     const proposals = this.#proposals;
-    this.#waiting.add(self);
+    this.#waiting |= this.#self;
     if (this.#hasLaterFlush) {
-      this.#onLaterFlush(self);
+      this.#onLaterFlush(this.#self);
       return;
     }
-    if (!proposals.every(({ slot }) => mayVote(context, slot))) {
-      this.refusedBy(self, 'unavailable');
+    for (const { slot } of proposals) {
+      if (mayVote(context, slot)) continue;
+      this.refusedBy(context.self, 'unavailable');
       return;
     }
-    const stored = (error: CodedError | undefined): void => {
-      // The followers may have committed the record meanwhile. This local accept must not then count as an
-      // apply.
-      if (this.#applied !== undefined) return;
-      if (error === undefined) this.storedBy(self);
-      else this.refusedBy(self, refusalCode(error));
-    };
-    const vote = voteAfterFlushes(context, proposals, { stored }, () => this.#onLaterFlush(self));
-    if (this.#records.accept(proposals, vote, this.#encoded) !== 'accepted') this.outbid(self);
+    const vote = voteAfterFlushes(context, proposals, this, () => this.#onLaterFlush(this.#self));
+    if (this.#records.accept(proposals, vote, this.#encoded) !== 'accepted') this.outbid(context.self);
+  }
+
+  /** Receives the result of `#acceptLocally`. */
+  stored(error: CodedError | undefined): void {
+    // The followers may have committed the record meanwhile. This local accept must not then count as an apply.
+    if (this.#isCommitted) return;
+    if (error === undefined) this.#onStored(this.#self);
+    else this.refusedBy(this.#context.self, refusalCode(error));
   }
 
   get #hasLaterFlush(): boolean {
     const { flushes } = this.#context.replica;
-    return this.#proposals.some(({ slot, record }) => flushes.isAbove(slot, record.flushes));
+    for (const { slot, record } of this.#proposals) if (flushes.isAbove(slot, record.flushes)) return true;
+    return false;
   }
 
-  /**
-   * True if a write quorum is live. Otherwise the record is not sent at all, so the write fails with nothing
-   * written.
-   */
-  get #isQuorumLive(): boolean {
-    const live = new ReplicaBits(this.#plan);
-    for (const peer of this.#plan.targets) if (this.#context.links.isLive(peer)) live.add(peer);
-    return live.isQuorum(this.#w, true);
-  }
-
-  /** Sends ACCEPT (phase 2a) to a follower, or COMMIT once the record is committed. */
-  #send(peer: NodeId): void {
+  /** Sends ACCEPT (phase 2a) to some followers, or COMMIT once the record is committed. */
+  #send(followers: number): void {
     const { links } = this.#context;
-    const link = links.get(peer);
-    // The follower may have restarted with an earlier release since the bundle was formed.
-    if (link === undefined || (link.version < RECEIPTS_PROTOCOL && this.#needsProtocol7)) return;
-    // A learner holds no record, so no read waits for its COMMIT. Consecutive lone requests can share a frame.
-    const mayWait = this.#learners.includes(peer) && !isShared(this.#proposals);
-    const piggyback = this.#applied !== undefined && (mayWait || isBusy(this.#context));
-    const writer = !link.live ? undefined : piggyback ? links.deferredWriter(link) : links.writer(link);
-    if (writer === undefined) return;
-    this.#waiting.add(peer);
     const proposals = this.#proposals;
-    if (this.#applied !== undefined && this.#learners.includes(peer))
-      writeCommittedRecords(writer, this.id, this.#encoded);
-    else if (this.#applied !== undefined)
-      writeCommit(writer, this.id, this.#current, proposals.length, false, this.#learners.length > 0);
-    else if (link.version < RECEIPTS_PROTOCOL)
-      writeOlderAccept(writer, this.id, proposals[0]!, this.#isConditional);
-    else writeAccept(writer, this.id, proposals, this.#encoded, this.#isConditional);
+    for (let left = followers; left !== 0; left &= left - 1) {
+      const peer = left & -left;
+      const link = this.#linkOf(peer);
+      // The follower may have restarted with an earlier release since the bundle was formed.
+      if (!link?.live || (link.version < RECEIPTS_PROTOCOL && this.#needsProtocol7)) continue;
+      const isLearner = (this.#learners & peer) !== 0;
+      // A learner holds no record, so no read waits for its COMMIT. Consecutive lone requests can share a frame.
+      const piggyback = this.#isCommitted && ((isLearner && !isShared(proposals)) || isBusy(this.#context));
+      const writer = piggyback ? links.deferredWriter(link) : links.writer(link);
+      if (writer === undefined) continue;
+      this.#waiting |= peer;
+      if (this.#isCommitted && isLearner) writeCommittedRecords(writer, this.id, this.#encoded);
+      else if (this.#isCommitted)
+        writeCommit(writer, this.id, this.#current, proposals.length, false, this.#learners !== 0);
+      else if (link.version < RECEIPTS_PROTOCOL)
+        writeOlderAccept(writer, this.id, proposals[0]!, this.#isConditional);
+      else writeAccept(writer, this.id, proposals, this.#encoded, this.#isConditional);
+    }
   }
 
   get #needsProtocol7(): boolean {
-    return this.#proposals.length > 1 || this.#learners.length > 0;
+    return this.#proposals.length > 1 || this.#learners !== 0;
   }
 
   /** The record by which acceptors find the bundle: if possible, one that its slot's next record has not replaced. */
   get #current(): Proposal {
     const proposals = this.#proposals;
-    return proposals.find(({ leadership, record }) => leadership.number === record.number) ?? proposals[0]!;
+    if (proposals.length > 1)
+      for (const each of proposals) if (each.leadership.number === each.record.number) return each;
+    return proposals[0]!;
   }
 
-  /** Handles STORED: an acceptance (phase 2b) before the commit, and an apply acknowledgement after it. */
-  override storedBy(peer: NodeId): void {
-    if (this.#isFinished || !this.#waiting.delete(peer)) return;
-    const { peerRecords, self } = this.#context;
+  /** Stops waiting for a replica. Returns false if its reply was not outstanding. */
+  #takeReply(peer: number): boolean {
+    const isAwaited = (this.#waiting & peer) !== 0;
+    this.#waiting &= ~peer;
+    return isAwaited;
+  }
+
+  /** Handles a follower's STORED. */
+  override storedBy(id: NodeId): void {
+    const peer = bitOf(this.#plan, id);
+    if (this.#isFinished || (this.#waiting & peer) === 0) return;
     // Track what the peer has acknowledged, so that it can be informed if it restarts with lost data.
-    const newest = peer === self ? undefined : this.#newestRow;
-    if (newest !== undefined) peerRecords.acknowledged(peer, rowTime(newest), rowLogical(newest));
-    if (this.#applied === undefined) {
-      this.#accepted.add(peer);
-      if (peer !== self) this.#voters.push(peer);
-      if (this.#isConditional) this.#onPreconditionsMet();
-      else if (this.#accepted.isQuorum(this.#w, true)) this.#commit();
-      else this.#checkProgress();
-      return;
-    }
-    this.#accepted.add(peer);
-    this.#applied.add(peer);
-    if (!this.#isTruncated && this.#applied.isQuorum(this.#w, true)) this.#truncate();
-    this.#checkProgress();
+    const newest = this.#newestRow;
+    if (newest !== undefined) this.#context.peerRecords.acknowledged(id, rowTime(newest), rowLogical(newest));
+    if (!this.#isCommitted && this.#learners === 0) this.#voters = appended(this.#voters ?? [], id);
+    this.#onStored(peer);
+  }
+
+  /** Counts an acceptance (phase 2b) before the commit, and an apply acknowledgement after it. */
+  #onStored(peer: number): void {
+    if (this.#isFinished || !this.#takeReply(peer)) return;
+    this.#accepted |= peer;
+    if (this.#isCommitted) {
+      this.#applied |= peer;
+      if (!this.#isTruncated && this.#isQuorum(this.#applied)) this.#truncate();
+      this.#checkProgress();
+    } else if (this.#isConditional) this.#onPreconditionsMet();
+    else if (this.#isQuorum(this.#accepted)) this.#commit();
+    else this.#checkProgress();
   }
 
   /**
@@ -314,15 +330,15 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
 
   /** Handles READ_TIMESTAMP: a precondition failed on a follower, which did not accept the record. */
   override readTimestamp(link: Link): void {
-    const peer = link.member.id;
-    if (this.#applied !== undefined || !this.#waiting.delete(peer)) return;
+    const peer = bitOf(this.#plan, link.member.id);
+    if (this.#isCommitted || !this.#takeReply(peer)) return;
     if (!this.#isConditional) this.#send(peer);
     else this.#unmet = { peer, until: this.#context.now() + unmetWaitMs };
     this.#checkProgress();
   }
 
   override tick(now: number): void {
-    if (now >= this.#askLearnersAt && this.#hasUnaskedLearners) this.#askLearners();
+    if (this.#hasUnaskedLearners && now >= this.#askLearnersAt) this.#askLearners();
     if (this.#unmet === undefined || now < this.#unmet.until) return;
     // The other follower may be withholding its vote until the same flush completes.
     if (this.#context.openFlushes.hasOpen) this.#unmet = { peer: this.#unmet.peer, until: now + unmetWaitMs };
@@ -334,13 +350,13 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
    * more than the message.
    */
   #truncate(): void {
-    const { links, self } = this.#context;
+    const { links } = this.#context;
     this.#isTruncated = true;
     for (const { leadership, record } of this.#proposals) leadership.onApplied(record);
     const current = this.#current;
-    if (current.record.rows.size === 0) return;
-    for (const peer of this.#plan.targets) {
-      const link = peer === self || this.#learners.includes(peer) ? undefined : links.get(peer);
+    if (current.record.rows.length === 0) return;
+    for (let left = this.#followers & ~this.#learners; left !== 0; left &= left - 1) {
+      const link = this.#linkOf(left);
       const writer = link?.live ? links.deferredWriter(link) : undefined;
       if (writer !== undefined) writeCommit(writer, 0, current, this.#proposals.length, true);
     }
@@ -352,77 +368,81 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
    * its rows enter the key space (invariant 2).
    */
   #commit(): void {
-    const { inFlight, replica, self } = this.#context;
+    const { inFlight, replica } = this.#context;
     for (const { leadership, record } of this.#proposals) leadership.onCommitted(record);
-    if (this.#ranking !== undefined && this.#learners.length === 0) this.#ranking.fastest = this.#voters;
+    if (this.#ranking !== undefined && this.#voters !== undefined) this.#ranking.fastest = this.#voters;
     inFlight.renumber(this);
-    this.#waiting = new ReplicaBits(this.#plan);
-    this.#applied = new ReplicaBits(this.#plan);
-    this.#waiting.add(self);
-    for (const peer of this.#plan.targets) if (peer !== self) this.#send(peer);
-    const stored = (error: CodedError | undefined): void => {
-      if (error === undefined) this.storedBy(self);
-      else this.#stopWaitingFor(self);
-    };
-    const { slot, record } = this.#proposals[0]!;
-    const apply = (): void => {
-      if (!this.#records.apply(slot, record, { stored }, this.#proposals.length)) this.#stopWaitingFor(self);
-    };
-    if ((this.#learners.length > 0 && isShared(this.#proposals)) || isBusy(this.#context))
-      replica.deferring(apply);
-    else apply();
+    this.#isCommitted = true;
+    this.#waiting = this.#self;
+    this.#send(this.#followers);
+    if ((this.#learners !== 0 && isShared(this.#proposals)) || isBusy(this.#context))
+      replica.deferring(() => this.#applyLocally());
+    else this.#applyLocally();
     this.#report('committed', undefined);
     this.#checkProgress();
   }
 
-  override refusedBy(peer: NodeId, code: ErrorCode): void {
+  #applyLocally(): void {
+    const stored = (error: CodedError | undefined): void => {
+      if (error === undefined) this.#onStored(this.#self);
+      else this.#stopWaitingFor(this.#self);
+    };
+    const { slot, record } = this.#proposals[0]!;
+    if (!this.#records.apply(slot, record, { stored }, this.#proposals.length))
+      this.#stopWaitingFor(this.#self);
+  }
+
+  override refusedBy(id: NodeId, code: ErrorCode): void {
     this.#refusal ??= code;
     if (code === 'storage-failed') this.#isUncertain = true;
-    this.#stopWaitingFor(peer);
+    this.#stopWaitingFor(bitOf(this.#plan, id));
   }
 
   /** Handles NACK: the acceptor has promised a higher ballot. */
-  outbid(peer: NodeId): void {
+  outbid(id: NodeId): void {
     // Only one of several records may be outbid, and proposing each by itself shows which.
     if (this.#proposals.length === 1) this.#isUncertain = true;
-    this.#stopWaitingFor(peer);
+    this.#stopWaitingFor(bitOf(this.#plan, id));
   }
 
   override readFlushedUpTo(link: Link): void {
-    this.#onLaterFlush(link.member.id);
+    this.#onLaterFlush(bitOf(this.#plan, link.member.id));
   }
 
   /** Handles an acceptor that withholds its vote because it knows a later flush mark. */
-  #onLaterFlush(peer: NodeId): void {
-    if (this.#isFinished || this.#applied !== undefined || !this.#waiting.has(peer)) return;
+  #onLaterFlush(peer: number): void {
+    if (this.#isFinished || this.#isCommitted || (this.#waiting & peer) === 0) return;
     this.#isUncertain = true;
     // False if this node rejected the mark because its timestamp is too far ahead.
     if (this.#hasLaterFlush) this.#isFlushed = true;
     this.#stopWaitingFor(peer);
   }
 
-  override peerLost(peer: NodeId): void {
+  override peerLost(id: NodeId): void {
     this.#isUncertain = true;
-    this.#stopWaitingFor(peer);
+    this.#stopWaitingFor(bitOf(this.#plan, id));
   }
 
   /** The reply may have been lost. Acceptors acknowledge a repeated message again. */
-  override framesLost(peer: NodeId): void {
-    if (!this.#waiting.delete(peer)) return;
-    this.#isUncertain = true;
-    this.#send(peer);
-    this.#checkProgress();
+  override framesLost(id: NodeId): void {
+    const peer = bitOf(this.#plan, id);
+    if (this.#takeReply(peer)) this.#resend(peer);
   }
 
   /**
    * The acceptor restarted and may have lost its disk: discount its acknowledgement and resend the current
    * step.
    */
-  override peerRestarted(peer: NodeId): void {
-    const acknowledged = this.#applied ?? this.#accepted;
-    if (!acknowledged.delete(peer) && !this.#waiting.has(peer)) return;
+  override peerRestarted(id: NodeId): void {
+    const peer = bitOf(this.#plan, id);
+    const acknowledged = this.#isCommitted ? this.#applied : this.#accepted;
+    if (this.#isCommitted) this.#applied &= ~peer;
+    else this.#accepted &= ~peer;
+    if (this.#takeReply(peer) || (acknowledged & peer) !== 0) this.#resend(peer);
+  }
+
+  #resend(peer: number): void {
     this.#isUncertain = true;
-    this.#waiting.delete(peer);
     this.#send(peer);
     this.#checkProgress();
   }
@@ -434,31 +454,36 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     this.#leaveInDoubt(undefined);
   }
 
-  #stopWaitingFor(peer: NodeId): void {
-    if (this.#waiting.delete(peer)) this.#checkProgress();
+  #stopWaitingFor(peer: number): void {
+    if (this.#takeReply(peer)) this.#checkProgress();
   }
 
   #checkProgress(): void {
-    if (this.#applied === undefined) {
-      if (this.#isReported || this.#accepted.isQuorum(this.#w, true, this.#waiting)) return;
-      // One follower's acceptance suffices, because the leader then accepts too.
-      if (this.#isConditional && this.#isWaiting) return;
-      if (this.#hasUnaskedLearners) {
-        this.#askLearners();
-        return;
-      }
-      // It takes a reply from every acceptor to know that none accepted the record.
-      const noneAccepted =
-        !this.#isUncertain && this.#plan.targets.every((peer) => !this.#accepted.has(peer));
-      if (noneAccepted && this.#isWaiting) return;
-      if (noneAccepted && this.#proposals.length > 1) {
-        this.#split();
-        return;
-      }
-      const rejection = this.#unmet === undefined ? 'refused' : 'precondition-failed';
-      this.#report(this.#isFlushed ? 'flushed' : noneAccepted ? rejection : 'in-doubt', this.#refusal);
-      this.#end();
-    } else if (!this.#isWaiting) this.#end();
+    if (this.#isCommitted) {
+      if (this.#waiting === 0) this.#end();
+      return;
+    }
+    // With preconditions, one follower's acceptance suffices, because the leader then accepts too.
+    if (this.#isReported || (this.#isConditional && this.#waiting !== 0)) return;
+    if (!this.#isQuorum(this.#accepted | this.#waiting)) this.#onQuorumMissed();
+  }
+
+  /** The acceptors that were asked can no longer form a quorum. */
+  #onQuorumMissed(): void {
+    if (this.#hasUnaskedLearners) {
+      this.#askLearners();
+      return;
+    }
+    // It takes a reply from every acceptor to know that none accepted the record.
+    const noneAccepted = !this.#isUncertain && this.#accepted === 0;
+    if (noneAccepted && this.#waiting !== 0) return;
+    if (noneAccepted && this.#proposals.length > 1) {
+      this.#split();
+      return;
+    }
+    const rejection = this.#unmet === undefined ? 'refused' : 'precondition-failed';
+    this.#report(this.#isFlushed ? 'flushed' : noneAccepted ? rejection : 'in-doubt', this.#refusal);
+    this.#end();
   }
 
   /** Proposes each record by itself. */
@@ -470,11 +495,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
   }
 
   get #hasUnaskedLearners(): boolean {
-    return this.#learners.length > 0 && !this.#isReported && this.#applied === undefined;
-  }
-
-  get #isWaiting(): boolean {
-    return this.#plan.targets.some((peer) => this.#waiting.has(peer));
+    return this.#learners !== 0 && !this.#isReported && !this.#isCommitted;
   }
 
   override expire(): void {
@@ -491,26 +512,32 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress {
     if (this.#isReported) return;
     this.#isReported = true;
     this.#context.inFlight.markAnswered(this);
-    for (const { done } of this.#proposals) done(outcome, code, this);
+    for (const proposal of this.#proposals) proposal.ended(outcome, code, this);
   }
 
-  /**
-   * Finishes once no more replies are expected. Replicas that have not applied the committed rows get hints
-   * (step 7).
-   */
+  /** Finishes once no more replies are expected. */
   #end(): void {
-    const { inFlight, topology, self } = this.#context;
     if (this.#isFinished) return;
     this.#isFinished = true;
-    inFlight.remove(this);
-    const applied = this.#applied;
-    if (applied === undefined || !applied.has(self)) return;
-    for (const peer of this.#plan.targets) {
-      if (applied.has(peer) || !topology.has(peer)) continue;
+    this.#context.inFlight.remove(this);
+    const missing = this.#followers & ~this.#applied;
+    if (missing !== 0 && (this.#applied & this.#self) !== 0) this.#storeHints(missing);
+  }
+
+  /** Stores hints for the followers that have not applied the committed rows (step 7). */
+  #storeHints(followers: number): void {
+    for (const peer of this.#idsOf(followers)) {
+      if (!this.#context.topology.has(peer)) continue;
       for (const { record } of this.#proposals)
-        for (const [rowKey, row] of record.rows) hintMissedRow(this.#context, peer, rowKey, row);
+        for (const { rowKey, row } of record.rows) hintMissedRow(this.#context, peer, rowKey, row);
     }
   }
+}
+
+function latestDeadlineOf(proposals: readonly Proposal[]): number {
+  let latest = 0;
+  for (const { deadline } of proposals) latest = Math.max(latest, deadline);
+  return latest;
 }
 
 /** Returns true if several requests wait for a bundle. */
@@ -521,7 +548,7 @@ export function isShared(proposals: readonly Proposal[]): boolean {
 function newestRowOf(proposals: readonly Proposal[]): Row | undefined {
   let newest: Row | undefined;
   for (const { record } of proposals) {
-    for (const row of record.rows.values())
+    for (const { row } of record.rows)
       if (
         newest === undefined ||
         (rowTime(row) - rowTime(newest) || rowLogical(row) - rowLogical(newest)) > 0

@@ -1,8 +1,8 @@
 /** Encodes and decodes ACCEPT and COMMIT (`src/wire/consensus-messages.ts`). */
 
-import { ByteReader, type ByteWriter, transientWriter } from '../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, transientWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { Slab } from '../../base/slab.ts';
+import { appended } from '../../base/short-list.ts';
 import type { ProposedRecord } from '../../replica/consensus-log.ts';
 import {
   type ConsensusRecord,
@@ -46,9 +46,6 @@ export interface Commit {
 
 const delayReplyFlag = 128;
 
-/** Backs the rows of received bundles, which are all dropped within seconds. */
-const slab = new Slab();
-
 /** Encodes the records of a bundle, for ACCEPT and for the journal. */
 export function encodeRecords(proposed: readonly ProposedRecord[]): Uint8Array {
   let bytes = 0;
@@ -76,13 +73,13 @@ export function writeAccept(
 }
 
 /**
- * Reads an ACCEPT, after `BUNDLE`.
+ * Reads an ACCEPT, after `BUNDLE`. The rows are views of the frame.
  * @throws CodedError `protocol` for a malformed bundle
  */
 export function readAccept(reader: ByteReader): Accept {
-  const encoded = slab.copy(reader.blob());
-  const records = new ByteReader(encoded);
-  const proposed: ConditionalRecord[] = [];
+  const records = reader.blobReader();
+  const encoded = records.rest();
+  let proposed: ConditionalRecord[] = [];
   do {
     const slot = records.u16();
     for (const other of proposed)
@@ -90,14 +87,14 @@ export function readAccept(reader: ByteReader): Accept {
         throw new CodedError('protocol', 'none', 'a bundle with two records of one slot');
     const record = readSlotRecord(records);
     const number = reader.u32();
-    proposed.push(conditionalRecord(slot, record, number, readPreconditions(reader, firstKeyOf(record))));
+    const preconditions = readPreconditions(reader, firstKeyOf(record));
+    proposed = appended(proposed, conditionalRecord(slot, record, number, preconditions));
   } while (records.remaining > 0);
   return { proposed, encoded };
 }
 
 function firstKeyOf({ rows }: ConsensusRecord): RowKey | undefined {
-  for (const rowKey of rows.keys()) return rowKey;
-  return undefined;
+  return rows[0]?.rowKey;
 }
 
 /** @throws CodedError `protocol` for a malformed row, or one of another slot */
@@ -113,7 +110,7 @@ export function conditionalRecord(
 }
 
 function checkedRecord(slot: number, record: ConsensusRecord): ConsensusRecord {
-  for (const [rowKey, row] of record.rows) {
+  for (const { rowKey, row } of record.rows) {
     if (!isRowKey(rowKey) || rowKeySlot(rowKey) !== slot || row.length < ROW_HEADER_BYTES)
       throw new CodedError('protocol', 'none', 'a record with a truncated row or a row of another slot');
   }
@@ -144,10 +141,10 @@ export function writeCommittedRecords(writer: ByteWriter, id: number, encoded: U
 
 /** Reads the COMMIT for a learner, after `BUNDLE`. */
 export function readCommittedRecords(reader: ByteReader): readonly ConsensusRecord[] {
-  const records: ConsensusRecord[] = [];
-  for (const bundle = new ByteReader(slab.copy(reader.blob())); bundle.remaining > 0; ) {
+  let records: ConsensusRecord[] = [];
+  for (const bundle = reader.blobReader(); bundle.remaining > 0; ) {
     const slot = bundle.u16();
-    records.push(checkedRecord(slot, readSlotRecord(bundle, false)));
+    records = appended(records, checkedRecord(slot, readSlotRecord(bundle, false)));
   }
   return records;
 }

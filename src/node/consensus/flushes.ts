@@ -42,18 +42,26 @@ export function sendFlushMarks({ links, replica }: NodeContext, link: Link, slot
  * rows alive. A record whose rows are all deleted is ordered before the flush, and gets the vote.
  */
 export function voteAfterFlushes(
+  context: NodeContext,
+  proposed: readonly ProposedRecord[],
+  vote: StoredWaiter,
+  flushed: (slot: number) => void,
+): StoredWaiter {
+  const { openFlushes } = context;
+  if (openFlushes.hasOpen) return withheld(context, proposed, vote, flushed);
+  for (const { record } of proposed) openFlushes.votedFor(record);
+  return vote;
+}
+
+function withheld(
   { openFlushes, replica }: NodeContext,
   proposed: readonly ProposedRecord[],
   vote: StoredWaiter,
   flushed: (slot: number) => void,
 ): StoredWaiter {
-  if (!openFlushes.hasOpen) {
-    for (const { record } of proposed) openFlushes.votedFor(record);
-    return vote;
-  }
   const survivesFlush = ({ slot, record }: ProposedRecord): boolean =>
     replica.flushes.isAbove(slot, record.flushes) &&
-    [...record.rows].some(([rowKey, row]) => !replica.isFlushed(rowKey, row));
+    record.rows.some(({ rowKey, row }) => !replica.isFlushed(rowKey, row));
   const onFlushesEnded = (): void => {
     const survivor = proposed.find(survivesFlush);
     if (survivor !== undefined) flushed(survivor.slot);

@@ -11,6 +11,7 @@ import type { CodedError } from '../../base/errors.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { ConsensusRecord, RecordId } from '../../replica/consensus-record.ts';
 import { type FlushMark, isLaterFlush, NO_FLUSHES } from '../../replica/flush-marks.ts';
+import { NO_ROWS, overlaid, type RecordRow, rowIn } from '../../replica/record-rows.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import type { RowKey } from '../../rows/key.ts';
 import {
@@ -21,11 +22,11 @@ import {
   type Timestamp,
 } from '../../rows/row.ts';
 import type { WriteProgress } from '../api/api.ts';
+import type { PendingRows } from '../shared/collections.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { withoutReplies } from './receipts.ts';
 
 const noBytes = new Uint8Array(0);
-const noRows: ReadonlyMap<RowKey, Row> = new Map();
 
 /** The capacity of `LatestVersions`, in keys, across all slots. */
 const latestVersionsMax = 131_072;
@@ -100,8 +101,6 @@ export interface PreparedBallot {
    * again.
    */
   isContested: boolean;
-  /** The state of each slot that has run a batch, indexed by its position in the group. */
-  readonly leaderships: (Leadership | undefined)[];
 }
 
 export type LeadershipDone = (error: CodedError | undefined, leadership: Leadership | undefined) => void;
@@ -110,10 +109,10 @@ export type LeadershipDone = (error: CodedError | undefined, leadership: Leaders
 export type ProposeDone = (error: CodedError | 'retry' | undefined, progress?: WriteProgress) => void;
 
 /** What a batch contributes to a record: its new rows, and all receipts to be kept. */
-export type RecordContent = Pick<ConsensusRecord, 'rows' | 'bases' | 'receipts'>;
+export type RecordContent = Pick<ConsensusRecord, 'rows' | 'receipts'>;
 
 /** The leader's state for one slot under one ballot. */
-export class Leadership {
+export class Leadership implements PendingRows {
   readonly slot: number;
   readonly prepared: PreparedBallot;
   readonly ballot: Ballot;
@@ -121,7 +120,7 @@ export class Leadership {
   /** The number of the latest proposed record. */
   number = 0;
   /** Rows that a write quorum may not have applied yet. The next record must carry them (invariant 3). */
-  pending: ReadonlyMap<RowKey, Row>;
+  pending: readonly RecordRow[];
   /** The flush marks that apply to the pending rows and the next record. See `ConsensusRecord.flushes`. */
   flushes: readonly FlushMark[];
   /** The receipts of the latest record. The next one must carry those that may still be needed. */
@@ -129,7 +128,7 @@ export class Leadership {
   /** Attempts that were sent before `SlotConsensus.fence` had this value are returned. */
   fence: number;
   /** The pending rows and receipts as they were before the latest record, for `withdraw`. */
-  #previousPending: ReadonlyMap<RowKey, Row> = noRows;
+  #previousPending: readonly RecordRow[] = NO_ROWS;
   #previousReceipts: ByteString = '';
   /** True once a batch has accessed a linearizable key. Only those can use `LatestVersions`. */
   cachesVersions = false;
@@ -149,10 +148,14 @@ export class Leadership {
     this.slot = slot;
     this.ballot = prepared.ballot;
     const found = prepared.recovered.get(slot);
-    this.pending = found?.rows ?? noRows;
+    this.pending = found?.rows ?? NO_ROWS;
     this.flushes = found?.flushes ?? NO_FLUSHES;
     this.receipts = found?.receipts ?? '';
     this.fence = prepared.fence;
+  }
+
+  pendingRow(rowKey: RowKey): Row | undefined {
+    return rowIn(this.pending, rowKey);
   }
 
   get lastCommitted(): RecordId | undefined {
@@ -172,14 +175,14 @@ export class Leadership {
     if (found === undefined || this.committedNumber > 0) return;
     const pending = this.#withoutFlushed(this.pending, found);
     // A request whose rows were dropped may have read values that were already flushed.
-    if (pending.size < this.pending.size) this.receipts = withoutReplies(this.receipts);
+    if (pending.length < this.pending.length) this.receipts = withoutReplies(this.receipts);
     this.pending = pending;
   }
 
   /** Builds the next record: the pending rows, overlaid with the rows that the batch wrote. */
-  nextRecord({ rows: written, bases, receipts }: RecordContent): ConsensusRecord {
+  nextRecord({ rows: written, receipts }: RecordContent): ConsensusRecord {
     this.#previousPending = this.pending;
-    const rows = this.pending.size === 0 ? written : new Map([...this.pending, ...written]);
+    const rows = this.pending.length === 0 ? written : overlaid(this.pending, written);
     this.pending = rows;
     this.#previousReceipts = this.receipts;
     this.receipts = receipts;
@@ -190,7 +193,6 @@ export class Leadership {
       number: this.number,
       flushes: this.flushes,
       rows,
-      bases,
       receipts,
     };
   }
@@ -203,11 +205,11 @@ export class Leadership {
   }
 
   /** Returns `rows` without those of databases that were flushed after the record was built. */
-  #withoutFlushed(rows: ReadonlyMap<RowKey, Row>, { flushes }: ConsensusRecord): ReadonlyMap<RowKey, Row> {
+  #withoutFlushed(rows: readonly RecordRow[], { flushes }: ConsensusRecord): readonly RecordRow[] {
     const flushedDatabases = this.flushes
       .filter((mark) => isLaterFlush(mark, flushes))
       .map(({ database }) => database);
-    return new Map([...rows].filter(([rowKey]) => !flushedDatabases.includes(databaseOf(rowKey, 2))));
+    return rows.filter(({ rowKey }) => !flushedDatabases.includes(databaseOf(rowKey, 2)));
   }
 
   /**
@@ -226,12 +228,12 @@ export class Leadership {
   /** Records that a write quorum has accepted the record (step 6). Its rows stay pending until applied. */
   onCommitted({ number, rows }: ConsensusRecord): void {
     if (this.cachesVersions)
-      for (const [rowKey, row] of rows)
+      for (const { rowKey, row } of rows)
         this.#latestVersions.set(rowKey, this, { row, timestamp: rowTimestamp(row) });
     this.committedNumber = number;
     if (number !== this.number) return;
     this.needsRecord = false;
-    this.#previousPending = noRows;
+    this.#previousPending = NO_ROWS;
     this.#previousReceipts = '';
   }
 
@@ -240,11 +242,13 @@ export class Leadership {
    * pending.
    */
   onApplied({ rows }: ConsensusRecord): void {
-    const { pending } = this;
-    const left =
-      pending === rows ? noRows : new Map([...pending].filter(([key, row]) => rows.get(key) !== row));
-    this.pending = left.size === 0 ? noRows : left;
+    this.pending = this.pending === rows ? NO_ROWS : withoutApplied(this.pending, rows);
   }
+}
+
+function withoutApplied(pending: readonly RecordRow[], applied: readonly RecordRow[]): readonly RecordRow[] {
+  const left = pending.filter(({ rowKey, row }) => rowIn(applied, rowKey) !== row);
+  return left.length === 0 ? NO_ROWS : left;
 }
 
 /**

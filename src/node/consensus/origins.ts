@@ -47,9 +47,7 @@ export class Origins implements FamilyHandler {
     number < (origin === this.own ? this.numbers.lowest : (this.#remotes.get(origin)?.lowest ?? 0));
 
   /** Returns true if the origin has sent nothing for longer than it would retry a request. */
-  isSilent(origin: number): boolean {
-    return origin !== this.own && !this.#remotes.has(origin);
-  }
+  readonly isSilent: IsAnswered = (origin) => origin !== this.own && !this.#remotes.has(origin);
 
   /** Call it for each attempt from another node. */
   heardFrom(origin: number): RemoteOrigin {
@@ -71,6 +69,7 @@ export class Origins implements FamilyHandler {
   tick(now: number): void {
     if (now < this.#announceAt) return;
     this.#announceAt = now + announceEveryMs;
+    this.numbers.tick();
     for (const [origin, remote] of this.#remotes) {
       if (remote.isHeard) remote.heardAt = now;
       else if (now - remote.heardAt > RECEIPTS_KEPT_MS) this.#remotes.delete(origin);

@@ -9,6 +9,7 @@
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { appended } from '../../base/short-list.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { isRowKey, type RowKey } from '../../rows/key.ts';
@@ -89,15 +90,12 @@ export function writePreconditions(
 
 /** @throws CodedError `protocol` for an invalid row key */
 export function readPreconditions(reader: ByteReader, firstRowKey?: RowKey): readonly Precondition[] {
-  const preconditions: Precondition[] = [];
+  let preconditions: Precondition[] = [];
   for (let left = reader.u8(); left > 0; left--) {
     const bits = reader.u8();
     const rowKey = checkedKey(bits & flags.firstRow ? firstRowKey : reader.text());
-    preconditions.push({
-      rowKey,
-      timestamp: reader.raw(TIMESTAMP_BYTES),
-      isExact: (bits & flags.exact) !== 0,
-    });
+    const timestamp = reader.raw(TIMESTAMP_BYTES);
+    preconditions = appended(preconditions, { rowKey, timestamp, isExact: (bits & flags.exact) !== 0 });
   }
   return preconditions;
 }

@@ -130,9 +130,9 @@ export class PreparePhase extends InFlightRequest {
       return;
     }
     if (this.#otherLeader() !== undefined) {
-      // Nothing is sent, so the backoff need not grow. The delay keeps this tick from visiting the renumbered request again.
+      // Nothing is sent, so the next tick checks again without a backoff.
       this.#wasOutbid = true;
-      this.#retryAt = this.#context.now() + 1;
+      this.#retryAt = this.#context.now();
       return;
     }
     const above = Math.max(this.#round, this.#records.highestPromised(this.#slot)?.round ?? 0);
@@ -181,7 +181,6 @@ export class PreparePhase extends InFlightRequest {
       recovered: this.#recovered,
       allowsBlindWrites: this.#allowsBlindWrites,
       isContested: false,
-      leaderships: [],
     });
     this.#finish(undefined);
   }

@@ -7,6 +7,7 @@
  * come together or in quick succession go to the fastest followers only, which takes the least CPU time.
  */
 
+import { appended } from '../../base/short-list.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { recordBytes } from '../../replica/consensus-record.ts';
@@ -55,12 +56,12 @@ export class ProposalQueue {
     const { plans, links } = this.#context;
     const plan = plans.of(slot);
     const isSteady = leadership.epoch === plan.epoch && plan.otherMask === 0 && !links.hasOlderPeer;
-    if (!isSteady || record.rows.size === 0 || recordBytes(record) > recordBytesMax) {
+    if (!isSteady || record.rows.length === 0 || recordBytes(record) > recordBytesMax) {
       new AcceptPhase(this.#context, this.#records, [proposal]).start();
       return;
     }
     const stream = this.#streamOf(plan, proposal);
-    stream.waiting.push(proposal);
+    stream.waiting = appended(stream.waiting, proposal);
     if (stream.waiting.length === BUNDLE_RECORDS_MAX) this.#send(stream);
     else this.#wake();
   }
@@ -86,7 +87,9 @@ export class ProposalQueue {
   }
 
   hasBundleInFlight(plan: Plan): boolean {
-    return this.#streams.some((each) => each.latest?.isReported === false && hasSameTargets(plan, each.plan));
+    for (const stream of this.#streams)
+      if (hasSameTargets(plan, stream.plan) && stream.latest?.isReported === false) return true;
+    return false;
   }
 
   endIteration(): void {
@@ -127,5 +130,5 @@ export class ProposalQueue {
 }
 
 function hasSameTargets(a: Plan, b: Plan): boolean {
-  return a === b || (a.epoch === b.epoch && a.targets.every((id) => b.targets.includes(id)));
+  return a.targetSet === b.targetSet && a.epoch === b.epoch;
 }

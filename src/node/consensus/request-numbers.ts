@@ -3,7 +3,7 @@
  * each slot. Leaders drop the receipts below them.
  */
 
-import { SLOT_COUNT } from '../../ring/slots.ts';
+import { youngCopy } from '../../base/young-map.ts';
 
 /** An unanswered request. It is a node of two linked lists, both in order of numbers: of all, and of its slot. */
 export class RequestNumber {
@@ -25,7 +25,7 @@ export class RequestNumbers {
   #next = 1;
   #first: RequestNumber | undefined = undefined;
   #last: RequestNumber | undefined = undefined;
-  readonly #firstInSlot: (RequestNumber | undefined)[] = new Array(SLOT_COUNT);
+  #firstInSlot: Map<number, RequestNumber> = new Map();
 
   /** All requests below this number have been answered. */
   get lowest(): number {
@@ -34,11 +34,11 @@ export class RequestNumbers {
 
   /** Like `lowest`, for the requests of one slot. */
   lowestIn(slot: number): number {
-    return this.#firstInSlot[slot]?.number ?? this.#next;
+    return this.#firstInSlot.get(slot)?.number ?? this.#next;
   }
 
   hasOpen(slot: number): boolean {
-    return this.#firstInSlot[slot] !== undefined;
+    return this.#firstInSlot.has(slot);
   }
 
   open(slot: number): RequestNumber {
@@ -47,8 +47,8 @@ export class RequestNumbers {
     if (this.#last === undefined) this.#first = request;
     else this.#last.next = request;
     this.#last = request;
-    const first = this.#firstInSlot[slot];
-    if (first === undefined) this.#firstInSlot[slot] = request;
+    const first = this.#firstInSlot.get(slot);
+    if (first === undefined) this.#firstInSlot.set(slot, request);
     else {
       request.previousInSlot = first.previousInSlot;
       request.nextInSlot = first;
@@ -56,6 +56,11 @@ export class RequestNumbers {
       first.previousInSlot = request;
     }
     return request;
+  }
+
+  /** See `youngCopy`. */
+  tick(): void {
+    this.#firstInSlot = youngCopy(this.#firstInSlot);
   }
 
   /** Call it once for each request, when it is answered. */
@@ -67,8 +72,8 @@ export class RequestNumbers {
     else next.previous = previous;
     previousInSlot.nextInSlot = nextInSlot;
     nextInSlot.previousInSlot = previousInSlot;
-    if (this.#firstInSlot[slot] === request)
-      this.#firstInSlot[slot] = nextInSlot === request ? undefined : nextInSlot;
+    if (nextInSlot === request) this.#firstInSlot.delete(slot);
+    else if (this.#firstInSlot.get(slot) === request) this.#firstInSlot.set(slot, nextInSlot);
     // A request that was promoted to the old generation must not keep its successors alive.
     request.previous = request.next = undefined;
     request.previousInSlot = request.nextInSlot = request;

@@ -11,7 +11,7 @@
  *   `ConsensusLog`.
  */
 
-import type { ByteReader, ByteString } from '../../base/bytes.ts';
+import type { ByteReader } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
@@ -119,6 +119,8 @@ export class SlotConsensus implements FamilyHandler {
   readonly #proposals: ProposalQueue;
   /** The ballots that this node has won, by slot group. See `ConsensusLog.groupOf`. */
   readonly #preparedBallots: (PreparedBallot | undefined)[];
+  /** The state of each slot that has run a batch under its group's ballot. */
+  readonly #leaderships: (Leadership | undefined)[] = new Array(SLOT_COUNT).fill(undefined);
   readonly #latestVersions: LatestVersions = new LatestVersions();
   /** The prepare phases in progress, by group. */
   readonly #preparing: Map<number, PreparePhase> = new Map();
@@ -183,20 +185,39 @@ export class SlotConsensus implements FamilyHandler {
 
   // Proposer.
 
+  /** Returns the leadership of a slot, if this node holds a ballot for it. */
+  leadershipOf(slot: number): Leadership | undefined {
+    const prepared = this.#preparedBallots[this.#records.groupOf(slot)];
+    if (prepared === undefined || prepared.isContested || !this.#isBallotCurrent(prepared, slot))
+      return undefined;
+    this.#leaderships[slot] ??= new Leadership(prepared, slot, this.#latestVersions);
+    return this.#leaderships[slot];
+  }
+
+  /** Replaces or drops the ballot of a group, and with it the state of its slots. */
+  #setBallot(group: number, prepared: PreparedBallot | undefined): void {
+    const { groupSlots } = this.#records;
+    this.#preparedBallots[group] = prepared;
+    this.#leaderships.fill(undefined, group * groupSlots, (group + 1) * groupSlots);
+  }
+
+  #dropBallots(): void {
+    this.#preparedBallots.fill(undefined);
+    this.#leaderships.fill(undefined);
+  }
+
   /**
    * Calls `done` with the leadership of a slot: synchronously if this node holds a ballot, and otherwise
    * after phase 1 (step 2).
    */
   acquireLeadership(slot: number, deadline: number, done: LeadershipDone): void {
-    const group = this.#records.groupOf(slot);
-    const prepared = this.#preparedBallots[group];
-    if (prepared !== undefined && !prepared.isContested && this.#isBallotCurrent(prepared, slot)) {
-      const index = slot % this.#records.groupSlots;
-      prepared.leaderships[index] ??= new Leadership(prepared, slot, this.#latestVersions);
-      done(undefined, prepared.leaderships[index]);
+    const held = this.leadershipOf(slot);
+    if (held !== undefined) {
+      done(undefined, held);
       return;
     }
-    this.#preparedBallots[group] = undefined;
+    const group = this.#records.groupOf(slot);
+    this.#setBallot(group, undefined);
     const next = (error: CodedError | undefined): void => {
       if (error === undefined) this.acquireLeadership(slot, deadline, done);
       else done(error, undefined);
@@ -211,7 +232,7 @@ export class SlotConsensus implements FamilyHandler {
     const highestRound = this.#highestRounds.get(group) ?? 0;
     const prepared = (ballot: Omit<PreparedBallot, 'fence'>): void => {
       for (const { flushes } of ballot.recovered.values()) adoptFlushMarks(this.#context, flushes);
-      this.#preparedBallots[group] = { ...ballot, fence: ++this.fence };
+      this.#setBallot(group, { ...ballot, fence: ++this.fence });
       if (ballot.ballot.round > highestRound) this.#highestRounds.delete(group);
     };
     const onEnd = (): void => void this.#preparing.delete(group);
@@ -295,7 +316,7 @@ export class SlotConsensus implements FamilyHandler {
   /** Gives up the ballot of the slot's whole group. The next batch prepares again. */
   stepDown({ slot, prepared }: Leadership): void {
     const group = this.#records.groupOf(slot);
-    if (this.#preparedBallots[group] === prepared) this.#preparedBallots[group] = undefined;
+    if (this.#preparedBallots[group] === prepared) this.#setBallot(group, undefined);
   }
 
   /** Records that the slot's leader is active. */
@@ -314,6 +335,21 @@ export class SlotConsensus implements FamilyHandler {
   // Acceptor, and dispatch of replies to the proposer.
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
+    if (type === ACCEPT) {
+      const slot = reader.u16();
+      this.#handleAccept(link, id, slot === BUNDLE ? readAccept(reader) : readOlderAccept(reader, slot));
+    } else if (type === COMMIT) {
+      const apply = (): void => {
+        const slot = reader.u16();
+        if (slot === BUNDLE) this.#learn(link, id, readCommittedRecords(reader));
+        else this.#handleCommit(link, id, readCommit(reader, slot));
+      };
+      if (isBusy(this.#context)) this.#context.replica.deferring(apply);
+      else apply();
+    } else this.#rareMessage(link, type, id, reader);
+  }
+
+  #rareMessage(link: Link, type: number, id: number, reader: ByteReader): void {
     const { inFlight } = this.#context;
     const peer = link.member.id;
     const request = inFlight.get(id);
@@ -338,11 +374,6 @@ export class SlotConsensus implements FamilyHandler {
         else if (request instanceof AcceptPhase || request instanceof LeadershipCheck) request.outbid(peer);
         return;
       }
-      case ACCEPT: {
-        const slot = reader.u16();
-        this.#handleAccept(link, id, slot === BUNDLE ? readAccept(reader) : readOlderAccept(reader, slot));
-        return;
-      }
       case CONFIRM: {
         const flagged = reader.u16();
         const slot = checkedSlot(flagged & ~WITH_PRECONDITIONS);
@@ -352,15 +383,6 @@ export class SlotConsensus implements FamilyHandler {
       case OVERTAKEN:
         request?.overtakenAt(peer);
         return;
-      case COMMIT: {
-        const slot = reader.u16();
-        const commit = slot === BUNDLE ? readCommittedRecords(reader) : readCommit(reader, slot);
-        const apply = (): void =>
-          'slot' in commit ? this.#handleCommit(link, id, commit) : this.#learn(link, id, commit);
-        if (isBusy(this.#context)) this.#context.replica.deferring(apply);
-        else apply();
-        return;
-      }
       case FETCH:
         this.#handleFetch(link, id, reader.u16());
         return;
@@ -523,21 +545,21 @@ export class SlotConsensus implements FamilyHandler {
         this.#refuse(link, id, refusal);
         return;
       }
-      rowCount += record.rows.size;
+      rowCount += record.rows.length;
     }
     const all = new AllStored(
       rowCount,
       new PendingAcknowledgement(context, link, id, writeStored, isBusy(context)),
     );
-    for (const { rows, bases } of records)
-      for (const [rowKey, row] of rows) context.replica.merge(rowKey, row, all, 'request', bases.get(rowKey));
+    for (const { rows } of records)
+      for (const { rowKey, row, base } of rows) context.replica.merge(rowKey, row, all, 'request', base);
   }
 
   /** Checks a record's rows, and adopts their timestamps and its flush marks. Returns the reason to refuse it, if any. */
   #observe({ flushes, rows }: ConsensusRecord, wall: number): ErrorCode | undefined {
     const context = this.#context;
     let refusal: ErrorCode | undefined = adoptFlushMarks(context, flushes) ? undefined : 'clock-offset';
-    for (const [rowKey, row] of rows) {
+    for (const { rowKey, row } of rows) {
       if (isRowTooFarAhead(context, row, wall)) refusal ??= 'clock-offset';
       else if (!isRowIntact(rowKey, row)) refusal ??= 'corrupt';
       else observeRow(context, row);
@@ -599,7 +621,7 @@ export class SlotConsensus implements FamilyHandler {
   topologyChanged(): void {
     const { plans } = this.#context;
     this.#records.retainOwned((slot) => plans.of(slot).selfIsTarget);
-    this.#preparedBallots.fill(undefined);
+    this.#dropBallots();
     this.#highestRounds.clear();
     this.#leaderSeenAt.fill(Number.NEGATIVE_INFINITY);
   }
@@ -609,7 +631,7 @@ export class SlotConsensus implements FamilyHandler {
    * next write.
    */
   livenessChanged(): void {
-    this.#preparedBallots.fill(undefined);
+    this.#dropBallots();
   }
 
   /** Call it on every tick. See `ProposalQueue.tick`. */
@@ -621,28 +643,26 @@ export class SlotConsensus implements FamilyHandler {
     if (now < this.#tickAt) return;
     this.#tickAt = now + tickEveryMs;
     this.#context.openFlushes.tick(now, (node) => this.#context.links.isLive(node));
-    this.#records.pruneReceipts(this.#withoutAnswered);
+    this.#records.pruneReceipts((receipts) => withoutAnswered(receipts, this.origins.isAnswered));
     this.#records.trimStaleRecords();
     if (now >= this.#pruneAt) this.#pruneReceipts(now);
     if (now >= this.#finishAt) this.#finishSome(now);
   }
 
-  readonly #withoutAnswered = (receipts: ByteString): ByteString =>
-    withoutAnswered(receipts, this.origins.isAnswered);
-
   /** Drops a leader's receipts that no later record has dropped: in idle slots, and those of origins that are gone. */
   #pruneReceipts(now: number): void {
     const { origins } = this;
     this.#pruneAt = now + pruneEveryMs;
-    for (const prepared of this.#preparedBallots) {
+    const { groupSlots } = this.#records;
+    for (const [group, prepared] of this.#preparedBallots.entries()) {
       if (prepared === undefined) continue;
-      const { leaderships, preparedAt } = prepared;
-      for (const leadership of leaderships) {
+      // A recovered receipt may be of a request that this node has never heard of.
+      const isOld = now - prepared.preparedAt > RECEIPTS_KEPT_MS;
+      for (let slot = group * groupSlots; slot < (group + 1) * groupSlots; slot++) {
+        const leadership = this.#leaderships[slot];
         if (leadership === undefined || leadership.receipts === '') continue;
         const open = withoutAnswered(leadership.receipts, origins.isAnswered);
-        // A recovered receipt may be of a request that this node has never heard of.
-        const isOld = now - preparedAt > RECEIPTS_KEPT_MS;
-        leadership.receipts = isOld ? withoutAnswered(open, (origin) => origins.isSilent(origin)) : open;
+        leadership.receipts = isOld ? withoutAnswered(open, origins.isSilent) : open;
         // This node may have been frozen, with a retry still unread.
         if (leadership.receipts !== open) leadership.fence = ++this.fence;
       }

@@ -60,7 +60,7 @@ export class StateTransfer extends InFlightRequest {
 
   fetched(slot: number, promised: Ballot, record: ConsensusRecord | undefined): void {
     if (this.#isFinished) return;
-    for (const row of record?.rows.values() ?? []) observeRow(this.#context, row);
+    for (const { row } of record?.rows ?? []) observeRow(this.#context, row);
     if (record !== undefined) adoptFlushMarks(this.#context, record.flushes);
     this.#pending++;
     const stored = (error: CodedError | undefined): void => {

@@ -21,8 +21,6 @@ export interface FamilyHandler {
   message(link: Link, type: number, id: number, reader: ByteReader): void;
   /** Called every 5 to 40 ms ("Ticks" in docs/internals/runtime.md), with the monotonic time in milliseconds. */
   tick?(now: number): void;
-  /** Called at the end of an event-loop iteration: the last chance to add to its write batch and frames. */
-  endIteration?(): void;
   /** Called when frames from a peer were lost. They may have held an awaited reply. */
   framesLost?(link: Link): void;
   /** Called when `link.live` changes. */

@@ -120,8 +120,10 @@ function readArgument(reader: ByteReader, index: number): Uint8Array {
  */
 export function readUpdateCall(reader: ByteReader, scripts: ScriptRegistry): UpdateCall | undefined {
   const operation = readOperation(reader);
-  const args: Uint8Array[] = [];
-  for (let left = reader.u32(); left > 0; left--) args.push(readArgument(reader, args.length));
+  const count = reader.u32();
+  // The count is not trusted before the arguments have been read.
+  const args: Uint8Array[] = new Array(Math.min(count, reader.remaining >>> 2));
+  for (let at = 0; at < count; at++) args[at] = readArgument(reader, at);
   while (reader.remaining > 0) {
     const at = reader.u32();
     const sha = reader.text();

@@ -32,9 +32,7 @@ import {
   FORWARD_UPDATE,
   FORWARD_WRITE,
   writeCountReply,
-  writeError,
   writeFamilyHeader,
-  writeForwardReplyHeader,
   writeReadEqual,
   writeReadFlushedUpTo,
   writeReadRow,
@@ -42,7 +40,6 @@ import {
   writeRefused,
   writeScanReply,
 } from '../../wire/messages.ts';
-import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
@@ -55,25 +52,19 @@ import {
 } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { Prefetch } from '../shared/prefetch.ts';
-import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { ForwardedOptions } from './admission.ts';
 import {
   readReadCall,
   readUpdateCall,
   readWriteCall,
-  STATUS_ERROR,
-  STATUS_NONE,
   STATUS_REPLY,
-  STATUS_RETURNED,
   STATUS_ROW,
   STATUS_SCRIPT_UNKNOWN,
   STATUS_WRITTEN,
-  writeAttemptReply,
-  writeReply,
-  writeReturned,
 } from './forward-codec.ts';
 import { ConditionalWriteHandler } from './inserts/conditional-write-handler.ts';
 import type { LocalScans } from './keyspace/local-scans.ts';
+import { PendingForwardReply } from './pending-forward-reply.ts';
 import type { Requests } from './requests.ts';
 
 /**
@@ -193,7 +184,8 @@ export class PeerHandler implements MessageHandler<Link> {
   readonly #context: NodeContext;
   readonly #requests: Requests;
   readonly #scans: LocalScans;
-  readonly #handlers: ReadonlyMap<number, FamilyHandler>;
+  /** By family. */
+  readonly #handlers: (FamilyHandler | undefined)[] = [];
   readonly #onHandoff: (slot: number) => void;
 
   /**
@@ -212,11 +204,11 @@ export class PeerHandler implements MessageHandler<Link> {
     this.#requests = requests;
     this.#scans = scans;
     const all = [...handlers, new ConditionalWriteHandler(context, (...write) => this.#store(0, ...write))];
-    this.#handlers = new Map(all.map((handler) => [handler.family, handler]));
+    for (const handler of all) this.#handlers[handler.family] = handler;
   }
 
   family(link: Link, type: number, id: number, reader: ByteReader): void {
-    const handler = this.#handlers.get(Math.floor(type / 10));
+    const handler = this.#handlers[Math.floor(type / 10)];
     if (handler === undefined) throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
     handler.message(link, type, id, reader);
   }
@@ -429,66 +421,41 @@ export class PeerHandler implements MessageHandler<Link> {
 
   forward(link: Link, header: ForwardHeader, body: ByteReader): void {
     const { timeoutMs, key, attempt } = header;
-    const policy = policyOfHeader(header);
-    const options: ForwardedOptions = { policy, timeoutMs, attempt };
-    const answer = this.#answerForward(link, header.id, attempt !== undefined);
-    if (attempt !== undefined) this.#requests.consensus.origins.heardFrom(attempt.origin);
-    if (header.kind === FORWARD_READ) {
-      const readOptions = { policy, timeoutMs, attempt, isSmallOnly: readReadCall(body) };
-      this.#requests.reads.read(key, readOptions, true, (error, row) => answer(error, STATUS_ROW, row));
-    } else if (header.kind === FORWARD_WRITE) {
-      const { context, ...written } = readWriteCall(body);
-      const withContext = context.length === 0 ? options : { ...options, context };
-      this.#requests.writes.write(key, written, withContext, true, (error, progress) =>
-        answer(error, STATUS_WRITTEN, undefined, undefined, progress),
+    const { consensus, updates } = this.#requests;
+    const options = { policy: policyOfHeader(header), timeoutMs, attempt };
+    const reply = new PendingForwardReply(this.#context, consensus, link, header);
+    if (attempt !== undefined) consensus.origins.heardFrom(attempt.origin);
+    if (header.kind !== FORWARD_UPDATE) {
+      this.#forwardPlain(header, body, options, reply);
+      return;
+    }
+    const call = readUpdateCall(body, this.#context.scripts);
+    if (call === undefined) reply.send(undefined, STATUS_SCRIPT_UNKNOWN);
+    else {
+      updates.update(key, call.operation, call.args, options, true, (error, value, progress) =>
+        reply.send(error, STATUS_REPLY, undefined, value, progress),
       );
-    } else if (header.kind === FORWARD_UPDATE) {
-      const call = readUpdateCall(body, this.#context.scripts);
-      if (call === undefined) answer(undefined, STATUS_SCRIPT_UNKNOWN);
-      else {
-        this.#requests.updates.update(
-          key,
-          call.operation,
-          call.args,
-          options,
-          true,
-          (error, reply, progress) => answer(error, STATUS_REPLY, undefined, reply, progress),
-        );
-      }
-    } else {
-      throw new CodedError('protocol', 'none', `FORWARD of unknown kind ${header.kind}`);
     }
   }
 
-  #answerForward(
-    link: Link,
-    id: number,
-    isAttempt: boolean,
-  ): (
-    error: CodedError | undefined,
-    status: number,
-    row?: Uint8Array,
-    reply?: UpdateReply,
-    progress?: WriteProgress,
-  ) => void {
-    const generation = link.generation;
-    return (error, status, row, reply, progress) => {
-      const writer = link.generation === generation ? this.#context.links.writer(link) : undefined;
-      if (writer === undefined) return;
-      const missing = status === STATUS_ROW && row === undefined;
-      const replyStatus = error !== undefined ? STATUS_ERROR : missing ? STATUS_NONE : status;
-      const isReturned = isAttempt && error instanceof ReturnedRequest;
-      const at = writeForwardReplyHeader(writer, id, isReturned ? STATUS_RETURNED : replyStatus);
-      if (isAttempt) writer.u48(this.#requests.consensus.fence);
-      if (isReturned) writeReturned(writer, error);
-      else if (error !== undefined) writeError(writer, error);
-      else if (row !== undefined) writer.blob(row);
-      else if (status === STATUS_REPLY && isAttempt) writeAttemptReply(writer, reply ?? null);
-      else if (status === STATUS_REPLY) writeReply(writer, reply ?? null);
-      // For WAIT.
-      if (error === undefined && progress !== undefined) writer.u8(progress.acknowledgements);
-      writer.blobEnd(at);
-    };
+  /** Handles a forwarded read or blind write. */
+  #forwardPlain(
+    { kind, key }: ForwardHeader,
+    body: ByteReader,
+    options: Required<Pick<ForwardedOptions, 'policy' | 'timeoutMs' | 'attempt'>>,
+    reply: PendingForwardReply,
+  ): void {
+    if (kind === FORWARD_READ) {
+      const { policy, timeoutMs, attempt } = options;
+      const readOptions = { policy, timeoutMs, attempt, isSmallOnly: readReadCall(body) };
+      this.#requests.reads.read(key, readOptions, true, (error, row) => reply.send(error, STATUS_ROW, row));
+    } else if (kind === FORWARD_WRITE) {
+      const { context, ...written } = readWriteCall(body);
+      const withContext = context.length === 0 ? options : { ...options, context };
+      this.#requests.writes.write(key, written, withContext, true, (error, progress) =>
+        reply.send(error, STATUS_WRITTEN, undefined, undefined, progress),
+      );
+    } else throw new CodedError('protocol', 'none', `FORWARD of unknown kind ${kind}`);
   }
 
   forwardReply(link: Link, id: number, status: number, body: ByteReader): void {

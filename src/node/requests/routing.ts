@@ -30,8 +30,24 @@ export function coordinatorOf(
   policy: Policy,
   tried: readonly NodeId[],
 ): NodeId | undefined {
-  const { self, warmingUp, plans } = context;
-  const plan = plans.of(slot);
+  const plan = context.plans.of(slot);
+  // The usual cases. They are separate because the search allocates its closures on every call.
+  if (tried.length === 0) {
+    if (route === 'leader' && context.warmingUp.size === 0 && plan.primary !== undefined) return plan.primary;
+    if (route !== 'leader' && route !== 'update' && plan.selfIsReplica) return context.self;
+  }
+  return searchCoordinator(context, plan, slot, route, policy, tried);
+}
+
+function searchCoordinator(
+  context: NodeContext,
+  plan: Plan,
+  slot: number,
+  route: Route,
+  policy: Policy,
+  tried: readonly NodeId[],
+): NodeId | undefined {
+  const { self, warmingUp } = context;
   const { replicas, remotesLive, selfIsReplica, primary } = plan;
   const isSerial = route === 'update' || route === 'leader';
   if (route === 'leader' && warmingUp.size > 0) {

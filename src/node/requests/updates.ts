@@ -4,7 +4,7 @@
  * docs/internals/consensus.md.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
+import type { ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { isLinearizablePolicy, isSamePolicy, policyFor } from '../../coordinator/policy.ts';
@@ -15,17 +15,23 @@ import type { RowKey } from '../../rows/key.ts';
 import { rowKeyUserKey } from '../../rows/key.ts';
 import { FORWARD_UPDATE } from '../../wire/messages.ts';
 import type { Attempt } from '../../wire/request-messages.ts';
-import type { RequestOptions, TransactionFunction, UpdateDone } from '../api/api.ts';
+import type {
+  PreparedTransaction,
+  RequestOptions,
+  TransactionFunction,
+  UpdateDone,
+  UpdateReply,
+} from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type ForwardedOptions, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
-import type { QueuedTransaction } from './batches/update-batches.ts';
+import type { QueuedTransaction } from './batches/update-batch.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { type UpdateCall, writeUpdateCall } from './forward-codec.ts';
 import { type Routable, RoutedRequest } from './routed-request.ts';
-import { mayCoordinate } from './routing.ts';
+import { mayCoordinate, type Route } from './routing.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
 
 /** The limit on the total size of an update's arguments, well below the frame limit. */
@@ -134,83 +140,150 @@ export class Updates {
     const route = (forwarded ? options.attempt !== undefined : consensus.usesConsensus(policy, slot))
       ? 'leader'
       : 'update';
-    const update: Update = {
-      kind: FORWARD_UPDATE,
-      route,
+    const update = new Update(
+      this.#dependencies,
       known,
       operation,
-      key,
       args,
+      key,
       slot,
+      route,
       policy,
       deadline,
-      isReadOnly: options.isReadOnly === true,
-      needsMajority: options.needsMajority === true,
-      writeBody: (writer, includeSources) => writeUpdateCall(writer, update, context.scripts, includeSources),
-      runHere: (attempt, onDone) => this.#enqueue(update, attempt, onDone),
-    };
+      options,
+    );
     if (!forwarded) new RoutedRequest(this.#dependencies, update, done).start();
     else if (mayCoordinate(context, context.plans.of(slot), route, policy))
-      this.#enqueue(update, options.attempt, done);
+      update.runHere(options.attempt, done);
     else done(notAReplica('fail'), null, undefined);
   }
+}
 
-  /**
-   * Returns a function that gives the policy of each key in a transaction. If `policy` is the first key's
-   * own, each key uses its own. Otherwise it is a per-request override and applies to all keys.
-   *
-   * The function throws if linearizable and other keys are mixed: only the leader may change the former,
-   * while other nodes may change the latter concurrently. At a leader, it also throws for a key with siblings.
-   * Its results are memoized, so they stay fixed if policies or replicas change before the transaction runs.
-   */
-  #policiesFrom({ key: first, policy, slot }: Update, isLeader: boolean): (key: ByteString) => Policy {
-    const { context, policies, consensus } = this.#dependencies;
-    const override = overrideOf(policy, policies.policyOf(first));
-    let memoized: Map<ByteString, Policy> | undefined;
-    return (key) => {
-      if (key === first || isReceiptKey(key)) return policy;
-      const before = memoized?.get(key);
-      if (before !== undefined) return before;
-      const own = policies.of(key, override);
-      if (consensus.needsConsensus(own, slot) !== consensus.needsConsensus(policy, slot)) {
-        const [one, two] = [policy, own].map((each) => policyText(each, context.n));
-        const message = `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`;
-        throw new CodedError('invalid', 'fail', message);
-      }
-      if (isLeader && isSiblingsPolicy(own)) throw new ReturnedRequest('fail', true);
-      memoized ??= new Map();
-      memoized.set(key, own);
-      return own;
-    };
+/** An admitted transaction. */
+class Update implements UpdateCall, Routable {
+  readonly dependencies: RequestDependencies;
+  readonly known: TransactionFunction;
+  readonly operation: string;
+  readonly args: readonly Uint8Array[];
+  readonly key: ByteString;
+  readonly slot: number;
+  readonly route: Route;
+  readonly policy: Policy;
+  readonly deadline: number;
+  readonly isReadOnly: boolean;
+  readonly needsMajority: boolean;
+
+  constructor(
+    dependencies: RequestDependencies,
+    known: TransactionFunction,
+    operation: string,
+    args: readonly Uint8Array[],
+    key: ByteString,
+    slot: number,
+    route: Route,
+    policy: Policy,
+    deadline: number,
+    options: RequestOptions,
+  ) {
+    this.dependencies = dependencies;
+    this.known = known;
+    this.operation = operation;
+    this.args = args;
+    this.key = key;
+    this.slot = slot;
+    this.route = route;
+    this.policy = policy;
+    this.deadline = deadline;
+    this.isReadOnly = options.isReadOnly === true;
+    this.needsMajority = options.needsMajority === true;
+  }
+
+  get kind(): number {
+    return FORWARD_UPDATE;
+  }
+
+  writeBody(writer: ByteWriter, includeSources: boolean): void {
+    writeUpdateCall(writer, this, this.dependencies.context.scripts, includeSources);
   }
 
   /** @param attempt undefined without a leader, and for a request from a member on protocol 6 */
-  #enqueue(update: Update, attempt: Attempt | undefined, done: UpdateDone): void {
-    const { consensus, batches } = this.#dependencies;
-    const { known, key, args, slot, policy, deadline } = update;
-    const isLeader = attempt !== undefined || consensus.needsConsensus(policy, slot);
+  runHere(attempt: Attempt | undefined, done: UpdateDone): void {
+    const { consensus, batches } = this.dependencies;
+    const isLeader = attempt !== undefined || consensus.needsConsensus(this.policy, this.slot);
     let transaction: QueuedTransaction;
     try {
-      const prepared = known.prepare?.(args, key);
-      const declared = prepared?.keys ?? known.keysOf(args, key);
-      const keys = declared.length === 0 || declared.includes(key) ? declared : [key, ...declared];
-      const run = (view: TransactionView) =>
-        prepared === undefined ? known.run(view, args, key) : prepared.run(view);
-      const policyOf = this.#policiesFrom(update, isLeader);
-      for (const each of keys) policyOf(each);
-      transaction = { keys, run, policyOf, deadline, attempt, done };
+      transaction = new QueuedUpdate(this, isLeader, attempt, done);
+      for (const key of transaction.keys) transaction.policyOf(key);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       done(error, null, undefined);
       return;
     }
-    batches.enqueue(slot, isLeader, policy, transaction);
+    batches.enqueue(this.slot, isLeader, this.policy, transaction);
   }
 }
 
-/** An admitted transaction. */
-interface Update extends UpdateCall, Routable {
-  readonly known: TransactionFunction;
+/** One attempt to run an update on this node. */
+class QueuedUpdate implements QueuedTransaction {
+  readonly keys: readonly ByteString[];
+  readonly deadline: number;
+  readonly attempt: Attempt | undefined;
+  readonly done: UpdateDone;
+  readonly #update: Update;
+  readonly #isLeader: boolean;
+  readonly #prepared: PreparedTransaction | undefined;
+  readonly #override: Policy | undefined;
+  /** Memoized, so that they stay fixed if policies or replicas change before the transaction runs. */
+  #policies: Map<ByteString, Policy> | undefined = undefined;
+
+  /** @throws CodedError if the arguments are invalid */
+  constructor(update: Update, isLeader: boolean, attempt: Attempt | undefined, done: UpdateDone) {
+    const { known, key, args, policy, dependencies } = update;
+    const prepared = known.prepare?.(args, key);
+    const declared = prepared?.keys ?? known.keysOf(args, key);
+    const isComplete = declared.length === 0 || declared[0] === key || declared.includes(key);
+    this.keys = isComplete ? declared : [key, ...declared];
+    this.deadline = update.deadline;
+    this.attempt = attempt;
+    this.done = done;
+    this.#update = update;
+    this.#isLeader = isLeader;
+    this.#prepared = prepared;
+    this.#override = overrideOf(policy, dependencies.policies.policyOf(key));
+  }
+
+  run(view: TransactionView): UpdateReply {
+    const { known, args, key } = this.#update;
+    return this.#prepared === undefined ? known.run(view, args, key) : this.#prepared.run(view);
+  }
+
+  /**
+   * If the update's policy is its first key's own, each key uses its own. Otherwise it is a per-request override and
+   * applies to all keys.
+   *
+   * @throws CodedError if linearizable and other keys are mixed: only the leader may change the former, while other
+   *   nodes may change the latter concurrently. At a leader, also for a key with siblings
+   */
+  policyOf(key: ByteString): Policy {
+    const update = this.#update;
+    if (key === update.key || isReceiptKey(key)) return update.policy;
+    return this.#policies?.get(key) ?? this.#addPolicy(key);
+  }
+
+  #addPolicy(key: ByteString): Policy {
+    const { policy, slot, dependencies } = this.#update;
+    const { context, policies, consensus } = dependencies;
+    const own = policies.of(key, this.#override);
+    if (consensus.needsConsensus(own, slot) !== consensus.needsConsensus(policy, slot)) {
+      const [one, two] = [policy, own].map((each) => policyText(each, context.n));
+      const message = `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`;
+      throw new CodedError('invalid', 'fail', message);
+    }
+    if (this.#isLeader && isSiblingsPolicy(own)) throw new ReturnedRequest('fail', true);
+    this.#policies ??= new Map();
+    this.#policies.set(key, own);
+    return own;
+  }
 }
 
 /**

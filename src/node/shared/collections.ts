@@ -24,8 +24,11 @@ export interface Head {
   readonly batch?: object | undefined;
 }
 
-/** Returns the rows that are written but may not be applied on this replica yet. */
-export type PendingRows = () => ReadonlyMap<RowKey, Row>;
+/** The rows of a slot that are written, but may not be applied on this replica yet. */
+export interface PendingRows {
+  readonly pending: readonly { readonly rowKey: RowKey }[];
+  pendingRow(rowKey: RowKey): Row | undefined;
+}
 
 /** Reads part rows on behalf of a batch. */
 export interface PartReader {
@@ -58,6 +61,8 @@ export interface Collections extends FamilyHandler {
    * @throws CodedError if a part is corrupt
    */
   getIfLoaded(head: Head, pending?: PendingRows): Collection | undefined;
+  /** Continues the scans that wait for the end of an event-loop iteration. */
+  endIteration(): void;
   /** Loads a collection completely, fetching parts from other replicas if necessary. */
   open(
     head: Head,

@@ -68,7 +68,7 @@ export class OpenFlushes {
   }
 
   votedFor({ rows }: ConsensusRecord): void {
-    for (const row of rows.values()) this.#voted(rowTime(row), rowLogical(row));
+    for (const { row } of rows) this.#voted(rowTime(row), rowLogical(row));
   }
 
   /** Accounts for votes cast before a restart. */

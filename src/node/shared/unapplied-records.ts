@@ -56,8 +56,7 @@ export class UnappliedRecords {
   /** Calls `proceed` once the key's local row reflects the records that this replica has accepted so far. */
   afterKey(rowKey: RowKey, proceed: () => void): void {
     const { records, limits, now } = this.#context();
-    const unapplied = records.unapplied(rowKeySlot(rowKey));
-    const record = unapplied?.rows.has(rowKey) ? unapplied : undefined;
+    const record = records.unappliedWith(rowKey);
     const until = now() + limits.requestTimeoutMs * 0.75;
     const wait = { rowKey, record, until, finishAt: now() + finishAfterMs, proceed };
     if (this.#isOver(wait)) proceed();

@@ -137,7 +137,7 @@ function readRecords(
 
 /** Of two copies of one record, one may be truncated. Its rows are needed if the nodes that applied them fail. */
 function isLater(record: ConsensusRecord, other: ConsensusRecord | undefined): boolean {
-  return (compareRecords(record, other) || record.rows.size - other!.rows.size) > 0;
+  return (compareRecords(record, other) || record.rows.length - other!.rows.length) > 0;
 }
 
 /** Returns the records' rows without those computed before a flush, as a new leader would recover them. */
@@ -145,7 +145,7 @@ function rowsOf(records: ReadonlyMap<number, ConsensusRecord>, flushes: FlushMar
   const rows: StorageEntry[] = [];
   for (const [slot, record] of records) {
     const flushed = flushes.ofSlot(slot).filter((mark) => isLaterFlush(mark, record.flushes));
-    for (const [key, value] of record.rows)
+    for (const { rowKey: key, row: value } of record.rows)
       if (!flushed.some(({ database }) => database === databaseOf(key, 2))) rows.push({ key, value });
   }
   return rows.sort((a, b) => (a.key < b.key ? -1 : 1));

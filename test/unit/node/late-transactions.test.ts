@@ -5,7 +5,8 @@ import { it } from 'node:test';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
 import type { SlotConsensus } from '../../../src/node/consensus/slot-consensus.ts';
-import { type QueuedTransaction, UpdateBatches } from '../../../src/node/requests/batches/update-batches.ts';
+import type { QueuedTransaction } from '../../../src/node/requests/batches/update-batch.ts';
+import { UpdateBatches } from '../../../src/node/requests/batches/update-batches.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
 
 it('a client that reads as soon as its write failed hears of both once', () => {

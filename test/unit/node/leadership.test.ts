@@ -5,7 +5,8 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { LatestVersions, Leadership } from '../../../src/node/consensus/leadership.ts';
 import { ReceiptIndex, receiptOf } from '../../../src/node/consensus/receipts.ts';
-import { type ConsensusRecord, NO_BASES, NO_ROWS } from '../../../src/replica/consensus-record.ts';
+import type { ConsensusRecord } from '../../../src/replica/consensus-record.ts';
+import { NO_ROWS } from '../../../src/replica/record-rows.ts';
 import { databasePrefix, databaseSlot } from '../../../src/ring/databases.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, encodeTimestamp, KIND_STRING } from '../../../src/rows/row.ts';
@@ -20,9 +21,13 @@ const body = { kind: KIND_STRING, value: bytesOf('6'), expireAt: 0 };
 const request = { origin: 1, number: 1 };
 
 function recordOf(databases: readonly (0 | 7)[]): ConsensusRecord {
-  const rows = new Map(databases.map((one) => [keys[one], encodeRow(keys[one], body, at(20))]));
+  const rows = databases.map((one) => ({
+    rowKey: keys[one],
+    row: encodeRow(keys[one], body, at(20)),
+    base: undefined,
+  }));
   const receipts = receiptOf(request, 6, (writer, reply) => writer.u8(reply));
-  return { ballot: ballotOf(2), number: 3, flushes: [], rows, bases: NO_BASES, receipts };
+  return { ballot: ballotOf(2), number: 3, flushes: [], rows, receipts };
 }
 
 function leadershipAfter(found: ConsensusRecord): Leadership {
@@ -33,7 +38,6 @@ function leadershipAfter(found: ConsensusRecord): Leadership {
     fence: 1,
     allowsBlindWrites: true,
     isContested: false,
-    leaderships: [],
     recovered: new Map([[slot, found]]),
   };
   return new Leadership(prepared, slot, new LatestVersions());
@@ -52,11 +56,10 @@ describe('the first record of a new leader', () => {
         leadership.adoptFlushes([{ database: flushed, timestamp: encodeTimestamp(at(10)) }]);
       const { rows, receipts } = leadership.nextRecord({
         rows: NO_ROWS,
-        bases: NO_BASES,
         receipts: leadership.receipts,
       });
       assert.deepEqual(
-        [...rows.keys()],
+        rows.map(({ rowKey }) => rowKey),
         carried.map((one) => keys[one]),
       );
       // Without its reply, the receipt still keeps a retry from being executed.

@@ -7,7 +7,7 @@ import { encodeRecords } from '../../../src/node/consensus/codec.ts';
 import type { Ballot } from '../../../src/paxos/ballot.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { ConsensusLog } from '../../../src/replica/consensus-log.ts';
-import { type ConsensusRecord, NO_BASES } from '../../../src/replica/consensus-record.ts';
+import type { ConsensusRecord } from '../../../src/replica/consensus-record.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import type { StoredWaiter } from '../../../src/replica/write-batch.ts';
 import { rowKeyOf, rowKeySlot } from '../../../src/rows/key.ts';
@@ -26,8 +26,7 @@ const recordOf = (number: number): ConsensusRecord => ({
   ballot: ballotOf(1),
   number,
   flushes: [],
-  rows: new Map([[rowKey, row]]),
-  bases: NO_BASES,
+  rows: [{ rowKey, row, base: undefined }],
   receipts: '',
 });
 const full = new CodedError('storage-full', 'fail', 'refused');
@@ -213,7 +212,7 @@ test('superseded keys reach their limit at 100,000, and only their latest record
   const { records, waiter, settle } = house();
   const keys = Array.from({ length: 99_999 }, (_, at) => rowKeyOf(`{plum}${at}`));
   const accept = (number: number, rowKeys: readonly string[]): void => {
-    const rows = new Map(rowKeys.map((key) => [key, row]));
+    const rows = rowKeys.map((key) => ({ rowKey: key, row, base: undefined }));
     assert.equal(
       records.accept([{ slot, record: { ...recordOf(number), rows }, lastCommitted: undefined }], waiter),
       'accepted',
@@ -242,7 +241,7 @@ describe('a bundle', () => {
     chosen.map((at) => {
       const body = { kind: KIND_STRING, value: new Uint8Array(1), expireAt: 0 };
       const event = { time: 1_700_000_000_000 + number, logical: 0, actor: 7, counter: number };
-      const rows = new Map([[keys[at]!, encodeRow(keys[at]!, body, event)]]);
+      const rows = [{ rowKey: keys[at]!, row: encodeRow(keys[at]!, body, event), base: undefined }];
       return {
         slot: slots[at]!,
         record: { ...recordOf(number), rows, receipts: 'r' },
@@ -253,7 +252,7 @@ describe('a bundle', () => {
     const one = house();
     // The first write is a checkpoint.
     one.records.accept(
-      [{ slot: 0, record: { ...recordOf(1), rows: new Map() }, lastCommitted: undefined }],
+      [{ slot: 0, record: { ...recordOf(1), rows: [] }, lastCommitted: undefined }],
       one.waiter,
     );
     one.settle();
@@ -285,7 +284,10 @@ describe('a bundle', () => {
     one.settle();
     for (const records of [one.records, restarted(one)]) {
       assert.deepEqual(unapplied(records), [true, false, false]);
-      assert.deepEqual([records.record(slots[1]!)?.rows.size, records.record(slots[1]!)?.receipts], [0, 'r']);
+      assert.deepEqual(
+        [records.record(slots[1]!)?.rows.length, records.record(slots[1]!)?.receipts],
+        [0, 'r'],
+      );
     }
   });
 

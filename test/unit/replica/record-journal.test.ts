@@ -37,8 +37,8 @@ function recordOf(key: string, number: number, valueBytes = 9, receipts = ''): C
     { kind: KIND_STRING, value: new Uint8Array(valueBytes), expireAt: 0 },
     { time: 1_700_000_000_000 + number, logical: 0, actor: 7, counter: number },
   );
-  const bases = new Map(number % 3 === 0 ? [[rowKey, new Uint8Array(rowTimestamp(row))]] : []);
-  return { ballot, number, flushes: [], rows: new Map([[rowKey, new Uint8Array(row)]]), bases, receipts };
+  const base = number % 3 === 0 ? new Uint8Array(rowTimestamp(row)) : undefined;
+  return { ballot, number, flushes: [], rows: [{ rowKey, row: new Uint8Array(row), base }], receipts };
 }
 
 class Acceptor<S extends Storage> {
@@ -131,17 +131,17 @@ describe('the journal of consensus records', () => {
     assert.deepEqual([log.unstoredKeys().length, log.hasPendingRows(slotOf('done'))], [50, false]);
   });
 
-  test('is deleted within a second, and an idle node writes nothing once its receipts have expired', () => {
+  test('is deleted within three seconds, and an idle node writes nothing once its receipts have expired', () => {
     const acceptor = started();
     for (let at = 0; at < 1000; at++) acceptor.write(`k${at}`, recordOf(`k${at}`, 1, 9, 'receipt'));
-    acceptor.pass(1000);
+    acceptor.pass(3000);
     assert.ok(![...acceptor.storage.entries.keys()].some((key) => key.startsWith(JOURNAL_PREFIX)));
     assert.equal(restarted(acceptor).log.record(slotOf('k7'))?.receipts, 'receipt');
     const idle = (): number => {
       acceptor.storage.writes.length = 0;
       acceptor.now += 40_000;
       acceptor.log.pruneReceipts((receipts) => receipts);
-      acceptor.pass(1000);
+      acceptor.pass(3000);
       return acceptor.storage.writes.length;
     };
     assert.ok(idle() <= 256);
@@ -235,7 +235,7 @@ describe('the journal of consensus records', () => {
     const check = (found: ReadonlyMap<number, ConsensusRecord>, hasReceipts: boolean): void => {
       for (const key of keys) {
         const [record, expected] = [found.get(slotOf(key)), acknowledged.get(key)];
-        const isTruncated = expected !== undefined && truncated.has(expected) && record?.rows.size === 0;
+        const isTruncated = expected !== undefined && truncated.has(expected) && record?.rows.length === 0;
         const content = isTruncated ? withoutRows(expected) : expected;
         assert.deepEqual(
           record,

@@ -15,10 +15,16 @@ import type { PartReader } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { KeyState, type KeyWriteResult, type TransactionView } from './transaction-view.ts';
 
-/**
- * Called once the `outcome` is known, or with `retry` if nothing was written and the batch must restart.
- */
-export type CommitDone = (again?: 'retry') => void;
+/** The batch that a path works for. */
+export interface PathListener {
+  /** Ends `CommitPath.begin`. */
+  begun(error: CodedError | undefined): void;
+  /**
+   * Ends `CommitPath.commit` once its `outcome` is known, or `CommitPath.validateReads`.
+   * @param failure `retry` if nothing was written and the batch must restart; an error only from `validateReads`
+   */
+  ended(failure: CodedError | 'retry' | undefined): void;
+}
 
 /** A transaction that has run, or whose reply was found in a receipt. */
 export interface Executed {
@@ -33,7 +39,7 @@ export interface CommitPath {
   readonly deadline: number;
   /** Set after `commit` if all transactions share one outcome. Otherwise each key has its own. */
   readonly outcome: KeyWriteResult | undefined;
-  begin(done: (error: CodedError | undefined) => void): void;
+  begin(): void;
   /** Returns false if the attempt must be returned to its origin. */
   admits(attempt: Attempt): boolean;
   /** Returns the encoded reply of an earlier attempt that wrote: empty if it was not kept. */
@@ -43,17 +49,20 @@ export interface CommitPath {
   /** Returns true if the key may be written without being read. */
   allowsBlindWrite(state: KeyState): boolean;
   /**
-   * Loads the key's row into `state`. It may be the local row, which `validateReads` or `commit` validates later.
+   * Loads the key's row into `state` if that takes no waiting. It may be the local row, which `validateReads` or
+   * `commit` validates later.
    */
+  tryRead(state: KeyState): boolean;
+  /** Loads the key's row after `tryRead` has returned false. */
   read(state: KeyState, done: (error: CodedError | undefined) => void): void;
   /** Like `read`, but returns a row that needs no later validation. */
   readQuorum(state: KeyState, done: (error: CodedError | undefined) => void): void;
   /**
-   * Validates the reads of a batch that wrote nothing. `retry` means that they may be stale.
+   * Validates the reads of a batch that wrote nothing.
    * @param forceRecord also supersede the slot's untruncated records (`UnappliedRecords.finishRecord`)
    */
-  validateReads(forceRecord: boolean, done: (failure: CodedError | 'retry' | undefined) => void): void;
-  commit(states: readonly KeyState[], executed: readonly Executed[], done: CommitDone): void;
+  validateReads(forceRecord: boolean): void;
+  commit(states: readonly KeyState[], executed: readonly Executed[]): void;
 }
 
 /** Loads all parts of a large collection, so that transactions can run on it. */

@@ -14,10 +14,13 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
+import { appended } from '../../../base/short-list.ts';
 import { reachableNodes } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../../../coordinator/policy.ts';
-import { NO_BASES, NO_ROWS } from '../../../replica/consensus-record.ts';
+import type { RecordId } from '../../../replica/consensus-record.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
+import { NO_ROWS, type RecordRow, rowIn } from '../../../replica/record-rows.ts';
+import type { Collection } from '../../../rows/collection.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import {
@@ -28,11 +31,12 @@ import {
   rowTimestamp,
   TIMESTAMP_NONE,
   type Timestamp,
+  type TimestampParts,
 } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
 import type { Attempt } from '../../../wire/request-messages.ts';
 import type { WriteProgress } from '../../api/api.ts';
-import type { AcceptDone } from '../../consensus/accept-phase.ts';
+import type { AcceptOutcome } from '../../consensus/accept-phase.ts';
 import {
   isSameVersion,
   type Leadership,
@@ -50,11 +54,10 @@ import {
 import { findOutcome } from '../../consensus/protocol-6.ts';
 import { ReceiptIndex, receiptOf, withoutAnswered } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
-import type { PendingRows } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import {
   deadlineError,
-  isTooFarAhead,
+  isRowTooFarAhead,
   observeTimestamp,
   quorumError,
   quorumMessage,
@@ -67,21 +70,18 @@ import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
 import { isLeaderQuorumLive, leaderQuorumOf } from '../routing.ts';
-import type { CommitDone, CommitPath, Executed } from './commit-path.ts';
+import type { CommitPath, Executed, PathListener } from './commit-path.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
-/**
- * A separate function, so that a cached collection that retains the closure does not retain the whole batch.
- */
-function pendingOf(leadership: Leadership): PendingRows {
-  return () => leadership.pending;
-}
+/** A key that the batch read locally. */
+type Read = Precondition & StoredVersion;
 
 export class LeaderPath implements CommitPath {
   readonly #context: NodeContext;
   readonly #consensus: SlotConsensus;
   readonly #slot: number;
   readonly #deadline: number;
+  readonly #listener: PathListener;
   /** The greatest R and W among the keys. They enlarge the quorums if they exceed a majority. */
   #r = 0;
   #w = 0;
@@ -97,8 +97,15 @@ export class LeaderPath implements CommitPath {
   #receipts: ReceiptIndex | undefined = undefined;
   outcome: KeyWriteResult | undefined = undefined;
 
-  constructor(context: NodeContext, consensus: SlotConsensus, slot: number, deadline: number) {
+  constructor(
+    context: NodeContext,
+    consensus: SlotConsensus,
+    slot: number,
+    deadline: number,
+    listener: PathListener,
+  ) {
     this.#context = context;
+    this.#listener = listener;
     this.#consensus = consensus;
     this.#slot = slot;
     this.#deadline = deadline;
@@ -108,16 +115,27 @@ export class LeaderPath implements CommitPath {
     return this.#deadline;
   }
 
-  begin(done: (error: CodedError | undefined) => void): void {
-    this.#unvalidated = [];
-    this.#receipts = undefined;
+  begin(): void {
+    const leadership = this.#consensus.leadershipOf(this.#slot);
+    if (leadership !== undefined) this.#lead(leadership);
+    else this.#prepare();
+  }
+
+  #prepare(): void {
     this.#consensus.acquireLeadership(this.#slot, this.#deadline, (error, leadership) => {
-      this.#leadership = leadership;
-      leadership?.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
-      this.#flushes = leadership?.flushes ?? NO_FLUSHES;
-      this.#admittedReceipts = leadership?.receipts ?? '';
-      done(error ?? this.#clockError(leadership!));
+      if (leadership !== undefined) this.#lead(leadership);
+      else this.#listener.begun(error);
     });
+  }
+
+  #lead(leadership: Leadership): void {
+    if (this.#unvalidated.length > 0) this.#unvalidated = [];
+    this.#receipts = undefined;
+    this.#leadership = leadership;
+    leadership.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
+    this.#flushes = leadership.flushes;
+    this.#admittedReceipts = leadership.receipts;
+    this.#listener.begun(this.#clockError(leadership));
   }
 
   /** True if a flush arrived after the batch began, so that the batch may have read deleted rows. */
@@ -130,8 +148,8 @@ export class LeaderPath implements CommitPath {
    * record.
    */
   #clockError({ pending }: Leadership): CodedError | undefined {
-    for (const row of pending.values()) {
-      if (!isTooFarAhead(this.#context, rowTimestamp(row))) continue;
+    for (const { row } of pending) {
+      if (!isRowTooFarAhead(this.#context, row)) continue;
       const message = 'a pending write of this slot has a timestamp too far ahead; nothing was written';
       return new CodedError('clock-offset', 'fail', message);
     }
@@ -172,19 +190,20 @@ export class LeaderPath implements CommitPath {
     return this.#leadership!.prepared.allowsBlindWrites;
   }
 
-  read(state: KeyState, done: (error: CodedError | undefined) => void): void {
+  tryRead(state: KeyState): boolean {
     this.#includeQuorums(state.policy);
-    state.pending = pendingOf(this.#leadership!);
+    state.pending = this.#leadership;
     // The followers' disks are likely to be as slow. They prefetch for a READ, but not for a precondition.
     const isQuorumFirst = this.#readsQuorumFirst || state.wasPrefetched;
     const local = isQuorumFirst ? undefined : this.#readLocal(state.rowKey);
-    if (local === undefined) {
-      this.readQuorum(state, done);
-      return;
-    }
+    if (local === undefined) return false;
     this.#load(state, local);
-    if (!this.#isKnownLatest(state, local)) this.#unvalidated.push(state);
-    done(undefined);
+    if (!this.#isKnownLatest(state, local)) this.#unvalidated = appended(this.#unvalidated, state);
+    return true;
+  }
+
+  read(state: KeyState, done: (error: CodedError | undefined) => void): void {
+    this.readQuorum(state, done);
   }
 
   readQuorum(state: KeyState, done: (error: CodedError | undefined) => void): void {
@@ -208,7 +227,7 @@ export class LeaderPath implements CommitPath {
   #withPending(rowKey: RowKey, version: StoredVersion): StoredVersion {
     const { replica } = this.#context;
     const { row, timestamp } = version;
-    const pending = this.#leadership!.pending.get(rowKey);
+    const pending = this.#leadership!.pendingRow(rowKey);
     if (pending === undefined || replica.isFlushed(rowKey, pending)) return version;
     if (row !== undefined && (isSiblingsRow(pending) || isSiblingsRow(row))) {
       // Timestamps do not order rows with siblings, so merge them.
@@ -258,7 +277,7 @@ export class LeaderPath implements CommitPath {
     // A key that is linearizable only by a per-request override may have been written without the leader. A
     // key with a pending row is trusted anyway: the followers may not have applied that row, so a
     // precondition on it could fail spuriously.
-    return leadership.pending.has(rowKey) || this.#consensus.alwaysUsesConsensus(rowKey);
+    return leadership.pendingRow(rowKey) !== undefined || this.#consensus.alwaysUsesConsensus(rowKey);
   }
 
   /** Returns the local version of a key, or undefined if this node may not vote or cannot read the row. */
@@ -298,48 +317,46 @@ export class LeaderPath implements CommitPath {
   }
 
   /** Ends a read-only batch with CONFIRM, or a record without new writes if needed (invariants 5 and 6). */
-  validateReads(forceRecord: boolean, done: (failure: CodedError | 'retry' | undefined) => void): void {
+  validateReads(forceRecord: boolean): void {
     const leadership = this.#leadership!;
+    const listener = this.#listener;
     const needsRecord = leadership.needsRecord || forceRecord;
-    this.#validate(!needsRecord && !this.#context.links.hasOlderPeer, (isLatest) => {
-      if (!isLatest || this.#isFlushed) done('retry');
-      else if (!needsRecord) this.#confirm(leadership, done);
+    const validated = (isLatest: boolean): void => {
+      if (!isLatest || this.#isFlushed) listener.ended('retry');
+      else if (!needsRecord) this.#confirm(leadership);
       else {
-        this.#propose(leadership, this.#noWrites, NO_PRECONDITIONS, (failure) => {
+        this.#proposeEmpty(leadership, (failure) => {
           // The batch itself wrote nothing, whatever happened to the pending rows.
-          if (!(failure instanceof CodedError)) done(failure);
-          else done(new CodedError(failure.code, 'fail', failure.message));
+          if (!(failure instanceof CodedError)) listener.ended(failure);
+          else listener.ended(new CodedError(failure.code, 'fail', failure.message));
         });
       }
-    });
+    };
+    if (!needsRecord && !this.#context.links.hasOlderPeer && this.#mayUsePreconditions) validated(true);
+    else this.#validateReadSet(validated);
   }
 
-  #confirm(leadership: Leadership, done: (failure: 'retry' | undefined) => void): void {
+  #confirm(leadership: Leadership): void {
     const preconditions = this.#preconditions();
     this.#consensus.confirm(leadership, preconditions, this.#r, this.#deadline, (outcome) => {
       if (outcome === 'confirmed') for (const read of preconditions) this.#onValidated(read);
       else if (outcome === 'outbid') this.#consensus.stepDown(leadership);
       else this.#readsQuorumFirst = true;
-      done(outcome === 'confirmed' ? undefined : 'retry');
+      this.#listener.ended(outcome === 'confirmed' ? undefined : 'retry');
     });
-  }
-
-  get #noWrites(): RecordContent {
-    return { rows: NO_ROWS, bases: NO_BASES, receipts: this.#leadership!.receipts };
   }
 
   /** Validates the read set (step 4), and commits the batch's writes as one record (steps 5 and 6). */
-  commit(states: readonly KeyState[], executed: readonly Executed[], done: CommitDone): void {
-    this.#validate(true, (isLatest) => {
-      if (isLatest && !this.#isFlushed) this.#commitRows(states, executed, done);
-      else done('retry');
-    });
+  commit(states: readonly KeyState[], executed: readonly Executed[]): void {
+    if (this.#mayUsePreconditions) this.#commitRows(states, executed);
+    else this.#commitValidated(states, executed);
   }
 
-  /** Validates the read set, unless preconditions can. */
-  #validate(allowsPreconditions: boolean, done: (isLatest: boolean) => void): void {
-    if (allowsPreconditions && this.#mayUsePreconditions) done(true);
-    else this.#validateReadSet(done);
+  #commitValidated(states: readonly KeyState[], executed: readonly Executed[]): void {
+    this.#validateReadSet((isLatest) => {
+      if (isLatest) this.#commitRows(states, executed);
+      else this.#listener.ended('retry');
+    });
   }
 
   /** True if the record can validate the read set through preconditions. */
@@ -349,59 +366,69 @@ export class LeaderPath implements CommitPath {
     if (unvalidated.length > PRECONDITIONS_MAX || !mayUsePreconditions(plans.of(this.#slot), this.#r))
       return false;
     // A row that is not durable may yet fail with "nothing was written". A pending row is committed or will be.
-    return unvalidated.every(
-      ({ rowKey, policy }) =>
-        !replica.hasUnpersistedChange(rowKey) ||
-        (!this.#isLinearizable(policy) && this.#leadership!.pending.has(rowKey)),
-    );
+    for (const { rowKey, policy } of unvalidated) {
+      if (!replica.hasUnpersistedChange(rowKey)) continue;
+      if (this.#isLinearizable(policy) || this.#leadership!.pendingRow(rowKey) === undefined) return false;
+    }
+    return true;
   }
 
-  #preconditions(): readonly (Precondition & StoredVersion)[] {
-    return this.#unvalidated.map(({ rowKey, row, timestamp = TIMESTAMP_NONE, policy }) => ({
-      rowKey,
-      row,
-      timestamp,
-      isExact: this.#isLinearizable(policy),
-    }));
+  #preconditions(): readonly Read[] {
+    let reads: Read[] = [];
+    for (const { rowKey, row, timestamp = TIMESTAMP_NONE, policy } of this.#unvalidated)
+      reads = appended(reads, { rowKey, row, timestamp, isExact: this.#isLinearizable(policy) });
+    return reads;
   }
 
-  #onValidated(read: Precondition & StoredVersion): void {
+  #onValidated(read: Read): void {
     if (read.isExact) this.#leadership!.onQuorumRead(read.rowKey, read);
   }
 
-  #commitRows(states: readonly KeyState[], executed: readonly Executed[], done: CommitDone): void {
-    const context = this.#context;
-    const finish = (error: CodedError | undefined, progress?: WriteProgress): void => {
-      this.outcome = { error, progress };
-      done();
-    };
+  #commitRows(states: readonly KeyState[], executed: readonly Executed[]): void {
+    if (this.#isFlushed) {
+      this.#listener.ended('retry');
+      return;
+    }
     let content: RecordContent;
     try {
-      content = this.#contentOf(states, executed);
+      content = { rows: this.#rowsOf(states), receipts: this.#receiptsAfter(executed) };
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      for (const { rowKey } of states) context.collections.evict(rowKey);
+      this.#evict(states);
       // When the batch restarts, a part that is unreadable locally is read from a quorum.
-      if (states.some(({ written }) => written?.collection?.isLost)) done('retry');
-      else finish(new CodedError(error.code, 'fail', error.message));
+      if (states.some(({ written }) => written?.collection?.isLost)) this.#listener.ended('retry');
+      else this.#endCommit(new CodedError(error.code, 'fail', error.message));
       return;
     }
     this.#requestCount = executed.length;
-    const preconditions = this.#preconditions();
-    const ended: ProposeDone = (error, progress) => {
-      if (error !== 'retry') finish(error, progress);
+    const { rows } = content;
+    const reads = this.#preconditions();
+    this.#propose(this.#leadership!, content, reads, (error, progress) => {
+      if (error !== undefined) this.#commitFailed(states, rows, error);
       else {
-        this.#readsQuorumFirst ||= preconditions.length > 0;
-        done('retry');
+        for (const read of reads)
+          if (read.isExact && rowIn(rows, read.rowKey) === undefined) this.#onValidated(read);
+        this.#endCommit(undefined, progress);
       }
-    };
-    this.#propose(this.#leadership!, content, preconditions, (error, progress) => {
-      if (error !== undefined) for (const { rowKey } of states) context.collections.evict(rowKey);
-      else for (const read of preconditions) if (!content.rows.has(read.rowKey)) this.#onValidated(read);
-      if (error instanceof ReturnedRequest && error.outcome === 'unknown' && context.links.mayHaveOlderPeer)
-        this.#findOutcome(states[0]!, content.rows.get(states[0]!.rowKey)!, ended);
-      else ended(error, progress);
     });
+  }
+
+  #commitFailed(states: readonly KeyState[], rows: readonly RecordRow[], error: CodedError | 'retry'): void {
+    this.#evict(states);
+    const isInDoubt = error instanceof ReturnedRequest && error.outcome === 'unknown';
+    if (isInDoubt && this.#context.links.mayHaveOlderPeer)
+      this.#findOutcome(states[0]!, rowIn(rows, states[0]!.rowKey)!, (...end) => this.#endCommit(...end));
+    else this.#endCommit(error);
+  }
+
+  #evict(states: readonly KeyState[]): void {
+    for (const { rowKey } of states) this.#context.collections.evict(rowKey);
+  }
+
+  #endCommit(error: CodedError | 'retry' | undefined, progress?: WriteProgress): void {
+    if (error === 'retry') this.#readsQuorumFirst ||= this.#unvalidated.length > 0;
+    else this.outcome = { error, progress };
+    this.#listener.ended(error === 'retry' ? error : undefined);
   }
 
   /** See `findOutcome`. */
@@ -414,7 +441,7 @@ export class LeaderPath implements CommitPath {
       written,
       proposeEmpty: (leadership, proposed) => {
         this.#leadership = leadership;
-        this.#propose(leadership, this.#noWrites, NO_PRECONDITIONS, proposed);
+        this.#proposeEmpty(leadership, proposed);
       },
       readLatest: (onRead) =>
         this.#quorumRead(state, (error, stored) => onRead(error, this.#withPending(state.rowKey, stored))),
@@ -424,46 +451,43 @@ export class LeaderPath implements CommitPath {
   }
 
   /** @throws CodedError */
-  #contentOf(states: readonly KeyState[], executed: readonly Executed[]): RecordContent {
+  #rowsOf(states: readonly KeyState[]): readonly RecordRow[] {
     const context = this.#context;
-    const rows: Map<RowKey, Row> = new Map();
-    let bases: Map<RowKey, Timestamp> | undefined;
+    let rows: RecordRow[] = [];
     for (const state of states) {
-      const { rowKey, row, timestamp = TIMESTAMP_NONE, written } = state;
+      const { rowKey, timestamp = TIMESTAMP_NONE, written } = state;
       observeTimestamp(context, timestamp);
       const event = nextTimestamp(context, 'rejects writes', 'written');
       const { body = BODY_TOMBSTONE, collection } = written!;
-      if (collection === undefined) {
-        rows.set(rowKey, encodeRow(rowKey, body, event));
-        continue;
-      }
-      const { versions } = state;
-      const leader = { ...event, actor: leaderActorOf(event.actor) };
-      const writer = collection.differsSince(0) ? leader : (reaffirmingIn(versions.vector, leader) ?? leader);
-      bases ??= new Map();
-      const prune = vectorPruner(context);
-      const offsetMs = context.identity.offset.ms;
-      const changed = collection.rowsOfChange(rowKey, versions, versions, writer, prune, bases, offsetMs);
-      for (const [key, changedRow] of changed) rows.set(key, changedRow);
-      if (row !== undefined) bases.set(rowKey, timestamp);
-      context.collections.wrote(rowKey, collection, changed);
+      if (collection === undefined)
+        rows = appended(rows, { rowKey, row: encodeRow(rowKey, body, event), base: undefined });
+      else for (const each of this.#rowsOfCollection(state, collection, event)) rows = appended(rows, each);
     }
-    return { rows, bases: bases ?? NO_BASES, receipts: this.#receiptsAfter(executed) };
+    return rows;
+  }
+
+  /** @throws CodedError */
+  #rowsOfCollection(state: KeyState, collection: Collection, event: TimestampParts): readonly RecordRow[] {
+    const context = this.#context;
+    const { rowKey, row: stored, timestamp = TIMESTAMP_NONE, versions } = state;
+    const leader = { ...event, actor: leaderActorOf(event.actor) };
+    const writer = collection.differsSince(0) ? leader : (reaffirmingIn(versions.vector, leader) ?? leader);
+    const bases: Map<RowKey, Timestamp> = new Map();
+    const prune = vectorPruner(context);
+    const offsetMs = context.identity.offset.ms;
+    const changed = collection.rowsOfChange(rowKey, versions, versions, writer, prune, bases, offsetMs);
+    if (stored !== undefined) bases.set(rowKey, timestamp);
+    context.collections.wrote(rowKey, collection, changed);
+    let rows: RecordRow[] = [];
+    for (const [key, row] of changed) rows = appended(rows, { rowKey: key, row, base: bases.get(key) });
+    return rows;
   }
 
   /** Returns the receipts that may still be needed, and those of the batch's requests that wrote. */
   #receiptsAfter(executed: readonly Executed[]): ByteString {
     let { receipts } = this.#leadership!;
-    if (receipts !== '') {
-      const { isAnswered } = this.#consensus.origins;
-      const lowest: Map<number, number> = new Map();
-      for (const { attempt } of executed)
-        if (attempt !== undefined && attempt.number !== 0) lowest.set(attempt.origin, attempt.lowest);
-      receipts = withoutAnswered(
-        receipts,
-        (origin, number) => number < (lowest.get(origin) ?? 0) || isAnswered(origin, number),
-      );
-    }
+    if (receipts !== '') receipts = withoutAnswered(receipts, this.#consensus.origins.isAnswered);
+    if (receipts !== '') receipts = withoutAnsweredInSlot(receipts, executed);
     for (const { attempt, reply, view } of executed)
       if (attempt !== undefined && view?.hasWritten) receipts += receiptOf(attempt, reply, writeAttemptReply);
     return receipts;
@@ -477,23 +501,6 @@ export class LeaderPath implements CommitPath {
     done: ProposeDone,
   ): void {
     const record = leadership.nextRecord(content);
-    const hasWrites = content.rows.size > 0;
-    const ended: AcceptDone = (outcome, code, progress) => {
-      this.#consensus.proposalEnded(this.#slot, outcome);
-      if (outcome === 'committed') {
-        done(undefined, progress);
-        return;
-      }
-      if (outcome === 'flushed' || outcome === 'precondition-failed') {
-        leadership.withdraw(record);
-        if (outcome === 'flushed' && hasWrites) this.#supersede(leadership, done);
-        else done('retry');
-        return;
-      }
-      this.#consensus.stepDown(leadership);
-      if (outcome === 'refused') done(this.#refusalError(code));
-      else done(outcome === 'unsent' || !hasWrites ? 'retry' : this.#inDoubtError());
-    };
     this.#consensus.propose({
       slot: this.#slot,
       leadership,
@@ -503,8 +510,35 @@ export class LeaderPath implements CommitPath {
       w: this.#w,
       requestCount: this.#requestCount,
       deadline: this.#deadline,
-      done: ended,
+      ended: (outcome, code, progress) => {
+        this.#consensus.proposalEnded(this.#slot, outcome);
+        if (outcome === 'committed') done(undefined, progress);
+        else this.#onRejected(leadership, record, content.rows.length > 0, { outcome, code }, done);
+      },
     });
+  }
+
+  /** Proposes a record without new writes. */
+  #proposeEmpty(leadership: Leadership, done: ProposeDone): void {
+    this.#propose(leadership, { rows: NO_ROWS, receipts: leadership.receipts }, NO_PRECONDITIONS, done);
+  }
+
+  #onRejected(
+    leadership: Leadership,
+    record: RecordId,
+    hasWrites: boolean,
+    { outcome, code }: { readonly outcome: AcceptOutcome; readonly code: ErrorCode | undefined },
+    done: ProposeDone,
+  ): void {
+    if (outcome === 'flushed' || outcome === 'precondition-failed') {
+      leadership.withdraw(record);
+      if (outcome === 'flushed' && hasWrites) this.#supersede(leadership, done);
+      else done('retry');
+      return;
+    }
+    this.#consensus.stepDown(leadership);
+    if (outcome === 'refused') done(this.#refusalError(code));
+    else done(outcome === 'unsent' || !hasWrites ? 'retry' : this.#inDoubtError());
   }
 
   /**
@@ -513,7 +547,7 @@ export class LeaderPath implements CommitPath {
    */
   #supersede(leadership: Leadership, done: ProposeDone): void {
     leadership.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
-    this.#propose(leadership, this.#noWrites, NO_PRECONDITIONS, (failure) => {
+    this.#proposeEmpty(leadership, (failure) => {
       if (failure === undefined) done('retry');
       else if (failure === 'retry' && this.#consensus.isLeader(leadership)) this.#supersede(leadership, done);
       else done(this.#inDoubtError());
@@ -545,6 +579,14 @@ export class LeaderPath implements CommitPath {
       'fail',
     );
   }
+}
+
+/** Drops the receipts below each origin's lowest unanswered number in the slot, which its attempts report. */
+function withoutAnsweredInSlot(receipts: ByteString, executed: readonly Executed[]): ByteString {
+  const lowest: Map<number, number> = new Map();
+  for (const { attempt } of executed)
+    if (attempt !== undefined && attempt.number !== 0) lowest.set(attempt.origin, attempt.lowest);
+  return withoutAnswered(receipts, (origin, number) => number < (lowest.get(origin) ?? 0));
 }
 
 /**

@@ -15,7 +15,7 @@ import type { ChangedRows } from '../../shared/sibling-composer.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
-import { type CommitDone, type CommitPath, combineOutcomes, type Executed } from './commit-path.ts';
+import { type CommitPath, combineOutcomes, type PathListener } from './commit-path.ts';
 import { LocalRead } from './local-read.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
@@ -23,10 +23,12 @@ export class QuorumPath implements CommitPath {
   readonly #context: NodeContext;
   readonly #slot: number;
   readonly #deadline: number;
+  readonly #listener: PathListener;
   readonly outcome = undefined;
 
-  constructor(context: NodeContext, slot: number, deadline: number) {
+  constructor(context: NodeContext, slot: number, deadline: number, listener: PathListener) {
     this.#context = context;
+    this.#listener = listener;
     this.#slot = slot;
     this.#deadline = deadline;
   }
@@ -39,8 +41,8 @@ export class QuorumPath implements CommitPath {
     return this.#context.plans.of(this.#slot);
   }
 
-  begin(done: (error: CodedError | undefined) => void): void {
-    done(undefined);
+  begin(): void {
+    this.#listener.begun(undefined);
   }
 
   admits(): boolean {
@@ -59,9 +61,12 @@ export class QuorumPath implements CommitPath {
     return false;
   }
 
+  tryRead(state: KeyState): boolean {
+    return this.#mayReadLocally(state) && this.#tryReadLocal(state);
+  }
+
   read(state: KeyState, done: (error: CodedError | undefined) => void): void {
     if (!this.#mayReadLocally(state)) this.readQuorum(state, done);
-    else if (this.#tryReadLocal(state)) done(undefined);
     else {
       new LocalRead(this.#context, this.#deadline, (error, row, timestamp) => {
         if (error !== undefined && error.code !== 'deadline-exceeded') this.readQuorum(state, done);
@@ -109,17 +114,17 @@ export class QuorumPath implements CommitPath {
     return readiness.mayServeRead(this.#slot, false) && !records.hasUnappliedWrite(rowKey);
   }
 
-  validateReads(_forceRecord: boolean, done: (failure: undefined) => void): void {
-    done(undefined);
+  validateReads(): void {
+    this.#listener.ended(undefined);
   }
 
   /** Writes each key with its own quorum, in one frame per peer. */
-  commit(states: readonly KeyState[], _executed: readonly Executed[], done: CommitDone): void {
+  commit(states: readonly KeyState[]): void {
     const context = this.#context;
     let left = states.length;
     const onKeyDone: KeyDone = (state, outcome) => {
       state.outcome = outcome;
-      if (--left === 0) done();
+      if (--left === 0) this.#listener.ended(undefined);
     };
     // Collections and siblings are sent only once they are durable here. If the other rows went ahead, a replica
     // would hold half of a transaction.

@@ -8,6 +8,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
+import { appended } from '../../../base/short-list.ts';
 import { type CausalContext, contextOf } from '../../../causality/version-set.ts';
 import { reachableNodes, reachableOthers } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy, quorumOf } from '../../../coordinator/policy.ts';
@@ -160,7 +161,7 @@ export class KeyState {
   #refreshHead(replica: Replica): void {
     let local: Row | undefined;
     try {
-      local = newestOf(replica, this.rowKey, this.pending?.().get(this.rowKey));
+      local = newestOf(replica, this.rowKey, this.pending?.pendingRow(this.rowKey));
     } catch (error) {
       // The local row is corrupt. Keep the one from the quorum read.
       if (!(error instanceof CodedError)) throw error;
@@ -207,32 +208,38 @@ export class KeyState {
 export interface BatchKeys {
   readonly slot: number;
   readonly wall: number;
-  readonly states: ReadonlyMap<ByteString, KeyState>;
+  /** Returns the state of a key that the batch has accessed. */
+  find(key: ByteString): KeyState | undefined;
   /** Reads an undeclared key. Returns undefined if the read does not complete synchronously. */
-  readonly read: (key: ByteString, policy: Policy) => KeyState | undefined;
+  read(key: ByteString, policy: Policy): KeyState | undefined;
   /** Starts loading all parts of a large collection, for the next run of the transactions. */
-  readonly open: (state: KeyState) => void;
+  open(state: KeyState): void;
+}
+
+export interface KeyPolicies {
+  /** Returns the policy under which a transaction reads and writes a key. */
+  policyOf(key: ByteString): Policy;
 }
 
 export class TransactionView implements KeysView {
   readonly #context: NodeContext;
   readonly #keys: BatchKeys;
-  readonly #policyOf: (key: ByteString) => Policy;
+  readonly #policies: KeyPolicies;
   /** The key that was accessed last. */
   #latest: KeyState | undefined = undefined;
   /** Keys that the transaction deleted and found absent. */
   deletedUnseen: KeyState[] | undefined = undefined;
   /** Keys that the transaction read or wrote. */
-  readonly touched: KeyState[] = [];
+  touched: KeyState[] = [];
   /** Bytes of keys and values written, including those overwritten within the transaction. */
   bytesWritten = 0;
   /** Valid after `commit`. */
   hasWritten = false;
 
-  constructor(context: NodeContext, keys: BatchKeys, policyOf: (key: ByteString) => Policy) {
+  constructor(context: NodeContext, keys: BatchKeys, policies: KeyPolicies) {
     this.#context = context;
     this.#keys = keys;
-    this.#policyOf = policyOf;
+    this.#policies = policies;
   }
 
   get wall(): number {
@@ -244,7 +251,7 @@ export class TransactionView implements KeysView {
   }
 
   #state(key: ByteString, isWrite = false): KeyState {
-    let state = this.#latest?.key === key ? this.#latest : this.#keys.states.get(key);
+    let state = this.#latest?.key === key ? this.#latest : this.#keys.find(key);
     if (rowKeySlot(state?.rowKey ?? rowKeyOf(key)) !== this.#keys.slot) {
       const message =
         'a transaction or script is limited to one slot, and this key is in another: give its keys a common {tag}';
@@ -252,9 +259,9 @@ export class TransactionView implements KeysView {
     }
     if (state?.isReading === true) throw new KeyNotLoaded();
     const isUnread = state?.isBlind === true && !isWrite && this.#writtenOf(state) === undefined;
-    if (state === undefined || isUnread) state = this.#keys.read(key, this.#policyOf(key));
+    if (state === undefined || isUnread) state = this.#keys.read(key, this.#policies.policyOf(key));
     if (state === undefined) throw new KeyNotLoaded();
-    if (state.lastView !== this) this.touched.push(state);
+    if (state.lastView !== this) this.touched = appended(this.touched, state);
     state.lastView = this;
     this.#latest = state;
     if (state.error !== undefined) throw state.error;
@@ -298,7 +305,7 @@ export class TransactionView implements KeysView {
     };
     collection.onLost = onLost;
     collection.mark = marksOf(this.#context);
-    const policy = this.#policyOf(key);
+    const policy = this.#policies.policyOf(key);
     // Even with a single replica, a fallback node may change the collection concurrently.
     collection.mayReaffirm = topology.members.length > 1 && !isLinearizablePolicy(policy, n);
     const { ttlMs = 0 } = policy;
@@ -312,7 +319,13 @@ export class TransactionView implements KeysView {
     const written = this.#writtenOf(state);
     if (written?.collection !== undefined) return bodyOf(written.collection);
     if (written?.body !== undefined) return written.body.kind === KIND_TOMBSTONE ? undefined : written.body;
-    const visible = visibleRow(this.#context, state.rowKey, state.row, this.#policyOf(key), this.wall);
+    const visible = visibleRow(
+      this.#context,
+      state.rowKey,
+      state.row,
+      this.#policies.policyOf(key),
+      this.wall,
+    );
     if (visible instanceof CodedError) throw new CodedError(visible.code, 'fail', visible.message);
     return liveBody(visible, this.wall);
   }
@@ -356,7 +369,7 @@ export class TransactionView implements KeysView {
     }
     if (this.#putCollection(key, newBody)) return;
     const isFresh = isNew || this.get(key) === undefined;
-    const body = isFresh ? withDefaultExpiry(newBody, this.#policyOf(key), this.wall) : newBody;
+    const body = isFresh ? withDefaultExpiry(newBody, this.#policies.policyOf(key), this.wall) : newBody;
     this.#close(state);
     state.uncommitted = { body, context: noBytes };
   }

@@ -14,78 +14,33 @@
  * concurrently and the later timestamp wins, so an increment can be lost (docs/concepts/guarantees.md).
  */
 
-import { ByteReader, type ByteString } from '../../../base/bytes.ts';
+import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import { youngCopy } from '../../../base/young-map.ts';
+import { appended } from '../../../base/short-list.ts';
+import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import { type Policy, policyFor } from '../../../coordinator/policy.ts';
-import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import { rowKeyOf } from '../../../rows/key.ts';
-import type { Attempt } from '../../../wire/request-messages.ts';
-import { KeyNotLoaded, type UpdateDone, type UpdateReply, type WriteProgress } from '../../api/api.ts';
 import { BUNDLE_RECORDS_MAX } from '../../consensus/proposal-queue.ts';
-import { nameOf, RECEIPT_REPLY_BYTES_MAX } from '../../consensus/receipts.ts';
+import { nameOf } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
-import type { NodeContext } from '../../shared/context.ts';
-import { deadlineError } from '../../shared/context.ts';
-import { InternalRedirect } from '../../shared/internal-redirect.ts';
-import { Prefetch } from '../../shared/prefetch.ts';
-import { ReturnedRequest } from '../../shared/returned-request.ts';
-import { readReply } from '../forward-codec.ts';
-import {
-  type CommitPath,
-  combineOutcomes,
-  type Executed as ExecutedAttempt,
-  openParts,
-} from './commit-path.ts';
+import { deadlineError, type NodeContext } from '../../shared/context.ts';
 import { DeferredDeletes } from './deferred-deletes.ts';
-import { LeaderPath, leaderRefusal } from './leader-path.ts';
-import { QuorumPath } from './quorum-path.ts';
-import { KeyState, type KeyWriteResult, TransactionView } from './transaction-view.ts';
-import { AllReplicasRead, needsAllReplicas, needsDeferral, needsTombstone } from './unseen-rows.ts';
+import { leaderRefusal } from './leader-path.ts';
+import { type BatchOwner, type BatchQueue, type QueuedTransaction, UpdateBatch } from './update-batch.ts';
 
-/** A transaction that waits for its batch. */
-export interface QueuedTransaction {
-  /** The declared keys. The transaction may access others. */
-  readonly keys: readonly ByteString[];
-  /** Returns the policy under which the transaction reads and writes a key. */
-  readonly policyOf: (key: ByteString) => Policy;
-  /**
-   * Executes the transaction. If it throws a `CodedError`, that is its reply and none of its writes take
-   * effect.
-   */
-  run(view: TransactionView): UpdateReply;
-  readonly deadline: number;
-  readonly done: UpdateDone;
-  /** Set if its origin may retry it. */
-  readonly attempt: Attempt | undefined;
-  /** It writes nothing, and must not see or depend on the batch's uncommitted writes. */
-  readonly goesFirst?: boolean;
-  /** It does not read the keys that it writes. */
-  readonly isBlind?: boolean;
-}
-
-interface SlotQueue {
-  readonly slot: number;
-  /** True for the queue of the slot's leader. Transactions without a leader have a separate queue. */
-  readonly usesConsensus: boolean;
+interface SlotQueue extends BatchQueue {
   waiting: QueuedTransaction[];
   /** True if a batch is running or scheduled. */
   isBusy: boolean;
-  batch: UpdateBatch | undefined;
+  batch: UpdateBatch<SlotQueue> | undefined;
 }
 
 /** The most transactions that may queue for one slot. Further ones are rejected. */
 const queueMax = 10_000;
 
-/** Once a batch has written this many bytes, its remaining transactions wait for the next batch. */
-const batchBytesMax = 4 * 1024 * 1024;
-/** Likewise once it has run for this many milliseconds, as scripts may. */
-const batchMsMax = 20;
-
-export class UpdateBatches {
-  readonly #context: NodeContext;
-  readonly #consensus: SlotConsensus;
+export class UpdateBatches implements BatchOwner<SlotQueue> {
+  readonly context: NodeContext;
+  readonly consensus: SlotConsensus;
   readonly #wake: () => void;
   /** Keyed by slot, plus `SLOT_COUNT` for queues that use consensus. */
   #queues: Map<number, SlotQueue> = new Map();
@@ -93,6 +48,9 @@ export class UpdateBatches {
   #ready: SlotQueue[] = [];
   /** False if they must start although a bundle is in flight: a tick has passed, or they fill a bundle. */
   #mayPostpone = true;
+  /** No transaction has an earlier deadline. Times are monotonic milliseconds. */
+  #earliestDeadline = Number.POSITIVE_INFINITY;
+  #copyAt = 0;
   readonly #holds: Map<number, number> = new Map();
   /** Slots whose leader waits for updates without consensus. See `drainLeaderless`. */
   readonly #draining: Set<number> = new Set();
@@ -102,15 +60,15 @@ export class UpdateBatches {
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(context: NodeContext, consensus: SlotConsensus, wake: () => void) {
-    this.#context = context;
-    this.#consensus = consensus;
+    this.context = context;
+    this.consensus = consensus;
     this.#wake = wake;
     this.deferred = new DeferredDeletes(context);
   }
 
   /** @param policy the quorums that the transaction's first key needs */
   enqueue(slot: number, usesConsensus: boolean, policy: Policy, transaction: QueuedTransaction): void {
-    const context = this.#context;
+    const context = this.context;
     const isFirst = context.plans.of(slot).primary === context.self;
     const refusal =
       (isFirst ? context.collections.redirectFor(slot) : undefined) ??
@@ -126,15 +84,15 @@ export class UpdateBatches {
       this.#queues.set(queueKey, queue);
     }
     if (queue.waiting.length >= queueMax) {
-      this.#context.counters.failuresOverload++;
+      this.context.counters.failuresOverload++;
       const message = `${queueMax} updates of keys in this slot are already queued; nothing was written; try again later`;
       transaction.done(new CodedError('overloaded', 'fail', message), null, undefined);
       return;
     }
     this.waiting++;
-    if (queue.waiting.length === 0) queue.waiting = [transaction];
-    else if (transaction.goesFirst) queue.waiting.unshift(transaction);
-    else queue.waiting.push(transaction);
+    if (transaction.goesFirst) queue.waiting.unshift(transaction);
+    else queue.waiting = appended(queue.waiting, transaction);
+    this.#earliestDeadline = Math.min(this.#earliestDeadline, transaction.deadline);
     this.#scheduleIfFree(queue);
   }
 
@@ -164,17 +122,19 @@ export class UpdateBatches {
    * gets a peer: later updates of the same keys go through the leader, and must not run concurrently with those.
    */
   drainLeaderless(): void {
-    const { n, now, limits } = this.#context;
+    const { n, now, limits } = this.context;
     for (const { slot, usesConsensus, waiting, batch } of this.#queues.values()) {
       if (usesConsensus) continue;
       this.#draining.add(slot);
       this.waiting++;
       const lastDeadline = Math.max(batch?.deadline ?? now(), ...waiting.map(({ deadline }) => deadline));
+      const deadline = lastDeadline + limits.requestTimeoutMs;
+      this.#earliestDeadline = Math.min(this.#earliestDeadline, deadline);
       waiting.push({
         keys: [],
         policyOf: () => policyFor('PA/EC', n),
         run: () => null,
-        deadline: lastDeadline + limits.requestTimeoutMs,
+        deadline,
         attempt: undefined,
         done: () => {
           this.#draining.delete(slot);
@@ -185,8 +145,9 @@ export class UpdateBatches {
   }
 
   #scheduleIfFree(queue: SlotQueue | undefined): void {
-    if (queue === undefined || queue.isBusy || this.#holds.has(queue.slot)) return;
-    if (!queue.usesConsensus || !this.#draining.has(queue.slot)) this.#schedule(queue);
+    if (queue === undefined || queue.isBusy || (this.#holds.size > 0 && this.#holds.has(queue.slot))) return;
+    if (!queue.usesConsensus || this.#draining.size === 0 || !this.#draining.has(queue.slot))
+      this.#schedule(queue);
   }
 
   #schedule(queue: SlotQueue): void {
@@ -201,7 +162,12 @@ export class UpdateBatches {
    * that start together then take less CPU time, and include the updates that arrive meanwhile.
    */
   #awaitsBundle({ slot, waiting }: SlotQueue): boolean {
-    return (waiting[0]?.attempt?.number ?? 0) !== 0 && this.#consensus.hasBundleInFlight(slot);
+    return (waiting[0]?.attempt?.number ?? 0) !== 0 && this.consensus.hasBundleInFlight(slot);
+  }
+
+  get #doAllAwaitBundles(): boolean {
+    for (const queue of this.#ready) if (!this.#awaitsBundle(queue)) return false;
+    return true;
   }
 
   /**
@@ -209,7 +175,7 @@ export class UpdateBatches {
    * have begun after a write that this batch's reads do not reflect.
    */
   endIteration(): void {
-    if (this.#mayPostpone && this.#ready.every((queue) => this.#awaitsBundle(queue))) return;
+    if (this.#mayPostpone && this.#doAllAwaitBundles) return;
     this.#mayPostpone = true;
     // A batch that completes synchronously may schedule its queue again.
     for (let queue = this.#ready.pop(); queue !== undefined; queue = this.#ready.pop())
@@ -223,50 +189,48 @@ export class UpdateBatches {
       this.#mayPostpone = false;
       this.#wake();
     }
-    this.#queues = youngCopy(this.#queues);
+    if (now >= this.#copyAt) {
+      this.#copyAt = now + YOUNG_COPY_EVERY_MS;
+      this.#queues = youngCopy(this.#queues);
+    }
+    if (now >= this.#earliestDeadline) this.#expireOverdue(now);
+  }
+
+  #expireOverdue(now: number): void {
+    this.#earliestDeadline = Number.POSITIVE_INFINITY;
     for (const queue of this.#queues.values()) {
       queue.batch?.expire(now);
-      if (!queue.waiting.some(({ deadline }) => deadline <= now)) continue;
       const overdue = queue.waiting.filter(({ deadline }) => deadline <= now);
-      queue.waiting = queue.waiting.filter(({ deadline }) => deadline > now);
+      if (overdue.length > 0) queue.waiting = queue.waiting.filter(({ deadline }) => deadline > now);
       for (const transaction of overdue) this.#expire(transaction);
+    }
+    for (const { waiting, batch } of this.#queues.values()) {
+      for (const { deadline } of [...waiting, ...(batch?.transactions ?? [])])
+        if (deadline > now) this.#earliestDeadline = Math.min(this.#earliestDeadline, deadline);
     }
   }
 
   #expire(transaction: QueuedTransaction): void {
     this.waiting--;
-    transaction.done(deadlineError(this.#context, 'update', 'fail'), null, undefined);
+    transaction.done(deadlineError(this.context, 'update', 'fail'), null, undefined);
   }
 
   #startBatch(queue: SlotQueue): void {
     const transactions = this.#dequeue(queue);
-    const ended = (unserved: readonly QueuedTransaction[]): void => {
-      if (unserved.length > 0) queue.waiting = [...unserved, ...queue.waiting];
-      queue.isBusy = false;
-      queue.batch = undefined;
-      if (queue.waiting.length > 0) this.#schedule(queue);
-      else this.#queues.delete(queue.usesConsensus ? queue.slot + SLOT_COUNT : queue.slot);
-    };
     if (transactions.length === 0) {
-      ended([]);
+      this.batchEnded(queue, transactions);
       return;
     }
-    const answer: UpdateAnswer = (transaction, error, reply, progress, deletedUnseen) => {
-      this.waiting--;
-      if (deletedUnseen !== undefined) {
-        for (const state of deletedUnseen)
-          if (needsDeferral(this.#context, state)) this.deferred.add(state.rowKey);
-      }
-      transaction.done(error, reply, progress);
-    };
-    let deadline = 0;
-    for (const transaction of transactions) deadline = Math.max(deadline, transaction.deadline);
-    const { slot, usesConsensus } = queue;
-    const path = usesConsensus
-      ? new LeaderPath(this.#context, this.#consensus, slot, deadline)
-      : new QuorumPath(this.#context, slot, deadline);
-    queue.batch = new UpdateBatch(this.#context, path, slot, transactions, answer, ended);
+    queue.batch = new UpdateBatch(this, queue, transactions);
     queue.batch.start();
+  }
+
+  batchEnded(queue: SlotQueue, unserved: readonly QueuedTransaction[]): void {
+    if (unserved.length > 0) queue.waiting = [...unserved, ...queue.waiting];
+    queue.isBusy = false;
+    queue.batch = undefined;
+    if (queue.waiting.length > 0) this.#schedule(queue);
+    else this.#queues.delete(queue.usesConsensus ? queue.slot + SLOT_COUNT : queue.slot);
   }
 
   /**
@@ -275,11 +239,16 @@ export class UpdateBatches {
    */
   #dequeue(queue: SlotQueue): QueuedTransaction[] {
     const { waiting } = queue;
-    const now = this.#context.now();
+    const now = this.context.now();
     if (waiting.length === 1 && waiting[0]!.deadline > now) {
       queue.waiting = [];
       return waiting;
     }
+    return this.#dequeueSeveral(queue, now);
+  }
+
+  #dequeueSeveral(queue: SlotQueue, now: number): QueuedTransaction[] {
+    const { waiting } = queue;
     const policies: Map<ByteString, Policy> = new Map();
     const dequeued: QueuedTransaction[] = [];
     const isCompatible = (transaction: QueuedTransaction): boolean =>
@@ -315,375 +284,4 @@ export class UpdateBatches {
  */
 function isSameQuorum(a: Policy, b: Policy): boolean {
   return a === b || (a.r === b.r && a.w === b.w && a.strict === b.strict && a.conflicts === b.conflicts);
-}
-
-type UpdateAnswer = (
-  transaction: QueuedTransaction,
-  error: CodedError | undefined,
-  reply: UpdateReply,
-  progress?: WriteProgress,
-  /** Set if the transaction succeeded. See `TransactionView.deletedUnseen`. */
-  deletedUnseen?: readonly KeyState[],
-) => void;
-
-/** A transaction that has run, and waits for the keys it touched to be committed. */
-interface Executed extends ExecutedAttempt {
-  readonly transaction: QueuedTransaction;
-}
-
-/** One batch: reads the keys, runs the transactions in order, commits through a `CommitPath`, and replies. */
-class UpdateBatch {
-  readonly #context: NodeContext;
-  readonly #path: CommitPath;
-  readonly #slot: number;
-  #transactions: readonly QueuedTransaction[];
-  readonly #answer: UpdateAnswer;
-  readonly #ended: (unserved: readonly QueuedTransaction[]) => void;
-  #states: Map<ByteString, KeyState> = new Map();
-  /** The number of keys that are `isLoading`. */
-  #pending = 0;
-  /** The slot's flush marks when the batch began. */
-  #flushes: readonly FlushMark[] = NO_FLUSHES;
-  /**
-   * True while reads are being issued or transactions are running. A read that completes synchronously must
-   * not advance the batch then.
-   */
-  #isAdvanceSuspended = false;
-  /** True once other nodes may hold the batch's writes. */
-  #isWriting = false;
-  /** Transactions that timed out, and were answered before the batch ended. */
-  #expired: Set<QueuedTransaction> | undefined = undefined;
-  /** Transactions left for the next batch, because this one reached its size or time limit. */
-  #unserved: readonly QueuedTransaction[] = [];
-
-  /** @param ended receives the transactions that are left for the next batch */
-  constructor(
-    context: NodeContext,
-    path: CommitPath,
-    slot: number,
-    transactions: readonly QueuedTransaction[],
-    answer: UpdateAnswer,
-    ended: (unserved: readonly QueuedTransaction[]) => void,
-  ) {
-    this.#context = context;
-    this.#path = path;
-    this.#slot = slot;
-    this.#transactions = transactions;
-    this.#answer = answer;
-    this.#ended = ended;
-  }
-
-  start(): void {
-    this.#path.begin((error) => {
-      this.#flushes = this.#context.replica.flushes.ofSlot(this.#slot);
-      const all = this.#transactions;
-      const isAdmitted = ({ attempt }: QueuedTransaction): boolean =>
-        error === undefined && (attempt === undefined || this.#path.admits(attempt));
-      if (!all.every(isAdmitted)) {
-        const refused = all.filter((transaction) => !isAdmitted(transaction));
-        this.#transactions = all.filter(isAdmitted);
-        const refusal = error ?? new ReturnedRequest('fail');
-        for (const transaction of refused) this.#answerOne(transaction, refusal, null);
-      }
-      if (this.#transactions.length > 0) this.#readDeclaredKeys();
-      else this.#end([]);
-    });
-  }
-
-  /**
-   * Times out transactions that are past their deadline. Once the writes have been sent, the outcome is
-   * unknown.
-   */
-  expire(now: number): void {
-    for (const transaction of this.#transactions) {
-      if (transaction.deadline > now || this.#expired?.has(transaction)) continue;
-      const isSent = this.#isWriting && !this.#unserved.includes(transaction);
-      this.#answerOne(transaction, deadlineError(this.#context, 'update', isSent ? 'unknown' : 'fail'), null);
-      this.#expired ??= new Set();
-      this.#expired.add(transaction);
-    }
-  }
-
-  #answerOne(
-    transaction: QueuedTransaction,
-    error: CodedError | undefined,
-    reply: UpdateReply,
-    progress?: WriteProgress,
-    deletedUnseen?: readonly KeyState[],
-  ): void {
-    if (!this.#expired?.has(transaction)) this.#answer(transaction, error, reply, progress, deletedUnseen);
-  }
-
-  #withoutExpired(transactions: readonly QueuedTransaction[]): readonly QueuedTransaction[] {
-    const expired = this.#expired;
-    return expired === undefined
-      ? transactions
-      : transactions.filter((transaction) => !expired.has(transaction));
-  }
-
-  #end(unserved: readonly QueuedTransaction[]): void {
-    this.#context.collections.release(this.#slot, this);
-    this.#ended(unserved);
-  }
-
-  /** Restarts the batch. Nothing was written, and its reads may be stale. */
-  #restart(): void {
-    this.#context.collections.release(this.#slot, this);
-    this.#isWriting = false;
-    this.#unserved = [];
-    this.#states = new Map();
-    this.expire(this.#context.now());
-    this.#transactions = this.#withoutExpired(this.#transactions);
-    if (this.#transactions.length === 0) this.#end([]);
-    else this.start();
-  }
-
-  get deadline(): number {
-    return this.#path.deadline;
-  }
-
-  /** Reads all declared keys in parallel, except those that are only written blindly. */
-  #readDeclaredKeys(): void {
-    for (const { keys, isBlind = false, policyOf } of this.#transactions) {
-      for (const key of keys) {
-        const state = this.#stateOf(key, policyOf(key));
-        state.isBlind &&= isBlind;
-      }
-    }
-    this.#isAdvanceSuspended = true;
-    for (const state of this.#states.values()) {
-      state.isBlind &&= this.#path.allowsBlindWrite(state);
-      if (!state.isBlind) this.#read(state, true);
-    }
-    this.#isAdvanceSuspended = false;
-    this.#advance();
-  }
-
-  /** Returns the state of a key, creating it if necessary. A new key is blind until it is read. */
-  #stateOf(key: ByteString, policy: Policy): KeyState {
-    let state = this.#states.get(key);
-    if (state === undefined) {
-      state = new KeyState(key, rowKeyOf(key), policy);
-      state.isBlind = true;
-      state.batch = this;
-      this.#states.set(key, state);
-    }
-    return state;
-  }
-
-  /** @param mayPrefetch false for an undeclared key, since each wait for one makes all transactions run again */
-  #read(state: KeyState, mayPrefetch: boolean): void {
-    this.#markPending(state);
-    state.isReading = true;
-    const onRead = (error: CodedError | undefined): void => this.#onRead(state, error);
-    state.wasPrefetched = mayPrefetch && this.#context.replica.wouldBlock(state.rowKey, 'value');
-    if (!state.wasPrefetched) {
-      this.#path.read(state, onRead);
-      return;
-    }
-    new Prefetch(this.#context, this.#path.deadline, (error) => {
-      if (error === undefined) this.#path.read(state, onRead);
-      else onRead(error);
-    }).start(state.rowKey, 'value');
-  }
-
-  #markPending(state: KeyState): void {
-    if (!state.isLoading) this.#pending++;
-    state.isLoading = true;
-  }
-
-  #onRead(state: KeyState, error: CodedError | undefined): void {
-    state.isReading = false;
-    if (error instanceof InternalRedirect) state.error = error;
-    else if (error !== undefined) state.error = new CodedError(error.code, 'fail', error.message);
-    if (state.isLoading) this.#pending--;
-    state.isLoading = false;
-    if (!this.#isAdvanceSuspended) this.#advance();
-  }
-
-  /** Loads all parts of a large collection. The transactions run again afterwards. */
-  #open(state: KeyState): void {
-    if (state.isLoading) return;
-    this.#markPending(state);
-    openParts(this.#context, this.#path, state, (error) => this.#onRead(state, error));
-  }
-
-  #advance(): void {
-    if (this.#pending > 0) return;
-    // A flush arrived: some keys were read before it, and others possibly after.
-    if (this.#context.replica.flushes.isAbove(this.#slot, this.#flushes)) this.#restart();
-    else this.#run();
-  }
-
-  /**
-   * Reads an undeclared key for a running transaction. If the read completes synchronously, the transaction
-   * continues without a rerun.
-   */
-  #readUndeclared(key: ByteString, policy: Policy): KeyState | undefined {
-    const state = this.#stateOf(key, policy);
-    if (state.isBlind) {
-      state.isBlind = false;
-      this.#read(state, false);
-    }
-    return state.isLoading ? undefined : state;
-  }
-
-  #run(): void {
-    const context = this.#context;
-    const read = (key: ByteString, policy: Policy): KeyState | undefined => this.#readUndeclared(key, policy);
-    const open = (state: KeyState): void => this.#open(state);
-    const keys = { slot: this.#slot, wall: context.wall(), states: this.#states, read, open };
-    for (const state of this.#states.values()) state.reset();
-    this.#transactions = this.#withoutExpired(this.#transactions);
-    const executed: Executed[] = [];
-    const failed: Failed[] = [];
-    let bytesWritten = 0;
-    let at = 0;
-    let allKeysLoaded = true;
-    this.#isAdvanceSuspended = true;
-    const cutoffAt = this.#transactions.length > 1 ? context.now() + batchMsMax : 0;
-    for (; at < this.#transactions.length && bytesWritten <= batchBytesMax; at++) {
-      if (at > 0 && context.now() >= cutoffAt) break;
-      const transaction = this.#transactions[at]!;
-      const { attempt } = transaction;
-      const view = new TransactionView(context, keys, transaction.policyOf);
-      try {
-        const kept = attempt?.isInDoubt ? this.#path.replyOf(attempt) : undefined;
-        if (kept !== undefined) {
-          executed.push({ transaction, attempt, reply: decodeKeptReply(kept), view: undefined });
-          continue;
-        }
-        const reply = transaction.run(view);
-        view.commit();
-        bytesWritten += view.bytesWritten + (view.hasWritten ? bytesOfReply(reply) : 0);
-        executed.push({ transaction, attempt, reply, view });
-      } catch (error) {
-        view.rollBack();
-        if (error instanceof KeyNotLoaded) allKeysLoaded = false;
-        else if (error instanceof CodedError) failed.push({ transaction, error });
-        else throw error;
-      }
-    }
-    this.#isAdvanceSuspended = false;
-    if (!allKeysLoaded || this.#pending > 0) {
-      this.#advance();
-      return;
-    }
-    this.#unserved = this.#transactions.slice(at);
-    this.#readAllReplicas(executed, failed);
-  }
-
-  /**
-   * Reads absent keys from all replicas if a quorum may have missed them. The transactions run again if one
-   * is found.
-   */
-  #readAllReplicas(executed: readonly Executed[], failed: readonly Failed[]): void {
-    const context = this.#context;
-    let states: KeyState[] | undefined;
-    for (const state of this.#states.values()) {
-      if (!needsAllReplicas(context, state)) continue;
-      states ??= [];
-      states.push(state);
-    }
-    if (states === undefined) {
-      this.#commit(executed, failed);
-      return;
-    }
-    let left = states.length;
-    let isFound = false;
-    for (const state of states) {
-      new AllReplicasRead(context, state, this.#path.deadline, (row, silent) => {
-        if (state.applyReplicaRead(row, silent)) isFound = true;
-        if (--left > 0) return;
-        if (context.inFlight.closed) {
-          const error = deadlineError(context, 'update', 'fail');
-          for (const transaction of this.#transactions) this.#answerOne(transaction, error, null);
-          this.#end([]);
-          return;
-        }
-        // A transaction that timed out meanwhile was answered "nothing was written", so rerun without it.
-        const isStale =
-          this.#expired !== undefined || context.replica.flushes.isAbove(this.#slot, this.#flushes);
-        if (isFound || isStale) this.#advance();
-        else this.#commit(executed, failed);
-      }).start();
-    }
-  }
-
-  /** Commits the batch's writes, or validates its reads if there are none, and replies. */
-  #commit(executed: readonly Executed[], failed: readonly Failed[]): void {
-    const written: KeyState[] = [];
-    for (const state of this.#states.values()) {
-      if (needsTombstone(this.#context, state)) state.writeTombstone();
-      if (state.written !== undefined) written.push(state);
-    }
-    // A receipt may be in a record that was never committed, so its reply waits for this batch's record.
-    if (written.length === 0 && executed.every(({ view }) => view !== undefined)) {
-      const forceRecord = this.#transactions.some(({ keys }) => keys.length === 0);
-      this.#path.validateReads(forceRecord, (failure) => {
-        if (failure === 'retry') this.#restart();
-        else if (failure === undefined) this.#reply(executed, failed);
-        else
-          this.#reply(
-            [],
-            [...failed, ...executed.map(({ transaction }) => ({ transaction, error: failure }))],
-          );
-      });
-      return;
-    }
-    this.#isWriting = true;
-    this.#path.commit(written, executed, (again) => {
-      if (again !== undefined) this.#restart();
-      else this.#reply(executed, failed);
-    });
-  }
-
-  #reply(executed: readonly Executed[], failed: readonly Failed[]): void {
-    for (const { transaction, error } of failed) this.#answerOne(transaction, error, null);
-    for (const { transaction, reply, view } of executed) {
-      const hasWritten = view?.hasWritten ?? true;
-      const { error, progress } = this.#outcomeOf(view, hasWritten);
-      if (error !== undefined) this.#answerOne(transaction, error, null);
-      else
-        this.#answerOne(
-          transaction,
-          undefined,
-          reply,
-          hasWritten ? progress : undefined,
-          view?.deletedUnseen,
-        );
-    }
-    this.#end(this.#withoutExpired(this.#unserved));
-  }
-
-  #outcomeOf(view: TransactionView | undefined, hasWritten: boolean): KeyWriteResult {
-    const shared = this.#path.outcome;
-    if (shared !== undefined) {
-      const isInDoubt = shared.error?.outcome === 'unknown';
-      return isInDoubt && !hasWritten ? { error: new ReturnedRequest('fail'), progress: undefined } : shared;
-    }
-    // A transaction that read an earlier write of this batch shares that write's outcome.
-    const outcomes: KeyWriteResult[] = [];
-    for (const { outcome } of view?.touched ?? []) if (outcome !== undefined) outcomes.push(outcome);
-    return combineOutcomes(outcomes, hasWritten);
-  }
-}
-
-/** Estimates the size of a reply, which a receipt adds to the record. */
-function bytesOfReply(reply: UpdateReply): number {
-  if (typeof reply === 'string' || reply instanceof Uint8Array) return reply.length;
-  return Array.isArray(reply) ? reply.reduce((bytes: number, item) => bytes + bytesOfReply(item), 0) : 0;
-}
-
-/** @throws CodedError if the receipt has no reply */
-function decodeKeptReply(kept: Uint8Array): UpdateReply {
-  if (kept.length > 0) return readReply(new ByteReader(kept));
-  const message = `the leader of the slot changed during the write, and its reply was not kept: it exceeds ${RECEIPT_REPLY_BYTES_MAX} bytes, or a flush came between`;
-  throw new CodedError('deadline-exceeded', 'unknown', message);
-}
-
-/** A transaction that threw, and wrote nothing. */
-interface Failed {
-  readonly transaction: QueuedTransaction;
-  readonly error: CodedError;
 }
