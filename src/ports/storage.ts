@@ -167,6 +167,8 @@ export interface Storage {
    * Implemented only where it is cheaper than `get`.
    */
   head?(key: ByteString): Uint8Array | undefined;
+  /** A hint that these keys are about to be read, so that the engine can overlap their CPU cache misses. Reads no file. */
+  preload?(keys: readonly ByteString[]): void;
   /** Omitted by engines that read no files. */
   readonly prefetcher?: Prefetcher;
   /**

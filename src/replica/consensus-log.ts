@@ -424,6 +424,7 @@ export class ConsensusLog {
 
   /** Takes a checkpoint when one is due, which removes the rows of truncated records from storage. Call several times a second. */
   trimStaleRecords(): void {
+    this.#latest.tick();
     this.#journal.tick(this.#now());
   }
 

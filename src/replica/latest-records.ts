@@ -100,13 +100,17 @@ export class LatestRecords {
     this.#receipts.delete(slot);
   }
 
+  /** See `youngCopy`. */
+  tick(): void {
+    this.#bundles = youngCopy(this.#bundles);
+  }
+
   /** See `ConsensusLog.pruneReceipts`. Calls `changed` with each slot that loses some. */
   pruneReceipts(
     now: number,
     prune: (receipts: ByteString) => ByteString,
     changed: (slot: number) => void,
   ): void {
-    this.#bundles = youngCopy(this.#bundles);
     const all = this.#receipts;
     this.#receipts = new Map();
     all.forEach((kept, slot) => {

@@ -61,6 +61,9 @@ const lateMaxMs = 3_600_000;
  */
 const inFlightMaxMs = 65_536;
 
+/** Preloading fewer rows costs more than it saves. */
+const preloadedRowsMin = 3;
+
 function fullError(): CodedError {
   return new CodedError('overloaded', 'fail', 'storage cannot keep up; nothing was written');
 }
@@ -268,6 +271,12 @@ export class Replica {
   peek(rowKey: RowKey, isBrief = false): Row | undefined {
     const row = this.#lookupStored(rowKey, isBrief);
     return row !== undefined && this.isFlushed(rowKey, row) ? undefined : row;
+  }
+
+  /** Call it before reading one row for each of several items. See `Storage.preload`. */
+  preload<T>(items: readonly T[], rowKeyOf: (item: T) => RowKey | undefined): void {
+    if (items.length >= preloadedRowsMin)
+      this.#options.storage.preload?.(items.map((item) => rowKeyOf(item) ?? ''));
   }
 
   /** True while storage has to wait for its device on reads. */

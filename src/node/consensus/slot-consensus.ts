@@ -103,7 +103,8 @@ const leaderStickinessMs = 50;
 const leaderTurnMs = 100;
 const contestForgottenMs = 1000;
 const tickEveryMs = 25;
-const pruneEveryMs = 1000;
+/** How often the acceptor's and the leader's receipts are pruned, in milliseconds. The former are few and short-lived. */
+const pruneEveryMs = { acceptor: 100, leader: 2000 };
 /** A record that stays untruncated for this long is superseded by a new one, in milliseconds. */
 const untruncatedMs = 2000;
 const finishEveryMs = 500;
@@ -134,7 +135,7 @@ export class SlotConsensus implements FamilyHandler {
    */
   readonly #failedBallots: Map<number, number> = new Map();
   #tickAt = 0;
-  #pruneAt = 0;
+  readonly #pruneAt = { acceptor: 0, leader: 0 };
   /** For each group, the leader that kept another candidate waiting, and since when. */
   readonly #contests: Map<number, { readonly leader: NodeId; readonly since: number }> = new Map();
   readonly origins: Origins;
@@ -479,6 +480,7 @@ export class SlotConsensus implements FamilyHandler {
   #handleAccept(link: Link, id: number, { proposed, encoded }: Accept): void {
     const context = this.#context;
     const wall = context.wall();
+    context.replica.preload(proposed, ({ preconditions }) => preconditions[0]?.rowKey);
     for (const one of proposed) if (!this.#checkAccept(link, id, one, wall)) return;
     const reply = new PendingAcknowledgement(context, link, id);
     const vote = voteAfterFlushes(context, proposed, reply, (slot) => this.#sendFlushed(link, id, slot));
@@ -643,16 +645,19 @@ export class SlotConsensus implements FamilyHandler {
     if (now < this.#tickAt) return;
     this.#tickAt = now + tickEveryMs;
     this.#context.openFlushes.tick(now, (node) => this.#context.links.isLive(node));
-    this.#records.pruneReceipts((receipts) => withoutAnswered(receipts, this.origins.isAnswered));
+    if (now >= this.#pruneAt.acceptor) {
+      this.#pruneAt.acceptor = now + pruneEveryMs.acceptor;
+      this.#records.pruneReceipts((receipts) => withoutAnswered(receipts, this.origins.isAnswered));
+    }
     this.#records.trimStaleRecords();
-    if (now >= this.#pruneAt) this.#pruneReceipts(now);
+    if (now >= this.#pruneAt.leader) this.#pruneReceipts(now);
     if (now >= this.#finishAt) this.#finishSome(now);
   }
 
   /** Drops a leader's receipts that no later record has dropped: in idle slots, and those of origins that are gone. */
   #pruneReceipts(now: number): void {
     const { origins } = this;
-    this.#pruneAt = now + pruneEveryMs;
+    this.#pruneAt.leader = now + pruneEveryMs.leader;
     const { groupSlots } = this.#records;
     for (const [group, prepared] of this.#preparedBallots.entries()) {
       if (prepared === undefined) continue;

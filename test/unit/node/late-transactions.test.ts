@@ -14,6 +14,7 @@ it('a client that reads as soon as its write failed hears of both once', () => {
     self: 'n1',
     now: () => 10,
     counters: {},
+    replica: { preload() {} },
     inFlight: { closed: false },
     plans: { of: () => ({ primary: 'n2' }) },
   } as unknown as NodeContext;

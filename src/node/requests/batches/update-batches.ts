@@ -20,6 +20,7 @@ import { appended } from '../../../base/short-list.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import { type Policy, policyFor } from '../../../coordinator/policy.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { type RowKey, rowKeyOf } from '../../../rows/key.ts';
 import { BUNDLE_RECORDS_MAX } from '../../consensus/proposal-queue.ts';
 import { nameOf } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
@@ -177,6 +178,7 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
   endIteration(): void {
     if (this.#mayPostpone && this.#doAllAwaitBundles) return;
     this.#mayPostpone = true;
+    this.context.replica.preload(this.#ready, firstRowKeyOf);
     // A batch that completes synchronously may schedule its queue again.
     for (let queue = this.#ready.pop(); queue !== undefined; queue = this.#ready.pop())
       this.#startBatch(queue);
@@ -276,6 +278,11 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
     for (const transaction of overdue) this.#expire(transaction);
     return dequeued;
   }
+}
+
+function firstRowKeyOf({ waiting }: SlotQueue): RowKey | undefined {
+  const key = waiting[0]?.keys[0];
+  return key === undefined ? undefined : rowKeyOf(key);
 }
 
 /**
