@@ -196,6 +196,13 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   }
 
   #end(unserved: readonly QueuedTransaction[]): void {
+    // A connection keeps its write's progress, and so this batch, which must not retain other connections.
+    this.#transactions = noTransactions;
+    this.#unserved = noTransactions;
+    this.#expired = undefined;
+    this.#executed = noneExecuted;
+    this.#failed = noneFailed;
+    for (const state of this.#states) state.lastView = undefined;
     this.#context.collections.release(this.slot, this);
     this.#owner.batchEnded(this.#queue, unserved);
   }
