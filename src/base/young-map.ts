@@ -10,7 +10,10 @@
 /** Larger maps take too long to copy. */
 const entriesMax = 1024;
 
-/** How often to call `youngCopy`, in milliseconds. A busy node takes longer to fill its young generation twice. */
+/**
+ * How often to call `youngCopy`, in milliseconds. An object is promoted once it survives two scavenges, which even a
+ * busy node does not run within this time.
+ */
 export const YOUNG_COPY_EVERY_MS = 25;
 
 /** Returns a fresh copy to use in place of `map`, or `map` itself if it is large. */

@@ -52,15 +52,15 @@ export class Memtable {
   /** The number of rows whose effect on the counts is not known yet. */
   uncounted = 0;
   /**
-   * For each prefix, that number and the known change to the tree's row count, side by side. Indexed by the prefix's first
-   * byte, and then by twice its second.
+   * For each prefix, its share of `uncounted` and the known change to the tree's row count, side by side. Indexed by the
+   * prefix's first byte, and then by twice its second.
    */
   readonly #counts: (Int32Array | undefined)[] = new Array(256).fill(undefined);
   readonly #keys: PackedKey;
   /** Maps key hashes to row numbers plus one. */
   readonly #index: RowIndex = new RowIndex();
   readonly #rows: PackedRows;
-  /** The fields of each `WalBuffer`. */
+  /** `#buffers` and `#bases` hold the two fields of each `WalBuffer`. */
   readonly #buffers: Uint8Array[];
   readonly #bases: number[];
   #lastBuffer: WalBuffer | undefined = undefined;

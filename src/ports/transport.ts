@@ -55,6 +55,9 @@ export interface TransportHandler {
   peerUp(peer: NodeId, version?: number): void;
   /** The connection to `peer` is closed; unacknowledged frames may be lost. */
   peerDown(peer: NodeId, reason: string): void;
-  /** Delivers a frame from `peer`, including header and checksum. The node verifies the checksum. */
+  /**
+   * Delivers a frame from `peer`, including header and checksum. The node verifies the checksum. It may keep parts of
+   * the frame, so the transport must not reuse the bytes.
+   */
   frame(peer: NodeId, frame: Uint8Array): void;
 }

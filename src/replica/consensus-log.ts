@@ -364,7 +364,7 @@ export class ConsensusLog {
    * Merges the rows of a committed record into the key space, and those of the other records in its bundle.
    * Notifies `waiter` once they are durable.
    * @param count how many records the leader's bundle has
-   * @returns false, and does not notify `waiter`, unless all of them are applied
+   * @returns false, and does not notify `waiter`, if the bundle is incomplete or already truncated
    */
   apply(slot: number, id: RecordId, waiter: StoredWaiter | undefined, count = 1): boolean {
     if (!this.isLatest(slot, id)) return false;
@@ -423,7 +423,7 @@ export class ConsensusLog {
   }
 
   /** Takes a checkpoint when one is due, which removes the rows of truncated records from storage. Call several times a second. */
-  trimStaleRecords(): void {
+  tick(): void {
     this.#latest.tick();
     this.#journal.tick(this.#now());
   }

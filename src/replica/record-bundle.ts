@@ -52,7 +52,7 @@ export class RecordBundle {
     return this.records[this.#indexOf(slot)];
   }
 
-  /** Most bundles are so small that a loop is faster than `indexOf`. Returns their size if the slot is missing. */
+  /** Returns a slot's position, or `slots.length` if it is missing. For small bundles, a loop is faster than `indexOf`. */
   #indexOf(slot: number): number {
     const { slots } = this;
     let at = 0;

@@ -103,7 +103,10 @@ const leaderStickinessMs = 50;
 const leaderTurnMs = 100;
 const contestForgottenMs = 1000;
 const tickEveryMs = 25;
-/** How often the acceptor's and the leader's receipts are pruned, in milliseconds. The former are few and short-lived. */
+/**
+ * How often receipts are pruned, in milliseconds. An acceptor visits only the slots that have some, and must drop them
+ * before a checkpoint stores them. A leader visits all its slots.
+ */
 const pruneEveryMs = { acceptor: 100, leader: 2000 };
 /** A record that stays untruncated for this long is superseded by a new one, in milliseconds. */
 const untruncatedMs = 2000;
@@ -649,7 +652,7 @@ export class SlotConsensus implements FamilyHandler {
       this.#pruneAt.acceptor = now + pruneEveryMs.acceptor;
       this.#records.pruneReceipts((receipts) => withoutAnswered(receipts, this.origins.isAnswered));
     }
-    this.#records.trimStaleRecords();
+    this.#records.tick();
     if (now >= this.#pruneAt.leader) this.#pruneReceipts(now);
     if (now >= this.#finishAt) this.#finishSome(now);
   }

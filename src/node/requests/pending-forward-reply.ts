@@ -35,7 +35,7 @@ export class PendingForwardReply {
     this.#isAttempt = attempt !== undefined;
   }
 
-  /** @param status that of a successful reply */
+  /** @param status the status to send if there is no error */
   send(
     error: CodedError | undefined,
     status: number,

@@ -62,9 +62,9 @@ function house(storage: ManualStorage = new ManualStorage(false)): House {
   const records = new ConsensusLog(replica, () => now);
   records.load(storage, (areRead, damaged) => assert.deepEqual([areRead, damaged], [true, []]));
   const pass = (ms: number): void => {
-    records.trimStaleRecords();
+    records.tick();
     now += ms;
-    records.trimStaleRecords();
+    records.tick();
   };
   return { storage, records, answers, waiter, pass, settle };
 }

@@ -79,9 +79,9 @@ class Acceptor<S extends Storage> {
   }
 
   pass(ms: number): void {
-    this.log.trimStaleRecords();
+    this.log.tick();
     this.now += ms;
-    this.log.trimStaleRecords();
+    this.log.tick();
     this.replica.commit();
   }
 }

@@ -17,10 +17,10 @@ import { KeyState, type KeyWriteResult, type TransactionView } from './transacti
 
 /** The batch that a path works for. */
 export interface PathListener {
-  /** Ends `CommitPath.begin`. */
+  /** Called when `CommitPath.begin` has completed. */
   begun(error: CodedError | undefined): void;
   /**
-   * Ends `CommitPath.commit` once its `outcome` is known, or `CommitPath.validateReads`.
+   * Called when the `outcome` of `CommitPath.commit` is known, or `CommitPath.validateReads` has completed.
    * @param failure `retry` if nothing was written and the batch must restart; an error only from `validateReads`
    */
   ended(failure: CodedError | 'retry' | undefined): void;
