@@ -47,6 +47,24 @@ describe('a session', () => {
     });
   }
 
+  it('leaves nothing unresolved if a write in flight arrives during the descent', () => {
+    let questions = 0;
+    const pair: Pair = new Pair({
+      partitionCount: 1,
+      between: ({ b }) => {
+        if (++questions !== 2) return;
+        b.put('in flight', 10);
+        // Another session brings the responder's leaves up to date.
+        pair.compare(b);
+      },
+    });
+    pair.a.put('in flight', 10);
+    const { error, outcomes } = pair.compare(pair.a);
+    assert.equal(error, undefined);
+    const { equal, differing, unresolved } = totals(outcomes);
+    assert.deepEqual({ equal, differing, unresolved }, { equal: 0, differing: 0, unresolved: 0 });
+  });
+
   it('tells the oldest difference, and what the peer lacked', () => {
     const pair = new Pair({ partitionCount: 1 });
     pair.a.put('old', 10);
