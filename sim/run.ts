@@ -294,6 +294,7 @@ class Run {
       faults: this.#cluster.faults,
       topologies: inspectTopologies(this.#cluster),
       orphans: inspectOrphans(this.#cluster),
+      epochChanges: this.#cluster.epochChanges,
       epochConflicts: [...this.#cluster.epochConflicts],
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };

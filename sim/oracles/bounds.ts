@@ -75,20 +75,22 @@ function isFlushWaiting(plan: Plan, op: OpRecord): boolean {
 }
 
 /**
- * A linearizable write that overlaps both a flush and an epoch change may have an unknown outcome, and so may
- * the flush. So may an update that overlaps both a flush and a SET of its key, if a follower's disk can take
+ * An update or a linearizable write that overlaps both a flush and an epoch change may have an unknown outcome, and
+ * so may the flush. So may an update that overlaps both a flush and a SET of its key, if a follower's disk can take
  * 50 ms ("Preconditions" and "Flushes" in docs/internals/consensus.md).
  */
-function isInDoubtByFlush({ plan, history }: RunRecord, op: OpRecord): boolean {
+function isInDoubtByFlush({ plan, history, epochChanges }: RunRecord, op: OpRecord): boolean {
   if (op.outcome !== 'unknown' || !isQuorumMissing(plan, op)) return false;
   const concurrent = history.filter(
     ({ invokeOrder, returnOrder }) => invokeOrder < op.returnOrder && returnOrder > op.invokeOrder,
   );
-  const mayBeInDoubt = plan.strict
-    ? plan.churn !== undefined
-    : plan.disk.delayMeanUs >= 8000 &&
-      concurrent.some(({ kind, key }) => kind === 'write' && key === op.key && op.kind !== 'write');
-  return mayBeInDoubt && concurrent.some(({ kind }) => kind === 'flush');
+  if (!concurrent.some(({ kind }) => kind === 'flush')) return false;
+  if (plan.strict) return plan.churn !== undefined;
+  if (op.kind === 'write') return false;
+  return (
+    epochChanges.some((at) => op.invokedAt <= at && at <= op.returnedAt) ||
+    (plan.disk.delayMeanUs >= 8000 && concurrent.some(({ kind, key }) => kind === 'write' && key === op.key))
+  );
 }
 
 function checkFaultFree(run: RunRecord): Finding[] {

@@ -61,6 +61,8 @@ export interface RunRecord {
   readonly topologies: readonly { readonly node: string; readonly topology: Topology }[];
   /** A message for each node that holds orphaned rows at the end. */
   readonly orphans: readonly string[];
+  /** The times at which a node adopted an epoch. */
+  readonly epochChanges: readonly Micros[];
   /** A message for each epoch for which two nodes had different topologies. */
   readonly epochConflicts: readonly string[];
   /** Messages about requests still in flight, incomplete recovery and exceeded limits. */

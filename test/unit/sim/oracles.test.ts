@@ -1,10 +1,11 @@
-/** The oracles of counters, snapshots, sessions and expiring registers, on short written histories. */
+/** The oracles of counters, snapshots, sessions, expiring registers and fault-free runs, on short written histories. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { EPOCH_MS } from '../../../sim/clock.ts';
 import { Coverage } from '../../../sim/coverage.ts';
 import type { OpRecord } from '../../../sim/history.ts';
+import { checkBounds } from '../../../sim/oracles/bounds.ts';
 import { checkCounters } from '../../../sim/oracles/counters.ts';
 import { checkLinearizable } from '../../../sim/oracles/linearizable.ts';
 import type { Oracle, RunRecord } from '../../../sim/oracles/oracle.ts';
@@ -110,5 +111,32 @@ describe('a session', () => {
 
   it('is not reported as expired before its time', () => {
     assert.match(text({ reply: 1 }, 1, { expiryEvents: [{ key: 'session0', at: 0 }] }), /before its time/);
+  });
+});
+
+describe('a fault-free run', () => {
+  const plan = {
+    ...{ strict: false, faults: [], churn: { changes: [] }, requestsMax: 1000, requestTimeoutMs: 3000 },
+    ...{ tickMs: 20, iterationUs: 0, network: { tailShare: 0, queueFramesMax: 1000 } },
+    disk: { delayMeanUs: 100, logBytes: 65_536 },
+  };
+  const inDoubt: Step = {
+    kind: 'incr',
+    outcome: 'unknown',
+    code: 'UNKNOWN',
+    returnedAt: 2e6,
+    returnOrder: 9,
+  };
+  const text = (steps: readonly Step[], epochChanges: readonly number[]): string => {
+    const more = { plan, epochChanges, faults: [], leftovers: [], witness: { violations: [] } };
+    return judged(checkBounds, false, steps, more as unknown as RunRecord).text;
+  };
+
+  it('lets an update answer UNKNOWN only if it overlaps both a flush and an epoch change', () => {
+    const flush: Step = { kind: 'flush' };
+    assert.equal(text([inDoubt, flush], [1e6]), '');
+    assert.match(text([inDoubt], [1e6]), /returned unknown/);
+    assert.match(text([inDoubt, flush], [3e6]), /returned unknown/);
+    assert.match(text([{ ...inDoubt, kind: 'write' }, flush], [1e6]), /returned unknown/);
   });
 });
