@@ -14,3 +14,7 @@ after(() => {
     process.exit();
   }, patienceMs).unref();
 });
+
+// Node.js 24 can spin for ever in `Environment::CleanupHandles` after the event loop has drained, when no timer can fire.
+// `process.exit` skips that teardown. The listener is added late, so that all others run before it.
+process.once('beforeExit', () => process.on('exit', () => process.exit()));
