@@ -208,7 +208,7 @@ export class Connection implements SessionLink, ReplySink {
     this.disconnect(event, { outputBytes: this.outputBytesQueued, subscriptions, ...fields });
   }
 
-  /** Enforces the timeouts. Called about once a second. */
+  /** Enforces the timeouts, and repeats invalidations. Called about once a second. */
   sweep(now: number): void {
     const { limits } = this.#host;
     if (this.#endedAt > 0) {
@@ -220,6 +220,7 @@ export class Connection implements SessionLink, ReplySink {
       this.#destroy();
       return;
     }
+    this.session.tracking?.sweep();
     this.#output.refresh();
     this.#updateSoftTimer(now);
     this.#account();

@@ -8,6 +8,7 @@ import { after, before, describe, it } from 'node:test';
 import { createClient, createCluster } from 'redis';
 import { Prng } from '../../src/base/prng.ts';
 import { TestCluster } from '../support/cluster.ts';
+import { openGate } from '../support/gate.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { command, RawClient } from '../support/resp-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -120,6 +121,38 @@ describe('the cache of node-redis', () => {
       await until(isRead, `it reads what was written in round ${round}`);
     }
   });
+
+  for (const [cause, invalidateAll] of [
+    ['a flush', () => writers[0]!.flushAll()],
+    ['the death of a node', () => cluster.kill(2)],
+  ] as const) {
+    it(`drops the reply of a read that crossed the full invalidation for ${cause}`, async () => {
+      const { port, requests, replies } = await openGate(cluster.respPort(0));
+      const reader = await cachingClient(port).connect();
+      closers.push(() => reader.destroy());
+      const cache = reader.clientSideCache!;
+
+      requests.hold();
+      const read = reader.get('crossed');
+      await until(() => requests.held!.includes('crossed'), 'the read is sent');
+      await invalidateAll();
+      await until(() => cache.size() === 0, 'the client forgets its read');
+      await writers[0]!.set('crossed', 'old');
+      // Later full invalidations for the same cause would hide a missed one.
+      await delay(1500);
+
+      // The reply and the invalidation of its key reach the client in one socket read.
+      replies.hold();
+      requests.release();
+      await until(() => replies.held!.includes('old'), 'the read is answered');
+      await writers[1]!.set('crossed', 'new');
+      await until(() => /old.*crossed/s.test(replies.held!), 'the key is invalidated');
+      replies.release();
+
+      assert.equal(await read, 'old');
+      await until(async () => (await reader.get('crossed')) === 'new', 'it reads the new value');
+    });
+  }
 });
 
 /** One connection tracks (`t`), another writes (`w`), a third listens (`l`). */

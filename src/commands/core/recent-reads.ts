@@ -1,42 +1,61 @@
 /**
- * The keys that a connection read most recently. They are invalidated by name before a full invalidation,
- * because some clients, including node-redis, forget their in-flight reads on a full invalidation and then
- * cache the stale replies forever.
+ * Protects clients that mishandle a full invalidation. node-redis forgets its reads in flight when it receives
+ * one. It still caches their replies, but only after it has parsed the rest of the same socket read, so it
+ * ignores an invalidation that closely follows such a reply and keeps the stale value forever.
+ *
+ * - Reads that the node received before the full invalidation are invalidated by name ahead of it.
+ * - Reads that crossed it on the network are among the first ones after it. The next invalidation of each of
+ *   their keys is repeated once the client has had time to cache the reply.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 
-/** How long a reply may stay unprocessed at the client, in milliseconds. */
-const windowMs = 1000;
-/** The most keys in one window: about as many replies as one socket read delivers. */
+/** The number of keys that a client is assumed to have in flight at most. */
 const keysMax = 4096;
 
 export class RecentReads {
-  /** The current window and the previous one. */
+  /** The keys read last, in two generations of up to `keysMax`. */
   #keys: Set<ByteString> = new Set();
   #previous: ReadonlySet<ByteString> = new Set();
-  #beganAt = 0;
+  /** The keys whose reads may have crossed the last full invalidation, and how many more may have. */
+  readonly #crossed: Set<ByteString> = new Set();
+  #crossedRoom = 0;
+  /** Invalidations to repeat at the second sweep from now, and at the next one. */
+  #repeatLater: ByteString[] = [];
+  #repeatNext: ByteString[] = [];
 
-  /** @param now monotonic, milliseconds */
-  record(key: ByteString, now: number): void {
-    this.#rotate(now);
+  record(key: ByteString): void {
+    if (this.#keys.size >= keysMax) {
+      this.#previous = this.#keys;
+      this.#keys = new Set();
+    }
     this.#keys.add(key);
+    if (this.#crossedRoom > 0 && !this.#crossed.has(key)) {
+      this.#crossed.add(key);
+      this.#crossedRoom--;
+    }
   }
 
-  #rotate(now: number): void {
-    const age = now - this.#beganAt;
-    if (age < windowMs && this.#keys.size < keysMax) return;
-    this.#previous = age < 2 * windowMs ? this.#keys : new Set();
-    this.#keys = new Set();
-    this.#beganAt = now;
+  /** Called when the invalidation of one key is sent. */
+  invalidated(key: ByteString): void {
+    if (this.#crossed.delete(key)) this.#repeatLater.push(key);
   }
 
-  /** Returns the keys of both windows, and clears them. */
-  take(now: number): readonly ByteString[] {
-    this.#rotate(now);
+  /** Called before a full invalidation is sent. Returns the keys to invalidate by name ahead of it. */
+  beforeFullInvalidation(): readonly ByteString[] {
+    for (const key of this.#crossed) this.invalidated(key);
+    this.#crossedRoom = keysMax;
     const keys = [...new Set([...this.#previous, ...this.#keys])];
     this.#previous = new Set();
     this.#keys = new Set();
     return keys;
+  }
+
+  /** Returns the keys to invalidate again. Each has waited for at least one whole interval between sweeps. */
+  sweep(): readonly ByteString[] {
+    const due = this.#repeatNext;
+    this.#repeatNext = this.#repeatLater;
+    this.#repeatLater = [];
+    return due;
   }
 }

@@ -94,7 +94,7 @@ export class Tracking implements CachingClient {
   }
 
   #track(key: ByteString): void {
-    this.#recent.record(key, this.#node.monotonic());
+    this.#recent.record(key);
     this.#node.tracking.track(this, key);
   }
 
@@ -123,14 +123,26 @@ export class Tracking implements CachingClient {
     this.#session.link.afterReplies(() => {
       const own = key === undefined ? undefined : this.#own.get(key);
       if (key === undefined) this.#invalidateAll();
-      else if (own === undefined) this.#sendInvalidation([key]);
+      else if (own === undefined) this.#invalidateKey(key);
       else this.#invalidateUnlessOwn(key, own);
     });
   }
 
+  /** Repeats the invalidations that the client may have ignored. Called about once a second. */
+  sweep(): void {
+    const keys = this.#recent.sweep();
+    // With REDIRECT, replies and invalidations do not share a socket.
+    if (keys.length > 0 && this.options.redirect === undefined) this.#sendInvalidation(keys);
+  }
+
+  #invalidateKey(key: ByteString): void {
+    this.#recent.invalidated(key);
+    this.#sendInvalidation([key]);
+  }
+
   #invalidateAll(): void {
     this.#own.clear();
-    const recent = this.#recent.take(this.#node.monotonic());
+    const recent = this.#recent.beforeFullInvalidation();
     if (recent.length > 0) this.#sendInvalidation(recent);
     this.#sendInvalidation(undefined);
   }
@@ -146,7 +158,7 @@ export class Tracking implements CachingClient {
           : own !== null && rowKind(row) === KIND_STRING && equalBytes(rowValue(row), own);
       if (error === undefined && isOwn) return;
       this.#own.forget(key);
-      this.#sendInvalidation([key]);
+      this.#invalidateKey(key);
     });
   }
 
