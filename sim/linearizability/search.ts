@@ -143,9 +143,7 @@ class Search<S extends KeyValue, A> {
 
   #findDuplicates(): void {
     const first = new Map<string, number>();
-    // Completed register operations have their own pruning rules.
-    const from = this.#model.registerValue === undefined ? 0 : this.#returning;
-    for (let bit = from; bit < this.#ofBit.length; bit++) {
+    for (let bit = 0; bit < this.#ofBit.length; bit++) {
       const text = this.#model.text(this.#actionOf(bit));
       const duplicate = first.get(text);
       if (duplicate === undefined) first.set(text, bit);

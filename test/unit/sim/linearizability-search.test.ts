@@ -180,6 +180,34 @@ describe('the search for a linearization of a register', () => {
     assert.ok(counts.yes > 300 && counts.no > 300, JSON.stringify(counts));
   });
 
+  it('agrees with brute force on random histories with many deletes', () => {
+    const counts = { yes: 0, no: 0 };
+    const prng = new Prng(12);
+    const actions = [remove, remove, read(null), read(null), write(1), write(2), read(1), read(2)];
+    for (let round = 0; round < 10_000; round++) {
+      const history = Array.from({ length: prng.between(6, 9) }, () => {
+        const [invoke, action] = [prng.below(16), prng.pick(actions)];
+        const isLost = action.kind !== 'read' && prng.chance(0.2);
+        return { invoke, return: isLost ? Infinity : invoke + prng.below(10), action };
+      });
+      compare(REGISTER, history, counts);
+    }
+    assert.ok(counts.yes > 1000 && counts.no > 1000, JSON.stringify(counts));
+  });
+
+  it('does not try the subsets of concurrent deletes', () => {
+    const deletes = Array.from({ length: 30 }, (_, i) => ({ invoke: i, return: 1000 - i, action: remove }));
+    // Each read needs a delete of its own.
+    const pairs = (count: number) =>
+      Array.from({ length: count }, (_, i) => [
+        { invoke: 100 + 4 * i, return: 101 + 4 * i, action: write(i) },
+        { invoke: 102 + 4 * i, return: 103 + 4 * i, action: read(null) },
+      ]).flat();
+    const tight = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 5000 };
+    assert.equal(search(REGISTER, [...deletes, ...pairs(30)], tight).verdict, 'linearizable');
+    assert.equal(search(REGISTER, [...deletes, ...pairs(31)], tight).verdict, 'violated');
+  });
+
   it('agrees with the test of zones on thousands of random histories', () => {
     const prng = new Prng(5);
     const counts = { yes: 0, no: 0 };
