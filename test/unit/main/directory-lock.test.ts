@@ -223,13 +223,19 @@ describe('lockDirectory', () => {
   it('is not held by a process that has ended and was not collected by its parent', { skip }, async () => {
     const directory = join(root, 'uncollected');
     // The shell becomes another program, which does not know of the child.
-    const parent = spawn('sh', ['-c', 'sleep 0 & echo $!; exec sleep 60'], {
+    const parent = spawn('sh', ['-c', 'sleep 200 & echo $!; exec sleep 200'], {
       stdio: ['ignore', 'pipe', 'ignore'],
     });
     try {
       const [line] = await once(parent.stdout, 'data');
       const pid = Number(String(line));
       const fields = () => readFileSync(`/proc/${pid}/stat`, 'utf8').split(' ');
+      // Until then, the shell would collect the child.
+      await until(
+        () => readFileSync(`/proc/${parent.pid}/comm`, 'utf8') === 'sleep\n',
+        'the shell is replaced',
+      );
+      process.kill(pid, 'SIGKILL');
       await until(() => fields()[2] === 'Z', 'it has ended');
       const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
       lockDirectory(directory)();
