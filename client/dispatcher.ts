@@ -240,7 +240,9 @@ export class Dispatcher implements CallHost {
       this.#dispatch(call);
       return;
     }
-    call.doubt ??= { code: 'connection-lost', message: 'the connection was lost after the request was sent' };
+    // A rejected retry replaces `lastError`, so the doubt itself names the node.
+    const message = `the connection was lost after the request was sent: ${call.lastError}`;
+    call.doubt ??= { code: 'connection-lost', message };
     if (maySendAgain(call))
       this.#retry(call, 'connection-lost', 'the connection was lost', call.attempts === 1);
     else call.fail(call.doubt.code, false, call.doubt.message);

@@ -58,8 +58,9 @@ test('a rejected first attempt and the writes after it go without ids', async ()
 
 test('after a rejected retry, only an idempotent write is sent again', async () => {
   const sent = await sentBy(['close', noId, 'close', noId, 1], async (client) => {
-    const { code, outcome } = await failure(push(client));
+    const { code, outcome, message } = await failure(push(client));
     assert.deepEqual([code, outcome], ['connection-lost', 'unknown']);
+    assert.match(message, /connection to \S+:\d+ lost: .*: the retry was rejected: NOID/);
     await client.set('s').add(1);
   });
   assert.deepEqual(sent, ['FIRST RPUSH', 'RETRY RPUSH', 'FIRST SADD', 'RETRY SADD', 'SADD']);
