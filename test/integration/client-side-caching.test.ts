@@ -8,8 +8,8 @@ import { after, before, describe, it } from 'node:test';
 import { createClient, createCluster } from 'redis';
 import { Prng } from '../../src/base/prng.ts';
 import { TestCluster } from '../support/cluster.ts';
-import { openGate } from '../support/gate.ts';
 import { RedisServer } from '../support/redis-server.ts';
+import { startRelay } from '../support/relay.ts';
 import { command, RawClient } from '../support/resp-server.ts';
 import { skipWithout } from '../support/tools.ts';
 import { delay, until } from '../support/wait.ts';
@@ -127,9 +127,9 @@ describe('the cache of node-redis', () => {
     ['the death of a node', () => cluster.kill(2)],
   ] as const) {
     it(`drops the reply of a read that crossed the full invalidation for ${cause}`, async () => {
-      const { port, requests, replies } = await openGate(cluster.respPort(0));
+      const { port, requests, replies, close } = await startRelay(cluster.respPort(0));
       const reader = await cachingClient(port).connect();
-      closers.push(() => reader.destroy());
+      closers.push(() => reader.destroy(), close);
       const cache = reader.clientSideCache!;
 
       requests.hold();
