@@ -197,6 +197,12 @@ export function performWith(
  * The most concurrent requests of one command, so that one client cannot exhaust the node's request limit.
  */
 const partsMax = 256;
+/**
+ * The same for all commands of a node together, which backpressure counts as one each. Beyond it, a command keeps
+ * only `partsMin` in flight.
+ */
+const nodePartsMax = 512;
+const partsMin = 4;
 
 /**
  * Runs `request` concurrently for each key, and passes the results to `then` in key order. After an error it
@@ -214,12 +220,19 @@ export function gather<T>(
   let begun = 0;
   let ended = 0;
   let beginning = false;
+  const { statistics } = call.context;
+  /** This command's share of `statistics.partsInFlight`. */
+  let counted = 0;
   const begin = (): void => {
     // A request may complete synchronously and re-enter here. The outer loop continues, so the stack does not
     // grow.
     if (beginning) return;
     beginning = true;
-    while (begun < keys.length && begun - ended < inFlightMax && errors.length === 0) {
+    const window = Math.min(
+      inFlightMax,
+      Math.max(partsMin, nodePartsMax - statistics.partsInFlight + counted),
+    );
+    while (begun < keys.length && begun - ended < window && errors.length === 0) {
       const index = begun++;
       request(keys[index]!, index, (error, result) => {
         if (error !== undefined) errors.push(error);
@@ -229,6 +242,8 @@ export function gather<T>(
       });
     }
     beginning = false;
+    statistics.partsInFlight += begun - ended - counted;
+    counted = begun - ended;
     if (ended < begun || call.replied) return;
     // A read has applied nothing, however many of its parts succeeded.
     if (errors.length > 0)

@@ -32,6 +32,8 @@ export class Statistics {
   /** Indexed by command; undefined for commands that were not called. */
   #latencies: (Histogram | undefined)[] = [];
   readonly #milliseconds: Float64Array;
+  /** The requests that multi-key commands have in flight; see `gather`. Never reset. */
+  partsInFlight = 0;
   commandsProcessed = 0;
   errorReplies = 0;
   keyspaceHits = 0;

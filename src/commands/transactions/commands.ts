@@ -201,29 +201,39 @@ class Execution {
     const parts = [...this.#bySlot.values()];
     this.#bySlot = new Map();
     const isOnlyPart = parts.length === 1 && !this.#hasStarted && this.#at === this.#queued.length;
-    let waiting = parts.length;
+    const watched = this.#watched.map(({ key }) => ({ keys: [key] }));
+    const keys = parts.map((part) =>
+      routingKeyOf(this.#call, [...watched, ...part.map((at) => this.#queued[at]!)]),
+    );
     let failure: CodedError | undefined;
-    let isChanged = false;
-    for (const part of parts) {
-      this.#send(part, (error, isUnchanged) => {
-        failure ??= error;
-        if (!isUnchanged) isChanged = true;
-        if (--waiting > 0) return;
-        if (isChanged) this.#call.reply(NULL_ARRAY);
+    // `gather` bounds the requests in flight, and each one's deadline starts when it is sent. A failed slot does
+    // not stop the others.
+    gather<boolean>(
+      this.#call,
+      keys,
+      (key, index, done) =>
+        this.#send(key, parts[index]!, (error, isUnchanged) => {
+          failure ??= error;
+          done(undefined, isUnchanged);
+        }),
+      (areUnchanged) => {
+        if (areUnchanged.includes(false)) this.#call.reply(NULL_ARRAY);
         else if (failure !== undefined && isOnlyPart) this.#call.fail(failure);
         else {
           this.#hasStarted = true;
           this.#resume();
         }
-      });
-    }
+      },
+    );
   }
 
   /** Sends the commands of one slot to its coordinator. */
-  #send(part: readonly number[], done: (error: CodedError | undefined, isUnchanged: boolean) => void): void {
+  #send(
+    key: ByteString,
+    part: readonly number[],
+    done: (error: CodedError | undefined, isUnchanged: boolean) => void,
+  ): void {
     const { context, data, requestOptions, session } = this.#call;
-    const watched = this.#watched.map(({ key }) => ({ keys: [key] }));
-    const key = routingKeyOf(this.#call, [...watched, ...part.map((at) => this.#queued[at]!)]);
     const commands = part.map((at) => this.#commands[at]!);
     for (const at of part) context.statistics.countCall(this.#queued[at]!.index);
     const { database, protocol } = session;
