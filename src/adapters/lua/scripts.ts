@@ -130,7 +130,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   #translateError(error: unknown): unknown {
     const { timeMs, memoryBytes } = this.#limits;
     if (error instanceof LuaTimeout) {
-      const message = `Script killed: it ran longer than ${timeMs} ms, and a running script blocks the node; nothing was written`;
+      const message = `Script killed: it ran longer than ${timeMs} ms (limits.scriptTimeMs), and a running script blocks the node; nothing was written`;
       return new CodedError('invalid', 'fail', message);
     }
     // A Lua panic or a WebAssembly stack overflow is reported as out of memory.
