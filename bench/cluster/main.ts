@@ -367,7 +367,7 @@ class Bench {
         span,
       );
       console.log(`\n${describe(`${title}, all nodes`, summary, 20).join('\n')}`);
-      console.log(`\n${describeParts(`${title}, all nodes by part`, summary, 20).join('\n')}`);
+      console.log(`\n${describeParts(`${title}, all nodes by part`, summary, 40).join('\n')}`);
     }
   }
 }

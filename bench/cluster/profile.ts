@@ -60,7 +60,7 @@ function functionName({ callFrame }: ProfileNode): string {
   return `${name} ${place(url)}:${lineNumber + 1}`;
 }
 
-/** `src/node`, `node:internal`, `node:net`, a package, or a kind of native code. */
+/** `src/engine`, `src/node/consensus`, `node:internal`, `node:net`, a package, or a kind of native code. */
 function partName({ callFrame }: ProfileNode): string {
   const { functionName, url } = callFrame;
   if (url === '') return functionName.startsWith('(') ? functionName : '(native)';
@@ -68,7 +68,10 @@ function partName({ callFrame }: ProfileNode): string {
   const path = place(url);
   const packages = path.lastIndexOf('node_modules/');
   if (packages >= 0) return path.slice(packages).split('/').slice(0, 2).join('/');
-  return path.split('/').slice(0, 2).join('/');
+  return path
+    .split('/')
+    .slice(0, path.startsWith('src/node/') ? 3 : 2)
+    .join('/');
 }
 
 function ranked(times: ReadonlyMap<string, number>, total: number): SelfTime[] {
