@@ -11,10 +11,10 @@
  */
 
 import { ByteWriter, utf8Text } from '../src/base/bytes.ts';
+import { Fifo } from '../src/base/fifo.ts';
 import { writeArrayHeader, writeBulk, writeBulkText } from '../src/resp/encoder.ts';
 import { type ReplyLimits, ReplyParser } from '../src/resp/reply-parser.ts';
 import { ErrorReply, PushReply, type RespValue } from '../src/resp/value.ts';
-import { Fifo } from './fifo.ts';
 import type { Dial, Transport, TransportEvents } from './socket.ts';
 
 /** A command argument. Strings are sent as UTF-8. */

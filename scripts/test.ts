@@ -149,6 +149,7 @@ const alone = testFiles([
   'integration/kill-five',
   'integration/kubernetes',
   'integration/lost-disk',
+  'integration/overload',
 ]);
 
 /** The compatibility tests are a separate package, so that the root `npm ci` does not fetch their libraries. */

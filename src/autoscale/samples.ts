@@ -20,6 +20,8 @@ export interface Reading {
   /** Reads, writes and updates since startup, excluding those forwarded to another node. */
   readonly operations: number | undefined;
   readonly cpuSeconds: number | undefined;
+  /** The time during which clients waited for the node's capacity. */
+  readonly saturatedSeconds: number | undefined;
   readonly storedBytes: number | undefined;
   /** Command latency in seconds, by ascending bound; empty if not reported. */
   readonly latency: readonly Bucket[];
@@ -54,6 +56,7 @@ export function readMetrics(page: string): Reading {
     uptimeSeconds: values.get('process_uptime_seconds'),
     operations: difference(sumOf(values, operationNames), sumOf(values, forwardNames)),
     cpuSeconds: sumOf(values, cpuNames),
+    saturatedSeconds: sumOf(values, ['dure_resp_saturated_seconds_total']),
     storedBytes: maxOf(values, storedNames),
     latency,
   };
@@ -117,9 +120,11 @@ function loadBetween(before: Reading | undefined, now: Reading): Load {
   const seconds = (now.uptimeSeconds ?? 0) - (before?.uptimeSeconds ?? Number.POSITIVE_INFINITY);
   // A lower uptime means that the process has restarted.
   if (before === undefined || !(seconds > 0)) return { ...unknownLoad, diskBytes };
+  const cpu = rateOf(before.cpuSeconds, now.cpuSeconds, seconds);
+  const saturation = rateOf(before.saturatedSeconds, now.saturatedSeconds, seconds) ?? 0;
   return {
     operations: rateOf(before.operations, now.operations, seconds),
-    cpu: rateOf(before.cpuSeconds, now.cpuSeconds, seconds),
+    cpu: cpu === undefined ? undefined : Math.max(cpu, saturation),
     p99Ms: quantileBetween(before.latency, now.latency, 0.99),
     diskBytes,
   };

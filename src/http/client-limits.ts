@@ -1,18 +1,22 @@
 /**
- * Adds a reason to a node's status when its Redis listener is rejecting connections or commands at a limit.
+ * Adds a reason to a node's status when its Redis listener is at a limit, and rejects or delays clients.
  */
 
 import type { NodeStatus, StatusReason } from '../node/api/status.ts';
 import { REFUSED_RECENTLY_MS, verdictOf } from '../node/api/verdict.ts';
 
 /**
- * When the listener last rejected a connection or command, by `performance.now()`. Implemented by
- * `ServerStatistics`.
+ * When the listener last rejected a connection or command, and since when it has been saturated, by
+ * `performance.now()`. Implemented by `ServerStatistics`.
  */
 export interface RejectionTimes {
   readonly connectionRejectedAt?: number;
   readonly commandRefusedAt?: number;
+  readonly saturatedSince?: number;
 }
+
+/** A shorter saturation is a burst, which needs no attention. */
+const saturatedMsMin = 10_000;
 
 export function withClientLimits(status: NodeStatus, times: RejectionTimes): NodeStatus {
   const { node: subject } = status;
@@ -40,7 +44,19 @@ export function withClientLimits(status: NodeStatus, times: RejectionTimes): Nod
         'look for clients that do not read their replies (CLIENT LIST), or raise limits.bufferedBytesMax',
     });
   }
-  if (found.length === 0) return status;
+  const isSaturated =
+    performance.now() - (times.saturatedSince ?? Number.POSITIVE_INFINITY) >= saturatedMsMin;
+  if (found.length === 0 && !isSaturated) return status;
   const reasons = [...found, ...status.reasons];
+  if (isSaturated) {
+    reasons.push({
+      code: 'saturated',
+      severity: 'degraded',
+      subject,
+      what: `${subject} receives more commands than the cluster can execute`,
+      meaning: 'the clients that send most wait longer; no command is rejected or lost',
+      action: 'nothing during a bulk load; otherwise reduce the load or add nodes, and check disk latency',
+    });
+  }
   return { ...status, reasons, verdict: verdictOf(reasons) };
 }

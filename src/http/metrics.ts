@@ -56,6 +56,7 @@ export interface RespServerView {
     readonly protocolErrors: number;
     readonly commands: number;
     readonly commandsRefused: number;
+    readonly saturatedMs: number;
     readonly inputBytes: number;
     readonly outputBytes: number;
     readonly latency: LatencyView;
@@ -196,6 +197,11 @@ const respCounters: readonly MetricDefinition<RespServerView>[] = [
     'dure_resp_commands_refused_total',
     'Commands rejected because client buffers were full',
     (d) => d.statistics.commandsRefused,
+  ],
+  [
+    'dure_resp_saturated_seconds_total',
+    'Time during which clients waited because the node was at its concurrency limit',
+    (d) => d.statistics.saturatedMs / 1000,
   ],
   ['dure_resp_connections_total', 'Connections received', (d) => d.statistics.connectionsReceived],
   [

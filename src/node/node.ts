@@ -359,6 +359,11 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     return this.#context.topology.read.replicaCount;
   }
 
+  /** The network round-trip time to the farthest connected peer, in milliseconds. */
+  get roundTripMs(): number {
+    return Math.max(0, ...[...this.#links.all()].map(({ clock }) => clock.roundTripMinMs ?? 0));
+  }
+
   /** Installs a later epoch. The topology handler calls it between messages. */
   #adopt(topology: Topology): void {
     const before = this.#context.topology;

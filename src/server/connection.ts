@@ -2,10 +2,10 @@
  * One client connection: parses commands, passes them to the executor, and writes the replies in order.
  *
  * Backpressure: while too many commands are in flight or too many replies are unread, parsing stops, and soon
- * so does reading from the socket. A slow client thus fills its own machine's buffers, not the node's. The
- * exception is a client that reads nothing, because it may be writing a whole pipeline first
- * (`stall-detector.ts`). Its commands are still executed and its replies buffered, up to a limit at which it is
- * closed.
+ * so does reading from the socket. The same happens while the node is saturated (`client-scheduler.ts`). A
+ * client thus fills its own machine's buffers, not the node's. The exception is a client that reads nothing,
+ * because it may be writing a whole pipeline first (`stall-detector.ts`). Its commands are still executed and
+ * its replies buffered, up to a limit at which it is closed.
  *
  * Replies are written once per event-loop iteration, in a single write. They are encoded into a writer
  * borrowed from the server, so an idle connection holds no buffer, and then go to `output.ts`.
@@ -20,6 +20,7 @@ import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 import { encodeReply, writeError } from '../resp/encoder.ts';
 import { ProtocolError, RequestParser } from '../resp/parser.ts';
 import { ErrorReply, type RespValue } from '../resp/value.ts';
+import { type ClientScheduler, Flow } from './client-scheduler.ts';
 import { readFrom } from './input.ts';
 import type { ServerLimits } from './limits.ts';
 import { Output } from './output.ts';
@@ -49,6 +50,7 @@ export interface ConnectionHost {
   readonly executor: Executor;
   readonly statistics: ServerStatistics;
   readonly tickets: TicketPool;
+  readonly scheduler: ClientScheduler;
   readonly log: Log;
   /** True if the total buffers of all clients exceed the limit, so commands must be rejected. */
   readonly overfull: boolean;
@@ -86,6 +88,7 @@ export class Connection implements SessionLink, ReplySink {
   readonly #parser: RequestParser;
   readonly #replies: ReplyQueue;
   readonly #output: Output;
+  readonly #flow: Flow = new Flow(() => this.#onTurn());
   #writer: ByteWriter | undefined;
   /**
    * This iteration's push messages that are not yet in the writer. They are copied late, because thousands of
@@ -174,6 +177,10 @@ export class Connection implements SessionLink, ReplySink {
     return this.#host.overfull;
   }
 
+  onBlocked(): void {
+    this.#host.scheduler.release(this.#flow);
+  }
+
   countRejected(): void {
     this.#host.statistics.commandsRefused++;
     this.#host.statistics.commandRefusedAt = performance.now();
@@ -210,7 +217,8 @@ export class Connection implements SessionLink, ReplySink {
 
   /** Enforces the timeouts, and repeats invalidations. Called about once a second. */
   sweep(now: number): void {
-    const { limits } = this.#host;
+    const { limits, scheduler } = this.#host;
+    scheduler.sweep(this.#flow, now);
     if (this.#endedAt > 0) {
       const timeoutMs = this.#socket.writableLength > 0 ? limits.outputSoftMs : limits.lingerMs;
       if (now - this.#endedAt > timeoutMs) this.#destroy();
@@ -280,25 +288,33 @@ export class Connection implements SessionLink, ReplySink {
     this.#account();
   }
 
+  #onTurn(): void {
+    if (this.#paused && !this.session.closed) this.#resume();
+    this.#account();
+  }
+
   /** Dispatches commands until the input is exhausted or backpressure applies. */
   #parse(): void {
     if (this.#parsing) return;
     this.#parsing = true;
     const arrivedAt = this.#arrivedAt;
+    const { scheduler } = this.#host;
     let done = 0;
     let count = 0;
     try {
       while (!this.#closing) {
-        if (!this.#mayDispatch()) {
+        const before = this.#parser.bufferedBytes;
+        if (!this.#mayDispatch() || (before > 0 && !scheduler.mayStart(this.#flow))) {
           this.#pause();
           break;
         }
-        const before = this.#parser.bufferedBytes;
         const args = this.#parser.next();
         if (args === undefined) break;
         this.#expectedBytes = Math.max(this.#expectedBytes, before - this.#parser.bufferedBytes);
         count++;
-        if (this.#dispatch(args, arrivedAt)) done++;
+        const isDone = this.#dispatch(args, arrivedAt);
+        if (isDone) done++;
+        scheduler.started(this.#flow, !isDone && !this.session.blocked && !this.session.closed);
       }
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error;
@@ -491,6 +507,7 @@ export class Connection implements SessionLink, ReplySink {
     if (this.#hasRoom()) callback();
     else {
       this.#onWritable = callback;
+      this.#host.scheduler.release(this.#flow);
       this.#pause();
       this.#markDirty();
     }
@@ -508,7 +525,6 @@ export class Connection implements SessionLink, ReplySink {
 
   replyLate(value: RespValue, protocol: Protocol, arrivedAt: number): void {
     this.reply(value, protocol);
-    this.#markDirty();
     this.#host.statistics.recordReplies(arrivedAt, 1);
   }
 
@@ -520,7 +536,7 @@ export class Connection implements SessionLink, ReplySink {
   progressed(): void {
     if (!this.#parsing) this.#follow();
     if (this.session.authenticated !== this.#authenticated) this.#syncAuthentication();
-    if (this.#paused || this.#closing || this.#inputEnded) this.#markDirty();
+    this.#markDirty();
   }
 
   #markDirty(): void {
@@ -533,6 +549,7 @@ export class Connection implements SessionLink, ReplySink {
   flush(): void {
     this.#dirty = false;
     if (this.session.closed) return;
+    this.#host.scheduler.update(this.#flow, this.#replies.length);
     this.#write();
     if (this.session.closed) return;
     if (this.#isDone()) this.#end();
@@ -621,6 +638,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#following = [];
     this.#onWritable = undefined;
     this.#stall.stop();
+    this.#host.scheduler.release(this.#flow);
     this.#output.clear();
     const writer = this.#writer;
     if (writer !== undefined) {

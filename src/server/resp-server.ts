@@ -14,6 +14,7 @@ import type { Session } from '../commands/core/session.ts';
 import type { EventLoop } from '../ports/event-loop.ts';
 import type { Log } from '../ports/log.ts';
 import type { Account } from '../users/account.ts';
+import { ClientScheduler } from './client-scheduler.ts';
 import { Connection, type ConnectionHost, type Executor } from './connection.ts';
 import type { ServerLimits } from './limits.ts';
 import { TicketPool } from './reply-queue.ts';
@@ -34,6 +35,8 @@ export interface RespServerOptions {
    * only.
    */
   readonly tls?: ((serve: (socket: Socket) => void) => (socket: Socket) => void) | undefined;
+  /** Returns the network round-trip time to the farthest peer, in milliseconds. Defaults to 0. */
+  readonly roundTripMs?: () => number;
   /** Interval between timeout checks. Defaults to 1000. */
   readonly sweepIntervalMs?: number;
 }
@@ -55,6 +58,7 @@ export class RespServer implements ConnectionHost {
   readonly executor: Executor;
   readonly statistics: ServerStatistics = new ServerStatistics();
   readonly tickets: TicketPool = new TicketPool();
+  readonly scheduler: ClientScheduler;
   readonly log: Log;
   overfull = false;
   isUnderMemoryPressure = false;
@@ -83,6 +87,10 @@ export class RespServer implements ConnectionHost {
     this.executor = executor;
     this.log = log;
     this.#eventLoop = eventLoop;
+    this.scheduler = new ClientScheduler(
+      () => performance.now(),
+      () => eventLoop.wake(),
+    );
     this.#server = createServer(
       {
         noDelay: true,
@@ -162,8 +170,16 @@ export class RespServer implements ConnectionHost {
     await stopped;
   }
 
-  /** Writes out the iteration's replies. The driver calls this after ending the node's iteration. */
+  /**
+   * Writes out the iteration's replies, and dispatches waiting commands in their place. The driver calls this after
+   * ending the node's iteration.
+   */
   flush(): void {
+    this.#flushConnections();
+    this.scheduler.endIteration();
+  }
+
+  #flushConnections(): void {
     const dirty = this.#dirty;
     if (dirty.length === 0) return;
     this.#dirty = this.#dirtySpare;
@@ -201,6 +217,8 @@ export class RespServer implements ConnectionHost {
   #sweep(): void {
     const now = performance.now();
     this.executor.statistics?.sampleRate(now, this.statistics.inputBytes, this.statistics.outputBytes);
+    this.statistics.sampleSaturation(now, this.scheduler.saturatedMs);
+    this.scheduler.limit.sweep(this.#options.roundTripMs?.() ?? 0);
     for (const connection of [...this.#connections.values()]) connection.sweep(now);
   }
 

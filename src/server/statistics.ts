@@ -24,6 +24,10 @@ export class ServerStatistics {
   /** Monotonic times of the last rejected connection and command. */
   connectionRejectedAt: number = Number.NEGATIVE_INFINITY;
   commandRefusedAt: number = Number.NEGATIVE_INFINITY;
+  /** The total time during which connections waited for the node's capacity, in milliseconds. */
+  saturatedMs = 0;
+  /** Since when they have waited for most of each sampling interval; infinite if they did not in the last one. */
+  saturatedSince: number = Number.POSITIVE_INFINITY;
   inputBytes = 0;
   outputBytes = 0;
   /** Microseconds. */
@@ -32,6 +36,16 @@ export class ServerStatistics {
   readonly #arrivals: Float64Array = new Float64Array(samplesMax);
   readonly #counts: Float64Array = new Float64Array(samplesMax);
   #sampleCount = 0;
+  #saturationSampledAt = 0;
+
+  /** Called about once a second with the new value of `saturatedMs`. */
+  sampleSaturation(now: number, saturatedMs: number): void {
+    const from = this.#saturationSampledAt;
+    const isSaturated = saturatedMs - this.saturatedMs > (now - from) / 2;
+    this.saturatedSince = isSaturated ? Math.min(this.saturatedSince, from) : Number.POSITIVE_INFINITY;
+    this.saturatedMs = saturatedMs;
+    this.#saturationSampledAt = now;
+  }
 
   /** Records `count` replies to commands that arrived at `arrivedAt` (monotonic milliseconds). */
   recordReplies(arrivedAt: number, count: number): void {

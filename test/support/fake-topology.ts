@@ -105,7 +105,10 @@ export class FakeTopology {
       there.map((id): [string, Reading] => {
         const operations = this.#operations.get(id) ?? 0;
         const uptimeSeconds = this.#now / 1000;
-        return [id, { uptimeSeconds, operations, cpuSeconds: 0, storedBytes: 0, latency: [] }];
+        return [
+          id,
+          { uptimeSeconds, operations, cpuSeconds: 0, saturatedSeconds: 0, storedBytes: 0, latency: [] },
+        ];
       }),
     );
   }

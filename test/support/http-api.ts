@@ -22,7 +22,7 @@ export function quietServer(): RespServerView {
     subscribersCut: 0,
     protocolErrors: 0,
   };
-  const counts = { commands: 0, commandsRefused: 0, inputBytes: 0, outputBytes: 0 };
+  const counts = { commands: 0, commandsRefused: 0, saturatedMs: 0, inputBytes: 0, outputBytes: 0 };
   return {
     connectionCount: 0,
     bufferedBytes: 0,

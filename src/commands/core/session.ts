@@ -45,6 +45,8 @@ export interface SessionLink {
   readonly outputBytes: number;
   /** True while the node's client buffers are at their limit. Data commands must then be rejected. */
   readonly overfull: boolean;
+  /** Called when a command blocks, possibly forever. Omitted if there is no socket. */
+  onBlocked?(): void;
   /** Counts a command that was rejected because of `overfull`. */
   countRejected(): void;
 }
@@ -109,8 +111,7 @@ export class Session {
   subscriptions: Subscriptions | undefined = undefined;
   /** The client-side caching state, or undefined if tracking is off. */
   tracking: Tracking | undefined = undefined;
-  /** True while a command is blocked, which also holds up later commands. */
-  blocked = false;
+  #isBlocked = false;
   /** Ends the blocked command as if it had timed out, or with an error. Undefined for WAIT. */
   unblock: ((isError: boolean) => void) | undefined = undefined;
   /** Decides which commands may run concurrently. */
@@ -139,6 +140,16 @@ export class Session {
     this.#initialAccount = options.account ?? OWNER;
     this.account = this.#initialAccount;
     this.link = link;
+  }
+
+  /** True while a command is blocked, which also holds up later commands. */
+  get blocked(): boolean {
+    return this.#isBlocked;
+  }
+
+  set blocked(isBlocked: boolean) {
+    this.#isBlocked = isBlocked;
+    if (isBlocked) this.link.onBlocked?.();
   }
 
   /** The user and address, for the audit log. */

@@ -197,6 +197,7 @@ function makeRespServer(
         return !defaultUser.isOpen;
       },
       tls,
+      roundTripMs: () => node.roundTripMs,
     },
     dispatcher,
     log,

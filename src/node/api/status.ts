@@ -46,6 +46,7 @@ export type ReasonCode =
   // Reported by the process rather than the node: see `src/http/client-limits.ts` and `certificate.ts`.
   | 'connections-full'
   | 'client-buffers-full'
+  | 'saturated'
   | 'certificate-expires'
   | 'certificate-refused'
   | 'peer-unproven';

@@ -25,6 +25,8 @@ export class PeerClock {
   uncertaintyMs: number = Number.POSITIVE_INFINITY;
   /** Monotonic time of the current sample. */
   knownAt: number = Number.NEGATIVE_INFINITY;
+  /** The shortest round trip on the current connection, which excludes queueing. Milliseconds. */
+  roundTripMinMs: number | undefined = undefined;
   #timed = 0;
   #timedAt: number = Number.NEGATIVE_INFINITY;
   #waiting = false;
@@ -40,6 +42,7 @@ export class PeerClock {
   /** Abandons the timed heartbeat because the connection broke. */
   connectionLost(): void {
     this.#waiting = false;
+    this.roundTripMinMs = undefined;
   }
 
   /**
@@ -50,7 +53,9 @@ export class PeerClock {
     if (!this.#waiting || !isSameOrLater(sequence, this.#timed)) return;
     this.#waiting = false;
     if (sequence !== this.#timed) return;
-    const uncertaintyMs = Math.max(0, now - this.#timedAt) / 2;
+    const roundTripMs = Math.max(0, now - this.#timedAt);
+    this.roundTripMinMs = Math.min(this.roundTripMinMs ?? roundTripMs, roundTripMs);
+    const uncertaintyMs = roundTripMs / 2;
     const baseMs = peerWall + uncertaintyMs - now;
     const contradicts = Math.abs(baseMs - this.#baseMs) > uncertaintyMs + this.uncertaintyMs;
     const isBetter = uncertaintyMs <= this.uncertaintyMs || now - this.knownAt > preciseSampleMs;

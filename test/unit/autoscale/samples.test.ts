@@ -16,6 +16,7 @@ dure_reads_total 100
 dure_writes_total 40
 dure_updates_total 2
 dure_forwards_total 30
+dure_resp_saturated_seconds_total 2
 dure_peer_live{peer="n2"} 1
 dure_storage_disk_bytes 4096
 dure_storage_memory_bytes 1024
@@ -47,6 +48,7 @@ describe('samples', () => {
       uptimeSeconds: 60,
       operations: 112,
       cpuSeconds: 1.75,
+      saturatedSeconds: 2,
       storedBytes: 4096,
       latency: buckets(10, 20, 20),
     });
@@ -60,6 +62,7 @@ describe('samples', () => {
       uptimeSeconds: undefined,
       operations: undefined,
       cpuSeconds: undefined,
+      saturatedSeconds: undefined,
       storedBytes: undefined,
       latency: [],
     });
@@ -87,6 +90,16 @@ describe('samples', () => {
       p99Ms: 0.99,
       diskBytes: 4096,
     });
+  });
+
+  test('a saturated node counts as a busy core, and one of an earlier release by its CPU time', () => {
+    const cpuWith = (saturatedSeconds: number | undefined) => {
+      const meters = new LoadSampler();
+      meters.read(members, new Map([['n1', reading({})]]));
+      const later = reading({ uptimeSeconds: 64, cpuSeconds: 2.75, saturatedSeconds });
+      return meters.read(members, new Map([['n1', later]]))[0]!.cpu;
+    };
+    assert.deepEqual([6, 2.5, undefined].map(cpuWith), [1, 0.25, 0.25]);
   });
 
   test('a process that was started again, or was not read in between, says nothing yet', () => {

@@ -6,11 +6,11 @@ import fc from 'fast-check';
 import { fullJitterMs, RetryBudget } from '../../../client/backoff.ts';
 import { Cooldowns } from '../../../client/cooldowns.ts';
 import { DureError } from '../../../client/errors.ts';
-import { Fifo } from '../../../client/fifo.ts';
 import { LatencyHistogram } from '../../../client/metrics.ts';
 import { readPolicies } from '../../../client/policies.ts';
 import { joinAddress, readTopology, splitAddress, Topology } from '../../../client/topology.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
+import { Fifo } from '../../../src/base/fifo.ts';
 import { ErrorReply, MapReply, type RespValue } from '../../../src/resp/value.ts';
 
 test('a percentile is not too low, and at most an eighth and a microsecond too high', () => {

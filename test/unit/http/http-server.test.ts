@@ -121,6 +121,7 @@ async function withServer(run: (setup: Setup) => Promise<void>): Promise<void> {
       protocolErrors: 204,
       commands: 205,
       commandsRefused: 206,
+      saturatedMs: 2500,
       inputBytes: 207,
       outputBytes: 208,
       latency,
@@ -211,6 +212,14 @@ test('a listener that refuses clients shows in status, health and metrics, and t
       ['connections-full'],
       ['dure_refusing{reason="connections-full"}'],
     ]);
+    // A saturated node rejects nothing, and a short burst is not reported.
+    Object.assign(setup.statistics, {
+      connectionRejectedAt: undefined,
+      saturatedSince: performance.now() + 60_000,
+    });
+    assert.deepEqual(await look(), [200, 0, [], []]);
+    Object.assign(setup.statistics, { saturatedSince: performance.now() - 10_000 });
+    assert.deepEqual(await look(), [200, 0, ['saturated'], []]);
   }));
 
 test('members: as the node sees them, without the fractions of a clock', () =>

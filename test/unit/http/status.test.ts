@@ -23,6 +23,7 @@ const respServer: RespServerView = {
     protocolErrors: 0,
     commands: 0,
     commandsRefused: 0,
+    saturatedMs: 0,
     inputBytes: 0,
     outputBytes: 0,
     latency: new Histogram(),

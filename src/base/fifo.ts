@@ -1,7 +1,4 @@
-/**
- * A FIFO queue on a growable ring buffer, with O(1) `shift`. It holds a connection's in-flight requests,
- * whose replies arrive in order.
- */
+/** A FIFO queue on a growable ring buffer, with O(1) `shift`. */
 
 export class Fifo<T> {
   #items: (T | undefined)[] = new Array<T | undefined>(16).fill(undefined);
