@@ -97,7 +97,7 @@ function drawCollections(seed: number): CollectionBias {
   const parts = { headBytes: 40, partBytes: prng.pick([60, 200]), standbyBytes: 100, partsPerIteration: 1 };
   if (!isEvicting) return { parts, reAddShare };
   // Collections evict each other only if they have the same coordinator.
-  return { parts: { ...parts, cachedValuesMax: 1 }, families: FAMILIES, reAddShare };
+  return { parts: { ...parts, cachedBytesMax: 1 }, families: FAMILIES, reAddShare };
 }
 
 function isFailoverSeed(seed: number): boolean {

@@ -456,7 +456,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
           headBytes: 40,
           partBytes: 200,
           standbyBytes: 100_000,
-          cachedValuesMax: 1,
+          cachedBytesMax: 1,
           partsPerIteration: 1,
         },
       },

@@ -26,7 +26,7 @@ import {
 } from '../causality/version-set.ts';
 import { EncodedValues } from './encoded-values.ts';
 import type { RowKey } from './key.ts';
-import { type IsAlive, Layout } from './layout.ts';
+import { type IsAlive, indexBytesOf, Layout } from './layout.ts';
 import {
   DELETED_NAME,
   EXPIRY_NAME,
@@ -45,6 +45,7 @@ import {
   digestValue,
   ENTRY_OVERHEAD_BYTES,
   headBytesOf,
+  indexTooLargeError,
   isSameDigest,
   PART_LIMITS,
   type PartLimits,
@@ -62,6 +63,8 @@ export type { NamedValue } from './part.ts';
 export const COLLECTION_BYTES_MAX: number = 9 * 1024 * 1024;
 /** The size limit of a field, member or position; the same as for a key. */
 const nameBytesMax = 65_000;
+/** A collection stops growing at this share of `PartLimits.indexBytesMax`, so that it can always be loaded again. */
+const indexShareMax = 0.9;
 
 /** A writer's clock reading and actor. Unique, and increasing for each actor. */
 export interface WriterMark {
@@ -114,6 +117,8 @@ export class Collection {
   #bytes = 0;
   /** Bytes changed since the last `rowsOfChange`. */
   #bytesChanged = 0;
+  /** What the names added since then will add to `indexBytes`. */
+  #indexBytesAdded = 0;
   #undoLog: UndoEntry[] = [];
   #state: Uint8Array | undefined = undefined;
   /** Every value in the version set that was read is a visible entry; none is dead or metadata. */
@@ -257,8 +262,18 @@ export class Collection {
       const message = `${what} would be ${total} bytes and the limit is ${COLLECTION_BYTES_MAX}; nothing was written; spread it over several keys`;
       throw new CodedError('pair-too-large', 'fail', message);
     }
+    if (before === undefined && this.#layout.parts !== undefined) this.#checkIndexRoom(name);
     this.#swap(before, after);
     this.#bytesChanged += bytes;
+    if (before === undefined) this.#indexBytesAdded += indexBytesOf(name);
+  }
+
+  /** @throws CodedError `pair-too-large` */
+  #checkIndexRoom(name: ByteString): void {
+    const { indexBytesMax } = this.#partLimits;
+    if (indexBytesMax === undefined) return;
+    if (this.indexBytes + this.#indexBytesAdded + indexBytesOf(name) > indexShareMax * indexBytesMax)
+      throw indexTooLargeError(indexBytesMax);
   }
 
   /**
@@ -337,6 +352,11 @@ export class Collection {
     return this.#bytes + (this.#layout.parts?.bytes ?? 0);
   }
 
+  /** See `Layout.indexBytes`. */
+  get indexBytes(): number {
+    return this.#layout.indexBytes;
+  }
+
   /** The approximate size of the next write, in bytes. */
   get bytesToWrite(): number {
     return this.#layout.parts === undefined ? this.#bytes : this.#bytesChanged;
@@ -357,7 +377,7 @@ export class Collection {
   rollBack(changes: number): void {
     if (this.#undoLog.length > changes) this.#state = undefined;
     while (this.#undoLog.length > changes) this.#undoLog.pop()!.undo();
-    if (changes === 0) this.#bytesChanged = 0;
+    if (changes === 0) this.#bytesChanged = this.#indexBytesAdded = 0;
   }
 
   /**
@@ -438,7 +458,7 @@ export class Collection {
   }
 
   #endWrite(): void {
-    this.#bytesChanged = 0;
+    this.#bytesChanged = this.#indexBytesAdded = 0;
     this.#undoLog = [];
     this.#isAllVisible = false;
     this.#encoded = undefined;

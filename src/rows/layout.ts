@@ -25,6 +25,14 @@ import { compareNamed, findInRow, type RowVersions, type SiblingValue, versionsO
 
 const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
 
+/** The heap bytes of an entry beside its name, and of a part beside its entries. */
+const entryIndexBytes = 128;
+const partIndexBytes = 512;
+
+export function indexBytesOf(name: ByteString): number {
+  return entryIndexBytes + name.length;
+}
+
 const noRow = (): undefined => undefined;
 
 /** The part read last, with its decoded values once more than one has been requested. */
@@ -62,6 +70,8 @@ export class Layout {
   entries: EntryIndex;
   readonly head: Part = new Part('');
   parts: Parts | undefined = undefined;
+  /** The estimated heap bytes of the parts' entries. Names are kept in memory, and values are not. */
+  indexBytes = 0;
   /** True until the parts are loaded and indexed. Only whole-collection operations are possible meanwhile. */
   isClosed = false;
   /** True if the parts do not match the head row's digests, and the missing ones may be on unreachable replicas. */
@@ -187,6 +197,15 @@ export class Layout {
       for (const { name } of part.entries) if (origins.has(name)) this.#expiring.changed(name);
     part.entries = part.entries.filter(({ name }) => !origins.has(name)).concat(entries);
     for (const entry of entries) this.#assignToPart(entry, part);
+    this.#countIndexBytes(part);
+  }
+
+  #countIndexBytes(part: Part): void {
+    if (part === this.head) return;
+    let bytes = partIndexBytes;
+    for (const { name } of part.entries) bytes += indexBytesOf(name);
+    this.indexBytes += bytes - part.indexBytes;
+    part.indexBytes = bytes;
   }
 
   /** Like `recordWrite`, for a collection without parts. It decodes no other entry. */
@@ -236,6 +255,7 @@ export class Layout {
     }
     part.entries = entriesOf(siblings, this.kind, part);
     for (const entry of part.entries) this.#assignToPart(entry, part);
+    this.#countIndexBytes(part);
     this.#sorter.add(part.entries);
     return true;
   }
@@ -285,6 +305,7 @@ export class Layout {
       added.push(entry);
       return entry;
     });
+    this.#countIndexBytes(part);
     for (const name of removed.keys()) {
       this.#expiring?.changed(name);
       const others = duplicates.get(name);

@@ -43,6 +43,8 @@ export class Part {
   bytes = 0;
   /** The newest value of each name in the row. */
   entries: Entry[] = [];
+  /** Its share of `Layout.indexBytes`. */
+  indexBytes = 0;
   digest: Digest = [0, 0];
 
   constructor(element: ByteString) {

@@ -10,6 +10,7 @@
  */
 
 import { ByteReader, type ByteString, ByteWriter, byteString } from '../base/bytes.ts';
+import { CodedError } from '../base/errors.ts';
 import {
   compareEvents,
   covers,
@@ -39,8 +40,10 @@ export interface PartLimits {
    * milliseconds.
    */
   readonly standbyBytes: number;
-  /** The number of values of large collections that a node caches. Simulations lower it. */
-  readonly cachedValuesMax?: number;
+  /** The heap bytes of the indexes that a node caches. */
+  readonly cachedBytesMax?: number;
+  /** The heap bytes of the indexes that are loading or in use, and so of any one index. Unlimited if omitted. */
+  readonly indexBytesMax?: number;
   /** The number of parts that are loaded per event-loop iteration. Simulations lower it. */
   readonly partsPerIteration?: number;
 }
@@ -51,6 +54,12 @@ export const PART_LIMITS: PartLimits = {
   partBytes: 4096,
   standbyBytes: 256 * 1024,
 };
+
+/** Returns the error for a collection whose index does not fit in the heap. */
+export function indexTooLargeError(indexBytesMax: number): CodedError {
+  const message = `the collection has reached the ${indexBytesMax} bytes of memory that its index may use on this node; nothing was written; spread it over several keys, or raise --max-old-space-size in NODE_OPTIONS on all nodes`;
+  return new CodedError('pair-too-large', 'fail', message);
+}
 
 const objectFieldsMax = 64;
 

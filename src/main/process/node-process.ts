@@ -8,6 +8,7 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { getHeapStatistics } from 'node:v8';
 import { SystemClock } from '../../adapters/clock.ts';
 import { NodeDriver } from '../../adapters/driver.ts';
 import { LuaScripts } from '../../adapters/lua/scripts.ts';
@@ -32,6 +33,7 @@ import type { ScriptLimits } from '../../ports/scripts.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { TransportHandler } from '../../ports/transport.ts';
 import { place } from '../../ring/placement.ts';
+import { PART_LIMITS, type PartLimits } from '../../rows/parts.ts';
 import { directWriteTo } from '../../server/direct-write.ts';
 import { readFrom } from '../../server/input.ts';
 import type { Topology } from '../../topology/topology.ts';
@@ -430,11 +432,22 @@ function nodeOptions(
       horizonMarginMs: limits.horizonMarginMs,
       horizonAlarmMs: limits.horizonAlarmMs,
       warmUpMs: 1000,
+      parts: partLimitsOfHeap(),
     },
     familyOf,
     writeAsUpdate,
     events: config.notifyKeyspaceEvents,
   };
+}
+
+/** The heap that an idle node uses. */
+const baseHeapBytes = 64 * 1024 * 1024;
+
+/** V8 derives its heap limit from the container's or the machine's memory, unless `--max-old-space-size` sets it. */
+function partLimitsOfHeap(): PartLimits {
+  const limit = getHeapStatistics().heap_size_limit;
+  const heapBytes = Math.max(limit / 4, limit - baseHeapBytes);
+  return { ...PART_LIMITS, cachedBytesMax: heapBytes / 4, indexBytesMax: Math.floor(heapBytes / 2) };
 }
 
 /** Converts a call that takes a `done` callback into a promise. */

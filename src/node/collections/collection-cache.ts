@@ -1,7 +1,7 @@
 /**
  * The in-memory cache of large collections (`open-collections.ts`), and its entries.
  *
- * It is LRU, bounded by the total number of values. Collections that are slow to load have their own list, so
+ * It is LRU, bounded by the heap bytes of the indexes. Collections that are slow to load have their own list, so
  * that many small ones cannot evict them.
  */
 
@@ -14,40 +14,48 @@ import { PART_LIMITS, type PartLimits } from '../../rows/parts.ts';
 import type { Row, Timestamp } from '../../rows/row.ts';
 import type { PendingRows } from '../shared/collections.ts';
 
-/** The capacity of the list of slow collections, in values. The other list has half as much. */
-const cachedValuesDefault = 4_000_000;
-/** The minimum weight of a collection, in values, to account for its head row and its index of parts. */
-const valuesMin = 500;
+const cachedBytesDefault = 600_000_000;
+/** The minimum weight of a collection, in bytes, to account for its head row. */
+const weightMin = 50_000;
+
+function weightOf({ collection }: CachedCollection): number {
+  return Math.max(weightMin, collection.indexBytes);
+}
 
 /** An LRU list. The most recently used entry is last. */
 class LruList {
   readonly all: Map<RowKey, CachedCollection> = new Map();
-  readonly valuesMax: number;
-  values = 0;
+  readonly bytesMax: number;
+  bytes = 0;
 
-  constructor(valuesMax: number) {
-    this.valuesMax = valuesMax;
+  constructor(bytesMax: number) {
+    this.bytesMax = bytesMax;
   }
 
   add(cached: CachedCollection): void {
-    cached.values = Math.max(valuesMin, cached.collection.size);
-    this.values += cached.values;
+    cached.weight = 0;
     this.all.set(cached.rowKey, cached);
-    if (this.values <= this.valuesMax) return;
+    this.reweigh(cached);
+  }
+
+  /** Updates the weight of an entry, and evicts others until the list fits. */
+  reweigh(cached: CachedCollection): void {
+    this.bytes += weightOf(cached) - cached.weight;
+    cached.weight = weightOf(cached);
     for (const oldest of this.all.values()) {
+      if (this.bytes <= this.bytesMax) return;
       // Never evict a collection that is still loading: requests wait for it.
-      if (this.values <= this.valuesMax || oldest === cached || oldest.waiting !== undefined) return;
-      this.delete(oldest.rowKey);
+      if (oldest !== cached && oldest.waiting === undefined) this.delete(oldest.rowKey);
     }
   }
 
   delete(rowKey: RowKey): void {
-    this.values -= this.all.get(rowKey)?.values ?? 0;
+    this.bytes -= this.all.get(rowKey)?.weight ?? 0;
     this.all.delete(rowKey);
   }
 
   clear(): void {
-    this.values = 0;
+    this.bytes = 0;
     this.all.clear();
   }
 }
@@ -57,14 +65,14 @@ export class CollectionCache {
   readonly #slow: LruList;
   readonly #quick: LruList;
 
-  constructor({ standbyBytes, cachedValuesMax = cachedValuesDefault }: PartLimits = PART_LIMITS) {
+  constructor({ standbyBytes, cachedBytesMax = cachedBytesDefault }: PartLimits = PART_LIMITS) {
     this.#slowBytes = standbyBytes;
-    this.#slow = new LruList(cachedValuesMax);
-    this.#quick = new LruList(cachedValuesMax / 2);
+    this.#slow = new LruList((2 * cachedBytesMax) / 3);
+    this.#quick = new LruList(cachedBytesMax / 3);
   }
 
   get isEmpty(): boolean {
-    return this.#slow.values + this.#quick.values === 0;
+    return this.#slow.bytes + this.#quick.bytes === 0;
   }
 
   /** The collections that are slow to load. */
@@ -79,7 +87,7 @@ export class CollectionCache {
 
   /** True if there is room for another standby copy. */
   get hasRoom(): boolean {
-    return this.#slow.values < this.#slow.valuesMax / 2;
+    return this.#slow.bytes < this.#slow.bytesMax / 2;
   }
 
   get(rowKey: RowKey): CachedCollection | undefined {
@@ -97,7 +105,19 @@ export class CollectionCache {
   /** Inserts an entry as the most recently used, with its current size. May evict others. */
   set(cached: CachedCollection): void {
     this.delete(cached.rowKey);
-    (cached.collection.bytes < this.#slowBytes ? this.#quick : this.#slow).add(cached);
+    this.#listOf(cached).add(cached);
+  }
+
+  /** Accounts for an entry that has grown without being used, as a standby copy does. May evict others. */
+  grew(cached: CachedCollection): void {
+    if (weightOf(cached) <= cached.weight || !this.has(cached)) return;
+    const list = this.#listOf(cached);
+    if (list.all.has(cached.rowKey)) list.reweigh(cached);
+    else this.set(cached);
+  }
+
+  #listOf({ collection }: CachedCollection): LruList {
+    return collection.bytes < this.#slowBytes ? this.#quick : this.#slow;
   }
 
   delete(rowKey: RowKey): void {
@@ -128,8 +148,8 @@ export class CachedCollection {
   /** Parts that are corrupt locally and have not been read from a quorum yet. */
   readonly damaged: Set<ByteString> = new Set();
   pending: PendingRows | undefined = undefined;
-  /** The entry's weight in the cache. */
-  values = 0;
+  /** The bytes that the cache counts for it. */
+  weight = 0;
   /** When a request last used it, in monotonic milliseconds. */
   usedAt: number = Number.NEGATIVE_INFINITY;
   /** When its parts were last compared with those of other replicas, in monotonic milliseconds. */

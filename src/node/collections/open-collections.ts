@@ -37,6 +37,7 @@ import {
 import type { NodeContext } from '../shared/context.ts';
 import type { InternalRedirect } from '../shared/internal-redirect.ts';
 import { CachedCollection, CollectionCache } from './collection-cache.ts';
+import { IndexBudget } from './index-budget.ts';
 import { PartFetch } from './part-fetch.ts';
 import { NO_ROW, PartScan } from './part-scan.ts';
 import { StandbyCollections } from './standby-collections.ts';
@@ -53,6 +54,8 @@ const compareAgainMs = 1000;
 interface SlotUser {
   readonly batch: object;
   readonly waiting: (() => void)[];
+  /** The batch keeps these in memory, even if they are evicted. */
+  readonly held: CachedCollection[];
 }
 
 export class OpenCollections implements Collections {
@@ -61,6 +64,7 @@ export class OpenCollections implements Collections {
   readonly #scanner: PartScan;
   readonly #partsPerIteration: number;
   readonly #cache: CollectionCache;
+  readonly #budget: IndexBudget;
   readonly #standbys: StandbyCollections;
   readonly #users: Map<number, SlotUser> = new Map();
   /** The latest wall time at which cached values may have been expired, in milliseconds. */
@@ -77,6 +81,7 @@ export class OpenCollections implements Collections {
     this.#context = context;
     this.#partsPerIteration = limits?.partsPerIteration ?? partsPerIterationDefault;
     this.#cache = new CollectionCache(limits);
+    this.#budget = new IndexBudget(limits?.indexBytesMax);
     this.#scanner = new PartScan(() => context().replica, storage, wake);
     this.#standbys = new StandbyCollections(context, this, this.#cache);
   }
@@ -110,7 +115,7 @@ export class OpenCollections implements Collections {
   #acquire({ rowKey, batch }: Head): SlotUser | undefined {
     const slot = rowKeySlot(rowKey);
     const user = this.#users.get(slot);
-    if (user === undefined && batch !== undefined) this.#users.set(slot, { batch, waiting: [] });
+    if (user === undefined && batch !== undefined) this.#users.set(slot, { batch, waiting: [], held: [] });
     return user?.batch === batch ? undefined : user;
   }
 
@@ -118,6 +123,7 @@ export class OpenCollections implements Collections {
     const user = this.#users.size === 0 ? undefined : this.#users.get(slot);
     if (user?.batch !== batch) return;
     this.#users.delete(slot);
+    for (const cached of user.held) this.#budget.release(cached);
     for (const open of user.waiting) open();
   }
 
@@ -127,7 +133,17 @@ export class OpenCollections implements Collections {
     const cached = this.#cache.get(head.rowKey);
     if (cached === undefined || cached.waiting !== undefined || isFarBehind(cached)) return undefined;
     if (!this.#tryFollow(cached, head, pending)) return undefined;
-    return cached.timestamp === undefined || cached.damaged.size > 0 ? undefined : cached.collection;
+    if (cached.timestamp === undefined || cached.damaged.size > 0) return undefined;
+    this.#hold(cached);
+    return cached.collection;
+  }
+
+  /** Counts a collection against the budget until the batch that uses its slot ends. */
+  #hold(cached: CachedCollection): void {
+    const held = this.#users.get(rowKeySlot(cached.rowKey))?.held;
+    if (held === undefined || held.includes(cached)) return;
+    held.push(cached);
+    this.#budget.hold(cached);
   }
 
   /** Like `follow`, but leaves locally corrupt parts to `PartFetch` instead of throwing. */
@@ -320,12 +336,20 @@ export class OpenCollections implements Collections {
         this.#scanner.later(onScanEnd);
         return;
       }
+      if (error === undefined) this.#hold(cached);
+      this.#budget.release(cached);
       this.#finishLoading(cached, error);
     };
+    const check = (): CodedError | undefined => {
+      const refusal = this.#budget.grew(cached);
+      if (refusal === undefined) this.#cache.grew(cached);
+      return refusal;
+    };
+    this.#budget.hold(cached);
     this.#scanner.scan(
       rowKey,
       collection.series,
-      { limit: this.#partsPerIteration, headsOnly: false },
+      { limit: this.#partsPerIteration, headsOnly: false, check },
       (error, entries) => {
         if (error !== undefined) onScanEnd(error);
         else if (entries === undefined) onScanEnd();

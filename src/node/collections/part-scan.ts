@@ -16,6 +16,8 @@ export interface PartScanOptions {
   /** The number of parts read per iteration. */
   readonly limit: number;
   readonly headsOnly: boolean;
+  /** Checked before each further page. An error ends the scan. */
+  readonly check?: () => CodedError | undefined;
 }
 
 /** Receives each page of parts, keyed by element, and finally either an error or `undefined` entries. */
@@ -66,7 +68,9 @@ export class PartScan {
           entries.map(({ key, value }) => [key.slice(rowKey.length), value]),
         );
         this.later(() => {
-          if (isPageFull(query, entries)) page(`${entries.at(-1)!.key}\0`);
+          const failure = options.check?.();
+          if (failure !== undefined) next(failure, undefined);
+          else if (isPageFull(query, entries)) page(`${entries.at(-1)!.key}\0`);
           else {
             next(
               undefined,

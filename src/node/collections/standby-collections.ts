@@ -63,6 +63,8 @@ export class StandbyCollections {
   }
 
   tick(now: number): void {
+    // An entry would keep its index in memory after eviction.
+    for (const cached of this.#loading.keys()) if (cached.waiting === undefined) this.#loading.delete(cached);
     for (const [rowKey, at] of this.#announced) {
       const cached = this.#cache.get(rowKey);
       if (now - at > announcementValidMs) this.#announced.delete(rowKey);
@@ -158,6 +160,7 @@ export class StandbyCollections {
       const isAlive = isAliveInPart(versionsOfRow(head), wall(), replica.flushes.of(rowKey));
       for (const element of cached.firstChanged(partsPerTick))
         cached.applyChanged(element, newestOf(replica, rowKey + element, undefined), isAlive);
+      this.#cache.grew(cached);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       // A part is corrupt. The next command that needs the collection repairs it.
@@ -188,8 +191,11 @@ export class StandbyCollections {
   elsewhere(slot: number): InternalRedirect | undefined {
     if (this.#loading.size === 0) return undefined;
     for (const [cached, peer] of this.#loading) {
-      if (cached.waiting === undefined) this.#loading.delete(cached);
-      else if (rowKeySlot(cached.rowKey) === slot && this.#context().links.isLive(peer))
+      if (
+        cached.waiting !== undefined &&
+        rowKeySlot(cached.rowKey) === slot &&
+        this.#context().links.isLive(peer)
+      )
         return new InternalRedirect(loadingMessage);
     }
     return undefined;

@@ -8,7 +8,7 @@ import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 function keptOf(rowKey: string, size: number, bytes: number): CachedCollection {
-  const kept = new CachedCollection(rowKey, { size, bytes } as Collection, 0);
+  const kept = new CachedCollection(rowKey, { indexBytes: 100 * size, bytes } as Collection, 0);
   kept.waiting = undefined;
   return kept;
 }
@@ -46,7 +46,7 @@ describe('the table of collections', () => {
   });
 
   it('does not let go of one that is being read', () => {
-    const table = new CollectionCache({ headBytes: 1, partBytes: 1, standbyBytes: 1000, cachedValuesMax: 1 });
+    const table = new CollectionCache({ headBytes: 1, partBytes: 1, standbyBytes: 1000, cachedBytesMax: 1 });
     const [first, second] = [keptOf('first', 0, 0), keptOf('second', 0, 0)];
     first.waiting = [];
     table.set(first);
@@ -62,7 +62,7 @@ const fields = Array.from({ length: 20 }, (_, at) => `f${String(at).padStart(2, 
 
 for (const strict of [false, true]) {
   it(`collections that do not fit in mind together are read in turn${strict ? ', linearizable' : ''}`, (t) => {
-    const parts = { headBytes: 150, partBytes: 200, standbyBytes: 100_000, cachedValuesMax: 2000 };
+    const parts = { headBytes: 150, partBytes: 200, standbyBytes: 100_000, cachedBytesMax: 300_000 };
     const cluster = new PumpedCluster({ updates, policy: { r: 2, w: 2, strict }, limits: { parts } });
     const keys = ['a', 'b', 'c'].map((name) => `{${cluster.keyOf('n1')}}${name}`);
     const change = (key: string, ...steps: string[]): unknown => {

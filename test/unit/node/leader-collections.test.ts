@@ -140,7 +140,7 @@ describe("a large collection that is loaded while the leader's disk is behind it
     headBytes: 40,
     partBytes: 600,
     standbyBytes: 100_000,
-    cachedValuesMax: 1,
+    cachedBytesMax: 1,
     partsPerIteration: 4,
   };
 

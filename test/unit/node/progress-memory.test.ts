@@ -1,6 +1,7 @@
 /**
  * A connection keeps the progress of its last write for WAIT. If that referred to the other requests of its batch, an
  * idle connection would retain their connections, their last batches in turn, and so on without bound.
+ * Nor may it retain the index of a large collection, which the cache no longer counts once it is evicted.
  */
 
 import assert from 'node:assert/strict';
@@ -8,8 +9,12 @@ import { it } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { bytesOf } from '../../../src/base/bytes.ts';
 import { REQUEST_DEFAULTS, type WriteProgress } from '../../../src/node/api/api.ts';
+import { CollectionCache } from '../../../src/node/collections/collection-cache.ts';
+import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, updatesForTests } from '../../support/pumped-cluster.ts';
+import { until } from '../../support/wait.ts';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
@@ -41,6 +46,43 @@ for (const policy of ['PA/EC', 'PC/EC', 'PA/EL'] as const) {
     await setImmediate();
     collectGarbage();
     assert.equal(other.deref(), undefined);
+    assert.equal(kept!.acknowledgements, 3);
+  });
+}
+
+for (const policy of ['PA/EC', 'PC/EC', 'PA/EL'] as const) {
+  it(`neither a coordinator nor a standby retains an evicted index under ${policy}`, async (test) => {
+    const caches = new Set<CollectionCache>();
+    const indexes: WeakRef<object>[] = [];
+    // A mock would record the arguments, and so retain them.
+    const { set } = CollectionCache.prototype;
+    test.after(() => Object.assign(CollectionCache.prototype, { set }));
+    CollectionCache.prototype.set = function (cached) {
+      caches.add(this);
+      indexes.push(new WeakRef(cached.collection));
+      set.call(this, cached);
+    };
+    const parts = { headBytes: 150, partBytes: 200, standbyBytes: 1000 };
+    const cluster = new PumpedCluster({ policy, updates: updatesWithEdit, limits: { parts } });
+    const key = cluster.keyOf('n1');
+    cluster.update('n1', key, 'edit', [key, ...Array.from({ length: 200 }, (_, at) => `+${at}`)]);
+    cluster.advance(100);
+    let kept: WriteProgress | undefined;
+    cluster
+      .node('n1')
+      .update(key, 'edit', [key, '+new'].map(bytesOf), REQUEST_DEFAULTS, (_, __, progress) => {
+        kept = progress;
+      });
+    cluster.advance(2000);
+    assert.equal(caches.size, 2);
+    for (const cache of caches) cache.clear();
+
+    // The optimizing compiler may hold an object while it works.
+    await until(async () => {
+      await setImmediate();
+      collectGarbage();
+      return indexes.every((index) => index.deref() === undefined);
+    }, 'the indexes are collected');
     assert.equal(kept!.acknowledgements, 3);
   });
 }

@@ -180,6 +180,11 @@ export class KeyState {
     if (this.#collection?.isLost) this.#collection = undefined;
   }
 
+  /** Called when the batch is done with the key. A write's progress retains this state, but must not retain an index. */
+  release(): void {
+    this.lastView = this.written = this.#collection = undefined;
+  }
+
   /**
    * Applies the result of reading all replicas. Returns true if the row differs from the one that the
    * transactions ran on.

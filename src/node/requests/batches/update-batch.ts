@@ -202,14 +202,18 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     this.#expired = undefined;
     this.#executed = noneExecuted;
     this.#failed = noneFailed;
-    for (const state of this.#states) state.lastView = undefined;
-    this.#context.collections.release(this.slot, this);
+    this.#releaseKeys();
     this.#owner.batchEnded(this.#queue, unserved);
+  }
+
+  #releaseKeys(): void {
+    for (const state of this.#states) state.release();
+    this.#context.collections.release(this.slot, this);
   }
 
   /** Restarts the batch. Nothing was written, and its reads may be stale. */
   #restart(): void {
-    this.#context.collections.release(this.slot, this);
+    this.#releaseKeys();
     this.#isWriting = false;
     this.#unserved = noTransactions;
     this.#states = [];
