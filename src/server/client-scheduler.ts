@@ -15,6 +15,11 @@ const quantum = 16;
 /** Bounds the commands that complete at once, which are never in flight, so that peers are served between them. */
 export const ITERATION_COMMANDS_MAX = 2048;
 
+/**
+ * So many idle connections may each start one command beyond the limit, without waiting. Otherwise one pipeline that is
+ * stuck behind a slow command or a frozen peer would hold up all clients.
+ */
+export const RESERVE = 32;
 /** A command in flight for longer than this, in milliseconds, no longer keeps other connections waiting. */
 const countedMsMax = 1000;
 
@@ -25,6 +30,8 @@ export class Flow {
   isWaiting = false;
   /** Its commands that count against the limit. */
   inFlight = 0;
+  /** True if the oldest of them was started from the reserve. */
+  holdsReserve = false;
   /** What is left of its quantum in `round`. */
   credit = 0;
   round = -1;
@@ -50,6 +57,9 @@ export class ClientScheduler {
   readonly #quiet: Fifo<Flow> = new Fifo();
   readonly #busy: Fifo<Flow> = new Fifo();
   #waiting = 0;
+  #reserveUsed = 0;
+  /** True if the latest `mayStart` granted a command from the reserve. */
+  #isFromReserve = false;
   /** The flow being resumed, and the credit at which its turn ends. */
   #serving: Flow | undefined = undefined;
   #turnEndCredit = 0;
@@ -72,16 +82,31 @@ export class ClientScheduler {
     this.#wake = wake;
   }
 
+  get #isBelowLimit(): boolean {
+    return this.inFlight - this.#reserveUsed < this.limit.value;
+  }
+
   get #hasRoom(): boolean {
-    return this.inFlight < this.limit.value && this.#iterationCommands < ITERATION_COMMANDS_MAX;
+    return this.#isBelowLimit && this.#iterationCommands < ITERATION_COMMANDS_MAX;
   }
 
   /** Returns true if the flow may dispatch a command now. Otherwise it is resumed when its turn comes. */
   mayStart(flow: Flow): boolean {
     const hasTurn = this.#waiting === 0 || (flow === this.#serving && flow.credit > this.#turnEndCredit);
-    if (hasTurn && this.#hasRoom) return true;
+    this.#isFromReserve = !(hasTurn && this.#hasRoom);
+    if (!this.#isFromReserve || this.#mayUseReserve(flow)) return true;
     if (!flow.isWaiting) this.#enqueue(flow);
     return false;
+  }
+
+  #mayUseReserve(flow: Flow): boolean {
+    const isIdle = flow.inFlight === 0 && !flow.isWaiting && flow !== this.#serving;
+    return isIdle && this.#reserveUsed < RESERVE && this.#iterationCommands < ITERATION_COMMANDS_MAX;
+  }
+
+  #releaseReserve(flow: Flow): void {
+    if (flow.holdsReserve) this.#reserveUsed--;
+    flow.holdsReserve = false;
   }
 
   #enqueue(flow: Flow): void {
@@ -91,7 +116,7 @@ export class ClientScheduler {
     if (flow !== this.#serving && flow.round !== this.#round) this.#refill(flow);
     if (flow.credit <= 0) this.#busy.push(flow);
     else if (flow !== this.#current) this.#quiet.push(flow);
-    if (this.inFlight < this.limit.value) this.#wake();
+    if (this.#isBelowLimit) this.#wake();
   }
 
   #refill(flow: Flow): void {
@@ -102,8 +127,12 @@ export class ClientScheduler {
   /** Records a dispatched command. @param isInFlight false if it completed at once */
   started(flow: Flow, isInFlight: boolean): void {
     this.#iterationCommands++;
-    if (this.#waiting > 0 || flow === this.#serving) flow.credit--;
+    if (flow === this.#serving) flow.credit--;
     if (!isInFlight) return;
+    if (this.#isFromReserve) {
+      flow.holdsReserve = true;
+      this.#reserveUsed++;
+    }
     this.inFlight++;
     flow.inFlight++;
     if (flow.timedLeft > 0) return;
@@ -115,6 +144,7 @@ export class ClientScheduler {
   update(flow: Flow, unanswered: number): void {
     const finished = flow.inFlight - unanswered;
     if (finished <= 0) return;
+    this.#releaseReserve(flow);
     flow.untimed += finished;
     if (flow.timedLeft > 0 && flow.timedLeft <= finished) {
       this.limit.record(this.#now() - flow.timedAt, flow.untimed, this.inFlight);
@@ -128,6 +158,7 @@ export class ClientScheduler {
   /** Stops counting the flow's commands in flight, because they wait for something other than the node's capacity. */
   release(flow: Flow): void {
     if (flow.inFlight > 0 && this.#waiting > 0) this.#wake();
+    this.#releaseReserve(flow);
     this.inFlight -= flow.inFlight;
     flow.inFlight = flow.timedLeft = flow.untimed = 0;
   }
@@ -148,7 +179,7 @@ export class ClientScheduler {
     this.saturatedMs += now - (this.#saturatedAt ?? now);
     while (this.#waiting > 0 && this.#hasRoom) this.#serveNext();
     this.#saturatedAt = this.#waiting > 0 ? now : undefined;
-    if (this.#waiting > 0 && this.inFlight < this.limit.value) this.#wake();
+    if (this.#waiting > 0 && this.#isBelowLimit) this.#wake();
   }
 
   #serveNext(): void {

@@ -19,16 +19,15 @@ const holds = (count: number): string =>
   Array.from({ length: count }, (_, at) => command('HOLD', String(at))).join('');
 
 describe('backpressure across connections', () => {
-  it('holds back a flood, serves a quiet client first, and answers everything in order', async (test) => {
+  it('holds back a flood, serves a quiet client meanwhile, and answers everything in order', async (test) => {
     const { connect, executor, server } = await start(test);
     const [flood, quiet] = [await connect(), await connect()];
     const count = 20_000;
     flood.send(holds(count));
     await until(() => executor.held.length === CONCURRENCY_INITIAL, 'the limit is reached');
     quiet.send(command('ECHO', 'quiet'));
-    const waitingBytes = (): number => [...server.sessions()][1]!.link.inputBytesQueued;
-    await until(() => waitingBytes() > 0, 'the quiet client waits');
-    assert.equal(executor.names.length, CONCURRENCY_INITIAL);
+    await quiet.expect('$5\r\nquiet\r\n');
+    assert.equal(executor.held.length, CONCURRENCY_INITIAL);
     assert.ok(server.bufferedBytes < 200 * 1024, 'the rest stays in the socket');
 
     let released = 0;
@@ -36,8 +35,6 @@ describe('backpressure across connections', () => {
       while (executor.held.length > 0) executor.release(String(released++));
       return released === count;
     }, 'all commands ran');
-    assert.ok(executor.names.indexOf('ECHO') <= CONCURRENCY_INITIAL + 2 * 16, 'after two turns at most');
-    await quiet.expect('$5\r\nquiet\r\n');
     await flood.expect(Array.from({ length: count }, (_, at) => `+${at}\r\n`).join(''));
     assert.equal(server.scheduler.inFlight, 0);
   });
@@ -54,9 +51,11 @@ describe('backpressure across connections', () => {
       const [flood, other] = [await connect(), await connect()];
       flood.send(holds(CONCURRENCY_INITIAL));
       await until(() => executor.held.length === CONCURRENCY_INITIAL, 'the limit is reached');
-      other.send(command('ECHO', 'x'));
+      other.send(command('HOLD', 'reserve') + command('ECHO', 'x'));
+      await until(() => executor.held.length > CONCURRENCY_INITIAL, 'the first command uses the reserve');
+      assert.ok(!executor.names.includes('ECHO'));
       depart(executor.held[0]!.session);
-      await other.expect('$1\r\nx\r\n');
+      await until(() => executor.names.includes('ECHO'), 'the second command starts');
       for (const { words } of [...executor.held]) executor.release(words[1]!);
     });
   }

@@ -2,7 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { ClientScheduler, Flow, ITERATION_COMMANDS_MAX } from '../../../src/server/client-scheduler.ts';
+import {
+  ClientScheduler,
+  Flow,
+  ITERATION_COMMANDS_MAX,
+  RESERVE,
+} from '../../../src/server/client-scheduler.ts';
 
 class Client {
   /** When each command that is not dispatched yet was sent. A flood always has another one. */
@@ -159,10 +164,17 @@ describe('the client scheduler', () => {
     assert.ok(world.scheduler.inFlight >= 450);
   });
 
-  it('serves others within two seconds if all commands in flight are stuck', () => {
+  it('serves other clients at once beside a pipeline that is stuck', () => {
     const world = new World(8000);
-    const [stuck] = world.add(1, { isStuck: true }) as [Client];
-    for (let i = 0; i < 256; i++) world.send(stuck);
+    world.add(1, { isStuck: true, isFlood: true });
+    const others = world.add(8, { isClosedLoop: true });
+    world.run(3000);
+    for (const { answered, latencyMaxMs } of others) assert.ok(answered > 1000 && latencyMaxMs <= 3);
+  });
+
+  it('serves others within two seconds if the commands of the reserve are stuck too', () => {
+    const world = new World(8000);
+    for (const stuck of world.add(256 + RESERVE, { isStuck: true })) world.send(stuck);
     const [other] = world.add(1) as [Client];
     world.send(other);
     world.run(500);
