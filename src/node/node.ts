@@ -369,12 +369,13 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     const before = this.#context.topology;
     this.#context.topology = topology;
     this.#context.n = topology.read.listLength;
+    // Dropping a link retries the requests that waited for it, and they must find the new replica sets.
+    this.#plans.setTopology(topology);
     // Send pending messages to departing members before their connections are closed.
     this.#links.epoch = topology.epoch;
     this.#links.setMembers(topology.members, this.monotonic());
     this.#ports.transport.setPeers(topology.members, topology.epoch);
     this.#context.peerRecords.setMembers([...this.#links.all()].map(({ member }) => member.id));
-    this.#plans.setTopology(topology);
     this.#requests.topologyChanged(before, topology);
     for (const handler of this.#handlers) handler.topologyChanged?.(before, topology);
     this.#inFlight.topologyChanged();

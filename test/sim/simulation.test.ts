@@ -76,6 +76,10 @@ describe('runs', () => {
     }
   });
 
+  it('answer every write in time while a replica leaves under W=N', () => {
+    assert.deepEqual(runPlan(drawPlan(10_300_367)).findings, []);
+  });
+
   it('are the same to the byte for the same plan, in this process and in another', () => {
     const hashes: string[] = [];
     for (let seed = 501; seed <= 505; seed++) {
