@@ -12,7 +12,7 @@
 import type { CodedError, ErrorCode } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import { ReplicaBits } from '../../coordinator/replica-bits.ts';
-import type { Ballot } from '../../paxos/ballot.ts';
+import { type Ballot, isBelow } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
@@ -171,6 +171,13 @@ export class PreparePhase extends InFlightRequest {
     for (const [slot, record] of reported)
       if (compareRecords(record, this.#recovered.get(slot)) > 0) this.#recovered.set(slot, record);
     if (!this.#promised.isQuorum(0, false)) {
+      this.#checkQuorum();
+      return;
+    }
+    // This node may have promised a competitor's ballot meanwhile, and would reject its own records.
+    const promised = this.#records.highestPromised(this.#slot);
+    if (isBelow(this.#ballot!, promised)) {
+      this.outbid(this.#context.self, promised!);
       this.#checkQuorum();
       return;
     }

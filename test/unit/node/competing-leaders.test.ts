@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { messageNames, PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import {
   advanceUntil,
   cutBetween,
@@ -121,6 +121,23 @@ for (const policy of ['PA/EC', 'PC/EC'] as const) {
       }));
   });
 }
+
+describe('a candidate that has promised a higher ballot by the time it wins its own', () => {
+  it('backs off, so that the competitor can finish', () => {
+    const cluster = new PumpedCluster({ policy: 'PC/EC', nodes: 4 });
+    const key = cluster.keyOf('n1', 'n2', 'n3');
+    // n4 cannot reach n1, and so asks n2 to lead.
+    cutBetween(cluster, 'n4', 'n1');
+    cluster.advance(3000, 100);
+    holdAll(cluster);
+    const calls = [cluster.update('n1', key, 'incr'), cluster.update('n4', key, 'incr')];
+    deliver(cluster, 'n1>n3 n4>n2 n2>n1 n3>n1');
+    assert.deepEqual(cluster.waiting('n1', 'n3').flatMap(messageNames), []);
+    cluster.releaseAll();
+    assert.deepEqual(calls.map((call) => replyOf(cluster, call)).sort(), [1, 2]);
+    cluster.finish();
+  });
+});
 
 describe('an attempt that a frozen node reads late', () => {
   for (const hasLed of [true, false]) {
