@@ -1,0 +1,84 @@
+/**
+ * Work that can pause, so that a single-threaded node serves other requests meanwhile. It is written as a generator,
+ * which yields after each bounded step. Its driver decides whether to continue at once or in a later iteration.
+ */
+
+import { assert } from './assert.ts';
+import { MergeSort } from './merge-sort.ts';
+
+/** Yielded by work that cannot continue until `resume` is called. */
+export type Wait = (resume: () => void) => void;
+
+export type Steps<T> = Generator<Wait | undefined, T, void>;
+
+/** A result, or the steps that compute it. Work that is always short returns its result directly. */
+export type Stepwise<T> = T | Steps<T>;
+
+/** The number of cheap items in one step, which then takes well under a millisecond. */
+export const STEP_ITEMS = 256;
+
+const generatorPrototype: object = Object.getPrototypeOf(function* () {}).prototype;
+
+export function isSteps<T>(work: Stepwise<T>): work is Steps<T> {
+  return (
+    typeof work === 'object' && work !== null && Object.prototype.isPrototypeOf.call(generatorPrototype, work)
+  );
+}
+
+export function* stepsOf<T>(work: Stepwise<T>): Steps<T> {
+  return isSteps(work) ? yield* work : work;
+}
+
+/** Applies `then` to the result of `steps`. */
+export function* thenInSteps<T, U>(steps: Steps<T>, then: (result: T) => U): Steps<U> {
+  return then(yield* steps);
+}
+
+/** Runs work without pausing. It must not wait. */
+export function runToEnd<T>(work: Stepwise<T>): T {
+  if (!isSteps(work)) return work;
+  for (;;) {
+    const step = work.next();
+    if (step.done === true) return step.value;
+    assert(step.value === undefined, 'work that cannot pause does not wait');
+  }
+}
+
+export function* forEachInSteps<T>(items: readonly T[], visit: (item: T, at: number) => void): Steps<void> {
+  for (let at = 0; at < items.length; ) {
+    for (const end = Math.min(at + STEP_ITEMS, items.length); at < end; at++) visit(items[at]!, at);
+    yield;
+  }
+}
+
+export function* mapInSteps<T, U>(items: readonly T[], map: (item: T, at: number) => U): Steps<U[]> {
+  const mapped: U[] = [];
+  yield* forEachInSteps(items, (item, at) => void mapped.push(map(item, at)));
+  return mapped;
+}
+
+export function* filterInSteps<T>(items: readonly T[], isKept: (item: T, at: number) => boolean): Steps<T[]> {
+  const kept: T[] = [];
+  yield* forEachInSteps(items, (item, at) => {
+    if (isKept(item, at)) kept.push(item);
+  });
+  return kept;
+}
+
+/** Items sorted or merged in one step. */
+const sortedItems = 4096;
+
+/** Returns the items in order, and may reorder `items`. The sort is stable only for a few thousand items. */
+export function* sortInSteps<T>(items: T[], compare: (one: T, other: T) => number): Steps<T[]> {
+  if (items.length <= sortedItems) return items.sort(compare);
+  const sort = new MergeSort(compare);
+  for (let at = 0; at < items.length; at += sortedItems) {
+    sort.add(items.slice(at, at + sortedItems));
+    yield;
+  }
+  for (;;) {
+    const sorted = sort.step(sortedItems);
+    if (sorted !== undefined) return sorted;
+    yield;
+  }
+}
