@@ -121,6 +121,8 @@ export class Cluster {
   readonly network: SimNetwork;
   /** Exceptions and failed starts of nodes. Each is a finding. */
   readonly faults: string[] = [];
+  /** The times at which a node extended deadlines, in microseconds. */
+  readonly extensions: number[] = [];
   /** Epochs for which two nodes had different topologies. Each is a finding. */
   readonly epochConflicts: Set<string> = new Set();
   /** The times at which a node adopted an epoch. */
@@ -537,6 +539,7 @@ export class Cluster {
   }
 
   #log(machine: Machine, level: LogLevel, event: string, fields: LogFields | undefined): void {
+    if (event === 'deadlines-extended') this.extensions.push(this.#schedule.now);
     this.#trace.add(this.#schedule.now, EVENT.log, machine.index, event.length, 0);
     this.#trace.log(
       this.#schedule.now,

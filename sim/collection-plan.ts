@@ -128,3 +128,9 @@ export function collectionRead(key: number, node: number, deed: 'read' | 'drain'
     collection: { deed, name: '', choice: 0, looks, ttlMs: 0 },
   };
 }
+
+/** Returns limits that split even small collections. With an even seed, their first parts are always staged. */
+export function smallParts(seed: number, partBytes: number): PartLimits {
+  const parts = { headBytes: 40, partBytes, standbyBytes: 100, partsPerIteration: 1 };
+  return seed % 2 === 0 ? { ...parts, unstagedPartsMax: 0 } : parts;
+}

@@ -9,7 +9,7 @@
 import type { Prng } from '../src/base/prng.ts';
 import { type PolicyPreset, policyFor } from '../src/coordinator/policy.ts';
 import { type ChurnPlan, drawChurn } from './churn-plan.ts';
-import { drawCollectionOps } from './collection-plan.ts';
+import { drawCollectionOps, smallParts } from './collection-plan.ts';
 import { inTimeOrder } from './command-plan.ts';
 import type { FaultKind, PlanFault } from './faults.ts';
 import type { FailoverMode, Plan, PlanOp } from './plan-types.ts';
@@ -55,9 +55,7 @@ export function asFailoverPlan(prng: Prng, base: Plan, bias: FailoverBias): Plan
     ...{ failover: mode, nodes, n, r: policy.r, w: policy.w, strict: policy.strict },
     ...{ requestTimeoutMs, requestsMax: 20_000, keys: blindKey + 1, faults },
     ...(churn === undefined ? {} : { churn }),
-    ...(prng.chance(0.5)
-      ? { parts: { headBytes: 40, partBytes: 60, standbyBytes: 100, partsPerIteration: 1 } }
-      : {}),
+    ...(prng.chance(0.5) ? { parts: smallParts(base.seed, 60) } : {}),
     // Latency spikes, full connections and a stalled WAL would be faults of their own.
     network: { ...base.network, tailShare: 0, queueFramesMax: 10_000 },
     disk: { ...base.disk, logBytes: Math.max(base.disk.logBytes, 16 * 1024) },

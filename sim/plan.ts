@@ -12,7 +12,13 @@ import type { Policy } from '../src/coordinator/policy.ts';
 import { mayTakeBackups, withBackups } from './backup-plan.ts';
 import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
 import { withWrongDate } from './clock-plan.ts';
-import { type CollectionBias, drawCollectionOps, drawReAddOps, FAMILIES } from './collection-plan.ts';
+import {
+  type CollectionBias,
+  drawCollectionOps,
+  drawReAddOps,
+  FAMILIES,
+  smallParts,
+} from './collection-plan.ts';
 import {
   withDels,
   withExpiry,
@@ -94,7 +100,7 @@ function drawCollections(seed: number): CollectionBias {
   const reAddShare = prng.pick([0, 0.2, 0.6]);
   if (!hasParts) return { reAddShare };
   const isEvicting = prng.chance(0.4);
-  const parts = { headBytes: 40, partBytes: prng.pick([60, 200]), standbyBytes: 100, partsPerIteration: 1 };
+  const parts = smallParts(seed, prng.pick([60, 200]));
   if (!isEvicting) return { parts, reAddShare };
   // Collections evict each other only if they have the same coordinator.
   return { parts: { ...parts, cachedBytesMax: 1 }, families: FAMILIES, reAddShare };

@@ -131,6 +131,8 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       requestsMax: plan.requestsMax,
       siblingsMax: plan.siblings?.max ?? NODE_LIMITS_DEFAULT.siblingsMax,
       parts: plan.parts,
+      // Where collections have parts, commands pause after every step.
+      stepsPerSlice: plan.parts?.partsPerIteration,
       warmUpMs: plan.warmUpMs,
       vectorEntriesKept: 2,
       ...upkeep,
@@ -295,6 +297,7 @@ class Run {
       topologies: inspectTopologies(this.#cluster),
       orphans: inspectOrphans(this.#cluster),
       epochChanges: this.#cluster.epochChanges,
+      extensions: this.#cluster.extensions,
       epochConflicts: [...this.#cluster.epochConflicts],
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };

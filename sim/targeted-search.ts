@@ -6,6 +6,7 @@
  * must pass on the original code; otherwise the finding is a false positive.
  */
 
+import { smallParts } from './collection-plan.ts';
 import type { FailoverBias } from './failover-plan.ts';
 import { UNDECIDED } from './linearizability/checker.ts';
 import { loadMutant, mutantNamed } from './mutants/load.ts';
@@ -481,6 +482,14 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   {
     mutant: 'score-not-replaced',
     bias: { ...COLLECTIONS, collections: { families: ['sorted'], ops: 40, deeds: ['add'] } },
+    seedsMax: 30,
+  },
+  {
+    mutant: 'parts-not-staged',
+    bias: {
+      ...{ ...STRICT, keys: 1, ops: 10 },
+      collections: { families: ['set', 'list'], ops: 40, parts: smallParts(0, 60) },
+    },
     seedsMax: 30,
   },
   {

@@ -77,13 +77,24 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'parts-not-staged',
+    description: 'the head row of a new large collection commits although its parts were not stored',
+    patches: [
+      {
+        file: 'src/node/requests/batches/staged-parts.ts',
+        original: 'for (let at = 0; at < parts.length && failure',
+        mutated: 'for (let at = 1; at < parts.length && failure',
+      },
+    ],
+  },
+  {
     name: 'scores-unordered',
     description: 'a sorted set loaded from its rows is assumed to be in score order',
     patches: [
       {
         file: 'src/rows/entry-index.ts',
-        original: 'numbers[a]! < numbers[b]! ? -1 : numbers[a] === numbers[b] ? a - b : 1,',
-        mutated: 'a - b,',
+        original: '(numbers[a]! < numbers[b]! ? -1 : numbers[a] === numbers[b] ? a - b : 1)',
+        mutated: 'a - b',
       },
     ],
   },

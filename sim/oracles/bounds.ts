@@ -18,6 +18,15 @@ function slackMs(plan: Plan): number {
   return 5 * plan.tickMs + plan.iterationUs / 500 + 20;
 }
 
+/**
+ * Returns how much later a request's deadline may be because of the latest extension while it ran. Its origin waits a
+ * quarter of a timeout longer than its coordinator. Only collections with parts cause long work.
+ */
+function extendedMs({ plan, extensions }: RunRecord, { invokedAt, returnedAt }: OpRecord): number {
+  const at = plan.parts === undefined ? undefined : extensions.findLast((time) => time <= returnedAt);
+  return at === undefined || at < invokedAt ? 0 : (at - invokedAt) / 1000 + plan.requestTimeoutMs / 4;
+}
+
 export function checkBounds(run: RunRecord): Finding[] {
   const findings: Finding[] = [];
   const report = (oracle: string, text: string) => findings.push({ oracle, text });
@@ -44,7 +53,7 @@ export function checkBounds(run: RunRecord): Finding[] {
       !op.disturbed &&
       op.phase === 'work' &&
       op.outcome !== 'pending' &&
-      tookMs > (run.plan.requestTimeoutMs + slack) * op.deadlines + waitMs
+      tookMs > (run.plan.requestTimeoutMs + slack) * op.deadlines + waitMs + extendedMs(run, op)
     ) {
       report(
         'bounds',

@@ -63,6 +63,8 @@ export interface RunRecord {
   readonly orphans: readonly string[];
   /** The times at which a node adopted an epoch. */
   readonly epochChanges: readonly Micros[];
+  /** The times at which a node extended deadlines, because a long command or load was making progress. */
+  readonly extensions: readonly Micros[];
   /** A message for each epoch for which two nodes had different topologies. */
   readonly epochConflicts: readonly string[];
   /** Messages about requests still in flight, incomplete recovery and exceeded limits. */

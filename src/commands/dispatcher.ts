@@ -85,6 +85,7 @@ const batchedScriptsMax = 16;
 
 export class Dispatcher implements CallRunner {
   readonly context: CommandContext;
+  readonly longReplies = 'for-client';
   /** DURE.WITH and DURE.ONCE, which are prefixes rather than commands. */
   readonly #with: Command;
   readonly #once: Command;

@@ -6,6 +6,7 @@
 import { assert, unreachable } from '../base/assert.ts';
 import { type ByteString, equalBytes } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import { isSteps, runToEnd, STEP_ITEMS, type Steps, type Stepwise, thenInSteps } from '../base/steps.ts';
 import type {
   KeysApi,
   KeysView,
@@ -58,7 +59,12 @@ import {
 } from './once/transactions.ts';
 import { protocol6Updates } from './protocol-6.ts';
 import { type CallerPermissions, NO_CLIENT } from './scripting/caller.ts';
-import { decodeScript, encodeScriptResult, SCRIPT_TRANSACTION } from './scripting/codec.ts';
+import {
+  decodeScript,
+  encodeScriptResult,
+  SCRIPT_TRANSACTION,
+  type ScriptResult,
+} from './scripting/codec.ts';
 import { LibraryRegistry } from './scripting/libraries.ts';
 import { runScript } from './scripting/runner.ts';
 import { needsServer } from './scripting/server-commands.ts';
@@ -91,26 +97,34 @@ const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 
 const noServerAccess = 'a command in a transaction accesses only its keys' as never;
 
+/** The statistics of commands in transactions are not reported. */
+const unreportedStatistics = new Statistics(table.all.length);
+
 /**
- * Returns the context of commands inside a transaction or script. They can access only their keys, not the
+ * The context of commands inside a transaction or script. They can access only their keys, not the
  * connection or the node.
  */
-function contextOf(scripts: ScriptsContext, outbox: OutboxMessage[]): CommandContext {
-  return {
-    table,
-    outbox,
-    statistics: new Statistics(table.all.length),
-    scripts,
-    get node(): NodeApi {
-      return unreachable(noServerAccess);
-    },
-    get users(): UserRegistry {
-      return unreachable(noServerAccess);
-    },
-    get server(): ServerContext {
-      return unreachable(noServerAccess);
-    },
-  };
+class TransactionContext implements CommandContext {
+  readonly table: CommandTable = table;
+  readonly statistics: Statistics = unreportedStatistics;
+  readonly outbox: OutboxMessage[] = [];
+  readonly scripts: ScriptsContext;
+
+  constructor(scripts: ScriptsContext) {
+    this.scripts = scripts;
+  }
+
+  get node(): NodeApi {
+    return unreachable(noServerAccess);
+  }
+
+  get users(): UserRegistry {
+    return unreachable(noServerAccess);
+  }
+
+  get server(): ServerContext {
+    return unreachable(noServerAccess);
+  }
 }
 
 const link = {
@@ -122,8 +136,17 @@ const link = {
 };
 const noBytes = { inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 };
 const noLink = { ...link, ...noBytes };
-/** Shared by all commands that need nothing of the caller's connection. */
-const sharedSession = new Session({ ...NO_CLIENT, authenticated: true }, noLink);
+const sharedSessions: Session[] = [];
+
+/**
+ * Returns the session for commands that need nothing of the caller's connection. A command that pauses still reads its
+ * database and protocol afterwards, so each pair has its own.
+ */
+function sharedSessionOf(database: number, protocol: 2 | 3): Session {
+  const at = 2 * database + protocol - 2;
+  sharedSessions[at] ??= new Session({ ...NO_CLIENT, authenticated: true }, noLink);
+  return sharedSessions[at];
+}
 
 /** Returns a placeholder for the connection of a restricted user, so that ACL LOG can name it. */
 function sessionOf(permissions: CallerPermissions, database: number): Session {
@@ -146,7 +169,7 @@ function commandOf(args: readonly Uint8Array[]): Command {
   throw new CodedError('unsupported', 'fail', message);
 }
 
-/** The environment of the commands in a transaction. Its `data` responds synchronously. */
+/** The environment of the commands in a transaction. */
 interface ExecutionContext {
   readonly context: CommandContext;
   readonly data: KeysApi;
@@ -156,17 +179,21 @@ interface ExecutionContext {
   readonly account: Account;
   /** Set if a command may be a script of a restricted user. */
   readonly session?: Session | undefined;
+  /** See `CallRunner`. */
+  readonly longReplies: 'unchanged' | undefined;
 }
 
-/** Runs one call, which replies synchronously. */
+/** Runs one call, which replies synchronously or at the end of its steps. */
 class ViewRunner implements CallRunner {
   readonly context: CommandContext;
   readonly data: KeysApi;
+  readonly longReplies: 'unchanged' | undefined;
   reply: RespValue | undefined = undefined;
 
-  constructor(context: CommandContext, data: KeysApi) {
+  constructor({ context, data, longReplies }: ExecutionContext) {
     this.context = context;
     this.data = data;
+    this.longReplies = longReplies;
   }
 
   run(): void {}
@@ -181,13 +208,14 @@ function ignoreReply(): void {}
 
 /** Executes one command and returns its reply. */
 function perform(
-  { context, data, database, protocol, account, session = sharedSession }: ExecutionContext,
+  execution: ExecutionContext,
   command: Command,
   args: readonly Uint8Array[],
-  keys = storedKeysOf(command, args, database),
+  keys = storedKeysOf(command, args, execution.database),
   handler: Handler = command.handler!,
-): RespValue {
-  const runner = new ViewRunner(context, data);
+): Stepwise<RespValue> {
+  const { data, database, protocol, account, session = sharedSessionOf(database, protocol) } = execution;
+  const runner = new ViewRunner(execution);
   session.database = database;
   session.protocol = protocol;
   session.account = account;
@@ -195,14 +223,29 @@ function perform(
   try {
     handler(call);
   } catch (error) {
-    // A failure of the view aborts the whole transaction, however the command handled it.
-    if (data instanceof TransactionKeys && data.failure !== undefined) throw data.failure;
-    if (error instanceof CommandError) return error.reply;
-    if (error instanceof CodedError) return replyOfError(error);
-    throw error;
+    return replyOfThrown(data, error);
   }
-  assert(runner.reply !== undefined, 'a command on a view replies synchronously');
+  if (runner.reply !== undefined) return runner.reply;
+  assert(data instanceof TransactionKeys, 'a command without a view replies synchronously');
+  return finishCommand(data, runner);
+}
+
+function* finishCommand(data: TransactionKeys, runner: ViewRunner): Steps<RespValue> {
+  try {
+    for (let steps = data.takeSteps(); steps !== undefined; steps = data.takeSteps()) yield* steps;
+  } catch (error) {
+    return replyOfThrown(data, error);
+  }
+  assert(runner.reply !== undefined, 'a command on a view has replied after its steps');
   return runner.reply;
+}
+
+function replyOfThrown(data: KeysApi, error: unknown): RespValue {
+  // A failure of the view aborts the whole transaction, however the command handled it.
+  if (data instanceof TransactionKeys && data.failure !== undefined) throw data.failure;
+  if (error instanceof CommandError) return error.reply;
+  if (error instanceof CodedError) return replyOfError(error);
+  throw error;
 }
 
 /** Caches the last decoded account, because consecutive scripts usually come from one user. */
@@ -232,15 +275,22 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
     libraries: new LibraryRegistry(engine),
     denials: new DenialLog(),
     seed: () => random.u32(),
-    run(data, run) {
+    run(data, run, isLong) {
       const account = accountOf(run.permissions);
-      const execution: ExecutionContext = { context, data, database: run.database, protocol: 2, account };
+      const execution: ExecutionContext = {
+        context,
+        data,
+        database: run.database,
+        protocol: 2,
+        account,
+        longReplies: isLong && engine.long !== undefined ? 'unchanged' : undefined,
+      };
       const session = (): Session => {
         const own = sessionOf(run.permissions!, run.database);
         own.lastCommand = run.name === '' ? 'eval' : 'fcall';
         return own;
       };
-      return runScript(engine, table, run, {
+      return runScript(engine, table, run, isLong, {
         perform: (command, args, keys) => perform(execution, command, args, keys),
         performKeyless(command, args, handler) {
           if (!needsServer(command)) return perform(execution, command, args, [], handler);
@@ -255,7 +305,7 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
     },
   };
   // Scripts cannot call scripts.
-  const context = contextOf(scripts, []);
+  const context = new TransactionContext(scripts);
   return scripts;
 }
 
@@ -268,12 +318,20 @@ function isUnchanged(view: KeysView, { key, context: seen, exists }: WatchedKey)
 const allEventClasses = 0xffff;
 
 function commandRunner(scripts: ScriptsContext): CommandRunner {
-  const outbox: OutboxMessage[] = [];
-  const context = contextOf(scripts, outbox);
+  const context = new TransactionContext(scripts);
+  const { outbox } = context;
   return (view, args) => {
     outbox.length = 0;
     const data = new TransactionKeys(view, commandTransactions, allEventClasses, outbox);
-    const reply = perform({ context, data, database: 0, protocol: 3, account: OWNER }, commandOf(args), args);
+    const execution = {
+      context,
+      data,
+      database: 0,
+      protocol: 3,
+      account: OWNER,
+      longReplies: undefined,
+    } as const;
+    const reply = runToEnd(perform(execution, commandOf(args), args));
     return {
       reply,
       events: outbox.flatMap(({ channel, message }) => [message, channel]),
@@ -310,25 +368,41 @@ class SingleKeyCommand implements PreparedTransaction {
     this.#plain = plain;
   }
 
-  run(view: KeysView): UpdateReply {
+  run(view: KeysView): Stepwise<UpdateReply> {
     const context = this.#context;
     const { database, protocol, args } = this.#plain;
     const data = new TransactionKeys(view, commandTransactions, 0, context.outbox!);
-    const execution = { context, data, database, protocol, account: OWNER, session: undefined };
-    return packReplies([perform(execution, this.#command, args, this.keys)], repliesBytesMax);
+    const execution = {
+      context,
+      data,
+      database,
+      protocol,
+      account: OWNER,
+      session: undefined,
+      longReplies: 'unchanged',
+    } as const;
+    const reply = perform(execution, this.#command, args, this.keys);
+    return isSteps(reply) ? packedAfter(view, reply) : packReplies([reply], repliesBytesMax);
   }
+}
+
+function* packedAfter(view: KeysView, steps: Steps<RespValue>): Steps<UpdateReply> {
+  const reply = yield* steps;
+  const replies = new ReplyList(repliesBytesMax, !view.mayHaveOlderOrigin);
+  replies.add(reply);
+  return replies.end();
 }
 
 /** Returns the transaction function of single updates, of pipelined commands and of MULTI/EXEC. */
 function execTransaction(scripts: ScriptsContext, script: TransactionFunction): TransactionFunction {
-  const outbox: OutboxMessage[] = [];
-  const context = contextOf(scripts, outbox);
+  /** For commands that leave its outbox empty. */
+  const sharedContext = new TransactionContext(scripts);
   const transactions = new Map([...commandTransactions, [SCRIPT_TRANSACTION, script]]);
   const prepare = (args: readonly Uint8Array[], key: ByteString): PreparedTransaction => {
     const plain = decodePlainCommand(args);
     if (plain !== undefined && receiptOfStep(plain.args) === undefined) {
       const command = commandOf(plain.args);
-      if (hasOneKey(command)) return new SingleKeyCommand(context, command, plain, key);
+      if (hasOneKey(command)) return new SingleKeyCommand(sharedContext, command, plain, key);
     }
     const { database, watched, protocol = 2, eventClasses, permissions, commands } = decodeTransaction(args);
     const steps = commands.map((sent) => {
@@ -339,20 +413,31 @@ function execTransaction(scripts: ScriptsContext, script: TransactionFunction): 
     });
     return {
       keys: keysOfAll(watched, steps),
-      run(view): UpdateReply {
+      *run(view): Steps<UpdateReply> {
         if (!watched.every((key) => isUnchanged(view, key))) return null;
+        const context = new TransactionContext(scripts);
+        const { outbox } = context;
         const data = new TransactionKeys(view, transactions, eventClasses, outbox);
         const hasScript =
           permissions !== undefined && steps.some(({ command }) => command.spec.group === 'scripting');
         const session = hasScript ? sessionOf(permissions, database) : undefined;
-        const execution = { context, data, database, protocol, account: accountOf(permissions), session };
-        outbox.length = 0;
-        const replies = new ReplyList(repliesBytesMax);
+        const execution = {
+          context,
+          data,
+          database,
+          protocol,
+          account: accountOf(permissions),
+          session,
+          longReplies: 'unchanged',
+        } as const;
+        const replies = new ReplyList(repliesBytesMax, !view.mayHaveOlderOrigin);
+        let count = 0;
         for (const { command, own, keys, receipt } of steps) {
-          const execute = (): RespValue => perform(execution, command, own, keys);
-          replies.add(
-            receipt === undefined ? execute() : executeStepOnce(view, receipt, repliesBytesMax, execute),
-          );
+          const execute = (): Stepwise<RespValue> => perform(execution, command, own, keys);
+          const reply =
+            receipt === undefined ? execute() : executeStepOnce(view, receipt, repliesBytesMax, execute);
+          replies.add(isSteps(reply) ? yield* reply : reply);
+          if (++count % STEP_ITEMS === 0) yield;
         }
         for (const published of outbox) replies.add(encodeOutboxMessage(published));
         return replies.end();
@@ -390,11 +475,13 @@ function scriptTransaction(scripts: ScriptsContext): TransactionFunction {
     const { database, keys, discoveredKey } = run;
     return {
       keys: discoveredKey === '' ? keys.map((key) => databasePrefix(database) + key) : [discoveredKey],
-      run(view): UpdateReply {
+      run(view): Stepwise<UpdateReply> {
         const events: OutboxMessage[] = [];
         const data = new TransactionKeys(view, commandTransactions, run.eventClasses, events);
-        const { reply: answer, published } = scripts.run(data, run);
-        return encodeScriptResult({ reply: answer, published: [...events, ...published] });
+        const encode = ({ reply, published }: ScriptResult): Uint8Array =>
+          encodeScriptResult({ reply, published: [...events, ...published] });
+        const result = scripts.run(data, run, view.isLong);
+        return isSteps(result) ? thenInSteps(result, encode) : encode(result);
       },
     };
   });

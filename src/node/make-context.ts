@@ -23,6 +23,7 @@ import { OpenFlushes } from './shared/open-flushes.ts';
 import { PeerRecords } from './shared/peer-records.ts';
 import { ScriptRegistry } from './shared/script-registry.ts';
 import { SiblingComposer } from './shared/sibling-composer.ts';
+import { StepScheduler } from './shared/step-scheduler.ts';
 import { Throttle } from './shared/throttle.ts';
 import { TypeConflictMonitor } from './shared/type-conflict-monitor.ts';
 import { UnappliedRecords } from './shared/unapplied-records.ts';
@@ -132,6 +133,12 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     plans,
     warmingUp: new Map(),
     inFlight,
+    steps: new StepScheduler(
+      inFlight,
+      () => clock.monotonic(),
+      () => eventLoop.wake(),
+      limits.stepsPerSlice,
+    ),
     siblings: new SiblingComposer(random),
     scripts: new ScriptRegistry(),
     unsafeUpdates: new UnsafeUpdates(options.familyOf),

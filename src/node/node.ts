@@ -11,6 +11,7 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import type { Steps } from '../base/steps.ts';
 import { PlanCache } from '../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../coordinator/policy.ts';
 import { MerkleForest } from '../merkle/merkle-forest.ts';
@@ -559,6 +560,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** Ends an event-loop iteration: sends one write batch to storage and one frame to each peer. */
   endIteration(): void {
     this.#isAboutToSend = true;
+    this.#context.steps.endIteration();
     this.#requests.endIteration();
     this.#scans.advanceScans();
     this.#diskLoss.endIteration();
@@ -681,6 +683,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     done: UpdateDone,
   ): void {
     this.#requests.updates.update(key, operation, args, options, false, done);
+  }
+
+  runSteps(steps: Steps<void>): void {
+    this.#context.steps.run(steps);
   }
 
   get olderMember(): NodeId | undefined {

@@ -6,6 +6,8 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
+import { CodedError } from '../base/errors.ts';
+import type { Steps, Stepwise } from '../base/steps.ts';
 
 export interface Script {
   /** SHA-1 of the source, as 40 lowercase hex digits. */
@@ -42,7 +44,15 @@ export interface ScriptLimits {
   readonly memoryBytes: number;
 }
 
-export const SCRIPT_LIMITS_DEFAULT: ScriptLimits = { timeMs: 50, memoryBytes: 64 * 1024 * 1024 };
+export const SCRIPT_LIMITS_DEFAULT: ScriptLimits = { timeMs: 5000, memoryBytes: 64 * 1024 * 1024 };
+
+/** A script was aborted at a time limit. */
+export class ScriptTimeout extends CodedError {
+  constructor(timeMs: number) {
+    const message = `Script killed: it ran longer than ${timeMs} ms (limits.scriptTimeMs, or busy-reply-threshold in CONFIG GET); nothing was written`;
+    super('invalid', 'fail', message);
+  }
+}
 
 /**
  * The environment of a running script. An exception from one of its methods aborts the script and propagates
@@ -50,12 +60,22 @@ export const SCRIPT_LIMITS_DEFAULT: ScriptLimits = { timeMs: 50, memoryBytes: 64
  */
 export interface ScriptHost<Reply> {
   /** Executes a command; the first argument is its name. */
-  call(args: readonly Uint8Array[]): Reply;
+  call(args: readonly Uint8Array[]): Stepwise<Reply>;
   /** Returns whether the script's user may run the command, or undefined if the command is unknown. */
   permits(args: readonly Uint8Array[]): boolean | undefined;
 }
 
+/** Runs the scripts that take too long to block the node for. */
+export interface LongScripts<Reply> {
+  /** As `ScriptEngine.run`. The script's commands are executed in these steps. */
+  run(...script: Parameters<ScriptEngine<Reply>['run']>): Steps<Reply>;
+  /** Aborts the running script. Returns false if there is none. */
+  kill(): boolean;
+}
+
 export interface ScriptEngine<Reply> {
+  /** If present, `run` has a shorter time limit, and a script that exceeds it should be run here instead. */
+  readonly long?: LongScripts<Reply> | undefined;
   /** SHA-1 as 40 hex digits. */
   sha1(bytes: Uint8Array): string;
   /** Returns the compile error as an error reply, or undefined if the script compiles. */
@@ -72,7 +92,7 @@ export interface ScriptEngine<Reply> {
    * @param seed 32-bit seed for `math.random`
    * @param name the function to call, if the script is a library. The library's variables may be reset
    *   between calls
-   * @throws CodedError `invalid` if the script exceeds its time or memory limit
+   * @throws CodedError `invalid` if the script exceeds its memory limit, and `ScriptTimeout`
    */
   run(
     script: Script,

@@ -14,6 +14,7 @@ import { fitsInteger64, formatDouble, writeDigits } from './number.ts';
 import {
   type ErrorReply,
   type MapReply,
+  NULL_ARRAY,
   NULL_ARRAY_RESP2,
   NULL_RESP2,
   NULL_RESP3,
@@ -89,6 +90,16 @@ export function encodeReply(writer: ByteWriter, value: RespValue, protocol: Prot
   }
 }
 
+/** Encodes a reply for another node, in RESP3. A null array is in RESP2, which distinguishes it from a null string. */
+export function encodeLossless(writer: ByteWriter, value: RespValue): void {
+  if (value === null || typeof value !== 'object' || !isArray(value))
+    encodeReply(writer, value, value === NULL_ARRAY ? 2 : 3);
+  else {
+    writeHeader(writer, STAR, value.length);
+    for (const item of value) encodeLossless(writer, item);
+  }
+}
+
 function encodeObject(
   writer: ByteWriter,
   value: Exclude<RespValue, number | string | boolean | bigint>,
@@ -139,6 +150,10 @@ function encodeObject(
       return;
     case 'replies':
       for (const item of value.items) encodeReply(writer, item, protocol);
+      return;
+    case 'encoded':
+      writer.reserve(value.length);
+      for (const chunk of value.chunks) writer.raw(chunk);
       return;
     default:
       unreachable(value);
@@ -219,6 +234,17 @@ export function writeError(writer: ByteWriter, error: ErrorReply): void {
 /** Appends an array header, which must be followed by `count` items. */
 export function writeArrayHeader(writer: ByteWriter, count: number): void {
   writeHeader(writer, STAR, count);
+}
+
+/** @param count the number of items, or of a map's pairs */
+export function writeAggregateHeader(
+  writer: ByteWriter,
+  type: 'array' | 'set' | 'map',
+  count: number,
+  protocol: Protocol,
+): void {
+  if (type === 'map') writeMapHeader(writer, count, protocol);
+  else writeHeader(writer, type === 'set' && protocol === 3 ? TILDE : STAR, count);
 }
 
 function writeItems(writer: ByteWriter, type: number, items: readonly RespValue[], protocol: Protocol): void {

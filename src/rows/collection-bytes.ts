@@ -4,30 +4,36 @@
  */
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { forEachInSteps, STEP_ITEMS, type Steps } from '../base/steps.ts';
 import type { Collection } from './collection.ts';
 
-export function serializeCollection(collection: Collection): Uint8Array {
+const valuesBytesMax = 96 * 1024 * 1024;
+
+export function* serializeCollection(collection: Collection): Steps<Uint8Array> {
+  const names = yield* collection.namesInSteps();
+  const valueAt = yield* collection.valuesOf(names, valuesBytesMax);
   const writer = new ByteWriter(collection.bytes + 64);
   writer.u8(collection.kind);
   writer.u48(collection.expireAt);
-  for (const name of collection.names()) {
-    const { value, expireAt } = collection.get(name)!;
+  yield* forEachInSteps(names, (name, at) => {
+    const { value, expireAt } = valueAt(at);
     writer.text(name);
     writer.u48(expireAt);
     writer.blob(value);
-  }
+  });
   return writer.take();
 }
 
 /** Deserializes into an empty collection. @throws CodedError as `Collection.set` */
-export function deserializeInto(collection: Collection, bytes: Uint8Array): void {
+export function* deserializeInto(collection: Collection, bytes: Uint8Array): Steps<void> {
   const reader = new ByteReader(bytes);
   collection.kindNew = reader.u8();
   const expireAt = reader.u48();
-  while (reader.remaining > 0) {
+  for (let count = 1; reader.remaining > 0; count++) {
     const name = reader.text();
     const until = reader.u48();
     collection.set(name, reader.blob(), until);
+    if (count % STEP_ITEMS === 0) yield;
   }
   if (expireAt > 0) collection.expireAt = expireAt;
 }

@@ -14,6 +14,14 @@ import { unreachable } from '../base/assert.ts';
 import { type ByteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { SortedList } from '../base/sorted-list.ts';
+import {
+  filterInSteps,
+  forEachInSteps,
+  runToEnd,
+  STEP_ITEMS,
+  type Steps,
+  sortInSteps,
+} from '../base/steps.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import {
   ACTOR_OF_HORIZON,
@@ -51,8 +59,10 @@ import {
   type PartLimits,
   Parts,
   seriesIn,
+  tooManyChangesError,
   UNKNOWN_DIGEST,
 } from './parts.ts';
+import { readValues } from './read-values.ts';
 import { KIND_STRING, type Row, type Timestamp } from './row.ts';
 import { LazyVersions, liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './siblings.ts';
 import { splicedRow, type ValueChange } from './splice.ts';
@@ -80,17 +90,25 @@ const unpruned: Prune = (_, set) => set;
 const noMark = (): never => unreachable('a read-only collection has no writer marks' as never);
 const noSeries: readonly ByteString[] = [];
 
-/** An entry of the undo log. */
-interface UndoEntry {
-  /** Omitted for a change to the whole collection. */
-  readonly name?: ByteString;
-  /** The previous entry. */
-  readonly before?: Entry | undefined;
-  readonly isClear?: boolean;
+/** An entry of the undo log: a value was set or deleted. It has no closure, because a command may log millions. */
+interface ValueUndo {
+  readonly name: ByteString;
+  readonly before: Entry | undefined;
+  readonly after: Entry | undefined;
   /** See `reaffirm`. */
-  readonly isReaffirmed?: boolean;
+  readonly isReaffirmed: boolean;
+}
+
+/** An entry of the undo log: the collection was cleared, or its kind or expiry changed. */
+interface WholeKeyUndo {
+  readonly name?: undefined;
+  readonly isReaffirmed?: undefined;
+  readonly isClear: boolean;
   undo(): void;
 }
+
+/** The heap bytes of a change until it is written: its undo entry, its value, and the tables of `rowsInSteps`. */
+const changeBytes = 300;
 
 export class Collection {
   /** The kind that a missing key gets when its first value is set. */
@@ -119,7 +137,8 @@ export class Collection {
   #bytesChanged = 0;
   /** What the names added since then will add to `indexBytes`. */
   #indexBytesAdded = 0;
-  #undoLog: UndoEntry[] = [];
+  #undoLog: (ValueUndo | WholeKeyUndo)[] = [];
+  #wholeKeyChanges = 0;
   #state: Uint8Array | undefined = undefined;
   /** Every value in the version set that was read is a visible entry; none is dead or metadata. */
   #isAllVisible: boolean;
@@ -216,6 +235,31 @@ export class Collection {
     return this.#layout.entries.byName.slice(from, to).map(({ name }) => name);
   }
 
+  /** Like `namesBetween`, for a range of any size. */
+  *namesInSteps(from = 0, to: number = this.size): Steps<ByteString[]> {
+    const names: ByteString[] = [];
+    const end = Math.min(to, this.size);
+    for (let at = Math.max(from, 0); at < end; at += STEP_ITEMS) {
+      for (const name of this.namesBetween(at, Math.min(at + STEP_ITEMS, end))) names.push(name);
+      yield;
+    }
+    return names;
+  }
+
+  /**
+   * Reads the values of existing names, and returns a lookup by position in `names`. Unlike `get` in a loop, it reads
+   * each part once.
+   * @throws CodedError as `get`, or if the values exceed `bytesMax`
+   */
+  valuesOf(names: readonly ByteString[], bytesMax: number): Steps<(at: number) => NamedValue> {
+    return readValues(this.#layout, names, bytesMax);
+  }
+
+  /** Deletes values, as `delete` does. */
+  deleteAll(names: readonly ByteString[]): Steps<void> {
+    return forEachInSteps(names, (name) => void this.delete(name));
+  }
+
   /** Returns the name at a rank; a negative rank counts from the end. */
   nameAt(rank: number): ByteString | undefined {
     return this.#layout.entries.byName.at(rank)?.name;
@@ -232,9 +276,9 @@ export class Collection {
     return this.#layout.entries.byScore;
   }
 
-  /** All entries, ordered by the hash of their names. */
-  get byHash(): SortedList<Entry> {
-    return this.#layout.entries.byHash;
+  /** Returns all entries, ordered by the hash of their names. */
+  byHash(): Steps<SortedList<Entry>> {
+    return this.#layout.entries.byHash();
   }
 
   /**
@@ -319,22 +363,24 @@ export class Collection {
       this.#kind = kindBefore;
       this.#expireAt = expireAtBefore;
     };
-    this.#logUndo({ undo });
+    this.#logUndo({ isClear: false, undo });
     this.#kind = kind;
     this.#expireAt = expireAt;
   }
 
   #swap(before: Entry | undefined, after: Entry | undefined, isReaffirmed = false): void {
-    const { entries } = this.#layout;
-    const { name } = (before ?? after)!;
-    const bytes = this.#bytes;
-    const undo = (): void => {
-      entries.swap(after, before);
-      this.#bytes = bytes;
-    };
-    this.#logUndo({ name, before, isReaffirmed, undo });
-    entries.swap(before, after);
-    this.#bytes += this.#layout.bytesInHead(after) - this.#layout.bytesInHead(before);
+    const { indexBytesMax = Number.POSITIVE_INFINITY } = this.#partLimits;
+    // The other half is for the indexes that the command reads.
+    if (2 * (this.#undoLog.length * changeBytes + this.#indexBytesAdded) > indexBytesMax)
+      throw tooManyChangesError(this.#undoLog.length);
+    this.#logUndo({ name: (before ?? after)!.name, before, after, isReaffirmed });
+    this.#replace(before, after);
+  }
+
+  #replace(before: Entry | undefined, after: Entry | undefined): void {
+    const layout = this.#layout;
+    layout.entries.swap(before, after);
+    this.#bytes += layout.bytesInHead(after) - layout.bytesInHead(before);
   }
 
   /** The number of changes so far: a savepoint for `rollBack`. */
@@ -368,16 +414,29 @@ export class Collection {
     return this.#state;
   }
 
-  #logUndo(step: UndoEntry): void {
+  #logUndo(step: ValueUndo | WholeKeyUndo): void {
     this.#undoLog.push(step);
+    if (step.name === undefined) this.#wholeKeyChanges++;
     this.#state = undefined;
   }
 
   /** Rolls back to a savepoint (see `changes`). */
   rollBack(changes: number): void {
     if (this.#undoLog.length > changes) this.#state = undefined;
-    while (this.#undoLog.length > changes) this.#undoLog.pop()!.undo();
+    while (this.#undoLog.length > changes) {
+      const step = this.#undoLog.pop()!;
+      if (step.name !== undefined) this.#replace(step.after, step.before);
+      else {
+        step.undo();
+        this.#wholeKeyChanges--;
+      }
+    }
     if (changes === 0) this.#bytesChanged = this.#indexBytesAdded = 0;
+  }
+
+  /** `rowsInSteps` without pauses. */
+  rowsOfChange(...change: Parameters<Collection['rowsInSteps']>): Map<RowKey, Row> {
+    return runToEnd(this.rowsInSteps(...change));
   }
 
   /**
@@ -388,7 +447,7 @@ export class Collection {
    * @param offsetMs the cluster's timestamp offset
    * @throws CodedError if a loaded part has disappeared
    */
-  rowsOfChange(
+  *rowsInSteps(
     rowKey: RowKey,
     seen: RowVersions,
     current: RowVersions,
@@ -396,19 +455,33 @@ export class Collection {
     prune: Prune = unpruned,
     bases?: Map<RowKey, Timestamp>,
     offsetMs = 0,
-  ): Map<RowKey, Row> {
+  ): Steps<Map<RowKey, Row>> {
     if (this.#isWholeKeyChange) this.#offsetMs = offsetMs;
     const layout = this.#layout;
     // Deleting the key with its last visible value would delete those in the missing parts too.
     if (this.#kind === 0 && layout.mayLackParts) this.#kind = layout.kind;
     const rows: Map<RowKey, Row> = new Map();
-    const originals = this.#originalEntries();
-    const written: Entry[] = [];
-    for (const name of originals.keys()) {
-      const entry = layout.entries.get(name);
-      if (entry !== undefined && entry.part === undefined) written.push(entry);
+    /** The changed names, each with its original entry. */
+    const originals = new Map<ByteString, Entry | undefined>();
+    let written: Entry[] = [];
+    /** True if a change may have been overwritten by a later one. */
+    let hasOverwrites = false;
+    let count = 0;
+    for (const step of this.#undoLog) {
+      if (step.name !== undefined) {
+        if (originals.has(step.name)) hasOverwrites = true;
+        else originals.set(step.name, step.before);
+        if (step.after !== undefined) written.push(step.after);
+      } else if (step.isClear) {
+        hasOverwrites ||= originals.size > 0;
+        // The parts that held these entries are abandoned unchanged.
+        for (const cleared of originals.keys()) originals.set(cleared, undefined);
+      }
+      if (++count % STEP_ITEMS === 0) yield;
     }
-    written.sort((a, b) => (a.name < b.name ? -1 : 1));
+    if (hasOverwrites)
+      written = yield* filterInSteps(written, (entry) => layout.entries.get(entry.name) === entry);
+    if (written.length > 1) written = yield* sortInSteps(written, (a, b) => (a.name < b.name ? -1 : 1));
     layout.kind = this.#kind;
     const isTooLarge = this.maySplit && !this.#fitsHead && written.length > 0;
     if (isTooLarge) layout.parts ??= new Parts(this.#partLimits);
@@ -421,7 +494,7 @@ export class Collection {
     }
     const keeps = this.#keepPredicate(originals);
     if (parts !== undefined) {
-      for (const [part, entries] of parts.assign(written, originals, event)) {
+      for (const [part, entries] of yield* parts.assign(written, originals, event)) {
         const own = rowKey + part.element;
         const before = layout.versionsOf(part);
         // Only a non-empty part is certain to have been loaded from this row.
@@ -435,6 +508,7 @@ export class Collection {
         rows.set(own, row);
         parts.recordWrite(part, row);
         layout.recordWrite(part, entries, originals);
+        yield;
       }
     }
     const inHead = parts === undefined ? written : [];
@@ -460,6 +534,7 @@ export class Collection {
   #endWrite(): void {
     this.#bytesChanged = this.#indexBytesAdded = 0;
     this.#undoLog = [];
+    this.#wholeKeyChanges = 0;
     this.#isAllVisible = false;
     this.#encoded = undefined;
   }
@@ -491,17 +566,6 @@ export class Collection {
 
   get #fitsHead(): boolean {
     return this.#bytes <= headBytesOf(this.#partLimits, this.#kind, this.size);
-  }
-
-  /** Returns the changed names, each with its original entry. */
-  #originalEntries(): Map<ByteString, Entry | undefined> {
-    const originals = new Map<ByteString, Entry | undefined>();
-    for (const { name, before, isClear } of this.#undoLog) {
-      if (name !== undefined && !originals.has(name)) originals.set(name, before);
-      // The parts that held these entries are abandoned unchanged.
-      if (isClear) for (const cleared of originals.keys()) originals.set(cleared, undefined);
-    }
-    return originals;
   }
 
   /** Returns a predicate for the values that rewritten rows keep: those that are live and unchanged. */
@@ -546,7 +610,7 @@ export class Collection {
 
   /** True if the whole collection changed: it was created, emptied, or given a new expiry. */
   get #isWholeKeyChange(): boolean {
-    return this.#undoLog.some(({ name }) => name === undefined);
+    return this.#wholeKeyChanges > 0;
   }
 
   #metadataSibling(name: ByteString, value: Uint8Array, event: WriteEvent): Sibling<SiblingValue> {

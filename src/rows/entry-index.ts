@@ -7,6 +7,7 @@ import { type ByteString, readF64, writeF64 } from '../base/bytes.ts';
 import { MergeSort } from '../base/merge-sort.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import { type ListPosition, SortedList } from '../base/sorted-list.ts';
+import { mapInSteps, type Steps, sortInSteps } from '../base/steps.ts';
 import type { Entry, NamedValue } from './part.ts';
 
 export function scoreOfValue({ value }: NamedValue): number {
@@ -39,6 +40,11 @@ const isBeforeByHash: IsBefore = (one, other) => {
   return a < b || (a === b && one.name < other.name);
 };
 
+/** Orders the positions of entries by a number for each. The entries are in name order, so no names need comparing. */
+function byNumber(numbers: Float64Array): (a: number, b: number) => number {
+  return (a, b) => (numbers[a]! < numbers[b]! ? -1 : numbers[a] === numbers[b] ? a - b : 1);
+}
+
 export class EntryIndex {
   readonly byName: SortedList<Entry>;
   /** Secondary indexes, built on first use and maintained from then on. */
@@ -55,34 +61,39 @@ export class EntryIndex {
 
   /** Ordered by score, then by name. Only for sorted sets. */
   get byScore(): SortedList<Entry> {
-    return this.#ordered(isBeforeByScore, scoreOfEntry);
+    this.#secondary ??= new Map();
+    let order = this.#secondary.get(isBeforeByScore);
+    if (order === undefined) {
+      const entries = this.byName.slice();
+      const indexes = Uint32Array.from(entries.keys()).sort(
+        byNumber(Float64Array.from(entries, scoreOfEntry)),
+      );
+      order = new SortedList(Array.from(indexes, (index) => entries[index]!));
+      this.#secondary.set(isBeforeByScore, order);
+    }
+    return order;
   }
 
   /** Ordered by the name's hash (`murmur3`): a pseudo-random order that is the same on every node. */
-  get byHash(): SortedList<Entry> {
-    return this.#ordered(isBeforeByHash, ({ name }) => murmur3(name));
-  }
-
-  #ordered(isBefore: IsBefore, numberOf: (entry: Entry) => number): SortedList<Entry> {
+  *byHash(): Steps<SortedList<Entry>> {
+    const known = this.#secondary?.get(isBeforeByHash);
+    if (known !== undefined) return known;
+    const entries = this.byName.slice();
+    const hashes = new Float64Array(entries.length);
+    const unsorted = yield* mapInSteps(entries, ({ name }, index) => {
+      hashes[index] = murmur3(name);
+      return index;
+    });
+    const indexes = yield* sortInSteps(unsorted, byNumber(hashes));
+    const order = new SortedList(yield* mapInSteps(indexes, (index) => entries[index]!));
     this.#secondary ??= new Map();
-    let order = this.#secondary.get(isBefore);
-    if (order === undefined) {
-      // The entries are already in name order, so a stable sort of the numbers suffices, and is ten times
-      // faster.
-      const entries = this.byName.slice();
-      const numbers = Float64Array.from(entries, numberOf);
-      const indexes = Uint32Array.from(entries.keys()).sort((a, b) =>
-        numbers[a]! < numbers[b]! ? -1 : numbers[a] === numbers[b] ? a - b : 1,
-      );
-      order = new SortedList(Array.from(indexes, (index) => entries[index]!));
-      this.#secondary.set(isBefore, order);
-    }
+    this.#secondary.set(isBeforeByHash, order);
     return order;
   }
 
   /** Builds the score index, which is maintained from then on. */
   indexByScore(): void {
-    this.#ordered(isBeforeByScore, scoreOfEntry);
+    void this.byScore;
   }
 
   /** Drops the secondary indexes. */

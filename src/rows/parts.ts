@@ -11,6 +11,7 @@
 
 import { ByteReader, type ByteString, ByteWriter, byteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import { STEP_ITEMS, type Steps } from '../base/steps.ts';
 import {
   compareEvents,
   covers,
@@ -46,6 +47,8 @@ export interface PartLimits {
   readonly indexBytesMax?: number;
   /** The number of parts that are loaded per event-loop iteration. Simulations lower it. */
   readonly partsPerIteration?: number;
+  /** A new collection with more parts stores them ahead of its consensus record. Simulations lower it. */
+  readonly unstagedPartsMax?: number;
 }
 
 export const PART_LIMITS: PartLimits = {
@@ -59,6 +62,12 @@ export const PART_LIMITS: PartLimits = {
 export function indexTooLargeError(indexBytesMax: number): CodedError {
   const message = `the collection has reached the ${indexBytesMax} bytes of memory that its index may use on this node; nothing was written; spread it over several keys, or raise --max-old-space-size in NODE_OPTIONS on all nodes`;
   return new CodedError('pair-too-large', 'fail', message);
+}
+
+/** Returns the error for a transaction whose uncommitted changes do not fit in the heap. */
+export function tooManyChangesError(count: number): CodedError {
+  const message = `more than ${count} elements of a collection would change at once, for which this node has no memory; nothing was written; change fewer at a time, or raise --max-old-space-size in NODE_OPTIONS on all nodes`;
+  return new CodedError('invalid', 'fail', message);
 }
 
 const objectFieldsMax = 64;
@@ -154,22 +163,24 @@ export class Parts {
    * otherwise all go to the open part.
    * @param origins the previous entry of each changed name
    */
-  assign(
+  *assign(
     written: readonly Entry[],
     origins: ReadonlyMap<ByteString, Entry | undefined>,
     event: WriteEvent,
-  ): Map<Part, Entry[]> {
+  ): Steps<Map<Part, Entry[]>> {
     const assigned: Map<Part, Entry[]> = new Map();
     const put = (part: Part, entry?: Entry): void => {
       const known = assigned.get(part) ?? [];
       assigned.set(part, known);
       if (entry !== undefined) known.push(entry);
     };
+    let count = 0;
     // Rewrite every part that loses a value, whether deleted or moved.
     for (const [name, origin] of origins) {
       if (origin?.part !== undefined && origin.part.element !== '') put(origin.part);
       for (const part of this.duplicates.get(name) ?? []) if (part.element !== '') put(part);
       this.duplicates.delete(name);
+      if (++count % STEP_ITEMS === 0) yield;
     }
     if (written.length === 0) return assigned;
     const partBytes = this.#partBytes;
@@ -187,6 +198,7 @@ export class Parts {
     let open = this.#open ?? next();
     let bytes = open.bytes;
     for (const entry of written) {
+      if (++count % STEP_ITEMS === 0) yield;
       const own = origins.get(entry.name)?.part;
       const size = bytesOfEntry(entry);
       if (!hasNew && own !== undefined && own.element !== '' && own.bytes + size < 2 * partBytes) {

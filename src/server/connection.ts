@@ -19,7 +19,7 @@ import { LARGE_BYTES } from '../node/api/large-values.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 import { encodeReply, writeError } from '../resp/encoder.ts';
 import { ProtocolError, RequestParser } from '../resp/parser.ts';
-import { ErrorReply, type RespValue } from '../resp/value.ts';
+import { EncodedReply, ErrorReply, type RespValue } from '../resp/value.ts';
 import { type ClientScheduler, Flow } from './client-scheduler.ts';
 import { readFrom } from './input.ts';
 import type { ServerLimits } from './limits.ts';
@@ -80,6 +80,7 @@ const QUIT = [0x71, 0x75, 0x69, 0x74];
 
 export class Connection implements SessionLink, ReplySink {
   readonly session: Session;
+  readonly takesEncodedReplies = true;
   inputBytes = 0;
   outputBytes = 0;
 
@@ -451,11 +452,23 @@ export class Connection implements SessionLink, ReplySink {
 
   reply(value: RespValue, protocol: Protocol): void {
     if (this.session.closed) return;
+    if (value instanceof EncodedReply) {
+      this.#write();
+      this.#countOutput(value.length);
+      this.#output.sendChunks(value.chunks);
+      this.#onReplied(value.length);
+      this.#checkOutput();
+      return;
+    }
     const writer = this.#openWriter();
     const before = writer.length;
     if (value instanceof ErrorReply) writeError(writer, value);
     else if (!this.#encode(writer, value, protocol)) return;
-    const length = writer.length - before;
+    this.#onReplied(writer.length - before);
+    if (writer.length > writeBytes || !this.#authenticated) this.#write();
+  }
+
+  #onReplied(length: number): void {
     const surplus = this.#expectedBytes - length;
     // The estimate rises immediately and decays slowly. Only replies lower it, since the size of pending ones
     // is unknown. It forgets a large value quickly, or one such value would serialize hundreds of commands.
@@ -463,7 +476,6 @@ export class Connection implements SessionLink, ReplySink {
     this.#expectedBytes = surplus > 0 ? this.#expectedBytes - surplus / decay : length;
     if (length > this.#largestReplyBytes) this.#largestReplyBytes = length;
     if (!this.#parsing) this.#markDirty();
-    if (writer.length > writeBytes || !this.#authenticated) this.#write();
   }
 
   /**
@@ -566,12 +578,16 @@ export class Connection implements SessionLink, ReplySink {
   #write(): void {
     if (this.session.closed || (this.#writer === undefined && this.#messageBytes === 0)) return;
     const writer = this.#openWriter();
-    this.outputBytes += writer.length;
-    this.#host.statistics.outputBytes += writer.length;
+    this.#countOutput(writer.length);
     this.#output.send(writer);
     this.#writer = undefined;
     this.#host.releaseWriter(writer);
     if (this.#output.queuedBytes > 0) this.#checkOutput();
+  }
+
+  #countOutput(bytes: number): void {
+    this.outputBytes += bytes;
+    this.#host.statistics.outputBytes += bytes;
   }
 
   #checkOutput(): void {

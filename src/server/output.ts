@@ -51,6 +51,16 @@ export class Output {
     this.queuedBytes = socket.writableLength;
   }
 
+  /** Sends bytes that the caller no longer changes, without copying them. */
+  sendChunks(chunks: readonly Uint8Array[]): void {
+    this.#queueSmall();
+    for (const chunk of chunks) {
+      this.#waiting.push(chunk);
+      this.#waitingBytes += chunk.length;
+    }
+    this.pump();
+  }
+
   /** Writes queued output until the socket signals backpressure. Called on 'drain'. */
   pump(): void {
     const socket = this.#socket;

@@ -65,6 +65,8 @@ export interface ForwardHeader {
   readonly key: ByteString;
   /** Set if the receiver is to run the request as the slot's leader. The reply then begins with its fence counter. */
   readonly attempt?: Attempt | undefined;
+  /** The receiver may extend the deadline while the slot is busy with long work. Not in protocol 6. */
+  readonly isExtensible?: boolean | undefined;
 }
 
 export const FORWARD_READ = 1;
@@ -295,7 +297,7 @@ export function writeForwardHeader(writer: ByteWriter, forward: ForwardHeader): 
   writer.u8(forward.w);
   const { strict, siblings, siblingsError, ttlMs, attempt } = forward;
   const flags = (strict ? 1 : 0) | (siblings ? 2 : 0) | (siblingsError ? 4 : 0) | (ttlMs > 0 ? 8 : 0);
-  writer.u8(flags | (attempt === undefined ? 0 : 16));
+  writer.u8(flags | (attempt === undefined ? 0 : 16) | (forward.isExtensible === true ? 32 : 0));
   if (ttlMs > 0) writer.u48(ttlMs);
   if (attempt !== undefined) writeAttempt(writer, attempt);
   writer.u8(forward.kind);
@@ -459,7 +461,21 @@ function decodeRareMessage<Peer>(
       const attempt = (flags & 16) !== 0 ? readAttempt(reader) : undefined;
       const kind = reader.u8();
       const key = reader.text();
-      const header = { id, timeoutMs, r, w, strict, siblings, siblingsError, ttlMs, kind, key, attempt };
+      const isExtensible = (flags & 32) !== 0;
+      const header = {
+        id,
+        timeoutMs,
+        r,
+        w,
+        strict,
+        siblings,
+        siblingsError,
+        ttlMs,
+        kind,
+        key,
+        attempt,
+        isExtensible,
+      };
       handler.forward(peer, header, reader.blobReader());
       return;
     }

@@ -5,6 +5,7 @@ import { after, before, describe, it } from 'node:test';
 import { ErrorReply } from '../../src/resp/value.ts';
 import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
+import { PipeliningClient } from '../support/pipelining-client.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { until } from '../support/wait.ts';
 
@@ -19,7 +20,7 @@ describe('scripts on three nodes', () => {
 
   before(async () => {
     // Where much else runs, the processor time of a script takes its time.
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ isPatient: true, flags: ['--limits-script-time-ms', '1s'] });
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
   });
 
@@ -94,8 +95,52 @@ describe('scripts on three nodes', () => {
     other.end();
     for (const reply of await ended) {
       assert.ok(reply instanceof ErrorReply);
-      assert.match(reply.text, /^ERR Script killed: it ran longer than 50 ms.*nothing was written$/);
+      assert.match(reply.text, /^ERR Script killed: it ran longer than 1000 ms.*nothing was written$/);
     }
     assert.equal(await ask(2, 'GET', 'loop'), '"before"');
+  });
+
+  it('that are long can be killed, and their node serves other keys meanwhile', async () => {
+    assert.equal(await ask(0, 'CONFIG', 'GET', 'busy-reply-threshold'), '["busy-reply-threshold", "1000"]');
+    const other = new RedisClient(cluster.respPort(0));
+    let reply = '';
+    // On a busy machine, a script may reach its time limit first.
+    for (let round = 0; round < 20 && !reply.includes('SCRIPT KILL'); round++) {
+      reply = '';
+      const ended = ask(0, 'EVAL', 'while true do end', '0').then((text) => {
+        reply = text;
+      });
+      while (reply === '' && show(await other.ask(['SCRIPT', 'KILL'])) !== '+OK')
+        assert.equal(show(await other.ask(['SET', 'other', 'served'])), '+OK');
+      await ended;
+    }
+    other.end();
+    assert.equal(reply, '-ERR Script killed by user with SCRIPT KILL; nothing was written');
+  });
+});
+
+describe('a script that runs for longer than the request timeout', () => {
+  it('is answered, and its writes count once, also within MULTI', async () => {
+    const flags = ['--limits-script-time-ms', '30s', '--limits-silence-max-ms', '20s'];
+    const cluster = await TestCluster.start({ flags });
+    const clients = [0, 1, 2].map((index) => new PipeliningClient(cluster.respPort(index)));
+    try {
+      const script = `redis.call('INCR', KEYS[1]) redis.call('RPUSH', KEYS[1] .. 'list', 'x')
+        local start = os.clock() while os.clock() - start < tonumber(ARGV[1]) do end
+        return redis.call('INCR', KEYS[1])`;
+      const replies = await Promise.all([
+        clients[0]!.ask(['EVAL', script, '1', '{n}', '3.5']),
+        clients[1]!.ask(['EVAL', script, '1', '{n}', '0.2']),
+        ...[['MULTI'], ['INCR', '{n}'], ['EVAL', script, '1', '{n}', '0.2'], ['EXEC']].map((args) =>
+          clients[2]!.ask(args),
+        ),
+      ]);
+      assert.doesNotMatch(show(replies), /-[A-Z]/);
+      assert.equal(show(await clients[0]!.ask(['GET', '{n}'])), '"7"');
+      assert.equal(show(await clients[0]!.ask(['LLEN', '{n}list'])), '3');
+    } finally {
+      for (const client of clients) client.end();
+      await cluster.close();
+    }
   });
 });

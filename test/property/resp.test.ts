@@ -4,14 +4,18 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { ByteWriter, bytesOf } from '../../src/base/bytes.ts';
+import { runToEnd } from '../../src/base/steps.ts';
 import { encodeReply } from '../../src/resp/encoder.ts';
+import { ChunkWriter, decoded, flattened, inProtocol } from '../../src/resp/long-reply.ts';
 import { parseInteger, parseInteger64 } from '../../src/resp/number.ts';
 import { RequestParser } from '../../src/resp/parser.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import {
   DoubleReply,
+  type EncodedReply,
   ErrorReply,
   MapReply,
+  NULL_ARRAY,
   PushReply,
   type RespValue,
   SetReply,
@@ -121,5 +125,30 @@ test('an integer is taken if and only if printing it gives the same text', () =>
       if (fits) assert.equal(typeof exact, Number.isSafeInteger(Number(value)) ? 'number' : 'bigint');
     }),
     { numRuns: 2000 },
+  );
+});
+
+test('a reply that was encoded in chunks reaches a client as the same bytes, and a handler as the same value', () => {
+  const encoded = (value: RespValue): EncodedReply => {
+    const writer = new ChunkWriter();
+    writer.value(value);
+    return writer.end();
+  };
+  const item = fc.oneof(reply, fc.constant<RespValue>([NULL_ARRAY, null]));
+  fc.assert(
+    fc.property(item, item, reply, (first, second, third) => {
+      const plain = [first, [second, new MapReply([[third, third]])]];
+      const long = flattened([
+        encoded(first),
+        [second, new MapReply([[third, encoded(third)]])],
+      ]) as EncodedReply;
+      assert.deepEqual(runToEnd(decoded(long)), plain);
+      for (const protocol of [2, 3] as const) {
+        assert.deepEqual(
+          joined((writer) => encodeReply(writer, runToEnd(inProtocol(long, protocol)), protocol)),
+          joined((writer) => encodeReply(writer, plain, protocol)),
+        );
+      }
+    }),
   );
 });

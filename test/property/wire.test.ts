@@ -65,6 +65,7 @@ const forwardHead = fc.record(
     strict: fc.boolean(),
     siblings: fc.boolean(),
     siblingsError: fc.boolean(),
+    isExtensible: fc.boolean(),
     ttlMs: u48,
     kind: u8,
     key: text,

@@ -7,6 +7,7 @@
 import type { ByteString } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { murmur3 } from '../../src/base/murmur3.ts';
+import { runToEnd, type Steps } from '../../src/base/steps.ts';
 import { Hlc } from '../../src/causality/hlc.ts';
 import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
 import { versionsOf, writeRegister } from '../../src/coordinator/multi-value-register.ts';
@@ -337,8 +338,12 @@ export class FakeNode implements NodeApi {
         return;
       }
       const known = OPERATIONS.get(operation)!;
-      this.#run((view) => known.run(view, args, key), key, done);
+      this.#run((view) => runToEnd(known.run(view, args, key)), key, done);
     });
+  }
+
+  runSteps(steps: Steps<void>): void {
+    runToEnd(steps);
   }
 
   /** As a round does it, with what is held here for what a quorum holds. */

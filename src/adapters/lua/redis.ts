@@ -7,6 +7,7 @@
 
 import crypto from 'node:crypto';
 import { type ByteString, bytesOf, utf8Text } from '../../base/bytes.ts';
+import { isSteps, type Steps } from '../../base/steps.ts';
 import type { Log } from '../../ports/log.ts';
 import type { ScriptHost } from '../../ports/scripts.ts';
 import { formatDouble } from '../../resp/number.ts';
@@ -146,12 +147,22 @@ export class LuaRedis {
         raises,
       );
     }
-    const reply = this.host!.call(args);
+    const work = this.host!.call(args);
+    const reply = isSteps(work) ? this.#runToEnd(work) : work;
     // Commands can be slow, so check the time limit every few commands.
     this.#lua.machine.spend(stepsPerCommand);
     if (reply instanceof ErrorReply) return this.#fail(L, reply.line, raises, true);
     this.#values.push(L, reply);
     return 1;
+  }
+
+  /** Runs a long command under the script's time limit. */
+  #runToEnd(steps: Steps<RespValue>): RespValue {
+    for (;;) {
+      const step = steps.next();
+      if (step.done === true) return step.value;
+      this.#lua.machine.spend(stepsPerCommand);
+    }
   }
 
   /**

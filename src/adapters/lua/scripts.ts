@@ -9,7 +9,15 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Log } from '../../ports/log.ts';
-import type { LibraryFunction, Script, ScriptEngine, ScriptHost, ScriptLimits } from '../../ports/scripts.ts';
+import {
+  type LibraryFunction,
+  type LongScripts,
+  type Script,
+  type ScriptEngine,
+  type ScriptHost,
+  type ScriptLimits,
+  ScriptTimeout,
+} from '../../ports/scripts.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { bitFunctions } from './bit.ts';
 import { MULTIPLE, STRING, TABLE } from './exports.ts';
@@ -23,6 +31,10 @@ import { LuaError, LuaState } from './state.ts';
 import { structFunctions } from './struct.ts';
 import { errorOfLine, LuaValues } from './values.ts';
 
+/** How long a script may block the node before it is moved to `LongScripts`, in milliseconds. */
+export const BLOCKING_MS_MAX = 50;
+/** The time limit for compiling a script or loading a library, which block the node. Redis has the same. */
+const loadingMsMax = 500;
 /** Maximum number of cached compiled scripts. */
 const compiledMax = 1000;
 /** `LUA_ERRMEM`, the out-of-memory status of `lua_pcall`. */
@@ -52,6 +64,7 @@ interface Runtime {
 }
 
 export class LuaScripts implements ScriptEngine<RespValue> {
+  readonly long: LongScripts<RespValue> | undefined;
   readonly #limits: ScriptLimits;
   readonly #version: string;
   readonly #log: Log;
@@ -62,7 +75,8 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   #errorLocation = '';
 
   /** @param version the Redis version reported to scripts */
-  constructor(limits: ScriptLimits, version: string, log: Log) {
+  constructor(limits: ScriptLimits, version: string, log: Log, long?: LongScripts<RespValue>) {
+    this.long = limits.timeMs > BLOCKING_MS_MAX ? long : undefined;
     this.#limits = limits;
     this.#version = version;
     this.#log = log;
@@ -80,7 +94,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   }
 
   problemOf(source: Uint8Array): RespValue | undefined {
-    return this.#withRuntime((runtime) => {
+    return this.#withRuntime(Math.min(this.#limits.timeMs, loadingMsMax), (runtime) => {
       const { main } = runtime.lua;
       const isFunction = runtime.lua.load(main, source, '@user_script');
       const problem = isFunction ? undefined : this.#compileError(runtime);
@@ -92,7 +106,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
   functionsOf(
     library: Script,
   ): { readonly functions: readonly LibraryFunction[] } | { readonly problem: RespValue } {
-    return this.#withRuntime((runtime) => {
+    return this.#withRuntime(Math.min(this.#limits.timeMs, loadingMsMax), (runtime) => {
       runtime.lua.api.lua_settop(runtime.lua.main, 0);
       const problem = this.#loadLibrary(runtime, library);
       if (problem !== undefined) return { problem };
@@ -109,30 +123,26 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     host: ScriptHost<RespValue>,
     name?: string,
   ): RespValue {
-    return this.#withRuntime((runtime) => this.#run(runtime, script, keys, args, seed, host, name));
+    const timeMs = this.long === undefined ? this.#limits.timeMs : BLOCKING_MS_MAX;
+    return this.#withRuntime(timeMs, (runtime) => this.#run(runtime, script, keys, args, seed, host, name));
   }
 
   /** Runs `use` under the time limit, and restores the state if it is interrupted. */
-  #withRuntime<T>(use: (runtime: Runtime) => T): T {
+  #withRuntime<T>(timeMs: number, use: (runtime: Runtime) => T): T {
     this.#runtime ??= this.#createRuntime();
     const runtime = this.#runtime;
-    const { timeMs } = this.#limits;
     try {
       return runtime.lua.machine.withTimeLimit(timeMs, () => use(runtime));
     } catch (error) {
       runtime.redis.host = undefined;
       runtime.compiled.clear();
       if (!runtime.lua.restore()) this.#runtime = undefined;
-      throw this.#translateError(error);
+      throw error instanceof LuaTimeout ? new ScriptTimeout(timeMs) : this.#translateError(error);
     }
   }
 
   #translateError(error: unknown): unknown {
-    const { timeMs, memoryBytes } = this.#limits;
-    if (error instanceof LuaTimeout) {
-      const message = `Script killed: it ran longer than ${timeMs} ms (limits.scriptTimeMs), and a running script blocks the node; nothing was written`;
-      return new CodedError('invalid', 'fail', message);
-    }
+    const { memoryBytes } = this.#limits;
     // A Lua panic or a WebAssembly stack overflow is reported as out of memory.
     if (!(error instanceof LuaPanic) && !(error instanceof RangeError)) return error;
     const message = `Script killed: not enough memory, scripts may use ${memoryBytes} bytes; nothing was written`;

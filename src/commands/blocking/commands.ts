@@ -63,8 +63,16 @@ function timeoutOf(bytes: Uint8Array, wall: number): number {
   return wall + milliseconds >= 2 ** 63 ? refuse(errorTimeoutLarge) : milliseconds;
 }
 
-/** Executes a non-blocking command on behalf of a call, and passes its reply to `done`. */
-export function perform(call: Call, args: Attempt, done: (reply: RespValue) => void): void {
+/**
+ * Executes a non-blocking command on behalf of a call, and passes its reply to `done`.
+ * @param isPassedOn see `performWith`
+ */
+export function perform(
+  call: Call,
+  args: Attempt,
+  done: (reply: RespValue) => void,
+  isPassedOn = false,
+): void {
   const { requestId } = call;
   if (requestId !== undefined) {
     performOnce(call, { ...requestId, isTrial: !requestId.isRetry }, args, done);
@@ -72,7 +80,12 @@ export function perform(call: Call, args: Attempt, done: (reply: RespValue) => v
   }
   const command = call.context.table.find(args[0]!)!;
   const keys = storedKeysOf(command, args, call.session.database);
-  performWith(call, command.handler!, done, { command, args, keys });
+  performWith(call, command.handler!, done, { command, args, keys, isPassedOn });
+}
+
+/** Like `perform`, for an attempt of the call itself. The entries of streams are neither rendered nor put back. */
+function performAttempt(call: Call, args: Attempt, done: (reply: RespValue) => void): void {
+  perform(call, args, done, call.command.spec.group === 'stream');
 }
 
 function isNullReply(reply: RespValue): boolean {
@@ -97,7 +110,7 @@ function retry(
   const { command, context, data, requestOptions, session } = call;
   const report = (reply: RespValue): void =>
     done(reply instanceof ErrorReply && transientErrors.has(reply.code) ? null : reply);
-  perform(call, attempt, (reply) => {
+  performAttempt(call, attempt, (reply) => {
     // XREADGROUP fails at once, because its consumer group was deleted with the stream.
     if (!(reply instanceof ErrorReply) || reply.code !== 'WRONGTYPE' || command.fullName === 'xreadgroup') {
       report(reply);
@@ -112,7 +125,7 @@ function retry(
       exists ||= collection?.kind === kind;
       if (--remaining > 0) return;
       // Try once more, because the data may have arrived after the error.
-      if (exists) perform(call, attempt, report);
+      if (exists) performAttempt(call, attempt, report);
       else done(null);
     };
     for (const key of keys) data.readCollection(key, requestOptions, found, true);
@@ -134,7 +147,7 @@ function tryEach(
     if (isNullReply(reply) && at + 1 < attempts.length) tryEach(call, attempts, done, awaited, at + 1);
     else done(reply);
   };
-  if (awaited === undefined) perform(call, attempts[at]!, tried);
+  if (awaited === undefined) performAttempt(call, attempts[at]!, tried);
   else retry(call, attempts[at]!, awaited, tried);
 }
 

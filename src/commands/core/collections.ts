@@ -6,23 +6,26 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
+import { isSteps, type Steps, type Stepwise } from '../../base/steps.ts';
 import type { CollectionDone } from '../../node/api/api.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import type { Values } from '../../rows/values.ts';
 import { executeBatch, executeUpdate } from '../transactions/commands.ts';
 import { refuse } from './arguments.ts';
-import { emitCollectionEvents } from './collection-events.ts';
+import { type CollectionBefore, emitCollectionEvents } from './collection-events.ts';
 import type { Call, Handler } from './command.ts';
 import { CommandError, errorReply } from './error-replies.ts';
 import { areInOneSlot } from './key-groups.ts';
+import { replyAfterSteps } from './long-commands.ts';
 import { ERROR_WRONG_TYPE, gather } from './node-requests.ts';
 
 /**
- * The body of a command. If it throws a `CommandError`, its changes are rolled back.
+ * The body of a command. If it throws a `CommandError`, its changes are rolled back. If its work grows with the size
+ * of a collection, it returns steps.
  * @param collections one for each key of the call, in order
  */
-export type CollectionRun = (call: Call, ...collections: readonly Collection[]) => RespValue;
+export type CollectionRun = (call: Call, ...collections: readonly Collection[]) => Stepwise<RespValue>;
 
 const errorCrossSlot = errorReply(
   'CROSSSLOT the keys of this command must be in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total, or use a database other than 0',
@@ -73,9 +76,18 @@ export function reading(kind: number, run: CollectionRun): Handler {
   });
 }
 
-/** Like `reading`, for a single-key command that needs only `Values` and never throws. */
-export function readingValues(kind: number, run: (call: Call, values: Values) => RespValue): Handler {
-  const ofCollection = reading(kind, (call, collection) => run(call, collection!));
+/**
+ * Like `reading`, for a single-key command that needs only `Values` and never throws.
+ * @param runInParts used instead of `run` for a large collection
+ */
+export function readingValues(
+  kind: number,
+  run: (call: Call, values: Values) => RespValue,
+  runInParts: (call: Call, collection: Collection) => Stepwise<RespValue> = run,
+): Handler {
+  const ofCollection = reading(kind, (call, collection) =>
+    (collection!.hasParts ? runInParts : run)(call, collection!),
+  );
   return (call) => {
     const { data, key, requestOptions } = call;
     if (data.readValues === undefined) {
@@ -144,16 +156,44 @@ export function writingAny(run: CollectionRun): Handler {
 
 function runAndReply(call: Call, collections: readonly Collection[], run: CollectionRun): void {
   const before = collections.map(({ kind, changes }) => ({ kind, changes }));
-  let reply: RespValue;
+  let reply: Stepwise<RespValue>;
   try {
     reply = run(call, ...collections);
   } catch (error) {
-    for (const [at, collection] of collections.entries()) collection.rollBack(before[at]!.changes);
-    if (!(error instanceof CommandError)) throw error;
-    reply = error.reply;
+    reply = rolledBack(collections, before, error);
+  }
+  if (isSteps(reply)) replyAfterSteps(call, completed(call, collections, before, reply));
+  else {
+    emitCollectionEvents(call, collections, before);
+    call.reply(reply);
+  }
+}
+
+function* completed(
+  call: Call,
+  collections: readonly Collection[],
+  before: readonly CollectionBefore[],
+  steps: Steps<RespValue>,
+): Steps<RespValue> {
+  let reply: RespValue;
+  try {
+    reply = yield* steps;
+  } catch (error) {
+    reply = rolledBack(collections, before, error);
   }
   emitCollectionEvents(call, collections, before);
-  call.reply(reply);
+  return reply;
+}
+
+/** Rolls back a command that threw. Returns the reply of a `CommandError`, and rethrows anything else. */
+function rolledBack(
+  collections: readonly Collection[],
+  before: readonly CollectionBefore[],
+  error: unknown,
+): RespValue {
+  for (const [at, collection] of collections.entries()) collection.rollBack(before[at]!.changes);
+  if (!(error instanceof CommandError)) throw error;
+  return error.reply;
 }
 
 function withCollections(

@@ -10,10 +10,12 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { byteString } from '../../base/bytes.ts';
-import type { CodedError } from '../../base/errors.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { Steps } from '../../base/steps.ts';
 import type { KeysApi, NodeApi, RequestOptions } from '../../node/api/api.ts';
 import { EVENTS_NEW } from '../../node/api/events.ts';
-import type { RespValue } from '../../resp/value.ts';
+import { decoded, inProtocol } from '../../resp/long-reply.ts';
+import { EncodedReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { UserRegistry } from '../acl/user-registry.ts';
 import type { Statistics } from '../monitoring/statistics.ts';
@@ -217,6 +219,11 @@ export interface CallRunner {
   readonly blockedClients?: BlockedClients;
   /** See `Call.takeSameCommand`. */
   takeSameCommand?(call: Call): readonly Call[];
+  /**
+   * What `finish` gets for an `EncodedReply`: the same, or one in the client's protocol if the session takes it. By
+   * default it gets the decoded values.
+   */
+  readonly longReplies?: 'unchanged' | 'for-client' | undefined;
   finish(call: Call, reply: RespValue | undefined): void;
 }
 
@@ -375,7 +382,24 @@ export class Call implements Footprint {
 
   /** Sends the reply. Must be called exactly once. */
   reply(value: RespValue): void {
-    this.#runner.finish(this, value);
+    if (!(value instanceof EncodedReply) || this.#runner.longReplies === 'unchanged')
+      this.#runner.finish(this, value);
+    else this.data.runSteps(this.#replyConverted(value));
+  }
+
+  *#replyConverted(long: EncodedReply): Steps<void> {
+    const { link, protocol } = this.session;
+    const isForClient = this.#runner.longReplies === 'for-client' && link.takesEncodedReplies === true;
+    let reply: RespValue;
+    try {
+      reply = yield* isForClient ? inProtocol(long, protocol) : decoded(long);
+    } catch (error) {
+      if (!(error instanceof CodedError) || this.isInTransaction) throw error;
+      // The node stops, and the command has already run.
+      const outcome = this.command.flags.has('readonly') ? 'none' : 'unknown';
+      reply = replyOfError(new CodedError(error.code, outcome, error.message));
+    }
+    this.#runner.finish(this, reply);
   }
 
   /** Completes without a reply (CLIENT REPLY OFF and SKIP). */

@@ -166,13 +166,14 @@ export function writeKeyIf(
 
 /**
  * Runs a handler on behalf of a call, and passes its reply to `done` instead of the client.
- * @param own the command, arguments or keys, where they differ from those of the call
+ * @param own the command, arguments or keys, where they differ from those of the call. With `isPassedOn`, `done` does
+ *   not look inside the reply, so a long one stays encoded
  */
 export function performWith(
   call: Call,
   handler: Handler,
   done: (reply: RespValue) => void,
-  own: Partial<Pick<Call, 'command' | 'args' | 'keys'>> = {},
+  own: Partial<Pick<Call, 'command' | 'args' | 'keys'>> & { readonly isPassedOn?: boolean } = {},
 ): void {
   const { context, data, session } = call;
   const { command = call.command, args = call.args, keys = call.keys } = own;
@@ -180,7 +181,8 @@ export function performWith(
     finished.replied = true;
     done(reply ?? null);
   };
-  const runner: CallRunner = { context, data, finish, run: () => {} };
+  const longReplies = own.isPassedOn === true ? 'unchanged' : undefined;
+  const runner: CallRunner = { context, data, finish, longReplies, run: () => {} };
   const options = call.isOverridden ? call.requestOptions : undefined;
   const inner = new Call(runner, session, command, args, keys, options, () => {});
   try {

@@ -2,6 +2,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { Prng } from '../../base/prng.ts';
+import { STEP_ITEMS, type Steps } from '../../base/steps.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { integerOf, isWord, refuse, syntaxError } from './arguments.ts';
 import type { Call } from './command.ts';
@@ -45,16 +46,14 @@ export function randomOf(call: Call): Prng {
   return new Prng(call.context.scripts.seed());
 }
 
-/** The names of a collection, accessible by index so that sampling need not list them all. */
-export interface Population {
-  readonly size: number;
-  names(): ByteString[];
-  nameAt(index: number): ByteString | undefined;
+/** Picks one name, or none from an empty collection. */
+export function pickOne(random: Prng, items: Collection): ByteString | undefined {
+  return items.size === 0 ? undefined : items.nameAt(random.below(items.size));
 }
 
-/** Picks `count` distinct items, or all items if there are fewer. */
-export function pickDistinct(random: Prng, items: Population, count: number): ByteString[] {
-  if (count >= items.size) return items.names();
+/** Picks `count` distinct names, or all if there are fewer. */
+export function* pickDistinct(random: Prng, items: Collection, count: number): Steps<ByteString[]> {
+  if (count >= items.size) return yield* items.namesInSteps();
   // A partial Fisher-Yates shuffle that records only the swapped positions.
   const moved: Map<number, number> = new Map();
   const picked: ByteString[] = [];
@@ -62,34 +61,30 @@ export function pickDistinct(random: Prng, items: Population, count: number): By
     const at = random.below(left);
     picked.push(items.nameAt(moved.get(at) ?? at)!);
     moved.set(at, moved.get(left - 1) ?? left - 1);
+    if (picked.length % STEP_ITEMS === 0) yield;
   }
   return picked;
 }
 
 /**
- * Picks as many items as the client requested. A negative `count` allows duplicates.
+ * Picks as many names as the client requested. A negative `count` allows duplicates.
  * @param withValues the reply includes the values, which then count towards its size
  * @throws CommandError if a reply with duplicates would be too large
  */
-export function pickCounted(
+export function* pickCounted(
   random: Prng,
   items: Collection,
   count: number,
   withValues = false,
-): ByteString[] {
-  if (count >= 0 || items.size === 0) return pickDistinct(random, items, Math.abs(count));
+): Steps<ByteString[]> {
+  if (count >= 0 || items.size === 0) return yield* pickDistinct(random, items, Math.abs(count));
   if (-count > repeatsMax) refuse(errorRange);
-  const picked = pickWithReplacement(random, items, -count);
-  let bytes = 0;
-  for (const name of picked) {
+  const picked: ByteString[] = [];
+  for (let bytes = 0; picked.length < -count; ) {
+    const name = pickOne(random, items)!;
     bytes += name.length + (withValues ? items.get(name)!.value.length : 0);
     if (bytes > repeatsBytesMax) refuse(errorRange);
+    if (picked.push(name) % STEP_ITEMS === 0) yield;
   }
   return picked;
-}
-
-/** Picks `count` items with replacement. */
-export function pickWithReplacement(random: Prng, items: Population, count: number): ByteString[] {
-  if (items.size === 0) return [];
-  return Array.from({ length: count }, () => items.nameAt(random.below(items.size))!);
 }

@@ -6,6 +6,8 @@
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { matchesAll, matchesGlob } from '../../base/glob.ts';
 import { murmur3 } from '../../base/murmur3.ts';
+import { filterInSteps, mapInSteps, type Steps } from '../../base/steps.ts';
+import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection, NamedValue } from '../../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
@@ -13,6 +15,7 @@ import { expectKind, readingAny } from './collections.ts';
 import type { Call, Handler } from './command.ts';
 import { encodingOf } from './encodings.ts';
 import { errorReply } from './error-replies.ts';
+import { listReply } from './long-commands.ts';
 
 const errorCursor = errorReply('ERR invalid cursor');
 const countDefault = 10;
@@ -49,26 +52,25 @@ function optionsOf(args: readonly Uint8Array[], word: string | undefined) {
   return { pattern, count, hasWord };
 }
 
-/**
- * Returns the reply items for one element. `isBrief` is true if the client gave the command-specific keyword.
- */
-type RenderElement = (name: ByteString, value: NamedValue, isBrief: boolean) => readonly RespValue[];
+/** Returns what follows a name in the reply. */
+type RenderValue = (value: NamedValue) => RespValue;
 
 /**
  * Returns the scan handler for one collection type.
- * @param word the command-specific keyword, such as NOVALUES
+ * @param render undefined if the reply has only names
+ * @param word the keyword that asks for only names, such as NOVALUES
  */
-export function scanHandler(kind: number, render: RenderElement, word?: string): Handler {
+export function scanHandler(kind: number, render?: RenderValue, word?: string): Handler {
   return readingAny((call, collection) => page(call, collection!, kind, render, word));
 }
 
-function page(
+function* page(
   { args }: Call,
   collection: Collection,
   kind: number,
-  render: RenderElement,
-  word?: string,
-): RespValue {
+  render: RenderValue | undefined,
+  word: string | undefined,
+): Steps<RespValue> {
   const cursor = cursorOf(args[2]!);
   expectKind(collection, kind);
   // As in Redis, the options are not validated for a missing key.
@@ -77,19 +79,19 @@ function page(
   let names: readonly ByteString[] = [];
   let next = 0;
   if (!compactEncodings.has(encodingOf(collection))) {
-    const { byHash, size } = collection;
+    const { size } = collection;
+    const byHash = yield* collection.byHash();
     const from = byHash.rankOf(byHash.find(({ name }) => murmur3(name) < cursor));
     const hashAt = (at: number): number => murmur3(byHash.at(at)!.name);
     let end = Math.min(from + count, size);
     // A page must not end between two names with the same hash.
     while (end > from && end < size && hashAt(end) === hashAt(end - 1)) end++;
     next = end < size ? hashAt(end) : 0;
-    names = byHash.slice(from, end).map(({ name }) => name);
+    names = yield* mapInSteps(byHash.slice(from, end), ({ name }) => name);
   } else names = collection.names();
-  const isAll = matchesAll(pattern);
-  const items: RespValue[] = [];
-  for (const name of names) {
-    if (isAll || matchesGlob(pattern, name)) items.push(...render(name, collection.get(name)!, hasWord));
-  }
-  return [bytesOf(String(next)), items];
+  if (!matchesAll(pattern)) names = yield* filterInSteps(names, (name) => matchesGlob(pattern, name));
+  const cursorNext = bytesOf(String(next));
+  if (render === undefined || hasWord) return [cursorNext, yield* listReply(names, bytesOf)];
+  const valueAt = yield* collection.valuesOf(names, LONG_REPLY_BYTES_MAX);
+  return [cursorNext, yield* listReply(names, (name, at) => [bytesOf(name), render(valueAt(at))], 'flat')];
 }

@@ -3,6 +3,7 @@
  * its listeners and transactions.
  */
 
+import type { Stepwise } from '../../base/steps.ts';
 import type { KeysApi, NodeApi } from '../../node/api/api.ts';
 import type { ScriptEngine } from '../../ports/scripts.ts';
 import type { RespValue } from '../../resp/value.ts';
@@ -32,6 +33,9 @@ export interface ScriptsContext {
   server?: ServerState;
   /** Returns 32 random bits, to seed `math.random`. */
   seed(): number;
-  /** Runs a script on this node against the given key space. */
-  run(data: KeysApi, run: ScriptRun): ScriptResult;
+  /**
+   * Runs a script on this node against the given key space.
+   * @param isLong an earlier run threw `WouldBlock`
+   */
+  run(data: KeysApi, run: ScriptRun, isLong: boolean): Stepwise<ScriptResult>;
 }

@@ -35,6 +35,8 @@ export interface SessionLink {
   afterReplies(callback: () => void): void;
   /** Runs a callback once the client has read enough to make room for a large reply. One may wait at a time. */
   whenWritable?(callback: () => void): void;
+  /** True if replies go to a socket, so that a long one need not be decoded. */
+  readonly takesEncodedReplies?: boolean;
   /** A larger reply would close the connection. Omitted if there is no limit. */
   readonly replyBytesMax?: number;
   /** Bytes received but not yet executed, and reply bytes that the client has not yet read. */

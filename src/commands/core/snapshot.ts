@@ -83,7 +83,7 @@ function countLookups({ command, context: { statistics }, keys }: Call, reply: R
 function readValidated(call: Call, byKey: Handler): void {
   const linearizable = [...new Set(call.keys)].filter((key) => hasLinearizablePolicy(call, key));
   if (linearizable.length < 2) {
-    performWith(call, byKey, (reply) => call.reply(reply));
+    performWith(call, byKey, (reply) => call.reply(reply), { isPassedOn: true });
     return;
   }
   const collect = (then: (contexts: readonly Uint8Array[]) => void): void =>

@@ -4,6 +4,7 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
+import type { Stepwise } from '../../base/steps.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { OK } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -11,9 +12,11 @@ import { KIND_STRING } from '../../rows/row.ts';
 import { clampedIntegerOf, EXPIRE_AT_MAX, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import { writingAny } from '../core/collections.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
-import { CommandError, errorReply } from '../core/error-replies.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { replyAfterSteps } from '../core/long-commands.ts';
 import { readContent, silent } from '../core/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
+import { executeBatch } from '../transactions/commands.ts';
 import { LOAD_HANDLERS } from './load-command.ts';
 import { LOAD_PROBE_HANDLERS } from './load-probes.ts';
 import { openDump, RdbError, RdbReader } from './rdb.ts';
@@ -36,21 +39,19 @@ const errorVersion = errorReply('ERR invalid server version; give it as INFO rep
 /** Limits the decompressed size of a payload. */
 const decompressedBytesMax = 64 * 1024 * 1024;
 
-export function dumpOf(content: Uint8Array | Collection, target: DumpTarget = ANY_SERVER): Uint8Array {
+export function dumpOf(
+  content: Uint8Array | Collection,
+  target: DumpTarget = ANY_SERVER,
+): Stepwise<Uint8Array> {
   return content instanceof Uint8Array ? dumpOfString(content) : dumpOfCollection(content, target);
 }
 
 function dump(call: Call, target: DumpTarget): void {
-  readContent(call, (content) => {
-    try {
-      call.reply(content === undefined ? null : dumpOf(content, target));
-    } catch (error) {
-      // The read may complete after the handler has returned, when the dispatcher can no longer catch the
-      // error.
-      if (!(error instanceof CommandError)) throw error;
-      call.reply(error.reply);
-    }
-  });
+  const reply = (content: Uint8Array | Collection | undefined): void =>
+    replyAfterSteps(call, content === undefined ? null : dumpOf(content, target));
+  // A member on protocol 6 does not know DURE.DUMP, so the collection is fetched from it.
+  const isKnown = call.isInTransaction || call.node.olderMember === undefined;
+  readContent(call, reply, call.key, isKnown ? () => executeBatch([call]) : undefined);
 }
 
 /** Parses the target server of DURE.DUMP. */

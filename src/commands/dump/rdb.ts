@@ -201,6 +201,9 @@ const scratchView = new DataView(scratch.buffer);
 
 export class RdbWriter {
   readonly #writer: ByteWriter;
+  /** The checksum of the first `#summedBytes` bytes, for `finish`. */
+  #sum: Crc64 | undefined = undefined;
+  #summedBytes = 0;
 
   constructor(capacity: number) {
     this.#writer = new ByteWriter(capacity + footerBytes);
@@ -262,11 +265,19 @@ export class RdbWriter {
     return this.#writer.take();
   }
 
+  /** Does the work of `finish` for the bytes so far. Not to be combined with `take`. */
+  updateChecksum(): void {
+    this.#sum ??= new Crc64();
+    this.#sum.update(this.#writer.bytes.subarray(this.#summedBytes, this.size));
+    this.#summedBytes = this.size;
+  }
+
   /** Appends the footer and returns the payload. */
   finish(version: number): Uint8Array {
     this.#writer.u8(version);
     this.#writer.u8(version >> 8);
-    this.#writer.raw(crc64(this.#writer.view()));
+    this.updateChecksum();
+    this.#writer.raw(this.#sum!.digest());
     return this.#writer.take();
   }
 }

@@ -6,6 +6,8 @@
  *   RESTORE does not validate listpacks by default, so a server accepts the other form and crashes when it reads the entry.
  */
 
+import type { NamedValue } from '../../rows/collection.ts';
+
 export interface DumpTarget {
   /** Whose encoding of field expiry the server reads; undefined if it has no field expiry. */
   readonly fieldExpiry: 'redis' | 'valkey' | undefined;
@@ -24,6 +26,8 @@ export interface DumpTarget {
 export type Mismatch = 'field-expiry' | 'back-length';
 
 export interface WriteOptions {
+  /** Returns the value of a hash's field by its rank, if the caller has read them all. */
+  readonly valueAt?: ((rank: number) => NamedValue) | undefined;
   readonly target: DumpTarget;
   /** Writes the RDB type byte, and whatever precedes the value. Called once, before any other output. */
   begin(rdbType: number): void;

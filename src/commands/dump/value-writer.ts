@@ -4,9 +4,11 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
+import type { Steps } from '../../base/steps.ts';
+import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import type { Collection, NamedValue } from '../../rows/collection.ts';
 import { scoreOfValue } from '../../rows/entry-index.ts';
-import { KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
+import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
 import { refuse } from '../core/arguments.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { RdbWriter, VERSION_VALKEY } from './rdb.ts';
@@ -33,17 +35,25 @@ export function dumpOfString(value: Uint8Array): Uint8Array {
 }
 
 /** Serializes a collection, which must exist. */
-export function dumpOfCollection(collection: Collection, target: DumpTarget): Uint8Array {
+export function* dumpOfCollection(collection: Collection, target: DumpTarget): Steps<Uint8Array> {
   const writer = new RdbWriter(collection.bytes);
+  const isScattered = collection.kind === KIND_HASH && collection.hasParts;
+  const valueAt = isScattered
+    ? yield* collection.valuesOf(yield* collection.namesInSteps(), LONG_REPLY_BYTES_MAX)
+    : undefined;
   const steps = writeCollection(writer, collection, {
     target,
+    valueAt,
     begin: (rdbType) => writer.u8(rdbType),
     onMismatch: (mismatch) => {
       if (mismatch === 'field-expiry') refuse(errorNoFieldExpiry);
     },
   });
   let step = steps.next();
-  while (step.done !== true) step = steps.next();
+  for (; step.done !== true; step = steps.next()) {
+    writer.updateChecksum();
+    yield;
+  }
   return writer.finish(step.value);
 }
 
@@ -79,40 +89,64 @@ export function* writeCollection(
 type Visit = (name: ByteString, value: NamedValue) => void;
 
 /** Visits the elements in name order, in steps. */
-function* walk(writer: RdbWriter, collection: Collection, visit: Visit): Generator<void> {
+function* walk(
+  writer: RdbWriter,
+  collection: Collection,
+  visit: Visit,
+  valueAt?: WriteOptions['valueAt'],
+): Generator<void> {
   for (let from = 0; from < collection.size; from += STEP_ELEMENTS) {
     if (from > 0) yield;
-    for (const name of collection.namesBetween(from, from + STEP_ELEMENTS)) {
-      if (writer.size >= STEP_BYTES) yield;
-      visit(name, collection.get(name)!);
+    let sizeBefore = writer.size;
+    for (const [at, name] of collection.namesBetween(from, from + STEP_ELEMENTS).entries()) {
+      if (writer.size - sizeBefore >= STEP_BYTES) {
+        yield;
+        sizeBefore = writer.size;
+      }
+      visit(name, valueAt?.(from + at) ?? collection.get(name)!);
     }
   }
 }
 
-function writeElements(writer: RdbWriter, collection: Collection, write: Visit): Generator<void> {
+function writeElements(
+  writer: RdbWriter,
+  collection: Collection,
+  write: Visit,
+  valueAt?: WriteOptions['valueAt'],
+): Generator<void> {
   writer.length(collection.size);
-  return walk(writer, collection, write);
+  return walk(writer, collection, write, valueAt);
 }
 
 function* writeHash(writer: RdbWriter, hash: Collection, options: WriteOptions): WriteSteps {
   // The RDB type depends on whether any field expires, so the fields may have to be read twice.
   let first = Infinity;
   if (hash.mayHaveExpiringValues) {
-    yield* walk(writer, hash, (_, { expireAt }) => {
-      if (expireAt !== 0 && expireAt < first) first = expireAt;
-    });
+    yield* walk(
+      writer,
+      hash,
+      (_, { expireAt }) => {
+        if (expireAt !== 0 && expireAt < first) first = expireAt;
+      },
+      options.valueAt,
+    );
   }
   const { fieldExpiry } = options.target;
   if (first !== Infinity && fieldExpiry === undefined) options.onMismatch('field-expiry');
   const expiry = first === Infinity ? 'none' : (fieldExpiry ?? 'none');
   options.begin({ none: typeHash, redis: typeExpiringHash, valkey: typeExpiringHashOfValkey }[expiry]);
   if (expiry === 'redis') writer.time(first);
-  yield* writeElements(writer, hash, (field, { value, expireAt }) => {
-    // Relative to the earliest expiry, plus 1. Zero means no expiry.
-    if (expiry === 'redis') writer.length(expireAt === 0 ? 0 : expireAt - first + 1);
-    writer.text(field);
-    writer.string(value);
-    if (expiry === 'valkey') writer.time(expireAt === 0 ? -1 : expireAt);
-  });
+  yield* writeElements(
+    writer,
+    hash,
+    (field, { value, expireAt }) => {
+      // Relative to the earliest expiry, plus 1. Zero means no expiry.
+      if (expiry === 'redis') writer.length(expireAt === 0 ? 0 : expireAt - first + 1);
+      writer.text(field);
+      writer.string(value);
+      if (expiry === 'valkey') writer.time(expireAt === 0 ? -1 : expireAt);
+    },
+    options.valueAt,
+  );
   return { none: versionPlain, redis: versionFieldExpiry, valkey: VERSION_VALKEY }[expiry];
 }

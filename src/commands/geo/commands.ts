@@ -1,12 +1,14 @@
 /** Geospatial commands. An index is a sorted set whose scores encode positions; see `geohash.ts`. */
 
 import { byteString, bytesOf } from '../../base/bytes.ts';
+import { mapInSteps } from '../../base/steps.ts';
 import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_SORTED_SET } from '../../rows/names.ts';
 import { isWord, syntaxError } from '../core/arguments.ts';
 import { expectKind, reading, readingAny, writingAny } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
+import { listReply } from '../core/long-commands.ts';
 import { type AddRequest, addMembers, storeScored } from '../sorted-sets/commands.ts';
 import { scoreOf } from '../sorted-sets/score-order.ts';
 import {
@@ -73,22 +75,24 @@ function matchReply(call: Call, search: Search, found: GeoMatch): RespValue {
 }
 
 function found(form: SearchForm): Handler {
-  return readingAny((call, set) => {
+  return readingAny(function* (call, set) {
     expectKind(set!, KIND_SORTED_SET);
     const search = searchOf(call, set!, form);
-    return search.run().map((one) => matchReply(call, search, one));
+    return yield* listReply(yield* search.run(), (one) => matchReply(call, search, one));
   });
 }
 
 function searchStoreHandler(form: SearchForm): Handler {
-  return writingAny((call, first, second) => {
+  return writingAny(function* (call, first, second) {
     const [set, target] = form.stores === 'always' ? [second!, first!] : [first!, second!];
     expectKind(set, KIND_SORTED_SET);
     const search = searchOf(call, set, form);
-    const list = search.run();
-    return storeScored(
+    const list = yield* search.run();
+    return yield* storeScored(
       target,
-      search.storesDistance ? list.map(({ member, distance }) => ({ member, score: distance })) : list,
+      search.storesDistance
+        ? yield* mapInSteps(list, ({ member, distance }) => ({ member, score: distance }))
+        : list,
     );
   });
 }

@@ -4,6 +4,7 @@
  */
 
 import { byteString } from '../../base/bytes.ts';
+import { STEP_ITEMS, type Steps, sortInSteps } from '../../base/steps.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
@@ -58,7 +59,7 @@ export interface Search {
   readonly withPosition: boolean;
   /** True if the distances are stored as scores. */
   readonly storesDistance: boolean;
-  readonly run: () => readonly GeoMatch[];
+  readonly run: () => Steps<readonly GeoMatch[]>;
 }
 
 /** Returns the distance to a position in metres, or undefined if it is outside the search area. */
@@ -247,28 +248,33 @@ class SearchParser {
     if (this.#flags.has('ANY') && this.#count === 0) refuse(errorAny);
   }
 
-  #run(): readonly GeoMatch[] {
+  *#run(): Steps<readonly GeoMatch[]> {
     const center = this.#center;
     if (center === undefined) return [];
     const limit = this.#count === 0 ? Infinity : this.#count;
     const isAny = this.#flags.has('ANY');
-    const found: GeoMatch[] = [];
+    let found: GeoMatch[] = [];
+    let count = 0;
     for (const scored of this.#candidates(center)) {
       if (isAny && found.length >= limit) break;
       const one = this.#match(center, scored);
       if (one !== undefined) found.push(one);
+      if (++count % STEP_ITEMS === 0) yield;
     }
     // COUNT without ANY or an order returns the nearest matches.
     const order = this.#order === 0 && limit < Infinity && !isAny ? 1 : this.#order;
-    if (order !== 0) found.sort((a, b) => order * (a.distance - b.distance));
+    if (order !== 0) found = yield* sortInSteps(found, (a, b) => order * (a.distance - b.distance));
     return found.slice(0, limit);
   }
 
   *#candidates(center: Position): Generator<ScoredMember> {
     const set = this.#set;
     const below = (end: number): number => countWhile(set, ({ score }) => score < end);
-    for (const [from, to] of scoresAround(center, ...this.#extent))
-      yield* scoredBetween(set, below(from), to === undefined ? set.size : below(to));
+    for (const [from, to] of scoresAround(center, ...this.#extent)) {
+      const end = to === undefined ? set.size : below(to);
+      for (let at = below(from); at < end; at += STEP_ITEMS)
+        yield* scoredBetween(set, at, Math.min(at + STEP_ITEMS, end));
+    }
   }
 
   #match(center: Position, { member, score }: ScoredMember): GeoMatch | undefined {

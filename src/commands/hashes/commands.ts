@@ -5,6 +5,8 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import type { Steps } from '../../base/steps.ts';
+import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import { fitsInteger64, parseInteger64 } from '../../resp/number.ts';
 import { MapReply, OK, PackedMapReply, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -23,8 +25,9 @@ import {
 } from '../core/collections.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
+import { type ListShape, listReply } from '../core/long-commands.ts';
 import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from '../core/long-double.ts';
-import { pairCountOf, pickCounted, pickWithReplacement, randomOf } from '../core/pick-random.ts';
+import { pairCountOf, pickCounted, pickOne, randomOf } from '../core/pick-random.ts';
 import { scanHandler } from '../core/scan-collection.ts';
 
 const errorNotInteger = errorReply('ERR hash value is not an integer');
@@ -99,23 +102,37 @@ function hmget({ args }: Call, hash: Values): RespValue {
   return values;
 }
 
-function pairsOf(hash: Collection, fields: readonly ByteString[]): [RespValue, RespValue][] {
-  return fields.map((field) => [bytesOf(field), hash.get(field)!.value]);
+function* pairsReply(hash: Collection, fields: readonly ByteString[], shape: ListShape): Steps<RespValue> {
+  const valueAt = yield* hash.valuesOf(fields, LONG_REPLY_BYTES_MAX);
+  return yield* listReply(fields, (field, at) => [bytesOf(field), valueAt(at).value], shape);
+}
+
+function* hgetall(_: Call, hash: Collection): Steps<RespValue> {
+  return yield* pairsReply(hash, yield* hash.namesInSteps(), 'map');
+}
+
+function* hkeys(hash: Collection): Steps<RespValue> {
+  return yield* listReply(yield* hash.namesInSteps(), bytesOf);
+}
+
+function* hvals(_: Call, hash: Collection): Steps<RespValue> {
+  const fields = yield* hash.namesInSteps();
+  const valueAt = yield* hash.valuesOf(fields, LONG_REPLY_BYTES_MAX);
+  return yield* listReply(fields, (_, at) => valueAt(at).value);
 }
 
 /** A negative count allows duplicates. With WITHVALUES, RESP2 flattens the pairs. */
-function hrandfield(call: Call, hash: Collection): RespValue {
+function* hrandfield(call: Call, hash: Collection): Steps<RespValue> {
   const { args, session } = call;
   const count = pairCountOf(args, 'WITHVALUES');
   expectKind(hash, KIND_HASH);
   if (count === undefined) {
-    const [field] = pickWithReplacement(randomOf(call), hash, 1);
+    const field = pickOne(randomOf(call), hash);
     return field === undefined ? null : bytesOf(field);
   }
-  const picked = pickCounted(randomOf(call), hash, count, args.length === 4);
-  if (args.length === 3) return picked.map(bytesOf);
-  const pairs = pairsOf(hash, picked);
-  return session.protocol === 3 ? pairs : pairs.flat();
+  const picked = yield* pickCounted(randomOf(call), hash, count, args.length === 4);
+  if (args.length === 3) return yield* listReply(picked, bytesOf);
+  return yield* pairsReply(hash, picked, session.protocol === 3 ? 'array' : 'flat');
 }
 
 export const HASHES_HANDLERS: HandlerTable = {
@@ -132,18 +149,17 @@ export const HASHES_HANDLERS: HandlerTable = {
   hincrbyfloat: writingAny((call, hash) => hincrbyfloat(call, hash!)),
   hget: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value ?? null),
   hmget: readingValues(KIND_HASH, hmget),
-  hgetall: readingValues(KIND_HASH, (_, hash) =>
-    hash instanceof EncodedValues ? new PackedMapReply(hash.row, hash.offsets) : new MapReply(hash.pairs()),
+  hgetall: readingValues(
+    KIND_HASH,
+    (_, hash) =>
+      hash instanceof EncodedValues ? new PackedMapReply(hash.row, hash.offsets) : new MapReply(hash.pairs()),
+    hgetall,
   ),
-  hkeys: reading(KIND_HASH, (_, hash) => hash!.names().map(bytesOf)),
-  hvals: readingValues(KIND_HASH, (_, hash) => hash.pairs().map(([, value]) => value)),
+  hkeys: reading(KIND_HASH, (_, hash) => hkeys(hash!)),
+  hvals: readingValues(KIND_HASH, (_, hash) => hash.pairs().map(([, value]) => value), hvals),
   hlen: readingValues(KIND_HASH, (_, hash) => hash.size),
   hexists: readingValues(KIND_HASH, (call, hash) => (hash.get(call.text(2)) === undefined ? 0 : 1)),
   hstrlen: readingValues(KIND_HASH, (call, hash) => hash.get(call.text(2))?.value.length ?? 0),
   hrandfield: readingAny((call, hash) => hrandfield(call, hash!)),
-  hscan: scanHandler(
-    KIND_HASH,
-    (field, { value }, isBrief) => (isBrief ? [bytesOf(field)] : [bytesOf(field), value]),
-    'NOVALUES',
-  ),
+  hscan: scanHandler(KIND_HASH, ({ value }) => value, 'NOVALUES'),
 };

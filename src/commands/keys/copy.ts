@@ -27,6 +27,7 @@ import {
 import { integer32Of, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { ERROR_DB_INDEX, ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
+import { afterSteps } from '../core/long-commands.ts';
 import { readRow, silent, updateKey, writeKeyIf } from '../core/node-requests.ts';
 import { FILL_TRANSACTION, fillArguments } from './fill.ts';
 
@@ -72,12 +73,13 @@ function copyCollection(call: Call, onlyIfNone: boolean, then: (copied: boolean)
       call.fail(error);
       return;
     }
-    const args = fillArguments(destination, collection!, onlyIfNone);
     const filled = (failure: CodedError | undefined, reply: UpdateReply): void => {
       if (failure !== undefined) call.fail(failure);
       else then(reply !== null);
     };
-    updateKey(call, destination, FILL_TRANSACTION, args, filled, silent(call));
+    afterSteps(call, fillArguments(destination, collection!, onlyIfNone), (args) =>
+      updateKey(call, destination, FILL_TRANSACTION, args, filled, silent(call)),
+    );
   });
 }
 

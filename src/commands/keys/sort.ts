@@ -4,8 +4,9 @@
  * transaction or script, which is confined to one slot.
  */
 
-import { type ByteString, byteString, bytesOf, compareBytes } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf, transientBytesOf } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
+import { forEachInSteps, mapInSteps, type Steps, sortInSteps } from '../../base/steps.ts';
 import { type CollectionDone, KeyNotLoaded, type TransactionFunction } from '../../node/api/api.ts';
 import { parseDouble } from '../../resp/number.ts';
 import { databasePrefix } from '../../ring/databases.ts';
@@ -19,11 +20,11 @@ import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { areInOneSlot, GROUP_KEYS_MAX, hasLinearizablePolicy } from '../core/key-groups.ts';
 import { validateKey } from '../core/key-specs.ts';
+import { afterSteps, listReply, replyAfterSteps } from '../core/long-commands.ts';
 import { ERROR_WRONG_TYPE, gatherValues, updateKey } from '../core/node-requests.ts';
 import { push } from '../lists/commands.ts';
 import { replaceAll } from '../sets/commands.ts';
-import { scoredBetween } from '../sorted-sets/score-order.ts';
-import { sendTransaction } from '../transactions/commands.ts';
+import { executeBatch, sendTransaction } from '../transactions/commands.ts';
 
 const errorNumber = errorReply("ERR One or more scores can't be converted into double");
 const errorBy = errorReply('ERR BY option of SORT denied due to insufficient ACL permissions.');
@@ -33,9 +34,9 @@ const valuesMax = 1_000_000;
 const errorManyValues = errorReply(
   `ERR SORT with several GET options may return at most ${valuesMax} values; use LIMIT`,
 );
-const noBytes = new Uint8Array(0);
 
-type Value = Uint8Array | undefined;
+/** As a string, a short value takes a fifth of the heap that its bytes would. */
+type Value = ByteString | undefined;
 
 interface Options {
   isDescending: boolean;
@@ -92,16 +93,18 @@ function targetOf(bytes: Uint8Array): ByteString {
 }
 
 /** Returns the elements in their stored order, or undefined if the type cannot be sorted. */
-function elementsOf(collection: Collection): Uint8Array[] | undefined {
+function* elementsOf(collection: Collection): Steps<ByteString[] | undefined> {
   switch (collection.kind) {
     case 0:
       return [];
     case KIND_LIST:
-      return collection.names().map((name) => collection.get(name)!.value);
+      return yield* mapInSteps(yield* collection.namesInSteps(), (name) =>
+        byteString(collection.get(name)!.value),
+      );
     case KIND_SET:
-      return collection.names().map(bytesOf);
+      return yield* collection.namesInSteps();
     case KIND_SORTED_SET:
-      return scoredBetween(collection, 0, collection.size).map(({ member }) => bytesOf(member));
+      return yield* mapInSteps(collection.byScore.slice(), ({ name }) => name);
     default:
       return undefined;
   }
@@ -126,21 +129,19 @@ function referenceOf(
 function lookUp(
   call: Call,
   patterns: readonly ByteString[],
-  elements: readonly Uint8Array[],
+  elements: readonly ByteString[],
   then: (values: readonly Value[]) => void,
 ): void {
   const { data, requestOptions, session } = call;
   const prefix = databasePrefix(session.database);
-  const wanted = elements.flatMap((element) => patterns.map((pattern) => ({ element, pattern })));
   const readValue = (
+    element: ByteString,
     pattern: ByteString,
-    at: number,
-    done: (error: CodedError | undefined, value: Value) => void,
+    done: (error: CodedError | undefined, value: Uint8Array | undefined) => void,
   ): void => {
-    const { element } = wanted[at]!;
-    const reference = referenceOf(pattern, byteString(element));
+    const reference = referenceOf(pattern, element);
     if (pattern === '#' || reference === undefined) {
-      done(undefined, pattern === '#' ? element : undefined);
+      done(undefined, pattern === '#' ? bytesOf(element) : undefined);
       return;
     }
     const { field } = reference;
@@ -158,58 +159,60 @@ function lookUp(
   };
   // In a transaction, request all missing keys before the retry. Otherwise it would be retried once per key.
   let unknown: KeyNotLoaded | undefined;
-  const readOrDefer: typeof readValue = (pattern, at, done) => {
+  const readOrDefer: Parameters<typeof gatherValues>[2] = (pattern, at, done) => {
     try {
-      readValue(pattern, at, done);
+      readValue(elements[Math.floor(at / patterns.length)]!, pattern, done);
     } catch (error) {
       if (!(error instanceof KeyNotLoaded)) throw error;
       unknown = error;
       done(undefined, undefined);
     }
   };
-  gatherValues<Value>(
-    call,
-    wanted.map(({ pattern }) => pattern),
-    readOrDefer,
-    (values) => {
-      if (unknown !== undefined) throw unknown;
-      then(values);
-    },
-  );
+  const wanted: ByteString[] = new Array(elements.length * patterns.length);
+  for (let at = 0; at < wanted.length; at++) wanted[at] = patterns[at % patterns.length]!;
+  gatherValues(call, wanted, readOrDefer, (values) => {
+    if (unknown !== undefined) throw unknown;
+    afterSteps(
+      call,
+      mapInSteps(values, (value) => value && byteString(value)),
+      then,
+    );
+  });
 }
 
 /** Parses a number as C does, up to the first NUL byte. A missing or empty value is 0. */
-function numberOf(value: Value): number | undefined {
-  const text = byteString(value ?? noBytes)
-    .split('\0', 1)[0]!
-    .trimStart();
+function numberOf(value: Value = ''): number | undefined {
+  const text = value.split('\0', 1)[0]!.trimStart();
   return text === '' ? 0 : parseDouble(text);
 }
 
+/** A missing value comes first. */
+function compareValues(a: Value, b: Value): number {
+  if (a === undefined || b === undefined) return Number(a !== undefined) - Number(b !== undefined);
+  return a < b ? -1 : a === b ? 0 : 1;
+}
+
 /**
- * Sorts the elements by their weights. Returns undefined if a numeric sort meets a weight that is not a
- * number.
+ * Sorts the elements by their weights.
+ * @throws CommandError if a numeric sort meets a weight that is not a number
  */
-function sorted(
-  elements: readonly Uint8Array[],
+function* sorted(
+  elements: readonly ByteString[],
   weights: readonly Value[],
   { isAlpha, isDescending }: Options,
-): Uint8Array[] | undefined {
+): Steps<ByteString[]> {
   const sign = isDescending ? -1 : 1;
-  const items = elements.map((element, at) => ({
-    element,
-    text: weights[at],
-    number: isAlpha ? 0 : numberOf(weights[at]),
-  }));
-  if (items.some(({ number }) => number === undefined)) return undefined;
-  type Item = (typeof items)[0];
-  const compareTexts = (a: Value, b: Value): number => {
-    if (a === undefined || b === undefined) return Number(a !== undefined) - Number(b !== undefined);
-    return compareBytes(a, b);
-  };
-  const compare = (a: Item, b: Item): number =>
-    isAlpha ? compareTexts(a.text, b.text) : a.number! - b.number! || compareBytes(a.element, b.element);
-  return items.sort((a, b) => sign * compare(a, b)).map(({ element }) => element);
+  const numbers = new Float64Array(isAlpha ? 0 : elements.length);
+  const unsorted = yield* mapInSteps(weights, (weight, at) => {
+    if (!isAlpha) numbers[at] = numberOf(weight) ?? refuse(errorNumber);
+    return at;
+  });
+  const compare = (a: number, b: number): number =>
+    isAlpha
+      ? compareValues(weights[a], weights[b])
+      : numbers[a]! - numbers[b]! || compareValues(elements[a], elements[b]);
+  const order = yield* sortInSteps(unsorted, (a, b) => sign * compare(a, b) || a - b);
+  return yield* mapInSteps(order, (at) => elements[at]!);
 }
 
 /** Returns the patterns that refer to other keys. */
@@ -247,10 +250,11 @@ function sort(call: Call): void {
     });
   const counted: CollectionDone = (error, collection) => {
     if (error !== undefined) call.fail(error);
-    else if (collection!.size * Math.max(1, patterns.length) > GROUP_KEYS_MAX) sortByKey(call, options);
+    else if (collection!.isClosed || collection!.size * Math.max(1, patterns.length) > GROUP_KEYS_MAX)
+      sortByKey(call, options);
     else runAsTransaction();
   };
-  data.readCollection(key, requestOptions, counted);
+  data.readCollection(key, requestOptions, counted, patterns.length === 0);
 }
 
 /**
@@ -264,47 +268,62 @@ function mayFallBack(call: Call, { store }: Options, { code, outcome }: CodedErr
 
 function sortByKey(call: Call, options: Options): void {
   const { by, gets, offset, count } = options;
-  const finish = (elements: readonly Uint8Array[] | undefined): void => {
-    if (elements === undefined) {
-      call.reply(errorNumber);
-      return;
-    }
+  const finish = (elements: readonly ByteString[]): void => {
     const limited = elements.slice(offset, count < 0 ? undefined : offset + count);
     if (gets.length === 0) replyOrStore(call, options, limited);
     else if (gets.length > 1 && gets.length * limited.length > valuesMax) call.reply(errorManyValues);
     else lookUp(call, gets, limited, (values) => replyOrStore(call, options, values));
   };
-  call.data.readCollection(call.key, call.requestOptions, (error, collection) => {
-    if (collection?.kind === 0) call.data.notifyKeyspaceEvent(call.key, 'keymiss');
-    const elements = error === undefined ? elementsOf(collection!) : undefined;
-    if (error !== undefined) call.fail(error);
-    else if (elements === undefined) call.reply(ERROR_WRONG_TYPE);
+  const onElements = (elements: ByteString[] | undefined): void => {
+    if (elements === undefined) call.reply(ERROR_WRONG_TYPE);
     else if (options.isUnsorted) finish(options.isDescending ? elements.reverse() : elements);
-    else if (by === undefined) finish(sorted(elements, elements, options));
-    else lookUp(call, [by], elements, (weights) => finish(sorted(elements, weights, options)));
-  });
+    else if (by === undefined) afterSteps(call, sorted(elements, elements, options), finish);
+    else
+      lookUp(call, [by], elements, (weights) => afterSteps(call, sorted(elements, weights, options), finish));
+  };
+  const onCollection: CollectionDone = (error, collection) => {
+    if (collection?.kind === 0) call.data.notifyKeyspaceEvent(call.key, 'keymiss');
+    if (error !== undefined) call.fail(error);
+    else if (collection!.isClosed) executeBatch([call]);
+    else afterSteps(call, elementsOf(collection!), onElements);
+  };
+  // A large collection is sorted at its coordinator, unless other keys must be read or written elsewhere.
+  const isSelfContained = patternsOf(options).length === 0 && areInOneSlot(call.keys);
+  call.data.readCollection(call.key, call.requestOptions, onCollection, isSelfContained);
 }
 
 function replyOrStore(call: Call, { store }: Options, values: readonly Value[]): void {
-  if (store === undefined) {
-    call.reply(values.map((value) => value ?? null));
-    return;
+  if (store === undefined)
+    replyAfterSteps(
+      call,
+      listReply(values, (value) => (value === undefined ? null : bytesOf(value))),
+    );
+  else {
+    const target = databasePrefix(call.session.database) + store;
+    afterSteps(
+      call,
+      mapInSteps([target, ...values], (value) => transientBytesOf(value ?? '')),
+      (args) => storeList(call, target, args),
+    );
   }
-  const { data, session } = call;
-  const target = databasePrefix(session.database) + store;
-  const args = [bytesOf(target), ...values.map((value) => value ?? noBytes)];
+}
+
+/** @param args those of `STORE_LIST` */
+function storeList(call: Call, target: ByteString, args: readonly Uint8Array[]): void {
+  const { data } = call;
+  const count = args.length - 1;
   updateKey(call, target, STORE_LIST_TRANSACTION, args, (error, existed) => {
     if (error !== undefined) {
       call.fail(error);
       return;
     }
-    if (values.length === 0) {
+    if (count === 0) {
       if (existed === 1) data.notifyKeyspaceEvent(target, 'del');
     } else {
       if (existed === 0) data.notifyKeyspaceEvent(target, 'new');
       data.notifyKeyspaceEvent(target, 'sortstore');
     }
-    call.reply(values.length);
+    call.reply(count);
   });
 }
 
@@ -317,11 +336,11 @@ export const STORE_LIST_TRANSACTION = 'store-list';
  */
 export const STORE_LIST: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
-  run(view, [key, ...elements]) {
-    const target = view.collection(byteString(key!));
+  *run(view, args) {
+    const target = view.collection(byteString(args[0]!));
     const existed = target.kind !== 0;
     replaceAll(target, KIND_LIST);
-    push(target, 'right', elements);
+    yield* forEachInSteps(args.slice(1), (element) => void push(target, 'right', [element]));
     return existed ? 1 : 0;
   },
 };

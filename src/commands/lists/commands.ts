@@ -6,6 +6,7 @@
  */
 
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
+import { STEP_ITEMS, type Steps, thenInSteps } from '../../base/steps.ts';
 import { NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_LIST } from '../../rows/names.ts';
@@ -13,6 +14,7 @@ import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments
 import { expectKind, reading, readingAny, readingValues, writing, writingAny } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
+import { listReply } from '../core/long-commands.ts';
 import { signedCountOf } from '../core/pick-random.ts';
 import { positionAtEnd, positionBetween, type Side } from './positions.ts';
 
@@ -39,18 +41,24 @@ export function push(list: Collection, side: Side, elements: readonly Uint8Array
   return list.size;
 }
 
+function popOne(list: Collection, side: Side): Uint8Array | null {
+  const name = list.nameAt(side === 'left' ? 0 : -1);
+  return name === undefined ? null : take(list, name);
+}
+
+function take(list: Collection, name: ByteString): Uint8Array {
+  const { value } = list.get(name)!;
+  list.delete(name);
+  return value;
+}
+
 /** Pops up to `count` elements from one end. */
-function pop(list: Collection, side: Side, count: number): Uint8Array[] {
-  const { size } = list;
-  const popped =
+function* pop(list: Collection, side: Side, count: number): Steps<RespValue> {
+  const names =
     side === 'left'
-      ? list.namesBetween(0, count)
-      : list.namesBetween(Math.max(size - count, 0), size).reverse();
-  return popped.map((name) => {
-    const { value } = list.get(name)!;
-    list.delete(name);
-    return value;
-  });
+      ? yield* list.namesInSteps(0, count)
+      : (yield* list.namesInSteps(list.size - count)).reverse();
+  return yield* listReply(names, (name) => take(list, name));
 }
 
 /**
@@ -72,14 +80,10 @@ function popHandler(side: Side): Handler {
     const count = args.length === 3 ? clampedIntegerOf(args[2]!, errorNotPositive) : undefined;
     if (count !== undefined && count < 0) refuse(errorNotPositive);
     expectKind(list!, KIND_LIST);
-    if (count === undefined) return pop(list!, side, 1)[0] ?? null;
+    if (count === undefined) return popOne(list!, side);
     if (list!.kind === 0) return NULL_ARRAY;
     return count === 0 ? [] : pop(list!, side, count);
   });
-}
-
-function elementsOf(list: Collection, names: readonly ByteString[]): Uint8Array[] {
-  return names.map((name) => list.get(name)!.value);
 }
 
 /** Returns the position at an index. A negative index counts from the end. */
@@ -100,11 +104,18 @@ function rangeOf({ args }: Call, list: Collection): { from: number; to: number }
   return { from, to: Math.max(from, to) };
 }
 
-function ltrim(call: Call, list: Collection): RespValue {
+function* lrange(call: Call, list: Collection): Steps<RespValue> {
   const { from, to } = rangeOf(call, list);
-  const removed = [...list.namesBetween(0, from), ...list.namesBetween(to, list.size)];
-  if (removed.length === list.size && removed.length > 0) list.clear();
-  else for (const name of removed) list.delete(name);
+  return yield* listReply(yield* list.namesInSteps(from, to), (name) => list.get(name)!.value);
+}
+
+function* ltrim(call: Call, list: Collection): Steps<RespValue> {
+  const { from, to } = rangeOf(call, list);
+  if (from === to && list.size > 0) list.clear();
+  else {
+    yield* list.deleteAll(yield* list.namesInSteps(to));
+    yield* list.deleteAll(yield* list.namesInSteps(0, from));
+  }
   return OK;
 }
 
@@ -115,40 +126,44 @@ function lset({ args }: Call, list: Collection): RespValue {
   return OK;
 }
 
-/** Positions are fetched in pages of this size, because most searches end near an end of the list. */
-const pageElements = 256;
-
 /**
- * Lazily yields the indices of an element, searching from one end.
+ * Passes the indices of an element to `visit`, searching from one end, until that returns false.
  * @param lengthMax the most elements to compare
  */
-function* indicesOf(
+function* search(
   list: Collection,
   element: Uint8Array,
   from: Side,
-  lengthMax = Infinity,
-): Generator<number> {
+  lengthMax: number,
+  visit: (index: number, name: ByteString) => boolean,
+): Steps<void> {
   const { size } = list;
   const compared = Math.min(size, lengthMax);
   for (let step = 0; step < compared; ) {
-    const end = Math.min(step + pageElements, compared);
+    const end = Math.min(step + STEP_ITEMS, compared);
     const page =
       from === 'left' ? list.namesBetween(step, end) : list.namesBetween(size - end, size - step).reverse();
     for (const name of page) {
-      if (equalBytes(list.get(name)!.value, element)) yield from === 'left' ? step : size - 1 - step;
+      const index = from === 'left' ? step : size - 1 - step;
+      if (equalBytes(list.get(name)!.value, element) && !visit(index, name)) return;
       step++;
     }
+    yield;
   }
 }
 
-function linsert({ args }: Call, list: Collection): RespValue {
+function* linsert({ args }: Call, list: Collection): Steps<RespValue> {
   const [, , where, pivot, element] = args as [Uint8Array, Uint8Array, Uint8Array, Uint8Array, Uint8Array];
   const isAfter = isWord(where, 'AFTER');
   if (!isAfter && !isWord(where, 'BEFORE')) syntaxError();
   expectKind(list, KIND_LIST);
   if (list.kind === 0) return 0;
-  const [at] = indicesOf(list, pivot, 'left');
-  if (at === undefined) return -1;
+  let at = -1;
+  yield* search(list, pivot, 'left', Infinity, (index) => {
+    at = index;
+    return false;
+  });
+  if (at < 0) return -1;
   const next = isAfter ? at + 1 : at;
   const [before, after] = [next === 0 ? undefined : list.nameAt(next - 1), list.nameAt(next)];
   if (before === undefined || after === undefined) return push(list, isAfter ? 'right' : 'left', [element]);
@@ -157,13 +172,13 @@ function linsert({ args }: Call, list: Collection): RespValue {
 }
 
 /** Removes up to `count` matches from the left, or from the right if `count` is negative. 0 removes all. */
-function lrem({ args }: Call, list: Collection): RespValue {
+function* lrem({ args }: Call, list: Collection): Steps<RespValue> {
   const count = clampedIntegerOf(args[2]!);
   expectKind(list, KIND_LIST);
   const removed: ByteString[] = [];
-  for (const at of indicesOf(list, args[3]!, count < 0 ? 'right' : 'left'))
-    if (removed.push(list.nameAt(at)!) === Math.abs(count)) break;
-  for (const name of removed) list.delete(name);
+  const from = count < 0 ? 'right' : 'left';
+  yield* search(list, args[3]!, from, Infinity, (_, name) => removed.push(name) !== Math.abs(count));
+  yield* list.deleteAll(removed);
   return removed.length;
 }
 
@@ -172,7 +187,7 @@ function nonNegativeOf(bytes: Uint8Array, error: typeof errorCount): number {
   return value < 0 ? refuse(error) : value;
 }
 
-function lpos({ args }: Call, list: Collection): RespValue {
+function* lpos({ args }: Call, list: Collection): Steps<RespValue> {
   let rank = 1;
   let count: number | undefined;
   let lengthMax = 0;
@@ -189,9 +204,9 @@ function lpos({ args }: Call, list: Collection): RespValue {
   expectKind(list, KIND_LIST);
   const found: number[] = [];
   let matches = 0;
-  for (const at of indicesOf(list, args[2]!, rank > 0 ? 'left' : 'right', lengthMax || Infinity))
-    if (++matches >= Math.abs(rank) && found.push(at) === (count ?? 1)) break;
-  return count === undefined ? (found[0] ?? null) : found;
+  const visit = (at: number): boolean => ++matches < Math.abs(rank) || found.push(at) !== (count ?? 1);
+  yield* search(list, args[2]!, rank > 0 ? 'left' : 'right', lengthMax || Infinity, visit);
+  return count === undefined ? (found[0] ?? null) : yield* listReply(found, (at) => at);
 }
 
 /** Pops an element from one list and pushes it to another, or to the same list. */
@@ -230,7 +245,8 @@ export const popFirst: Handler = writingAny(({ args }, ...lists) => {
   const at = lists.findIndex(({ kind }) => kind !== 0);
   if (at < 0) return NULL_ARRAY;
   expectKind(lists[at]!, KIND_LIST);
-  return [args[at + 2]!, pop(lists[at]!, side, count)];
+  if (count === 1) return [args[at + 2]!, [popOne(lists[at]!, side)]];
+  return thenInSteps(pop(lists[at]!, side, count), (popped): RespValue => [args[at + 2]!, popped]);
 });
 
 export const LISTS_HANDLERS: HandlerTable = {
@@ -246,10 +262,7 @@ export const LISTS_HANDLERS: HandlerTable = {
     const name = positionAt(list!, args[2]!);
     return name === undefined ? null : list!.get(name)!.value;
   }),
-  lrange: readingAny((call, list) => {
-    const { from, to } = rangeOf(call, list!);
-    return elementsOf(list!, list!.namesBetween(from, to));
-  }),
+  lrange: readingAny((call, list) => lrange(call, list!)),
   lpos: readingAny((call, list) => lpos(call, list!)),
   lset: writing(KIND_LIST, (call, list) => lset(call, list!)),
   linsert: writingAny((call, list) => linsert(call, list!)),

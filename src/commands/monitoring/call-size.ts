@@ -19,6 +19,7 @@ export function replyBytes(reply: RespValue | undefined): number {
     return typeof reply === 'string' ? reply.length : frameBytes;
   if (reply instanceof Uint8Array) return reply.length + frameBytes;
   if (Array.isArray(reply)) return listBytes(reply as readonly RespValue[]);
+  if ('chunks' in reply) return reply.length;
   if ('items' in reply) return listBytes(reply.items);
   if ('pairs' in reply) return listBytes(reply.pairs);
   return 'bytes' in reply ? reply.bytes.length : frameBytes;

@@ -6,6 +6,7 @@
  */
 
 import { bytesOf, equalBytes } from '../../base/bytes.ts';
+import { type Steps, type Stepwise, stepsOf } from '../../base/steps.ts';
 import type { KeysView, RequestOptions } from '../../node/api/api.ts';
 import { ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import type { Call } from '../core/command.ts';
@@ -52,15 +53,15 @@ export function receiptOfStep(args: readonly Uint8Array[]): Receipt | undefined 
  * Returns the recorded reply of a command, or executes it. A repeated command publishes no messages or events.
  * @param bytesMax the limit on the replies of a transaction
  */
-export function executeStepOnce(
+export function* executeStepOnce(
   view: KeysView,
   receipt: Receipt,
   bytesMax: number,
-  execute: () => RespValue,
-): RespValue {
+  execute: () => Stepwise<RespValue>,
+): Steps<RespValue> {
   const recorded = readReceipt(view, receipt);
   if (recorded !== undefined) return recorded instanceof ErrorReply ? recorded : decodeReplies(recorded)[0]!;
-  const reply = execute();
+  const reply = yield* stepsOf(execute());
   const isEmpty = reply === null || reply === NULL_ARRAY || reply instanceof ErrorReply;
   if (!(receipt.isTrial && isEmpty)) writeReceipt(view, receipt, encodeReplies([reply], bytesMax));
   return reply;

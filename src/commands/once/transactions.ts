@@ -5,6 +5,7 @@
 
 import { BYTES_EMPTY, ByteReader, transientWriter } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
+import { runToEnd } from '../../base/steps.ts';
 import {
   type NodeApi,
   type RequestOptions,
@@ -35,7 +36,7 @@ export function batchOnceTransaction(batch: TransactionFunction): TransactionFun
       const recorded = readReceipt(view, receipt);
       if (recorded instanceof ErrorReply) return new UpdateError(recorded.text);
       if (recorded !== undefined) return readReply(new ByteReader(recorded));
-      const reply = batch.run(view, args, key) as readonly UpdateReply[];
+      const reply = runToEnd(batch.run(view, args, key)) as readonly UpdateReply[];
       const writer = transientWriter(64);
       // The keyspace events are left out, so that a retry does not publish them again.
       writeReply(writer, reply.slice(0, 2));

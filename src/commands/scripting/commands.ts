@@ -8,7 +8,8 @@
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { KeyNotLoaded, type KeysApi } from '../../node/api/api.ts';
+import { runToEnd, type Steps, stepsOf } from '../../base/steps.ts';
+import { KeyNotLoaded, type KeysApi, WouldBlock } from '../../node/api/api.ts';
 import type { Script } from '../../ports/scripts.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
@@ -16,6 +17,7 @@ import { isWord, refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { CommandError, errorReply } from '../core/error-replies.ts';
 import { keyCountOf, keysOf } from '../core/key-specs.ts';
+import { afterSteps } from '../core/long-commands.ts';
 import { gather } from '../core/node-requests.ts';
 import { publishAll } from '../core/outbox.ts';
 import { type QueuedCommand, TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
@@ -36,7 +38,7 @@ import { readScript } from './shebang.ts';
 const errorNoScript = errorReply('NOSCRIPT No matching script. Please use EVAL.');
 const errorKeysMany = errorReply("ERR Number of keys can't be greater than number of args");
 const errorKeysNegative = errorReply("ERR Number of keys can't be negative");
-export const ERROR_NOT_BUSY: ErrorReply = errorReply('NOTBUSY No scripts in execution right now.');
+const errorNotBusy = errorReply('NOTBUSY No scripts in execution right now.');
 const errorFlush = errorReply('ERR SCRIPT FLUSH only support SYNC|ASYNC option');
 const errorDebug = errorReply('ERR Use SCRIPT DEBUG YES/SYNC/NO');
 const errorNoDebugger = errorReply(
@@ -68,6 +70,7 @@ function keyProbe(call: Call, use: (key: ByteString) => void): KeysApi {
     readCollection: found,
     write: found,
     update: found,
+    runSteps: runToEnd,
     idleSeconds: found,
     frequency: found,
   };
@@ -108,15 +111,25 @@ export function runScriptOf(call: Call, what: Pick<ScriptRun, 'script' | 'name' 
     send(call, key, script);
     return;
   }
+  afterSteps(call, runWithoutKeys(call, script), (result) => {
+    if (typeof result === 'string') send(call, result, { ...script, discoveredKey: result });
+    else publishAndReply(call, result);
+  });
+}
+
+/** Runs a script on this node. Returns its result, or the first key that it accessed. */
+function* runWithoutKeys(call: Call, script: ScriptRun): Steps<ScriptResult | ByteString> {
   let discoveredKey: ByteString | undefined;
   const data = keyProbe(call, (used) => {
     discoveredKey ??= used;
   });
-  try {
-    publishAndReply(call, context.scripts.run(data, script));
-  } catch (error) {
-    if (discoveredKey === undefined) throw error;
-    send(call, discoveredKey, { ...script, discoveredKey });
+  for (let isLong = false; ; isLong = true) {
+    try {
+      return yield* stepsOf(call.context.scripts.run(data, script, isLong));
+    } catch (error) {
+      if (discoveredKey !== undefined) return discoveredKey;
+      if (!(error instanceof WouldBlock)) throw error;
+    }
   }
 }
 
@@ -261,6 +274,11 @@ function flush(call: Call): void {
   call.reply(OK);
 }
 
+/** Unlike in Redis, a script that has written can be killed too, because its writes are not committed yet. */
+export function killScript(call: Call): void {
+  call.reply(call.context.scripts.engine.long?.kill() === true ? OK : errorNotBusy);
+}
+
 function debug(call: Call): void {
   const mode = call.args[2]!;
   if (isWord(mode, 'NO')) call.reply(OK);
@@ -275,7 +293,6 @@ export const SCRIPTING_HANDLERS: HandlerTable = {
   'script|load': load,
   'script|exists': exists,
   'script|flush': flush,
-  // Scripts run synchronously, so none is running when a node handles this command.
-  'script|kill': () => refuse(ERROR_NOT_BUSY),
+  'script|kill': killScript,
   'script|debug': debug,
 };

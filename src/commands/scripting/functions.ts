@@ -12,7 +12,7 @@ import { isWord, refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { dumpOfLibraries, sourcesOf } from '../dump/functions.ts';
-import { checkKeys, ERROR_NOT_BUSY, runScriptOf } from './commands.ts';
+import { checkKeys, killScript, runScriptOf } from './commands.ts';
 import {
   encodeLibrary,
   LIBRARY_PREFIX,
@@ -227,5 +227,5 @@ export const FUNCTIONS_HANDLERS: HandlerTable = {
     call.reply(dumpOfLibraries([...librariesOf(call).all.values()].map(({ source }) => source))),
   'function|restore': restore,
   'function|stats': stats,
-  'function|kill': () => refuse(ERROR_NOT_BUSY),
+  'function|kill': killScript,
 };

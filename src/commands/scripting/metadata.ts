@@ -10,7 +10,7 @@ const bySource = 'script numkeys:integer [key...] [arg...]';
 const byHash = 'sha1 numkeys:integer [key...] [arg...]';
 const flags = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
 const differs =
-  'All keys of a script must be in one slot. A script that ends with an error keeps its earlier writes, as in Redis. One that exceeds `limits.scriptTimeMs` (50 ms by default) is aborted and writes nothing. See [scripts](../coding/scripts.md).';
+  'All keys of a script must be in one slot. A script that ends with an error keeps its earlier writes, as in Redis. One that exceeds `limits.scriptTimeMs` (5 s by default) is aborted and writes nothing. See [scripts](../coding/scripts.md).';
 
 const common = { categories: 'slow scripting', group: 'scripting' };
 
@@ -130,7 +130,7 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: '',
         differs:
-          'Always returns `NOTBUSY`: a script is aborted after `limits.scriptTimeMs`, before the node reads another command.',
+          'Kills the long script that runs on this node, which is the coordinator of its slot, even if it has written: nothing of it is stored.',
       },
       {
         ...common,

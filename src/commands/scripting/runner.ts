@@ -4,9 +4,10 @@
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
-import { KeyNotLoaded } from '../../node/api/api.ts';
+import { isSteps, type Steps, type Stepwise } from '../../base/steps.ts';
+import { KeyNotLoaded, WouldBlock } from '../../node/api/api.ts';
 import { TOPIC_CHANNEL, TOPIC_SHARD } from '../../node/api/pubsub.ts';
-import type { ScriptEngine, ScriptHost } from '../../ports/scripts.ts';
+import { type ScriptEngine, type ScriptHost, ScriptTimeout } from '../../ports/scripts.ts';
 import { type ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { isReceiptKey } from '../../ring/receipt-keys.ts';
@@ -21,9 +22,9 @@ import { keylessHandlerOf } from './server-commands.ts';
 /** Checks and executes a script's commands on behalf of its user. */
 export interface ScriptCommands {
   /** Executes a command on keys that passed all checks. */
-  perform(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): RespValue;
+  perform(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): Stepwise<RespValue>;
   /** Executes a keyless command with the handler that it uses in scripts. */
-  performKeyless(command: Command, args: readonly Uint8Array[], handler: Handler): RespValue;
+  performKeyless(command: Command, args: readonly Uint8Array[], handler: Handler): Stepwise<RespValue>;
   /** Returns an error if the user may not run a command, and records the denial in ACL LOG. */
   permissionErrorOf(args: readonly Uint8Array[]): ErrorReply | undefined;
   /** Returns true if the user may run a command. Nothing is logged. */
@@ -79,7 +80,7 @@ class CommandHost implements ScriptHost<RespValue> {
     return command === undefined ? undefined : this.#commands.permits(command, args);
   }
 
-  call(args: readonly Uint8Array[]): RespValue {
+  call(args: readonly Uint8Array[]): Stepwise<RespValue> {
     const command = this.#find(args);
     if (command === undefined) return errorUnknown;
     const { spec, flags, fullName } = command;
@@ -102,7 +103,7 @@ class CommandHost implements ScriptHost<RespValue> {
     return this.#execute(command, args, stored);
   }
 
-  #callKeyless(command: Command, args: readonly Uint8Array[]): RespValue {
+  #callKeyless(command: Command, args: readonly Uint8Array[]): Stepwise<RespValue> {
     const handler = keylessHandlerOf(command);
     if (handler === undefined) return refusalOf(command);
     this.#countCall();
@@ -113,15 +114,34 @@ class CommandHost implements ScriptHost<RespValue> {
     if (this.unknown !== undefined && --this.#callsLeft < 0) throw this.unknown;
   }
 
-  #execute(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): RespValue {
+  #execute(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): Stepwise<RespValue> {
     this.#countCall();
     try {
-      return this.#commands.perform(command, args, keys);
+      const reply = this.#commands.perform(command, args, keys);
+      return isSteps(reply) ? this.#finish(reply) : reply;
     } catch (error) {
-      if (!(error instanceof KeyNotLoaded)) throw error;
-      this.unknown = error;
-      return null;
+      return this.#onThrown(error);
     }
+  }
+
+  *#finish(steps: Steps<RespValue>): Steps<RespValue> {
+    try {
+      return yield* steps;
+    } catch (error) {
+      return this.#onThrown(error);
+    }
+  }
+
+  #onThrown(error: unknown): null {
+    if (!(error instanceof KeyNotLoaded)) throw error;
+    this.unknown = error;
+    return null;
+  }
+
+  /** @throws KeyNotLoaded if the run only discovered keys */
+  resultOf(reply: RespValue): ScriptResult {
+    if (this.unknown !== undefined) throw this.unknown;
+    return { reply, published: this.published };
   }
 
   /** Queues the message and returns 0: the number of receivers is not known until it is published. */
@@ -152,21 +172,31 @@ function refusalOf({ fullName, takesPolicy }: Command): ErrorReply {
 /**
  * Runs a script, with its commands executed by `commands`.
  * @throws KeyNotLoaded if the script accessed a key that is not loaded yet
+ * @throws WouldBlock if it must run again with `isLong`
  */
 export function runScript(
   engine: ScriptEngine<RespValue>,
   table: CommandLookup,
   run: ScriptRun,
+  isLong: boolean,
   commands: ScriptCommands,
-): ScriptResult {
-  const { script, keys, args, seed, name } = run;
+): Stepwise<ScriptResult> {
+  const { script, keys, args, seed } = run;
   const host = new CommandHost(table, run, commands);
-  let reply: RespValue;
+  const name = run.name === '' ? undefined : run.name;
+  const { long } = engine;
+  if (isLong && long !== undefined) return finishLong(host, long.run(script, keys, args, seed, host, name));
   try {
-    reply = engine.run(script, keys, args, seed, host, name === '' ? undefined : name);
+    return host.resultOf(engine.run(script, keys, args, seed, host, name));
+  } catch (error) {
+    throw host.unknown ?? (error instanceof ScriptTimeout && long !== undefined ? new WouldBlock() : error);
+  }
+}
+
+function* finishLong(host: CommandHost, steps: Steps<RespValue>): Steps<ScriptResult> {
+  try {
+    return host.resultOf(yield* steps);
   } catch (error) {
     throw host.unknown ?? error;
   }
-  if (host.unknown !== undefined) throw host.unknown;
-  return { reply, published: host.published };
 }

@@ -11,6 +11,7 @@ import type { Call, HandlerTable } from '../core/command.ts';
 import { encodingOf } from '../core/encodings.ts';
 import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
 import { validateKey } from '../core/key-specs.ts';
+import { afterSteps } from '../core/long-commands.ts';
 import { readContent } from '../core/node-requests.ts';
 import { REDIS_VERSION } from '../core/versions.ts';
 import { dumpOf } from '../dump/commands.ts';
@@ -61,9 +62,10 @@ function debug(call: Call): void {
         call.reply(ERROR_NO_KEY);
         return;
       }
-      const length = dumpOf(content).length - 11;
-      const fields = `refcount:1 encoding:${encodingOf(content)} serializedlength:${length}`;
-      call.reply(new SimpleString(`Value at:0x0 ${fields} lru:0 lru_seconds_idle:0`));
+      afterSteps(call, dumpOf(content), ({ length }) => {
+        const fields = `refcount:1 encoding:${encodingOf(content)} serializedlength:${length - 11}`;
+        call.reply(new SimpleString(`Value at:0x0 ${fields} lru:0 lru_seconds_idle:0`));
+      });
     },
     key,
   );

@@ -1,7 +1,16 @@
 /** Set commands. A member is stored as a name with an empty value, and members are returned in byte order. */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import { type RespValue, SetReply } from '../../resp/value.ts';
+import {
+  filterInSteps,
+  forEachInSteps,
+  STEP_ITEMS,
+  type Steps,
+  type Stepwise,
+  sortInSteps,
+  thenInSteps,
+} from '../../base/steps.ts';
+import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_SET } from '../../rows/names.ts';
 import type { Values } from '../../rows/values.ts';
@@ -9,13 +18,8 @@ import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments
 import { expectKind, reading, readingAny, readingValues, writing, writingAny } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import {
-  pickCounted,
-  pickDistinct,
-  pickWithReplacement,
-  randomOf,
-  signedCountOf,
-} from '../core/pick-random.ts';
+import { listReply } from '../core/long-commands.ts';
+import { pickCounted, pickDistinct, pickOne, randomOf, signedCountOf } from '../core/pick-random.ts';
 import { scanHandler } from '../core/scan-collection.ts';
 
 const errorNotPositive = errorReply('ERR value is out of range, must be positive');
@@ -25,28 +29,38 @@ const errorLimit = errorReply("ERR LIMIT can't be negative");
 const noBytes = new Uint8Array(0);
 
 /** A set operation. A set that is named several times is traversed once. */
-type Combine = (sets: readonly Collection[]) => readonly ByteString[];
+type Combine = (sets: readonly Collection[]) => Steps<readonly ByteString[]>;
 
 /** @param countMax stop after this many members */
-function intersection(sets: readonly Collection[], countMax = Infinity): ByteString[] {
+function* intersection(sets: readonly Collection[], countMax = Infinity): Steps<ByteString[]> {
   const [smallest, ...others] = [...new Set(sets)].sort((a, b) => a.size - b.size);
   const common: ByteString[] = [];
-  for (const name of smallest!.names()) {
-    if (common.length >= countMax) break;
-    if (others.every((other) => other.get(name) !== undefined)) common.push(name);
+  for (let at = 0; at < smallest!.size; at += STEP_ITEMS) {
+    for (const name of smallest!.namesBetween(at, at + STEP_ITEMS)) {
+      if (common.length >= countMax) return common;
+      if (others.every((other) => other.get(name) !== undefined)) common.push(name);
+    }
+    yield;
   }
   return common;
 }
 
-function union(sets: readonly Collection[]): readonly ByteString[] {
-  const all = new Set<ByteString>();
-  for (const set of new Set(sets)) for (const name of set.names()) all.add(name);
-  return [...all];
+/** Returns the names that any of the collections has, in byte order. */
+function* union(sets: readonly Collection[]): Steps<readonly ByteString[]> {
+  const [first, ...others] = new Set(sets);
+  if (others.length === 0) return yield* first!.namesInSteps();
+  // A hash table of a million names would block the node each time it grows.
+  const all: ByteString[] = [];
+  for (const set of [first!, ...others])
+    yield* forEachInSteps(yield* set.namesInSteps(), (name) => void all.push(name));
+  const sorted = yield* sortInSteps(all, (a, b) => (a < b ? -1 : a === b ? 0 : 1));
+  return yield* filterInSteps(sorted, (name, at) => name !== sorted[at - 1]);
 }
 
-function difference([first, ...rest]: readonly Collection[]): readonly ByteString[] {
+export function* difference([first, ...rest]: readonly Collection[]): Steps<readonly ByteString[]> {
   const others = [...new Set(rest)];
-  return first!.names().filter((name) => others.every((other) => other.get(name) === undefined));
+  const isOnlyInFirst = (name: ByteString): boolean => others.every((other) => other.get(name) === undefined);
+  return yield* filterInSteps(yield* first!.namesInSteps(), isOnlyInFirst);
 }
 
 function add(set: Collection, name: ByteString): boolean {
@@ -57,18 +71,20 @@ function add(set: Collection, name: ByteString): boolean {
 }
 
 function combineHandler(combine: Combine): Handler {
-  return reading(KIND_SET, (_, ...sets) => new SetReply(combine(sets).map(bytesOf)));
+  return reading(KIND_SET, function* (_, ...sets) {
+    return yield* listReply(yield* combine(sets), bytesOf, 'set');
+  });
 }
 
 /**
  * Returns the handler of a …STORE command. The destination may have any type, and may be one of the sources.
  */
 function storeHandler(combine: Combine): Handler {
-  return writingAny((_, target, ...sets) => {
+  return writingAny(function* (_, target, ...sets) {
     for (const set of sets) expectKind(set, KIND_SET);
-    const members = combine(sets);
+    const members = yield* combine(sets);
     replaceAll(target!, KIND_SET);
-    for (const member of members) target!.set(member, noBytes);
+    yield* forEachInSteps(members, (member) => target!.set(member, noBytes));
     return members.length;
   });
 }
@@ -97,13 +113,13 @@ export function cardinalityLimitOf(args: readonly Uint8Array[], from: number): n
   return limit === 0 ? Infinity : limit;
 }
 
-function sintercard({ args }: Call, sets: readonly Collection[]): RespValue {
+function sintercard({ args }: Call, sets: readonly Collection[]): Steps<RespValue> {
   const count = clampedIntegerOf(args[1]!, errorKeyCount);
   if (count < 1) refuse(errorKeyCount);
   if (count > args.length - 2) refuse(errorFewKeys);
   const limit = cardinalityLimitOf(args, 2 + count);
   for (const set of sets) expectKind(set, KIND_SET);
-  return intersection(sets, limit).length;
+  return thenInSteps(intersection(sets, limit), ({ length }) => length);
 }
 
 function smove(call: Call, source: Collection, target: Collection): RespValue {
@@ -118,26 +134,33 @@ function smove(call: Call, source: Collection, target: Collection): RespValue {
   return 1;
 }
 
-function spop(call: Call, set: Collection): RespValue {
+function spop(call: Call, set: Collection): Stepwise<RespValue> {
   const { args } = call;
   if (args.length > 3) syntaxError();
   const count = args.length === 3 ? positiveOf(args[2]!) : undefined;
   expectKind(set, KIND_SET);
-  const picked = pickDistinct(randomOf(call), set, count ?? 1);
-  if (picked.length === set.size) {
-    if (picked.length > 0) set.clear();
-  } else for (const member of picked) set.delete(member);
-  if (count !== undefined) return new SetReply(picked.map(bytesOf));
-  return picked.length === 0 ? null : bytesOf(picked[0]!);
+  if (count !== undefined) return popMembers(call, set, count);
+  const member = pickOne(randomOf(call), set);
+  if (member === undefined) return null;
+  if (set.size === 1) set.clear();
+  else set.delete(member);
+  return bytesOf(member);
 }
 
-function srandmember(call: Call, set: Collection): RespValue {
+function* popMembers(call: Call, set: Collection, count: number): Steps<RespValue> {
+  const picked = yield* pickDistinct(randomOf(call), set, count);
+  if (picked.length < set.size) yield* set.deleteAll(picked);
+  else if (picked.length > 0) set.clear();
+  return yield* listReply(picked, bytesOf, 'set');
+}
+
+function* srandmember(call: Call, set: Collection): Steps<RespValue> {
   const { args } = call;
   if (args.length > 3) syntaxError();
   const count = args.length === 3 ? signedCountOf(args[2]!) : undefined;
   expectKind(set, KIND_SET);
-  if (count !== undefined) return pickCounted(randomOf(call), set, count).map(bytesOf);
-  const [member] = pickWithReplacement(randomOf(call), set, 1);
+  if (count !== undefined) return yield* listReply(yield* pickCounted(randomOf(call), set, count), bytesOf);
+  const member = pickOne(randomOf(call), set);
   return member === undefined ? null : bytesOf(member);
 }
 
@@ -168,5 +191,5 @@ export const SETS_HANDLERS: HandlerTable = {
   sunionstore: storeHandler(union),
   sdiff: combineHandler(difference),
   sdiffstore: storeHandler(difference),
-  sscan: scanHandler(KIND_SET, (member) => [bytesOf(member)]),
+  sscan: scanHandler(KIND_SET),
 };

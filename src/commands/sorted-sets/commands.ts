@@ -4,6 +4,7 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { forEachInSteps, mapInSteps, type Steps } from '../../base/steps.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
 import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -14,11 +15,12 @@ import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments
 import { expectKind, readingAny, readingValues, writing, writingAny } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { pairCountOf, pickCounted, pickWithReplacement, randomOf } from '../core/pick-random.ts';
+import { listReply } from '../core/long-commands.ts';
+import { pairCountOf, pickCounted, pickOne, randomOf } from '../core/pick-random.ts';
 import { scanHandler } from '../core/scan-collection.ts';
 import { positiveOf, replaceAll } from '../sets/commands.ts';
 import { type RangeBy, rangeOf, rangeQueryOf } from './ranges.ts';
-import { rankOf, type ScoredMember, scoredBetween, scoreOf, setScore } from './score-order.ts';
+import { rankOf, type ScoredMember, scoredInSteps, scoreOf, setScore } from './score-order.ts';
 
 const errorFloat = errorReply('ERR value is not a valid float');
 const errorNotNumber = errorReply('ERR resulting score is not a number (NaN)');
@@ -38,10 +40,13 @@ export interface AddRequest {
 }
 
 /** Returns members as a reply. With scores they are pairs, which RESP2 flattens. */
-export function replyOfScored(call: Call, list: readonly ScoredMember[], withScores: boolean): RespValue {
-  if (!withScores) return list.map(({ member }) => bytesOf(member));
-  const pairs = list.map(pairOf);
-  return call.session.protocol === 3 ? pairs : pairs.flat();
+export function replyOfScored(
+  call: Call,
+  list: readonly ScoredMember[],
+  withScores: boolean,
+): Steps<RespValue> {
+  if (!withScores) return listReply(list, ({ member }) => bytesOf(member));
+  return listReply(list, pairOf, call.session.protocol === 3 ? 'array' : 'flat');
 }
 
 function pairOf({ member, score }: ScoredMember): RespValue[] {
@@ -115,24 +120,24 @@ function addHandler(isIncrement: boolean): Handler {
 
 /** Returns the handler of ZRANGE, or of a legacy form whose name implies the range type and direction. */
 function rangeHandler(by?: RangeBy, isReverse = false): Handler {
-  return readingAny((call, set) => {
+  return readingAny(function* (call, set) {
     const { run, withScores } = rangeQueryOf(call.args, 2, false, by, isReverse);
     expectKind(set!, KIND_SORTED_SET);
-    return replyOfScored(call, run(set!), withScores);
+    return yield* replyOfScored(call, yield* run(set!), withScores);
   });
 }
 
 /** Replaces a key of any type with the given members, and returns their number. */
-export function storeScored(target: Collection, list: readonly ScoredMember[]): number {
+export function* storeScored(target: Collection, list: readonly ScoredMember[]): Steps<number> {
   replaceAll(target, KIND_SORTED_SET);
-  for (const { member, score } of list) setScore(target, member, score);
+  yield* forEachInSteps(list, ({ member, score }) => setScore(target, member, score));
   return list.length;
 }
 
-function zrangestore({ args }: Call, target: Collection, source: Collection): RespValue {
+function* zrangestore({ args }: Call, target: Collection, source: Collection): Steps<RespValue> {
   const { run } = rangeQueryOf(args, 3, true);
   expectKind(source, KIND_SORTED_SET);
-  return storeScored(target, run(source));
+  return yield* storeScored(target, yield* run(source));
 }
 
 function countHandler(by: RangeBy): Handler {
@@ -144,17 +149,17 @@ function countHandler(by: RangeBy): Handler {
 }
 
 function removeRangeHandler(by: RangeBy): Handler {
-  return writingAny(({ args }, set) => {
+  return writingAny(function* ({ args }, set) {
     const range = rangeOf(by, args[2]!, args[3]!);
     expectKind(set!, KIND_SORTED_SET);
-    return removeAll(set!, range(set!).slice());
+    return yield* removeAll(set!, yield* range(set!).slice());
   });
 }
 
-function removeAll(set: Collection, list: readonly ScoredMember[]): number {
+function* removeAll(set: Collection, list: readonly ScoredMember[]): Steps<number> {
   if (list.length === set.size) {
     if (set.size > 0) set.clear();
-  } else for (const { member } of list) set.delete(member);
+  } else yield* forEachInSteps(list, ({ member }) => void set.delete(member));
   return list.length;
 }
 
@@ -175,22 +180,22 @@ function rankHandler(isReverse: boolean): Handler {
 }
 
 /** Pops members from one end. */
-export function popMembers(set: Collection, isMax: boolean, count: number): readonly ScoredMember[] {
+function* popMembers(set: Collection, isMax: boolean, count: number): Steps<readonly ScoredMember[]> {
   const popped = isMax
-    ? scoredBetween(set, set.size - count, set.size).reverse()
-    : scoredBetween(set, 0, count);
-  removeAll(set, popped);
+    ? (yield* scoredInSteps(set, set.size - count, set.size)).reverse()
+    : yield* scoredInSteps(set, 0, count);
+  yield* removeAll(set, popped);
   return popped;
 }
 
 function popHandler(isMax: boolean): Handler {
-  return writingAny((call, set) => {
+  return writingAny(function* (call, set) {
     const { args } = call;
     if (args.length > 3) syntaxError();
     const count = args.length === 3 ? positiveOf(args[2]!) : undefined;
     expectKind(set!, KIND_SORTED_SET);
-    const popped = popMembers(set!, isMax, count ?? 1);
-    return count === undefined ? popped.flatMap(pairOf) : replyOfScored(call, popped, true);
+    const popped = yield* popMembers(set!, isMax, count ?? 1);
+    return count === undefined ? popped.flatMap(pairOf) : yield* replyOfScored(call, popped, true);
   });
 }
 
@@ -218,34 +223,32 @@ export function popQueryOf(args: readonly Uint8Array[], at: number): PopQuery {
   return { keyCount, isMax, count };
 }
 
-/** Pops from the first non-empty key. Returns that key and the popped members, or undefined. */
-export function popFirst(
+/** Pops from the first non-empty key. Returns that key and the popped members, or a null array. */
+function* popFirst(
   keys: readonly Uint8Array[],
   sets: readonly Collection[],
   { isMax, count }: PopQuery,
-): RespValue | undefined {
+): Steps<RespValue> {
   const at = sets.findIndex(({ kind }) => kind !== 0);
-  if (at < 0) return undefined;
+  if (at < 0) return NULL_ARRAY;
   expectKind(sets[at]!, KIND_SORTED_SET);
-  return [keys[at]!, popMembers(sets[at]!, isMax, count).map(pairOf)];
+  return [keys[at]!, yield* listReply(yield* popMembers(sets[at]!, isMax, count), pairOf)];
 }
 
-const zmpop = writingAny(
-  ({ args }, ...sets) => popFirst(args.slice(2), sets, popQueryOf(args, 1)) ?? NULL_ARRAY,
-);
+const zmpop = writingAny(({ args }, ...sets) => popFirst(args.slice(2), sets, popQueryOf(args, 1)));
 
-function zrandmember(call: Call, set: Collection): RespValue {
+function* zrandmember(call: Call, set: Collection): Steps<RespValue> {
   const { args } = call;
   const count = pairCountOf(args, 'WITHSCORES');
   expectKind(set, KIND_SORTED_SET);
   const random = randomOf(call);
   if (count === undefined) {
-    const [member] = pickWithReplacement(random, set, 1);
+    const member = pickOne(random, set);
     return member === undefined ? null : bytesOf(member);
   }
-  const picked = pickCounted(random, set, count, args.length === 4);
-  const list = picked.map((member) => ({ member, score: scoreOf(set, member)! }));
-  return replyOfScored(call, list, args.length === 4);
+  const picked = yield* pickCounted(random, set, count, args.length === 4);
+  const list = yield* mapInSteps(picked, (member) => ({ member, score: scoreOf(set, member)! }));
+  return yield* replyOfScored(call, list, args.length === 4);
 }
 
 function scoreReply(set: Values, member: ByteString): RespValue {
@@ -285,8 +288,5 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
     zmpop(call);
   },
   zrandmember: readingAny((call, set) => zrandmember(call, set!)),
-  zscan: scanHandler(KIND_SORTED_SET, (member, value) => [
-    bytesOf(member),
-    bytesOf(formatDouble(scoreOfValue(value))),
-  ]),
+  zscan: scanHandler(KIND_SORTED_SET, (value) => bytesOf(formatDouble(scoreOfValue(value)))),
 };

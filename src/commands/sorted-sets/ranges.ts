@@ -4,11 +4,12 @@
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
+import { mapInSteps, type Steps } from '../../base/steps.ts';
 import { parseDouble } from '../../resp/number.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { countWhile, type ScoredMember, scoredBetween, scoreOf } from './score-order.ts';
+import { countWhile, type ScoredMember, scoredInSteps, scoreOf } from './score-order.ts';
 
 const errorScore = errorReply('ERR min or max is not a float');
 const errorMember = errorReply('ERR min or max not valid string range item');
@@ -21,7 +22,7 @@ const errorMemberScores = errorReply('ERR syntax error, WITHSCORES not supported
 export interface MemberSpan {
   readonly count: number;
   /** Returns the members at the offsets `[from, to)`. */
-  slice(from?: number, to?: number): ScoredMember[];
+  slice(from?: number, to?: number): Steps<ScoredMember[]>;
 }
 
 export type Range = (set: Collection) => MemberSpan;
@@ -49,7 +50,7 @@ function scoreRange(low: Uint8Array, high: Uint8Array): Range {
   return (set) => {
     const from = countWhile(set, ({ score }) => (min.isOpen ? score <= min.score : score < min.score));
     const to = countWhile(set, ({ score }) => (max.isOpen ? score < max.score : score <= max.score));
-    return memberSpan(from, to, (first, end) => scoredBetween(set, first, end));
+    return memberSpan(from, to, (first, end) => scoredInSteps(set, first, end));
   };
 }
 
@@ -57,13 +58,12 @@ function scoreRange(low: Uint8Array, high: Uint8Array): Range {
 function memberSpan(
   from: number,
   to: number,
-  slice: (from: number, to: number) => ScoredMember[],
+  slice: (from: number, to: number) => Steps<ScoredMember[]>,
 ): MemberSpan {
   const count = Math.max(0, to - from);
   return {
     count,
-    slice: (first = 0, end = count) =>
-      first >= Math.min(end, count) ? [] : slice(from + first, from + Math.min(end, count)),
+    slice: (first = 0, end = count) => slice(from + first, from + Math.min(end, count)),
   };
 }
 
@@ -86,9 +86,10 @@ function memberRange(low: Uint8Array, high: Uint8Array): Range {
   const from = memberBound(low, true);
   const to = memberBound(high, false);
   return (set) =>
-    memberSpan(from(set), to(set), (first, end) =>
-      set.namesBetween(first, end).map((member) => ({ member, score: scoreOf(set, member)! })),
-    );
+    memberSpan(from(set), to(set), function* (first, end) {
+      const members = yield* set.namesInSteps(first, end);
+      return yield* mapInSteps(members, (member) => ({ member, score: scoreOf(set, member)! }));
+    });
 }
 
 /** @param isReverse ranks are counted from the highest score */
@@ -99,7 +100,7 @@ function rankRange(first: Uint8Array, last: Uint8Array, isReverse: boolean): Ran
     const from = Math.max(start < 0 ? set.size + start : start, 0);
     const to = Math.min((stop < 0 ? set.size + stop : stop) + 1, set.size);
     const [first, end] = isReverse ? [set.size - to, set.size - from] : [from, to];
-    return memberSpan(first, end, (one, other) => scoredBetween(set, one, other));
+    return memberSpan(first, end, (one, other) => scoredInSteps(set, one, other));
   };
 }
 
@@ -115,7 +116,7 @@ export function rangeOf(by: RangeBy, low: Uint8Array, high: Uint8Array): Range {
 /** The parsed arguments of a command in the ZRANGE family. */
 export interface RangeQuery {
   readonly withScores: boolean;
-  readonly run: (set: Collection) => readonly ScoredMember[];
+  readonly run: (set: Collection) => Steps<readonly ScoredMember[]>;
 }
 
 /**
@@ -151,15 +152,20 @@ export function rangeQueryOf(
   const [first, second] = [args[at]!, args[at + 1]!];
   if (isByRank) {
     const range = rankRange(first, second, isReverse);
-    return { withScores, run: (set) => (isReverse ? range(set).slice().reverse() : range(set).slice()) };
+    return { withScores, run: (set) => (isReverse ? reversed(range(set).slice()) : range(set).slice()) };
   }
   const range = isReverse ? rangeOf(kind!, second, first) : rangeOf(kind!, first, second);
-  const run = (set: Collection): readonly ScoredMember[] => {
-    if (offset < 0) return [];
+  const run = (set: Collection): Steps<readonly ScoredMember[]> => {
     const found = range(set);
+    if (offset < 0) return found.slice(0, 0);
     const end = count < 0 ? found.count : Math.min(offset + count, found.count);
-    if (!isReverse) return found.slice(offset, end);
-    return found.slice(found.count - end, found.count - offset).reverse();
+    return isReverse
+      ? reversed(found.slice(found.count - end, found.count - offset))
+      : found.slice(offset, end);
   };
   return { withScores, run };
+}
+
+function* reversed(steps: Steps<ScoredMember[]>): Steps<ScoredMember[]> {
+  return (yield* steps).reverse();
 }

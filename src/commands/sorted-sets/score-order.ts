@@ -4,6 +4,7 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
+import { STEP_ITEMS, type Steps } from '../../base/steps.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { scoreOfEntry, scoreOfValue, valueOfScore } from '../../rows/entry-index.ts';
 import type { Entry } from '../../rows/part.ts';
@@ -31,6 +32,17 @@ function scoredOf(entry: Entry): ScoredMember {
 /** Returns the members with ranks in `[from, to)`. */
 export function scoredBetween(set: Collection, from: number, to: number): ScoredMember[] {
   return set.byScore.slice(Math.max(from, 0), Math.min(to, set.size)).map(scoredOf);
+}
+
+/** Like `scoredBetween`, for a range of any size. */
+export function* scoredInSteps(set: Collection, from: number, to: number): Steps<ScoredMember[]> {
+  const scored: ScoredMember[] = [];
+  const end = Math.min(to, set.size);
+  for (let at = Math.max(from, 0); at < end; at += STEP_ITEMS) {
+    for (const one of scoredBetween(set, at, Math.min(at + STEP_ITEMS, end))) scored.push(one);
+    yield;
+  }
+  return scored;
 }
 
 /** Returns the number of leading members that satisfy `isBefore`. */

@@ -4,6 +4,7 @@
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
+import { forEachInSteps, mapInSteps, STEP_ITEMS, type Steps, sortInSteps } from '../../base/steps.ts';
 import { parseDouble } from '../../resp/number.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -13,7 +14,7 @@ import { checkDuplicateKeys, readingAny, writingAny } from '../core/collections.
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { ERROR_WRONG_TYPE } from '../core/node-requests.ts';
-import { cardinalityLimitOf } from '../sets/commands.ts';
+import { cardinalityLimitOf, difference as namesOnlyInFirst } from '../sets/commands.ts';
 import { replyOfScored, storeScored } from './commands.ts';
 import { compareScored, type ScoredMember, scoreOf } from './score-order.ts';
 
@@ -39,7 +40,7 @@ const aggregates: ReadonlyMap<string, Aggregate> = new Map([
 ]);
 
 /** A set operation. Its result is unsorted. */
-type Combine = (sources: readonly Source[], aggregate: Aggregate) => ScoredMember[];
+type Combine = (sources: readonly Source[], aggregate: Aggregate) => Steps<ScoredMember[]>;
 
 function plainScore(set: Collection, member: ByteString): number | undefined {
   if (set.kind !== KIND_SET) return scoreOf(set, member);
@@ -51,40 +52,51 @@ function bySize(sources: readonly Source[]): readonly Source[] {
   return [...sources].sort((a, b) => a.set.size - b.set.size);
 }
 
-function union(sources: readonly Source[], aggregate: Aggregate): ScoredMember[] {
-  const scores: Map<ByteString, number> = new Map();
-  for (const { set, weight } of bySize(sources)) {
-    for (const member of set.names()) {
-      const score = orZero(weight * plainScore(set, member)!);
-      const known = scores.get(member);
-      scores.set(member, known === undefined ? score : aggregate(known, score));
-    }
+function* union(sources: readonly Source[], aggregate: Aggregate): Steps<ScoredMember[]> {
+  const all: (ScoredMember & { readonly source: number })[] = [];
+  for (const [source, { set, weight }] of bySize(sources).entries()) {
+    yield* forEachInSteps(yield* set.namesInSteps(), (member) => {
+      all.push({ member, score: orZero(weight * plainScore(set, member)!), source });
+    });
   }
-  return [...scores].map(([member, score]) => ({ member, score }));
+  if (sources.length === 1) return all;
+  const merged: ScoredMember[] = [];
+  const sorted = yield* sortInSteps(all, (a, b) =>
+    a.member === b.member ? a.source - b.source : a.member < b.member ? -1 : 1,
+  );
+  yield* forEachInSteps(sorted, ({ member, score }) => {
+    const known = merged.at(-1)?.member === member ? merged.pop() : undefined;
+    merged.push({ member, score: known === undefined ? score : aggregate(known.score, score) });
+  });
+  return merged;
 }
 
-function intersection(sources: readonly Source[], aggregate: Aggregate, countMax = Infinity): ScoredMember[] {
+function* intersection(
+  sources: readonly Source[],
+  aggregate: Aggregate,
+  countMax = Infinity,
+): Steps<ScoredMember[]> {
   const [smallest, ...others] = bySize(sources);
   const common: ScoredMember[] = [];
-  for (const member of smallest!.set.names()) {
-    if (common.length >= countMax) break;
-    let score: number | undefined = orZero(smallest!.weight * plainScore(smallest!.set, member)!);
-    for (const { set, weight } of others) {
-      const other = plainScore(set, member);
-      score = other === undefined ? undefined : aggregate(score, other * weight);
-      if (score === undefined) break;
+  for (let at = 0; at < smallest!.set.size; at += STEP_ITEMS) {
+    for (const member of smallest!.set.namesBetween(at, at + STEP_ITEMS)) {
+      if (common.length >= countMax) return common;
+      let score: number | undefined = orZero(smallest!.weight * plainScore(smallest!.set, member)!);
+      for (const { set, weight } of others) {
+        const other = plainScore(set, member);
+        score = other === undefined ? undefined : aggregate(score, other * weight);
+        if (score === undefined) break;
+      }
+      if (score !== undefined) common.push({ member, score });
     }
-    if (score !== undefined) common.push({ member, score });
+    yield;
   }
   return common;
 }
 
-function difference([first, ...others]: readonly Source[]): ScoredMember[] {
-  const { set } = first!;
-  return set
-    .names()
-    .filter((member) => others.every((other) => other.set.get(member) === undefined))
-    .map((member) => ({ member, score: plainScore(set, member)! }));
+function* difference(sources: readonly Source[]): Steps<ScoredMember[]> {
+  const members = yield* namesOnlyInFirst(sources.map(({ set }) => set));
+  return yield* mapInSteps(members, (member) => ({ member, score: plainScore(sources[0]!.set, member)! }));
 }
 
 /**
@@ -102,13 +114,13 @@ function checkKinds(sets: readonly Collection[]): void {
     if (kind !== 0 && kind !== KIND_SET && kind !== KIND_SORTED_SET) refuse(ERROR_WRONG_TYPE);
 }
 
-/** Parses the arguments from `numkeys` on, and combines the sets. */
-function combineSets(
+/** Parses the arguments from `numkeys` on, and combines the sets. The result is unsorted. */
+function* combineSets(
   call: Call,
   at: number,
   sets: readonly Collection[],
   combine: Combine,
-): { readonly list: readonly ScoredMember[]; readonly withScores: boolean } {
+): Steps<{ readonly list: ScoredMember[]; readonly withScores: boolean }> {
   const { args } = call;
   const keyCount = keyCountOf(call, at);
   checkDuplicateKeys(call);
@@ -129,13 +141,13 @@ function combineSets(
     else syntaxError();
   }
   const sources = sets.map((set, index) => ({ set, weight: weights[index] ?? 1 }));
-  return { list: combine(sources, aggregate).sort(compareScored), withScores };
+  return { list: yield* combine(sources, aggregate), withScores };
 }
 
 function combineHandler(combine: Combine): Handler {
-  return readingAny((call, ...sets) => {
-    const { list, withScores } = combineSets(call, 1, sets, combine);
-    return replyOfScored(call, list, withScores);
+  return readingAny(function* (call, ...sets) {
+    const { list, withScores } = yield* combineSets(call, 1, sets, combine);
+    return yield* replyOfScored(call, yield* sortInSteps(list, compareScored), withScores);
   });
 }
 
@@ -143,18 +155,19 @@ function combineHandler(combine: Combine): Handler {
  * Returns the handler of a …STORE command. The destination may have any type, and may be one of the sources.
  */
 function storeHandler(combine: Combine): Handler {
-  return writingAny((call, target, ...sets) =>
-    storeScored(target!, combineSets(call, 2, sets, combine).list),
-  );
+  return writingAny(function* (call, target, ...sets) {
+    const { list } = yield* combineSets(call, 2, sets, combine);
+    return yield* storeScored(target!, list);
+  });
 }
 
-function zintercard(call: Call, sets: readonly Collection[]): RespValue {
+function* zintercard(call: Call, sets: readonly Collection[]): Steps<RespValue> {
   const keyCount = keyCountOf(call, 1);
   checkDuplicateKeys(call);
   checkKinds(sets);
   const limit = cardinalityLimitOf(call.args, 2 + keyCount);
   const sources = sets.map((set) => ({ set, weight: 1 }));
-  return intersection(sources, aggregates.get('SUM')!, limit).length;
+  return (yield* intersection(sources, aggregates.get('SUM')!, limit)).length;
 }
 
 export const SORTED_SET_ALGEBRA_HANDLERS: HandlerTable = {

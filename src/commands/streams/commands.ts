@@ -5,7 +5,8 @@
  * Checks run in the same order as in Redis, so a command with several errors reports the same one.
  */
 
-import { byteString } from '../../base/bytes.ts';
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import { type Steps, type Stepwise, thenInSteps } from '../../base/steps.ts';
 import { fitsInteger64 } from '../../resp/number.ts';
 import { MapReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -14,9 +15,11 @@ import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../cor
 import { expectKind, expectWritable, reading, readingAny, writing, writingAny } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
+import { listReply } from '../core/long-commands.ts';
 import {
   type Entry,
   ERROR_STREAM_ID,
+  entryOfName,
   ID_MAX,
   ID_MIN,
   idAfter,
@@ -79,6 +82,11 @@ export function entryReply(stream: Stream, entry: Entry): RespValue {
   return [idReply(entry.id), stream.fieldsOf(entry)];
 }
 
+/** @param names from `Stream.namesOf` */
+export function entriesReply(stream: Stream, names: readonly ByteString[]): Steps<RespValue> {
+  return listReply(names, (name) => entryReply(stream, entryOfName(name)));
+}
+
 /** A trimming strategy: keep the latest `maxLength` entries, or those from `minId` on. */
 interface Trim {
   maxLength?: number;
@@ -138,14 +146,12 @@ function addOptionsOf(args: readonly Uint8Array[], isAdd: boolean): AddOptions {
  * Trims the oldest entries, and returns their number. `~` trims exactly too, because entries are not stored
  * in blocks.
  */
-function trimStream(stream: Stream, { maxLength, minId, limit }: Trim): number {
+function trimStream(stream: Stream, { maxLength, minId, limit }: Trim): Stepwise<number> {
   const before = minId === undefined ? undefined : idBefore(minId);
   const tooMany = maxLength === undefined ? Number.POSITIVE_INFINITY : stream.length - maxLength;
   const countMax = Math.min(limit, tooMany);
   if (countMax <= 0 || (minId !== undefined && before === undefined)) return 0;
-  const removed = stream.range(ID_MIN, before ?? ID_MAX, countMax);
-  for (const entry of removed) stream.remove(entry);
-  return removed.length;
+  return stream.trim(before ?? ID_MAX, countMax);
 }
 
 /** Returns the ID for a new entry. */
@@ -164,7 +170,7 @@ function nextId(stream: Stream, given: string, wall: number): StreamId {
   return id > lastId ? id : refuse(errorSmallId);
 }
 
-function xadd({ args, data }: Call, values: Collection): RespValue {
+function xadd({ args, data }: Call, values: Collection): Stepwise<RespValue> {
   const { trim, onlyIfExists, idAt } = addOptionsOf(args, true);
   const fields = args.slice(idAt + 1);
   if (fields.length < 2 || fields.length % 2 === 1) refuse(errorArity);
@@ -174,8 +180,8 @@ function xadd({ args, data }: Call, values: Collection): RespValue {
   if (onlyIfExists && !stream.exists) return null;
   const id = nextId(stream, given, data.wall());
   stream.add(id, fields, true);
-  if (trim !== undefined) trimStream(stream, trim);
-  return idReply(id);
+  const trimmed = trim === undefined ? 0 : trimStream(stream, trim);
+  return typeof trimmed === 'number' ? idReply(id) : thenInSteps(trimmed, () => idReply(id));
 }
 
 /** Parses a range bound. `(` makes it exclusive. */
@@ -187,7 +193,7 @@ export function boundOf(bytes: Uint8Array, isStart: boolean): StreamId {
   return (isStart ? idAfter(id) : idBefore(id)) ?? refuse(isStart ? errorStart : errorEnd);
 }
 
-function xrange({ args }: Call, values: Collection, isReverse: boolean): RespValue {
+function* xrange({ args }: Call, values: Collection, isReverse: boolean): Steps<RespValue> {
   const [start, end] = isReverse ? [args[3]!, args[2]!] : [args[2]!, args[3]!];
   const [from, to] = [boundOf(start, true), boundOf(end, false)];
   let count = Number.POSITIVE_INFINITY;
@@ -198,7 +204,7 @@ function xrange({ args }: Call, values: Collection, isReverse: boolean): RespVal
   const stream = streamToRead(values);
   if (!stream.exists) return [];
   if (count === 0) return NULL_ARRAY;
-  return stream.range(from, to, count, isReverse).map((entry) => entryReply(stream, entry));
+  return yield* entriesReply(stream, yield* stream.namesOf(from, to, count, isReverse));
 }
 
 function xdel({ args }: Call, stream: Stream): RespValue {
@@ -319,7 +325,7 @@ export function streamsReply(call: Call, found: readonly (readonly [RespValue, R
   return call.session.protocol === 3 ? new MapReply(found) : found;
 }
 
-function xread(call: Call, all: readonly Collection[]): RespValue {
+function* xread(call: Call, all: readonly Collection[]): Steps<RespValue> {
   const { count, streamsAt, ids } = readOptionsOf(call);
   const after = ids.map((id, at) => {
     const stream = streamToRead(all[at]!);
@@ -327,13 +333,13 @@ function xread(call: Call, all: readonly Collection[]): RespValue {
     if (text === '>') refuse(errorGroupOnly);
     return text === '$' ? stream.metadata.lastId : strictIdOf(id);
   });
-  const found = all.flatMap((values, at): (readonly [RespValue, RespValue])[] => {
+  const found: (readonly [RespValue, RespValue])[] = [];
+  for (const [at, values] of all.entries()) {
     const stream = new Stream(values);
     const from = idAfter(after[at]!);
-    const entries = from === undefined ? [] : stream.range(from, ID_MAX, count);
-    if (entries.length === 0) return [];
-    return [[call.args[streamsAt + at]!, entries.map((entry) => entryReply(stream, entry))]];
-  });
+    const names = from === undefined ? [] : yield* stream.namesOf(from, ID_MAX, count);
+    if (names.length > 0) found.push([call.args[streamsAt + at]!, yield* entriesReply(stream, names)]);
+  }
   return streamsReply(call, found);
 }
 

@@ -6,6 +6,7 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { forEachInSteps, STEP_ITEMS, type Steps, type Stepwise } from '../../base/steps.ts';
 import { ErrorReply, MapReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_STREAM } from '../../rows/names.ts';
@@ -13,9 +14,19 @@ import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../cor
 import { reading, readingAny, writing, writingAny } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
-import { boundOf, entryReply, readOptionsOf, streamsReply, streamToRead, streamToWrite } from './commands.ts';
+import { listReply } from '../core/long-commands.ts';
+import {
+  boundOf,
+  entriesReply,
+  entryReply,
+  readOptionsOf,
+  streamsReply,
+  streamToRead,
+  streamToWrite,
+} from './commands.ts';
 import { entriesUpTo, hasGaps, lagOf } from './consumer-lag.ts';
 import {
+  type Entry,
   ID_MAX,
   ID_MIN,
   idReply,
@@ -45,6 +56,7 @@ const claimedMax = 2n ** 59n - 1n;
 /** XAUTOCLAIM scans at most this many pending entries for each one that it may claim. */
 const attemptsPerClaim = 10;
 const fullDefault = 10;
+const deliveredPerStep = 1024;
 /**
  * The minimum interval between updates of a consumer's seen time after empty reads, in milliseconds. Each
  * write wakes the clients blocked on the stream, including this consumer.
@@ -116,7 +128,7 @@ function groupOf(call: Call, stream: Stream): ByteString {
 }
 
 /** Returns the handler of an XGROUP subcommand on an existing group. */
-function groupHandler(run: (call: Call, stream: Stream, group: ByteString) => RespValue) {
+function groupHandler(run: (call: Call, stream: Stream, group: ByteString) => Stepwise<RespValue>) {
   return writing(KIND_STREAM, (call, values) => {
     const stream = new Stream(values!);
     return run(call, stream, groupOf(call, stream));
@@ -140,12 +152,14 @@ function createConsumer({ args, data }: Call, stream: Stream, group: ByteString)
   return 1;
 }
 
-function removeConsumer({ args }: Call, stream: Stream, group: ByteString): RespValue {
+function* removeConsumer({ args }: Call, stream: Stream, group: ByteString): Steps<RespValue> {
   const name = byteString(args[4]!);
-  const own = stream.pending(group).filter(({ consumer }) => consumer === name);
-  for (const { id } of own) stream.acknowledge(group, id);
+  let count = 0;
+  yield* stream.forEachPending(group, ({ id, consumer }) => {
+    if (consumer === name && stream.acknowledge(group, id)) count++;
+  });
   stream.removeConsumer(group, name);
-  return own.length;
+  return count;
 }
 
 // Reading and claiming.
@@ -163,60 +177,75 @@ function touchConsumer(
   stream.setConsumer(group, name, { seenAt: wall, activeAt: isActive ? wall : (known?.activeAt ?? 0) });
 }
 
-function deliver(
+/** Delivers a group's new entries, and returns their names. */
+function* deliver(
   stream: Stream,
   group: ByteString,
   consumer: ByteString,
   { count, noAck, wall }: { readonly count: number; readonly noAck: boolean; readonly wall: number },
-): RespValue[] {
+): Steps<ByteString[]> {
   const known = stream.group(group)!;
-  let { lastId, entriesRead } = known;
-  const { entries, progress } = stream.unread(known.progress, count);
-  for (const { id } of entries) {
-    const isCounted = entriesRead !== READ_UNKNOWN && !hasGaps(stream, id);
-    entriesRead = isCounted ? entriesRead + 1 : entriesUpTo(stream, id);
-    if (id > lastId) lastId = id;
-    if (!noAck) stream.setPending(group, { id, consumer, deliveredAt: wall, deliveries: 1 });
+  let { lastId, entriesRead, progress } = known;
+  const names: ByteString[] = [];
+  for (let wanted = 0; names.length === wanted && wanted < count; ) {
+    if (wanted > 0) yield;
+    wanted = Math.min(wanted + deliveredPerStep, count);
+    const unread = stream.unread(progress, wanted - names.length);
+    ({ progress } = unread);
+    for (const { name, id } of unread.entries) {
+      const isCounted = entriesRead !== READ_UNKNOWN && !hasGaps(stream, id);
+      entriesRead = isCounted ? entriesRead + 1 : entriesUpTo(stream, id);
+      if (id > lastId) lastId = id;
+      if (!noAck) stream.setPending(group, { id, consumer, deliveredAt: wall, deliveries: 1 });
+      names.push(name);
+    }
   }
   if (progress !== known.progress) stream.setGroup(group, { lastId, entriesRead, progress });
-  touchConsumer(stream, group, consumer, wall, entries.length > 0);
-  return entries.map((entry) => entryReply(stream, entry));
+  touchConsumer(stream, group, consumer, wall, names.length > 0);
+  return names;
 }
 
 /** Returns the first `count` matching pending entries, up to the ID `to`. */
-function firstOf(
+function* firstOf(
   all: Iterable<PendingEntry>,
   to: StreamId,
   count: number,
   isWanted: (one: PendingEntry) => boolean,
-): PendingEntry[] {
+): Steps<PendingEntry[]> {
   const found: PendingEntry[] = [];
+  let seen = 0;
   for (const one of all) {
     if (found.length >= count || one.id > to) break;
     if (isWanted(one)) found.push(one);
+    if (++seen % STEP_ITEMS === 0) yield;
   }
   return found;
 }
 
 /** Redelivers a consumer's pending entries after an ID. */
-function history(
+function* history(
   stream: Stream,
   group: ByteString,
   name: ByteString,
   after: StreamId,
   { count, wall }: { readonly count: number; readonly wall: number },
-): RespValue[] {
+): Steps<RespValue> {
   const isOwn = ({ id, consumer }: PendingEntry): boolean => consumer === name && id > after;
-  return firstOf(stream.pendingFrom(group, after), ID_MAX, count, isOwn).flatMap((pending): RespValue[] => {
+  /** A deleted entry has only its ID. */
+  const listed: (Entry | StreamId)[] = [];
+  yield* forEachInSteps(yield* firstOf(stream.pendingFrom(group, after), ID_MAX, count, isOwn), (pending) => {
     const { id, deliveries } = pending;
     const entries = stream.range(id, id);
-    if (entries.length === 0) return [[idReply(id), NULL_ARRAY]];
-    stream.setPending(group, { ...pending, deliveredAt: wall, deliveries: deliveries + 1 });
-    return entries.map((entry) => entryReply(stream, entry));
+    if (entries.length === 0) listed.push(id);
+    else stream.setPending(group, { ...pending, deliveredAt: wall, deliveries: deliveries + 1 });
+    listed.push(...entries);
   });
+  return yield* listReply(listed, (one) =>
+    typeof one === 'string' ? [idReply(one), NULL_ARRAY] : entryReply(stream, one),
+  );
 }
 
-function xreadgroup(call: Call, all: readonly Collection[]): RespValue {
+function* xreadgroup(call: Call, all: readonly Collection[]): Steps<RespValue> {
   const { args, data } = call;
   const options = readOptionsOf(call);
   const { groupAt, streamsAt, ids, count } = options;
@@ -231,14 +260,17 @@ function xreadgroup(call: Call, all: readonly Collection[]): RespValue {
     return stream;
   });
   const wall = data.wall();
-  const found = streams.flatMap((stream, at): (readonly [RespValue, RespValue])[] => {
-    const isNew = byteString(ids[at]!) === '>';
-    if (!isNew) touchConsumer(stream, group, consumer, wall, false);
-    const entries = isNew
-      ? deliver(stream, group, consumer, { ...options, wall })
-      : history(stream, group, consumer, strictIdOf(ids[at]!), { count, wall });
-    return isNew && entries.length === 0 ? [] : [[args[streamsAt + at]!, entries]];
-  });
+  const found: (readonly [RespValue, RespValue])[] = [];
+  for (const [at, stream] of streams.entries()) {
+    const key = args[streamsAt + at]!;
+    if (byteString(ids[at]!) === '>') {
+      const names = yield* deliver(stream, group, consumer, { ...options, wall });
+      if (names.length > 0) found.push([key, yield* entriesReply(stream, names)]);
+    } else {
+      touchConsumer(stream, group, consumer, wall, false);
+      found.push([key, yield* history(stream, group, consumer, strictIdOf(ids[at]!), { count, wall })]);
+    }
+  }
   return streamsReply(call, found);
 }
 
@@ -254,7 +286,7 @@ function idleOf({ deliveredAt }: Pick<PendingEntry, 'deliveredAt'>, wall: number
   return Math.max(0, wall - deliveredAt);
 }
 
-function xpending({ args, data }: Call, values: Collection): RespValue {
+function* xpending({ args, data }: Call, values: Collection): Steps<RespValue> {
   const isSummary = args.length === 3;
   if (!isSummary && (args.length < 6 || args.length > 9)) syntaxError();
   const isIdle = !isSummary && isWord(args[3]!, 'IDLE');
@@ -266,20 +298,13 @@ function xpending({ args, data }: Call, values: Collection): RespValue {
   const stream = streamToRead(values);
   const group = byteString(args[2]!);
   if (stream.group(group) === undefined) noGroup(args[2]!, args[1]!);
-  if (isSummary) {
-    const pending = stream.pending(group);
-    if (pending.length === 0) return [0, null, null, NULL_ARRAY];
-    const byConsumer = Map.groupBy(pending, ({ consumer }) => consumer);
-    const counts = [...byConsumer]
-      .sort(([a], [b]) => (a < b ? -1 : 1))
-      .map(([name, own]): RespValue => [bytesOf(name), bytesOf(String(own.length))]);
-    return [pending.length, idReply(pending[0]!.id), idReply(pending.at(-1)!.id), counts];
-  }
+  if (isSummary) return yield* pendingSummary(stream, group);
   const wall = data.wall();
   const consumer = rest[3] === undefined ? undefined : byteString(rest[3]);
   const isWanted = (one: PendingEntry): boolean =>
     idleOf(one, wall) >= minIdle && (consumer === undefined || one.consumer === consumer);
-  return firstOf(stream.pendingFrom(group, from), to, count, isWanted).map(
+  return yield* listReply(
+    yield* firstOf(stream.pendingFrom(group, from), to, count, isWanted),
     ({ id, consumer: own, deliveredAt, deliveries }) => [
       idReply(id),
       bytesOf(own),
@@ -287,6 +312,42 @@ function xpending({ args, data }: Call, values: Collection): RespValue {
       deliveries,
     ],
   );
+}
+
+/** A group's pending entries, or those of one consumer. */
+interface PendingSample {
+  count: number;
+  /** The first of them. */
+  readonly shown: PendingEntry[];
+  last: PendingEntry | undefined;
+}
+
+/** Counts a group's pending entries, in total and by consumer, and keeps the first `shownMax` of each. */
+function* samplePending(
+  stream: Stream,
+  group: ByteString,
+  shownMax: number,
+): Steps<{ readonly all: PendingSample; readonly byConsumer: ReadonlyMap<ByteString, PendingSample> }> {
+  const empty = (): PendingSample => ({ count: 0, shown: [], last: undefined });
+  const all = empty();
+  const byConsumer: Map<ByteString, PendingSample> = new Map();
+  yield* stream.forEachPending(group, (entry) => {
+    if (!byConsumer.has(entry.consumer)) byConsumer.set(entry.consumer, empty());
+    for (const sample of [all, byConsumer.get(entry.consumer)!]) {
+      if (sample.count++ < shownMax) sample.shown.push(entry);
+      sample.last = entry;
+    }
+  });
+  return { all, byConsumer };
+}
+
+function* pendingSummary(stream: Stream, group: ByteString): Steps<RespValue> {
+  const { all, byConsumer } = yield* samplePending(stream, group, 1);
+  if (all.count === 0) return [0, null, null, NULL_ARRAY];
+  const counts = [...byConsumer]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([name, { count }]): RespValue => [bytesOf(name), bytesOf(String(count))]);
+  return [all.count, idReply(all.shown[0]!.id), idReply(all.last!.id), counts];
 }
 
 interface ClaimOptions {
@@ -378,7 +439,7 @@ function xclaim({ args, data }: Call, stream: Stream): RespValue {
   return claimed;
 }
 
-function xautoclaim({ args, data }: Call, values: Collection): RespValue {
+function* xautoclaim({ args, data }: Call, values: Collection): Steps<RespValue> {
   const minIdle = Math.max(0, clampedIntegerOf(args[4]!, errorAutoIdle));
   const from = boundOf(args[5]!, true);
   let count = claimedDefault;
@@ -396,13 +457,15 @@ function xautoclaim({ args, data }: Call, values: Collection): RespValue {
   const wall = data.wall();
   const claimed: RespValue[] = [];
   const deleted: RespValue[] = [];
-  let attempts = count * attemptsPerClaim;
+  const attemptsMax = count * attemptsPerClaim;
+  let attempts = 0;
   let cursor = ID_MIN;
   for (const before of stream.pendingFrom(group, from)) {
-    if (attempts-- === 0 || count === 0) {
+    if (attempts++ === attemptsMax || count === 0) {
       cursor = before.id;
       break;
     }
+    if (attempts % STEP_ITEMS === 0) yield;
     const deliveries = before.deliveries + (isJustId ? 0 : 1);
     const exists = stream.range(before.id, before.id, 1).length > 0;
     if (exists && idleOf(before, wall) < minIdle) continue;
@@ -413,12 +476,12 @@ function xautoclaim({ args, data }: Call, values: Collection): RespValue {
     count--;
   }
   touchConsumer(stream, group, consumer, wall, claimed.length > 0);
-  return [idReply(cursor), claimed, deleted];
+  return [idReply(cursor), yield* listReply(claimed, (reply) => reply), deleted];
 }
 
 // XINFO.
 
-function infoStream(call: Call, stream: Stream): RespValue {
+function* infoStream(call: Call, stream: Stream): Steps<RespValue> {
   const { args } = call;
   if (!stream.exists) refuse(ERROR_NO_KEY);
   const isFull = args.length > 3;
@@ -450,43 +513,47 @@ function infoStream(call: Call, stream: Stream): RespValue {
     ];
     return new MapReply([...common, ...ends]);
   }
-  const entries = stream.range(ID_MIN, ID_MAX, count).map((entry) => entryReply(stream, entry));
-  const groups = stream.groups().map((name) => fullGroup(stream, name, count));
+  const entries = yield* entriesReply(stream, yield* stream.namesOf(ID_MIN, ID_MAX, count));
+  const groups: RespValue[] = [];
+  for (const name of stream.groups()) groups.push(yield* fullGroup(stream, name, count));
   return new MapReply([...common, ['entries', entries], ['groups', groups]]);
 }
 
-function fullGroup(stream: Stream, name: ByteString, count: number): RespValue {
+function* fullGroup(stream: Stream, name: ByteString, count: number): Steps<RespValue> {
   const group = stream.group(name)!;
-  const pending = stream.pending(name);
-  const byConsumer = Map.groupBy(pending, ({ consumer }) => consumer);
-  const consumers = stream.consumers(name).map((consumer) => {
-    const own = byConsumer.get(consumer) ?? [];
+  const { all, byConsumer } = yield* samplePending(stream, name, count);
+  const consumers: RespValue[] = [];
+  for (const consumer of stream.consumers(name)) {
+    const own = byConsumer.get(consumer);
     const { seenAt, activeAt } = stream.consumer(name, consumer)!;
-    const shown = own.slice(0, count);
-    return new MapReply([
-      ['name', bytesOf(consumer)],
-      ['seen-time', seenAt],
-      ['active-time', activeAt === 0 ? -1 : activeAt],
-      ['pel-count', own.length],
-      ['pending', shown.map(({ id, deliveredAt, deliveries }) => [idReply(id), deliveredAt, deliveries])],
+    const pending = yield* listReply(own?.shown ?? [], ({ id, deliveredAt, deliveries }) => [
+      idReply(id),
+      deliveredAt,
+      deliveries,
     ]);
-  });
-  const shown = pending.slice(0, count);
+    consumers.push(
+      new MapReply([
+        ['name', bytesOf(consumer)],
+        ['seen-time', seenAt],
+        ['active-time', activeAt === 0 ? -1 : activeAt],
+        ['pel-count', own?.count ?? 0],
+        ['pending', pending],
+      ]),
+    );
+  }
+  const pending = yield* listReply(all.shown, ({ id, consumer, deliveredAt, deliveries }) => [
+    idReply(id),
+    bytesOf(consumer),
+    deliveredAt,
+    deliveries,
+  ]);
   return new MapReply([
     ['name', bytesOf(name)],
     ['last-delivered-id', idReply(group.lastId)],
     ['entries-read', group.entriesRead === READ_UNKNOWN ? null : group.entriesRead],
     ['lag', lagOf(stream, group)],
-    ['pel-count', pending.length],
-    [
-      'pending',
-      shown.map(({ id, consumer, deliveredAt, deliveries }) => [
-        idReply(id),
-        bytesOf(consumer),
-        deliveredAt,
-        deliveries,
-      ]),
-    ],
+    ['pel-count', all.count],
+    ['pending', pending],
     ['consumers', consumers],
   ]);
 }
@@ -506,25 +573,25 @@ function infoGroups(_: Call, stream: Stream): RespValue {
   });
 }
 
-function infoConsumers({ args, data }: Call, stream: Stream): RespValue {
+function* infoConsumers({ args, data }: Call, stream: Stream): Steps<RespValue> {
   if (!stream.exists) refuse(ERROR_NO_KEY);
   const group = byteString(args[3]!);
   if (stream.group(group) === undefined) noGroup(args[3]!, args[2]!, 'XGROUP');
-  const byConsumer = Map.groupBy(stream.pending(group), ({ consumer }) => consumer);
+  const { byConsumer } = yield* samplePending(stream, group, 0);
   return stream.consumers(group).map((name) => {
     const { seenAt, activeAt } = stream.consumer(group, name)!;
     return new MapReply([
       ['name', bytesOf(name)],
-      ['pending', byConsumer.get(name)?.length ?? 0],
+      ['pending', byConsumer.get(name)?.count ?? 0],
       ['idle', Math.max(0, data.wall() - seenAt)],
       ['inactive', activeAt === 0 ? -1 : Math.max(0, data.wall() - activeAt)],
     ]);
   });
 }
 
-const writeHandler = (run: (call: Call, stream: Stream) => RespValue) =>
+const writeHandler = (run: (call: Call, stream: Stream) => Stepwise<RespValue>) =>
   writing(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
-const readHandler = (run: (call: Call, stream: Stream) => RespValue) =>
+const readHandler = (run: (call: Call, stream: Stream) => Stepwise<RespValue>) =>
   reading(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
 
 /** Non-blocking XREADGROUP. */
@@ -535,11 +602,11 @@ export const STREAM_GROUPS_HANDLERS: HandlerTable = {
   'xgroup|setid': writingAny((call, values) => setid(call, values!)),
   'xgroup|createconsumer': groupHandler(createConsumer),
   'xgroup|delconsumer': groupHandler(removeConsumer),
-  'xgroup|destroy': writing(KIND_STREAM, (call, values) => {
+  'xgroup|destroy': writing(KIND_STREAM, function* (call, values) {
     const stream = new Stream(values!);
     if (!stream.exists) refuse(errorNoStream);
     if (stream.group(call.text(3)) === undefined) return 0;
-    stream.removeGroup(call.text(3));
+    yield* stream.removeGroup(call.text(3));
     return 1;
   }),
   xack: writeHandler(xack),

@@ -18,6 +18,7 @@
  */
 
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
+import { forEachInSteps, type Steps } from '../../base/steps.ts';
 import type { ErrorReply } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { refuse } from '../core/arguments.ts';
@@ -49,9 +50,12 @@ function u64Text(value: bigint): ByteString {
 }
 
 function u64At(id: StreamId, at: number): bigint {
-  let value = 0n;
-  for (let i = at; i < at + 8; i++) value = value * 256n + BigInt(id.charCodeAt(i));
-  return value;
+  let [high, low] = [0, 0];
+  for (let i = at; i < at + 4; i++) {
+    high = high * 256 + id.charCodeAt(i);
+    low = low * 256 + id.charCodeAt(i + 4);
+  }
+  return high === 0 ? BigInt(low) : (BigInt(high) << 32n) + BigInt(low);
 }
 
 export function idOf(time: bigint, sequence: bigint): StreamId {
@@ -125,6 +129,10 @@ const emptyMetadata: StreamMetadata = { lastId: ID_MIN, maxDeletedId: ID_MIN, en
 export interface Entry {
   readonly name: ByteString;
   readonly id: StreamId;
+}
+
+export function entryOfName(name: ByteString): Entry {
+  return { name, id: name.slice(1, 1 + idBytes) };
 }
 
 export interface Group {
@@ -370,13 +378,27 @@ export class Stream {
     countMax: number = Number.POSITIVE_INFINITY,
     isReverse = false,
   ): Entry[] {
+    const found = this.#values.namesBetween(...this.#ranksOf(from, to, countMax, isReverse));
+    return (isReverse ? found.reverse() : found).map(entryOfName);
+  }
+
+  /** Like `range`, for a range of any size. Returns the names of the entries; see `entryOfName`. */
+  *namesOf(from: StreamId, to: StreamId, countMax: number, isReverse = false): Steps<ByteString[]> {
+    const found = yield* this.#values.namesInSteps(...this.#ranksOf(from, to, countMax, isReverse));
+    return isReverse ? found.reverse() : found;
+  }
+
+  #ranksOf(from: StreamId, to: StreamId, countMax: number, isReverse: boolean): [begin: number, end: number] {
     const begin = this.#values.rankOf(`e${from}`);
     const end = this.#values.rankOf(`e${to}\xff\xff\xff\xff\xff\xff\xff`);
-    if (begin >= end) return [];
-    const found = isReverse
-      ? this.#values.namesBetween(Math.max(begin, end - countMax), end).reverse()
-      : this.#values.namesBetween(begin, Math.min(end, begin + countMax));
-    return found.map((name) => ({ name, id: name.slice(1, 1 + idBytes) }));
+    return isReverse ? [Math.max(begin, end - countMax), end] : [begin, Math.min(end, begin + countMax)];
+  }
+
+  /** Removes the oldest entries, up to the ID `to`. Returns their number. */
+  *trim(to: StreamId, countMax: number): Steps<number> {
+    const names = yield* this.namesOf(ID_MIN, to, countMax);
+    yield* this.#values.deleteAll(names);
+    return names.length;
   }
 
   get firstId(): StreamId {
@@ -432,9 +454,13 @@ export class Stream {
   // Groups.
 
   #names(prefix: ByteString): readonly ByteString[] {
+    return this.#values.namesBetween(...this.#ranksOfPrefix(prefix));
+  }
+
+  #ranksOfPrefix(prefix: ByteString): [begin: number, end: number] {
     // The exclusive upper bound is the prefix with its last byte incremented.
     const end = prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
-    return this.#values.namesBetween(this.#values.rankOf(prefix), this.#values.rankOf(end));
+    return [this.#values.rankOf(prefix), this.#values.rankOf(end)];
   }
 
   groups(): ByteString[] {
@@ -552,10 +578,11 @@ export class Stream {
     }
   }
 
-  removeGroup(name: ByteString): void {
-    for (const tag of ['c', 'p']) {
-      for (const each of this.#names(groupPrefix(tag, name))) this.#values.delete(each);
-    }
+  *removeGroup(name: ByteString): Steps<void> {
+    for (const tag of ['c', 'p'])
+      yield* this.#values.deleteAll(
+        yield* this.#values.namesInSteps(...this.#ranksOfPrefix(groupPrefix(tag, name))),
+      );
     this.#values.delete(`g${name}`);
   }
 
@@ -579,9 +606,10 @@ export class Stream {
     this.#values.delete(groupPrefix('c', group) + name);
   }
 
-  /** Returns a group's pending entries in ID order. */
-  pending(group: ByteString): PendingEntry[] {
-    return this.#names(groupPrefix('p', group)).map((name) => this.#pendingAt(name));
+  /** Passes a group's pending entries to `visit`, in ID order. */
+  *forEachPending(group: ByteString, visit: (entry: PendingEntry) => void): Steps<void> {
+    const names = yield* this.#values.namesInSteps(...this.#ranksOfPrefix(groupPrefix('p', group)));
+    yield* forEachInSteps(names, (name) => visit(this.#pendingAt(name)));
   }
 
   /**

@@ -4,7 +4,8 @@
  * The arguments of the `exec` transaction are a header (the database and the watched keys), the argument
  * count of each command, and then all command arguments in order. They are part of the peer protocol, so only
  * additive changes are allowed. The reply is a RESP3 array of the commands' replies, or null if a watched key
- * has changed. Short replies are returned without RESP encoding.
+ * has changed. Short replies are returned without RESP encoding. If one is long, the reply is a list of segments
+ * instead, which protocol 6 does not know: `[count, bytes]` for that many replies, or `[0, chunks…]` for a long one.
  */
 
 import {
@@ -19,9 +20,10 @@ import {
 } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { UpdateReply } from '../../node/api/api.ts';
-import { encodeReply, writeArrayHeader } from '../../resp/encoder.ts';
-import { REPLY_LIMITS_DEFAULT, ReplyParser } from '../../resp/reply-parser.ts';
-import { NULL_ARRAY, OK, type RespValue, SimpleString } from '../../resp/value.ts';
+import { encodeLossless, writeArrayHeader } from '../../resp/encoder.ts';
+import { LONG_REPLY_BYTES_MAX, OWN_REPLY_LIMITS, replyTooLongError } from '../../resp/long-reply.ts';
+import { ReplyParser } from '../../resp/reply-parser.ts';
+import { EncodedReply, OK, type RespValue, SimpleString } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import {
   type CallerPermissions,
@@ -189,30 +191,18 @@ function malformedError(): CodedError {
   return new CodedError('protocol', 'fail', 'malformed transaction request; nothing was written');
 }
 
-/** Relaxed parser limits for replies from peers: a script may return long lines and deeply nested tables. */
-const replyLimits = {
-  ...REPLY_LIMITS_DEFAULT,
-  depthMax: 256,
-  lineBytesMax: REPLY_LIMITS_DEFAULT.bulkBytesMax,
-};
-
 /** @throws CodedError `invalid` if the result exceeds `bytesMax` */
 export function encodeReplies(replies: readonly RespValue[], bytesMax: number): Uint8Array {
   const writer = transientWriter(64);
   // Leave headroom, because the encoder reserves space for the longest possible header.
   writer.bytesMax = 2 * bytesMax;
   try {
-    writeList(writer, replies);
+    encodeLossless(writer, replies);
     if (writer.length <= bytesMax) return writer.view();
   } catch (error) {
     if (!(error instanceof WriterFull)) throw error;
   }
-  throw tooLong(bytesMax);
-}
-
-function tooLong(bytesMax: number): CodedError {
-  const message = `the reply would be more than ${bytesMax} bytes; nothing was written; request less data at a time`;
-  return new CodedError('invalid', 'fail', message);
+  throw replyTooLongError(bytesMax);
 }
 
 /** The encoding of a single OK, the reply of SET NX. It is neither built nor parsed each time. */
@@ -235,27 +225,57 @@ export class ReplyList {
   /** The encoded replies that precede `#pending`. */
   #writer: ByteWriter | undefined;
   #count = 0;
+  readonly #keepsLongReplies: boolean;
+  /** The segments that precede `#writer`, and their bytes. */
+  #segments: (number | Uint8Array)[][] | undefined = undefined;
+  #segmentBytes = 0;
 
-  constructor(bytesMax: number) {
+  /** @param keepsLongReplies an `EncodedReply` is returned as a segment, and counts towards a higher limit */
+  constructor(bytesMax: number, keepsLongReplies = false) {
     this.#bytesMax = bytesMax;
+    this.#keepsLongReplies = keepsLongReplies;
   }
 
   /** @throws CodedError `invalid` if the replies exceed `bytesMax` */
   add(reply: RespValue): void {
+    if (reply instanceof EncodedReply && this.#keepsLongReplies) {
+      this.#endSegment();
+      this.#addSegment([0, ...reply.chunks], reply.length);
+      return;
+    }
     if (this.#count > 0 && mayBeLarge(this.#pending.at(-1)!)) this.#encodePending();
     this.#pending.push(reply);
     this.#count++;
   }
 
+  #endSegment(): void {
+    if (this.#count === 0) return;
+    const encoded = this.#encodePending();
+    this.#addSegment([this.#count, encoded], encoded.length);
+    this.#writer = undefined;
+    this.#count = 0;
+  }
+
+  #addSegment(segment: (number | Uint8Array)[], bytes: number): void {
+    this.#segmentBytes += bytes;
+    if (this.#segmentBytes > LONG_REPLY_BYTES_MAX) throw replyTooLongError(LONG_REPLY_BYTES_MAX);
+    this.#segments ??= [];
+    this.#segments.push(segment);
+  }
+
   /** Returns the input for `decodeReplies`. @throws CodedError `invalid` if the replies exceed `bytesMax` */
   end(): UpdateReply {
+    if (this.#segments !== undefined) {
+      this.#endSegment();
+      return this.#segments;
+    }
     const pending = this.#pending;
     if (this.#writer === undefined) return packReplies(pending, this.#bytesMax);
     const encoded = this.#encodePending();
     const writer = transientWriter(encoded.length + 64);
     writeArrayHeader(writer, this.#count);
     writer.raw(encoded);
-    if (writer.length > this.#bytesMax) throw tooLong(this.#bytesMax);
+    if (writer.length > this.#bytesMax) throw replyTooLongError(this.#bytesMax);
     return writer.view();
   }
 
@@ -264,11 +284,11 @@ export class ReplyList {
     const writer = this.#writer;
     writer.bytesMax = 2 * this.#bytesMax;
     try {
-      writeItems(writer, this.#pending);
+      for (const reply of this.#pending) encodeLossless(writer, reply);
     } catch (error) {
-      throw error instanceof WriterFull ? tooLong(this.#bytesMax) : error;
+      throw error instanceof WriterFull ? replyTooLongError(this.#bytesMax) : error;
     }
-    if (writer.length > this.#bytesMax) throw tooLong(this.#bytesMax);
+    if (writer.length > this.#bytesMax) throw replyTooLongError(this.#bytesMax);
     this.#pending = [];
     return writer.view();
   }
@@ -277,19 +297,6 @@ export class ReplyList {
 function mayBeLarge(reply: RespValue): boolean {
   if (reply instanceof Uint8Array) return reply.length > 256;
   return typeof reply === 'object' && reply !== null && !(reply instanceof SimpleString);
-}
-
-function writeList(writer: ByteWriter, replies: readonly RespValue[]): void {
-  writeArrayHeader(writer, replies.length);
-  writeItems(writer, replies);
-}
-
-function writeItems(writer: ByteWriter, replies: readonly RespValue[]): void {
-  for (const reply of replies) {
-    // Encode a null array in RESP2, which distinguishes it from a null string for RESP2 clients.
-    if (isList(reply)) writeList(writer, reply);
-    else encodeReply(writer, reply, reply === NULL_ARRAY ? 2 : 3);
-  }
 }
 
 /** The largest total size of replies that are returned without RESP encoding. */
@@ -308,10 +315,22 @@ function areShort(replies: readonly RespValue[]): replies is readonly (number | 
   return bytes <= shortBytesMax;
 }
 
+type Segment = readonly [count: number, ...chunks: Uint8Array[]];
+
+function repliesOfSegment([count, ...chunks]: Segment): readonly RespValue[] {
+  if (count === 0) return [new EncodedReply(chunks)];
+  const parser = new ReplyParser(OWN_REPLY_LIMITS);
+  parser.push(chunks[0]!);
+  return Array.from({ length: count }, () => parser.next() ?? null);
+}
+
 export function decodeReplies(reply: UpdateReply): readonly RespValue[] {
-  if (!(reply instanceof Uint8Array)) return reply as readonly (number | Uint8Array | null)[];
+  if (!(reply instanceof Uint8Array)) {
+    const list = reply as readonly (number | Uint8Array | null)[] | readonly Segment[];
+    return Array.isArray(list[0]) ? (list as readonly Segment[]).flatMap(repliesOfSegment) : list;
+  }
   if (equalBytes(reply, soleOk)) return [OK];
-  const parser = new ReplyParser(replyLimits);
+  const parser = new ReplyParser(OWN_REPLY_LIMITS);
   parser.push(reply);
   const replies = parser.next();
   if (!isList(replies))

@@ -17,7 +17,8 @@ import type { CodedError } from '../../base/errors.ts';
 import { isSamePolicy } from '../../coordinator/policy.ts';
 import type { Versions } from '../../node/api/api.ts';
 import { olderLimitError } from '../../node/api/large-values.ts';
-import { ErrorReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
+import { flattened } from '../../resp/long-reply.ts';
+import { EncodedReply, ErrorReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { refuse } from '../core/arguments.ts';
@@ -194,7 +195,8 @@ class Execution {
     for (const [at, { index, args }] of this.#queued.entries()) {
       context.audit?.logCommand(session.requester, context.table.all[index]!, args, this.#replies[at]);
     }
-    this.#call.reply(this.#replies);
+    const isLong = this.#replies.some((reply) => reply instanceof EncodedReply);
+    this.#call.reply(isLong ? flattened(this.#replies) : this.#replies);
   }
 
   #sendSlots(): void {
@@ -269,7 +271,7 @@ class Execution {
       this.#replies[at] = reply ?? null;
       this.#resume();
     };
-    const runner: CallRunner = { context, data, finish, run: () => {} };
+    const runner: CallRunner = { context, data, finish, longReplies: 'unchanged', run: () => {} };
     const call = new Call(runner, session, command, args, keys, requestOptions, () => {});
     try {
       command.handler!(call);

@@ -1,11 +1,12 @@
 /**
  * Adapts a transaction's view to `KeysApi`, so that ordinary command handlers can run inside it. Every
- * request completes synchronously.
+ * request completes synchronously, or in steps that the transaction takes over (`takeSteps`).
  */
 
 import { assert } from '../../base/assert.ts';
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
+import { isSteps, type Steps } from '../../base/steps.ts';
 import type {
   CollectionDone,
   KeysApi,
@@ -14,6 +15,7 @@ import type {
   RequestOptions,
   TransactionFunction,
   UpdateDone,
+  UpdateReply,
   ValuesView,
   Versions,
   VersionsDone,
@@ -43,6 +45,7 @@ export class TransactionKeys implements KeysApi, ValuesView {
   failure: unknown = undefined;
   /** The latest error thrown by the view that failed only one command. */
   commandError: CodedError | undefined = undefined;
+  #steps: Steps<void>[] | undefined = undefined;
 
   /**
    * @param transactions the nested transactions that a command may run, such as EVAL inside MULTI/EXEC
@@ -175,7 +178,31 @@ export class TransactionKeys implements KeysApi, ValuesView {
     assert(transaction !== undefined, 'the nested transaction is registered');
     const reply = this.#try(() => transaction.run(this.#view, args, key));
     if (reply instanceof CodedError) done(reply, null, undefined);
+    else if (isSteps(reply)) this.runSteps(this.#finishUpdate(reply, done));
     else done(undefined, reply, undefined);
+  }
+
+  *#finishUpdate(steps: Steps<UpdateReply>, done: UpdateDone): Steps<void> {
+    let reply: UpdateReply;
+    try {
+      reply = yield* steps;
+    } catch (error) {
+      this.#record(error);
+      if (!isCommandError(error)) throw error;
+      done(error, null, undefined);
+      return;
+    }
+    done(undefined, reply, undefined);
+  }
+
+  runSteps(steps: Steps<void>): void {
+    this.#steps ??= [];
+    this.#steps.push(steps);
+  }
+
+  /** Returns the next work that the running command has started, if any. */
+  takeSteps(): Steps<void> | undefined {
+    return this.#steps?.shift();
   }
 
   /** Access statistics exist only in the storage engine. */

@@ -36,6 +36,8 @@ export function settingsOf(
     maxmemory: String(storage.memoryBytesMax),
     'maxmemory-policy': eviction,
     'tcp-keepalive': '300',
+    'busy-reply-threshold': String(limits.scriptTimeMs),
+    'lua-time-limit': String(limits.scriptTimeMs),
     'cluster-enabled': 'yes',
     'proto-max-bulk-len': String(server.limits.request.bulkBytesMax),
     'dure-node-id': config.nodeId,

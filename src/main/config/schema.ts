@@ -262,9 +262,9 @@ const limits = z.strictObject({
     'after a stop request, keep serving for this long while the readiness check fails',
   ),
   scriptTimeMs: setting(
-    duration(1, 10_000),
+    duration(1, 30_000),
     SCRIPT_LIMITS_DEFAULT.timeMs,
-    'a script that runs longer is aborted and writes nothing; a running script blocks the node',
+    'a script that runs longer is aborted and writes nothing; other updates of its slot wait for it',
   ),
   scriptMemoryBytes: setting(
     bytes(16 * MiB, 1024 * MiB),

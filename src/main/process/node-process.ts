@@ -12,6 +12,7 @@ import { getHeapStatistics } from 'node:v8';
 import { SystemClock } from '../../adapters/clock.ts';
 import { NodeDriver } from '../../adapters/driver.ts';
 import { LuaScripts } from '../../adapters/lua/scripts.ts';
+import { ThreadScripts } from '../../adapters/lua/thread-scripts.ts';
 import { installNativeCrc32 } from '../../adapters/native-crc32.ts';
 import { FaultInjectingTransport, type LinkFault } from '../../adapters/net/link-faults.ts';
 import type { PeerTls } from '../../adapters/net/peer-tls.ts';
@@ -153,7 +154,9 @@ async function assemble(
     }));
   cleanup.push(() => closed(storage));
   const makeListeners = await prepareListenersOf(config, log, cleanup);
-  const lua = new LuaScripts(scriptLimits(config), REDIS_VERSION, log);
+  const longScripts = new ThreadScripts(scriptLimits(config), REDIS_VERSION, log);
+  cleanup.push(() => longScripts.close());
+  const lua = new LuaScripts(scriptLimits(config), REDIS_VERSION, log, longScripts);
   lua.prepare();
   const reservation = new PortReservation(config);
   cleanup.push(() => reservation.releaseAll());

@@ -9,6 +9,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
+import type { Steps, Stepwise } from '../../base/steps.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import type { StorageStats } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -37,7 +38,10 @@ export interface RequestOptions {
    * Overrides the policy of the key's prefix. Fields that it omits (conflicts, expiry) come from that policy.
    */
   readonly policy?: Policy;
-  /** Request timeout in milliseconds. Defaults to the node's `requestTimeoutMs`. */
+  /**
+   * Request timeout in milliseconds. Defaults to the node's `requestTimeoutMs`, which, unlike a timeout given here, is
+   * extended while the key's slot is busy with a long command.
+   */
   readonly timeoutMs?: number;
   /**
    * For a write under the `siblings` policy, the causal context of the versions that it replaces
@@ -134,6 +138,12 @@ export type UpdateReply = null | number | bigint | string | Uint8Array | UpdateE
 export class KeyNotLoaded {}
 
 /**
+ * Thrown by a transaction that needs more time than it may block the node for, and could not pause. Its writes are
+ * discarded, and it runs again with `KeysView.isLong`.
+ */
+export class WouldBlock {}
+
+/**
  * The keys of one slot as a transaction sees them: the result of a quorum read, overlaid with the writes of
  * earlier transactions in the batch. An exception from the view aborts the transaction and discards its
  * writes.
@@ -143,6 +153,10 @@ export interface KeysView {
   readonly wall: number;
   /** Maximum combined size of a key and its value, in bytes. */
   readonly pairBytesMax: number;
+  /** True if an earlier run of the transaction was too long to finish at once. */
+  readonly isLong: boolean;
+  /** True if the origin may speak peer protocol 6, which lacks the formats for long replies. */
+  readonly mayHaveOlderOrigin: boolean;
   /**
    * Returns the live value, or undefined if the key does not exist. @throws CodedError if the quorum read
    * failed
@@ -169,7 +183,8 @@ export type ValuesView = Pick<KeysView, 'get' | 'versions' | 'put'>;
 
 /**
  * A transaction: an atomic read-modify-write of keys in one slot. It is a pure function that runs on the
- * slot's coordinator, and may be retried on a different state.
+ * slot's coordinator, and may be retried on a different state. While it pauses between steps, no other transaction
+ * of the slot runs.
  */
 export interface TransactionFunction {
   /**
@@ -177,14 +192,16 @@ export interface TransactionFunction {
    * @param key the key that the request was routed by
    */
   keysOf(args: readonly Uint8Array[], key: ByteString): readonly ByteString[];
-  run(view: KeysView, args: readonly Uint8Array[], key: ByteString): UpdateReply;
+  run(view: KeysView, args: readonly Uint8Array[], key: ByteString): Stepwise<UpdateReply>;
+  /** Raises the limit on the size of its arguments, if it handles them in steps. */
+  readonly argumentBytesMax?: number;
   /** Parses the arguments once for both `keysOf` and `run`, where parsing is expensive. */
   prepare?(args: readonly Uint8Array[], key: ByteString): PreparedTransaction;
 }
 
 export interface PreparedTransaction {
   readonly keys: readonly ByteString[];
-  run(view: KeysView): UpdateReply;
+  run(view: KeysView): Stepwise<UpdateReply>;
 }
 
 export type UpdateDone = (
@@ -381,6 +398,8 @@ export interface KeysApi {
     options: RequestOptions,
     done: UpdateDone,
   ): void;
+  /** Runs work that may be long, between other requests. If the node stops first, a `CodedError` is thrown into it. */
+  runSteps(steps: Steps<void>): void;
   /** Bit mask of the enabled keyspace notification classes (`events.ts`); 0 for none. */
   readonly eventClasses: number;
   /**

@@ -67,6 +67,8 @@ export interface NodeLimits {
   readonly warmUpMs?: number | undefined;
   /** When a collection is split into part rows, and their size. Defaults to `PART_LIMITS`. */
   readonly parts?: PartLimits | undefined;
+  /** Long work pauses after this many steps, however little time they took. Simulations set it. */
+  readonly stepsPerSlice?: number | undefined;
   /** Version vectors with more entries are pruned. Simulations lower it. */
   readonly vectorEntriesKept?: number | undefined;
   /** Bytes of rows per anti-entropy message. Simulations lower it from 256 KiB. */

@@ -152,6 +152,8 @@ export class CachedCollection {
   weight = 0;
   /** When a request last used it, in monotonic milliseconds. */
   usedAt: number = Number.NEGATIVE_INFINITY;
+  /** When its load last advanced, in monotonic milliseconds. */
+  advancedAt = 0;
   /** When its parts were last compared with those of other replicas, in monotonic milliseconds. */
   comparedAt = 0;
   /**

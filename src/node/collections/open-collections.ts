@@ -47,6 +47,8 @@ const partsPerIterationDefault = 24;
 const headsPerIteration = 1000;
 /** If more parts than this have changed, they are applied over several iterations. */
 const changedMax = 96;
+/** A collection stays cached through a write that replaces it with at most this many values. */
+const replacedSizeMax = 4096;
 /** How often a collection that may lack parts is compared with the other replicas, in milliseconds. */
 const compareAgainMs = 1000;
 
@@ -138,6 +140,17 @@ export class OpenCollections implements Collections {
     return cached.collection;
   }
 
+  isLoading(rowKey: RowKey): boolean {
+    const { now, limits } = this.#context();
+    const cached = this.#cache.get(rowKey);
+    return cached?.waiting !== undefined && now() - cached.advancedAt < limits.requestTimeoutMs / 4;
+  }
+
+  /** Returns true if a batch may be reading or changing the collection. */
+  isInUse(rowKey: RowKey): boolean {
+    return this.#users.has(rowKeySlot(rowKey));
+  }
+
   /** Counts a collection against the budget until the batch that uses its slot ends. */
   #hold(cached: CachedCollection): void {
     const held = this.#users.get(rowKeySlot(cached.rowKey))?.held;
@@ -197,6 +210,7 @@ export class OpenCollections implements Collections {
     cached.pending = pending;
     cached.waiting = [];
     const step = (): void => {
+      cached.advancedAt = this.#context().now();
       let failure: CodedError | undefined;
       try {
         for (const element of cached.firstChanged(this.#partsPerIteration))
@@ -299,7 +313,9 @@ export class OpenCollections implements Collections {
     // Only the head row changed.
     if (collection.isClosed) return;
     const cached = this.#cache.get(rowKey);
-    if (cached?.collection !== collection || !collection.hasParts) {
+    // A replaced sorted set has no score index. Loading builds one in steps, and a command would block to build it.
+    const isReplaced = collection.abandonedSeries.length > 0 && collection.size > replacedSizeMax;
+    if (cached?.collection !== collection || !collection.hasParts || isReplaced) {
       this.evict(rowKey);
       return;
     }
@@ -333,6 +349,7 @@ export class OpenCollections implements Collections {
     const isAlive = isAliveInPart(versions, wall(), flushedUpTo);
     const onScanEnd = (error?: CodedError): void => {
       if (error === undefined && !collection.open()) {
+        cached.advancedAt = this.#context().now();
         this.#scanner.later(onScanEnd);
         return;
       }
@@ -341,6 +358,7 @@ export class OpenCollections implements Collections {
       this.#finishLoading(cached, error);
     };
     const check = (): CodedError | undefined => {
+      cached.advancedAt = this.#context().now();
       const refusal = this.#budget.grew(cached);
       if (refusal === undefined) this.#cache.grew(cached);
       return refusal;

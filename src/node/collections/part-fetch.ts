@@ -53,7 +53,7 @@ export class PartFetch extends InFlightRequest {
     reader: PartReader,
     done: (error: CodedError | undefined) => void,
   ) {
-    super(reader.deadline);
+    super(reader.deadline());
     this.#context = context;
     this.#collections = collections;
     this.#cached = cached;
@@ -212,7 +212,10 @@ export class PartFetch extends InFlightRequest {
   }
 
   override expire(): void {
-    this.#finish(deadlineError(this.#context, 'load of a large collection', 'fail'));
+    const context = this.#context;
+    this.deadline = this.#reader.deadline();
+    if (context.inFlight.closed || context.now() >= this.deadline)
+      this.#finish(deadlineError(context, 'load of a large collection', 'fail'));
   }
 
   #finish(error: CodedError | undefined): void {

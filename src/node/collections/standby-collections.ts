@@ -44,6 +44,7 @@ const loadingMessage = 'this node is still loading a large collection into memor
 /** The subset of `open-collections.ts` that this file needs. */
 interface CachedCollections {
   load(head: Head, pending: PendingRows | undefined): CachedCollection;
+  isInUse(rowKey: RowKey): boolean;
 }
 
 export class StandbyCollections {
@@ -154,7 +155,7 @@ export class StandbyCollections {
     const { replica, wall } = this.#context();
     const { rowKey, collection } = cached;
     // Only the next batch may roll back uncommitted changes: the batch that made them may still be running.
-    if (cached.waiting !== undefined || collection.changes > 0) return;
+    if (cached.waiting !== undefined || collection.changes > 0 || this.#collections.isInUse(rowKey)) return;
     try {
       const head = newestOf(replica, rowKey, undefined);
       const isAlive = isAliveInPart(versionsOfRow(head), wall(), replica.flushes.of(rowKey));

@@ -235,10 +235,12 @@ export class Links implements Liveness, MembershipActions {
   /** The length in bytes of the longest queue to a live peer. */
   get queuedBytesMax(): number {
     let bytes = 0;
-    for (const { live, member, writer } of this.#links.values()) {
-      if (live) bytes = Math.max(bytes, writer.length + (this.#transport.queuedBytes?.(member.id) ?? 0));
-    }
+    for (const link of this.#links.values()) if (link.live) bytes = Math.max(bytes, this.queuedBytesTo(link));
     return bytes;
+  }
+
+  queuedBytesTo({ member, writer }: Link): number {
+    return writer.length + (this.#transport.queuedBytes?.(member.id) ?? 0);
   }
 
   zoneOf(id: NodeId): string {

@@ -11,6 +11,7 @@ import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import { clockDoubtedError, type NodeContext } from '../shared/context.ts';
+import type { Requester } from '../shared/requester.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
@@ -144,4 +145,5 @@ export interface RequestDependencies {
 export interface ForwardedOptions extends RequestOptions {
   /** See `ForwardHeader.attempt`. */
   readonly attempt?: Attempt | undefined;
+  readonly requester?: Requester | undefined;
 }

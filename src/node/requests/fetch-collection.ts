@@ -4,17 +4,19 @@
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import type { Steps } from '../../base/steps.ts';
 import { emptySet } from '../../causality/version-set.ts';
 import { Collection } from '../../rows/collection.ts';
 import { deserializeInto, serializeCollection } from '../../rows/collection-bytes.ts';
+import type { PartLimits } from '../../rows/parts.ts';
 import { TIMESTAMP_NONE } from '../../rows/row.ts';
-import type { TransactionFunction } from '../api/api.ts';
+import type { CollectionDone, TransactionFunction } from '../api/api.ts';
 
 /** Reserved: it must not collide with the update names of embedding applications. */
 export const FETCH_COLLECTION_NAME = '@whole';
 
-/** The reply must fit in one frame. */
-const bytesMax = 32 * 1024 * 1024;
+/** The origin holds the whole collection in memory. */
+const bytesMax = 64 * 1024 * 1024;
 
 /** The transaction that encodes the collection. Its only argument is the key. */
 export const FETCH_COLLECTION: TransactionFunction = {
@@ -34,9 +36,19 @@ export function fetchCollectionArguments(key: ByteString): Uint8Array[] {
 }
 
 /** Decodes the reply of `FETCH_COLLECTION`. */
-export function decodeFetchedCollection(reply: Uint8Array): Collection {
-  const collection = new Collection(emptySet(), 0, TIMESTAMP_NONE);
+export function* decodeFetchedCollection(
+  reply: Uint8Array,
+  limits: PartLimits | undefined,
+  done: CollectionDone,
+): Steps<void> {
+  const collection = new Collection(emptySet(), 0, TIMESTAMP_NONE, limits);
   collection.maySplit = true;
-  deserializeInto(collection, reply);
-  return collection;
+  try {
+    yield* deserializeInto(collection, reply);
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    done(error, undefined);
+    return;
+  }
+  done(undefined, collection);
 }

@@ -20,6 +20,10 @@ export const STATUS_REPLY = 3;
 export const STATUS_SCRIPT_UNKNOWN = 4;
 /** The leader returned an attempt: u8 1 if it may have been executed, u8 1 if it needs the quorum path. */
 export const STATUS_RETURNED = 5;
+/** Precedes the reply: the slot is busy with long work, and the request has u32 milliseconds from now. */
+export const STATUS_EXTENDED = 6;
+/** Precedes the reply; see `reply-pieces.ts`. */
+export const STATUS_PIECE = 7;
 export const STATUS_ERROR = 255;
 
 const replyDepthMax = 8;
@@ -33,6 +37,8 @@ const TAG_ERROR = 5;
 const TAG_LIST = 6;
 /** A list of one u32. Protocol 6 does not know it. */
 const TAG_SOLE_INTEGER = 7;
+/** Bytes that were sent ahead. Protocol 6 does not know it. */
+const TAG_SENT_AHEAD = 8;
 
 /** @param context the client's causal context; empty if there is none */
 export function writeWriteCall(writer: ByteWriter, body: RowBody, context: Uint8Array): void {
@@ -140,8 +146,19 @@ export function readUpdateCall(reader: ByteReader, scripts: ScriptRegistry): Upd
   return { operation, args };
 }
 
-/** Encodes an update's reply, tagged by type. */
-export function writeReply(writer: ByteWriter, reply: UpdateReply): void {
+/** Estimates the encoded size of a reply. */
+export function bytesOfReply(reply: UpdateReply): number {
+  if (typeof reply === 'string' || reply instanceof Uint8Array) return reply.length;
+  let bytes = 0;
+  if (Array.isArray(reply)) for (const item of reply) bytes += bytesOfReply(item);
+  return bytes;
+}
+
+/**
+ * Encodes an update's reply, tagged by type.
+ * @param aheadBytesMin byte strings of at least this length were sent ahead
+ */
+export function writeReply(writer: ByteWriter, reply: UpdateReply, aheadBytesMin?: number): void {
   if (reply === null) {
     writer.u8(TAG_NULL);
   } else if (typeof reply === 'number') {
@@ -154,15 +171,16 @@ export function writeReply(writer: ByteWriter, reply: UpdateReply): void {
     writer.u8(TAG_TEXT);
     writer.blob(bytesOf(reply));
   } else if (reply instanceof Uint8Array) {
-    writer.u8(TAG_BYTES);
-    writer.blob(reply);
+    const isAhead = aheadBytesMin !== undefined && reply.length >= aheadBytesMin;
+    writer.u8(isAhead ? TAG_SENT_AHEAD : TAG_BYTES);
+    if (!isAhead) writer.blob(reply);
   } else if (reply instanceof UpdateError) {
     writer.u8(TAG_ERROR);
     writer.blob(bytesOf(reply.message));
   } else {
     writer.u8(TAG_LIST);
     writer.u32(reply.length);
-    for (const item of reply) writeReply(writer, item);
+    for (const item of reply) writeReply(writer, item, aheadBytesMin);
   }
 }
 
@@ -176,8 +194,11 @@ export function writeAttemptReply(writer: ByteWriter, reply: UpdateReply): void 
   }
 }
 
-/** @throws CodedError `protocol` for an unknown tag or a reply nested deeper than any command gives. */
-export function readReply(reader: ByteReader, depth = 0): UpdateReply {
+/**
+ * @param ahead the byte strings that were sent ahead; they are removed from it
+ * @throws CodedError `protocol` for an unknown tag, a missing byte string, or a reply nested deeper than any command gives.
+ */
+export function readReply(reader: ByteReader, ahead?: Uint8Array[], depth = 0): UpdateReply {
   const tag = reader.u8();
   switch (tag) {
     case TAG_SOLE_INTEGER:
@@ -195,12 +216,17 @@ export function readReply(reader: ByteReader, depth = 0): UpdateReply {
       return byteString(reader.blob());
     case TAG_BYTES:
       return reader.blob();
+    case TAG_SENT_AHEAD: {
+      const bytes = ahead?.shift();
+      if (bytes === undefined) break;
+      return bytes;
+    }
     case TAG_ERROR:
       return new UpdateError(byteString(reader.blob()));
     case TAG_LIST: {
       if (depth >= replyDepthMax) break;
       const items: UpdateReply[] = [];
-      for (let left = reader.u32(); left > 0; left--) items.push(readReply(reader, depth + 1));
+      for (let left = reader.u32(); left > 0; left--) items.push(readReply(reader, ahead, depth + 1));
       return items;
     }
   }

@@ -1,5 +1,5 @@
 /**
- * Garbage-collects the parts of large collections that were deleted, overwritten or expired. A delete changes
+ * Garbage-collects the parts of large collections that were deleted, overwritten, expired or never committed. A delete changes
  * only the head row. The parts are emptied afterwards, a few per tick; until then they only take up space.
  *
  * Removing a value from a part is a replicated write, so acting on a stale view would destroy the value
@@ -21,6 +21,7 @@ import { isPageFull, PAGE_BYTES } from '../../ports/storage.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { isHeadKey, isRowKey, type RowKey, rowKeyElement, rowKeySlot } from '../../rows/key.ts';
 import type { IsAlive } from '../../rows/layout.ts';
+import { isSeriesName } from '../../rows/names.ts';
 import { seriesOf } from '../../rows/part.ts';
 import { elementsOf, isAliveInPart, seriesIn } from '../../rows/parts.ts';
 import { BODY_TOMBSTONE, isRowIntact, isTombstone, type Row, rowTime } from '../../rows/row.ts';
@@ -170,7 +171,7 @@ export class PartCleaner {
     try {
       const current = replica.current(rowKey);
       const seen = versionsOfRow(current);
-      const isAlive = this.#aliveUnder(job, head);
+      const isAlive = this.#aliveUnder(job, head, seriesOf(rowKeyElement(rowKey)));
       if (seen.siblings.every(isAlive)) return;
       const plan = plans.of(rowKeySlot(rowKey));
       const timestamp = nextTimestamp(context, 'rejects writes', 'written');
@@ -190,15 +191,18 @@ export class PartCleaner {
   }
 
   /**
-   * Returns a predicate for the values that a head row leaves alive. Without a head row, those are the values
-   * so recent that one may still arrive.
+   * Returns a predicate for the values that a head row leaves alive. If none names their series, those are the
+   * values so recent that one may still arrive.
    */
-  #aliveUnder({ head: rowKey, settledUpTo }: Job, head: Row | undefined): IsAlive {
+  #aliveUnder({ head: rowKey, settledUpTo }: Job, head: Row | undefined, series: ByteString): IsAlive {
     if (head === undefined) return ({ event }) => event.time > settledUpTo;
-    return isAliveInPart(
-      versionsOfRow(head),
+    const versions = versionsOfRow(head);
+    const isAlive = isAliveInPart(
+      versions,
       this.#expiredBy(settledUpTo),
       this.#context.replica.flushes.of(rowKey),
     );
+    const isNamed = versions.siblings.some(({ name = '' }) => isSeriesName(name) && name.slice(1) === series);
+    return isNamed ? isAlive : (sibling) => sibling.event.time > settledUpTo && isAlive(sibling);
   }
 }

@@ -57,7 +57,6 @@ import {
   readReadCall,
   readUpdateCall,
   readWriteCall,
-  STATUS_REPLY,
   STATUS_ROW,
   STATUS_SCRIPT_UNKNOWN,
   STATUS_WRITTEN,
@@ -422,8 +421,9 @@ export class PeerHandler implements MessageHandler<Link> {
   forward(link: Link, header: ForwardHeader, body: ByteReader): void {
     const { timeoutMs, key, attempt } = header;
     const { consensus, updates } = this.#requests;
-    const options = { policy: policyOfHeader(header), timeoutMs, attempt };
     const reply = new PendingForwardReply(this.#context, consensus, link, header);
+    const requester = header.isExtensible ? reply : undefined;
+    const options = { policy: policyOfHeader(header), timeoutMs, attempt, requester };
     if (attempt !== undefined) consensus.origins.heardFrom(attempt.origin);
     if (header.kind !== FORWARD_UPDATE) {
       this.#forwardPlain(header, body, options, reply);
@@ -433,7 +433,7 @@ export class PeerHandler implements MessageHandler<Link> {
     if (call === undefined) reply.send(undefined, STATUS_SCRIPT_UNKNOWN);
     else {
       updates.update(key, call.operation, call.args, options, true, (error, value, progress) =>
-        reply.send(error, STATUS_REPLY, undefined, value, progress),
+        reply.sendUpdated(error, value, progress),
       );
     }
   }
@@ -442,12 +442,12 @@ export class PeerHandler implements MessageHandler<Link> {
   #forwardPlain(
     { kind, key }: ForwardHeader,
     body: ByteReader,
-    options: Required<Pick<ForwardedOptions, 'policy' | 'timeoutMs' | 'attempt'>>,
+    options: Required<Pick<ForwardedOptions, 'policy' | 'timeoutMs' | 'attempt' | 'requester'>>,
     reply: PendingForwardReply,
   ): void {
     if (kind === FORWARD_READ) {
-      const { policy, timeoutMs, attempt } = options;
-      const readOptions = { policy, timeoutMs, attempt, isSmallOnly: readReadCall(body) };
+      const { policy, timeoutMs, attempt, requester } = options;
+      const readOptions = { policy, timeoutMs, attempt, requester, isSmallOnly: readReadCall(body) };
       this.#requests.reads.read(key, readOptions, true, (error, row) => reply.send(error, STATUS_ROW, row));
     } else if (kind === FORWARD_WRITE) {
       const { context, ...written } = readWriteCall(body);

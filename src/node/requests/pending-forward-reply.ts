@@ -1,15 +1,20 @@
 /** The pending reply to a FORWARD. It is dropped if the connection broke meanwhile. */
 
+import type { ByteWriter } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
+import { RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
 import { type ForwardHeader, writeError, writeForwardReplyHeader } from '../../wire/messages.ts';
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
+import type { Requester } from '../shared/requester.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
 import {
   STATUS_ERROR,
+  STATUS_EXTENDED,
   STATUS_NONE,
+  STATUS_PIECE,
   STATUS_REPLY,
   STATUS_RETURNED,
   STATUS_ROW,
@@ -17,8 +22,9 @@ import {
   writeReply,
   writeReturned,
 } from './forward-codec.ts';
+import { PIECE_BYTES_MIN, PieceSender, stringsAheadOf } from './reply-pieces.ts';
 
-export class PendingForwardReply {
+export class PendingForwardReply implements Requester {
   readonly #context: NodeContext;
   readonly #consensus: SlotConsensus;
   readonly #link: Link;
@@ -35,16 +41,50 @@ export class PendingForwardReply {
     this.#isAttempt = attempt !== undefined;
   }
 
-  /** @param status the status to send if there is no error */
+  #writer(): ByteWriter | undefined {
+    const link = this.#link;
+    return link.generation === this.#generation ? this.#context.links.writer(link) : undefined;
+  }
+
+  /** Sends a message that precedes the reply. Returns false if the connection is gone. */
+  #sendAhead(status: number, write: (writer: ByteWriter) => void): boolean {
+    const writer = this.#writer();
+    if (writer === undefined) return false;
+    const at = writeForwardReplyHeader(writer, this.#id, status);
+    write(writer);
+    writer.blobEnd(at);
+    return true;
+  }
+
+  extendDeadline(milliseconds: number): boolean {
+    return this.#sendAhead(STATUS_EXTENDED, (writer) => writer.u32(Math.ceil(milliseconds)));
+  }
+
+  /** Sends the result of an update. */
+  sendUpdated(error: CodedError | undefined, reply: UpdateReply, progress: WriteProgress | undefined): void {
+    const strings = this.#link.version < RECEIPTS_PROTOCOL ? undefined : stringsAheadOf(reply);
+    if (strings === undefined) this.send(error, STATUS_REPLY, undefined, reply, progress);
+    else {
+      new PieceSender(this.#context, this.#link, strings, {
+        sendPiece: (write) => this.#sendAhead(STATUS_PIECE, write),
+        sendRest: () => this.send(error, STATUS_REPLY, undefined, reply, progress, PIECE_BYTES_MIN),
+      }).start();
+    }
+  }
+
+  /**
+   * @param status the status to send if there is no error
+   * @param aheadBytesMin see `writeReply`
+   */
   send(
     error: CodedError | undefined,
     status: number,
     row?: Uint8Array,
-    reply?: UpdateReply,
+    reply: UpdateReply = null,
     progress?: WriteProgress,
+    aheadBytesMin?: number,
   ): void {
-    const link = this.#link;
-    const writer = link.generation === this.#generation ? this.#context.links.writer(link) : undefined;
+    const writer = this.#writer();
     if (writer === undefined) return;
     const isAttempt = this.#isAttempt;
     const missing = status === STATUS_ROW && row === undefined;
@@ -55,8 +95,10 @@ export class PendingForwardReply {
     if (isReturned) writeReturned(writer, error);
     else if (error !== undefined) writeError(writer, error);
     else if (row !== undefined) writer.blob(row);
-    else if (status === STATUS_REPLY && isAttempt) writeAttemptReply(writer, reply ?? null);
-    else if (status === STATUS_REPLY) writeReply(writer, reply ?? null);
+    else if (status === STATUS_REPLY) {
+      if (isAttempt && aheadBytesMin === undefined) writeAttemptReply(writer, reply);
+      else writeReply(writer, reply, aheadBytesMin);
+    }
     // For WAIT.
     if (error === undefined && progress !== undefined) writer.u8(progress.acknowledgements);
     writer.blobEnd(at);

@@ -30,6 +30,7 @@ import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { Prefetch } from '../shared/prefetch.ts';
+import type { Requester } from '../shared/requester.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
@@ -206,6 +207,7 @@ export class Reads {
         policy,
         this.#admission.deadline(options),
         options.attempt,
+        options.requester,
         (error, _reply, _progress, row) => onRow(error, row),
       );
       return;
@@ -216,7 +218,7 @@ export class Reads {
         key,
         policy,
         this.#admission.deadline(options),
-        options.isSmallOnly === true,
+        options,
         this.#onRow(rowKey, policy, raw, done),
       );
       return;
@@ -228,6 +230,7 @@ export class Reads {
         plan,
         policy,
         this.#admission.deadline(options),
+        options,
         this.#onRow(rowKey, policy, raw, done),
       );
     else done(undefined, localRow ?? undefined);
@@ -251,7 +254,9 @@ export class Reads {
     const onCollection: CollectionDone = (error, found) => {
       if (found?.isClosed !== true || mayBeClosed) done(error, found);
       else {
-        const left = { ...options, isReadOnly: true, timeoutMs: Math.max(0, deadline - context.now()) };
+        const timeout =
+          options.timeoutMs === undefined ? {} : { timeoutMs: Math.max(0, deadline - context.now()) };
+        const left = { ...options, ...timeout, isReadOnly: true };
         this.#updates.update(
           key,
           FETCH_COLLECTION_NAME,
@@ -260,7 +265,7 @@ export class Reads {
           false,
           (failure, reply) => {
             if (failure !== undefined) done(failure, undefined);
-            else answerWith(done, () => decodeFetchedCollection(reply as Uint8Array));
+            else context.steps.run(decodeFetchedCollection(reply as Uint8Array, context.limits.parts, done));
           },
         );
       }
@@ -310,7 +315,14 @@ export class Reads {
   }
 
   /** Starts a quorum read, or joins an equivalent one from this iteration. */
-  #readByQuorum(rowKey: RowKey, plan: Plan, policy: Policy, deadline: number, onRow: ReadDone): void {
+  #readByQuorum(
+    rowKey: RowKey,
+    plan: Plan,
+    policy: Policy,
+    deadline: number,
+    options: RequestOptions,
+    onRow: ReadDone,
+  ): void {
     const context = this.#context;
     if (context.links.framesSent !== this.#framesSent) this.#stopSharing();
     const joined = this.#shared.get(rowKey);
@@ -320,7 +332,7 @@ export class Reads {
       ? onRow
       : (error, row) => {
           if (error?.code !== 'quorum-unreachable') onRow(error, row);
-          else this.#route('leader', rowKeyUserKey(rowKey), policy, deadline, false, onRow);
+          else this.#route('leader', rowKeyUserKey(rowKey), policy, deadline, options, onRow);
         };
     const near = joined !== undefined && Math.abs(joined.deadline - deadline) <= SHARED_DEADLINE_MS;
     if (near && !joined.isFinished && joined.policy === policy) {
@@ -385,7 +397,7 @@ export class Reads {
     key: ByteString,
     policy: Policy,
     deadline: number,
-    isSmallOnly: boolean,
+    options: ReadOptions,
     done: ReadDone,
   ): void {
     const rowKey = rowKeyOf(key);
@@ -397,13 +409,14 @@ export class Reads {
       slot,
       policy,
       deadline,
+      isExtensible: options.timeoutMs === undefined,
       isReadOnly: true,
-      writeBody: (writer) => writeReadCall(writer, isSmallOnly),
-      runHere: (attempt, onDone) => {
-        if (attempt !== undefined) this.#enqueue(key, policy, deadline, attempt, onDone);
+      writeBody: (writer) => writeReadCall(writer, route === 'read' && options.isSmallOnly === true),
+      runHere: (attempt, until, requester, onDone) => {
+        if (attempt !== undefined) this.#enqueue(key, policy, until, attempt, requester, onDone);
         else {
           const plan = this.#context.plans.of(slot);
-          this.#readByQuorum(rowKey, plan, policy, deadline, (error, row) =>
+          this.#readByQuorum(rowKey, plan, policy, until, options, (error, row) =>
             onDone(error, null, undefined, row),
           );
         }
@@ -415,7 +428,14 @@ export class Reads {
   }
 
   /** Reads a row in the leader's next batch. */
-  #enqueue(key: ByteString, policy: Policy, deadline: number, attempt: Attempt, done: RoutedDone): void {
+  #enqueue(
+    key: ByteString,
+    policy: Policy,
+    deadline: number,
+    attempt: Attempt,
+    requester: Requester | undefined,
+    done: RoutedDone,
+  ): void {
     let row: Row | undefined;
     const run = (view: TransactionView): null => {
       row = view.rowOf(key);
@@ -427,6 +447,7 @@ export class Reads {
       run,
       policyOf: () => policy,
       deadline,
+      requester,
       attempt,
       done: onDone,
       goesFirst: true,

@@ -77,7 +77,7 @@ export class Requests {
 
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
-    this.#batches.deferred.rowChanged(rowKey);
+    this.#batches.rowChanged(rowKey);
   }
 
   topologyChanged(before: Topology, after: Topology): void {

@@ -20,6 +20,7 @@ import type { RequestNumber } from '../consensus/request-numbers.ts';
 import type { Link } from '../peers/links.ts';
 import { deadlineError, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import type { Requester } from '../shared/requester.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { RequestDependencies } from './admission.ts';
 import {
@@ -27,11 +28,14 @@ import {
   readReturned,
   readRowReply,
   STATUS_ERROR,
+  STATUS_EXTENDED,
+  STATUS_PIECE,
   STATUS_REPLY,
   STATUS_RETURNED,
   STATUS_ROW,
   STATUS_SCRIPT_UNKNOWN,
 } from './forward-codec.ts';
+import { ReceivedPieces } from './reply-pieces.ts';
 import { coordinatorOf, isLeaderQuorumLive, leaderQuorumOf, NONE_TRIED, type Route } from './routing.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
 
@@ -52,13 +56,23 @@ export interface Routable {
   readonly policy: Policy;
   /** Monotonic milliseconds. */
   readonly deadline: number;
+  /** False if the caller chose the deadline. */
+  readonly isExtensible: boolean;
   readonly isReadOnly: boolean;
   /** See `RequestOptions`. */
   readonly needsMajority?: boolean;
   /** @param includeSources see `writeUpdateCall` */
   writeBody(writer: ByteWriter, includeSources: boolean): void;
-  /** @param attempt set if this node runs it as the slot's leader */
-  runHere(attempt: Attempt | undefined, done: RoutedDone): void;
+  /**
+   * @param attempt set if this node runs it as the slot's leader
+   * @param deadline the current one, which may have been extended
+   */
+  runHere(
+    attempt: Attempt | undefined,
+    deadline: number,
+    requester: Requester | undefined,
+    done: RoutedDone,
+  ): void;
 }
 
 /** The pause after all coordinators have refused a request, in milliseconds. */
@@ -73,7 +87,7 @@ const pacedAttemptsMin = 2;
 /** A request in doubt is retried only while its receipt would certainly still exist. */
 const retryForMs = (2 * RECEIPTS_KEPT_MS) / 3;
 
-export class RoutedRequest extends InFlightRequest {
+export class RoutedRequest extends InFlightRequest implements Requester {
   readonly #dependencies: RequestDependencies;
   readonly #request: Routable;
   readonly #done: RoutedDone;
@@ -92,6 +106,8 @@ export class RoutedRequest extends InFlightRequest {
   #refusal: CodedError | undefined = undefined;
   #returns = 0;
   #includeSources = false;
+  /** The pieces that precede the reply to the current attempt. */
+  #pieces: ReceivedPieces | undefined = undefined;
   /** Monotonic milliseconds. */
   readonly #startedAt: number;
   #outageSince = Number.POSITIVE_INFINITY;
@@ -125,10 +141,16 @@ export class RoutedRequest extends InFlightRequest {
     else if (!admission.open && this.#route === 'leader') this.#skip(target);
     else {
       this.#target = target;
-      this.#request.runHere(this.#newAttempt(target), (error, reply, progress, row) => {
-        if (error === undefined) this.#finish(undefined, reply, progress, row);
-        else this.#onError(error);
-      });
+      const requester = this.#request.isExtensible ? this : undefined;
+      this.#request.runHere(
+        this.#newAttempt(target),
+        this.deadline,
+        requester,
+        (error, reply, progress, row) => {
+          if (error === undefined) this.#finish(undefined, reply, progress, row);
+          else this.#onError(error);
+        },
+      );
     }
   }
 
@@ -191,6 +213,7 @@ export class RoutedRequest extends InFlightRequest {
       kind,
       key,
       attempt,
+      isExtensible: this.#request.isExtensible && link!.version >= RECEIPTS_PROTOCOL,
     };
     const at = writeForwardHeader(writer, header);
     this.#request.writeBody(writer, this.#includeSources);
@@ -205,6 +228,25 @@ export class RoutedRequest extends InFlightRequest {
 
   override forwardReply(peer: NodeId, status: number, body: ByteReader): void {
     if (peer !== this.#target) return;
+    if (status === STATUS_EXTENDED) this.extendDeadline(body.u32());
+    else if (status === STATUS_PIECE) this.#addPiece(body);
+    else this.#onReply(peer, status, body);
+  }
+
+  /** The origin waits longer than the coordinator, which knows at its deadline whether anything was written. */
+  extendDeadline(milliseconds: number): boolean {
+    const { now, limits } = this.#dependencies.context;
+    this.deadline = Math.max(this.deadline, now() + milliseconds + limits.requestTimeoutMs / 4);
+    return true;
+  }
+
+  #addPiece(body: ByteReader): void {
+    this.#pieces ??= new ReceivedPieces();
+    this.#pieces.add(body);
+    if (this.#request.isExtensible) this.extendDeadline(this.#dependencies.context.limits.requestTimeoutMs);
+  }
+
+  #onReply(peer: NodeId, status: number, body: ByteReader): void {
     const { links, limits } = this.#dependencies.context;
     const link = links.get(peer)!;
     if (this.#attempt !== undefined) link.fence = body.u48();
@@ -219,7 +261,7 @@ export class RoutedRequest extends InFlightRequest {
     else if (status === STATUS_ROW) this.#finish(undefined, null, undefined, readRowReply(body));
     else {
       // An absent key, a completed write, or an update's reply.
-      const reply = status === STATUS_REPLY ? readReply(body) : null;
+      const reply = status === STATUS_REPLY ? readReply(body, this.#pieces?.strings) : null;
       const progress = body.remaining === 0 ? undefined : { acknowledgements: body.u8(), settled: true };
       this.#finish(undefined, reply, progress);
     }
@@ -234,7 +276,7 @@ export class RoutedRequest extends InFlightRequest {
   }
 
   #endAttempt(): void {
-    this.#target = undefined;
+    this.#target = this.#pieces = undefined;
     if (this.#leader !== undefined) this.#leader.attempts--;
     this.#leader = undefined;
     if (this.id !== 0) this.#dependencies.context.inFlight.remove(this);

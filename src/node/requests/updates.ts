@@ -6,6 +6,7 @@
 
 import type { ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import type { Stepwise } from '../../base/steps.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { isLinearizablePolicy, isSamePolicy, policyFor } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
@@ -23,6 +24,7 @@ import type {
   UpdateReply,
 } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
+import type { Requester } from '../shared/requester.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type ForwardedOptions, notAReplica } from './admission.ts';
@@ -86,7 +88,9 @@ export class Updates {
     done: UpdateDone,
   ): void {
     const bytes = bytesOfArguments(args);
-    if (bytes > argumentBytesMax) done(argumentsError(bytes), null, undefined);
+    const bytesMax =
+      (bytes > argumentBytesMax && this.#table.get(operation)?.argumentBytesMax) || argumentBytesMax;
+    if (bytes > bytesMax) done(argumentsError(bytes, bytesMax), null, undefined);
     // See `Writes.write`.
     else if (forwarded || (bytes <= LARGE_BYTES && !this.#dependencies.large.holdsWriteOf(key))) {
       this.#update(key, operation, args, options, forwarded, done);
@@ -154,7 +158,7 @@ export class Updates {
     );
     if (!forwarded) new RoutedRequest(this.#dependencies, update, done).start();
     else if (mayCoordinate(context, context.plans.of(slot), route, policy))
-      update.runHere(options.attempt, done);
+      update.runHere(options.attempt, deadline, options.requester, done);
     else done(notAReplica('fail'), null, undefined);
   }
 }
@@ -170,6 +174,7 @@ class Update implements UpdateCall, Routable {
   readonly route: Route;
   readonly policy: Policy;
   readonly deadline: number;
+  readonly isExtensible: boolean;
   readonly isReadOnly: boolean;
   readonly needsMajority: boolean;
 
@@ -194,6 +199,7 @@ class Update implements UpdateCall, Routable {
     this.route = route;
     this.policy = policy;
     this.deadline = deadline;
+    this.isExtensible = options.timeoutMs === undefined;
     this.isReadOnly = options.isReadOnly === true;
     this.needsMajority = options.needsMajority === true;
   }
@@ -207,12 +213,17 @@ class Update implements UpdateCall, Routable {
   }
 
   /** @param attempt undefined without a leader, and for a request from a member on protocol 6 */
-  runHere(attempt: Attempt | undefined, done: UpdateDone): void {
+  runHere(
+    attempt: Attempt | undefined,
+    deadline: number,
+    requester: Requester | undefined,
+    done: UpdateDone,
+  ): void {
     const { consensus, batches } = this.dependencies;
     const isLeader = attempt !== undefined || consensus.needsConsensus(this.policy, this.slot);
     let transaction: QueuedTransaction;
     try {
-      transaction = new QueuedUpdate(this, isLeader, attempt, done);
+      transaction = new QueuedUpdate(this, isLeader, attempt, deadline, requester, done);
       for (const key of transaction.keys) transaction.policyOf(key);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -226,7 +237,9 @@ class Update implements UpdateCall, Routable {
 /** One attempt to run an update on this node. */
 class QueuedUpdate implements QueuedTransaction {
   readonly keys: readonly ByteString[];
-  readonly deadline: number;
+  deadline: number;
+  readonly requester: Requester | undefined;
+  isLong = false;
   readonly attempt: Attempt | undefined;
   readonly done: UpdateDone;
   readonly #update: Update;
@@ -237,13 +250,21 @@ class QueuedUpdate implements QueuedTransaction {
   #policies: Map<ByteString, Policy> | undefined = undefined;
 
   /** @throws CodedError if the arguments are invalid */
-  constructor(update: Update, isLeader: boolean, attempt: Attempt | undefined, done: UpdateDone) {
+  constructor(
+    update: Update,
+    isLeader: boolean,
+    attempt: Attempt | undefined,
+    deadline: number,
+    requester: Requester | undefined,
+    done: UpdateDone,
+  ) {
     const { known, key, args, policy, dependencies } = update;
     const prepared = known.prepare?.(args, key);
     const declared = prepared?.keys ?? known.keysOf(args, key);
     const isComplete = declared.length === 0 || declared[0] === key || declared.includes(key);
     this.keys = isComplete ? declared : [key, ...declared];
-    this.deadline = update.deadline;
+    this.deadline = deadline;
+    this.requester = requester;
     this.attempt = attempt;
     this.done = done;
     this.#update = update;
@@ -252,7 +273,7 @@ class QueuedUpdate implements QueuedTransaction {
     this.#override = overrideOf(policy, dependencies.policies.policyOf(key));
   }
 
-  run(view: TransactionView): UpdateReply {
+  run(view: TransactionView): Stepwise<UpdateReply> {
     const { known, args, key } = this.#update;
     return this.#prepared === undefined ? known.run(view, args, key) : this.#prepared.run(view);
   }
@@ -325,10 +346,10 @@ function bytesOfArguments(args: readonly Uint8Array[]): number {
 }
 
 /** Returns the error for arguments that are too large for a frame. */
-function argumentsError(size: number): CodedError {
+function argumentsError(size: number, bytesMax: number): CodedError {
   return new CodedError(
     'pair-too-large',
     'fail',
-    `the arguments are ${size} bytes together and the limit is ${argumentBytesMax}; nothing was written`,
+    `the arguments are ${size} bytes together and the limit is ${bytesMax}; nothing was written`,
   );
 }

@@ -20,6 +20,7 @@ import type { RequestOptions, UpdateDone, WriteDone, WriteProgress } from '../ap
 import { LARGE_BYTES } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
+import type { Requester } from '../shared/requester.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
@@ -158,9 +159,10 @@ export class Writes {
       seen === undefined &&
       coordinatorOf(context, slot, route, policy, NONE_TRIED) === context.self;
     if (forwarded) {
-      if (mayCoordinate(context, plan, route, policy)) this.#coordinate(write, options.attempt, done);
+      if (mayCoordinate(context, plan, route, policy))
+        this.#coordinate(write, options.attempt, options.requester, done);
       else done(notAReplica('fail'), undefined);
-    } else if (isHere) this.#coordinate(write, undefined, done);
+    } else if (isHere) this.#coordinate(write, undefined, undefined, done);
     else {
       const request: Routable = {
         kind: FORWARD_WRITE,
@@ -169,10 +171,13 @@ export class Writes {
         slot,
         policy,
         deadline,
+        isExtensible: options.timeoutMs === undefined,
         isReadOnly: false,
         writeBody: (writer) => writeWriteCall(writer, body, options.context ?? BYTES_EMPTY),
-        runHere: (attempt, onDone) =>
-          this.#coordinate(write, attempt, (error, progress) => onDone(error, null, progress)),
+        runHere: (attempt, until, requester, onDone) =>
+          this.#coordinate({ ...write, deadline: until }, attempt, requester, (error, progress) =>
+            onDone(error, null, progress),
+          ),
       };
       new RoutedRequest(this.#dependencies, request, (error, _, progress) => done(error, progress)).start();
     }
@@ -183,12 +188,17 @@ export class Writes {
     return isMajorityPolicy(policy, this.#context.topology.read.replicaCount) ? 'stamped-write' : 'write';
   }
 
-  #coordinate(write: Write, attempt: Attempt | undefined, done: WriteDone): void {
+  #coordinate(
+    write: Write,
+    attempt: Attempt | undefined,
+    requester: Requester | undefined,
+    done: WriteDone,
+  ): void {
     const context = this.#context;
     const { rowKey, body, policy, deadline, seen } = write;
     const slot = rowKeySlot(rowKey);
     if (attempt !== undefined || this.#consensus.needsConsensus(policy, slot)) {
-      this.#enqueue(write, attempt, done);
+      this.#enqueue(write, attempt, requester, done);
       return;
     }
     const plan = context.plans.of(slot);
@@ -207,6 +217,7 @@ export class Writes {
   #enqueue(
     { key, rowKey, body, policy, deadline }: Write,
     attempt: Attempt | undefined,
+    requester: Requester | undefined,
     done: WriteDone,
   ): void {
     const run = (view: TransactionView): null => {
@@ -219,6 +230,7 @@ export class Writes {
       run,
       policyOf: () => policy,
       deadline,
+      requester,
       attempt,
       done: written,
       isBlind: true,

@@ -33,8 +33,8 @@ export interface PendingRows {
 /** Reads part rows on behalf of a batch. */
 export interface PartReader {
   readonly policy: Policy;
-  /** Monotonic milliseconds. */
-  readonly deadline: number;
+  /** Returns the current deadline, in monotonic milliseconds. */
+  deadline(): number;
   /** @param replicasMin raises the policy's R */
   read(
     rowKey: RowKey,
@@ -61,6 +61,8 @@ export interface Collections extends FamilyHandler {
    * @throws CodedError if a part is corrupt
    */
   getIfLoaded(head: Head, pending?: PendingRows): Collection | undefined;
+  /** Returns true while the local parts of a collection are being read and indexed, unless that has stalled. */
+  isLoading(rowKey: RowKey): boolean;
   /** Continues the scans that wait for the end of an event-loop iteration. */
   endIteration(): void;
   /** Loads a collection completely, fetching parts from other replicas if necessary. */

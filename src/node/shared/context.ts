@@ -28,6 +28,7 @@ import type { OpenFlushes } from './open-flushes.ts';
 import type { PeerRecords } from './peer-records.ts';
 import type { ScriptRegistry } from './script-registry.ts';
 import type { SiblingComposer } from './sibling-composer.ts';
+import type { StepScheduler } from './step-scheduler.ts';
 import type { Throttle } from './throttle.ts';
 import type { UnappliedRecords } from './unapplied-records.ts';
 import type { UnsafeUpdates } from './unsafe-updates.ts';
@@ -60,6 +61,7 @@ export interface NodeContext {
    */
   readonly warmingUp: Map<NodeId, number>;
   readonly inFlight: InFlightRequests;
+  readonly steps: StepScheduler;
   /** Large collections that this node coordinates. */
   readonly collections: Collections;
   /** Builds the rows of writes under the `siblings` policy. */

@@ -31,7 +31,7 @@ export abstract class InFlightRequest {
    */
   answered = false;
   /** Monotonic milliseconds. */
-  readonly deadline: number;
+  deadline: number;
 
   constructor(deadline: number) {
     this.deadline = deadline;

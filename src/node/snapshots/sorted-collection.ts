@@ -156,7 +156,7 @@ export class SortedCollection extends Collection {
     throw new AssertionError('a collection of a snapshot is read by name');
   }
 
-  override get byHash(): never {
+  override byHash(): never {
     return this.byScore;
   }
 }

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
+import { runToEnd } from '../../../src/base/steps.ts';
 import { emptySet } from '../../../src/causality/version-set.ts';
 import { COMMON_FORMAT, fileFormatOf } from '../../../src/commands/dump/export-encoder.ts';
 import { BACKUP_TARGET, encodeRecord, fileHeader } from '../../../src/commands/dump/file-writer.ts';
@@ -77,7 +78,9 @@ describe('an RDB record', () => {
     assert.ok(hex(decode(chunks).pairs().flat()) === hex(hash.pairs().flat()));
     assert.equal(decode(chunks).get('z')!.expireAt, 5000);
     assert.ok(
-      Buffer.concat(chunks).subarray(3).equals(dumpOfCollection(hash, BACKUP_TARGET).subarray(1, -10)),
+      Buffer.concat(chunks)
+        .subarray(3)
+        .equals(runToEnd(dumpOfCollection(hash, BACKUP_TARGET)).subarray(1, -10)),
     );
   });
 
@@ -144,7 +147,7 @@ describe('an RDB record', () => {
     }
     const copy = new Stream(decode(encodeRecord(keyOf(collection), backup)));
     assert.equal(copy.length, 300);
-    assert.deepEqual(copy.pending('g'), stream.pending('g'));
+    assert.deepEqual([...copy.pendingFrom('g', ID_MIN)], [...stream.pendingFrom('g', ID_MIN)]);
     for (const name of ['idle', 'c0', 'c1'])
       assert.deepEqual(copy.consumer('g', name), stream.consumer('g', name));
   });

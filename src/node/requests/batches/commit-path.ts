@@ -8,6 +8,7 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
+import type { Steps } from '../../../base/steps.ts';
 import type { Policy } from '../../../coordinator/policy.ts';
 import type { Attempt } from '../../../wire/request-messages.ts';
 import type { UpdateReply, WriteProgress } from '../../api/api.ts';
@@ -17,6 +18,16 @@ import { KeyState, type KeyWriteResult, type TransactionView } from './transacti
 
 /** The batch that a path works for. */
 export interface PathListener {
+  /** Monotonic milliseconds. It moves while the batch makes progress with long work. */
+  readonly deadline: number;
+  /**
+   * Runs work that may be long, and calls `done` with its result or what it threw.
+   * @param done `isStale` is true if the work paused, and the batch's reads have become stale meanwhile
+   */
+  runSteps<T>(
+    steps: Steps<T>,
+    done: (thrown: unknown, result: T | undefined, isStale: boolean) => void,
+  ): void;
   /** Called when `CommitPath.begin` has completed. */
   begun(error: CodedError | undefined): void;
   /**
@@ -35,8 +46,6 @@ export interface Executed {
 }
 
 export interface CommitPath {
-  /** Monotonic milliseconds. */
-  readonly deadline: number;
   /** Set after `commit` if all transactions share one outcome. Otherwise each key has its own. */
   readonly outcome: KeyWriteResult | undefined;
   begin(): void;
@@ -69,6 +78,7 @@ export interface CommitPath {
 export function openParts(
   context: NodeContext,
   path: CommitPath,
+  batch: PathListener,
   state: KeyState,
   done: (error: CodedError | undefined) => void,
 ): void {
@@ -82,7 +92,7 @@ export function openParts(
     );
     path.readQuorum(part, (error) => onRead(error, part.row));
   };
-  const reader = { policy: readPolicy, deadline: path.deadline, read };
+  const reader = { policy: readPolicy, deadline: () => batch.deadline, read };
   context.collections.open(state, state.pending, reader, done);
 }
 

@@ -15,6 +15,7 @@
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
+import { STEP_ITEMS, type Steps } from '../../../base/steps.ts';
 import { reachableNodes } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../../../coordinator/policy.ts';
 import type { RecordId } from '../../../replica/consensus-record.ts';
@@ -52,7 +53,12 @@ import {
   type Precondition,
 } from '../../consensus/preconditions.ts';
 import { findOutcome } from '../../consensus/protocol-6.ts';
-import { ReceiptIndex, receiptOf, withoutAnswered } from '../../consensus/receipts.ts';
+import {
+  RECEIPT_REPLY_BYTES_MAX,
+  ReceiptIndex,
+  receiptOf,
+  withoutAnswered,
+} from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import {
@@ -65,13 +71,24 @@ import {
 import { leaderActorOf } from '../../shared/identity.ts';
 import { ReturnedRequest } from '../../shared/returned-request.ts';
 import { reaffirmingIn } from '../../shared/sibling-composer.ts';
-import { writeAttemptReply } from '../forward-codec.ts';
+import { bytesOfReply, writeAttemptReply } from '../forward-codec.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
 import { isLeaderQuorumLive, leaderQuorumOf } from '../routing.ts';
 import type { CommitPath, Executed, PathListener } from './commit-path.ts';
+import { checkStaged, isWorthStaging, stageParts } from './staged-parts.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
+
+/** The rows of collections in one record. It travels in one frame, which every replica handles in one iteration. */
+const collectionRowsBytesMax = 32 * 1024 * 1024;
+
+function tooManyRowsError(): CodedError {
+  const message = `the command would rewrite more than ${collectionRowsBytesMax} bytes of collections at once; nothing was written; change fewer elements at a time`;
+  return new CodedError('invalid', 'fail', message);
+}
+
+function writeNothing(): void {}
 
 /** A key that the batch read locally. */
 type Read = Precondition & StoredVersion;
@@ -80,7 +97,6 @@ export class LeaderPath implements CommitPath {
   readonly #context: NodeContext;
   readonly #consensus: SlotConsensus;
   readonly #slot: number;
-  readonly #deadline: number;
   readonly #listener: PathListener;
   /** The greatest R and W among the keys. They enlarge the quorums if they exceed a majority. */
   #r = 0;
@@ -97,22 +113,15 @@ export class LeaderPath implements CommitPath {
   #receipts: ReceiptIndex | undefined = undefined;
   outcome: KeyWriteResult | undefined = undefined;
 
-  constructor(
-    context: NodeContext,
-    consensus: SlotConsensus,
-    slot: number,
-    deadline: number,
-    listener: PathListener,
-  ) {
+  constructor(context: NodeContext, consensus: SlotConsensus, slot: number, listener: PathListener) {
     this.#context = context;
     this.#listener = listener;
     this.#consensus = consensus;
     this.#slot = slot;
-    this.#deadline = deadline;
   }
 
-  get deadline(): number {
-    return this.#deadline;
+  get #deadline(): number {
+    return this.#listener.deadline;
   }
 
   begin(): void {
@@ -301,6 +310,29 @@ export class LeaderPath implements CommitPath {
   #validateReadSet(done: (isLatest: boolean) => void): void {
     const unvalidated = this.#unvalidated;
     this.#unvalidated = [];
+    if (unvalidated.length <= STEP_ITEMS) this.#validate(unvalidated, done);
+    else {
+      this.#listener.runSteps(this.#validateInSteps(unvalidated), (thrown, isLatest, isStale) => {
+        if (thrown !== undefined) throw thrown;
+        done(isLatest! && !isStale);
+      });
+    }
+  }
+
+  /** A script may have read more keys than a node may have requests in flight. */
+  *#validateInSteps(states: readonly KeyState[]): Steps<boolean> {
+    let isLatest = true;
+    for (let at = 0; at < states.length && isLatest; at += STEP_ITEMS) {
+      yield (resume) =>
+        this.#validate(states.slice(at, at + STEP_ITEMS), (areLatest) => {
+          isLatest = areLatest;
+          resume();
+        });
+    }
+    return isLatest;
+  }
+
+  #validate(unvalidated: readonly KeyState[], done: (isLatest: boolean) => void): void {
     let left = unvalidated.length;
     let isLatest = true;
     if (left === 0) done(true);
@@ -389,19 +421,22 @@ export class LeaderPath implements CommitPath {
       this.#listener.ended('retry');
       return;
     }
-    let content: RecordContent;
-    try {
-      content = { rows: this.#rowsOf(states), receipts: this.#receiptsAfter(executed) };
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      this.#evict(states);
-      // When the batch restarts, a part that is unreadable locally is read from a quorum.
-      if (states.some(({ written }) => written?.collection?.isLost)) this.#listener.ended('retry');
-      else this.#endCommit(new CodedError(error.code, 'fail', error.message));
-      return;
-    }
+    this.#listener.runSteps(this.#rowsOf(states), (thrown, rows, isStale) => {
+      if (rows !== undefined && !isStale) this.#proposeRows(states, executed, rows);
+      else if (thrown !== undefined && !(thrown instanceof CodedError)) throw thrown;
+      else {
+        this.#evict(states);
+        // When the batch restarts, a part that is unreadable locally is read from a quorum.
+        if (thrown === undefined || states.some(({ written }) => written?.collection?.isLost))
+          this.#listener.ended('retry');
+        else this.#endCommit(new CodedError(thrown.code, 'fail', thrown.message));
+      }
+    });
+  }
+
+  #proposeRows(states: readonly KeyState[], executed: readonly Executed[], rows: readonly RecordRow[]): void {
+    const content = { rows, receipts: this.#receiptsAfter(executed) };
     this.#requestCount = executed.length;
-    const { rows } = content;
     const reads = this.#preconditions();
     this.#propose(this.#leadership!, content, reads, (error, progress) => {
       if (error !== undefined) this.#commitFailed(states, rows, error);
@@ -451,23 +486,46 @@ export class LeaderPath implements CommitPath {
   }
 
   /** @throws CodedError */
-  #rowsOf(states: readonly KeyState[]): readonly RecordRow[] {
+  *#rowsOf(states: readonly KeyState[]): Steps<readonly RecordRow[]> {
     const context = this.#context;
     let rows: RecordRow[] = [];
-    for (const state of states) {
+    let bytes = 0;
+    let firstStaged: RecordRow | undefined;
+    for (let at = 0; at < states.length; at++) {
+      const state = states[at]!;
       const { rowKey, timestamp = TIMESTAMP_NONE, written } = state;
       observeTimestamp(context, timestamp);
       const event = nextTimestamp(context, 'rejects writes', 'written');
       const { body = BODY_TOMBSTONE, collection } = written!;
       if (collection === undefined)
         rows = appended(rows, { rowKey, row: encodeRow(rowKey, body, event), base: undefined });
-      else for (const each of this.#rowsOfCollection(state, collection, event)) rows = appended(rows, each);
+      else {
+        const isNew = !collection.hasParts;
+        let changed = yield* this.#rowsOfCollection(state, collection, event);
+        if (isNew && isWorthStaging(context, changed.length - 1)) {
+          context.collections.evict(rowKey);
+          yield* stageParts(context, changed.slice(0, -1), this.#w, () => this.#deadline);
+          changed = changed.slice(-1);
+          firstStaged ??= changed[0];
+        }
+        for (const each of changed) {
+          rows = appended(rows, each);
+          bytes += each.row.length;
+        }
+      }
+      if (bytes > collectionRowsBytesMax) throw tooManyRowsError();
+      if (at % STEP_ITEMS === STEP_ITEMS - 1) yield;
     }
+    if (firstStaged !== undefined) checkStaged(context, firstStaged);
     return rows;
   }
 
   /** @throws CodedError */
-  #rowsOfCollection(state: KeyState, collection: Collection, event: TimestampParts): readonly RecordRow[] {
+  *#rowsOfCollection(
+    state: KeyState,
+    collection: Collection,
+    event: TimestampParts,
+  ): Steps<readonly RecordRow[]> {
     const context = this.#context;
     const { rowKey, row: stored, timestamp = TIMESTAMP_NONE, versions } = state;
     const leader = { ...event, actor: leaderActorOf(event.actor) };
@@ -475,7 +533,7 @@ export class LeaderPath implements CommitPath {
     const bases: Map<RowKey, Timestamp> = new Map();
     const prune = vectorPruner(context);
     const offsetMs = context.identity.offset.ms;
-    const changed = collection.rowsOfChange(rowKey, versions, versions, writer, prune, bases, offsetMs);
+    const changed = yield* collection.rowsInSteps(rowKey, versions, versions, writer, prune, bases, offsetMs);
     if (stored !== undefined) bases.set(rowKey, timestamp);
     context.collections.wrote(rowKey, collection, changed);
     let rows: RecordRow[] = [];
@@ -488,8 +546,11 @@ export class LeaderPath implements CommitPath {
     let { receipts } = this.#leadership!;
     if (receipts !== '') receipts = withoutAnswered(receipts, this.#consensus.origins.isAnswered);
     if (receipts !== '') receipts = withoutAnsweredInSlot(receipts, executed);
-    for (const { attempt, reply, view } of executed)
-      if (attempt !== undefined && view?.hasWritten) receipts += receiptOf(attempt, reply, writeAttemptReply);
+    for (const { attempt, reply, view } of executed) {
+      if (attempt === undefined || !view?.hasWritten) continue;
+      const isKept = bytesOfReply(reply) <= RECEIPT_REPLY_BYTES_MAX;
+      receipts += receiptOf(attempt, reply, isKept ? writeAttemptReply : writeNothing);
+    }
     return receipts;
   }
 

@@ -22,19 +22,17 @@ import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 export class QuorumPath implements CommitPath {
   readonly #context: NodeContext;
   readonly #slot: number;
-  readonly #deadline: number;
   readonly #listener: PathListener;
   readonly outcome = undefined;
 
-  constructor(context: NodeContext, slot: number, deadline: number, listener: PathListener) {
+  constructor(context: NodeContext, slot: number, listener: PathListener) {
     this.#context = context;
     this.#listener = listener;
     this.#slot = slot;
-    this.#deadline = deadline;
   }
 
-  get deadline(): number {
-    return this.#deadline;
+  get #deadline(): number {
+    return this.#listener.deadline;
   }
 
   get #plan(): Plan {

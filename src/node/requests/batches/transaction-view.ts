@@ -20,6 +20,7 @@ import { isCollectionKind } from '../../../rows/names.ts';
 import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
+  compareRowTimestamp,
   compareRowTimestamps,
   isRowLive,
   isTombstone,
@@ -172,6 +173,18 @@ export class KeyState {
     this.#versions = undefined;
   }
 
+  /** Returns true if the key was read, and the local row has a later timestamp by now. */
+  isOlderThanLocal(replica: Replica): boolean {
+    if (this.isBlind || this.timestamp === undefined) return false;
+    try {
+      const local = replica.current(this.rowKey);
+      return local !== undefined && compareRowTimestamp(local, this.timestamp) > 0;
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      return true;
+    }
+  }
+
   /** Discards the batch's writes before its transactions run again. */
   reset(): void {
     this.written = undefined;
@@ -224,6 +237,8 @@ export interface BatchKeys {
 export interface KeyPolicies {
   /** Returns the policy under which a transaction reads and writes a key. */
   policyOf(key: ByteString): Policy;
+  /** See `KeysView`. */
+  isLong?: boolean;
 }
 
 export class TransactionView implements KeysView {
@@ -255,6 +270,14 @@ export class TransactionView implements KeysView {
     return this.#context.limits.pairBytesMax;
   }
 
+  get isLong(): boolean {
+    return this.#policies.isLong === true;
+  }
+
+  get mayHaveOlderOrigin(): boolean {
+    return this.#context.links.hasOlderPeer;
+  }
+
   #state(key: ByteString, isWrite = false): KeyState {
     let state = this.#latest?.key === key ? this.#latest : this.#keys.find(key);
     if (rowKeySlot(state?.rowKey ?? rowKeyOf(key)) !== this.#keys.slot) {
@@ -284,8 +307,10 @@ export class TransactionView implements KeysView {
   /** See `KeysView.collection`. */
   collection(key: ByteString): Collection {
     const collection = this.#collection(key);
-    if (!collection.isClosed) return collection;
-    this.#keys.open(this.#state(key));
+    const state = this.#state(key);
+    // A load that is in progress would change the collection between the steps of a command.
+    if (!collection.isClosed && !state.isLoading) return collection;
+    this.#keys.open(state);
     throw new KeyNotLoaded();
   }
 

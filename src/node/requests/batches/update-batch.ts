@@ -6,18 +6,26 @@
 import { ByteReader, type ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
+import { isSteps, type Steps, type Stepwise, type Wait } from '../../../base/steps.ts';
 import type { Policy } from '../../../coordinator/policy.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
-import { rowKeyOf } from '../../../rows/key.ts';
+import { type RowKey, rowKeyOf, rowKeyUserKey } from '../../../rows/key.ts';
 import type { Attempt } from '../../../wire/request-messages.ts';
-import { KeyNotLoaded, type UpdateDone, type UpdateReply, type WriteProgress } from '../../api/api.ts';
+import {
+  KeyNotLoaded,
+  type UpdateDone,
+  type UpdateReply,
+  WouldBlock,
+  type WriteProgress,
+} from '../../api/api.ts';
 import { RECEIPT_REPLY_BYTES_MAX } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import { deadlineError, type NodeContext } from '../../shared/context.ts';
 import { InternalRedirect } from '../../shared/internal-redirect.ts';
 import { Prefetch } from '../../shared/prefetch.ts';
+import type { Requester } from '../../shared/requester.ts';
 import { ReturnedRequest } from '../../shared/returned-request.ts';
-import { readReply } from '../forward-codec.ts';
+import { bytesOfReply, readReply } from '../forward-codec.ts';
 import {
   type CommitPath,
   combineOutcomes,
@@ -45,8 +53,10 @@ export interface QueuedTransaction extends KeyPolicies {
    * Executes the transaction. If it throws a `CodedError`, that is its reply and none of its writes take
    * effect.
    */
-  run(view: TransactionView): UpdateReply;
-  readonly deadline: number;
+  run(view: TransactionView): Stepwise<UpdateReply>;
+  deadline: number;
+  /** Set if the deadline may be extended. */
+  readonly requester?: Requester | undefined;
   readonly done: UpdateDone;
   /** Set if its origin may retry it. */
   readonly attempt: Attempt | undefined;
@@ -69,6 +79,8 @@ export interface BatchOwner<Queue extends BatchQueue> {
   readonly deferred: DeferredDeletes;
   /** The number of unanswered transactions. */
   waiting: number;
+  /** The batches that have paused or wait for a collection to load, until they end. */
+  readonly longBatches: Set<UpdateBatch<Queue>>;
   /** @param unserved the transactions that are left for the next batch */
   batchEnded(queue: Queue, unserved: readonly QueuedTransaction[]): void;
 }
@@ -78,11 +90,13 @@ const batchBytesMax = 4 * 1024 * 1024;
 /** Likewise once it has run for this many milliseconds, as scripts may. */
 const batchMsMax = 20;
 
+/** After this many restarts because its keys were overwritten during a pause, a batch is left to time out. */
+const staleRunsMax = 2;
+
 /** The keys of a batch are searched linearly while there are at most so many. */
 const unindexedKeysMax = 8;
 
 const noTransactions: readonly QueuedTransaction[] = [];
-const noneExecuted: readonly Executed[] = [];
 const noneFailed: readonly Failed[] = [];
 
 /** A transaction that has run, and waits for the keys it touched to be committed. */
@@ -94,6 +108,8 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   readonly slot: number;
   /** The wall-clock time of the current run of the transactions. */
   wall = 0;
+  /** The latest deadline of the transactions. */
+  deadline = 0;
   readonly #context: NodeContext;
   readonly #owner: BatchOwner<Queue>;
   readonly #queue: Queue;
@@ -116,23 +132,26 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   #expired: Set<QueuedTransaction> | undefined = undefined;
   /** Transactions left for the next batch, because this one reached its size or time limit. */
   #unserved: readonly QueuedTransaction[] = noTransactions;
-  /** The results of the latest complete run. */
-  #executed: readonly Executed[] = noneExecuted;
-  #failed: readonly Failed[] = noneFailed;
+  /** The results of the latest run. */
+  #executed: Executed[] = [];
+  #failed: Failed[] | undefined = undefined;
+  #bytesWritten = 0;
+  #mustRerun = false;
+  /** Set once the batch has had to wait for its own long work. */
+  #long: LongWork | undefined = undefined;
 
   constructor(owner: BatchOwner<Queue>, queue: Queue, transactions: readonly QueuedTransaction[]) {
     const { context, consensus } = owner;
     const { slot, usesConsensus } = queue;
-    let deadline = 0;
-    for (const transaction of transactions) deadline = Math.max(deadline, transaction.deadline);
+    for (const transaction of transactions) this.deadline = Math.max(this.deadline, transaction.deadline);
     this.slot = slot;
     this.#context = context;
     this.#owner = owner;
     this.#queue = queue;
     this.#transactions = transactions;
     this.#path = usesConsensus
-      ? new LeaderPath(context, consensus, slot, deadline, this)
-      : new QuorumPath(context, slot, deadline, this);
+      ? new LeaderPath(context, consensus, slot, this)
+      : new QuorumPath(context, slot, this);
   }
 
   start(): void {
@@ -200,10 +219,18 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     this.#transactions = noTransactions;
     this.#unserved = noTransactions;
     this.#expired = undefined;
-    this.#executed = noneExecuted;
-    this.#failed = noneFailed;
+    this.#executed = [];
+    this.#failed = undefined;
+    if (this.#long !== undefined) this.#owner.longBatches.delete(this);
     this.#releaseKeys();
     this.#owner.batchEnded(this.#queue, unserved);
+  }
+
+  /** Ends a batch that has sent no writes, because the node stops. */
+  #abandon(): void {
+    const error = deadlineError(this.#context, 'update', 'fail');
+    for (const transaction of this.#transactions) this.#answerOne(transaction, error, null);
+    this.#end(noTransactions);
   }
 
   #releaseKeys(): void {
@@ -217,6 +244,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     this.#isWriting = false;
     this.#unserved = noTransactions;
     this.#states = [];
+    this.#long?.changed.clear();
     this.#index = undefined;
     this.expire(this.#context.now());
     this.#transactions = this.#withoutExpired(this.#transactions);
@@ -228,8 +256,77 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     return this.#transactions;
   }
 
-  get deadline(): number {
-    return this.#path.deadline;
+  extendDeadlines(extend: (transaction: QueuedTransaction) => void): void {
+    for (const transaction of this.#transactions) {
+      extend(transaction);
+      this.deadline = Math.max(this.deadline, transaction.deadline);
+    }
+  }
+
+  #beginLongWork(): LongWork {
+    this.#long ??= { since: this.#context.now(), isPaused: false, changed: new Set(), staleRuns: 0 };
+    this.#owner.longBatches.add(this);
+    return this.#long;
+  }
+
+  /** True while this node itself is working for the batch, so that a timeout would mean no fault. */
+  get isProgressing(): boolean {
+    const { collections, limits, now } = this.#context;
+    const { since, isPaused, staleRuns } = this.#long!;
+    // Tombstone collection assumes that no request is older than the margin.
+    if (staleRuns > staleRunsMax || now() - since > limits.horizonMarginMs / 2) return false;
+    return (
+      isPaused || this.#states.some(({ rowKey, isLoading }) => isLoading && collections.isLoading(rowKey))
+    );
+  }
+
+  /** Called for the rows of the slot that change while the batch is in `longBatches`. */
+  rowChanged(rowKey: RowKey): void {
+    const state = this.find(rowKeyUserKey(rowKey));
+    if (state !== undefined) this.#long!.changed.add(state);
+  }
+
+  /**
+   * Returns true if a flush or a blind write has overtaken the batch's reads during a pause. Its own writes would
+   * get later timestamps, and undo that write.
+   */
+  #isOvertaken(): boolean {
+    const { replica } = this.#context;
+    const long = this.#long!;
+    const isOverwritten = [...long.changed].some((state) => state.isOlderThanLocal(replica));
+    if (!isOverwritten || !this.#states.some(({ written }) => written !== undefined))
+      return replica.flushes.isAbove(this.slot, this.#flushes);
+    long.staleRuns++;
+    return true;
+  }
+
+  runSteps<T>(
+    steps: Steps<T>,
+    done: (thrown: unknown, result: T | undefined, isStale: boolean) => void,
+  ): void {
+    let step: IteratorResult<Wait | undefined, T>;
+    try {
+      step = this.#context.steps.advance(steps);
+    } catch (error) {
+      done(error, undefined, false);
+      return;
+    }
+    if (step.done === true) done(undefined, step.value, false);
+    else this.#pause(steps, step.value, (thrown, result) => done(thrown, result, this.#isOvertaken()));
+  }
+
+  #pause<T>(
+    steps: Steps<T>,
+    wait: Wait | undefined,
+    done: (thrown: unknown, result: T | undefined) => void,
+  ): void {
+    const long = this.#beginLongWork();
+    long.isPaused = true;
+    this.#context.steps.finish(steps, wait, (thrown, result) => {
+      long.isPaused = false;
+      if (this.#context.inFlight.closed) this.#abandon();
+      else done(thrown, result);
+    });
   }
 
   /** Reads all declared keys in parallel, except those that are only written blindly. */
@@ -284,7 +381,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
       this.#path.read(state, onRead);
       return;
     }
-    new Prefetch(this.#context, this.#path.deadline, (error) => {
+    new Prefetch(this.#context, this.deadline, (error) => {
       if (error !== undefined || this.#path.tryRead(state)) onRead(error);
       else this.#path.read(state, onRead);
     }).start(state.rowKey, 'value');
@@ -308,7 +405,8 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   open(state: KeyState): void {
     if (state.isLoading) return;
     this.#markPending(state);
-    openParts(this.#context, this.#path, state, (error) => this.#onRead(state, error));
+    this.#beginLongWork();
+    openParts(this.#context, this.#path, this, state, (error) => this.#onRead(state, error));
   }
 
   #advance(): void {
@@ -331,53 +429,121 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     return state.isLoading ? undefined : state;
   }
 
+  /**
+   * Runs the transactions in order. Only the first may pause, and the batch then ends with it, so that no other
+   * transaction's reply waits for it or uses its stale clock.
+   */
   #run(): void {
     const context = this.#context;
     this.wall = context.wall();
     for (const state of this.#states) state.reset();
     this.#transactions = this.#withoutExpired(this.#transactions);
-    let executed: Executed[] = [];
-    let failed: Failed[] | undefined;
-    let bytesWritten = 0;
-    let at = 0;
-    let allKeysLoaded = true;
+    this.#executed = [];
+    this.#failed = undefined;
+    this.#bytesWritten = 0;
+    this.#mustRerun = false;
     this.#isAdvanceSuspended = true;
     const cutoffAt = this.#transactions.length > 1 ? context.now() + batchMsMax : 0;
-    for (; at < this.#transactions.length && bytesWritten <= batchBytesMax; at++) {
-      if (at > 0 && context.now() >= cutoffAt) break;
+    let at = 0;
+    while (at < this.#transactions.length && this.#bytesWritten <= batchBytesMax) {
       const transaction = this.#transactions[at]!;
-      const { attempt } = transaction;
-      const view = new TransactionView(context, this, transaction);
-      try {
-        const kept = attempt?.isInDoubt ? this.#path.replyOf(attempt) : undefined;
-        if (kept !== undefined) {
-          executed = appended(executed, {
-            transaction,
-            attempt,
-            reply: decodeKeptReply(kept),
-            view: undefined,
-          });
-          continue;
-        }
-        const reply = transaction.run(view);
-        view.commit();
-        bytesWritten += view.bytesWritten + (view.hasWritten ? bytesOfReply(reply) : 0);
-        executed = appended(executed, { transaction, attempt, reply, view });
-      } catch (error) {
-        view.rollBack();
-        if (error instanceof KeyNotLoaded) allKeysLoaded = false;
-        else if (error instanceof CodedError) failed = appended(failed ?? [], { transaction, error });
-        else throw error;
-      }
+      if (at > 0 && (transaction.isLong === true || context.now() >= cutoffAt)) break;
+      const outcome = this.#execute(transaction, at === 0);
+      if (outcome === 'paused') return;
+      if (outcome === 'ended') at++;
+      else transaction.isLong = true;
     }
+    this.#endRun(at);
+  }
+
+  /** @returns `too-long` if the transaction was rolled back, and must run again as a long one */
+  #execute(transaction: QueuedTransaction, mayPause: boolean): 'ended' | 'paused' | 'too-long' {
+    const { attempt } = transaction;
+    const view = new TransactionView(this.#context, this, transaction);
+    try {
+      const kept = attempt?.isInDoubt ? this.#path.replyOf(attempt) : undefined;
+      if (kept !== undefined) {
+        const reply = decodeKeptReply(kept);
+        this.#executed = appended(this.#executed, { transaction, attempt, reply, view: undefined });
+        return 'ended';
+      }
+      const work = transaction.run(view);
+      if (isSteps(work)) return this.#executeSteps(transaction, view, work, mayPause);
+      this.#succeed(transaction, view, work);
+    } catch (error) {
+      if (error instanceof WouldBlock) {
+        view.rollBack();
+        return 'too-long';
+      }
+      this.#fail(transaction, view, error);
+    }
+    return 'ended';
+  }
+
+  #executeSteps(
+    transaction: QueuedTransaction,
+    view: TransactionView,
+    steps: Steps<UpdateReply>,
+    mayPause: boolean,
+  ): 'ended' | 'paused' {
+    const step = this.#context.steps.advance(steps);
+    if (step.done === true) {
+      this.#succeed(transaction, view, step.value);
+      return 'ended';
+    }
+    if (!mayPause) {
+      steps.return(null);
+      throw new WouldBlock();
+    }
+    this.#pause(steps, step.value, (thrown, reply) => this.#endPausedRun(transaction, view, thrown, reply!));
+    return 'paused';
+  }
+
+  #endPausedRun(
+    transaction: QueuedTransaction,
+    view: TransactionView,
+    thrown: unknown,
+    reply: UpdateReply,
+  ): void {
+    const isTooLong = thrown instanceof WouldBlock;
+    try {
+      if (thrown !== undefined) throw thrown;
+      this.#succeed(transaction, view, reply);
+    } catch (error) {
+      if (isTooLong) view.rollBack();
+      else this.#fail(transaction, view, error);
+    }
+    if (isTooLong) transaction.isLong = true;
+    // A transaction that timed out meanwhile was answered "nothing was written".
+    if (isTooLong || this.#expired?.has(transaction)) this.#mustRerun = true;
+    if (!this.#mustRerun && this.#pending === 0 && this.#isOvertaken()) this.#restart();
+    else this.#endRun(1);
+  }
+
+  /** @throws CodedError if the transaction's writes cannot be committed */
+  #succeed(transaction: QueuedTransaction, view: TransactionView, reply: UpdateReply): void {
+    view.commit();
+    // A receipt adds the reply to the record.
+    this.#bytesWritten += view.bytesWritten + (view.hasWritten ? bytesOfReply(reply) : 0);
+    this.#executed = appended(this.#executed, { transaction, attempt: transaction.attempt, reply, view });
+  }
+
+  #fail(transaction: QueuedTransaction, view: TransactionView, error: unknown): void {
+    view.rollBack();
+    if (error instanceof KeyNotLoaded) this.#mustRerun = true;
+    else if (error instanceof CodedError) this.#failed = appended(this.#failed ?? [], { transaction, error });
+    else throw error;
+  }
+
+  /** @param served how many transactions have run */
+  #endRun(served: number): void {
+    const context = this.#context;
     this.#isAdvanceSuspended = false;
-    if (!allKeysLoaded || this.#pending > 0) {
+    if (this.#mustRerun || this.#pending > 0) {
       this.#advance();
       return;
     }
-    this.#unserved = at === this.#transactions.length ? noTransactions : this.#transactions.slice(at);
-    this.#executed = executed;
-    this.#failed = failed ?? noneFailed;
+    this.#unserved = served === this.#transactions.length ? noTransactions : this.#transactions.slice(served);
     let unseen: KeyState[] | undefined;
     for (const state of this.#states)
       if (needsAllReplicas(context, state)) unseen = appended(unseen ?? [], state);
@@ -394,13 +560,11 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     let left = states.length;
     let isFound = false;
     for (const state of states) {
-      new AllReplicasRead(context, state, this.#path.deadline, (row, silent) => {
+      new AllReplicasRead(context, state, this.deadline, (row, silent) => {
         if (state.applyReplicaRead(row, silent)) isFound = true;
         if (--left > 0) return;
         if (context.inFlight.closed) {
-          const error = deadlineError(context, 'update', 'fail');
-          for (const transaction of this.#transactions) this.#answerOne(transaction, error, null);
-          this.#end(noTransactions);
+          this.#abandon();
           return;
         }
         // A transaction that timed out meanwhile was answered "nothing was written", so rerun without it.
@@ -435,7 +599,8 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
 
   /** @param failure why the reads of a batch without writes could not be validated */
   #reply(failure: CodedError | undefined): void {
-    for (const { transaction, error } of this.#failed) this.#answerOne(transaction, error, null);
+    for (const { transaction, error } of this.#failed ?? noneFailed)
+      this.#answerOne(transaction, error, null);
     for (const { transaction, reply, view } of this.#executed) {
       if (failure !== undefined) {
         this.#answerOne(transaction, failure, null);
@@ -473,19 +638,20 @@ function without<T>(list: readonly T[], excluded: ReadonlySet<T>): readonly T[] 
   return list.filter((item) => !excluded.has(item));
 }
 
-/** Estimates the size of a reply, which a receipt adds to the record. */
-function bytesOfReply(reply: UpdateReply): number {
-  if (typeof reply === 'string' || reply instanceof Uint8Array) return reply.length;
-  let bytes = 0;
-  if (Array.isArray(reply)) for (const item of reply) bytes += bytesOfReply(item);
-  return bytes;
-}
-
 /** @throws CodedError if the receipt has no reply */
 function decodeKeptReply(kept: Uint8Array): UpdateReply {
   if (kept.length > 0) return readReply(new ByteReader(kept));
   const message = `the leader of the slot changed during the write, and its reply was not kept: it exceeds ${RECEIPT_REPLY_BYTES_MAX} bytes, or a flush came between`;
   throw new CodedError('deadline-exceeded', 'unknown', message);
+}
+
+interface LongWork {
+  /** Monotonic milliseconds. */
+  readonly since: number;
+  isPaused: boolean;
+  /** The keys whose local rows have changed since they were read, possibly by earlier writes of the slot. */
+  readonly changed: Set<KeyState>;
+  staleRuns: number;
 }
 
 /** A transaction that threw, and wrote nothing. */

@@ -20,7 +20,7 @@ import { appended } from '../../../base/short-list.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import { type Policy, policyFor } from '../../../coordinator/policy.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import { type RowKey, rowKeyOf } from '../../../rows/key.ts';
+import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { BUNDLE_RECORDS_MAX } from '../../consensus/proposal-queue.ts';
 import { nameOf } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
@@ -57,6 +57,8 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
   readonly #draining: Set<number> = new Set();
   /** The number of unanswered transactions, including those in running batches. */
   waiting = 0;
+  readonly longBatches: Set<UpdateBatch<SlotQueue>> = new Set();
+  #extendAt = 0;
   readonly deferred: DeferredDeletes;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
@@ -91,7 +93,8 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
       return;
     }
     this.waiting++;
-    if (transaction.goesFirst) queue.waiting.unshift(transaction);
+    // Only the first transaction of a batch may pause, so a long one keeps its place.
+    if (transaction.goesFirst && queue.waiting[0]?.isLong !== true) queue.waiting.unshift(transaction);
     else queue.waiting = appended(queue.waiting, transaction);
     this.#earliestDeadline = Math.min(this.#earliestDeadline, transaction.deadline);
     this.#scheduleIfFree(queue);
@@ -195,7 +198,37 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
       this.#copyAt = now + YOUNG_COPY_EVERY_MS;
       this.#queues = youngCopy(this.#queues);
     }
+    if (this.longBatches.size > 0 && now >= this.#extendAt) this.#extendDeadlines(now);
     if (now >= this.#earliestDeadline) this.#expireOverdue(now);
+  }
+
+  /** Gives every request for the slot of a progressing batch most of a timeout again, and tells its origin. */
+  #extendDeadlines(now: number): void {
+    const timeoutMs = this.context.limits.requestTimeoutMs;
+    this.#extendAt = now + timeoutMs / 32;
+    let requests = 0;
+    const extend = (transaction: QueuedTransaction): void => {
+      const leftMs = transaction.deadline - now;
+      if (leftMs <= 0 || leftMs >= 0.75 * timeoutMs || !transaction.requester?.extendDeadline(timeoutMs))
+        return;
+      transaction.deadline = now + timeoutMs;
+      requests++;
+    };
+    for (const { slot, isProgressing } of this.longBatches) {
+      if (!isProgressing) continue;
+      for (const queue of [this.#queues.get(slot), this.#queues.get(slot + SLOT_COUNT)]) {
+        queue?.waiting.forEach(extend);
+        queue?.batch?.extendDeadlines(extend);
+      }
+    }
+    if (requests > 0) this.context.log.write('debug', 'deadlines-extended', { requests });
+  }
+
+  /** Called for every row that changes in storage. */
+  rowChanged(rowKey: RowKey): void {
+    this.deferred.rowChanged(rowKey);
+    if (this.longBatches.size === 0) return;
+    for (const batch of this.longBatches) if (batch.slot === rowKeySlot(rowKey)) batch.rowChanged(rowKey);
   }
 
   #expireOverdue(now: number): void {

@@ -1,0 +1,78 @@
+/**
+ * Writes the parts of a new large collection ahead of its consensus record. No reader sees them until a head row names
+ * their series, so the record, which has only that row, still commits the collection atomically. A record with all
+ * parts would block every replica for a second per 30 MB.
+ *
+ * If the record never commits, `part-cleaner.ts` deletes the parts once they are behind the horizon. The horizon cannot
+ * pass the leader's fence, which `checkStaged` compares, nor a record that a replica has accepted.
+ */
+
+import { CodedError } from '../../../base/errors.ts';
+import type { Steps } from '../../../base/steps.ts';
+import type { RecordRow } from '../../../replica/record-rows.ts';
+import { rowKeySlot } from '../../../rows/key.ts';
+import { BODY_TOMBSTONE, rowTime } from '../../../rows/row.ts';
+import type { NodeContext } from '../../shared/context.ts';
+import { backgroundConcurrency } from '../../shared/in-flight-requests.ts';
+import { QuorumWrite } from '../quorum/quorum-write.ts';
+
+/** The most parts, and about the most bytes, in flight. */
+const windowRows = 64;
+const windowBytes = 512 * 1024;
+
+/** Returns true if a write has so many new parts that staging is worth its round trips. */
+export function isWorthStaging({ limits }: NodeContext, partCount: number): boolean {
+  return partCount > (limits.parts?.unstagedPartsMax ?? 256);
+}
+
+/**
+ * Stores parts on a majority of the replicas, and on at least `w`.
+ * @param deadline returns the batch's current one
+ * @throws CodedError with the outcome `fail`
+ */
+export function* stageParts(
+  context: NodeContext,
+  parts: readonly RecordRow[],
+  w: number,
+  deadline: () => number,
+): Steps<void> {
+  const rowsMax = backgroundConcurrency(windowRows, context.limits.requestsMax);
+  let failure: CodedError | undefined;
+  for (let at = 0; at < parts.length && failure === undefined; ) {
+    const from = at;
+    for (let bytes = 0; at < parts.length && at - from < rowsMax && bytes < windowBytes; at++)
+      bytes += parts[at]!.row.length;
+    const window = parts.slice(from, at);
+    yield (resume) => {
+      const plan = context.plans.of(rowKeySlot(window[0]!.rowKey));
+      const policy = { r: 1, w: Math.max(w, Math.floor(context.n / 2) + 1), strict: true };
+      let left = window.length;
+      const done = (error: CodedError | undefined): void => {
+        failure ??= error;
+        if (--left === 0) resume();
+      };
+      for (const { rowKey, row } of window) {
+        const request = {
+          rowKey,
+          body: BODY_TOMBSTONE,
+          row,
+          plan,
+          policy,
+          deadline: deadline(),
+          seen: undefined,
+        };
+        new QuorumWrite(context, request, done).start(true);
+      }
+    };
+  }
+  if (failure !== undefined) throw new CodedError(failure.code, 'fail', failure.message);
+}
+
+/**
+ * Call it just before the head row of staged parts is proposed.
+ * @throws CodedError if the parts may have been deleted as garbage
+ */
+export function checkStaged({ replica }: NodeContext, { rowKey, row }: RecordRow): void {
+  if (rowTime(row) > replica.horizons.fence(rowKeySlot(rowKey))) return;
+  throw new CodedError('straggler', 'fail', 'storing the collection took too long; nothing was written');
+}

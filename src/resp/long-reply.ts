@@ -1,0 +1,147 @@
+/**
+ * Builds and converts an `EncodedReply`. A reply of a million elements would take hundreds of megabytes as values,
+ * and encoding or parsing it at once would block the node.
+ */
+
+import { ByteWriter } from '../base/bytes.ts';
+import { CodedError } from '../base/errors.ts';
+import type { Steps } from '../base/steps.ts';
+import { encodeLossless, encodeReply, type Protocol, writeAggregateHeader } from './encoder.ts';
+import { REPLY_LIMITS_DEFAULT, type ReplyLimits, ReplyParser } from './reply-parser.ts';
+import { EncodedReply, MapReply, type RespValue } from './value.ts';
+
+/** The limit on a reply that lists elements. It is below the default limit on a client's output buffer. */
+export const LONG_REPLY_BYTES_MAX: number = 96 * 1024 * 1024;
+
+export function replyTooLongError(bytesMax: number): CodedError {
+  const message = `the reply would be more than ${bytesMax} bytes; nothing was written; request less data at a time`;
+  return new CodedError('invalid', 'fail', message);
+}
+
+/** A chunk ends with the value that reaches this size. */
+const chunkBytes = 128 * 1024;
+
+/** Parser limits for replies that a node encoded: a script may return long lines and deeply nested tables. */
+export const OWN_REPLY_LIMITS: ReplyLimits = {
+  ...REPLY_LIMITS_DEFAULT,
+  depthMax: 256,
+  lineBytesMax: REPLY_LIMITS_DEFAULT.bulkBytesMax,
+};
+
+export class ChunkWriter {
+  readonly #chunks: Uint8Array[] = [];
+  #chunkedBytes = 0;
+  #writer: ByteWriter = new ByteWriter();
+
+  get length(): number {
+    return this.#chunkedBytes + this.#writer.length;
+  }
+
+  /** @param count the number of items, or of a map's pairs */
+  header(type: 'array' | 'set' | 'map', count: number): void {
+    writeAggregateHeader(this.#writer, type, count, 3);
+  }
+
+  value(value: RespValue): void {
+    encodeLossless(this.#writer, value);
+    if (this.#writer.length >= chunkBytes) this.#endChunk(2 * chunkBytes);
+  }
+
+  /** Like `value`, but adopts the chunks of the encoded replies in it instead of copying them. */
+  nested(value: RespValue): void {
+    if (value instanceof EncodedReply) {
+      this.#endChunk();
+      for (const chunk of value.chunks) this.#chunks.push(chunk);
+      this.#chunkedBytes += value.length;
+    } else if (!hasEncoded(value)) this.value(value);
+    else if (value instanceof MapReply) {
+      this.header('map', value.pairs.length);
+      for (const item of value.pairs.flat()) this.nested(item);
+    } else {
+      const items = value as readonly RespValue[];
+      this.header('array', items.length);
+      for (const item of items) this.nested(item);
+    }
+  }
+
+  #endChunk(nextCapacity?: number): void {
+    if (this.#writer.length === 0) return;
+    this.#chunks.push(this.#writer.bytes.slice(0, this.#writer.length));
+    this.#chunkedBytes += this.#writer.length;
+    this.#writer.length = 0;
+    if (nextCapacity !== undefined) this.#writer.reserve(nextCapacity);
+  }
+
+  end(): EncodedReply {
+    this.#endChunk();
+    return new EncodedReply(this.#chunks);
+  }
+}
+
+function hasEncoded(value: RespValue): boolean {
+  if (value instanceof MapReply) return value.pairs.some(hasEncoded);
+  return value instanceof EncodedReply || (Array.isArray(value) && value.some(hasEncoded));
+}
+
+/** Returns a reply that contains encoded ones as a single encoded reply, and any other unchanged. */
+export function flattened(value: RespValue): RespValue {
+  if (value instanceof EncodedReply || !hasEncoded(value)) return value;
+  const writer = new ChunkWriter();
+  writer.nested(value);
+  return writer.end();
+}
+
+/** Parses an encoded reply. */
+export function* decoded({ chunks }: EncodedReply): Steps<RespValue> {
+  const parser = new ReplyParser(OWN_REPLY_LIMITS);
+  let reply: RespValue | undefined;
+  for (const chunk of chunks) {
+    parser.push(chunk);
+    reply = parser.next();
+    yield;
+  }
+  return reply!;
+}
+
+/** Converts the lossless encoding to the one that a client expects. */
+export function* inProtocol({ chunks }: EncodedReply, protocol: Protocol): Steps<EncodedReply> {
+  const converted: Uint8Array[] = [];
+  for (const chunk of chunks) {
+    converted.push(chunkInProtocol(chunk, protocol));
+    yield;
+  }
+  return new EncodedReply(converted);
+}
+
+const [lineFeed, zero, minus] = [0x0a, 0x30, 0x2d];
+const [bulk, verbatim, array, set, push, map] = [...'$=*~>%'].map((type) => type.charCodeAt(0));
+/** The types that both protocols encode alike. */
+const commonTypes: ReadonlySet<number> = new Set([...'$*:+-'].map((type) => type.charCodeAt(0)));
+
+function chunkInProtocol(chunk: Uint8Array, protocol: Protocol): Uint8Array {
+  let writer: ByteWriter | undefined;
+  let parser: ReplyParser | undefined;
+  let copied = 0;
+  for (let at = 0, end = 0; at < chunk.length; at = end) {
+    const type = chunk[at]!;
+    let count = 0;
+    for (end = at + 1; chunk[end + 1] !== lineFeed && end < chunk.length; end++)
+      count = 10 * count + chunk[end]! - zero;
+    end += type === bulk || type === verbatim ? count + 4 : 2;
+    const isNullArray = type === array && chunk[at + 1] === minus;
+    if (protocol === 3 ? !isNullArray : type === bulk || commonTypes.has(type)) continue;
+    writer ??= new ByteWriter(2 * chunk.length);
+    writer.raw(chunk.subarray(copied, at));
+    copied = end;
+    if (type === set || type === push || type === map)
+      writeAggregateHeader(writer, type === map ? 'map' : 'array', count, protocol);
+    else {
+      parser ??= new ReplyParser(OWN_REPLY_LIMITS);
+      parser.push(chunk.subarray(at, end));
+      encodeReply(writer, parser.next()!, protocol);
+    }
+  }
+  if (writer === undefined) return chunk;
+  writer.raw(chunk.subarray(copied));
+  return writer.bytes.slice(0, writer.length);
+}

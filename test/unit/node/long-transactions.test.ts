@@ -1,0 +1,266 @@
+/** Transactions that pause between steps: who waits for them, and what may happen meanwhile. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { byteString, bytesOf } from '../../../src/base/bytes.ts';
+import { type TransactionFunction, WouldBlock } from '../../../src/node/api/api.ts';
+import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
+import { isTombstone } from '../../../src/rows/row.ts';
+import { updatesWithEdit } from '../../support/edit-hash.ts';
+import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';
+import { advanceUntil, deliverOne, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+
+/** A cluster with `slow`: an increment that waits for `release` between its read and its write. */
+function begin(options: PumpedOptions = {}) {
+  const state = { runs: 0, isOpen: false, waiting: [] as (() => void)[], abandoned: 0 };
+  const slow: TransactionFunction = {
+    keysOf: (_, key) => [key],
+    *run(view, _, key) {
+      state.runs++;
+      const next = Number(byteString(view.get(key)?.value ?? bytesOf('0'))) + 1;
+      state.abandoned++;
+      if (!state.isOpen) yield (resume) => void state.waiting.push(resume);
+      state.abandoned--;
+      view.put(key, textBody(String(next)), false);
+      return next;
+    },
+  };
+  const blocking: TransactionFunction = {
+    keysOf: (_, key) => [key],
+    run(view, args, key) {
+      if (view.isLong) return slow.run(view, args, key);
+      view.put(key, textBody('1000'), false);
+      throw new WouldBlock();
+    },
+  };
+  const large: TransactionFunction = {
+    keysOf: (_, key) => [key],
+    run: () => [7, largeBytes(3_000_000), [largeBytes(70_000), bytesOf('small')]],
+  };
+  const updates = new Map([...updatesWithEdit, ['slow', slow], ['blocking', blocking], ['large', large]]);
+  const cluster = new PumpedCluster({ durability: 'interval', updates, ...options });
+  const key = cluster.keyOf('n1');
+  const release = (isOpen = true): void => {
+    state.isOpen = isOpen;
+    for (const resume of state.waiting.splice(0)) resume();
+    cluster.pump();
+  };
+  const start = (id: string, operation = 'slow', requestOptions = {}) => {
+    const call = cluster.update(id, key, operation, [], requestOptions);
+    advanceUntil(cluster, () => state.waiting.length > 0);
+    return call;
+  };
+  return { cluster, key, state, release, start };
+}
+
+function largeBytes(length: number): Uint8Array {
+  return Uint8Array.from({ length }, (_, at) => at % 251);
+}
+
+const setups: Record<string, PumpedOptions> = {
+  'the default policy': {},
+  'PC/EC': { policy: 'PC/EC' },
+  'a single node': { nodes: 1 },
+};
+
+for (const [name, options] of Object.entries(setups)) {
+  describe(`a paused transaction under ${name}`, () => {
+    it('and the updates behind it outlast the request timeout, while other slots are served', () => {
+      const { cluster, key, state, release, start } = begin(options);
+      const calls = [start(cluster.ids.at(-1)!), ...cluster.ids.map((id) => cluster.update(id, key, 'incr'))];
+      for (let second = 1; second <= 10; second++) {
+        cluster.advance(1000, 20);
+        assert.equal(replyOf(cluster, cluster.update('n1', 'other', 'incr')), second);
+      }
+      assert.ok(calls.every(({ isDone }) => !isDone));
+      release();
+      assert.deepEqual(
+        calls.map((call) => replyOf(cluster, call)).sort(),
+        calls.map((_, at) => at + 1),
+      );
+      assert.equal(state.runs, 1);
+      cluster.finish();
+    });
+
+    it('writes nothing once a timeout that its caller chose has passed', () => {
+      const { cluster, key, release, start } = begin(options);
+      const call = start('n1', 'slow', { timeoutMs: 500 });
+      assert.equal(outcomeOf(cluster, call), 'fail');
+      release();
+      assert.equal(cluster.mustRead('n1', key), undefined);
+      cluster.finish();
+    });
+
+    it('does not hold up the updates that were queued before it', () => {
+      const { cluster, key, release, start } = begin(options);
+      replyOf(cluster, cluster.update('n1', key, 'incr'));
+      const before = cluster.update('n1', key, 'incr');
+      const call = start('n1');
+      assert.equal(replyOf(cluster, before), 2);
+      release();
+      assert.equal(replyOf(cluster, call), 3);
+      cluster.finish();
+    });
+
+    it('runs again without its writes if it first had to block', () => {
+      const { cluster, release, start } = begin(options);
+      const call = start('n1', 'blocking');
+      release();
+      assert.equal(replyOf(cluster, call), 1);
+      cluster.finish();
+    });
+
+    it('does not undo a SET that was acknowledged meanwhile', () => {
+      const { cluster, key, release, start } = begin(options);
+      const call = start('n1');
+      cluster.advance(20);
+      const set = cluster.write(cluster.ids.at(-1)!, key, '100');
+      cluster.advance(4000, 20);
+      const wasFirst = set.isDone;
+      release();
+      assert.equal(outcomeOf(cluster, set), 'ok');
+      assert.deepEqual(
+        [replyOf(cluster, call), cluster.mustRead('n1', key)],
+        wasFirst ? [101, '101'] : [1, '100'],
+      );
+      cluster.finish();
+    });
+
+    it('does not bring back what a flush deleted meanwhile', () => {
+      const { cluster, key, release, start } = begin(options);
+      cluster.mustWrite('n1', key, '50');
+      const call = start('n1');
+      assert.equal(outcomeOf(cluster, cluster.flush('n1')), 'ok');
+      release();
+      assert.equal(replyOf(cluster, call), 1);
+      cluster.finish();
+    });
+
+    it('is abandoned when its node stops', () => {
+      const { cluster, state, start } = begin(options);
+      const call = start('n1');
+      cluster.node('n1').stop();
+      assert.deepEqual([call.isDone, call.error?.outcome, state.abandoned], [true, 'fail', 1]);
+    });
+  });
+}
+
+describe('a paused transaction', () => {
+  it('runs exactly once at the next leader if its own dies', () => {
+    const { cluster, key, state, release, start } = begin();
+    const call = start('n3');
+    cluster.advance(5000, 20);
+    cluster.kill('n1');
+    cluster.advance(5000, 20);
+    release();
+    assert.deepEqual([replyOf(cluster, call), cluster.mustRead('n2', key), state.runs], [1, '1', 2]);
+  });
+
+  it('whose key is overwritten during every run fails in the end, and says that nothing was written', () => {
+    const { cluster, key, release, start } = begin();
+    const call = start('n2');
+    for (let round = 0; round < 50 && !call.isDone; round++) {
+      cluster.advance(500, 20);
+      cluster.mustWrite('n3', key, '100');
+      release(false);
+    }
+    assert.equal(call.error?.outcome, 'fail');
+    release();
+    assert.equal(cluster.mustRead('n1', key), '100');
+    cluster.finish();
+  });
+
+  it('gets no more time from its leader once the tombstone horizon could overtake it', () => {
+    const { cluster, release, start } = begin({ limits: { horizonMarginMs: 20_000 } });
+    const call = start('n2');
+    assert.ok(advanceUntil(cluster, () => call.isDone, 14_000) > 10_000);
+    assert.equal(call.error?.outcome, 'fail');
+    release();
+    cluster.finish();
+  });
+});
+
+describe('a large reply', () => {
+  const expected = [7, largeBytes(3_000_000), [largeBytes(70_000), bytesOf('small')]];
+
+  it('reaches its origin in frames of about a megabyte at most', () => {
+    const { cluster, key } = begin();
+    cluster.hold('n1', 'n2');
+    const call = cluster.update('n2', key, 'large');
+    let frames = 0;
+    for (let round = 0; round < 100 && !call.isDone; round++) {
+      cluster.advance(5);
+      for (const frame of [...cluster.waiting('n1', 'n2')]) {
+        assert.ok(frame.length < 1_100_000, `${frame.length} bytes`);
+        if (frame.length > 100_000) frames++;
+        cluster.deliver('n1', 'n2');
+      }
+    }
+    assert.ok(frames >= 3);
+    assert.deepEqual(call.reply, expected);
+    cluster.finish();
+  });
+
+  it('is sent whole to a member on protocol 6', () => {
+    const { cluster, key } = begin();
+    cluster.versions.set('n2', 6);
+    cluster.kill('n2');
+    cluster.restart('n2');
+    cluster.advance(3000, 100);
+    cluster.hold('n1', 'n2');
+    const call = cluster.update('n2', key, 'large');
+    cluster.advance(200);
+    assert.ok(cluster.waiting('n1', 'n2').some(({ length }) => length > 3_070_000));
+    cluster.releaseAll();
+    assert.deepEqual(replyOf(cluster, call), expected);
+  });
+});
+
+describe('the parts of a new large collection', () => {
+  const limits = {
+    parts: { headBytes: 150, partBytes: 200, standbyBytes: 100, unstagedPartsMax: 2 },
+    horizonIntervalMs: 2000,
+    horizonMarginMs: 5000,
+  };
+  const fields = Array.from({ length: 400 }, (_, at) => `+field-${at}`);
+  const partsAt = (cluster: PumpedCluster, id: string, key: string): number =>
+    [...cluster.seat(id).storage.entries].filter(
+      ([at, row]) => at.startsWith(rowKeyOf(key)) && !isHeadKey(at) && !isTombstone(row),
+    ).length;
+  const sizeOf = (cluster: PumpedCluster, key: string): number =>
+    Number.parseInt(replyOf(cluster, cluster.update('n2', key, 'edit', [key])) as string, 10);
+
+  /** Kills n1 when n2 has some parts of a write that n1 coordinates. */
+  function interrupted(hasOldFields: boolean) {
+    const { cluster, key } = begin({ limits, partitionCount: 4 });
+    if (hasOldFields) replyOf(cluster, cluster.update('n1', key, 'edit', [key, '+old']));
+    const call = cluster.update('n1', key, 'edit', [key, ...fields]);
+    while (partsAt(cluster, 'n2', key) === 0) assert.ok(deliverOne(cluster));
+    cluster.kill('n1');
+    cluster.abandon(call);
+    cluster.restart('n1');
+    return { cluster, key };
+  }
+
+  it('are readable at the next leader as soon as the write is acknowledged', () => {
+    const { cluster, key } = begin({ limits, partitionCount: 4 });
+    replyOf(cluster, cluster.update('n1', key, 'edit', [key, ...fields]));
+    cluster.kill('n1');
+    assert.equal(sizeOf(cluster, key), fields.length);
+  });
+
+  for (const hasOldFields of [true, false]) {
+    it(`stay invisible if the write never commits, and are deleted, ${hasOldFields ? 'with' : 'without'} a head row`, () => {
+      const { cluster, key } = interrupted(hasOldFields);
+      assert.equal(sizeOf(cluster, key), hasOldFields ? 1 : 0);
+      assert.ok(partsAt(cluster, 'n2', key) > 0);
+      cluster.advance(90_000, 100);
+      assert.deepEqual(
+        cluster.ids.map((id) => partsAt(cluster, id, key)),
+        [0, 0, 0],
+      );
+      assert.equal(sizeOf(cluster, key), hasOldFields ? 1 : 0);
+      cluster.finish();
+    });
+  }
+});
