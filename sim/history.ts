@@ -11,7 +11,9 @@ import type { Outcome } from '../src/base/errors.ts';
 import type { Sibling, WriteEvent } from '../src/causality/version-set.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
 import { decodeEntry, isRecordEntry } from '../src/replica/record-entries.ts';
-import { META_PREFIX, type RowKey, rowKeyUserKey } from '../src/rows/key.ts';
+import { isHeadKey, META_PREFIX, type RowKey, rowKeyElement, rowKeyUserKey } from '../src/rows/key.ts';
+import { isSeriesName } from '../src/rows/names.ts';
+import { seriesOf } from '../src/rows/part.ts';
 import {
   compareTimestamps,
   encodeRow,
@@ -194,6 +196,10 @@ export class Witness {
   /** For each request, its greatest timestamp before the one in `timestamps`. */
   readonly #timestampsBefore: Map<number, Timestamp> = new Map();
   readonly #dots: Map<number, Map<number, string>> = new Map();
+  /** True if leaders store new parts ahead of their records. Like a record, such parts may be abandoned. */
+  isStaging = false;
+  /** For each series of parts, the rows that are staged; undefined once a stored head row has named it. */
+  readonly #staged: Map<ByteString, [RowKey, Row][] | undefined> = new Map();
 
   get violations(): readonly string[] {
     const isDead = (timestamp: Timestamp): boolean =>
@@ -226,7 +232,9 @@ export class Witness {
   #recordRow(key: RowKey, value: Uint8Array): void {
     if (value.length < ROW_HEADER_BYTES) return;
     if (isSiblingsRow(value)) {
-      if (isRowIntact(key, value)) this.#recordSiblings(key, value);
+      if (!isRowIntact(key, value)) return;
+      if (this.isStaging && !this.#isRecord) this.#recordStaged(key, value);
+      else this.#recordSiblings(key, value);
       return;
     }
     this.#recordDot(key, value);
@@ -238,6 +246,25 @@ export class Witness {
       if (before === undefined || compareTimestamps(timestamp, before) > 0)
         this.deadMax.set(key, timestamp.slice());
     }
+  }
+
+  /** A part counts as a consensus record until a head row names its series. */
+  #recordStaged(key: RowKey, row: Row): void {
+    const staged = this.#staged;
+    if (isHeadKey(key)) {
+      this.#recordSiblings(key, row);
+      for (const { name = '' } of versionsOfRow(row).siblings) {
+        if (!isSeriesName(name)) continue;
+        for (const part of staged.get(name.slice(1)) ?? []) this.#recordSiblings(...part);
+        staged.set(name.slice(1), undefined);
+      }
+      return;
+    }
+    const series = seriesOf(rowKeyElement(key));
+    if (!staged.has(series)) staged.set(series, []);
+    this.#isRecord = staged.get(series)?.push([key, row.slice()]) !== undefined;
+    this.#recordSiblings(key, row);
+    this.#isRecord = false;
   }
 
   #recordSiblings(key: RowKey, row: Row): void {

@@ -200,6 +200,7 @@ class Run {
     }
     this.#workload = new Workload(this.#schedule, this.#trace, this.#cluster, plan);
     this.#witness.reAdded = this.#workload.reAdded;
+    this.#witness.isStaging = plan.parts?.unstagedPartsMax !== undefined;
     this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan);
     this.#churn = new Churn(
       this.#schedule,

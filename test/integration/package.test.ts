@@ -236,6 +236,9 @@ describe('the package', {
     try {
       await node.says(/node-ready/);
       assert.equal(await redis.eval("return redis.call('INCRBY', KEYS[1], 7)", 1, 'counter'), 7);
+      const long =
+        "local t = os.clock() while os.clock() - t < 0.2 do end return redis.call('INCR', KEYS[1])";
+      assert.equal(await redis.eval(long, 1, 'counter'), 8);
       assert.equal((await fetch(`http://127.0.0.1:${port + 2000}/app/page/main.js`)).status, 200);
       // Writes stall unless the earlier WAL files are flushed.
       const value = 'x'.repeat(1024 * 1024);
