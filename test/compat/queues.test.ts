@@ -140,7 +140,8 @@ describe('libraries for queues', () => {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'], isPatient: true });
+    const flags = ['--partitions', '64', '--limits-script-time-ms', '30s'];
+    cluster = await TestCluster.start({ flags, isPatient: true });
     balancer = await Link.open(cluster.respPort(0));
     const client = new Redis(`redis://${host}:${cluster.respPort(1)}/1`);
     await client.call('DURE.POLICY', 'SET', '', 'PC/EC');
@@ -176,6 +177,19 @@ describe('libraries for queues', () => {
 
   it('carry out no job twice that they did not say had stalled', () => {
     for (const { name, doubled } of all) assert.deepEqual(doubled, [], name);
+  });
+
+  it('obliterate thousands of jobs, with scripts that are too long to block a node', async () => {
+    const connection = { host, port: cluster.respPort(1), db: 1 };
+    const queues = [new Queue('old', { connection }), new Bull('older', { redis: connection })];
+    closers.push(...queues.map((queue) => () => queue.close()));
+    for (const queue of queues) {
+      const jobs = Array.from({ length: 500 }, (_, at) => ({ name: 'job', data: { at } }));
+      for (let round = 0; round < 5; round++) await queue.addBulk(jobs);
+      assert.equal(await queue.getWaitingCount(), 2500);
+      await queue.obliterate();
+      assert.equal(await queue.getWaitingCount(), 0);
+    }
   });
 
   it('Celery gives all results, and does no task twice that it did not give out again', {

@@ -26,7 +26,7 @@ const cases: Record<string, string> = {
   list: `LRANGE K 0 -1; LLEN K; LINDEX K HALF; LPOS K none; LPOS K m7 RANK -1 COUNT 0; LSET K HALF x; LINSERT K BEFORE x y;
     LPUSH K a; RPUSH K b; LPUSHX K c; RPUSHX K d; LPOP K; RPOP K; BLPOP K 1; BRPOP K 1; LMOVE K T LEFT RIGHT; RPOPLPUSH K T;
     BLMOVE K T LEFT LEFT 1; BRPOPLPUSH K T 1; SORT K ALPHA DESC; SORT_RO K ALPHA LIMIT HALF 3; ?DUMP K; COPY K T REPLACE;
-    LRANGE T 0 -1; LREM K 0 m7; LPOP K TENTH; RPOP K TENTH; LMPOP 1 K LEFT COUNT TENTH; BLMPOP 1 1 K RIGHT COUNT TENTH;
+    LRANGE T 0 -1; LREM K -1000 m7; LPOP K TENTH; RPOP K TENTH; LMPOP 1 K LEFT COUNT TENTH; BLMPOP 1 1 K RIGHT COUNT TENTH;
     LTRIM K 0 TENTH; SORT K ALPHA STORE U; LRANGE K 0 -1; LRANGE U 0 -1; DEL K T U`,
   set: `~SMEMBERS K; SCARD K; SISMEMBER K m7; SMISMEMBER K m7 none; #SRANDMEMBER K HALF; #SRANDMEMBER K -HALF; ?SSCAN K 0;
     SADD K a b; SREM K a; SADD U m1 other; SUNIONSTORE T K U; SMOVE K U m2; ~SUNION K T; ~SINTER K T; ~SDIFF T K;
@@ -178,6 +178,19 @@ describe('commands on large collections', () => {
       if (given !== undefined) assert.doesNotMatch(cluster.dev.stdout + cluster.dev.stderr, /peer-lost/);
     });
   }
+
+  it('are refused, and write nothing, if they would rewrite more than 32 MiB of parts', async () => {
+    const node = clients.get(2)![1]!;
+    const elements = Array.from({ length: 2000 }, (_, at) => (at % 2 === 0 ? 'x' : `${at}`.padEnd(1000)));
+    for (let round = 0; round < 36; round++) await node.ask(['RPUSH', 'scattered', ...elements]);
+    assert.match(
+      show(await node.ask(['LREM', 'scattered', '0', 'x'])),
+      /would rewrite .* nothing was written/,
+    );
+    assert.equal(await node.ask(['LLEN', 'scattered']), 72_000);
+    assert.equal(await node.ask(['LREM', 'scattered', '1000', 'x']), 1000);
+    assert.equal(await node.ask(['DEL', 'scattered']), 1);
+  });
 
   it('keep their place among the replies of a transaction and of a pipeline', async () => {
     const commands = [
