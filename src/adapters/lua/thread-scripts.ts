@@ -189,7 +189,7 @@ export class ThreadScripts implements LongScripts<RespValue> {
     return thread;
   }
 
-  /** Executes the script's commands until it ends. Time memory while the script or one of its commands runs. */
+  /** Executes the script's commands until it ends. Time counts while the script or one of its commands runs. */
   *#serve(thread: ScriptThread, host: ScriptHost<RespValue>): Steps<RespValue> {
     const { timeMs } = this.#limits;
     const budget = { leftMs: timeMs };
