@@ -80,7 +80,7 @@ const errorSelectInTransaction = errorReply(
 );
 const QUEUED = new SimpleString('QUEUED');
 
-/** The most pipelined scripts batched into one transaction, which blocks its node while it runs. */
+/** The most pipelined scripts batched into one transaction. Each may block the node until it moves to a thread. */
 const batchedScriptsMax = 16;
 
 export class Dispatcher implements CallRunner {
