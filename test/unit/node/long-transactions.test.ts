@@ -180,6 +180,52 @@ describe('a paused transaction', () => {
   });
 });
 
+describe('transactions that pause briefly', () => {
+  /** Returns a cluster with `steps`, an increment in as many steps as its argument, each of which takes 1 ms. */
+  function stepping() {
+    const steps: TransactionFunction = {
+      keysOf: (_, key) => [key],
+      *run(view, args, key) {
+        const next = Number(byteString(view.get(key)?.value ?? bytesOf('0'))) + 1;
+        view.put(key, textBody(String(next)), false);
+        for (let left = Number(byteString(args[0]!)); left > 0; left--) {
+          cluster.seat('n1').clock.monotonicMs++;
+          yield;
+        }
+        return next;
+      },
+    };
+    const updates = new Map([...updatesWithEdit, ['steps', steps]]);
+    const cluster = new PumpedCluster({ updates, limits: { stepsPerSlice: 1 } });
+    const key = cluster.keyOf('n1');
+    replyOf(cluster, cluster.update('n1', key, 'incr'));
+    const start = (count: number) => cluster.update('n1', key, 'steps', [String(count)]);
+    const repliesAtFirstCommit = (calls: ReturnType<typeof start>[]) => {
+      for (let round = 0; round < 1000 && !calls[0]!.isDone; round++)
+        cluster.endTurns() || deliverOne(cluster);
+      return calls.map(({ isDone, reply }) => (isDone ? reply : 'waits'));
+    };
+    return { cluster, start, repliesAtFirstCommit };
+  }
+
+  it('share one commit', () => {
+    const { cluster, start, repliesAtFirstCommit } = stepping();
+    assert.deepEqual(repliesAtFirstCommit([start(3), start(3), start(0), start(3)]), [2, 3, 4, 5]);
+    cluster.finish();
+  });
+
+  it('do not wait for a later one that turns out to be long, which then takes effect once', () => {
+    const { cluster, start, repliesAtFirstCommit } = stepping();
+    const calls = [start(3), start(100), start(3)];
+    assert.deepEqual(repliesAtFirstCommit(calls), [2, 'waits', 'waits']);
+    assert.deepEqual(
+      calls.map((call) => replyOf(cluster, call)),
+      [2, 3, 4],
+    );
+    cluster.finish();
+  });
+});
+
 describe('a large reply', () => {
   const expected = [7, largeBytes(3_000_000), [largeBytes(70_000), bytesOf('small')]];
 

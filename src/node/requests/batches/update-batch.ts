@@ -137,6 +137,9 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   #failed: Failed[] | undefined = undefined;
   #bytesWritten = 0;
   #mustRerun = false;
+  #hasPaused = false;
+  /** Monotonic milliseconds. */
+  #cutoffAt = 0;
   /** Set once the batch has had to wait for its own long work. */
   #long: LongWork | undefined = undefined;
 
@@ -430,8 +433,8 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   }
 
   /**
-   * Runs the transactions in order. Only the first may pause, and the batch then ends with it, so that no other
-   * transaction's reply waits for it or uses its stale clock.
+   * Runs the transactions in order. Only the first may last beyond `#cutoffAt`, so that no other transaction's
+   * reply waits long for a later one, or uses a stale clock.
    */
   #run(): void {
     const context = this.#context;
@@ -442,22 +445,31 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     this.#failed = undefined;
     this.#bytesWritten = 0;
     this.#mustRerun = false;
+    this.#hasPaused = false;
     this.#isAdvanceSuspended = true;
-    const cutoffAt = this.#transactions.length > 1 ? context.now() + batchMsMax : 0;
-    let at = 0;
+    this.#cutoffAt = this.#transactions.length > 1 ? context.now() + batchMsMax : 0;
+    this.#runFrom(0);
+  }
+
+  #runFrom(first: number): void {
+    let at = first;
     while (at < this.#transactions.length && this.#bytesWritten <= batchBytesMax) {
       const transaction = this.#transactions[at]!;
-      if (at > 0 && (transaction.isLong === true || context.now() >= cutoffAt)) break;
-      const outcome = this.#execute(transaction, at === 0);
+      if (at > 0 && (transaction.isLong === true || this.#isPastCutoff || this.#expired?.has(transaction)))
+        break;
+      const outcome = this.#execute(at);
       if (outcome === 'paused') return;
       if (outcome === 'ended') at++;
-      else transaction.isLong = true;
     }
     this.#endRun(at);
   }
 
-  /** @returns `too-long` if the transaction was rolled back, and must run again as a long one */
-  #execute(transaction: QueuedTransaction, mayPause: boolean): 'ended' | 'paused' | 'too-long' {
+  get #isPastCutoff(): boolean {
+    return this.#context.now() >= this.#cutoffAt;
+  }
+
+  #execute(at: number): RunOutcome | 'paused' {
+    const transaction = this.#transactions[at]!;
     const { attempt } = transaction;
     const view = new TransactionView(this.#context, this, transaction);
     try {
@@ -468,56 +480,59 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
         return 'ended';
       }
       const work = transaction.run(view);
-      if (isSteps(work)) return this.#executeSteps(transaction, view, work, mayPause);
+      if (isSteps(work)) return this.#executeSteps(at, view, work);
       this.#succeed(transaction, view, work);
+      return 'ended';
     } catch (error) {
-      if (error instanceof WouldBlock) {
-        view.rollBack();
-        return 'too-long';
-      }
-      this.#fail(transaction, view, error);
+      return this.#fail(transaction, view, error);
     }
-    return 'ended';
   }
 
-  #executeSteps(
-    transaction: QueuedTransaction,
-    view: TransactionView,
-    steps: Steps<UpdateReply>,
-    mayPause: boolean,
-  ): 'ended' | 'paused' {
+  #executeSteps(at: number, view: TransactionView, steps: Steps<UpdateReply>): 'ended' | 'paused' {
     const step = this.#context.steps.advance(steps);
     if (step.done === true) {
-      this.#succeed(transaction, view, step.value);
+      this.#succeed(this.#transactions[at]!, view, step.value);
       return 'ended';
     }
-    if (!mayPause) {
-      steps.return(null);
-      throw new WouldBlock();
-    }
-    this.#pause(steps, step.value, (thrown, reply) => this.#endPausedRun(transaction, view, thrown, reply!));
+    if (at > 0) this.#checkCutoff(steps, step.value);
+    this.#hasPaused = true;
+    this.#pause(at > 0 ? this.#untilCutoff(steps) : steps, step.value, (thrown, reply) =>
+      this.#resumeRun(at, view, thrown, reply!),
+    );
     return 'paused';
   }
 
-  #endPausedRun(
-    transaction: QueuedTransaction,
-    view: TransactionView,
-    thrown: unknown,
-    reply: UpdateReply,
-  ): void {
-    const isTooLong = thrown instanceof WouldBlock;
+  *#untilCutoff(steps: Steps<UpdateReply>): Steps<UpdateReply> {
+    try {
+      for (let step = steps.next(); ; step = steps.next()) {
+        if (step.done === true) return step.value;
+        this.#checkCutoff(steps, step.value);
+        yield;
+      }
+    } finally {
+      steps.return(null);
+    }
+  }
+
+  /** @throws WouldBlock if the steps must be abandoned */
+  #checkCutoff(steps: Steps<UpdateReply>, wait: Wait | undefined): void {
+    if (wait === undefined && !this.#isPastCutoff) return;
+    steps.return(null);
+    throw new WouldBlock();
+  }
+
+  #resumeRun(at: number, view: TransactionView, thrown: unknown, reply: UpdateReply): void {
+    const transaction = this.#transactions[at]!;
+    let outcome: RunOutcome = 'ended';
     try {
       if (thrown !== undefined) throw thrown;
       this.#succeed(transaction, view, reply);
     } catch (error) {
-      if (isTooLong) view.rollBack();
-      else this.#fail(transaction, view, error);
+      outcome = this.#fail(transaction, view, error);
     }
-    if (isTooLong) transaction.isLong = true;
-    // A transaction that timed out meanwhile was answered "nothing was written".
-    if (isTooLong || this.#expired?.has(transaction)) this.#mustRerun = true;
-    if (!this.#mustRerun && this.#pending === 0 && this.#isOvertaken()) this.#restart();
-    else this.#endRun(1);
+    this.#mustRerun ||= at === 0 && outcome === 'too-long';
+    if (this.#mustRerun) this.#endRun(at);
+    else this.#runFrom(outcome === 'ended' ? at + 1 : at);
   }
 
   /** @throws CodedError if the transaction's writes cannot be committed */
@@ -528,19 +543,29 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     this.#executed = appended(this.#executed, { transaction, attempt: transaction.attempt, reply, view });
   }
 
-  #fail(transaction: QueuedTransaction, view: TransactionView, error: unknown): void {
+  #fail(transaction: QueuedTransaction, view: TransactionView, error: unknown): RunOutcome {
     view.rollBack();
+    if (error instanceof WouldBlock) {
+      transaction.isLong = true;
+      return 'too-long';
+    }
     if (error instanceof KeyNotLoaded) this.#mustRerun = true;
     else if (error instanceof CodedError) this.#failed = appended(this.#failed ?? [], { transaction, error });
     else throw error;
+    return 'ended';
   }
 
   /** @param served how many transactions have run */
   #endRun(served: number): void {
     const context = this.#context;
     this.#isAdvanceSuspended = false;
-    if (this.#mustRerun || this.#pending > 0) {
+    // A transaction that timed out during a pause was answered "nothing was written".
+    if (this.#mustRerun || this.#pending > 0 || (this.#hasPaused && this.#hasExpiredAmong(served))) {
       this.#advance();
+      return;
+    }
+    if (this.#hasPaused && this.#isOvertaken()) {
+      this.#restart();
       return;
     }
     this.#unserved = served === this.#transactions.length ? noTransactions : this.#transactions.slice(served);
@@ -549,6 +574,10 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
       if (needsAllReplicas(context, state)) unseen = appended(unseen ?? [], state);
     if (unseen === undefined) this.#commit();
     else this.#readAllReplicas(unseen);
+  }
+
+  #hasExpiredAmong(count: number): boolean {
+    return this.#transactions.some((transaction, at) => at < count && this.#expired?.has(transaction));
   }
 
   /**
@@ -644,6 +673,9 @@ function decodeKeptReply(kept: Uint8Array): UpdateReply {
   const message = `the leader of the slot changed during the write, and its reply was not kept: it exceeds ${RECEIPT_REPLY_BYTES_MAX} bytes, or a flush came between`;
   throw new CodedError('deadline-exceeded', 'unknown', message);
 }
+
+/** `too-long` if the transaction was rolled back, and must run again as the first of a batch. */
+type RunOutcome = 'ended' | 'too-long';
 
 interface LongWork {
   /** Monotonic milliseconds. */
