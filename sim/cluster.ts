@@ -539,7 +539,7 @@ export class Cluster {
   }
 
   #log(machine: Machine, level: LogLevel, event: string, fields: LogFields | undefined): void {
-    if (event === 'deadlines-extended') this.extensions.push(this.#schedule.now);
+    if (event === 'deadline-extended') this.extensions.push(this.#schedule.now);
     this.#trace.add(this.#schedule.now, EVENT.log, machine.index, event.length, 0);
     this.#trace.log(
       this.#schedule.now,

@@ -235,8 +235,9 @@ export class RoutedRequest extends InFlightRequest implements Requester {
 
   /** The origin waits longer than the coordinator, which knows at its deadline whether anything was written. */
   extendDeadline(milliseconds: number): boolean {
-    const { now, limits } = this.#dependencies.context;
+    const { now, limits, log } = this.#dependencies.context;
     this.deadline = Math.max(this.deadline, now() + milliseconds + limits.requestTimeoutMs / 4);
+    log.write('debug', 'deadline-extended', { slot: this.#request.slot });
     return true;
   }
 

@@ -93,7 +93,7 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
       return;
     }
     this.waiting++;
-    // Only the first transaction of a batch may pause, so a long one keeps its place.
+    // Only the first transaction of a batch may run for long, so a long one keeps its place.
     if (transaction.goesFirst && queue.waiting[0]?.isLong !== true) queue.waiting.unshift(transaction);
     else queue.waiting = appended(queue.waiting, transaction);
     this.#earliestDeadline = Math.min(this.#earliestDeadline, transaction.deadline);
@@ -206,13 +206,11 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
   #extendDeadlines(now: number): void {
     const timeoutMs = this.context.limits.requestTimeoutMs;
     this.#extendAt = now + timeoutMs / 32;
-    let requests = 0;
     const extend = (transaction: QueuedTransaction): void => {
       const leftMs = transaction.deadline - now;
       if (leftMs <= 0 || leftMs >= 0.75 * timeoutMs || !transaction.requester?.extendDeadline(timeoutMs))
         return;
       transaction.deadline = now + timeoutMs;
-      requests++;
     };
     for (const { slot, isProgressing } of this.longBatches) {
       if (!isProgressing) continue;
@@ -221,7 +219,6 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
         queue?.batch?.extendDeadlines(extend);
       }
     }
-    if (requests > 0) this.context.log.write('debug', 'deadlines-extended', { requests });
   }
 
   /** Called for every row that changes in storage. */
