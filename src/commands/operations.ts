@@ -76,6 +76,7 @@ import {
   type PlainCommand,
   packReplies,
   ReplyList,
+  type SlotTransaction,
   soleCommandAt,
   type WatchedKey,
 } from './transactions/codec.ts';
@@ -393,6 +394,75 @@ function* packedAfter(view: KeysView, steps: Steps<RespValue>): Steps<UpdateRepl
   return replies.end();
 }
 
+/** One command of a `CommandSequence`. */
+interface Step {
+  readonly command: Command;
+  readonly args: readonly Uint8Array[];
+  readonly keys: readonly ByteString[];
+  readonly receipt: Receipt | undefined;
+}
+
+/** Pipelined commands, or those of MULTI/EXEC. */
+class CommandSequence implements PreparedTransaction {
+  readonly keys: readonly ByteString[];
+  readonly #scripts: ScriptsContext;
+  readonly #transactions: ReadonlyMap<string, TransactionFunction>;
+  readonly #decoded: SlotTransaction;
+  readonly #steps: readonly Step[];
+
+  constructor(
+    scripts: ScriptsContext,
+    transactions: ReadonlyMap<string, TransactionFunction>,
+    decoded: SlotTransaction,
+  ) {
+    this.#scripts = scripts;
+    this.#transactions = transactions;
+    this.#decoded = decoded;
+    this.#steps = decoded.commands.map((sent) => {
+      const receipt = receiptOfStep(sent);
+      const args = receipt === undefined ? sent : sent.slice(2);
+      const command = commandOf(args);
+      return { command, args, receipt, keys: storedKeysOf(command, args, decoded.database) };
+    });
+    this.keys = keysOfAll(decoded.watched, this.#steps);
+  }
+
+  *run(view: KeysView): Steps<UpdateReply> {
+    const { database, watched, protocol = 2, eventClasses, permissions } = this.#decoded;
+    const steps = this.#steps;
+    if (!watched.every((key) => isUnchanged(view, key))) return null;
+    const context = new TransactionContext(this.#scripts);
+    const { outbox } = context;
+    const data = new TransactionKeys(view, this.#transactions, eventClasses, outbox);
+    const hasScript =
+      permissions !== undefined && steps.some(({ command }) => command.spec.group === 'scripting');
+    const session = hasScript ? sessionOf(permissions, database) : undefined;
+    const execution = {
+      context,
+      data,
+      database,
+      protocol,
+      account: accountOf(permissions),
+      session,
+      longReplies: 'unchanged',
+    } as const;
+    const replies = new ReplyList(repliesBytesMax, !view.mayHaveOlderOrigin);
+    for (let at = 0; at < steps.length; at++) {
+      const reply = performStep(view, execution, steps[at]!);
+      replies.add(isSteps(reply) ? yield* reply : reply);
+      if (at % STEP_ITEMS === STEP_ITEMS - 1) yield;
+    }
+    for (const published of outbox) replies.add(encodeOutboxMessage(published));
+    return replies.end();
+  }
+}
+
+function performStep(view: KeysView, execution: ExecutionContext, step: Step): Stepwise<RespValue> {
+  const { command, args, keys, receipt } = step;
+  if (receipt === undefined) return perform(execution, command, args, keys);
+  return executeStepOnce(view, receipt, repliesBytesMax, () => perform(execution, command, args, keys));
+}
+
 /** Returns the transaction function of single updates, of pipelined commands and of MULTI/EXEC. */
 function execTransaction(scripts: ScriptsContext, script: TransactionFunction): TransactionFunction {
   /** For commands that leave its outbox empty. */
@@ -404,54 +474,13 @@ function execTransaction(scripts: ScriptsContext, script: TransactionFunction): 
       const command = commandOf(plain.args);
       if (hasOneKey(command)) return new SingleKeyCommand(sharedContext, command, plain, key);
     }
-    const { database, watched, protocol = 2, eventClasses, permissions, commands } = decodeTransaction(args);
-    const steps = commands.map((sent) => {
-      const receipt = receiptOfStep(sent);
-      const own = receipt === undefined ? sent : sent.slice(2);
-      const command = commandOf(own);
-      return { command, own, receipt, keys: storedKeysOf(command, own, database) };
-    });
-    return {
-      keys: keysOfAll(watched, steps),
-      *run(view): Steps<UpdateReply> {
-        if (!watched.every((key) => isUnchanged(view, key))) return null;
-        const context = new TransactionContext(scripts);
-        const { outbox } = context;
-        const data = new TransactionKeys(view, transactions, eventClasses, outbox);
-        const hasScript =
-          permissions !== undefined && steps.some(({ command }) => command.spec.group === 'scripting');
-        const session = hasScript ? sessionOf(permissions, database) : undefined;
-        const execution = {
-          context,
-          data,
-          database,
-          protocol,
-          account: accountOf(permissions),
-          session,
-          longReplies: 'unchanged',
-        } as const;
-        const replies = new ReplyList(repliesBytesMax, !view.mayHaveOlderOrigin);
-        let count = 0;
-        for (const { command, own, keys, receipt } of steps) {
-          const execute = (): Stepwise<RespValue> => perform(execution, command, own, keys);
-          const reply =
-            receipt === undefined ? execute() : executeStepOnce(view, receipt, repliesBytesMax, execute);
-          replies.add(isSteps(reply) ? yield* reply : reply);
-          if (++count % STEP_ITEMS === 0) yield;
-        }
-        for (const published of outbox) replies.add(encodeOutboxMessage(published));
-        return replies.end();
-      },
-    };
+    return new CommandSequence(scripts, transactions, decodeTransaction(args));
   };
   return transactionOf(prepare);
 }
 
 /** Returns the distinct keys of WATCH, of the commands and of their receipts. */
-function keysOfAll(
-  watched: readonly WatchedKey[],
-  steps: readonly { readonly keys: readonly ByteString[]; readonly receipt: Receipt | undefined }[],
-): readonly ByteString[] {
+function keysOfAll(watched: readonly WatchedKey[], steps: readonly Step[]): readonly ByteString[] {
   if (steps.length === 1 && watched.length === 0 && steps[0]!.receipt === undefined) return steps[0]!.keys;
   const all: Set<ByteString> = new Set();
   for (const { key } of watched) all.add(key);

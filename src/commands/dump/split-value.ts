@@ -11,6 +11,19 @@ const keyMetadata = 243;
 /** How much of the value is scanned before its pieces are yielded. */
 const stepBytes = 64 * 1024;
 
+function* scanValue(
+  version: number,
+  input: ChunkedInput,
+  scanner: ValueScanner,
+): Steps<ValueProblem | undefined> {
+  let type = (yield* input.read(1))[0]!;
+  if (type === OPCODE_NO_EVICTION) type = (yield* input.read(1))[0]!;
+  if (isKnownType(version, type)) return yield* scanner.value(version, type);
+  const detail =
+    type === keyMetadata ? 'a key with metadata of a module' : `a value of the unknown RDB type ${type}`;
+  return { reason: 'unsupported', detail: newerTypeOf(version, type) ?? detail };
+}
+
 /** Yields the pieces of a value, and returns why it was skipped if it was. */
 function* scan(
   version: number,
@@ -20,14 +33,7 @@ function* scan(
   const input = new ChunkedInput();
   const found: Iterable<ValuePiece>[] = [];
   const scanner = new ValueScanner(input, pieceBytes, (pieces) => found.push(pieces));
-  const steps = (function* (): Steps<ValueProblem | undefined> {
-    let type = (yield* input.read(1))[0]!;
-    if (type === OPCODE_NO_EVICTION) type = (yield* input.read(1))[0]!;
-    if (isKnownType(version, type)) return yield* scanner.value(version, type);
-    const detail =
-      type === keyMetadata ? 'a key with metadata of a module' : `a value of the unknown RDB type ${type}`;
-    return { reason: 'unsupported', detail: newerTypeOf(version, type) ?? detail };
-  })();
+  const steps = scanValue(version, input, scanner);
   for (let at = 0; at < value.length; at += stepBytes) {
     input.feed(value.subarray(at, at + stepBytes));
     const step = steps.next();

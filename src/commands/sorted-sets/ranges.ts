@@ -85,11 +85,12 @@ function memberBound(bytes: Uint8Array, isLow: boolean): (set: Collection) => nu
 function memberRange(low: Uint8Array, high: Uint8Array): Range {
   const from = memberBound(low, true);
   const to = memberBound(high, false);
-  return (set) =>
-    memberSpan(from(set), to(set), function* (first, end) {
-      const members = yield* set.namesInSteps(first, end);
-      return yield* mapInSteps(members, (member) => ({ member, score: scoreOf(set, member)! }));
-    });
+  return (set) => memberSpan(from(set), to(set), (first, end) => scoredMembers(set, first, end));
+}
+
+function* scoredMembers(set: Collection, first: number, end: number): Steps<ScoredMember[]> {
+  const members = yield* set.namesInSteps(first, end);
+  return yield* mapInSteps(members, (member) => ({ member, score: scoreOf(set, member)! }));
 }
 
 /** @param isReverse ranks are counted from the highest score */
