@@ -231,6 +231,14 @@ export class PumpedCluster extends PumpedNetwork {
     }
   }
 
+  /** Advances all clocks without a tick. */
+  advanceClocks(ms: number): void {
+    for (const { clock } of this.seats.values()) {
+      clock.monotonicMs += ms;
+      clock.wallMs += ms;
+    }
+  }
+
   /** Kills a node: what storage was not told to complete is lost. */
   kill(id: NodeId): void {
     const seat = this.seats.get(id)!;

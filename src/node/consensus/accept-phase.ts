@@ -375,8 +375,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
     this.#isCommitted = true;
     this.#waiting = this.#self;
     this.#send(this.#followers);
-    if ((this.#learners !== 0 && isShared(this.#proposals)) || isBusy(this.#context))
-      replica.deferring(() => this.#applyLocally());
+    if (this.#learners !== 0 || isBusy(this.#context)) replica.deferring(() => this.#applyLocally());
     else this.#applyLocally();
     this.#report('committed', undefined);
     this.#checkProgress();

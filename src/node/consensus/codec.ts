@@ -40,7 +40,7 @@ export interface Commit {
   /** The number of records in its bundle. */
   readonly count: number;
   readonly isClear: boolean;
-  /** True if neither WAIT nor truncation needs the reply soon. */
+  /** True if neither WAIT nor truncation needs the reply soon, so the rows may be stored later too. */
   readonly mayDelayReply: boolean;
 }
 

@@ -3,8 +3,8 @@
  * has its own ballot and log. See "Bundles" in docs/internals/consensus.md.
  *
  * A replica set has one bundle in flight while the next one fills, as in group commit. Bundles thus grow with the
- * load. A lone request is not delayed, and goes to all followers, which gives the lowest latency. Requests that
- * come together or in quick succession go to the fastest followers only, which takes the least CPU time.
+ * load. A lone request is not delayed, and goes to all followers, which gives the lowest latency. Requests that come
+ * together, in quick succession or to a busy node go to the fastest followers only, which takes the least CPU time.
  */
 
 import { appended } from '../../base/short-list.ts';
@@ -12,7 +12,7 @@ import type { Plan } from '../../coordinator/plan.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { recordBytes } from '../../replica/consensus-record.ts';
 import type { NodeContext } from '../shared/context.ts';
-import { AcceptPhase, type FollowerRanking, isShared, type Proposal } from './accept-phase.ts';
+import { AcceptPhase, type FollowerRanking, isBusy, isShared, type Proposal } from './accept-phase.ts';
 
 /** A larger record gains nothing from sharing messages. */
 const recordBytesMax = 16 * 1024;
@@ -20,6 +20,8 @@ const recordBytesMax = 16 * 1024;
 export const BUNDLE_RECORDS_MAX = 64;
 /** How long a bundle in flight holds up the next one, in milliseconds. */
 const bundleWaitMs = 4;
+/** After this many milliseconds without a bundle, the next request counts as a lone one. */
+const idleMs = 25;
 /** One in so many bundles goes to all followers, to find the fastest. */
 const raceEvery = 64;
 
@@ -33,8 +35,6 @@ interface Stream extends FollowerRanking {
   /** When `latest` was sent, in monotonic milliseconds. */
   sentAt: number;
   sentCount: number;
-  /** True if it sent a bundle between the last two ticks. */
-  isActive: boolean;
 }
 
 export class ProposalQueue {
@@ -42,7 +42,6 @@ export class ProposalQueue {
   readonly #records: ConsensusLog;
   readonly #wake: () => void;
   #streams: Stream[] = [];
-  #tickedAt = 0;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(context: NodeContext, records: ConsensusLog, wake: () => void) {
@@ -80,7 +79,6 @@ export class ProposalQueue {
       fastest: [],
       sentAt: Number.NEGATIVE_INFINITY,
       sentCount: 0,
-      isActive: false,
     };
     this.#streams.push(stream);
     return stream;
@@ -104,11 +102,7 @@ export class ProposalQueue {
   /** Sends the records that wait for a slow bundle. */
   tick(): void {
     if (this.#streams.length === 0) return;
-    for (const stream of this.#streams) {
-      stream.isActive = stream.sentAt >= this.#tickedAt;
-      if (!this.#mustWait(stream)) this.#send(stream);
-    }
-    this.#tickedAt = this.#context.now();
+    for (const stream of this.#streams) if (!this.#mustWait(stream)) this.#send(stream);
     const { epoch } = this.#context.topology;
     if (this.#streams[0]!.plan.epoch !== epoch)
       this.#streams = this.#streams.filter(({ plan, waiting }) => plan.epoch === epoch || waiting.length > 0);
@@ -119,11 +113,12 @@ export class ProposalQueue {
     stream.latest = undefined;
     if (waiting.length === 0) return;
     stream.waiting = [];
-    stream.sentAt = this.#context.now();
+    const now = this.#context.now();
+    const isLoaded = isShared(waiting) || now - stream.sentAt < idleMs || isBusy(this.#context);
+    stream.sentAt = now;
     stream.latest = new AcceptPhase(this.#context, this.#records, waiting);
     // A leader accepts after its voter if there are preconditions, and must not add a second fsync to the wait.
     const isSlower = stream.isConditional && this.#context.replica.waitsForDisk;
-    const isLoaded = isShared(waiting) || stream.isActive;
     const isThrifty = isLoaded && ++stream.sentCount % raceEvery !== 0 && !isSlower;
     stream.latest.start(stream, isThrifty);
   }

@@ -343,12 +343,13 @@ export class SlotConsensus implements FamilyHandler {
       const slot = reader.u16();
       this.#handleAccept(link, id, slot === BUNDLE ? readAccept(reader) : readOlderAccept(reader, slot));
     } else if (type === COMMIT) {
+      const slot = reader.u16();
+      const commit = slot === BUNDLE ? undefined : readCommit(reader, slot);
       const apply = (): void => {
-        const slot = reader.u16();
-        if (slot === BUNDLE) this.#learn(link, id, readCommittedRecords(reader));
-        else this.#handleCommit(link, id, readCommit(reader, slot));
+        if (commit === undefined) this.#learn(link, id, readCommittedRecords(reader));
+        else this.#handleCommit(link, id, commit);
       };
-      if (isBusy(this.#context)) this.#context.replica.deferring(apply);
+      if (commit?.mayDelayReply || isBusy(this.#context)) this.#context.replica.deferring(apply);
       else apply();
     } else this.#rareMessage(link, type, id, reader);
   }

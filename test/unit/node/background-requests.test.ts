@@ -104,7 +104,11 @@ describe('requests in flight', () => {
     cluster.pump();
     // Without n2's promise, the next records do not carry the writes.
     cluster.hold('n2', 'n1');
-    for (const key of led) cluster.mustWrite('n1', `{${key}}-neighbour`, 'x');
+    for (const key of led) {
+      // After a pause, a record goes to both followers.
+      cluster.advanceClocks(25);
+      cluster.mustWrite('n1', `{${key}}-neighbour`, 'x');
+    }
     cluster.kill('n1');
     assert.equal(peakUntil(cluster, 'n2', holdsAll(cluster, 'n2', led)), share);
   });

@@ -275,33 +275,40 @@ describe('a strict write', () => {
     cluster.finish();
   });
 
-  it('is carried by the next records alone, however long its slot is busy', () => {
-    const cluster = new PumpedCluster({ policy: strict });
-    const tag = `{${cluster.keyOf('n1', 'n2', 'n3')}}`;
-    let longest = 0;
-    cluster.watch = (_from, _to, frame) => {
-      longest = Math.max(longest, frame.length);
-    };
-    const writes = Array.from({ length: 100 }, (_, i) => {
-      const write = cluster.write('n1', `${tag}${i}`, 'x'.repeat(1000));
-      // Another one waits whenever a round ends.
-      for (let step = 0; step < 2; step++) {
-        cluster.endTurns();
-        for (const [from, to] of [
-          ['n1', 'n2'],
-          ['n2', 'n1'],
-          ['n1', 'n3'],
-          ['n3', 'n1'],
-        ] as const)
-          if (cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
-      }
-      return write;
+  for (const { pauseMs, voters } of [
+    { pauseMs: 25, voters: ['n2', 'n3'] },
+    { pauseMs: 0, voters: ['n2'] },
+  ]) {
+    it(`is carried by the next records alone, however long its slot is busy, with ${voters.length} voters`, () => {
+      const cluster = new PumpedCluster({ policy: strict });
+      const tag = `{${cluster.keyOf('n1', 'n2', 'n3')}}`;
+      let longest = 0;
+      cluster.watch = (_from, to, frame) => {
+        // Without ticks, all records for a learner share one frame.
+        if (to === 'n1' || voters.includes(to)) longest = Math.max(longest, frame.length);
+      };
+      const writes = Array.from({ length: 100 }, (_, i) => {
+        cluster.advanceClocks(pauseMs);
+        const write = cluster.write('n1', `${tag}${i}`, 'x'.repeat(1000));
+        // Another one waits whenever a round ends.
+        for (let step = 0; step < 2; step++) {
+          cluster.endTurns();
+          for (const [from, to] of [
+            ['n1', 'n2'],
+            ['n2', 'n1'],
+            ['n1', 'n3'],
+            ['n3', 'n1'],
+          ] as const)
+            if (cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
+        }
+        return write;
+      });
+      cluster.advance(1000, 50);
+      for (const { error, isDone } of writes) assert.deepEqual([isDone, error], [true, undefined]);
+      assert.ok(longest > 1000 && longest < 10_000, `a frame has ${longest} bytes`);
+      cluster.finish();
     });
-    cluster.advance(1000, 50);
-    for (const { error, isDone } of writes) assert.deepEqual([isDone, error], [true, undefined]);
-    assert.ok(longest > 1000 && longest < 10_000, `a frame has ${longest} bytes`);
-    cluster.finish();
-  });
+  }
 
   it('costs one round trip more than the read before it, and leaves no record behind', () => {
     const cluster = new PumpedCluster({ policy: strict });

@@ -25,6 +25,7 @@ describe('a change of a small collection', () => {
   it('takes one round trip, and one entry of the vector does for all', () => {
     const { cluster, send, change, setAt, fieldsAt } = begin();
     change('+a', '+b');
+    cluster.advance(30);
     holdAll(cluster);
     const call = send('+c', '-a');
     for (const id of ['n2', 'n3']) deliverAll(cluster, 'n1', id);
@@ -42,6 +43,8 @@ describe('a change of a small collection', () => {
     const { cluster, key, change } = begin({ limits });
     for (const steps of [Array.from({ length: 20 }, (_, i) => `+f${i}`), ['+g'], ['*', '+h']]) {
       change(...steps);
+      // A learner stores the rows within two ticks.
+      cluster.advance(10);
       for (const id of ['n2', 'n3']) assert.deepEqual(cluster.stored(id, key), cluster.stored('n1', key));
     }
     assert.equal(change('+i'), '2 h i');

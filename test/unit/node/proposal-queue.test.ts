@@ -291,8 +291,9 @@ describe('an origin with unanswered updates at a leader', () => {
 
 describe('a lone update', () => {
   for (const [pauseMs, followers] of [
-    [5, 1],
-    [20, 2],
+    [0, 1],
+    [20, 1],
+    [25, 2],
   ] as const) {
     it(`goes to ${followers} of the followers ${pauseMs} ms after another, and WAIT then counts all without a tick`, () => {
       const { cluster, keys } = withVoter();
@@ -312,6 +313,22 @@ describe('a lone update', () => {
       cluster.finish();
     });
   }
+
+  it('goes to one follower if its leader is busy with other requests', () => {
+    const { cluster, keys } = withVoter();
+    cluster.advance(100);
+    holdAll(cluster);
+    for (let at = 0; at < 5; at++) cluster.write('n1', `other${at}`, 'x');
+    cluster.pump();
+    const sent = cluster.node('n1').figures().messagesSent;
+    const call = cluster.update('n1', keys[0]!, 'incr');
+    cluster.pump();
+    assert.equal(cluster.node('n1').figures().messagesSent - sent, 1);
+    cluster.releaseAll();
+    assert.equal(replyOf(cluster, call), 3);
+    cluster.advance(100);
+    cluster.finish();
+  });
 
   it('shares a frame to the learner with the next ones, within two ticks', () => {
     const { cluster, keys, storedAt } = withVoter();

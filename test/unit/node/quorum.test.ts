@@ -395,6 +395,8 @@ describe('answers from the past', () => {
       assert.equal(read.error, undefined);
       assert.equal(write.progress?.acknowledgements, 3, 'a doubled STORED counts once');
       assert.equal(cluster.mustRead('n3', key), `value ${i}`);
+      // After a pause, the next write goes to both followers again.
+      cluster.advance(30);
     }
     for (const id of cluster.ids) assert.ok(cluster.node(id).figures().framesLate > 0);
     cluster.finish();

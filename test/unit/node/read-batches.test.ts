@@ -53,7 +53,7 @@ describe('batched reads', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     const key = cluster.keyOf('n3', 'n2');
     cluster.mustWrite('n3', key, 'old');
-    cluster.advance(20);
+    cluster.advance(30);
     // Only n3 and n2 hear of the write, and n2 does not hear of its commit.
     cluster.hold('n3', 'n1');
     cluster.hold('n3', 'n2');
