@@ -189,9 +189,10 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: {
       ...STRICT,
       calm: false,
-      opKinds: { read: 3, write: 2 },
-      faultKinds: ['delay', 'slow'],
-      faults: [4, 10],
+      keys: 1,
+      opKinds: { read: 6, write: 1 },
+      faultKinds: ['delay'],
+      faults: [8, 14],
     },
     seedsMax: 100,
   },
