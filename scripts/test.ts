@@ -149,6 +149,7 @@ const alone = testFiles([
   'integration/kill-five',
   'integration/kubernetes',
   'integration/lost-disk',
+  'integration/nemesis',
   'integration/overload',
 ]);
 

@@ -197,6 +197,15 @@ async function compare(redis: RedisClient, dure: Ask, seed: number, count: numbe
   return seen;
 }
 
+/** Asks again if the reply lacks `db0` and took so long that INFO may have given up counting. */
+async function countedDb(dure: Ask, sections: readonly string[]): Promise<ReturnType<typeof dbOf>> {
+  for (let attempt = 1; ; attempt++) {
+    const startedAt = performance.now();
+    const db = dbOf(await dure(['INFO', ...sections]));
+    if (db !== undefined || performance.now() - startedAt < 250 || attempt === 10) return db;
+  }
+}
+
 /** Both get the same keys, a third of which expire, and must tell of them alike in every form of INFO. */
 async function compareKeyspace(redis: RedisClient, dure: Ask): Promise<void> {
   const both = async (args: readonly string[]): Promise<readonly RespValue[]> => [
@@ -211,7 +220,8 @@ async function compareKeyspace(redis: RedisClient, dure: Ask): Promise<void> {
   }
   for (let i = 0; i < 150; i++) await both(['SET', `k${i}`, 'v', ...(i % 3 === 0 ? ['EX', '10000'] : [])]);
   for (const sections of forms) {
-    const [theirs, ours] = (await both(['INFO', ...sections])).map(dbOf);
+    const theirs = dbOf(await redis.ask(['INFO', ...sections]));
+    const ours = await countedDb(dure, sections);
     // The mean is measured now and then in Redis. Exporters take fields by their place.
     const { avg_ttl: _, ...counted } = theirs!;
     const { avg_ttl: ttl, subexpiry, ...counts } = ours!;
