@@ -16,6 +16,7 @@ import type { Answer, Client } from '../nemesis/clients.ts';
 import type { NemesisCluster, NemesisNode } from '../nemesis/cluster.ts';
 import { errorWords, percentile } from '../nemesis/figures.ts';
 import { readAll } from '../nemesis/final-reads.ts';
+import type { Op } from '../nemesis/history.ts';
 import { judge } from '../nemesis/judge.ts';
 import { letLeave, topologyOf } from '../nemesis/members.ts';
 import { Workload } from '../nemesis/workload.ts';
@@ -78,15 +79,23 @@ async function tableOf(node: NemesisNode): Promise<Table> {
   return decodeTopology(Buffer.from(encoded!, 'base64')).read;
 }
 
-/** Rows that nodes hold after a change and did not before: no change can do with less. */
-function rowsToMove(before: Table, after: Table): number {
-  let moved = 0;
-  for (let i = 0; i < rows; i++) {
-    const slot = slotOf(byteString(utf8Bytes(keyOf(i))));
-    const held = before.preferenceList(slot);
-    moved += after.preferenceList(slot).filter((id) => !held.includes(id)).length;
+/**
+ * Returns the bytes that nodes hold after a change and did not before. They include the keys of the background load,
+ * of which there are more on a slower machine.
+ */
+function bytesToMove(before: Table, after: Table, history: readonly Op[]): number {
+  const sizes = new Map(Array.from({ length: rows }, (_, i) => [keyOf(i), valueBytes]));
+  for (const { kind, key, value } of history) {
+    if (kind === 'write') sizes.set(key, key.length + value.length);
+    else if (kind === 'delete') sizes.delete(key);
   }
-  return moved;
+  let bytes = 0;
+  for (const [key, size] of sizes) {
+    const slot = slotOf(byteString(utf8Bytes(key)));
+    const held = before.preferenceList(slot);
+    bytes += size * after.preferenceList(slot).filter((id) => !held.includes(id)).length;
+  }
+  return bytes;
 }
 
 class Figures {
@@ -123,7 +132,7 @@ class Figures {
     const to = this.#workload.now();
     const bytes = (await movedBytes(this.#cluster)) - bytesBefore + bytesForgotten;
     const after = await tableOf(first);
-    const least = rowsToMove(before, after) * valueBytes;
+    const least = bytesToMove(before, after, this.#workload.history);
     const { replicas, primaries } = balanceOf(after);
     const { replicasMoved, replicasMovedMin } = movementOf(before, after);
     const movedOverLeast = replicasMoved / replicasMovedMin;
