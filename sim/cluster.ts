@@ -121,7 +121,7 @@ export class Cluster {
   readonly network: SimNetwork;
   /** Exceptions and failed starts of nodes. Each is a finding. */
   readonly faults: string[] = [];
-  /** The times at which a node extended deadlines, in microseconds. */
+  /** The times at which an origin extended a deadline, in microseconds. */
   readonly extensions: number[] = [];
   /** Epochs for which two nodes had different topologies. Each is a finding. */
   readonly epochConflicts: Set<string> = new Set();

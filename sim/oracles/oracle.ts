@@ -63,7 +63,7 @@ export interface RunRecord {
   readonly orphans: readonly string[];
   /** The times at which a node adopted an epoch. */
   readonly epochChanges: readonly Micros[];
-  /** The times at which a node extended deadlines, because a long command or load was making progress. */
+  /** The times at which an origin extended a deadline, because a long command, load or reply was making progress. */
   readonly extensions: readonly Micros[];
   /** A message for each epoch for which two nodes had different topologies. */
   readonly epochConflicts: readonly string[];

@@ -205,7 +205,7 @@ describe('transactions that pause briefly', () => {
         cluster.endTurns() || deliverOne(cluster);
       return calls.map(({ isDone, reply }) => (isDone ? reply : 'waits'));
     };
-    return { cluster, start, repliesAtFirstCommit };
+    return { cluster, key, start, repliesAtFirstCommit };
   }
 
   it('share one commit', () => {
@@ -213,6 +213,21 @@ describe('transactions that pause briefly', () => {
     assert.deepEqual(repliesAtFirstCommit([start(3), start(3), start(0), start(3)]), [2, 3, 4, 5]);
     cluster.finish();
   });
+
+  for (const position of ['before', 'after']) {
+    it(`commit nothing of an update ${position} them that times out during a pause`, () => {
+      const { cluster, key, start } = stepping();
+      const hurry = () => cluster.update('n1', key, 'incr', [], { timeoutMs: 3 });
+      const early = position === 'before' ? hurry() : undefined;
+      const paused = start(12);
+      const hurried = early ?? hurry();
+      for (let iteration = 0; iteration < 4; iteration++) cluster.node('n1').endIteration();
+      cluster.node('n1').tick();
+      assert.deepEqual([hurried.error?.outcome, paused.isDone], ['fail', false]);
+      assert.deepEqual([replyOf(cluster, paused), cluster.mustRead('n1', key)], [2, '2']);
+      cluster.finish();
+    });
+  }
 
   it('do not wait for a later one that turns out to be long, which then takes effect once', () => {
     const { cluster, start, repliesAtFirstCommit } = stepping();
