@@ -44,7 +44,8 @@ const usage = `npm run bench -- [options]
   --before DIR         also compare with the Dure of another checkout, in alternating rounds
   --built              run each checkout's dist/ (npm run build), as the package and the image do
   --rounds N           rounds of each system and workload (default 5)
-  --seconds S          measured time per round (default 6)
+  --seconds S          measured time per round (default 6), after a third of that, at most 1 s,
+                       of unmeasured load. Many short rounds give the most precise ratios
   --warm-up S          run each workload this long on Node.js before the first round (default 3): V8
                        compiles for half a minute
   --quick              2 rounds of 2 seconds
@@ -231,15 +232,15 @@ class Bench {
     return systems;
   }
 
-  /** The job of a work, once Dure has the policy that it asks for. */
+  /** Returns a workload's job. Round 0 is the warm-up, before which Dure gets the workload's policy. */
   async #job(system: System, workload: Workload, round: number): Promise<LoadJob> {
     const { operation, pipeline, policy } = workload;
-    if (policy !== undefined) await system.setPolicy?.(policy);
+    if (round === 0 && policy !== undefined) await system.setPolicy?.(policy);
     const { valueBytes, measureMs } = this.#options;
     const { connections = this.#options.connections, keys = this.#options.keys } = workload;
     const { protocol, targets, waitReplicas } = system;
     const isCompiled = system.name === 'redis' || system.name === 'kvrocks' || system.name === 'etcd';
-    const warmUpMs = round === 0 && !isCompiled ? this.#options.warmUpMs : 1000;
+    const warmUpMs = round === 0 && !isCompiled ? this.#options.warmUpMs : Math.min(1000, measureMs / 3);
     const common = { protocol, targets, waitReplicas, connections, keys, valueBytes, isOnce: false };
     // The others are asked at one place anyway.
     const isRouted = this.#options.isRouted && (system.name === 'dure' || system.name === 'before');

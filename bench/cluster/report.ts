@@ -57,6 +57,10 @@ export interface Comparison {
   readonly ratioMax: number;
   readonly p99Ratio: number;
   readonly cpuRatio: number;
+  /** The 95 % confidence interval of `cpuRatio`. */
+  readonly cpuRatioInterval: readonly [number, number];
+  /** The ratio over all rounds together. Unlike a median, it includes bursts of background work. */
+  readonly cpuTotalRatio: number;
   /** Dure's processor time an operation. */
   readonly cpuUs: number;
   readonly goal: string;
@@ -69,6 +73,18 @@ export function median(numbers: readonly number[]): number {
   if (sorted.length === 0) return Number.NaN;
   const middle = sorted.length >> 1;
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2;
+}
+
+/**
+ * Returns the 95 % confidence interval of a median, from order statistics, so it assumes no distribution. For fewer
+ * than nine numbers, that is their range.
+ */
+export function medianInterval(numbers: readonly number[]): [number, number] {
+  const sorted = numbers.filter((number) => !Number.isNaN(number)).toSorted((a, b) => a - b);
+  const { length } = sorted;
+  // The count of numbers below the true median is binomial, and is approximated by a normal distribution.
+  const outside = Math.max(0, Math.floor((length - 1 - 1.96 * Math.sqrt(length)) / 2));
+  return [sorted[outside] ?? Number.NaN, sorted[length - 1 - outside] ?? Number.NaN];
 }
 
 /** Adds the earlier measurements of the workloads that `current` lacks, in the order of the plan. */
@@ -88,6 +104,12 @@ function groups(all: readonly Measurement[]): Measurement[][] {
 }
 
 const cpuUs = (one: Measurement) => (one.cpuUserUs ?? Number.NaN) + (one.cpuSystemUs ?? Number.NaN);
+
+/** Returns the CPU time per operation over rounds of equal length. */
+function totalCpuUs(rounds: readonly Measurement[]): number {
+  const sum = (of: (one: Measurement) => number) => rounds.reduce((total, one) => total + of(one), 0);
+  return sum((one) => (one.perSecond === 0 ? 0 : cpuUs(one) * one.perSecond)) / sum((one) => one.perSecond);
+}
 
 export function figures(all: readonly Measurement[]): Figures[] {
   return groups(all).map((rounds) => {
@@ -126,6 +148,7 @@ function compare(row: Row, workload: string, all: readonly Measurement[]): Compa
   const ratio = median(ratios);
   const cpu = median(pairs.map(({ dure }) => cpuUs(dure)));
   const p99Us = median(pairs.map(({ dure }) => dure.latency.p99Us));
+  const cpuRatios = pairs.map(({ dure, other }) => cpuUs(dure) / cpuUs(other));
   return {
     row: row.row,
     what: `${row.scene}, ${workload}`,
@@ -134,7 +157,9 @@ function compare(row: Row, workload: string, all: readonly Measurement[]): Compa
     ratioMin: Math.min(...ratios),
     ratioMax: Math.max(...ratios),
     p99Ratio,
-    cpuRatio: median(pairs.map(({ dure, other }) => cpuUs(dure) / cpuUs(other))),
+    cpuRatio: median(cpuRatios),
+    cpuRatioInterval: medianInterval(cpuRatios),
+    cpuTotalRatio: totalCpuUs(pairs.map(({ dure }) => dure)) / totalCpuUs(pairs.map(({ other }) => other)),
     cpuUs: cpu,
     goal: `>= ${row.goal}${row.p99 ? ', p99 <=' : ''}${row.p99MsMax === undefined ? '' : `, p99 <= ${row.p99MsMax} ms`}${row.cpuUsMax === undefined ? '' : `, <= ${row.cpuUsMax} µs`}`,
     met:
@@ -200,12 +225,14 @@ export function figuresTable(all: readonly Figures[]): string[] {
 }
 
 export function comparisonsTable(all: readonly Comparison[]): string[] {
-  const head = 'row|Dure|against|ratio|min|max|p99 ratio|cpu ratio|cpu µs/op'.split('|');
+  const head = 'row|Dure|against|ratio|min|max|p99 ratio|cpu ratio|95 %|total|cpu µs/op'.split('|');
   const lines = all.map((one) => [
     String(one.row),
     one.what,
     one.against,
     ...[one.ratio, one.ratioMin, one.ratioMax, one.p99Ratio, one.cpuRatio].map((value) => fixed(value, 2)),
+    one.cpuRatioInterval.map((value) => fixed(value, 2)).join('–'),
+    fixed(one.cpuTotalRatio, 2),
     fixed(one.cpuUs, 1),
   ]);
   return table(head, lines, 3);

@@ -10,7 +10,7 @@ import { type Row, rows, scenes } from '../../../bench/cluster/plan.ts';
 import { summarise } from '../../../bench/cluster/profile.ts';
 import { parseOutput } from '../../../bench/cluster/redis-benchmark.ts';
 import { EtcdReplies, type ReplyReader, RespReplies } from '../../../bench/cluster/replies.ts';
-import { comparisons, type Measurement } from '../../../bench/cluster/report.ts';
+import { comparisons, type Measurement, medianInterval } from '../../../bench/cluster/report.ts';
 import { frame, frameType, Random32, Requests, values } from '../../../bench/cluster/requests.ts';
 import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
 
@@ -308,4 +308,19 @@ test('a ratio is the median of the ratios round by round', () => {
       ['before', 1.25],
     ],
   );
+
+  // A burst of background work in one round of three: the median hides it, and the total shows it.
+  const burst = all.map((one) =>
+    one.system === 'dure' && one.round === 2 ? { ...one, cpuUserUs: 25 } : one,
+  );
+  const [costly] = comparisons([row], burst);
+  assert.deepEqual([costly?.cpuRatio, costly?.cpuRatioInterval, costly?.cpuTotalRatio], [1, [1, 13], 3.5]);
+});
+
+test('the confidence interval of a median has the ranks that the binomial distribution gives', () => {
+  const ranks = (count: number) => medianInterval(Array.from({ length: count }, (_, at) => count - at));
+  assert.deepEqual(ranks(6), [1, 6]);
+  assert.deepEqual(ranks(20), [6, 15]);
+  assert.deepEqual(ranks(40), [14, 27]);
+  assert.deepEqual(ranks(100), [40, 61]);
 });
