@@ -36,13 +36,44 @@ export function textOfCodes(codes: number[]): ByteString {
   return String.fromCharCode.apply(null, codes);
 }
 
+const utf8Encoder = new TextEncoder();
+const utf8Decoder = new TextDecoder();
+
+/** From this length on, the platform's UTF-8 codec converts ASCII faster than a loop. */
+const codecBytesMin = 256;
+/** Binary data nearly always has a byte above 127 among so many. */
+const sampledBytes = 16;
+
 /** Returns `bytes[start..end)` as a byte string. */
 export function byteString(bytes: Uint8Array, start = 0, end: number = bytes.length): ByteString {
   if (end - start <= pieceLength) return start < end ? pieceOf(bytes, start, end) : '';
+  const ascii = end - start < codecBytesMin ? undefined : asciiOf(bytes, start, end);
+  if (ascii !== undefined) return ascii;
   const texts: ByteString[] = [];
   for (let from = start; from < end; from += pieceLength)
     texts.push(pieceOf(bytes, from, Math.min(end, from + pieceLength)));
   return texts.join('');
+}
+
+/** Returns undefined unless all bytes are ASCII. */
+function asciiOf(bytes: Uint8Array, start: number, end: number): ByteString | undefined {
+  for (let at = start; at < start + sampledBytes; at++) if (bytes[at]! > 0x7f) return undefined;
+  const text = utf8Decoder.decode(bytes.subarray(start, end));
+  // A valid multi-byte sequence shortens the text, and an invalid byte becomes U+FFFD.
+  return text.length === end - start && !text.includes('\ufffd') ? text : undefined;
+}
+
+/** Copies a byte string into `bytes`, which must have room for it at offset `at`. */
+export function writeText(bytes: Uint8Array, at: number, text: ByteString): void {
+  const { length } = text;
+  if (length >= codecBytesMin && tryWriteAscii(bytes, at, text)) return;
+  for (let i = 0; i < length; i++) bytes[at + i] = text.charCodeAt(i);
+}
+
+function tryWriteAscii(bytes: Uint8Array, at: number, text: ByteString): boolean {
+  for (let i = 0; i < sampledBytes; i++) if (text.charCodeAt(i) > 0x7f) return false;
+  // Any other character takes two bytes, so the text would not fit.
+  return utf8Encoder.encodeInto(text, bytes.subarray(at, at + text.length)).read === text.length;
 }
 
 function pieceOf(bytes: Uint8Array, start: number, end: number): ByteString {
@@ -54,7 +85,7 @@ function pieceOf(bytes: Uint8Array, start: number, end: number): ByteString {
 /** Converts a byte string to bytes. */
 export function bytesOf(text: ByteString): Uint8Array {
   const bytes = new Uint8Array(text.length);
-  for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i);
+  writeText(bytes, 0, text);
   return bytes;
 }
 
@@ -63,9 +94,6 @@ export function isTextAt(bytes: Uint8Array, at: number, text: ByteString): boole
   for (let i = 0; i < text.length; i++) if (bytes[at + i] !== text.charCodeAt(i)) return false;
   return true;
 }
-
-const utf8Encoder = new TextEncoder();
-const utf8Decoder = new TextDecoder();
 
 /** Encodes a string as UTF-8. */
 export function utf8Bytes(text: string): Uint8Array {
@@ -246,9 +274,8 @@ export class ByteWriter {
   /** Writes a byte string without a length prefix. */
   rawText(text: ByteString): void {
     this.reserve(text.length);
-    const { bytes, length } = this;
-    for (let i = 0; i < text.length; i++) bytes[length + i] = text.charCodeAt(i);
-    this.length = length + text.length;
+    writeText(this.bytes, this.length, text);
+    this.length += text.length;
   }
 
   /** Writes bytes with a u32 length prefix. */
@@ -308,7 +335,7 @@ export function transientWriter(capacity: number): ByteWriter {
 /** Like `bytesOf`, for bytes that live no longer than a request. */
 export function transientBytesOf(text: ByteString): Uint8Array {
   const bytes = transientSlab.take(text.length);
-  for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i);
+  writeText(bytes, 0, text);
   return bytes;
 }
 

@@ -33,6 +33,7 @@ import {
   type ByteString,
   ByteWriter,
   readU48,
+  writeText,
   writeU16,
   writeU32,
   writeU48,
@@ -455,7 +456,8 @@ export function writeNamedValues(
     writeU48(bytes, at + NAMED_VALUE.expireAt, value.expireAt);
     writeU16(bytes, at + NAMED_VALUE.nameLength, name.length);
     at += NAMED_VALUE.name;
-    for (let i = 0; i < name.length; i++) bytes[at++] = name.charCodeAt(i);
+    writeText(bytes, at, name);
+    at += name.length;
     for (let i = from; i < at; i++) causal.bytes[causal.length++] = bytes[i]!;
     writeU32(bytes, at, value.value.length + (hasOrigin ? ORIGIN_BYTES : 0));
     at += 4;

@@ -167,3 +167,25 @@ test('a byte string too long for its length is a bug, not a short message', () =
   writer.text('x'.repeat(65_535));
   assert.throws(() => writer.text('x'.repeat(65_536)), { name: 'AssertionError' });
 });
+
+test('long text converts exactly, whatever follows its ASCII start', () => {
+  const endings = [
+    [],
+    [0],
+    [0x7f],
+    [0x80],
+    [0xff],
+    [0xc3, 0xa9],
+    [0xef, 0xbb, 0xbf],
+    [0xef, 0xbf, 0xbd],
+    [0xe2, 0x82],
+  ];
+  for (const ending of endings) {
+    for (const rest of [0, 1, 300]) {
+      const codes = [...Array(300).fill(97), ...ending, ...Array(rest).fill(98)];
+      const text = String.fromCharCode(...codes);
+      assert.equal(byteString(Uint8Array.of(1, ...codes, 2), 1, codes.length + 1), text);
+      assert.deepEqual([...bytesOf(text)], codes);
+    }
+  }
+});
