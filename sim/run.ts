@@ -9,6 +9,7 @@
  * 6. The oracles check the history and the disks.
  */
 
+import { ABBREVIATIONS } from '../src/adapters/abbreviations.ts';
 import type { CodedError } from '../src/base/errors.ts';
 import { writeAsUpdate } from '../src/commands/core/write-if.ts';
 import { PolicyTable } from '../src/coordinator/policy.ts';
@@ -46,6 +47,9 @@ import { Schedule } from './schedule.ts';
 import { subscribe } from './subscriber.ts';
 import { Trace, type TraceSink } from './trace.ts';
 import { Workload } from './workload.ts';
+
+/** Abbreviates all fields and members of the workload. They then tie in their prefix. */
+const abbreviations = { ...ABBREVIATIONS, nameBytesMin: 2, prefixBytes: 1 };
 
 /** Creates a real node. */
 export const NODE_FACTORY: NodeFactory = (options, ports) => new Node(options, ports);
@@ -130,7 +134,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       requestTimeoutMs: plan.requestTimeoutMs,
       requestsMax: plan.requestsMax,
       siblingsMax: plan.siblings?.max ?? NODE_LIMITS_DEFAULT.siblingsMax,
-      parts: plan.parts,
+      parts: plan.parts && plan.seed % 3 === 0 ? { ...plan.parts, abbreviations } : plan.parts,
       // Where collections have parts, commands pause after every step.
       stepsPerSlice: plan.parts?.partsPerIteration,
       warmUpMs: plan.warmUpMs,

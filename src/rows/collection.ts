@@ -32,6 +32,7 @@ import {
   type Sibling,
   type WriteEvent,
 } from '../causality/version-set.ts';
+import { AbbreviatedEntry, fullNameOf } from './abbreviations.ts';
 import { EncodedValues } from './encoded-values.ts';
 import type { RowKey } from './key.ts';
 import { type IsAlive, indexBytesOf, Layout } from './layout.ts';
@@ -41,6 +42,7 @@ import {
   expiryValue,
   isSeriesName,
   KIND_SORTED_SET,
+  kindOfName,
   letterOf,
   partsLetterOf,
 } from './names.ts';
@@ -60,6 +62,7 @@ import {
   Parts,
   seriesIn,
   tooManyChangesError,
+  tooManyNamesError,
   UNKNOWN_DIGEST,
 } from './parts.ts';
 import { readValues } from './read-values.ts';
@@ -109,6 +112,13 @@ interface WholeKeyUndo {
 
 /** The heap bytes of a change until it is written: its undo entry, its value, and the tables of `rowsInSteps`. */
 const changeBytes = 300;
+/** About so many bytes of long names are read in one step. */
+const stepBytes = 256 * 1024;
+
+/** Counts the bytes of long names that a transaction has read from part rows, in all its collections. */
+export interface NameReader {
+  nameBytesRead: number;
+}
 
 export class Collection {
   /** The kind that a missing key gets when its first value is set. */
@@ -117,6 +127,8 @@ export class Collection {
   expireAtNew = 0;
   /** Returns the writer's next mark. Set only on writable collections. */
   mark: () => WriterMark = noMark;
+  /** The transaction that uses the collection, if any. */
+  reader: NameReader | undefined = undefined;
   /** Whether the collection may be split into part rows. False if storage evicts rows. */
   maySplit = false;
   /** Whether `reaffirm` writes. Needed only where a concurrent removal is possible. */
@@ -210,8 +222,36 @@ export class Collection {
 
   /** @throws CodedError if the row that holds the value cannot be read */
   get(name: ByteString): NamedValue | undefined {
-    const entry = this.#layout.entries.get(name);
+    const entry = this.entryOf(name);
     return entry === undefined ? undefined : this.#layout.valueOf(entry);
+  }
+
+  entryOf(name: ByteString): Entry | undefined {
+    const layout = this.#layout;
+    return layout.entries.get(layout.keyOf(name, this.#kind));
+  }
+
+  /** Returns an entry's full name. @throws CodedError as `get`, or if the transaction has read too many long names */
+  nameOf(entry: Entry): ByteString {
+    if (!(entry instanceof AbbreviatedEntry)) return entry.name;
+    if (entry.fullName !== undefined) return entry.fullName;
+    const name = this.#layout.nameOf(entry);
+    const { reader } = this;
+    if (reader === undefined) return name;
+    reader.nameBytesRead += name.length;
+    if (reader.nameBytesRead > this.temporaryBytesMax) throw tooManyNamesError(this.temporaryBytesMax);
+    return name;
+  }
+
+  /** The limit on a command's changes, and on what it reads into memory. */
+  get temporaryBytesMax(): number {
+    return Math.floor((this.#partLimits.indexBytesMax ?? Number.POSITIVE_INFINITY) / 2);
+  }
+
+  /** How many names to read in one step. */
+  get stepItems(): number {
+    if (!this.#layout.hasAbbreviations) return STEP_ITEMS;
+    return Math.min(STEP_ITEMS, Math.ceil((stepBytes * (this.size + 1)) / (this.bytes + 1)));
   }
 
   /** False if certainly no value has an expiry of its own. Reads no part row. */
@@ -222,27 +262,50 @@ export class Collection {
   /** Returns all names and values in byte order. @throws CodedError as `get` */
   pairs(): [Uint8Array, Uint8Array][] {
     const layout = this.#layout;
+    if (layout.hasAbbreviations) return this.names().map((name) => [bytesOf(name), this.get(name)!.value]);
     return layout.entries.byName.slice().map((entry) => [bytesOf(entry.name), layout.valueOf(entry).value]);
   }
 
   /** Returns all names in byte order. */
   names(): ByteString[] {
-    return this.namesBetween(0, this.size);
+    return runToEnd(this.namesInSteps());
   }
 
-  /** Returns the names with ranks in [`from`, `to`). */
+  /**
+   * Returns the names with ranks in [`from`, `to`). Ranks follow byte order, except among fields or members that share
+   * the prefix of an abbreviation.
+   */
   namesBetween(from: number, to: number): ByteString[] {
-    return this.#layout.entries.byName.slice(from, to).map(({ name }) => name);
+    return this.#layout.entries.byName.slice(from, to).map((entry) => this.nameOf(entry));
   }
 
   /** Like `namesBetween`, for a range of any size. */
-  *namesInSteps(from = 0, to: number = this.size): Steps<ByteString[]> {
+  *namesByRank(from = 0, to: number = this.size): Steps<ByteString[]> {
     const names: ByteString[] = [];
     const end = Math.min(to, this.size);
-    for (let at = Math.max(from, 0); at < end; at += STEP_ITEMS) {
-      for (const name of this.namesBetween(at, Math.min(at + STEP_ITEMS, end))) names.push(name);
+    const { stepItems } = this;
+    for (let at = Math.max(from, 0); at < end; at += stepItems) {
+      for (const name of this.namesBetween(at, Math.min(at + stepItems, end))) names.push(name);
       yield;
     }
+    return names;
+  }
+
+  /** Returns all names in byte order. */
+  *namesInSteps(): Steps<ByteString[]> {
+    return yield* this.inByteOrder(yield* this.namesByRank());
+  }
+
+  /** Sorts names that are in the order of their ranks. */
+  *inByteOrder(names: ByteString[]): Steps<ByteString[]> {
+    return this.#layout.hasAbbreviations ? yield* sortInSteps(names, (a, b) => (a < b ? -1 : 1)) : names;
+  }
+
+  /** Returns the full names of entries. */
+  *namesOf(entries: readonly Entry[]): Steps<ByteString[]> {
+    const names: ByteString[] = [];
+    const { stepItems } = this;
+    for (const entry of entries) if (names.push(this.nameOf(entry)) % stepItems === 0) yield;
     return names;
   }
 
@@ -252,7 +315,7 @@ export class Collection {
    * @throws CodedError as `get`, or if the values exceed `bytesMax`
    */
   valuesOf(names: readonly ByteString[], bytesMax: number): Steps<(at: number) => NamedValue> {
-    return readValues(this.#layout, names, bytesMax);
+    return readValues(this.#layout, this.#kind, names, Math.min(bytesMax, this.temporaryBytesMax));
   }
 
   /** Deletes values, as `delete` does. */
@@ -262,10 +325,11 @@ export class Collection {
 
   /** Returns the name at a rank; a negative rank counts from the end. */
   nameAt(rank: number): ByteString | undefined {
-    return this.#layout.entries.byName.at(rank)?.name;
+    const entry = this.#layout.entries.byName.at(rank);
+    return entry && this.nameOf(entry);
   }
 
-  /** Returns the rank that the name has, or would have if inserted. */
+  /** Returns the rank that a list position or stream id has, or would have if inserted. */
   rankOf(name: ByteString): number {
     const { entries } = this.#layout;
     return entries.byName.rankOf(entries.spotOf(name));
@@ -274,6 +338,16 @@ export class Collection {
   /** The members of a sorted set, ordered by score. */
   get byScore(): SortedList<Entry> {
     return this.#layout.entries.byScore;
+  }
+
+  /** Returns all entries in the byte order of their names. @throws CodedError if that takes too much memory */
+  byFullName(): Steps<SortedList<Entry>> {
+    return this.#layout.byFullName();
+  }
+
+  /** Returns the rank of a member's entry in `byScore`. */
+  scoreRankOf(entry: Entry): number {
+    return this.#layout.entries.scoreRankOf(entry);
   }
 
   /** Returns all entries, ordered by the hash of their names. */
@@ -296,8 +370,8 @@ export class Collection {
       // The key may have been a sorted set before.
       this.#layout.entries.dropSecondaryIndexes();
     }
-    const before = this.#layout.entries.get(name);
-    const after: Entry = { name, value: { value, expireAt, origin }, part: undefined };
+    const after = this.#layout.newEntry(name, this.#kind, { value, expireAt, origin }, undefined);
+    const before = this.#layout.entries.get(after.name);
     const bytes = bytesOfEntry(after);
     const isOneRow = this.#layout.parts === undefined && !this.maySplit;
     const total = isOneRow ? this.#bytes + bytes - this.#layout.bytesInHead(before) : bytes;
@@ -326,18 +400,18 @@ export class Collection {
    */
   reaffirm(name: ByteString): void {
     if (!this.mayReaffirm) return;
-    const before = this.#layout.entries.get(name);
+    const before = this.entryOf(name);
     // A value that is not in a row yet will be written anyway.
     if (before?.part === undefined) return;
     const { value, expireAt } = this.#layout.valueOf(before);
-    const after: Entry = { name, value: { value, expireAt }, part: undefined };
+    const after = this.#layout.newEntry(name, this.#kind, { value, expireAt }, undefined);
     this.#swap(before, after, true);
     this.#bytesChanged += bytesOfEntry(after);
   }
 
   /** Deletes a value, and the key if it was the last one. Returns true if the value existed. */
   delete(name: ByteString): boolean {
-    const before = this.#layout.entries.get(name);
+    const before = this.entryOf(name);
     if (before === undefined) return false;
     this.#swap(before, undefined);
     this.#bytesChanged += name.length;
@@ -369,10 +443,12 @@ export class Collection {
   }
 
   #swap(before: Entry | undefined, after: Entry | undefined, isReaffirmed = false): void {
-    const { indexBytesMax = Number.POSITIVE_INFINITY } = this.#partLimits;
-    // The other half is for the indexes that the command reads.
-    if (2 * (this.#undoLog.length * changeBytes + this.#indexBytesAdded) > indexBytesMax)
+    if (
+      this.#undoLog.length * changeBytes + this.#indexBytesAdded + this.#bytesChanged >
+      this.temporaryBytesMax
+    )
       throw tooManyChangesError(this.#undoLog.length);
+    if (after !== undefined && this.#layout.hasAbbreviations) this.#layout.entries.prepareInsert(after);
     this.#logUndo({ name: (before ?? after)!.name, before, after, isReaffirmed });
     this.#replace(before, after);
   }
@@ -481,7 +557,8 @@ export class Collection {
     }
     if (hasOverwrites)
       written = yield* filterInSteps(written, (entry) => layout.entries.get(entry.name) === entry);
-    if (written.length > 1) written = yield* sortInSteps(written, (a, b) => (a.name < b.name ? -1 : 1));
+    if (written.length > 1)
+      written = yield* sortInSteps(written, (a, b) => (fullNameOf(a) < fullNameOf(b) ? -1 : 1));
     layout.kind = this.#kind;
     const isTooLarge = this.maySplit && !this.#fitsHead && written.length > 0;
     if (isTooLarge) layout.parts ??= new Parts(this.#partLimits);
@@ -502,7 +579,7 @@ export class Collection {
         const next = entries.map((entry) => this.#sibling(entry, event));
         // Looking up each of the part's names in the index would cost more than the rest of the write.
         const stays: IsAlive = layout.hasEntryForEveryValue(part, before)
-          ? ({ name = '' }) => !originals.has(name.slice(1))
+          ? ({ name = '' }) => !originals.has(layout.keyOf(name.slice(1), kindOfName(name)))
           : keeps;
         const row = rowOfVersions(own, prune(own, changeIn(before, before, event, stays, next)))!;
         rows.set(own, row);
@@ -570,7 +647,8 @@ export class Collection {
 
   /** Returns a predicate for the values that rewritten rows keep: those that are live and unchanged. */
   #keepPredicate(originals: ReadonlyMap<ByteString, unknown>): IsAlive {
-    const { entries, parts } = this.#layout;
+    const layout = this.#layout;
+    const { entries, parts } = layout;
     const letter = this.isCollection ? letterOf(this.#kind) : '';
     const letterOfSeries = letter.toUpperCase();
     const isWholeKeyChange = this.#isWholeKeyChange;
@@ -588,14 +666,20 @@ export class Collection {
       if (name === DELETED_NAME) return true;
       const own = name.slice(1);
       if (isSeriesName(name)) return name[0] === letterOfSeries && parts?.series.has(own) === true;
-      return letter !== '' && name[0] === letter && !originals.has(own) && entries.get(own) !== undefined;
+      if (letter === '' || name[0] !== letter) return false;
+      const key = layout.keyOf(own, this.#kind);
+      return !originals.has(key) && entries.get(key) !== undefined;
     };
   }
 
-  #sibling({ name, value }: Entry, event: WriteEvent): Sibling<SiblingValue> {
-    const { value: bytes, expireAt, origin = this.#originOf(event) } = value as NamedValue;
+  #sibling(entry: Entry, event: WriteEvent): Sibling<SiblingValue> {
+    const { value: bytes, expireAt, origin = this.#originOf(event) } = entry.value as NamedValue;
     const kind = this.#kind;
-    return { event, name: letterOf(kind) + name, value: { kind, expireAt, value: bytes, origin } };
+    return {
+      event,
+      name: letterOf(kind) + fullNameOf(entry),
+      value: { kind, expireAt, value: bytes, origin },
+    };
   }
 
   /**
@@ -694,7 +778,7 @@ export class Collection {
     this.#layout.onLost = declared;
   }
 
-  /** Indexes the entries incrementally after all parts are loaded. Returns true when finished. */
+  /** See `Layout.open`. */
   open(): boolean {
     return this.#layout.open();
   }

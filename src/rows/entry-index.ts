@@ -1,13 +1,13 @@
 /**
- * The in-memory index of a collection's entries: by name, and on demand by score or hash. A write replaces an
+ * The in-memory index of a collection's entries: by name, and on demand by score, hash or full name. A write replaces an
  * entry instead of modifying it, so that a rollback can restore the old one.
  */
 
 import { type ByteString, readF64, writeF64 } from '../base/bytes.ts';
 import { MergeSort } from '../base/merge-sort.ts';
-import { murmur3 } from '../base/murmur3.ts';
 import { type ListPosition, SortedList } from '../base/sorted-list.ts';
 import { mapInSteps, type Steps, sortInSteps } from '../base/steps.ts';
+import { hashOfEntry } from './abbreviations.ts';
 import type { Entry, NamedValue } from './part.ts';
 
 export function scoreOfValue({ value }: NamedValue): number {
@@ -26,17 +26,29 @@ export function scoreOfEntry({ value }: Entry): number {
 }
 
 /** Returns true if the first entry sorts before the second. */
-type IsBefore = (one: Entry, other: Entry) => boolean;
+export type IsBefore = (one: Entry, other: Entry) => boolean;
 
-const isBeforeByScore: IsBefore = (one, other) => {
-  const a = scoreOfEntry(one);
-  const b = scoreOfEntry(other);
-  return a < b || (a === b && one.name < other.name);
-};
+/** The orders that depend on full names. */
+export interface EntryOrders {
+  readonly byFullName: IsBefore;
+  readonly byScore: IsBefore;
+}
+
+export function ordersOf(byFullName: IsBefore): EntryOrders {
+  const byScore: IsBefore = (one, other) => {
+    const a = scoreOfEntry(one);
+    const b = scoreOfEntry(other);
+    return a < b || (a === b && byFullName(one, other));
+  };
+  return { byFullName, byScore };
+}
+
+/** For an index without abbreviations. */
+export const PLAIN_ORDERS: EntryOrders = ordersOf((one, other) => one.name < other.name);
 
 /** Orders by hash, then by name. */
 const isBeforeByHash: IsBefore = (one, other) => {
-  const [a, b] = [murmur3(one.name), murmur3(other.name)];
+  const [a, b] = [hashOfEntry(one), hashOfEntry(other)];
   return a < b || (a === b && one.name < other.name);
 };
 
@@ -45,32 +57,61 @@ function byNumber(numbers: Float64Array): (a: number, b: number) => number {
   return (a, b) => (numbers[a]! < numbers[b]! ? -1 : numbers[a] === numbers[b] ? a - b : 1);
 }
 
+/** @param entries in name order, none abbreviated */
+function sortedByScore(entries: readonly Entry[]): Entry[] {
+  const indexes = Uint32Array.from(entries.keys()).sort(byNumber(Float64Array.from(entries, scoreOfEntry)));
+  return Array.from(indexes, (index) => entries[index]!);
+}
+
+function comparing(isBefore: IsBefore): (one: Entry, other: Entry) => number {
+  return (one, other) => (isBefore(one, other) ? -1 : 1);
+}
+
 export class EntryIndex {
   readonly byName: SortedList<Entry>;
   /** Secondary indexes, built on first use and maintained from then on. */
   #secondary: Map<IsBefore, SortedList<Entry>> | undefined = undefined;
+  readonly #orders: EntryOrders;
 
   /**
    * @param entries sorted by name
    * @param byScore the same entries, sorted by score
    */
-  constructor(entries: Entry[] = [], byScore?: Entry[]) {
+  constructor(entries: Entry[], orders: EntryOrders, byScore?: Entry[]) {
     this.byName = new SortedList(entries);
-    if (byScore !== undefined) this.#secondary = new Map([[isBeforeByScore, new SortedList(byScore)]]);
+    this.#orders = orders;
+    if (byScore !== undefined) this.#secondary = new Map([[orders.byScore, new SortedList(byScore)]]);
   }
 
   /** Ordered by score, then by name. Only for sorted sets. */
   get byScore(): SortedList<Entry> {
     this.#secondary ??= new Map();
-    let order = this.#secondary.get(isBeforeByScore);
+    const { byScore } = this.#orders;
+    let order = this.#secondary.get(byScore);
     if (order === undefined) {
       const entries = this.byName.slice();
-      const indexes = Uint32Array.from(entries.keys()).sort(
-        byNumber(Float64Array.from(entries, scoreOfEntry)),
-      );
-      order = new SortedList(Array.from(indexes, (index) => entries[index]!));
-      this.#secondary.set(isBeforeByScore, order);
+      const isPlain = this.#orders === PLAIN_ORDERS;
+      order = new SortedList(isPlain ? sortedByScore(entries) : entries.sort(comparing(byScore)));
+      this.#secondary.set(byScore, order);
     }
+    return order;
+  }
+
+  scoreRankOf(entry: Entry): number {
+    const { byScore } = this;
+    return byScore.rankOf(byScore.find((other) => this.#orders.byScore(other, entry)));
+  }
+
+  /** Ordered by full name. @param pinTies pins the entries whose order depends on it, given all in index order */
+  *byFullName(pinTies: (entries: readonly Entry[]) => Steps<void>): Steps<SortedList<Entry>> {
+    const { byFullName } = this.#orders;
+    const known = this.#secondary?.get(byFullName);
+    if (known !== undefined) return known;
+    const entries = this.byName.slice();
+    yield* pinTies(entries);
+    const order = new SortedList(yield* sortInSteps(entries, comparing(byFullName)));
+    this.#secondary ??= new Map();
+    this.#secondary.set(byFullName, order);
     return order;
   }
 
@@ -80,8 +121,8 @@ export class EntryIndex {
     if (known !== undefined) return known;
     const entries = this.byName.slice();
     const hashes = new Float64Array(entries.length);
-    const unsorted = yield* mapInSteps(entries, ({ name }, index) => {
-      hashes[index] = murmur3(name);
+    const unsorted = yield* mapInSteps(entries, (entry, index) => {
+      hashes[index] = hashOfEntry(entry);
       return index;
     });
     const indexes = yield* sortInSteps(unsorted, byNumber(hashes));
@@ -108,6 +149,11 @@ export class EntryIndex {
   get(name: ByteString): Entry | undefined {
     const entry = this.byName.get(this.spotOf(name));
     return entry?.name === name ? entry : undefined;
+  }
+
+  /** Reads the full names that inserting an entry would compare. That may throw, and `swap` must not stop halfway. */
+  prepareInsert(entry: Entry): void {
+    for (const [isBefore, order] of this.#secondary ?? []) order.find((other) => isBefore(other, entry));
   }
 
   /** Replaces an entry with another of the same name. Omit `before` to insert, or `after` to delete. */
@@ -137,15 +183,17 @@ export class EntrySorter {
   readonly duplicates: Set<ByteString> = new Set();
   readonly #names: MergeSort<Entry>;
   readonly #scores: MergeSort<Entry> | undefined;
+  readonly #orders: EntryOrders;
   #byName: Entry[] | undefined = undefined;
 
-  constructor(withScores: boolean) {
+  constructor(orders: EntryOrders, withScores: boolean) {
+    this.#orders = orders;
     this.#names = new MergeSort((one, other) => {
       if (one.name < other.name) return -1;
       if (one.name === other.name) this.duplicates.add(one.name);
       return 1;
     });
-    if (withScores) this.#scores = new MergeSort((one, other) => (isBeforeByScore(one, other) ? -1 : 1));
+    if (withScores) this.#scores = new MergeSort(comparing(orders.byScore));
   }
 
   add(entries: readonly Entry[]): void {
@@ -160,6 +208,6 @@ export class EntrySorter {
     const byScore = this.#scores?.step(stepItems);
     return byScore === undefined && this.#scores !== undefined
       ? undefined
-      : new EntryIndex(this.#byName, byScore);
+      : new EntryIndex(this.#byName, this.#orders, byScore);
   }
 }

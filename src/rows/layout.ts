@@ -6,31 +6,45 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import { murmur3 } from '../base/murmur3.ts';
+import type { SortedList } from '../base/sorted-list.ts';
+import { STEP_ITEMS, type Steps } from '../base/steps.ts';
 import type { Sibling } from '../causality/version-set.ts';
+import { AbbreviatedEntry, Abbreviations } from './abbreviations.ts';
 import { EncodedValues } from './encoded-values.ts';
-import { EntryIndex, EntrySorter, scoreOfValue, valueOfScore } from './entry-index.ts';
+import {
+  EntryIndex,
+  type EntryOrders,
+  EntrySorter,
+  ordersOf,
+  PLAIN_ORDERS,
+  scoreOfEntry,
+  scoreOfValue,
+  valueOfScore,
+} from './entry-index.ts';
 import { ExpiryQueue } from './expiry-queue.ts';
 import { KIND_SET, KIND_SORTED_SET, letterOf } from './names.ts';
 import { type Entry, type NamedValue, Part, seriesOf } from './part.ts';
-import { bytesOfEntry, type PartLimits, Parts, type SeriesDigests } from './parts.ts';
-import {
-  compareRowTimestamp,
-  compareTimestamps,
-  type Row,
-  rowTimestamp,
-  TIMESTAMP_NONE,
-  type Timestamp,
-} from './row.ts';
+import { bytesOfEntry, indexTooLargeError, type PartLimits, Parts, type SeriesDigests } from './parts.ts';
+import { compareRowTimestamp, type Row, rowTimestamp, type Timestamp } from './row.ts';
 import { compareNamed, findInRow, type RowVersions, type SiblingValue, versionsOfRow } from './siblings.ts';
 
 const noValue: NamedValue = { value: new Uint8Array(0), expireAt: 0 };
 
 /** The heap bytes of an entry beside its name, and of a part beside its entries. */
 const entryIndexBytes = 128;
-const partIndexBytes = 512;
+const partIndexBytes = 320;
 
 export function indexBytesOf(name: ByteString): number {
   return entryIndexBytes + name.length;
+}
+
+/** An abbreviation takes two bytes per character. */
+function indexBytesOfEntry(entry: Entry): number {
+  const bytes = indexBytesOf(entry.name);
+  return entry instanceof AbbreviatedEntry
+    ? bytes + entry.name.length + (entry.fullName?.length ?? 0)
+    : bytes;
 }
 
 const noRow = (): undefined => undefined;
@@ -70,8 +84,10 @@ export class Layout {
   entries: EntryIndex;
   readonly head: Part = new Part('');
   parts: Parts | undefined = undefined;
-  /** The estimated heap bytes of the parts' entries. Names are kept in memory, and values are not. */
+  /** The estimated heap bytes of the parts' entries. Short names are kept in memory, and values are not. */
   indexBytes = 0;
+  /** True once an entry has been abbreviated. The index order may then differ from the order of the names. */
+  hasAbbreviations = false;
   /** True until the parts are loaded and indexed. Only whole-collection operations are possible meanwhile. */
   isClosed = false;
   /** True if the parts do not match the head row's digests, and the missing ones may be on unreachable replicas. */
@@ -90,6 +106,11 @@ export class Layout {
   #sorter: EntrySorter | undefined = undefined;
   /** Deferred reloads of parts that changed during the sort. */
   #deferredLoads: (() => void)[] = [];
+  /** Set only for a collection that was loaded with parts. */
+  readonly #abbreviations: Abbreviations | undefined = undefined;
+  readonly #indexBytesMax: number | undefined;
+  /** While a sorted set loads, an abbreviated entry for each hash of a score and a prefix. */
+  #firstOfTie: Map<number, Entry> | undefined = undefined;
 
   /**
    * @param siblings the head row's values, in order
@@ -102,18 +123,112 @@ export class Layout {
     series?: SeriesDigests,
   ) {
     this.kind = kind;
+    this.#indexBytesMax = limits.indexBytesMax;
     if (series !== undefined && series.size > 0) {
       this.isClosed = true;
+      this.#abbreviations = limits.abbreviations && new Abbreviations(limits.abbreviations);
       this.parts = new Parts(limits);
       for (const name of series.keys()) this.parts.series.set(name, [0, 0]);
     }
     this.head.entries =
-      siblings instanceof EncodedValues ? siblings.entries(this.head) : entriesOf(siblings, kind, this.head);
-    this.entries = new EntryIndex(this.head.entries.slice());
+      siblings instanceof EncodedValues ? siblings.entries(this.head) : this.#entriesOf(siblings, this.head);
+    const orders = this.#abbreviations === undefined ? PLAIN_ORDERS : this.#ordersOfFullNames();
+    const entries = this.head.entries.slice();
+    if (this.hasAbbreviations) entries.sort((one, other) => (one.name < other.name ? -1 : 1));
+    this.entries = new EntryIndex(entries, orders);
     if (this.isClosed) {
       for (const entry of this.head.entries) this.#assignToPart(entry, this.head);
-      this.#sorter = new EntrySorter(kind === KIND_SORTED_SET);
+      this.#sorter = new EntrySorter(orders, kind === KIND_SORTED_SET);
       this.#sorter.add(this.head.entries);
+    }
+  }
+
+  /** Returns a name as the index has it, in a collection of this kind. */
+  keyOf(name: ByteString, kind: number): ByteString {
+    return this.#abbreviations === undefined ? name : this.#abbreviations.keyOf(name, kind);
+  }
+
+  newEntry(name: ByteString, kind: number, value: NamedValue, part: Part | undefined): Entry {
+    const key = this.keyOf(name, kind);
+    if (key === name) return { name, value, part };
+    this.hasAbbreviations = true;
+    return new AbbreviatedEntry(key, name, value, part);
+  }
+
+  /** Builds a row's entries. Concurrent values of a name are adjacent, and the latest one is used. */
+  #entriesOf(siblings: readonly Sibling<SiblingValue>[], part: Part): Entry[] {
+    const { kind } = this;
+    const letter = kind === 0 ? '' : letterOf(kind);
+    const entries: Entry[] = [];
+    let visible: Sibling<SiblingValue> | undefined;
+    for (const sibling of siblings) {
+      const { name = '', value } = sibling;
+      if (name[0] !== letter) continue;
+      const isAnother = name !== visible?.name;
+      if (!isAnother && compareNamed(sibling, visible!) < 0) continue;
+      if (!isAnother) entries.pop();
+      entries.push(this.newEntry(name.slice(1), kind, value, part));
+      visible = sibling;
+    }
+    return entries;
+  }
+
+  /** Returns an entry's full name. @throws CodedError as `valueOf` */
+  nameOf(entry: Entry): ByteString {
+    if (!(entry instanceof AbbreviatedEntry)) return entry.name;
+    return entry.fullName ?? this.#read(entry).name!.slice(1);
+  }
+
+  #ordersOfFullNames(): EntryOrders {
+    const abbreviations = this.#abbreviations!;
+    return ordersOf((one, other) =>
+      abbreviations.areTied(one, other) ? this.#pin(one) < this.#pin(other) : one.name < other.name,
+    );
+  }
+
+  /** Returns an entry's full name, and keeps it in memory from now on. @throws CodedError as `valueOf` */
+  #pin(entry: Entry): ByteString {
+    if (!(entry instanceof AbbreviatedEntry)) return entry.name;
+    if (entry.fullName === undefined) {
+      entry.fullName = this.nameOf(entry);
+      entry.part!.indexBytes += entry.fullName.length;
+      this.indexBytes += entry.fullName.length;
+    }
+    entry.isPinned = true;
+    return entry.fullName;
+  }
+
+  /** Pins a new part's entries that tie with others in score order, so that sorting need not read them again. */
+  #pinScoreTies(entries: readonly Entry[]): void {
+    this.#firstOfTie ??= new Map();
+    for (const entry of entries) {
+      if (!(entry instanceof AbbreviatedEntry)) continue;
+      const hash = murmur3(`${scoreOfEntry(entry)} ${this.#abbreviations!.prefixOf(entry.fullName!)}`) | 0;
+      const first = this.#firstOfTie.get(hash);
+      if (first === undefined) this.#firstOfTie.set(hash, entry);
+      else for (const tied of [first, entry]) this.#pin(tied);
+    }
+  }
+
+  /** Returns all entries in the order of their full names. @throws CodedError if the index would grow too large */
+  *byFullName(): Steps<SortedList<Entry>> {
+    const { entries } = this;
+    return this.hasAbbreviations
+      ? yield* entries.byFullName((all) => this.#pinNameTies(all))
+      : entries.byName;
+  }
+
+  *#pinNameTies(entries: readonly Entry[]): Steps<void> {
+    const bytesMax = this.#indexBytesMax ?? Number.POSITIVE_INFINITY;
+    for (let at = 1; at < entries.length; at++) {
+      const isTied = this.#abbreviations!.areTied(entries[at - 1]!, entries[at]!);
+      if (isTied) for (const tied of entries.slice(at - 1, at + 1)) this.#pin(tied);
+      if (this.indexBytes > bytesMax) {
+        // A new index has no such pins.
+        this.isLost = true;
+        throw indexTooLargeError(bytesMax);
+      }
+      if (isTied || at % STEP_ITEMS === 0) yield;
     }
   }
 
@@ -127,17 +242,37 @@ export class Layout {
    * Returns an entry's value. @throws CodedError if its part row is damaged or being changed by another
    * writer
    */
-  valueOf({ name, value, part }: Entry): NamedValue {
+  valueOf(entry: Entry): NamedValue {
+    const { value } = entry;
     if (typeof value === 'object') return value;
-    if (typeof value === 'number') return valueOfScore(value);
-    const own = letterOf(this.kind) + name;
+    return typeof value === 'number' ? valueOfScore(value) : this.#read(entry).value;
+  }
+
+  /** Reads an entry from its part row. @throws CodedError as `valueOf` */
+  #read(entry: Entry): Sibling<SiblingValue> {
+    const part = entry.part!;
+    const own = letterOf(this.kind) + entry.name;
     // Avoid fetching and verifying the row again for each value of a scan.
-    const isRead = lastRead?.part === part && compareTimestamps(lastRead!.timestamp, part!.timestamp) === 0;
+    const isRead = lastRead?.part === part && part.hasTimestamp(lastRead.timestamp);
     const known = isRead ? lastRead!.values?.get(own) : undefined;
-    if (known !== undefined) return known.value;
-    const row = this.#rowAt(part!);
-    const found = row === undefined ? undefined : readNamed(part!, row, own);
-    return found === undefined ? this.#throwLost() : found.value;
+    if (known !== undefined) return known;
+    const row = this.#rowAt(part) ?? this.#throwLost();
+    const found = entry instanceof AbbreviatedEntry ? this.#findIn(row, entry) : readNamed(part, row, own);
+    return found ?? this.#throwLost();
+  }
+
+  /** Returns the newest value of an entry's name in a row. */
+  #findIn(row: Row, entry: Entry): Sibling<SiblingValue> | undefined {
+    const letter = letterOf(this.kind);
+    if (!(entry instanceof AbbreviatedEntry)) return findInRow(row, letter + entry.name);
+    const prefix = letter + this.#abbreviations!.prefixOf(entry.name);
+    let found: Sibling<SiblingValue> | undefined;
+    for (const sibling of versionsOfRow(row).siblings) {
+      const { name = '' } = sibling;
+      if (!name.startsWith(prefix) || this.keyOf(name.slice(1), this.kind) !== entry.name) continue;
+      if (found === undefined || compareNamed(sibling, found) > 0) found = sibling;
+    }
+    return found;
   }
 
   #rowAt({ element }: Part): Row | undefined {
@@ -163,9 +298,7 @@ export class Layout {
   /** Returns a part's versions for modification. @throws CodedError if the row differs from the one loaded */
   versionsOf(part: Part): RowVersions {
     const row = this.#rowAt(part);
-    const isSame =
-      row === undefined ? part.timestamp === TIMESTAMP_NONE : compareRowTimestamp(row, part.timestamp) === 0;
-    return isSame || part.entries.length === 0 ? versionsOfRow(row) : this.#throwLost();
+    return part.isVersion(row) || part.entries.length === 0 ? versionsOfRow(row) : this.#throwLost();
   }
 
   /**
@@ -197,13 +330,17 @@ export class Layout {
       for (const { name } of part.entries) if (origins.has(name)) this.#expiring.changed(name);
     part.entries = part.entries.filter(({ name }) => !origins.has(name)).concat(entries);
     for (const entry of entries) this.#assignToPart(entry, part);
-    this.#countIndexBytes(part);
+    this.#compact(part);
   }
 
-  #countIndexBytes(part: Part): void {
+  /** Drops the full names that a part's row holds, and counts the memory that remains. */
+  #compact(part: Part): void {
     if (part === this.head) return;
     let bytes = partIndexBytes;
-    for (const { name } of part.entries) bytes += indexBytesOf(name);
+    for (const entry of part.entries) {
+      if (entry instanceof AbbreviatedEntry && !entry.isPinned) entry.fullName = undefined;
+      bytes += indexBytesOfEntry(entry);
+    }
     this.indexBytes += bytes - part.indexBytes;
     part.indexBytes = bytes;
   }
@@ -233,11 +370,8 @@ export class Layout {
     // A part may arrive before the head row that names its series, or long after the series was deleted.
     if (!parts.series.has(seriesOf(element))) return false;
     const part = parts.part(element);
-    if (
-      row === undefined ? part.timestamp === TIMESTAMP_NONE : compareRowTimestamp(row, part.timestamp) === 0
-    )
-      return false;
-    if (this.#sorter !== undefined && part.timestamp !== TIMESTAMP_NONE) {
+    if (part.isVersion(row)) return false;
+    if (this.#sorter !== undefined && part.bytes > 0) {
       this.#deferredLoads.push(() => this.loadPart(element, row, isAlive));
       return true;
     }
@@ -253,9 +387,11 @@ export class Layout {
       }
       return true;
     }
-    part.entries = entriesOf(siblings, this.kind, part);
+    // A copy has no spare capacity.
+    part.entries = this.#entriesOf(siblings, part).slice();
     for (const entry of part.entries) this.#assignToPart(entry, part);
-    this.#countIndexBytes(part);
+    if (this.hasAbbreviations && this.kind === KIND_SORTED_SET) this.#pinScoreTies(part.entries);
+    this.#compact(part);
     this.#sorter.add(part.entries);
     return true;
   }
@@ -263,6 +399,7 @@ export class Layout {
   /**
    * Continues sorting the entries of all parts, which is ten times faster than inserting them one by one.
    * @returns true once the index is complete
+   * @throws CodedError if a row that it needs has changed or is damaged
    */
   open(): boolean {
     const sorter = this.#sorter;
@@ -270,7 +407,7 @@ export class Layout {
     const entries = sorter.step();
     if (entries === undefined) return false;
     this.entries = entries;
-    this.#sorter = undefined;
+    this.#sorter = this.#firstOfTie = undefined;
     this.isClosed = false;
     for (const name of sorter.duplicates) this.#resolveDuplicate(name);
     for (const loadPart of this.#deferredLoads) loadPart();
@@ -295,7 +432,7 @@ export class Layout {
     const removed = new Map(part.entries.map((entry) => [entry.name, entry]));
     const added: Entry[] = [];
     // Most writes change one value of many, so skip the costly index updates for the others.
-    part.entries = entriesOf(siblings, this.kind, part).map((entry) => {
+    part.entries = this.#entriesOf(siblings, part).map((entry) => {
       this.#assignToPart(entry, part);
       const before = removed.get(entry.name);
       if (before !== undefined && this.#canReuseEntry(before, entry)) {
@@ -305,7 +442,6 @@ export class Layout {
       added.push(entry);
       return entry;
     });
-    this.#countIndexBytes(part);
     for (const name of removed.keys()) {
       this.#expiring?.changed(name);
       const others = duplicates.get(name);
@@ -322,6 +458,7 @@ export class Layout {
         duplicates.set(name, (duplicates.get(name) ?? new Set()).add(visible.part!).add(part));
       this.entries.swap(visible, visible === undefined ? entry : this.#newest([visible, entry]));
     }
+    this.#compact(part);
   }
 
   /**
@@ -339,7 +476,7 @@ export class Layout {
     let visible: Sibling<SiblingValue> | undefined;
     for (const entry of entries) {
       const row = this.rowOf(entry.part!.element);
-      const found = row === undefined ? undefined : findInRow(row, letterOf(this.kind) + entry.name);
+      const found = row === undefined ? undefined : this.#findIn(row, entry);
       // A row that has changed and is about to be reloaded may no longer contain the name.
       const isNewer = found !== undefined && (visible === undefined || compareNamed(found, visible) > 0);
       if (newest !== undefined && !isNewer) continue;
@@ -361,22 +498,4 @@ export class Layout {
       else if (expireAt > 0) this.entries.swap(entry, undefined);
     }
   }
-}
-
-/** Builds a row's entries. Concurrent values of a name are adjacent, and the latest one is used. */
-function entriesOf(siblings: readonly Sibling<SiblingValue>[], kind: number, part: Part): Entry[] {
-  const letter = kind === 0 ? '' : letterOf(kind);
-  const entries: Entry[] = [];
-  let visible: Sibling<SiblingValue> | undefined;
-  for (const sibling of siblings) {
-    const { name = '', value } = sibling;
-    if (name[0] !== letter) continue;
-    const own = name.slice(1);
-    const isAnother = own !== entries.at(-1)?.name;
-    if (!isAnother && compareNamed(sibling, visible!) < 0) continue;
-    if (!isAnother) entries.pop();
-    entries.push({ name: own, value, part });
-    visible = sibling;
-  }
-  return entries;
 }

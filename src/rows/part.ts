@@ -1,9 +1,9 @@
 /** The cached state of a collection's rows and entries. */
 
-import { type ByteString, byteString } from '../base/bytes.ts';
+import { type ByteString, byteString, isTextAt, transientBytesOf } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { HlcReading } from '../causality/hlc.ts';
-import { isTombstone, type Row, rowTimestamp, TIMESTAMP_NONE, type Timestamp } from './row.ts';
+import { isTombstone, type Row, rowTimestamp, type Timestamp } from './row.ts';
 
 export interface NamedValue {
   readonly value: Uint8Array;
@@ -17,6 +17,7 @@ export interface NamedValue {
 }
 
 export interface Entry {
+  /** The name, or its abbreviation (`abbreviations.ts`). */
   readonly name: ByteString;
   /** The value, a score, or undefined if it must be read from its row. */
   value: NamedValue | number | undefined;
@@ -34,18 +35,21 @@ export function seriesOf(element: ByteString): ByteString {
 /** A 64-bit digest, as two 32-bit halves. */
 export type Digest = [number, number];
 
-/** The cached state of one row of a collection. */
+/** The cached state of one row of a collection. A large collection has millions, so each field is compact. */
 export class Part {
   /** The suffix of its row key; empty for the head row. */
   readonly element: ByteString;
-  timestamp: Timestamp = TIMESTAMP_NONE;
-  /** The size of its row. */
+  /** The size of its row; 0 if it has none. */
   bytes = 0;
   /** The newest value of each name in the row. */
   entries: Entry[] = [];
   /** Its share of `Layout.indexBytes`. */
   indexBytes = 0;
-  digest: Digest = [0, 0];
+  /** The halves of its `Digest`. Signed, so that V8 stores them inline. */
+  digestHigh = 0;
+  digestLow = 0;
+  /** As a typed array it would take seven times the memory. */
+  #timestamp: ByteString = '';
 
   constructor(element: ByteString) {
     this.element = element;
@@ -55,14 +59,29 @@ export class Part {
     return seriesOf(this.element);
   }
 
+  /** The timestamp of its row, which must exist. */
+  get timestamp(): Timestamp {
+    return transientBytesOf(this.#timestamp);
+  }
+
+  hasTimestamp(timestamp: Timestamp): boolean {
+    return this.bytes > 0 && isTextAt(timestamp, 0, this.#timestamp);
+  }
+
+  /** Returns true if this version of the row is the loaded one. */
+  isVersion(row: Row | undefined): boolean {
+    return row === undefined ? this.bytes === 0 : this.hasTimestamp(rowTimestamp(row));
+  }
+
   /** Updates timestamp, size and digest for a new version of the row. */
   update(row: Row | undefined): void {
-    this.timestamp = row === undefined ? TIMESTAMP_NONE : rowTimestamp(row).slice();
+    this.#timestamp = row === undefined ? '' : byteString(rowTimestamp(row));
     this.bytes = row?.length ?? 0;
-    this.digest = [0, 0];
+    this.digestHigh = this.digestLow = 0;
     // Empty rows are excluded from the digest, because each replica collects them at its own time.
     if (row === undefined || isTombstone(row)) return;
-    const text = this.element + byteString(this.timestamp);
-    this.digest = [murmur3(text, 1), murmur3(text, 2)];
+    const text = this.element + this.#timestamp;
+    this.digestHigh = murmur3(text, 1) | 0;
+    this.digestLow = murmur3(text, 2) | 0;
   }
 }

@@ -19,9 +19,10 @@ import {
   type Sibling,
   type WriteEvent,
 } from '../causality/version-set.ts';
+import { type AbbreviationOptions, fullNameOf } from './abbreviations.ts';
 import { DELETED_NAME, isCollectionKind, isSeriesName, KIND_HASH, partsLetterOf } from './names.ts';
 import { type Digest, type Entry, type NamedValue, Part, SERIES_BYTES } from './part.ts';
-import { compareTimestamps, type Row, type Timestamp } from './row.ts';
+import type { Row, Timestamp } from './row.ts';
 import { isAliveIn, type RowVersions, readEvent, type SiblingValue, writeEvent } from './siblings.ts';
 
 /**
@@ -45,6 +46,8 @@ export interface PartLimits {
   readonly cachedBytesMax?: number;
   /** The heap bytes of the indexes that are loading or in use, and so of any one index. Unlimited if omitted. */
   readonly indexBytesMax?: number;
+  /** If omitted, an index holds all names in full. */
+  readonly abbreviations?: AbbreviationOptions;
   /** The number of parts that are loaded per event-loop iteration. Simulations lower it. */
   readonly partsPerIteration?: number;
   /** A new collection with more parts stores them ahead of its consensus record. Simulations lower it. */
@@ -58,15 +61,25 @@ export const PART_LIMITS: PartLimits = {
   standbyBytes: 256 * 1024,
 };
 
+/** The remedy for the errors that the memory budget causes. */
+export const MORE_MEMORY =
+  'raise limits.memoryBudgetBytes on all nodes, and their heap limit (--max-old-space-size) to half of that';
+
 /** Returns the error for a collection whose index does not fit in the heap. */
 export function indexTooLargeError(indexBytesMax: number): CodedError {
-  const message = `the collection has reached the ${indexBytesMax} bytes of memory that its index may use on this node; nothing was written; spread it over several keys, or raise --max-old-space-size in NODE_OPTIONS on all nodes`;
+  const message = `the collection has reached the ${indexBytesMax} bytes of memory that its index may use on this node; nothing was written; spread it over several keys, or ${MORE_MEMORY}`;
   return new CodedError('pair-too-large', 'fail', message);
 }
 
 /** Returns the error for a transaction whose uncommitted changes do not fit in the heap. */
 export function tooManyChangesError(count: number): CodedError {
-  const message = `more than ${count} elements of a collection would change at once, for which this node has no memory; nothing was written; change fewer at a time, or raise --max-old-space-size in NODE_OPTIONS on all nodes`;
+  const message = `more than ${count} elements of a collection would change at once, for which this node has no memory; nothing was written; change fewer at a time, or ${MORE_MEMORY}`;
+  return new CodedError('invalid', 'fail', message);
+}
+
+/** Returns the error for a transaction that reads more long names than fit in the heap. */
+export function tooManyNamesError(bytesMax: number): CodedError {
+  const message = `more than ${bytesMax} bytes of members or fields would be read at once, for which this node has no memory; nothing was written; use ranges or a scan, or ${MORE_MEMORY}`;
   return new CodedError('invalid', 'fail', message);
 }
 
@@ -127,20 +140,19 @@ export class Parts {
 
   /** Returns true if the part has a row with this timestamp. */
   has(element: ByteString, timestamp: Timestamp): boolean {
-    const part = this.#all.get(element);
-    return part !== undefined && part.bytes > 0 && compareTimestamps(part.timestamp, timestamp) === 0;
+    return this.#all.get(element)?.hasTimestamp(timestamp) === true;
   }
 
   /** Records a new version of a part's row, and updates the digest of its series. */
   recordWrite(part: Part, row: Row | undefined): void {
     const digest = this.series.get(part.series);
     this.bytes -= part.bytes;
-    const [high, low] = part.digest;
+    const { digestHigh, digestLow } = part;
     part.update(row);
     this.bytes += part.bytes;
     if (digest === undefined) return;
-    digest[0] = (digest[0] ^ high ^ part.digest[0]) >>> 0;
-    digest[1] = (digest[1] ^ low ^ part.digest[1]) >>> 0;
+    digest[0] = (digest[0] ^ digestHigh ^ part.digestHigh) >>> 0;
+    digest[1] = (digest[1] ^ digestLow ^ part.digestLow) >>> 0;
     if (part === this.#open || part.bytes >= this.#partBytes / 4 || this.#isSparse.has(part)) return;
     this.#sparse.push(part);
     this.#isSparse.add(part);
@@ -221,8 +233,8 @@ export class Parts {
 export const ENTRY_OVERHEAD_BYTES = 30;
 
 /** Returns the approximate encoded size of an entry. */
-export function bytesOfEntry({ name, value }: Entry): number {
-  return name.length + (value as NamedValue).value.length + ENTRY_OVERHEAD_BYTES;
+export function bytesOfEntry(entry: Entry): number {
+  return fullNameOf(entry).length + (entry.value as NamedValue).value.length + ENTRY_OVERHEAD_BYTES;
 }
 
 /** An encoded digest that no parts match. */

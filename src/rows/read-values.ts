@@ -12,6 +12,7 @@ import type { Entry, NamedValue, Part } from './part.ts';
 /** See `Collection.valuesOf`. */
 export function* readValues(
   layout: Layout,
+  kind: number,
   names: readonly ByteString[],
   bytesMax: number,
 ): Steps<(at: number) => NamedValue> {
@@ -19,7 +20,7 @@ export function* readValues(
   /** The positions of the values that the index does not hold. */
   const byPart: Map<Part, number[]> = new Map();
   yield* forEachInSteps(names, (name, at) => {
-    const entry = layout.entries.get(name)!;
+    const entry = layout.entries.get(layout.keyOf(name, kind))!;
     entries.push(entry);
     if (entry.value !== undefined) return;
     const known = byPart.get(entry.part!);

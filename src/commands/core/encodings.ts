@@ -20,10 +20,16 @@ function isInteger(bytes: Uint8Array): boolean {
   return bytes.length <= integerCharsMax && parseInteger(bytes) !== undefined;
 }
 
+/** Stops at the first mismatch, because long names are read from storage. */
+function everyName(collection: Collection, matches: (name: ByteString) => boolean): boolean {
+  for (let rank = 0; rank < collection.size; rank++) if (!matches(collection.nameAt(rank)!)) return false;
+  return true;
+}
+
 function fitsListpack(collection: Collection, sizeMax: number): boolean {
   const isShort = (name: ByteString): boolean =>
     name.length <= valueBytesMax && collection.get(name)!.value.length <= valueBytesMax;
-  return collection.size <= sizeMax && collection.names().every(isShort);
+  return collection.size <= sizeMax && everyName(collection, isShort);
 }
 
 export function encodingOf(content: Uint8Array | Collection): string {
@@ -40,7 +46,7 @@ export function encodingOf(content: Uint8Array | Collection): string {
     case KIND_HASH:
       return fitsListpack(content, hashSizeMax) ? 'listpack' : 'hashtable';
     case KIND_SET:
-      if (content.size <= integersMax && content.names().every((name) => isInteger(bytesOf(name))))
+      if (content.size <= integersMax && everyName(content, (name) => isInteger(bytesOf(name))))
         return 'intset';
       return fitsListpack(content, setSizeMax) ? 'listpack' : 'hashtable';
     case KIND_SORTED_SET:

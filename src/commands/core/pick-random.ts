@@ -2,7 +2,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { Prng } from '../../base/prng.ts';
-import { STEP_ITEMS, type Steps } from '../../base/steps.ts';
+import type { Steps } from '../../base/steps.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { integerOf, isWord, refuse, syntaxError } from './arguments.ts';
 import type { Call } from './command.ts';
@@ -57,11 +57,12 @@ export function* pickDistinct(random: Prng, items: Collection, count: number): S
   // A partial Fisher-Yates shuffle that records only the swapped positions.
   const moved: Map<number, number> = new Map();
   const picked: ByteString[] = [];
+  const { stepItems } = items;
   for (let left = items.size; picked.length < count; left--) {
     const at = random.below(left);
     picked.push(items.nameAt(moved.get(at) ?? at)!);
     moved.set(at, moved.get(left - 1) ?? left - 1);
-    if (picked.length % STEP_ITEMS === 0) yield;
+    if (picked.length % stepItems === 0) yield;
   }
   return picked;
 }
@@ -80,11 +81,12 @@ export function* pickCounted(
   if (count >= 0 || items.size === 0) return yield* pickDistinct(random, items, Math.abs(count));
   if (-count > repeatsMax) refuse(errorRange);
   const picked: ByteString[] = [];
+  const { stepItems } = items;
   for (let bytes = 0; picked.length < -count; ) {
     const name = pickOne(random, items)!;
     bytes += name.length + (withValues ? items.get(name)!.value.length : 0);
     if (bytes > repeatsBytesMax) refuse(errorRange);
-    if (picked.push(name) % STEP_ITEMS === 0) yield;
+    if (picked.push(name) % stepItems === 0) yield;
   }
   return picked;
 }

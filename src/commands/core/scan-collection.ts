@@ -5,10 +5,10 @@
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { matchesAll, matchesGlob } from '../../base/glob.ts';
-import { murmur3 } from '../../base/murmur3.ts';
-import { filterInSteps, mapInSteps, type Steps } from '../../base/steps.ts';
+import { filterInSteps, type Steps } from '../../base/steps.ts';
 import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import type { RespValue } from '../../resp/value.ts';
+import { hashOfEntry } from '../../rows/abbreviations.ts';
 import type { Collection, NamedValue } from '../../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from './arguments.ts';
 import { expectKind, readingAny } from './collections.ts';
@@ -81,13 +81,13 @@ function* page(
   if (!compactEncodings.has(encodingOf(collection))) {
     const { size } = collection;
     const byHash = yield* collection.byHash();
-    const from = byHash.rankOf(byHash.find(({ name }) => murmur3(name) < cursor));
-    const hashAt = (at: number): number => murmur3(byHash.at(at)!.name);
+    const from = byHash.rankOf(byHash.find((entry) => hashOfEntry(entry) < cursor));
+    const hashAt = (at: number): number => hashOfEntry(byHash.at(at)!);
     let end = Math.min(from + count, size);
     // A page must not end between two names with the same hash.
     while (end > from && end < size && hashAt(end) === hashAt(end - 1)) end++;
     next = end < size ? hashAt(end) : 0;
-    names = yield* mapInSteps(byHash.slice(from, end), ({ name }) => name);
+    names = yield* collection.namesOf(byHash.slice(from, end));
   } else names = collection.names();
   if (!matchesAll(pattern)) names = yield* filterInSteps(names, (name) => matchesGlob(pattern, name));
   const cursorNext = bytesOf(String(next));

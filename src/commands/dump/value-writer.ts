@@ -4,6 +4,7 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
 import type { Steps } from '../../base/steps.ts';
 import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import type { Collection, NamedValue } from '../../rows/collection.ts';
@@ -34,12 +35,20 @@ export function dumpOfString(value: Uint8Array): Uint8Array {
   return writer.finish(versionPlain);
 }
 
+function tooLargeError(bytes: number, bytesMax: number): CodedError {
+  const message = `the collection is ${bytes} bytes and this node can serialize ${bytesMax} at once: read it in ranges, or use dure export`;
+  return new CodedError('invalid', 'fail', message);
+}
+
 /** Serializes a collection, which must exist. */
 export function* dumpOfCollection(collection: Collection, target: DumpTarget): Steps<Uint8Array> {
+  // Rows of short elements take a few times the bytes of their payload.
+  const bytesMax = Math.min(4 * LONG_REPLY_BYTES_MAX, collection.temporaryBytesMax);
+  if (collection.bytes > bytesMax) throw tooLargeError(collection.bytes, bytesMax);
   const writer = new RdbWriter(collection.bytes);
   const isScattered = collection.kind === KIND_HASH && collection.hasParts;
   const valueAt = isScattered
-    ? yield* collection.valuesOf(yield* collection.namesInSteps(), LONG_REPLY_BYTES_MAX)
+    ? yield* collection.valuesOf(yield* collection.namesByRank(), LONG_REPLY_BYTES_MAX)
     : undefined;
   const steps = writeCollection(writer, collection, {
     target,
@@ -88,7 +97,7 @@ export function* writeCollection(
 
 type Visit = (name: ByteString, value: NamedValue) => void;
 
-/** Visits the elements in name order, in steps. */
+/** Visits the elements by rank, in steps. */
 function* walk(
   writer: RdbWriter,
   collection: Collection,
@@ -98,12 +107,13 @@ function* walk(
   for (let from = 0; from < collection.size; from += STEP_ELEMENTS) {
     if (from > 0) yield;
     let sizeBefore = writer.size;
-    for (const [at, name] of collection.namesBetween(from, from + STEP_ELEMENTS).entries()) {
+    for (let rank = from; rank < Math.min(from + STEP_ELEMENTS, collection.size); rank++) {
       if (writer.size - sizeBefore >= STEP_BYTES) {
         yield;
         sizeBefore = writer.size;
       }
-      visit(name, valueAt?.(from + at) ?? collection.get(name)!);
+      const name = collection.nameAt(rank)!;
+      visit(name, valueAt?.(rank) ?? collection.get(name)!);
     }
   }
 }

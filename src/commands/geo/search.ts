@@ -269,11 +269,11 @@ class SearchParser {
 
   *#candidates(center: Position): Generator<ScoredMember> {
     const set = this.#set;
-    const below = (end: number): number => countWhile(set, ({ score }) => score < end);
+    const below = (end: number): number => countWhile(set, (score) => score < end);
     for (const [from, to] of scoresAround(center, ...this.#extent)) {
       const end = to === undefined ? set.size : below(to);
-      for (let at = below(from); at < end; at += STEP_ITEMS)
-        yield* scoredBetween(set, at, Math.min(at + STEP_ITEMS, end));
+      for (let at = below(from); at < end; at += set.stepItems)
+        yield* scoredBetween(set, at, Math.min(at + set.stepItems, end));
     }
   }
 

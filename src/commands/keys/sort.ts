@@ -104,7 +104,7 @@ function* elementsOf(collection: Collection): Steps<ByteString[] | undefined> {
     case KIND_SET:
       return yield* collection.namesInSteps();
     case KIND_SORTED_SET:
-      return yield* mapInSteps(collection.byScore.slice(), ({ name }) => name);
+      return yield* collection.namesOf(collection.byScore.slice());
     default:
       return undefined;
   }

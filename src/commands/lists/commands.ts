@@ -56,8 +56,8 @@ function take(list: Collection, name: ByteString): Uint8Array {
 function* pop(list: Collection, side: Side, count: number): Steps<RespValue> {
   const names =
     side === 'left'
-      ? yield* list.namesInSteps(0, count)
-      : (yield* list.namesInSteps(list.size - count)).reverse();
+      ? yield* list.namesByRank(0, count)
+      : (yield* list.namesByRank(list.size - count)).reverse();
   return yield* listReply(names, (name) => take(list, name));
 }
 
@@ -106,15 +106,15 @@ function rangeOf({ args }: Call, list: Collection): { from: number; to: number }
 
 function* lrange(call: Call, list: Collection): Steps<RespValue> {
   const { from, to } = rangeOf(call, list);
-  return yield* listReply(yield* list.namesInSteps(from, to), (name) => list.get(name)!.value);
+  return yield* listReply(yield* list.namesByRank(from, to), (name) => list.get(name)!.value);
 }
 
 function* ltrim(call: Call, list: Collection): Steps<RespValue> {
   const { from, to } = rangeOf(call, list);
   if (from === to && list.size > 0) list.clear();
   else {
-    yield* list.deleteAll(yield* list.namesInSteps(to));
-    yield* list.deleteAll(yield* list.namesInSteps(0, from));
+    yield* list.deleteAll(yield* list.namesByRank(to));
+    yield* list.deleteAll(yield* list.namesByRank(0, from));
   }
   return OK;
 }

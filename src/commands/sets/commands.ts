@@ -4,7 +4,6 @@ import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import {
   filterInSteps,
   forEachInSteps,
-  STEP_ITEMS,
   type Steps,
   type Stepwise,
   sortInSteps,
@@ -35,14 +34,15 @@ type Combine = (sets: readonly Collection[]) => Steps<readonly ByteString[]>;
 function* intersection(sets: readonly Collection[], countMax = Infinity): Steps<ByteString[]> {
   const [smallest, ...others] = [...new Set(sets)].sort((a, b) => a.size - b.size);
   const common: ByteString[] = [];
-  for (let at = 0; at < smallest!.size; at += STEP_ITEMS) {
-    for (const name of smallest!.namesBetween(at, at + STEP_ITEMS)) {
+  const { size, stepItems } = smallest!;
+  for (let at = 0; at < size; at += stepItems) {
+    for (const name of smallest!.namesBetween(at, at + stepItems)) {
       if (common.length >= countMax) return common;
       if (others.every((other) => other.get(name) !== undefined)) common.push(name);
     }
     yield;
   }
-  return common;
+  return yield* smallest!.inByteOrder(common);
 }
 
 /** Returns the names that any of the collections has, in byte order. */

@@ -4,11 +4,11 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import { forEachInSteps, mapInSteps, type Steps } from '../../base/steps.ts';
+import { forEachInSteps, isSteps, mapInSteps, type Steps, stepsOf, thenInSteps } from '../../base/steps.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
 import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
-import { scoreOfValue } from '../../rows/entry-index.ts';
+import { scoreOfEntry, scoreOfValue } from '../../rows/entry-index.ts';
 import { KIND_SORTED_SET } from '../../rows/names.ts';
 import type { Values } from '../../rows/values.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
@@ -20,7 +20,7 @@ import { pairCountOf, pickCounted, pickOne, randomOf } from '../core/pick-random
 import { scanHandler } from '../core/scan-collection.ts';
 import { positiveOf, replaceAll } from '../sets/commands.ts';
 import { type RangeBy, rangeOf, rangeQueryOf } from './ranges.ts';
-import { rankOf, type ScoredMember, scoredInSteps, scoreOf, setScore } from './score-order.ts';
+import { type ScoredMember, scoredInSteps, scoreOf, setScore } from './score-order.ts';
 
 const errorFloat = errorReply('ERR value is not a valid float');
 const errorNotNumber = errorReply('ERR resulting score is not a number (NaN)');
@@ -144,7 +144,8 @@ function countHandler(by: RangeBy): Handler {
   return readingAny(({ args }, set) => {
     const range = rangeOf(by, args[2]!, args[3]!);
     expectKind(set!, KIND_SORTED_SET);
-    return range(set!).count;
+    const span = range(set!);
+    return isSteps(span) ? thenInSteps(span, ({ count }) => count) : span.count;
   });
 }
 
@@ -152,7 +153,10 @@ function removeRangeHandler(by: RangeBy): Handler {
   return writingAny(function* ({ args }, set) {
     const range = rangeOf(by, args[2]!, args[3]!);
     expectKind(set!, KIND_SORTED_SET);
-    return yield* removeAll(set!, yield* range(set!).slice());
+    const span = yield* stepsOf(range(set!));
+    if (span.count < set!.size) return yield* removeAll(set!, yield* span.slice());
+    if (span.count > 0) set!.clear();
+    return span.count;
   });
 }
 
@@ -170,12 +174,11 @@ function rankHandler(isReverse: boolean): Handler {
     const withScore = args.length === 4;
     if (withScore && !isWord(args[3]!, 'WITHSCORE')) syntaxError();
     expectKind(set!, KIND_SORTED_SET);
-    const member = byteString(args[2]!);
-    const score = scoreOf(set!, member);
-    if (score === undefined) return withScore ? NULL_ARRAY : null;
-    const index = rankOf(set!, member, score);
+    const entry = set!.entryOf(byteString(args[2]!));
+    if (entry === undefined) return withScore ? NULL_ARRAY : null;
+    const index = set!.scoreRankOf(entry);
     const rank = isReverse ? set!.size - 1 - index : index;
-    return withScore ? [rank, new DoubleReply(score)] : rank;
+    return withScore ? [rank, new DoubleReply(scoreOfEntry(entry))] : rank;
   });
 }
 

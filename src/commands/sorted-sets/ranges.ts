@@ -4,12 +4,14 @@
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
-import { mapInSteps, type Steps } from '../../base/steps.ts';
+import type { SortedList } from '../../base/sorted-list.ts';
+import { type Steps, type Stepwise, stepsOf } from '../../base/steps.ts';
 import { parseDouble } from '../../resp/number.ts';
 import type { Collection } from '../../rows/collection.ts';
+import type { Entry } from '../../rows/part.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { countWhile, type ScoredMember, scoredInSteps, scoreOf } from './score-order.ts';
+import { countWhile, type ScoredMember, scoredInSteps } from './score-order.ts';
 
 const errorScore = errorReply('ERR min or max is not a float');
 const errorMember = errorReply('ERR min or max not valid string range item');
@@ -25,7 +27,7 @@ export interface MemberSpan {
   slice(from?: number, to?: number): Steps<ScoredMember[]>;
 }
 
-export type Range = (set: Collection) => MemberSpan;
+export type Range = (set: Collection) => Stepwise<MemberSpan>;
 
 export type RangeBy = 'rank' | 'score' | 'member';
 
@@ -48,8 +50,8 @@ function scoreRange(low: Uint8Array, high: Uint8Array): Range {
   const min = scoreBound(low);
   const max = scoreBound(high);
   return (set) => {
-    const from = countWhile(set, ({ score }) => (min.isOpen ? score <= min.score : score < min.score));
-    const to = countWhile(set, ({ score }) => (max.isOpen ? score < max.score : score <= max.score));
+    const from = countWhile(set, (score) => (min.isOpen ? score <= min.score : score < min.score));
+    const to = countWhile(set, (score) => (max.isOpen ? score < max.score : score <= max.score));
     return memberSpan(from, to, (first, end) => scoredInSteps(set, first, end));
   };
 }
@@ -67,15 +69,19 @@ function memberSpan(
   };
 }
 
-/** Parses a lexicographical bound (`-`, `+`, `[a`, `(a`) into a function that counts the members below it. */
-function memberBound(bytes: Uint8Array, isLow: boolean): (set: Collection) => number {
+/** Counts the members below a bound, given their byte order. */
+type MemberBound = (set: Collection, order: SortedList<Entry>) => number;
+
+/** Parses a lexicographical bound: `-`, `+`, `[a` or `(a`. */
+function memberBound(bytes: Uint8Array, isLow: boolean): MemberBound {
   const text = byteString(bytes);
   if (text === '-') return () => 0;
   if (text === '+') return (set) => set.size;
   const member: ByteString = text.slice(1);
   const isOpen = text.startsWith('(');
   if (!isOpen && !text.startsWith('[')) refuse(errorMember);
-  return (set) => set.rankOf(member) + (isOpen === isLow && set.get(member) !== undefined ? 1 : 0);
+  const isBelow = (name: ByteString): boolean => (isOpen === isLow ? name <= member : name < member);
+  return (set, order) => order.rankOf(order.find((entry) => isBelow(set.nameOf(entry))));
 }
 
 /**
@@ -85,16 +91,16 @@ function memberBound(bytes: Uint8Array, isLow: boolean): (set: Collection) => nu
 function memberRange(low: Uint8Array, high: Uint8Array): Range {
   const from = memberBound(low, true);
   const to = memberBound(high, false);
-  return (set) => memberSpan(from(set), to(set), (first, end) => scoredMembers(set, first, end));
+  return (set) => spanBetween(set, from, to);
 }
 
-function* scoredMembers(set: Collection, first: number, end: number): Steps<ScoredMember[]> {
-  const members = yield* set.namesInSteps(first, end);
-  return yield* mapInSteps(members, (member) => ({ member, score: scoreOf(set, member)! }));
+function* spanBetween(set: Collection, from: MemberBound, to: MemberBound): Steps<MemberSpan> {
+  const order = yield* set.byFullName();
+  return memberSpan(from(set, order), to(set, order), (first, end) => scoredInSteps(set, first, end, order));
 }
 
 /** @param isReverse ranks are counted from the highest score */
-function rankRange(first: Uint8Array, last: Uint8Array, isReverse: boolean): Range {
+function rankRange(first: Uint8Array, last: Uint8Array, isReverse: boolean): (set: Collection) => MemberSpan {
   const start = clampedIntegerOf(first);
   const stop = clampedIntegerOf(last);
   return (set) => {
@@ -156,15 +162,21 @@ export function rangeQueryOf(
     return { withScores, run: (set) => (isReverse ? reversed(range(set).slice()) : range(set).slice()) };
   }
   const range = isReverse ? rangeOf(kind!, second, first) : rangeOf(kind!, first, second);
-  const run = (set: Collection): Steps<readonly ScoredMember[]> => {
-    const found = range(set);
-    if (offset < 0) return found.slice(0, 0);
-    const end = count < 0 ? found.count : Math.min(offset + count, found.count);
-    return isReverse
-      ? reversed(found.slice(found.count - end, found.count - offset))
-      : found.slice(offset, end);
-  };
-  return { withScores, run };
+  return { withScores, run: (set) => limited(range(set), offset, count, isReverse) };
+}
+
+function* limited(
+  span: Stepwise<MemberSpan>,
+  offset: number,
+  count: number,
+  isReverse: boolean,
+): Steps<ScoredMember[]> {
+  const found = yield* stepsOf(span);
+  if (offset < 0) return [];
+  const end = count < 0 ? found.count : Math.min(offset + count, found.count);
+  return yield* isReverse
+    ? reversed(found.slice(found.count - end, found.count - offset))
+    : found.slice(offset, end);
 }
 
 function* reversed(steps: Steps<ScoredMember[]>): Steps<ScoredMember[]> {

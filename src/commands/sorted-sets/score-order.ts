@@ -4,7 +4,8 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { STEP_ITEMS, type Steps } from '../../base/steps.ts';
+import type { SortedList } from '../../base/sorted-list.ts';
+import type { Steps } from '../../base/steps.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { scoreOfEntry, scoreOfValue, valueOfScore } from '../../rows/entry-index.ts';
 import type { Entry } from '../../rows/part.ts';
@@ -25,36 +26,37 @@ export function compareScored(a: ScoredMember, b: ScoredMember): number {
   return a.member < b.member ? -1 : a.member === b.member ? 0 : 1;
 }
 
-function scoredOf(entry: Entry): ScoredMember {
-  return { member: entry.name, score: scoreOfEntry(entry) };
-}
-
-/** Returns the members with ranks in `[from, to)`. */
-export function scoredBetween(set: Collection, from: number, to: number): ScoredMember[] {
-  return set.byScore.slice(Math.max(from, 0), Math.min(to, set.size)).map(scoredOf);
+/** Returns the members with ranks in `[from, to)` of an order. */
+export function scoredBetween(
+  set: Collection,
+  from: number,
+  to: number,
+  order: SortedList<Entry> = set.byScore,
+): ScoredMember[] {
+  return order.slice(from, to).map((entry) => ({ member: set.nameOf(entry), score: scoreOfEntry(entry) }));
 }
 
 /** Like `scoredBetween`, for a range of any size. */
-export function* scoredInSteps(set: Collection, from: number, to: number): Steps<ScoredMember[]> {
+export function* scoredInSteps(
+  set: Collection,
+  from: number,
+  to: number,
+  order: SortedList<Entry> = set.byScore,
+): Steps<ScoredMember[]> {
   const scored: ScoredMember[] = [];
   const end = Math.min(to, set.size);
-  for (let at = Math.max(from, 0); at < end; at += STEP_ITEMS) {
-    for (const one of scoredBetween(set, at, Math.min(at + STEP_ITEMS, end))) scored.push(one);
+  const { stepItems } = set;
+  for (let at = Math.max(from, 0); at < end; at += stepItems) {
+    for (const one of scoredBetween(set, at, Math.min(at + stepItems, end), order)) scored.push(one);
     yield;
   }
   return scored;
 }
 
-/** Returns the number of leading members that satisfy `isBefore`. */
-export function countWhile(set: Collection, isBefore: (scored: ScoredMember) => boolean): number {
+/** Returns the number of leading members whose score satisfies `isBefore`. */
+export function countWhile(set: Collection, isBefore: (score: number) => boolean): number {
   const { byScore } = set;
-  return byScore.rankOf(byScore.find((entry) => isBefore(scoredOf(entry))));
-}
-
-/** Returns the rank of a member of the set. */
-export function rankOf(set: Collection, member: ByteString, score: number): number {
-  const one = { member, score };
-  return countWhile(set, (other) => compareScored(other, one) < 0);
+  return byScore.rankOf(byScore.find((entry) => isBefore(scoreOfEntry(entry))));
 }
 
 export function setScore(set: Collection, member: ByteString, score: number): void {

@@ -4,7 +4,7 @@
  */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
-import { forEachInSteps, mapInSteps, STEP_ITEMS, type Steps, sortInSteps } from '../../base/steps.ts';
+import { forEachInSteps, mapInSteps, type Steps, sortInSteps } from '../../base/steps.ts';
 import { parseDouble } from '../../resp/number.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -78,8 +78,9 @@ function* intersection(
 ): Steps<ScoredMember[]> {
   const [smallest, ...others] = bySize(sources);
   const common: ScoredMember[] = [];
-  for (let at = 0; at < smallest!.set.size; at += STEP_ITEMS) {
-    for (const member of smallest!.set.namesBetween(at, at + STEP_ITEMS)) {
+  const { size, stepItems } = smallest!.set;
+  for (let at = 0; at < size; at += stepItems) {
+    for (const member of smallest!.set.namesBetween(at, at + stepItems)) {
       if (common.length >= countMax) return common;
       let score: number | undefined = orZero(smallest!.weight * plainScore(smallest!.set, member)!);
       for (const { set, weight } of others) {

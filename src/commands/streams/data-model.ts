@@ -384,7 +384,7 @@ export class Stream {
 
   /** Like `range`, for a range of any size. Returns the names of the entries; see `entryOfName`. */
   *namesOf(from: StreamId, to: StreamId, countMax: number, isReverse = false): Steps<ByteString[]> {
-    const found = yield* this.#values.namesInSteps(...this.#ranksOf(from, to, countMax, isReverse));
+    const found = yield* this.#values.namesByRank(...this.#ranksOf(from, to, countMax, isReverse));
     return isReverse ? found.reverse() : found;
   }
 
@@ -581,7 +581,7 @@ export class Stream {
   *removeGroup(name: ByteString): Steps<void> {
     for (const tag of ['c', 'p'])
       yield* this.#values.deleteAll(
-        yield* this.#values.namesInSteps(...this.#ranksOfPrefix(groupPrefix(tag, name))),
+        yield* this.#values.namesByRank(...this.#ranksOfPrefix(groupPrefix(tag, name))),
       );
     this.#values.delete(`g${name}`);
   }
@@ -608,7 +608,7 @@ export class Stream {
 
   /** Passes a group's pending entries to `visit`, in ID order. */
   *forEachPending(group: ByteString, visit: (entry: PendingEntry) => void): Steps<void> {
-    const names = yield* this.#values.namesInSteps(...this.#ranksOfPrefix(groupPrefix('p', group)));
+    const names = yield* this.#values.namesByRank(...this.#ranksOfPrefix(groupPrefix('p', group)));
     yield* forEachInSteps(names, (name) => visit(this.#pendingAt(name)));
   }
 

@@ -1,8 +1,8 @@
 /**
  * The in-memory cache of large collections (`open-collections.ts`), and its entries.
  *
- * It is LRU, bounded by the heap bytes of the indexes. Collections that are slow to load have their own list, so
- * that many small ones cannot evict them.
+ * It is LRU, bounded by the heap bytes of the indexes. Collections that are quick to load have their own list, with at
+ * most a third of the bytes, so that many small ones cannot evict all the others.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -25,12 +25,7 @@ function weightOf({ collection }: CachedCollection): number {
 /** An LRU list. The most recently used entry is last. */
 class LruList {
   readonly all: Map<RowKey, CachedCollection> = new Map();
-  readonly bytesMax: number;
   bytes = 0;
-
-  constructor(bytesMax: number) {
-    this.bytesMax = bytesMax;
-  }
 
   add(cached: CachedCollection): void {
     cached.weight = 0;
@@ -38,14 +33,17 @@ class LruList {
     this.reweigh(cached);
   }
 
-  /** Updates the weight of an entry, and evicts others until the list fits. */
   reweigh(cached: CachedCollection): void {
     this.bytes += weightOf(cached) - cached.weight;
     cached.weight = weightOf(cached);
+  }
+
+  /** Evicts entries other than `kept` until the list fits. */
+  trim(bytesMax: number, kept: CachedCollection): void {
     for (const oldest of this.all.values()) {
-      if (this.bytes <= this.bytesMax) return;
-      // Never evict a collection that is still loading: requests wait for it.
-      if (oldest !== cached && oldest.waiting === undefined) this.delete(oldest.rowKey);
+      if (this.bytes <= bytesMax) return;
+      // Requests wait for a collection that is loading, and evicting one that a batch holds would free nothing.
+      if (oldest !== kept && oldest.waiting === undefined && !oldest.isHeld) this.delete(oldest.rowKey);
     }
   }
 
@@ -62,13 +60,13 @@ class LruList {
 
 export class CollectionCache {
   readonly #slowBytes: number;
-  readonly #slow: LruList;
-  readonly #quick: LruList;
+  readonly #bytesMax: number;
+  readonly #slow: LruList = new LruList();
+  readonly #quick: LruList = new LruList();
 
   constructor({ standbyBytes, cachedBytesMax = cachedBytesDefault }: PartLimits = PART_LIMITS) {
     this.#slowBytes = standbyBytes;
-    this.#slow = new LruList((2 * cachedBytesMax) / 3);
-    this.#quick = new LruList(cachedBytesMax / 3);
+    this.#bytesMax = cachedBytesMax;
   }
 
   get isEmpty(): boolean {
@@ -87,7 +85,7 @@ export class CollectionCache {
 
   /** True if there is room for another standby copy. */
   get hasRoom(): boolean {
-    return this.#slow.bytes < this.#slow.bytesMax / 2;
+    return this.#slow.bytes < this.#bytesMax / 3;
   }
 
   get(rowKey: RowKey): CachedCollection | undefined {
@@ -106,14 +104,23 @@ export class CollectionCache {
   set(cached: CachedCollection): void {
     this.delete(cached.rowKey);
     this.#listOf(cached).add(cached);
+    this.#trim(cached);
+  }
+
+  #trim(kept: CachedCollection): void {
+    this.#quick.trim(this.#bytesMax / 3, kept);
+    this.#slow.trim(this.#bytesMax - this.#quick.bytes, kept);
   }
 
   /** Accounts for an entry that has grown without being used, as a standby copy does. May evict others. */
   grew(cached: CachedCollection): void {
     if (weightOf(cached) <= cached.weight || !this.has(cached)) return;
     const list = this.#listOf(cached);
-    if (list.all.has(cached.rowKey)) list.reweigh(cached);
-    else this.set(cached);
+    if (!list.all.has(cached.rowKey)) this.set(cached);
+    else {
+      list.reweigh(cached);
+      this.#trim(cached);
+    }
   }
 
   #listOf({ collection }: CachedCollection): LruList {
@@ -150,6 +157,8 @@ export class CachedCollection {
   pending: PendingRows | undefined = undefined;
   /** The bytes that the cache counts for it. */
   weight = 0;
+  /** True while `IndexBudget` counts it. */
+  isHeld = false;
   /** When a request last used it, in monotonic milliseconds. */
   usedAt: number = Number.NEGATIVE_INFINITY;
   /** When its load last advanced, in monotonic milliseconds. */

@@ -4,7 +4,7 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import { indexTooLargeError } from '../../rows/parts.ts';
+import { indexTooLargeError, MORE_MEMORY } from '../../rows/parts.ts';
 import type { CachedCollection } from './collection-cache.ts';
 
 interface Holding {
@@ -25,6 +25,7 @@ export class IndexBudget {
   hold(cached: CachedCollection): void {
     const holding = this.#held.get(cached) ?? { holders: 0, bytes: 0 };
     holding.holders++;
+    cached.isHeld = true;
     this.#held.set(cached, holding);
     this.#recount(cached, holding);
   }
@@ -34,6 +35,7 @@ export class IndexBudget {
     if (--holding.holders > 0) return;
     this.#bytes -= holding.bytes;
     this.#held.delete(cached);
+    cached.isHeld = false;
   }
 
   /** Recounts a held index that is loading. Returns an error if the load must be abandoned. */
@@ -42,7 +44,7 @@ export class IndexBudget {
     this.#recount(cached, holding);
     if (holding.bytes > this.#bytesMax) return indexTooLargeError(this.#bytesMax);
     if (this.#bytes <= this.#bytesMax) return undefined;
-    const message = `the large collections in use need more than ${this.#bytesMax} bytes of memory on this node; nothing was written; try again, use fewer at a time, or raise --max-old-space-size in NODE_OPTIONS`;
+    const message = `the large collections in use need more than ${this.#bytesMax} bytes of memory on this node; nothing was written; try again, use fewer at a time, or ${MORE_MEMORY}`;
     return new CodedError('overloaded', 'fail', message);
   }
 

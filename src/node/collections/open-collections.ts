@@ -47,8 +47,6 @@ const partsPerIterationDefault = 24;
 const headsPerIteration = 1000;
 /** If more parts than this have changed, they are applied over several iterations. */
 const changedMax = 96;
-/** A collection stays cached through a write that replaces it with at most this many values. */
-const replacedSizeMax = 4096;
 /** How often a collection that may lack parts is compared with the other replicas, in milliseconds. */
 const compareAgainMs = 1000;
 
@@ -267,7 +265,13 @@ export class OpenCollections implements Collections {
     }
     if (changed.size > 0) {
       const isAlive = isAliveInPart(head.versions, now, flushedUpTo);
-      for (const element of [...changed]) cached.applyChanged(element, this.#rowOf(cached, element), isAlive);
+      const failure = failureOf(() => {
+        for (const element of [...changed])
+          cached.applyChanged(element, this.#rowOf(cached, element), isAlive);
+      });
+      // The index needed a long name that its part no longer has.
+      if (collection.isLost && cached.damaged.size === 0) return false;
+      if (failure !== undefined) throw failure;
     }
     if (cached.timestamp === undefined && collection.hasAll(head.versions, now, flushedUpTo)) {
       collection.mayLackParts = false;
@@ -313,8 +317,8 @@ export class OpenCollections implements Collections {
     // Only the head row changed.
     if (collection.isClosed) return;
     const cached = this.#cache.get(rowKey);
-    // A replaced sorted set has no score index. Loading builds one in steps, and a command would block to build it.
-    const isReplaced = collection.abandonedSeries.length > 0 && collection.size > replacedSizeMax;
+    // A replaced collection has neither abbreviations nor a score index. Loading builds both in steps.
+    const isReplaced = collection.abandonedSeries.length > 0;
     if (cached?.collection !== collection || !collection.hasParts || isReplaced) {
       this.evict(rowKey);
       return;
@@ -324,8 +328,6 @@ export class OpenCollections implements Collections {
       const element = key.slice(rowKey.length);
       if (cached.fetched.has(element)) cached.fetched.set(element, row);
     }
-    // A collection that was cleared and refilled has lost its part reader.
-    this.#readParts(cached);
     this.#cache.set(cached);
     // Make the next reader verify the parts against the current head row.
     if (collection.isBehind) cached.timestamp = undefined;
@@ -347,9 +349,13 @@ export class OpenCollections implements Collections {
     this.#readParts(cached);
     this.#cache.set(cached);
     const isAlive = isAliveInPart(versions, wall(), flushedUpTo);
-    const onScanEnd = (error?: CodedError): void => {
-      if (error === undefined && !collection.open()) {
-        cached.advancedAt = this.#context().now();
+    /** Set if an entry's name was needed, and its row had changed or is damaged. */
+    let failure: CodedError | undefined;
+    const onScanEnd = (scanError?: CodedError): void => {
+      failure ??= scanError;
+      failure ??= failureOf(() => collection.open()) ?? (collection.isClosed ? check() : undefined);
+      const error = failure;
+      if (error === undefined && collection.isClosed) {
         this.#scanner.later(onScanEnd);
         return;
       }
@@ -359,7 +365,7 @@ export class OpenCollections implements Collections {
     };
     const check = (): CodedError | undefined => {
       cached.advancedAt = this.#context().now();
-      const refusal = this.#budget.grew(cached);
+      const refusal = failure ?? this.#budget.grew(cached);
       if (refusal === undefined) this.#cache.grew(cached);
       return refusal;
     };
@@ -374,8 +380,8 @@ export class OpenCollections implements Collections {
         else {
           for (const [element, row] of entries) {
             // A corrupt part is read from a quorum later.
-            if (isRowIntact(rowKey + element, row)) collection.loadPart(element, row, isAlive);
-            else cached.changed.add(element);
+            if (!isRowIntact(rowKey + element, row)) cached.changed.add(element);
+            else failure ??= failureOf(() => collection.loadPart(element, row, isAlive));
           }
         }
       },
@@ -450,6 +456,16 @@ export class OpenCollections implements Collections {
   topologyChanged(): void {
     this.#cache.clear();
     this.#standbys.topologyChanged();
+  }
+}
+
+function failureOf(work: () => unknown): CodedError | undefined {
+  try {
+    work();
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    return error;
   }
 }
 

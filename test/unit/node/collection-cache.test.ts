@@ -32,17 +32,28 @@ describe('the table of collections', () => {
     assert.deepEqual([...table.slow], [board]);
   });
 
-  it('keeps four million values of the largest, and one that has more by itself', () => {
+  it('gives the largest the memory that small ones do not use, and keeps one that has more by itself', () => {
     const table = new CollectionCache();
-    const boards = ['a', 'b', 'c', 'd', 'e'].map((name) => keptOf(name, 1_000_000, 50_000_000));
+    const boards = [...'abcdeyz'].map((name) => keptOf(name, 1_000_000, 50_000_000));
     for (const board of boards) table.set(board);
     assert.deepEqual([...table.slow], boards.slice(1));
     assert.equal(table.hasRoom, false);
-    const largest = keptOf('f', 5_000_000, 250_000_000);
+    table.set(keptOf('small', 10, 10_000));
+    assert.deepEqual([...table.slow], boards.slice(2));
+    table.delete('small');
+    const largest = keptOf('f', 7_000_000, 250_000_000);
     table.set(largest);
     assert.deepEqual([...table.slow], [largest]);
     table.delete('f');
     assert.ok(table.isEmpty && table.hasRoom);
+  });
+
+  it('evicts another instead of one that a batch holds', () => {
+    const table = new CollectionCache();
+    const [held, idle, last] = [...'abc'].map((name) => keptOf(name, 2_500_000, 50_000_000));
+    held!.isHeld = true;
+    for (const each of [held!, idle!, last!]) table.set(each);
+    assert.deepEqual([...table.slow], [held, last]);
   });
 
   it('does not let go of one that is being read', () => {

@@ -70,7 +70,7 @@ describe('the memory of collection indexes', () => {
   });
 
   it('evicts standby copies as they grow', () => {
-    const parts = { ...PART_LIMITS, standbyBytes: 8192, cachedBytesMax: 450_000 };
+    const parts = { ...PART_LIMITS, standbyBytes: 8192, cachedBytesMax: 300_000 };
     const cache = new CollectionCache(parts);
     const collections = [0, 1, 2].map(() => ({ bytes: 10_000, indexBytes: 10_000 }));
     const copies = collections.map((each, at) => new CachedCollection(`k${at}`, each as Collection, 0));

@@ -13,7 +13,7 @@ import { type CausalContext, contextOf } from '../../../causality/version-set.ts
 import { reachableNodes, reachableOthers } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy, quorumOf } from '../../../coordinator/policy.ts';
 import type { Replica } from '../../../replica/replica.ts';
-import { Collection, type WriterMark } from '../../../rows/collection.ts';
+import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
 import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import { isCollectionKind } from '../../../rows/names.ts';
@@ -247,6 +247,7 @@ export class TransactionView implements KeysView {
   readonly #policies: KeyPolicies;
   /** The key that was accessed last. */
   #latest: KeyState | undefined = undefined;
+  #nameReader: NameReader | undefined = undefined;
   /** Keys that the transaction deleted and found absent. */
   deletedUnseen: KeyState[] | undefined = undefined;
   /** Keys that the transaction read or wrote. */
@@ -335,6 +336,8 @@ export class TransactionView implements KeysView {
     };
     collection.onLost = onLost;
     collection.mark = marksOf(this.#context);
+    this.#nameReader ??= { nameBytesRead: 0 };
+    collection.reader = this.#nameReader;
     const policy = this.#policies.policyOf(key);
     // Even with a single replica, a fallback node may change the collection concurrently.
     collection.mayReaffirm = topology.members.length > 1 && !isLinearizablePolicy(policy, n);
