@@ -409,7 +409,7 @@ export class Cluster {
   #queue(machine: Machine, incarnation: number, run: () => void): void {
     const now = this.#schedule.now;
     const free = Math.max(now, machine.busyUntil);
-    // Sustained overload is not simulated, because the machine would never catch up.
+    // Its inputs do not slow down with it, so it would never catch up. `overload.ts` simulates backpressure.
     const costUs = free - now > BACKLOG_MAX_US ? 0 : machine.slowUs;
     machine.busyUntil = free + costUs;
     this.#schedule.at(machine.busyUntil, () => {

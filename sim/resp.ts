@@ -115,7 +115,10 @@ export function sendPipeline(
   session.inputEnded();
 }
 
-function openSession(layer: CommandLayer, { timeoutMs, push = () => {} }: ConnectionOptions): Session {
+export function openSession(
+  layer: Pick<CommandLayer, 'Session'> = { Session },
+  { timeoutMs, push = () => {} }: ConnectionOptions = {},
+): Session {
   const session = new layer.Session(
     { id: 1, address: '', localAddress: '', createdAt: 0, authenticated: true },
     {
