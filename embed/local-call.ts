@@ -12,6 +12,10 @@ import { DureError } from '../client/errors.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import { CodedError } from '../src/base/errors.ts';
 import { ERROR_DESCRIPTIONS, replyOfError } from '../src/commands/core/error-replies.ts';
+import type { QueuedCall } from './call-queue.ts';
+
+/** A call that waits is refused when this much of its deadline is left, or half of it. In milliseconds. */
+const reservedMsMax = 1000;
 
 export type Done<T> = (error: Error | undefined, value: T) => void;
 
@@ -37,7 +41,8 @@ export interface CallHost {
   readonly requestTimeoutMs: number;
 }
 
-export class LocalCall<T> {
+export class LocalCall<T> implements QueuedCall {
+  startedAt: number | undefined = undefined;
   readonly #attempt: Attempt<T>;
   readonly #host: CallHost;
   readonly #deadlineAt: number;
@@ -68,20 +73,38 @@ export class LocalCall<T> {
     signal?.addEventListener('abort', this.#onAbort, { once: true });
   }
 
+  get isSettled(): boolean {
+    return this.#settled;
+  }
+
+  /** Limits the wait for its turn. A call that began just before its deadline would end with an unknown outcome. */
+  wait(): void {
+    const leftMs = this.#deadlineAt - performance.now();
+    const message = 'the node has more calls than it can finish in time; nothing was done; try again later';
+    this.#timer = setTimeout(
+      () => this.#settle(new DureError('overloaded', this.#outcome, true, message)),
+      leftMs - Math.min(leftMs / 2, reservedMsMax),
+    );
+  }
+
   begin(): void {
+    clearTimeout(this.#timer);
     const leftMs = this.#deadlineAt - performance.now();
     this.#attempts += 1;
     this.#isInFlight = true;
-    this.#attempt.run(
-      leftMs < this.#host.requestTimeoutMs ? Math.max(1, leftMs) : undefined,
-      (error, value) => {
+    const timeoutMs = leftMs < this.#host.requestTimeoutMs ? Math.max(1, leftMs) : undefined;
+    try {
+      this.#attempt.run(timeoutMs, (error, value) => {
         this.#isInFlight = false;
         if (this.#settled) return;
         if (error === undefined) this.#settle(undefined, value);
         else if (error instanceof CodedError) this.#onFailure(error);
         else this.#settle(error);
-      },
-    );
+      });
+    } catch (error) {
+      // A call that waited begins outside the application's stack.
+      this.#settle(error as Error);
+    }
   }
 
   /** Fails the call if the node is closed or has failed. */

@@ -36,6 +36,7 @@ import { REQUEST_DEFAULTS } from '../src/node/api/api.ts';
 import type { RespValue } from '../src/resp/value.ts';
 import { databasePrefix, keyInDatabase } from '../src/ring/databases.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../src/rows/row.ts';
+import { CallQueue } from './call-queue.ts';
 import type { LocalCache } from './local-cache.ts';
 import { type Attempt, type CallHost, LocalCall } from './local-call.ts';
 import { LocalCommands } from './local-commands.ts';
@@ -57,7 +58,7 @@ export interface NodeMetrics {
   /** Merged siblings that were written back. `mergesFailed` counts the write-backs that failed. */
   readonly mergesWritten: number;
   readonly mergesFailed: number;
-  /** Calls currently in flight. */
+  /** Calls that are in flight, or wait for their turn. */
   readonly callsUnderWay: number;
   /** Near cache hits. The cache holds only keys that have no local replica. */
   readonly nearHits: number;
@@ -107,6 +108,7 @@ export class LocalStore implements Store, CallHost {
   readonly #options: LocalStoreOptions;
   readonly #budget: RetryBudget;
   readonly #calls: Set<LocalCall<unknown>> = new Set();
+  readonly #queue: CallQueue = new CallQueue(() => this.#node.roundTripMs);
   readonly #requestOptions: RequestOptionsCache;
   readonly #commands: LocalCommands;
   readonly #blocking: BlockingCommands = new BlockingCommands(waitMsMax);
@@ -439,6 +441,7 @@ export class LocalStore implements Store, CallHost {
   settled(call: LocalCall<unknown>, failed: boolean): void {
     if (failed) this.counters.failures += 1;
     this.#calls.delete(call);
+    this.#queue.settled(call);
     if (this.#calls.size === 0) this.#onIdle?.();
   }
 
@@ -475,7 +478,7 @@ export class LocalStore implements Store, CallHost {
       this.counters.requests += 1;
       this.#budget.deposit();
       this.#calls.add(call as LocalCall<unknown>);
-      call.begin();
+      this.#queue.add(call);
     });
   }
 }

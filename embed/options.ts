@@ -142,7 +142,7 @@ export interface NodeOptions<T> {
   readonly retryBudget?: RetryBudgetOptions;
   /** Enables an in-process cache for keys that have no replica on this node. Default: disabled. */
   readonly nearCache?: NearCacheOptions;
-  /** Maximum number of calls in flight. Further calls fail with `overloaded`. Default 16,384. */
+  /** Maximum number of calls in flight or waiting for their turn. Further calls fail with `overloaded`. Default 16,384. */
   readonly callsMax?: number;
 }
 

@@ -360,7 +360,6 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     return this.#context.topology.read.replicaCount;
   }
 
-  /** The network round-trip time to the farthest connected peer, in milliseconds. */
   get roundTripMs(): number {
     return Math.max(0, ...[...this.#links.all()].map(({ clock }) => clock.roundTripMinMs ?? 0));
   }

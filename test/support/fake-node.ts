@@ -88,6 +88,7 @@ export class FakeNode implements NodeApi {
   readonly clusterName = 'fake';
   topology: Topology;
   readonly replicas: number;
+  readonly roundTripMs = 0;
   readonly pairBytesMax: number;
   /** Its clients hear each other, and there is nobody else. */
   readonly pubsub: PubSubHandler;

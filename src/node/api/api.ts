@@ -427,6 +427,8 @@ export interface NodeApi extends KeysApi {
    * N.
    */
   readonly replicas: number;
+  /** The network round-trip time to the farthest connected peer, in milliseconds. */
+  readonly roundTripMs: number;
   /** A member that still speaks peer protocol 6, if there is one. */
   readonly olderMember: NodeId | undefined;
   readonly pubsub: PubSubApi;

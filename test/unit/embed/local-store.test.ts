@@ -23,6 +23,7 @@ function fixture(script: Script, strict = false, options: Partial<LocalStoreOpti
   const writes: RequestOptions[] = [];
   const node = {
     replicas: 3,
+    roundTripMs: 0,
     wall: () => 1_000_000,
     policyOf: () => ({ r: 2, w: 2, strict }),
     readNow: () => undefined,
