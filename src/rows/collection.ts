@@ -34,6 +34,7 @@ import {
 } from '../causality/version-set.ts';
 import { AbbreviatedEntry, fullNameOf } from './abbreviations.ts';
 import { EncodedValues } from './encoded-values.ts';
+import type { Grouping } from './entry-index.ts';
 import type { RowKey } from './key.ts';
 import { type IsAlive, indexBytesOf, Layout } from './layout.ts';
 import {
@@ -348,6 +349,11 @@ export class Collection {
   /** Returns the rank of a member's entry in `byScore`. */
   scoreRankOf(entry: Entry): number {
     return this.#layout.entries.scoreRankOf(entry);
+  }
+
+  /** Returns all entries of a list or stream, ordered by their group and then by name. */
+  byGroup(grouping: Grouping): Steps<SortedList<Entry>> {
+    return this.#layout.entries.byGroup(grouping);
   }
 
   /** Returns all entries, ordered by the hash of their names. */

@@ -1,12 +1,12 @@
 /**
- * The in-memory index of a collection's entries: by name, and on demand by score, hash or full name. A write replaces an
+ * The in-memory index of a collection's entries: by name, and on demand by score, hash, full name or group. A write replaces an
  * entry instead of modifying it, so that a rollback can restore the old one.
  */
 
 import { type ByteString, readF64, writeF64 } from '../base/bytes.ts';
 import { MergeSort } from '../base/merge-sort.ts';
 import { type ListPosition, SortedList } from '../base/sorted-list.ts';
-import { mapInSteps, type Steps, sortInSteps } from '../base/steps.ts';
+import { forEachInSteps, mapInSteps, STEP_ITEMS, type Steps, sortInSteps } from '../base/steps.ts';
 import { hashOfEntry } from './abbreviations.ts';
 import type { Entry, NamedValue } from './part.ts';
 
@@ -52,6 +52,20 @@ const isBeforeByHash: IsBefore = (one, other) => {
   return a < b || (a === b && one.name < other.name);
 };
 
+/** An order by a function of the name, then by name. Only for an index without abbreviations. */
+export interface Grouping {
+  groupOf(name: ByteString): ByteString;
+  readonly isBefore: IsBefore;
+}
+
+export function groupingBy(groupOf: Grouping['groupOf']): Grouping {
+  const isBefore: IsBefore = (one, other) => {
+    const [a, b] = [groupOf(one.name), groupOf(other.name)];
+    return a < b || (a === b && one.name < other.name);
+  };
+  return { groupOf, isBefore };
+}
+
 /** Orders the positions of entries by a number for each. The entries are in name order, so no names need comparing. */
 function byNumber(numbers: Float64Array): (a: number, b: number) => number {
   return (a, b) => (numbers[a]! < numbers[b]! ? -1 : numbers[a] === numbers[b] ? a - b : 1);
@@ -65,6 +79,42 @@ function sortedByScore(entries: readonly Entry[]): Entry[] {
 
 function comparing(isBefore: IsBefore): (one: Entry, other: Entry) => number {
   return (one, other) => (isBefore(one, other) ? -1 : 1);
+}
+
+function* sortedByFullName(
+  entries: Entry[],
+  isBefore: IsBefore,
+  pinTies: (entries: readonly Entry[]) => Steps<void>,
+): Steps<Entry[]> {
+  yield* pinTies(entries);
+  return yield* sortInSteps(entries, comparing(isBefore));
+}
+
+/** @param entries in name order */
+function* sortedByHash(entries: readonly Entry[]): Steps<Entry[]> {
+  const hashes = new Float64Array(entries.length);
+  const unsorted = yield* mapInSteps(entries, (entry, index) => {
+    hashes[index] = hashOfEntry(entry);
+    return index;
+  });
+  const indexes = yield* sortInSteps(unsorted, byNumber(hashes));
+  return yield* mapInSteps(indexes, (index) => entries[index]!);
+}
+
+/** @param entries in name order; overwritten with the result */
+function* sortedByGroup(entries: Entry[], groupOf: Grouping['groupOf']): Steps<Entry[]> {
+  const groups: Map<ByteString, Entry[]> = new Map();
+  yield* forEachInSteps(entries, (entry) => {
+    const group = groupOf(entry.name);
+    if (groups.get(group)?.push(entry) === undefined) groups.set(group, [entry]);
+  });
+  let at = 0;
+  for (const group of [...groups.keys()].sort()) {
+    yield* forEachInSteps(groups.get(group)!, (entry) => {
+      entries[at++] = entry;
+    });
+  }
+  return entries;
 }
 
 export class EntryIndex {
@@ -102,34 +152,34 @@ export class EntryIndex {
     return byScore.rankOf(byScore.find((other) => this.#orders.byScore(other, entry)));
   }
 
-  /** Ordered by full name. @param pinTies pins the entries whose order depends on it, given all in index order */
-  *byFullName(pinTies: (entries: readonly Entry[]) => Steps<void>): Steps<SortedList<Entry>> {
-    const { byFullName } = this.#orders;
-    const known = this.#secondary?.get(byFullName);
+  /** Returns a secondary index, which is built if necessary. @param sort is given a copy of all entries, in index order */
+  *#indexBy(isBefore: IsBefore, sort: (entries: Entry[]) => Steps<Entry[]>): Steps<SortedList<Entry>> {
+    const known = this.#secondary?.get(isBefore);
     if (known !== undefined) return known;
-    const entries = this.byName.slice();
-    yield* pinTies(entries);
-    const order = new SortedList(yield* sortInSteps(entries, comparing(byFullName)));
+    const entries: Entry[] = [];
+    while (entries.length < this.byName.size) {
+      entries.push(...this.byName.slice(entries.length, entries.length + STEP_ITEMS));
+      yield;
+    }
+    const order = new SortedList(yield* sort(entries));
     this.#secondary ??= new Map();
-    this.#secondary.set(byFullName, order);
+    this.#secondary.set(isBefore, order);
     return order;
   }
 
+  /** Ordered by full name. @param pinTies pins the entries whose order depends on it, given all in index order */
+  byFullName(pinTies: (entries: readonly Entry[]) => Steps<void>): Steps<SortedList<Entry>> {
+    const { byFullName } = this.#orders;
+    return this.#indexBy(byFullName, (entries) => sortedByFullName(entries, byFullName, pinTies));
+  }
+
   /** Ordered by the name's hash (`murmur3`): a pseudo-random order that is the same on every node. */
-  *byHash(): Steps<SortedList<Entry>> {
-    const known = this.#secondary?.get(isBeforeByHash);
-    if (known !== undefined) return known;
-    const entries = this.byName.slice();
-    const hashes = new Float64Array(entries.length);
-    const unsorted = yield* mapInSteps(entries, (entry, index) => {
-      hashes[index] = hashOfEntry(entry);
-      return index;
-    });
-    const indexes = yield* sortInSteps(unsorted, byNumber(hashes));
-    const order = new SortedList(yield* mapInSteps(indexes, (index) => entries[index]!));
-    this.#secondary ??= new Map();
-    this.#secondary.set(isBeforeByHash, order);
-    return order;
+  byHash(): Steps<SortedList<Entry>> {
+    return this.#indexBy(isBeforeByHash, sortedByHash);
+  }
+
+  byGroup({ groupOf, isBefore }: Grouping): Steps<SortedList<Entry>> {
+    return this.#indexBy(isBefore, (entries) => sortedByGroup(entries, groupOf));
   }
 
   /** Builds the score index, which is maintained from then on. */

@@ -196,7 +196,11 @@ export class Parts {
     }
     if (written.length === 0) return assigned;
     const partBytes = this.#partBytes;
-    const hasNew = written.some(({ name }) => origins.get(name) === undefined);
+    let hasNew = false;
+    for (let at = 0; at < written.length && !hasNew; at++) {
+      hasNew = origins.get(written[at]!.name) === undefined;
+      if (++count % STEP_ITEMS === 0) yield;
+    }
     let created = 0;
     const next = (): Part => {
       const sparse = this.#takeSparse(assigned);

@@ -190,7 +190,7 @@ function* deliver(
   for (let wanted = 0; names.length === wanted && wanted < count; ) {
     if (wanted > 0) yield;
     wanted = Math.min(wanted + deliveredPerStep, count);
-    const unread = stream.unread(progress, wanted - names.length);
+    const unread = yield* stream.unread(progress, wanted - names.length);
     ({ progress } = unread);
     for (const { name, id } of unread.entries) {
       const isCounted = entriesRead !== READ_UNKNOWN && !hasGaps(stream, id);

@@ -21,6 +21,7 @@ import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '..
 import { forEachInSteps, type Steps } from '../../base/steps.ts';
 import type { ErrorReply } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
+import { type Grouping, groupingBy } from '../../rows/entry-index.ts';
 import { refuse } from '../core/arguments.ts';
 import { errorReply } from '../core/error-replies.ts';
 
@@ -187,6 +188,9 @@ function greater(a: StreamId, b: StreamId): StreamId {
 function writerOf(name: ByteString): ByteString {
   return name.slice(1 + idBytes);
 }
+
+/** Groups the entries by their writer. Other records join the entries that have none. */
+const writers: Grouping = groupingBy((name) => (name[0] === 'e' ? writerOf(name) : ''));
 
 function encoded(write: (writer: ByteWriter) => void): Uint8Array {
   const writer = new ByteWriter(64);
@@ -496,10 +500,10 @@ export class Stream {
    * Returns a group's undelivered entries in ID order, and its progress after them. `progress` is the same
    * object if it did not advance.
    */
-  unread(progress: GroupProgress, countMax: number): { entries: Entry[]; progress: GroupProgress } {
+  *unread(progress: GroupProgress, countMax: number): Steps<{ entries: Entry[]; progress: GroupProgress }> {
     const { start } = progress;
     const late = progress.gaps.flatMap((gap) => this.#entriesIn(gap)).slice(0, countMax);
-    const ahead = late.length < countMax ? this.#ahead(progress, countMax - late.length) : undefined;
+    const ahead = late.length < countMax ? yield* this.#ahead(progress, countMax - late.length) : undefined;
     if (ahead === undefined && late.length === 0) return { entries: [], progress };
     const entries = [...late, ...(ahead?.entries ?? [])].sort((a, b) => (a.name < b.name ? -1 : 1));
     const { byWriter } = ahead ?? progress;
@@ -545,10 +549,10 @@ export class Stream {
    * Returns the entries beyond a group's position, and its new position per writer. Returns undefined if
    * nothing was added.
    */
-  #ahead(
+  *#ahead(
     { start, byWriter }: GroupProgress,
     countMax: number,
-  ): { entries: Entry[]; byWriter: GroupProgress['byWriter'] } | undefined {
+  ): Steps<{ entries: Entry[]; byWriter: GroupProgress['byWriter'] } | undefined> {
     const deliveredUpTo = (writer: ByteString): StreamId => greater(start, byWriter.get(writer) ?? start);
     const next = new Map(byWriter);
     let from = ID_MAX;
@@ -562,20 +566,41 @@ export class Stream {
     }
     const after = idAfter(from);
     if (after === undefined) return undefined;
-    // The range may contain delivered entries, so widen the scan until it yields enough.
-    for (let limit = countMax; ; limit *= 4) {
-      const found = this.range(after, ID_MAX, limit);
-      const entries = found.filter(({ name, id }) => id > deliveredUpTo(writerOf(name))).slice(0, countMax);
-      if (entries.length < countMax && found.length === limit) continue;
-      // At the end of the stream, advance past missing entries too.
-      const reached = entries.length < countMax ? next : new Map(byWriter);
-      // Writers from before an XSETID have no metadata, only entries.
-      for (const { name, id } of entries) {
-        const writer = writerOf(name);
-        reached.set(writer, greater(id, reached.get(writer) ?? id));
-      }
-      return { entries, byWriter: reached };
+    const found = this.range(after, ID_MAX, countMax);
+    let entries = found.filter(({ name, id }) => id > deliveredUpTo(writerOf(name)));
+    // Any number of other writers' delivered entries may precede a writer's next one.
+    if (entries.length < countMax && found.length === countMax)
+      entries = yield* this.#entriesAfter((writer) => greater(from, deliveredUpTo(writer)), countMax);
+    // At the end of the stream, advance past missing entries too.
+    const reached = entries.length < countMax ? next : new Map(byWriter);
+    // Writers from before an XSETID have no metadata, only entries.
+    for (const { name, id } of entries) {
+      const writer = writerOf(name);
+      reached.set(writer, greater(id, reached.get(writer) ?? id));
     }
+    return { entries, byWriter: reached };
+  }
+
+  /** Returns the first entries that are beyond an ID for each writer, without visiting the others. */
+  *#entriesAfter(idOfWriter: (writer: ByteString) => StreamId, countMax: number): Steps<Entry[]> {
+    const order = yield* this.#values.byGroup(writers);
+    const rankOf = (writer: ByteString, name: ByteString): number =>
+      order.rankOf(
+        order.find((other) => {
+          const own = writers.groupOf(other.name);
+          return own < writer || (own === writer && other.name < name);
+        }),
+      );
+    const names: ByteString[] = [];
+    for (let rank = 0; rank < order.size; ) {
+      const writer = writers.groupOf(order.at(rank)!.name);
+      const first = idAfter(idOfWriter(writer));
+      const end = rankOf(writer, 'f');
+      const begin = first === undefined ? end : rankOf(writer, `e${first}`);
+      for (const { name } of order.slice(begin, Math.min(end, begin + countMax))) names.push(name);
+      rank = rankOf(`${writer}\0`, '');
+    }
+    return names.sort().slice(0, countMax).map(entryOfName);
   }
 
   *removeGroup(name: ByteString): Steps<void> {

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
+import { runToEnd } from '../../../src/base/steps.ts';
 import { ID_MAX, ID_MIN, idOf, Stream } from '../../../src/commands/streams/data-model.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
@@ -62,7 +63,7 @@ class Side {
   read(countMax: number): number[] {
     return this.#change((stream) => {
       const known = stream.group(group)!;
-      const { entries, progress } = stream.unread(known.progress, countMax);
+      const { entries, progress } = runToEnd(stream.unread(known.progress, countMax));
       if (progress !== known.progress) stream.setGroup(group, { ...known, progress });
       return entries.map(({ id }) => id.charCodeAt(7));
     });
@@ -227,5 +228,33 @@ describe('a stand-in that has handed its entries over', () => {
     standIn.handOver(replica);
     assert.deepEqual(replica.read(10), [10]);
     assert.deepEqual(replica.read(10), []);
+  });
+});
+
+describe('a backlog that several writers added, as after a failover', () => {
+  it('is delivered in order, without reading the delivered entries again', (test) => {
+    const values = new Collection(versionsOfRow(undefined), 0, TIMESTAMP_NONE);
+    values.kindNew = KIND_STREAM;
+    values.maySplit = true;
+    const stream = new Stream(values);
+    let added = 0;
+    const add = (actor: number, count: number): void => {
+      values.mark = () => ({ time: 100, logical: 0, actor });
+      while (count-- > 0) stream.add(idOf(BigInt(++added), 0n), [bytesOf('f'), bytesOf('v')], true);
+    };
+    for (const actor of [2, 1, 2, 3]) add(actor, 1000);
+    stream.setGroup(group, { lastId: ID_MIN, entriesRead: 0 });
+
+    const reads = test.mock.method(values, 'namesBetween');
+    let { progress } = stream.group(group)!;
+    for (let delivered = 0; delivered < added; ) {
+      const unread = runToEnd(stream.unread(progress, 10));
+      ({ progress } = unread);
+      assert.equal(unread.entries.length, Math.min(10, added - delivered));
+      for (const { id } of unread.entries) assert.equal(id, idOf(BigInt(++delivered), 0n));
+      if (delivered === 1500) add(4, 5);
+    }
+    const names = reads.mock.calls.reduce((sum, { result }) => sum + result!.length, 0);
+    assert.ok(names < 2 * added, `${names} names were read`);
   });
 });
