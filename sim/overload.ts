@@ -36,7 +36,8 @@ const workloads: Readonly<Record<string, (key: string, number: number) => Comman
   SET: (key, number) => ['SET', key, `${number}`],
   INCR: (key) => ['INCR', key],
   HSET: (key, number) => ['HSET', key, `f${number % 7}`, `${number}`],
-  LPUSH: (key, number) => ['LPUSH', key, `${number}`],
+  // A push costs more as its list grows. New lists keep the work the same as when the capacity was measured.
+  LPUSH: (key, number) => ['LPUSH', `${key}:${Math.floor(number / keyCount)}`, `${number}`],
 };
 
 export interface OverloadResult {

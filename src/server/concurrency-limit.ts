@@ -10,8 +10,11 @@ export const CONCURRENCY_INITIAL = 256;
 /** If the commands suddenly become expensive, this many must still finish within the request timeout. */
 export const CONCURRENCY_MAX = 2048;
 
-/** The target latency without network delay, in milliseconds. */
-const queueingMs = 60;
+/**
+ * The target latency without network delay, in milliseconds. Beside a flood of SETs, a forwarded update takes up to
+ * five times as long.
+ */
+const queueingMs = 40;
 /** A forwarded update takes up to three round trips. */
 const roundTrips = 3;
 /** The share of the error that is corrected in one round trip. Samples lag by one, so a gain of 1 would oscillate. */

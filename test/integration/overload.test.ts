@@ -81,15 +81,18 @@ describe('an overloaded cluster', () => {
   for (const [name, wordsOf] of Object.entries(workloads)) {
     for (const prefix of ['', 'strict:']) {
       it(`answers ${prefix}${name} without an error, and serves another client`, async (test) => {
-        const words = (number: number) => wordsOf(`${prefix}${name}${number % 30_000}`, number);
-        const steady = new Flood(ports, 12, words).closedLoop();
+        // A push costs more as its list grows. So the reference and the flood have their own lists, for equal times.
+        const isGrowing = name === 'LPUSH';
+        const wordsIn = (phase: string) => (number: number) =>
+          wordsOf(`${prefix}${name}${isGrowing ? phase : ''}${number % 30_000}`, number);
+        const steady = new Flood(ports, 12, wordsIn('a')).closedLoop();
         test.after(() => steady.end());
-        await delay(floodMs / 4);
-        const { perSecond: capacity } = await measure(steady, floodMs / 4);
+        if (!isGrowing) await delay(floodMs / 4);
+        const { perSecond: capacity } = await measure(steady, isGrowing ? floodMs : floodMs / 4);
         steady.end();
 
         const saturatedBefore = await metricMax('dure_resp_saturated_seconds_total');
-        const flood = new Flood(ports, connections, words).openLoop(10 * capacity);
+        const flood = new Flood(ports, connections, wordsIn('b')).openLoop(10 * capacity);
         test.after(() => flood.end());
         const memory = [await metricMax('process_resident_memory_bytes')];
         const { perSecond, latencies } = await measure(flood, floodMs);

@@ -4,8 +4,12 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { runOverload } from '../../sim/overload.ts';
 
+const { DURE_TEST_RUNS: runs } = process.env;
+/** The default seeds cover each workload once. */
+const seeds = runs === undefined ? [3, 4, 8, 11] : Array.from({ length: Number(runs) }, (_, at) => at + 1);
+
 describe('an overloaded simulated cluster', () => {
-  for (let seed = 1; seed <= Number(process.env.DURE_TEST_RUNS ?? 4); seed++) {
+  for (const seed of seeds) {
     it(`answers every command, and serves a quiet client, with seed ${seed}`, (test) => {
       const { description, findings } = runOverload(seed);
       test.diagnostic(description);
