@@ -240,13 +240,18 @@ export class Collection {
     const { reader } = this;
     if (reader === undefined) return name;
     reader.nameBytesRead += name.length;
-    if (reader.nameBytesRead > this.temporaryBytesMax) throw tooManyNamesError(this.temporaryBytesMax);
+    if (reader.nameBytesRead > this.#readBytesMax) throw tooManyNamesError(this.#readBytesMax);
     return name;
   }
 
-  /** The limit on a command's changes, and on what it reads into memory. */
+  /** The limit on the memory of a command's changes, or of its reply. */
   get temporaryBytesMax(): number {
     return Math.floor((this.#partLimits.indexBytesMax ?? Number.POSITIVE_INFINITY) / 2);
+  }
+
+  /** What a command reads is copied once more, into its reply or its changes. */
+  get #readBytesMax(): number {
+    return Math.floor(this.temporaryBytesMax / 2);
   }
 
   /** How many names to read in one step. */
@@ -316,7 +321,7 @@ export class Collection {
    * @throws CodedError as `get`, or if the values exceed `bytesMax`
    */
   valuesOf(names: readonly ByteString[], bytesMax: number): Steps<(at: number) => NamedValue> {
-    return readValues(this.#layout, this.#kind, names, Math.min(bytesMax, this.temporaryBytesMax));
+    return readValues(this.#layout, this.#kind, names, Math.min(bytesMax, this.#readBytesMax));
   }
 
   /** Deletes values, as `delete` does. */

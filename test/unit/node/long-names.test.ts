@@ -106,13 +106,13 @@ describe('abbreviated names', () => {
   it('let a set exceed the memory, and be read by a scan but not at once', () => {
     const { cluster, client, tag, ask } = filled((key, number) => ['SADD', key, memberOf(number)]);
     assert.equal(ask('SMISMEMBER', memberOf(399), memberOf(400)), '*2|:1|:0|');
-    assert.match(ask('SMEMBERS'), /^-ERR more than 200000 bytes of members .*use ranges or a scan/);
+    assert.match(ask('SMEMBERS'), /^-ERR more than 100000 bytes of members .*use ranges or a scan/);
     assert.match(ask('DUMP'), /^-ERR the collection is \d+ bytes .*read it in ranges/);
     assert.match(ask('RENAME', `${tag}other`), /^-ERR more than .*nothing was written/);
     const found = new Set<string>();
     let cursor = '0';
     do {
-      const answer = client.send(['SSCAN', tag, cursor, 'COUNT', '30']);
+      const answer = client.send(['SSCAN', tag, cursor, 'COUNT', '15']);
       advanceUntil(cluster, () => !answer.pending);
       const [next, members] = answer.reply as [Uint8Array, Uint8Array[]];
       for (const member of members) found.add(byteString(member));
@@ -128,7 +128,7 @@ describe('abbreviated names', () => {
     const { ask } = filled((key, number) => ['ZADD', key, `${-number}`, memberOf(number)]);
     assert.equal(ask('ZRANGE', '1', '1'), `*1|$5000|${memberOf(398)}|`);
     assert.equal(ask('ZRANK', memberOf(0)), ':399|');
-    assert.match(ask('ZRANGE', '0', '-1'), /^-ERR more than 200000 bytes/);
+    assert.match(ask('ZRANGE', '0', '-1'), /^-ERR more than 100000 bytes/);
     // Member order needs all names, because they share their prefix.
     assert.match(ask('ZLEXCOUNT', '[a', '+'), /^-ERR the collection has reached/);
     assert.equal(ask('ZREMRANGEBYSCORE', '-9', '0'), ':10|');
