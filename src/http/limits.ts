@@ -8,3 +8,6 @@
  * use.
  */
 export const KEEP_ALIVE_MS_DEFAULT = 75_000;
+
+/** The limit on the declared body sizes of all in-flight requests. */
+export const BODY_BYTES_DEFAULT: number = 256 * 1024 * 1024;

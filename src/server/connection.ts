@@ -167,7 +167,8 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   get replyBytesMax(): number {
-    return this.#host.limits.outputBytesHard;
+    const { outputBytesHard, bufferedBytesMax } = this.#host.limits;
+    return Math.min(outputBytesHard, bufferedBytesMax);
   }
 
   get bufferedBytes(): number {

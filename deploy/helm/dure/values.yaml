@@ -84,7 +84,8 @@ persistence:
 # Node.js uses up to half of the memory limit for its heap. The rest must have room for the storage engine
 # (config.storage: cacheBytes, hotBytesMax, and six times writeBufferBytes: five memtables and the one being
 # flushed), for client buffers (config.limits.bufferedBytesMax), and 300Mi for the process, its storage thread and the
-# preStop hook. Indexes and filters add about 6 bytes per row.
+# preStop hook. Indexes and filters add about 6 bytes per row. With a lower limit, down to 512Mi, the defaults of
+# those settings shrink in proportion.
 resources:
   requests:
     cpu: "1"

@@ -14,6 +14,7 @@
 import type { FastifyError, FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
+import { BODY_BYTES_DEFAULT } from '../limits.ts';
 import { type ActivitySources, addActivityRoute } from './activity.ts';
 import type { Authenticator } from './authentication.ts';
 import { addBatchRoute } from './batch.ts';
@@ -43,6 +44,8 @@ export interface DataApiLimits {
   readonly requestsMax: number;
   /** Limit on in-flight batches and large transactions, which also count as requests. */
   readonly batchesMax: number;
+  /** Limit on the declared body sizes of all in-flight requests. */
+  readonly bodyBytesMax: number;
   /** Time allowed from a request's headers to the end of its response, in milliseconds. */
   readonly responseMsMax: number;
 }
@@ -50,6 +53,7 @@ export interface DataApiLimits {
 export const DATA_API_LIMITS_DEFAULT: DataApiLimits = {
   requestsMax: 512,
   batchesMax: 16,
+  bodyBytesMax: BODY_BYTES_DEFAULT,
   responseMsMax: 60_000,
 };
 
@@ -116,9 +120,6 @@ function addHooks(scope: FastifyInstance, { authenticator, limits, log }: DataAp
 /** A transaction with a body up to this size counts as an ordinary request, not as a batch. */
 const smallBodyBytes = 64 * 1024;
 
-/** The limit on the declared body sizes of all in-flight requests. */
-const bodyBytesMax = 256 * 1024 * 1024;
-
 function countsAsBatch({ routeOptions, headers }: FastifyRequest): boolean {
   if (routeOptions.url === '/v1/batch') return true;
   // A body without `Content-Length` counts as large.
@@ -131,7 +132,7 @@ function countRequest(
   request: FastifyRequest,
   reply: FastifyReply,
   counts: { requests: number; batches: number; bodyBytes: number },
-  { requestsMax, batchesMax, responseMsMax }: DataApiLimits,
+  { requestsMax, batchesMax, bodyBytesMax, responseMsMax }: DataApiLimits,
 ): void {
   const batches = countsAsBatch(request) ? 1 : 0;
   // A longer body is rejected unread.

@@ -15,6 +15,7 @@ import { eventClassesOf } from '../../node/api/events.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { formatAddress } from '../common/http-call.ts';
 import { type JoinToken, readToken } from '../pki/join-token.ts';
+import { budgetWarning, withinBudget } from './memory-budget.ts';
 import {
   type HttpConfig,
   type Issue,
@@ -60,6 +61,8 @@ export interface NodeConfig {
   readonly policyRuleSpecs: readonly PolicyRuleConfig[];
   /** Keyspace event classes; see `src/node/api/events.ts`. */
   readonly notifyKeyspaceEvents: number;
+  /** `limits.memoryBudgetBytes`, or its default. It has been applied to the sizes in `storage` and `limits`. */
+  readonly memoryBudgetBytes: number;
   readonly storage: StorageConfig;
   readonly limits: LimitsConfig;
   readonly http: HttpConfig;
@@ -104,6 +107,8 @@ export function loadConfig(sources: Sources): LoadedConfig {
     all.length === 0
       ? { ...complete({ ...(values as RawConfig), password }, members!, merged, sources), joinToken: token }
       : undefined;
+  const overBudget = config && budgetWarning(config);
+  if (overBudget !== undefined) warnings.push(overBudget);
   return { config, problems: all, warnings };
 }
 
@@ -415,8 +420,10 @@ function complete(
     })),
     policySpec: values.policy,
     policyRuleSpecs: values.policies,
-    storage: values.storage,
-    limits: values.limits,
+    ...withinBudget(values.storage, values.limits, (section, name) => {
+      const given = merged.tree[section] as Readonly<Record<string, unknown>> | null | undefined;
+      return (given?.[name] ?? undefined) !== undefined;
+    }),
     http: values.http,
     tls: tlsFilesOf(values.tls, sources.file),
     peers: peerFilesOf(values.peers, sources.file),

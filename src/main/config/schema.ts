@@ -180,6 +180,11 @@ const nodeDefaults = NODE_LIMITS_DEFAULT;
 const serverDefaults = SERVER_LIMITS_DEFAULT;
 
 const limits = z.strictObject({
+  memoryBudgetBytes: optional(
+    bytes(384 * MiB),
+    "the container's limit, else the machine's memory",
+    'memory of the node; bounds the indexes of large collections, and below 1792 MiB scales down the default caches and buffers',
+  ),
   pairBytesMax: setting(
     bytes(64, 16 * MiB),
     nodeDefaults.pairBytesMax,
@@ -558,6 +563,7 @@ export interface StorageConfig {
 }
 
 export interface LimitsConfig {
+  readonly memoryBudgetBytes?: number | undefined;
   readonly pairBytesMax: number;
   readonly siblingsMax: number;
   readonly requestsMax: number;

@@ -16,6 +16,7 @@ import type { ScriptsContext } from '../../commands/core/scripts-context.ts';
 import { Dispatcher } from '../../commands/dispatcher.ts';
 import type { PeerCertificateView } from '../../http/certificate.ts';
 import { HttpServer, type HttpServerOptions } from '../../http/http-server.ts';
+import { BODY_BYTES_DEFAULT } from '../../http/limits.ts';
 import type { FaultInjector } from '../../http/page/fault-injection.ts';
 import type { Node } from '../../node/node.ts';
 import type { Log } from '../../ports/log.ts';
@@ -28,6 +29,7 @@ import { EXIT } from '../common/exit-codes.ts';
 import { formatAddress } from '../common/http-call.ts';
 import { portError, StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { scaledToBudget } from '../config/memory-budget.ts';
 import { settingsOf } from '../config/runtime-parameters.ts';
 import { VERSION } from '../version.ts';
 import { makeOverviewFetcher } from './cluster-overview.ts';
@@ -215,10 +217,11 @@ function makeRespServer(
   return { server, serverContext, commands: dispatcher.context };
 }
 
-function httpOptions({ bind, self, http }: NodeConfig): HttpServerOptions {
+function httpOptions({ bind, self, http, memoryBudgetBytes }: NodeConfig): HttpServerOptions {
   return {
     host: bind,
     port: self.httpPort,
+    limits: { bodyBytesMax: scaledToBudget(BODY_BYTES_DEFAULT, memoryBudgetBytes) },
     ...http,
   };
 }

@@ -9,6 +9,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { getHeapStatistics } from 'node:v8';
+import { ABBREVIATIONS } from '../../adapters/abbreviations.ts';
 import { SystemClock } from '../../adapters/clock.ts';
 import { NodeDriver } from '../../adapters/driver.ts';
 import { LuaScripts } from '../../adapters/lua/scripts.ts';
@@ -27,6 +28,7 @@ import { writeAsUpdate } from '../../commands/core/write-if.ts';
 import { familyOf, operationsOf, scriptsContext } from '../../commands/operations.ts';
 import type { FaultInjector } from '../../http/page/fault-injection.ts';
 import type { NodeApi } from '../../node/api/api.ts';
+import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
 import { Node } from '../../node/node.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
@@ -41,6 +43,7 @@ import type { Topology } from '../../topology/topology.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { portError, StartError } from '../common/start-error.ts';
 import { type NodeConfig, policyTableOf } from '../config/config.ts';
+import { collectionHeapBytes, scaledToBudget } from '../config/memory-budget.ts';
 import type { PeerCertificate } from '../pki/peer-certificate.ts';
 import { securePeers } from '../pki/peer-security.ts';
 import { VERSION } from '../version.ts';
@@ -366,6 +369,7 @@ function logReady(config: NodeConfig, log: Log, engine: string, format: number |
     http: address(httpPort),
     engine,
     durability: config.storage.durability,
+    memoryBudgetBytes: config.memoryBudgetBytes,
     version: VERSION,
     dataFormat: format,
     pid: process.pid,
@@ -405,7 +409,7 @@ function nodeOptions(
   config: NodeConfig,
   topology: Topology | undefined,
 ): Omit<ConstructorParameters<typeof Node>[0], 'updates'> {
-  const { limits, members } = config;
+  const { limits, members, memoryBudgetBytes } = config;
   // With fewer members than N, an R or W above the member count requires all members, so the policy need not
   // change as the cluster grows.
   const n = topology?.read.replicaCount ?? config.replicas;
@@ -435,7 +439,9 @@ function nodeOptions(
       horizonMarginMs: limits.horizonMarginMs,
       horizonAlarmMs: limits.horizonAlarmMs,
       warmUpMs: 1000,
-      parts: partLimitsOfHeap(),
+      waitingBytesMax: scaledToBudget(NODE_LIMITS_DEFAULT.waitingBytesMax, memoryBudgetBytes),
+      tableBytesMax: scaledToBudget(NODE_LIMITS_DEFAULT.tableBytesMax, memoryBudgetBytes),
+      parts: partLimitsOf(memoryBudgetBytes),
     },
     familyOf,
     writeAsUpdate,
@@ -443,14 +449,10 @@ function nodeOptions(
   };
 }
 
-/** The heap that an idle node uses. */
-const baseHeapBytes = 64 * 1024 * 1024;
-
-/** V8 derives its heap limit from the container's or the machine's memory, unless `--max-old-space-size` sets it. */
-function partLimitsOfHeap(): PartLimits {
-  const limit = getHeapStatistics().heap_size_limit;
-  const heapBytes = Math.max(limit / 4, limit - baseHeapBytes);
-  return { ...PART_LIMITS, cachedBytesMax: heapBytes / 4, indexBytesMax: Math.floor(heapBytes / 2) };
+function partLimitsOf(budgetBytes: number): PartLimits {
+  const heapBytes = collectionHeapBytes(budgetBytes, getHeapStatistics().heap_size_limit);
+  const indexBytesMax = Math.floor(heapBytes / 2);
+  return { ...PART_LIMITS, abbreviations: ABBREVIATIONS, cachedBytesMax: indexBytesMax, indexBytesMax };
 }
 
 /** Converts a call that takes a `done` callback into a promise. */

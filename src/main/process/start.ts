@@ -18,7 +18,7 @@ import type { ConfigProblem, Sources } from '../config/sources.ts';
 import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
 import type { Departure } from './departure.ts';
 import { type NodeProcess, startNode } from './node-process.ts';
-import { collectByGrowth, disablePretenuring, retainOptimizedCode } from './v8-tuning.ts';
+import { collectByGrowth, collectEagerlyNear, disablePretenuring, retainOptimizedCode } from './v8-tuning.ts';
 
 /** Shutdown is aborted after this many milliseconds plus the drain grace period. */
 const stopMaxMs = 8000;
@@ -52,7 +52,10 @@ export async function runStart(options: StartOptions): Promise<void> {
   PREFETCHES.poolThreads = Number(process.env.UV_THREADPOOL_SIZE) || PREFETCHES.poolThreads;
   disablePretenuring();
   retainOptimizedCode();
-  if (config.storage.engine !== 'memory') collectByGrowth();
+  if (config.storage.engine !== 'memory') {
+    collectByGrowth();
+    collectEagerlyNear(config.memoryBudgetBytes);
+  }
   const log = await openLog(config);
   for (const warning of loaded.warnings) log.write('warn', 'config-warning', { warning });
   exitOnUncaughtError(log);

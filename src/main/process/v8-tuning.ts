@@ -1,9 +1,11 @@
 /** V8 flags for a process that runs only a node or a transfer (docs/internals/runtime.md). */
 
-import { setFlagsFromString } from 'node:v8';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
 /** The V8 of Node.js 24. Flags vary between versions, and V8 prints an error for an unknown one. */
 const versionKnown = '13.6.';
+
+const growthPercent = 70;
 
 /**
  * Triggers a major collection when the heap and buffers together have grown by 70 %. By default V8 goes by
@@ -12,7 +14,40 @@ const versionKnown = '13.6.';
 export function collectByGrowth(): void {
   if (!process.versions.v8.startsWith(versionKnown)) return;
   setFlagsFromString('--external-memory-accounted-in-global-limit');
-  setFlagsFromString('--heap-growing-percent=70');
+  setFlagsFromString(`--heap-growing-percent=${growthPercent}`);
+}
+
+/** The shares of the memory budget at which eager collection begins and ends. */
+const eagerShare = { begin: 0.8, end: 0.7 } as const;
+const pressureCheckMs = 100;
+
+/** Returns the resident memory that the process would reach by the usual growth of its heap and buffers. */
+function expectedPeakBytes(): number {
+  const heap = getHeapStatistics();
+  const growth = ((heap.used_heap_size + heap.external_memory) * growthPercent) / 100;
+  try {
+    return process.memoryUsage.rss() + growth;
+  } catch {
+    // On Linux it opens a file, which fails if the process has no descriptor left.
+    return process.resourceUsage().maxRSS * 1024 + growth;
+  }
+}
+
+/**
+ * While the usual growth would take the process near its memory budget, V8 collects sooner, compacts, and returns free
+ * pages to the system. That can double the CPU time of a request. Call it after `collectByGrowth`.
+ */
+export function collectEagerlyNear(budgetBytes: number): void {
+  if (!process.versions.v8.startsWith(versionKnown)) return;
+  let isEager = false;
+  setInterval(() => {
+    const isNear = expectedPeakBytes() > budgetBytes * (isEager ? eagerShare.end : eagerShare.begin);
+    if (isNear === isEager) return;
+    isEager = isNear;
+    setFlagsFromString(isEager ? '--optimize-for-size' : '--no-optimize-for-size');
+    if (isEager) setFlagsFromString('--heap-growing-percent=25');
+    else collectByGrowth();
+  }, pressureCheckMs).unref();
 }
 
 /**

@@ -29,6 +29,10 @@ export interface NodeLimits {
   readonly siblingsMax: number;
   /** Maximum unanswered requests on this coordinator. Further requests are rejected immediately. */
   readonly requestsMax: number;
+  /** Maximum bytes of the large writes that wait for their turn. Further ones are rejected. */
+  readonly waitingBytesMax: number;
+  /** Maximum memory of this node's subscriptions, and of its table of tracked keys. */
+  readonly tableBytesMax: number;
   /** Default request timeout, in milliseconds. A request outlasts a frozen node only if it exceeds `silenceMaxMs`. */
   readonly requestTimeoutMs: number;
   /** A row whose timestamp is further than this ahead of the local clock is rejected. Milliseconds. */
@@ -79,6 +83,8 @@ export const NODE_LIMITS_DEFAULT: NodeLimits = {
   pairBytesMax: 9 * 1024 * 1024,
   siblingsMax: 32,
   requestsMax: 20_000,
+  waitingBytesMax: 256 * 1024 * 1024,
+  tableBytesMax: 256 * 1024 * 1024,
   requestTimeoutMs: 3000,
   clockOffsetMaxMs: 500,
   heartbeatIntervalMs: 200,

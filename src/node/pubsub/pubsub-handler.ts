@@ -53,8 +53,6 @@ import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
 import { SubscriptionTable } from './subscription-table.ts';
 
-/** Maximum memory for a node's subscriptions, which must fit in one message. */
-const subscriptionBytesMax = 256 * 1024 * 1024;
 /**
  * Maximum bytes of messages in flight to peers; this much fits in the connection queues alongside other
  * traffic.
@@ -72,7 +70,7 @@ export interface PubSubContext {
   /** The nodes that do not lead all their slots yet (`warm-up.ts`). */
   readonly warmingUp: Pick<ReadonlySet<NodeId>, 'has'>;
   readonly links: Pick<Links, 'all' | 'writer'>;
-  readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs'>;
+  readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs' | 'tableBytesMax'>;
   /** Monotonic time in milliseconds. */
   now(): number;
 }
@@ -149,8 +147,9 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     subscriber: Subscriber,
     done: (error: CodedError | undefined) => void,
   ): void {
-    if (this.#own.bytes > subscriptionBytesMax) {
-      const message = `the subscriptions of this node take ${subscriptionBytesMax} bytes, which is the limit`;
+    const { tableBytesMax } = this.#context.limits;
+    if (this.#own.bytes > tableBytesMax) {
+      const message = `the subscriptions of this node take ${tableBytesMax} bytes, which is the limit`;
       done(new CodedError('overloaded', 'none', message));
       return;
     }

@@ -14,8 +14,6 @@ import { InFlightRequest } from '../shared/in-flight-requests.ts';
 
 /** No large request starts while this many bytes are in flight, or are queued for one peer. */
 const inFlightBytesMax = 16 * 1024 * 1024;
-/** Further writes are rejected. Waiting reads hold no memory. */
-const waitingBytesMax = 256 * 1024 * 1024;
 /** A request without a timeout of its own may wait this many times `requestTimeoutMs` before that begins. */
 const waitFactor = 10;
 
@@ -93,7 +91,11 @@ export class LargeRequests {
       this.#start(request, options);
       return;
     }
-    if (this.#waiting.size >= limits.requestsMax || (isWrite && this.#waitingBytes > waitingBytesMax)) {
+    // Waiting reads hold no memory.
+    if (
+      this.#waiting.size >= limits.requestsMax ||
+      (isWrite && this.#waitingBytes > limits.waitingBytesMax)
+    ) {
       this.#reject(request);
       return;
     }

@@ -27,6 +27,7 @@ import {
   writeChanged,
 } from '../../wire/tracking-messages.ts';
 import type { ReadDone, VersionsDone } from '../api/api.ts';
+import type { NodeLimits } from '../api/options.ts';
 import { type Subscriber, TOPIC_NODES } from '../api/pubsub.ts';
 import type { CachingClient, TrackingApi, TrackingStats } from '../api/tracking.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
@@ -34,8 +35,6 @@ import type { Link, Links } from '../peers/links.ts';
 import type { PubSubHandler } from '../pubsub/pubsub-handler.ts';
 import { type Holder, TrackedKeys } from './tracked-keys.ts';
 
-/** Maximum memory of the tracking table, regardless of the number of keys. */
-const tableBytesMax = 256 * 1024 * 1024;
 /** Minimum interval between full invalidations while a node rebuilds partition by partition. */
 const readinessPauseMs = 1000;
 /** The node topic that nodes with tracking clients subscribe to. */
@@ -43,6 +42,7 @@ const topic = 'changes';
 
 /** The subset of `NodeContext` that the handler uses. */
 export interface TrackingContext {
+  readonly limits: Pick<NodeLimits, 'tableBytesMax'>;
   readonly links: Pick<Links, 'all' | 'writer'>;
   readonly replica: { readonly flushes: { readonly changes: number }; isDead(rowKey: RowKey): boolean };
   readonly readiness: { readonly changes: number };
@@ -155,6 +155,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
 
   #remember(key: ByteString, holder: Holder): void {
     const keys = this.#keys;
+    const { tableBytesMax } = this.#context.limits;
     keys.add(key, holder);
     while (keys.bytes > tableBytesMax || (this.keysMax > 0 && keys.size > this.keysMax)) {
       const oldest = keys.oldest();

@@ -156,6 +156,7 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
       zone: 'default',
       weight: '1',
       'storage.spaceAmplification': '2',
+      'limits.memoryBudgetBytes': '2GiB',
       'limits.hedgeShareMax': '0.5',
       'limits.repairShareMax': '0.5',
       'limits.horizonMarginMs': '30s',
