@@ -1,7 +1,8 @@
 /**
  * A call on the embedded node, from the application's request until its promise settles.
  *
- * The node answers every attempt within its own request timeout, so this class only decides whether to retry.
+ * The node answers every attempt within its own request timeout, so this class only limits the wait in `call-queue.ts`
+ * and decides whether to retry.
  * The rules are the client's (`client/dispatcher.ts`): an attempt that was certainly not executed is retried with
  * backoff, within the retry budget. One with an unknown outcome is retried only if the operation is
  * repeatable.

@@ -7,7 +7,7 @@ import type { LimitsConfig, StorageConfig } from './schema.ts';
 const MiB = 1024 * 1024;
 
 /** Below this budget, the default sizes shrink in proportion. */
-export const FULL_BUDGET_BYTES: number = 1792 * MiB;
+const fullBudgetBytes = 1792 * MiB;
 /** Node.js, compiled code and the engine's worker thread. */
 const runtimeBytes = 128 * MiB;
 /** The heap that an idle node uses. */
@@ -22,13 +22,13 @@ export interface BudgetedConfig {
 }
 
 /** Returns the container's memory limit, or else the machine's memory. */
-export function availableMemory(): number {
+function availableMemory(): number {
   return Math.min(process.constrainedMemory() || Number.POSITIVE_INFINITY, totalmem());
 }
 
-/** Scales a size that suits `FULL_BUDGET_BYTES` to a smaller budget, in whole MiB. */
+/** Scales a size that suits `fullBudgetBytes` to a smaller budget, in whole MiB. */
 export function scaledToBudget(bytes: number, budgetBytes: number): number {
-  return Math.min(bytes, MiB * Math.ceil(((bytes / MiB) * budgetBytes) / FULL_BUDGET_BYTES));
+  return Math.min(bytes, MiB * Math.ceil(((bytes / MiB) * budgetBytes) / fullBudgetBytes));
 }
 
 /**
