@@ -31,6 +31,8 @@ const soonMax = 64;
 const laterBatches = 8;
 /** After the peer rejects rows, the next deferred comparison waits this many times `recheckMs`. */
 const rejectedFactor = 6;
+/** The peer has this many times `recheckMs` to recheck a difference that it found. */
+const peerRecheckFactor = 3;
 
 export interface PairCounts {
   readonly equal: number;
@@ -76,6 +78,11 @@ export class PeerRepairState {
    */
   readonly #later: Set<number> = new Set();
   #laterAt = 0;
+  /**
+   * Partitions that differed in a comparison that the peer initiated, oldest first, with the time at which this
+   * node stops waiting for the peer's recheck. None comes if the peer restarted or had abandoned the request.
+   */
+  readonly #awaitingPeer: Map<number, number> = new Map();
   /** Start time and duration of the last completed round. */
   roundBeganAt: number = Number.NEGATIVE_INFINITY;
   roundTookMs = 0;
@@ -119,7 +126,7 @@ export class PeerRepairState {
     this.#list(table);
     for (let partition = 0; partition < table.partitionCount; partition++) {
       if (this.#isShared[partition] === 0) {
-        for (const waiting of [this.#soon, this.#hinted, this.#rechecked, this.#later])
+        for (const waiting of [this.#soon, this.#hinted, this.#rechecked, this.#later, this.#awaitingPeer])
           waiting.delete(partition);
       }
       if (isPair(partition)) continue;
@@ -218,10 +225,15 @@ export class PeerRepairState {
   }
 
   /**
-   * Like `takeSoon`, for partitions that differed again on recheck. Other replicas may have repaired
-   * them since.
+   * Like `takeSoon`, for partitions that differed again on recheck, or that the peer failed to recheck. Other
+   * replicas may have repaired them since.
    */
   takeLater(now: number): number[] {
+    for (const [partition, until] of this.#awaitingPeer) {
+      if (now < until) break;
+      this.#awaitingPeer.delete(partition);
+      this.#later.add(partition);
+    }
     if (this.#later.size === 0 || now < this.#laterAt) return [];
     const taken: number[] = [];
     for (const partition of this.#later) {
@@ -264,6 +276,7 @@ export class PeerRepairState {
   /** Records the result of a comparison that this node began at `beganAt`. */
   record(outcome: PartitionOutcome, failed: boolean, beganAt: number, now: number): void {
     const { partition } = outcome;
+    this.#awaitingPeer.delete(partition);
     const isIncomplete = failed || outcome.unresolved > 0 || outcome.damaged > 0;
     if (outcome.oldestLackingTime < Number.POSITIVE_INFINITY && isIncomplete) {
       this.#lacking.set(partition, outcome.oldestLackingTime);
@@ -283,7 +296,12 @@ export class PeerRepairState {
   /** Records the result of a comparison that the peer initiated. */
   comparedByPeer(partition: number, equal: boolean, now: number): void {
     this.#states[partition] = equal ? stateEqual : stateDiffering;
-    if (!equal) return;
+    this.#awaitingPeer.delete(partition);
+    if (!equal) {
+      const until = now + peerRecheckFactor * this.recheckMs;
+      if (this.#isShared[partition] === 1) this.#awaitingPeer.set(partition, until);
+      return;
+    }
     this.#lacking.delete(partition);
     this.#completedAt[partition] = now;
   }

@@ -202,3 +202,31 @@ describe('a peer book when owners change', () => {
     assert.deepEqual(book.takeRange(1e9), []);
   });
 });
+
+describe('a difference that the peer found', () => {
+  function differing() {
+    const state = new PeerRepairState('a', 'b', table, intervalMs, intervalMs);
+    const partition = state.shared.find((shared) => !state.initiated.includes(shared))!;
+    state.comparedByPeer(partition, false, 0);
+    return { state, partition };
+  }
+
+  it('is rechecked by this node if the peer does not, long before the next round', () => {
+    const { state, partition } = differing();
+    assert.deepEqual(state.takeLater(2 * state.recheckMs), []);
+    assert.deepEqual(state.takeLater(3 * state.recheckMs), [partition]);
+    state.record(outcome(partition), false, 3 * state.recheckMs, 3 * state.recheckMs);
+    assert.equal(state.counts().differing, 0);
+    assert.deepEqual(state.takeLater(intervalMs), []);
+  });
+
+  it('is left to a peer that keeps rechecking it', () => {
+    const { state, partition } = differing();
+    for (let now = 0; now < intervalMs; now += 2 * state.recheckMs) {
+      assert.deepEqual(state.takeLater(now), []);
+      state.comparedByPeer(partition, false, now);
+    }
+    state.comparedByPeer(partition, true, intervalMs);
+    assert.deepEqual(state.takeLater(2 * intervalMs), []);
+  });
+});
