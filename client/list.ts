@@ -113,7 +113,7 @@ export class List<T> extends Collection<T> {
 
   /**
    * Atomically moves a value from this list to `other` (LMOVE, BLMOVE), so it is always in exactly one of
-   * them. Both keys must be in one hash slot; give them a common `{tag}`.
+   * them. If the cluster's `cross-slot` mode is `split`, both keys need a common `{tag}`.
    * @returns the value, or undefined if the list is empty or the wait timed out
    * @throws DureError with outcome `unknown` if the reply was lost; the value may have been moved
    */

@@ -35,7 +35,7 @@ export interface ScriptDefinition<K extends number, R> {
   readonly lua?: string;
   /** The name of a function loaded with FUNCTION LOAD. Give either this or `lua`. */
   readonly function?: string;
-  /** The number of keys that the script takes. They must be in one hash slot; give them a common `{tag}`. */
+  /** The number of keys that the script takes. If the cluster's `cross-slot` mode is `split`, they need a common `{tag}`. */
   readonly keys: K;
   /** Converts the reply to the result of `run`. Default: the reply is returned unchanged. */
   readonly read?: (reply: ScriptReply) => R;

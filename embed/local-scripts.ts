@@ -58,7 +58,7 @@ export async function runLocally(
 ): Promise<RespValue> {
   const names = keys.map((key) => byteString(utf8Bytes(key)));
   if (names.length === 0) throw invalid('a script run on an embedded node needs at least one key');
-  if (database === 0 && names.some((name) => slotOf(name) !== slotOf(names[0]!))) {
+  if (database === 0 && !node.mayCrossSlots && names.some((name) => slotOf(name) !== slotOf(names[0]!))) {
     throw invalid('the keys of a script must be in one slot: give them a common {tag}');
   }
   let encoded: Uint8Array[];

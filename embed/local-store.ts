@@ -275,7 +275,7 @@ export class LocalStore implements Store, CallHost {
     );
   }
 
-  /** Runs a script on keys of one slot. */
+  /** Runs a script. */
   async run(
     prefix: ConsistencyArgs,
     script: Script<number, unknown>,

@@ -37,8 +37,8 @@ Dure speaks RESP2 and RESP3, and its replies and error messages follow Redis ${R
 returns Redis's unknown-command error.
 
 - Any node accepts any command for any key.
-- A multi-key command is **atomic within a slot**, and **not atomic across slots**, where it can partly fail
-  ([transactions](../coding/transactions.md)). Commands that reject keys from different slots say so.
+- A multi-key command is atomic, unless it is [split by slot](../coding/transactions.md#transactions-across-slots). It can then partly fail, or be
+  rejected with CROSSSLOT.
 - Commands of one connection on the same key take effect in the order sent, even when pipelined. Keyless commands keep their
   order relative to the commands around them wherever it is observable.
 

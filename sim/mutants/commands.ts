@@ -12,8 +12,8 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file,
-        original: "if (call.mode === 'read') readSnapshot(call, byKey);",
-        mutated: "if (call.mode === 'read') byKey(call);",
+        original: "void {\n  if (call.mode === 'read') readSnapshot(call, byKey);",
+        mutated: "void {\n  if (call.mode === 'read') byKey(call);",
       },
     ],
   },

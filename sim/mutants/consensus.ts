@@ -93,8 +93,9 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/consensus-log.ts',
-        original: 'return this.unappliedWith(rowKey) !== undefined;',
-        mutated: 'return false;',
+        original:
+          '(this.unappliedWith(rowKey, rowKeySlot(rowKey)) ?? this.unappliedWith(rowKey, WIDE_SLOT)) !== undefined',
+        mutated: 'false',
       },
     ],
   },
@@ -183,7 +184,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/consensus/slot-consensus.ts',
-        original: 'if (isPreconditionMet(replica, precondition)) continue;',
+        original: 'if (isReadable && isPreconditionMet(replica, precondition)) continue;',
         mutated: 'continue;',
       },
     ],

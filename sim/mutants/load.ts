@@ -15,6 +15,7 @@ import { CLOCK_MUTANTS } from './clocks.ts';
 import { COLLECTION_MUTANTS } from './collections.ts';
 import { COMMAND_MUTANTS } from './commands.ts';
 import { CONSENSUS_MUTANTS } from './consensus.ts';
+import { CROSS_SLOT_MUTANTS } from './cross-slot.ts';
 import { ENGINE_MUTANTS } from './engine.ts';
 import { HINT_MUTANTS } from './hints.ts';
 import type { Mutant } from './mutant.ts';
@@ -37,6 +38,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CONSENSUS_MUTANTS,
   ...BUNDLE_MUTANTS,
   ...RETRY_MUTANTS,
+  ...CROSS_SLOT_MUTANTS,
   ...HINT_MUTANTS,
   ...REPAIR_MUTANTS,
   ...TOPOLOGY_MUTANTS,

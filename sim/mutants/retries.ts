@@ -40,9 +40,9 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
       },
       {
         file: routedRequest,
-        original: 'const { consensus, outages } = this.#dependencies;',
+        original: 'const { context, consensus, outages } = this.#dependencies;',
         mutated:
-          'const { consensus, outages } = this.#dependencies;\n    if (this.isDone) return;\n    this.isDone = true;',
+          'const { context, consensus, outages } = this.#dependencies;\n    if (this.isDone) return;\n    this.isDone = true;',
       },
       {
         file: routedRequest,

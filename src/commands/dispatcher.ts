@@ -36,6 +36,7 @@ import {
 } from './core/command.ts';
 import { CommandTable } from './core/command-lookup.ts';
 import { CommandError, ERROR_NO_AUTH, errorReply, replyOfError } from './core/error-replies.ts';
+import { areInOneSlot, maySpanSlots } from './core/key-groups.ts';
 import { keysOf, parseDatabase, storedKeysOf, validateKey } from './core/key-specs.ts';
 import type { Footprint } from './core/pipeline-order.ts';
 import { PolicyPrefix, prefixArgumentsMin } from './core/policy-prefix.ts';
@@ -334,31 +335,33 @@ export class Dispatcher implements CallRunner {
   }
 
   /**
-   * Runs an update and the same-slot commands queued behind it as one transaction, in one round trip. Returns
-   * false if there is nothing to batch.
+   * Runs an update and the same-slot commands queued behind it as one transaction, in one round trip. So it does
+   * with consecutive scripts over several slots. Returns false if there is nothing to batch.
    */
   #runBatched(call: Call): boolean {
     const { keys, session } = call;
     if (session.pipeline.waiting === 0 || !(isUpdate(call) || isScript(call))) return false;
     const slot = slotOf(keys[0]!);
-    if (!isInSlot(call, slot)) return false;
-    const others = this.#takeFollowers(call, slot);
+    const isAlike = isInSlot(call, slot)
+      ? (each: Call): boolean => isInSlot(each, slot) && mayShareTransaction(each)
+      : isScriptAcrossSlots;
+    const others = isAlike(call) ? this.#takeFollowers(call, isAlike) : [];
     if (others.length === 0) return false;
     executeBatch([call, ...others]);
     return true;
   }
 
   /** Dequeues the commands that can be batched with a call. */
-  #takeFollowers(call: Call, slot: number): readonly Call[] {
+  #takeFollowers(call: Call, isAlike: (call: Call) => boolean): readonly Call[] {
     const { session } = call;
     // Batched reads would bypass client-side caching tracking.
-    if (session.tracking !== undefined || !mayShareTransaction(call)) return [];
+    if (session.tracking !== undefined) return [];
     let bytes = bytesOfArguments(call);
     let scripts = isScript(call) ? 1 : 0;
     const joins = (next: Footprint): boolean => {
-      if (!(next instanceof Call) || next.keys.length === 0 || !isInSlot(next, slot)) return false;
+      if (!(next instanceof Call) || next.keys.length === 0) return false;
       if ((!isUpdate(next) && !isPlainRead(next) && !isScript(next)) || !isPermitted(next)) return false;
-      if (!mayShareTransaction(next) || !admitFollower(call, next)) return false;
+      if (!isAlike(next) || !admitFollower(call, next)) return false;
       bytes += bytesOfArguments(next);
       if (isScript(next)) scripts++;
       return bytes <= TRANSACTION_BYTES_MAX && scripts <= batchedScriptsMax;
@@ -435,6 +438,8 @@ export class Dispatcher implements CallRunner {
       barrier: false,
       afterWrites: false,
       overlaps: false,
+      rank: 0,
+      sequence: 0,
       start: () => {
         // Do not reveal to unauthenticated clients which policies are valid.
         const isPrivate = command === this.#with && !session.authenticated;
@@ -502,6 +507,10 @@ function mayBeHeld(call: Call): boolean {
   if (!hasMoreInput || replyMode !== 'on' || queued !== undefined) return false;
   // A subscriber's commands must start in order; see `src/commands/core/message-order.ts`.
   return (subscriptions === undefined || subscriptions.size === 0) && (isUpdate(call) || isScript(call));
+}
+
+function isScriptAcrossSlots(call: Call): boolean {
+  return isScript(call) && !areInOneSlot(call.keys) && maySpanSlots(call);
 }
 
 function isInSlot({ keys }: Call, slot: number): boolean {

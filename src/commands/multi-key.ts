@@ -1,28 +1,32 @@
 /**
- * Makes multi-key commands atomic within a slot.
+ * Makes multi-key commands atomic.
  *
  * A handler makes one request per key. `atomically` wraps the handler of every command that may name several
- * keys: if they are in one slot, the command is sent to the slot's coordinator as a single-command
- * transaction, and the same handler runs there on a view.
+ * keys: the command is sent as a single-command transaction to the coordinator of their slot, or to the wide leader,
+ * and the same handler runs there on a view.
  *
- * MGET, MSET, EXISTS and DEL treat each key independently, so they are first divided into the groups of
- * `src/commands/core/key-groups.ts`.
+ * Where no transaction can span slots, the handler runs here, key by key. MGET, MSET, EXISTS and DEL treat each key
+ * independently, so they are first divided into the groups of `src/commands/core/key-groups.ts`.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 import { ErrorReply, OK, type RespValue } from '../resp/value.ts';
-import type { Call, CommandSpec, Handler } from './core/command.ts';
+import type { Call, Command, CommandSpec, Handler } from './core/command.ts';
 import {
   areInOneSlot,
   GROUP_KEYS_MAX,
   groupsOf,
   hasLinearizablePolicy,
   isOneGroup,
+  isTooLarge,
+  lacksMajority,
+  maySpanSlots,
+  mixesDatabases,
   policyOf,
 } from './core/key-groups.ts';
 import { gather, performWith, replyValuesBytesMax, tooManyValuesError } from './core/node-requests.ts';
-import { readSnapshot } from './core/snapshot.ts';
+import { readSnapshot, readsSnapshotOfSlots } from './core/snapshot.ts';
 import { mayNeedSteps } from './dump/restore-steps.ts';
 import { replyBytes } from './monitoring/call-size.ts';
 import { executeBatch, sendTransaction } from './transactions/commands.ts';
@@ -58,6 +62,10 @@ const divisible: ReadonlyMap<string, Combine> = new Map([
   ['mset', () => OK],
 ]);
 
+export function isDivisible({ fullName }: Command): boolean {
+  return divisible.has(fullName);
+}
+
 /**
  * The most keys that DEL passes to one transaction. It writes no values, so it may exceed `GROUP_KEYS_MAX`.
  */
@@ -75,12 +83,32 @@ export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Han
     return byKey;
   if (keys.first === keys.last && keys.countAt === undefined && keys.after === undefined) return byKey;
   const combine = divisible.get(name);
-  return (call) => {
-    if (call.keys.length < 2 || call.isInTransaction) byKey(call);
-    else if (combine !== undefined) performDivided(call, byKey, combine);
-    else if (areInOneSlot(call.keys)) performInSlot(call, byKey);
+  const bySlot: Handler = (call) => {
+    if (combine !== undefined) performDivided(call, byKey, combine);
+    else if (areInOneSlot(call.keys) && !mixesDatabases(call, call.keys)) performInSlot(call, byKey);
     else byKey(call);
   };
+  return (call) => {
+    if (call.keys.length < 2 || call.isInTransaction) byKey(call);
+    else if (areInOneSlot(call.keys) || !isAtomicAcrossSlots(call, combine !== undefined)) bySlot(call);
+    else if (call.mode === 'read') readSnapshot(call, byKey);
+    else writeAcrossSlots(call, bySlot, combine !== undefined);
+  };
+}
+
+function isAtomicAcrossSlots(call: Call, canDivide: boolean): boolean {
+  if (call.mode === 'read') return call.keys.length <= GROUP_KEYS_MAX && readsSnapshotOfSlots(call);
+  if (canDivide && call.keys.length > (isBlind(call) ? GROUP_KEYS_MAX : deletedKeysMax)) return false;
+  return maySpanSlots(call);
+}
+
+function writeAcrossSlots(call: Call, bySlot: Handler, canDivide: boolean): void {
+  sendTransaction([call], (error, replies) => {
+    const isSplit =
+      error !== undefined && (lacksMajority(call, call.keys, error) || (canDivide && isTooLarge(error)));
+    if (isSplit) performWith(call, bySlot, (reply) => call.reply(reply));
+    else call.reply(replies[0]!);
+  });
 }
 
 /**
@@ -88,7 +116,7 @@ export function atomically({ name, keys, group, flags }: CommandSpec, byKey: Han
  * one transaction anyway.
  */
 export function mayShareTransaction(call: Call): boolean {
-  if (call.keys.length > 1) return !isBlind(call) && isOneGroup(call);
+  if (call.keys.length > 1) return !isBlind(call) && isOneGroup(call) && !mixesDatabases(call, call.keys);
   if (mayNeedSteps(call)) return false;
   // SET with an expiry is ordered as an update, but adds a sibling; a transaction would replace all siblings.
   return call.command.spec.order !== 'plain-write' || policyOf(call, call.key).conflicts !== 'siblings';

@@ -1,6 +1,6 @@
 /**
  * The transaction functions that a node is configured with (`NodeOptions.updates`). They execute command
- * handlers on a view of one slot: a single read-modify-write, pipelined commands, MULTI/EXEC or a script.
+ * handlers on a view of the keys: a single read-modify-write, pipelined commands, MULTI/EXEC or a script.
  */
 
 import { assert, unreachable } from '../base/assert.ts';
@@ -292,6 +292,7 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
         return own;
       };
       return runScript(engine, table, run, isLong, {
+        mayCrossSlots: data.mayCrossSlots,
         perform: (command, args, keys) => perform(execution, command, args, keys),
         performKeyless(command, args, handler) {
           if (!needsServer(command)) return perform(execution, command, args, [], handler);
@@ -425,6 +426,16 @@ class CommandSequence implements PreparedTransaction {
       return { command, args, receipt, keys: storedKeysOf(command, args, decoded.database) };
     });
     this.keys = keysOfAll(decoded.watched, this.#steps);
+  }
+
+  get isBlind(): boolean {
+    const { watched, eventClasses } = this.#decoded;
+    const isPlainWrite = ({ command, args, receipt }: Step): boolean =>
+      command.mode === 'write' &&
+      command.spec.group === 'string' &&
+      args.length <= command.plainArguments &&
+      receipt === undefined;
+    return watched.length === 0 && eventClasses === 0 && this.#steps.every(isPlainWrite);
   }
 
   *run(view: KeysView): Steps<UpdateReply> {

@@ -48,7 +48,18 @@ export function withClientLimits(status: NodeStatus, times: RejectionTimes): Nod
     performance.now() - (times.saturatedSince ?? Number.POSITIVE_INFINITY) >= saturatedMsMin;
   if (found.length === 0 && !isSaturated) return status;
   const reasons = [...found, ...status.reasons];
-  if (isSaturated) {
+  if (isSaturated && (status.wideShare ?? 0) > 0.5) {
+    reasons.push({
+      code: 'wide-leader-saturated',
+      severity: 'degraded',
+      subject,
+      what: `${subject} receives more commands over several slots than the wide leader can execute`,
+      meaning:
+        'one node executes all of them, so more nodes do not help; clients wait longer, and nothing is lost',
+      action:
+        'give the keys that are used together a common {hash tag}; for a cache, CONFIG SET cross-slot split',
+    });
+  } else if (isSaturated) {
     reasons.push({
       code: 'saturated',
       severity: 'degraded',

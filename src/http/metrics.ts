@@ -81,6 +81,17 @@ const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
     'Updates run without a leader because no majority was reachable',
     (f) => f.updatesWithoutMajority,
   ],
+  [
+    'dure_cross_slot_without_majority_total',
+    'Transactions over several slots that were split or refused for lack of a majority',
+    (f) => f.crossSlotWithoutMajority,
+  ],
+  [
+    'dure_wide_updates_total',
+    'Updates that this node sent to the wide leader, or received as the wide leader',
+    (f) => f.wideUpdates,
+  ],
+  ['dure_slot_loans_total', 'Slots this node borrowed for transactions over several slots', (f) => f.loans],
   ['dure_reads_shared_total', 'Reads coalesced with an identical in-flight read', (f) => f.readsShared],
   [
     'dure_reads_prefetched_total',
@@ -157,6 +168,7 @@ const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
 ];
 
 const nodeGauges: readonly MetricDefinition<NodeFigures>[] = [
+  ['dure_slots_borrowed', 'Slots whose updates this node runs as the wide leader', (f) => f.slotsBorrowed],
   ['dure_requests_in_flight', 'In-flight requests coordinated by this node', (f) => f.requestsInFlight],
   [
     'dure_writes_unsettled',

@@ -170,6 +170,7 @@ export const STATUS_SCHEMA: object = objectSchema(
       sinceMs: NUMBER,
       reason: STRING,
     }),
+    wideShare: NUMBER,
     unsafeUpdates: listSchema(
       objectSchema({ family: enumSchema('lock', 'counter', 'watch'), count: INTEGER, prefix: STRING }),
     ),

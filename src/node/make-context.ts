@@ -10,7 +10,7 @@ import { Replica } from '../replica/replica.ts';
 import type { ReplicaOptions } from '../replica/replica-options.ts';
 import type { RowKey } from '../rows/key.ts';
 import type { Topology } from '../topology/topology.ts';
-import type { NodeOptions, NodePorts } from './api/options.ts';
+import type { CrossSlotMode, NodeOptions, NodePorts } from './api/options.ts';
 import { OpenCollections } from './collections/open-collections.ts';
 import { HintRegistry } from './handoff/hint-registry.ts';
 import { type LinkEvents, Links } from './peers/links.ts';
@@ -108,6 +108,7 @@ export function makeHints(options: NodeOptions, { storage, log }: NodePorts, rep
 export interface MutableContext extends NodeContext {
   topology: Topology;
   n: number;
+  crossSlot: CrossSlotMode;
 }
 
 export function makeContext(deps: ContextDependencies): MutableContext {
@@ -121,7 +122,12 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     limits,
     log,
     replica,
-    records: new ConsensusLog(replica, () => clock.monotonic()),
+    records: new ConsensusLog(
+      replica,
+      () => clock.monotonic(),
+      (slot) => plans.of(slot).selfIsTarget,
+    ),
+    crossSlot: 'split',
     unapplied: new UnappliedRecords(() => context),
     // At most half the timeout, so that a write that waits for a flush is still answered in time.
     openFlushes: new OpenFlushes(Math.min(limits.requestTimeoutMs, limits.silenceMaxMs) / 2),

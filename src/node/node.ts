@@ -60,6 +60,7 @@ import { type MutableContext, makeContext, makeHints, makeLinks, makeReplica } f
 import { GossipHandler } from './peers/gossip-handler.ts';
 import type { FamilyHandler } from './peers/handler.ts';
 import type { Link, LinkEvents, Links } from './peers/links.ts';
+import { CrossSlotSetting } from './policies/cross-slot-setting.ts';
 import { PolicyHandler } from './policies/policy-handler.ts';
 import { PubSubHandler } from './pubsub/pubsub-handler.ts';
 import { RebalanceHandler } from './rebalancing/rebalance-handler.ts';
@@ -82,6 +83,7 @@ import { NodeCounters } from './shared/counters.ts';
 import { nodeIdHex } from './shared/id-hex.ts';
 import { clockMark, Identity } from './shared/identity.ts';
 import { InFlightRequests } from './shared/in-flight-requests.ts';
+import { mayCrossSlots } from './shared/wide.ts';
 import { SnapshotHandler } from './snapshots/snapshot-handler.ts';
 import { NodeReporter } from './status/node-reporter.ts';
 import { HorizonHandler } from './tombstones/horizon-handler.ts';
@@ -123,6 +125,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #clocks: ClockRecovery;
   readonly #policies: Policies;
   readonly #policyHandler: PolicyHandler;
+  readonly #crossSlot: CrossSlotSetting;
   readonly #topologyHandler: TopologyHandler;
   readonly #rebalancing: RebalanceHandler;
   readonly #orphanMarks: OrphanMarks;
@@ -199,6 +202,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#scans.afterApplied = (includes, proceed) => this.#context.unapplied.afterSlots(includes, proceed);
     this.#policies = new Policies(options.policies);
     this.#policyHandler = new PolicyHandler(this.#context, this.#policies, storage);
+    this.#crossSlot = new CrossSlotSetting(this.#context, options, this.#policies, this.#policyHandler);
     this.pubsub = new PubSubHandler(this.#context, wake);
     this.scripts = new ScriptHandler(this.#context);
     this.tracking = new TrackingHandler(this.#context, this.pubsub, wake);
@@ -535,6 +539,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     const { isDeparting } = this.#topologyHandler;
     for (const handler of isDeparting ? [this.#topologyHandler] : this.#handlers) handler.tick?.(now);
     if (isDeparting) return;
+    this.#crossSlot.tick(now);
     this.#reporter.tick(now);
     this.#rowRepairer.tick(now);
   }
@@ -690,6 +695,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   get olderMember(): NodeId | undefined {
     return this.#clocks.olderMember;
+  }
+
+  get mayCrossSlots(): boolean {
+    return mayCrossSlots(this.#context);
   }
 
   get eventClasses(): number {

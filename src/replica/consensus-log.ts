@@ -16,6 +16,8 @@
  *
  * Records that a leader proposes together form a bundle, and take steps 2 to 4 together (`record-bundle.ts`).
  *
+ * A record of `WIDE_SLOT` may hold rows of any slots. The acceptor applies those that it replicates.
+ *
  * Uncommitted rows never enter the key space, so anti-entropy, hints and rebalancing cannot spread them.
  * Knowledge of what is committed is not persisted: after a restart, a record that still has rows is committed
  * again, which is idempotent. The keys of a record that is replaced before step 3 are withheld from
@@ -27,12 +29,14 @@ import { verifiedBody, withChecksum } from '../base/checksummed-record.ts';
 import { CodedError } from '../base/errors.ts';
 import { type Ballot, isBelow, readBallot, writeBallot } from '../paxos/ballot.ts';
 import type { Storage } from '../ports/storage.ts';
-import { SLOT_COUNT } from '../ring/slots.ts';
-import { META_PREFIX, type RowKey, rowKeySlot } from '../rows/key.ts';
+import { databaseOf } from '../ring/databases.ts';
+import { SLOT_COUNT, WIDE_KEY, WIDE_SLOT } from '../ring/slots.ts';
+import { META_PREFIX, type RowKey, rowKeyOf, rowKeySlot } from '../rows/key.ts';
 import { AllStored } from './all-stored.ts';
 import {
   type ConsensusRecord,
   compareRecords,
+  isLent,
   oldestRowTime,
   type RecordId,
   withoutRows,
@@ -81,6 +85,7 @@ const supersededMax = 100_000;
 export class ConsensusLog {
   readonly #replica: Replica;
   readonly #now: () => number;
+  readonly #isOwned: (slot: number) => boolean;
   readonly #journal: RecordJournal;
   readonly #latest: LatestRecords = new LatestRecords();
   readonly #reservations: MemoryReservations = new MemoryReservations(this.#latest);
@@ -92,8 +97,12 @@ export class ConsensusLog {
   /** True if `load` found any record from before the restart. */
   hadRecordsAtStart = false;
 
-  /** @param now monotonic milliseconds */
-  constructor(replica: Replica, now: () => number) {
+  /**
+   * @param now monotonic milliseconds
+   * @param isOwned returns true if this node stores the slot's rows
+   */
+  constructor(replica: Replica, now: () => number, isOwned: (slot: number) => boolean = () => true) {
+    this.#isOwned = isOwned;
     this.#replica = replica;
     this.#now = now;
     const { metadata, horizons } = replica;
@@ -189,23 +198,30 @@ export class ConsensusLog {
     return bundle === undefined || bundle.isApplied ? undefined : bundle.recordOf(slot);
   }
 
+  isSlotLent(slot: number): boolean {
+    return this.#latest.hasLoans && isLent(this.#latest.loanOf(slot));
+  }
+
+  /** Returns true if the slot's latest record lends the key to the wide leader. Loans cover only database 0. */
+  isLent(rowKey: RowKey): boolean {
+    return this.isSlotLent(rowKeySlot(rowKey)) && databaseOf(rowKey, 2) === 0;
+  }
+
   /** Like `unapplied`, if that record contains the key. */
-  unappliedWith(rowKey: RowKey): ConsensusRecord | undefined {
-    const record = this.unapplied(rowKeySlot(rowKey));
+  unappliedWith(rowKey: RowKey, slot: number): ConsensusRecord | undefined {
+    const record = this.unapplied(slot);
     return record !== undefined && rowIn(record.rows, rowKey) !== undefined ? record : undefined;
   }
 
-  /** Returns one key for each slot whose record has rows that are not in storage yet, applied or not. */
+  /** Returns one key for each record and slot with rows that are not in storage yet, applied or not. */
   unstoredKeys(): readonly RowKey[] {
-    return this.#keysOf(({ isAppliedDurably }) => !isAppliedDurably);
-  }
-
-  /** Returns one key of each record that has rows, in the selected bundles. */
-  #keysOf(isSelected: (bundle: RecordBundle) => boolean): readonly RowKey[] {
     const keys: RowKey[] = [];
     for (const [slot, bundle] of this.#latest.bundles) {
-      const rowKey = isSelected(bundle) ? bundle.recordOf(slot)!.rows[0]?.rowKey : undefined;
-      if (rowKey !== undefined) keys.push(rowKey);
+      const rows = bundle.isAppliedDurably ? NO_ROWS : bundle.recordOf(slot)!.rows;
+      if (slot === WIDE_SLOT)
+        for (const [first] of Map.groupBy(rows, ({ rowKey }) => rowKeySlot(rowKey)).values())
+          keys.push(first!.rowKey);
+      else if (rows.length > 0) keys.push(rows[0]!.rowKey);
     }
     return keys;
   }
@@ -253,7 +269,9 @@ export class ConsensusLog {
    */
   hasUnappliedWrite(rowKey: RowKey): boolean {
     if (this.#superseded.size > 0 && this.#superseded.has(rowKey)) return true;
-    return this.unappliedWith(rowKey) !== undefined;
+    return (
+      (this.unappliedWith(rowKey, rowKeySlot(rowKey)) ?? this.unappliedWith(rowKey, WIDE_SLOT)) !== undefined
+    );
   }
 
   /**
@@ -306,7 +324,12 @@ export class ConsensusLog {
    * Returns one key for each slot whose record was accepted before `acceptedBefore` and is still untruncated.
    */
   untruncated(acceptedBefore: number): readonly RowKey[] {
-    return this.#keysOf(({ since }) => since < acceptedBefore);
+    const keys: RowKey[] = [];
+    for (const [slot, bundle] of this.#latest.bundles) {
+      const rowKey = bundle.since < acceptedBefore ? bundle.recordOf(slot)!.rows[0]?.rowKey : undefined;
+      if (rowKey !== undefined) keys.push(slot === WIDE_SLOT ? rowKeyOf(WIDE_KEY) : rowKey);
+    }
+    return keys;
   }
 
   /**
@@ -390,9 +413,13 @@ export class ConsensusLog {
     for (const record of bundle.records) rowCount += record?.rows.length ?? 0;
     bundle.isApplied = true;
     const merged = new AllStored(rowCount, { stored });
-    for (const record of bundle.records) {
-      if (record === undefined) continue;
-      for (const { rowKey, row, base } of record.rows) this.#replica.merge(rowKey, row, merged, 'sync', base);
+    const { slots, records } = bundle;
+    for (let at = 0; at < records.length; at++) {
+      for (const { rowKey, row, base } of records[at]?.rows ?? NO_ROWS) {
+        // The wide leader delivers a row to the replicas of its slot.
+        if (slots[at] === WIDE_SLOT && !this.#isOwned(rowKeySlot(rowKey))) merged.stored(undefined);
+        else this.#replica.merge(rowKey, row, merged, 'sync', base);
+      }
     }
   }
 

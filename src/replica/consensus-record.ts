@@ -27,10 +27,19 @@ export interface ConsensusRecord extends RecordId {
    * They outlast truncation.
    */
   readonly receipts: ByteString;
+  /**
+   * The slot's loan number: odd while the slot is lent to the wide leader, and 0 if it never was
+   * (docs/internals/cross-slot.md). It outlasts truncation.
+   */
+  readonly loan: number;
+}
+
+export function isLent(loan: number): boolean {
+  return loan % 2 === 1;
 }
 
 /** What remains of a record after truncation. */
-export type TruncatedRecord = Pick<ConsensusRecord, 'ballot' | 'number' | 'receipts'>;
+export type TruncatedRecord = Pick<ConsensusRecord, 'ballot' | 'number' | 'receipts' | 'loan'>;
 
 /** An acceptor keeps a truncated record's receipts for at least this long, in milliseconds. */
 export const RECEIPTS_KEPT_MS = 30_000;
@@ -43,6 +52,8 @@ export const RECEIPTS_PROTOCOL = 7;
  * which are at most 8 and optional.
  */
 const withReceipts = 255;
+/** Like `withReceipts`, and followed by the loan number. */
+const withLoan = 254;
 
 /** Backs the rows of decoded records, which are all dropped within seconds. */
 const slab = new Slab();
@@ -53,8 +64,8 @@ export function compareRecords(a: RecordId | undefined, b: RecordId | undefined)
   return compareBallots(a.ballot, b.ballot) || a.number - b.number;
 }
 
-export function withoutRows({ ballot, number, receipts }: TruncatedRecord): ConsensusRecord {
-  return { ballot, number, flushes: NO_FLUSHES, rows: NO_ROWS, receipts };
+export function withoutRows({ ballot, number, receipts, loan }: TruncatedRecord): ConsensusRecord {
+  return { ballot, number, flushes: NO_FLUSHES, rows: NO_ROWS, receipts, loan };
 }
 
 /** Returns the time of the record's oldest row, or Infinity if it has none. */
@@ -65,8 +76,9 @@ export function oldestRowTime({ rows }: ConsensusRecord): number {
 }
 
 /** Returns an upper bound on the size of the record's encoding. */
-export function recordBytes({ ballot, flushes, rows, receipts }: ConsensusRecord): number {
+export function recordBytes({ ballot, flushes, rows, receipts, loan }: ConsensusRecord): number {
   let bytes = 24 + 3 * ballot.node.length + (1 + TIMESTAMP_BYTES) * flushes.length + receipts.length;
+  if (loan !== 0) bytes += 12;
   for (const { rowKey, row } of rows) bytes += 7 + TIMESTAMP_BYTES + rowKey.length + row.length;
   return bytes;
 }
@@ -88,7 +100,9 @@ export function writeRecord(
 ): void {
   const isCurrent = protocol >= RECEIPTS_PROTOCOL;
   writeRecordId(writer, record);
-  writer.u8(isCurrent ? withReceipts : 0);
+  const hasLoan = isCurrent && record.loan !== 0;
+  writer.u8(hasLoan ? withLoan : isCurrent ? withReceipts : 0);
+  if (hasLoan) writer.u48(record.loan);
   writeFlushMarks(writer, record.flushes);
   writer.u32(record.rows.length);
   for (const { rowKey, row, base } of record.rows) {
@@ -110,7 +124,8 @@ export function writeRecord(
 export function readRecord(reader: ByteReader, isShared = true, keepsReceipts = true): ConsensusRecord {
   const { ballot, number } = readRecordId(reader);
   const layout = reader.u8();
-  const isCurrent = layout === withReceipts;
+  const isCurrent = layout >= withLoan;
+  const loan = layout === withLoan ? reader.u48() : 0;
   if (!isCurrent) for (let left = layout; left > 0; left--) readRecordId(reader);
   const flushes = readFlushMarks(reader);
   let rows: RecordRow[] = [];
@@ -126,5 +141,5 @@ export function readRecord(reader: ByteReader, isShared = true, keepsReceipts = 
   const length = isCurrent ? reader.u32() : 0;
   reader.skip(length);
   const receipts = !keepsReceipts ? '' : byteString(reader.bytes, reader.offset - length, reader.offset);
-  return { ballot, number, flushes, rows, receipts };
+  return { ballot, number, flushes, rows, receipts, loan };
 }

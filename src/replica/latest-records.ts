@@ -34,7 +34,10 @@ export class LatestRecords {
   /** The latest truncated record of each slot. It counts again if the write of the active one fails. */
   readonly #ballots: (Ballot | undefined)[] = new Array(SLOT_COUNT).fill(undefined);
   readonly #numbers: Uint32Array = new Uint32Array(SLOT_COUNT);
+  readonly #loans: Float64Array = new Float64Array(SLOT_COUNT);
   #receipts: Map<number, KeptReceipts> = new Map();
+  /** False until a record has a loan number, so that reads need not look for one. */
+  hasLoans = false;
 
   /** The bundles of the active records, by slot, oldest first. */
   get bundles(): ReadonlyMap<number, RecordBundle> {
@@ -55,7 +58,12 @@ export class LatestRecords {
   truncated(slot: number): TruncatedRecord | undefined {
     const ballot = this.#ballots[slot];
     if (ballot === undefined) return undefined;
-    return { ballot, number: this.#numbers[slot]!, receipts: this.#receipts.get(slot)?.receipts ?? '' };
+    const receipts = this.#receipts.get(slot)?.receipts ?? '';
+    return { ballot, number: this.#numbers[slot]!, receipts, loan: this.#loans[slot]! };
+  }
+
+  loanOf(slot: number): number {
+    return this.active(slot)?.loan ?? this.#loans[slot]!;
   }
 
   ballotOf(slot: number): Ballot | undefined {
@@ -73,6 +81,7 @@ export class LatestRecords {
   /** Adds a bundle. Its slots must have no active record. */
   add(bundle: RecordBundle): void {
     for (const slot of bundle.slots) this.#bundles.set(slot, bundle);
+    for (const record of bundle.records) this.hasLoans ||= record!.loan !== 0;
   }
 
   /** Removes the slot's active record, and returns it. */
@@ -83,13 +92,14 @@ export class LatestRecords {
   }
 
   /**
-   * Keeps only the id and the receipts of the slot's active record.
+   * Keeps only the id, the receipts and the loan number of the slot's active record.
    * @param now monotonic milliseconds
    */
   truncate(slot: number, now: number): void {
-    const { ballot, number, receipts } = this.remove(slot);
+    const { ballot, number, receipts, loan } = this.remove(slot);
     if (this.#ballots[slot] !== ballot) this.#ballots[slot] = ballot;
     this.#numbers[slot] = number;
+    if (this.hasLoans) this.#loans[slot] = loan;
     if (receipts === '') this.#receipts.delete(slot);
     else this.#receipts.set(slot, { receipts, since: now });
   }
@@ -97,6 +107,7 @@ export class LatestRecords {
   /** Deletes the slot's truncated record. */
   forget(slot: number): void {
     this.#ballots[slot] = undefined;
+    this.#loans[slot] = 0;
     this.#receipts.delete(slot);
   }
 

@@ -29,9 +29,9 @@ import {
   type ConsensusRecord,
   compareRecords,
   RECEIPTS_PROTOCOL,
-  type RecordId,
   readRecord,
   recordBytes,
+  type TruncatedRecord,
   withoutRows,
   writeRecord,
 } from './consensus-record.ts';
@@ -68,6 +68,11 @@ export function numberOfKey(prefix: ByteString, key: ByteString): number {
 
 /** The tag that follows each slot number in a journal entry or page. */
 const tags = { record: 0, truncated: 1, truncatedInSameBallot: 2 } as const;
+/** Added to the tag of a truncated record that ends with a loan number. */
+const loanFlag = 4;
+
+/** In a slot entry, a loan number precedes the receipts, followed by six zero bytes: no receipt has the number 0. */
+const loanMarker: ByteString = '\0'.repeat(6);
 
 /** A larger buffer is not kept for the next entries. */
 const bufferBytesMax = 1024 * 1024;
@@ -109,14 +114,16 @@ export class EntryWriter {
     this.#writer.raw(encoded);
   }
 
-  truncated(slot: number, { ballot, number }: RecordId, receipts: ByteString): void {
+  truncated(slot: number, { ballot, number, loan }: TruncatedRecord, receipts: ByteString): void {
     const writer = this.#writer;
     writer.u16(slot);
-    writer.u8(ballot === this.#ballot ? tags.truncatedInSameBallot : tags.truncated);
+    const tag = ballot === this.#ballot ? tags.truncatedInSameBallot : tags.truncated;
+    writer.u8(loan === 0 ? tag : tag + loanFlag);
     if (ballot !== this.#ballot) writeBallot(writer, ballot);
     this.#ballot = ballot;
     writer.u32(number);
     writer.text(receipts);
+    if (loan !== 0) writer.u48(loan);
   }
 
   /** Ends the entry and returns a view of it, or undefined if it is empty. */
@@ -131,13 +138,17 @@ export class EntryWriter {
   }
 }
 
-/** Uses the layout of release 0.2.0, which ignores the bases and receipts that follow it. */
+/** Uses the layout of release 0.2.0, which ignores the bases, loan and receipts that follow it. */
 export function encodeSlotEntry(record: ConsensusRecord): Uint8Array {
   const writer = transientWriter(recordBytes(record) + 4);
   writeRecord(writer, record, RECEIPTS_PROTOCOL - 1);
   for (const { base } of record.rows) {
     writer.u8(base === undefined ? 0 : 1);
     if (base !== undefined) writer.raw(base);
+  }
+  if (record.loan !== 0) {
+    writer.u48(record.loan);
+    writer.rawText(loanMarker);
   }
   writer.rawText(record.receipts);
   return appendChecksum(writer);
@@ -153,7 +164,9 @@ export function decodeSlotEntry(value: Uint8Array): ConsensusRecord | undefined 
   const rows = record.rows.map((each) =>
     reader.u8() === 1 ? { ...each, base: reader.raw(TIMESTAMP_BYTES).slice() } : each,
   );
-  return { ...record, rows, receipts: byteString(body, reader.offset) };
+  const rest = byteString(body, reader.offset);
+  if (!rest.startsWith(loanMarker, 6)) return { ...record, rows, receipts: rest };
+  return { ...record, rows, loan: reader.u48(), receipts: rest.slice(12) };
 }
 
 export type SlotRecord = readonly [slot: number, record: ConsensusRecord];
@@ -176,8 +189,10 @@ export function decodeEntry(key: ByteString, value: Uint8Array): readonly SlotRe
     const [slot, tag] = [reader.u16(), reader.u8()];
     if (tag === tags.record) records.push([slot, readRecord(reader)]);
     else {
-      if (tag === tags.truncated || ballot === undefined) ballot = readBallot(reader);
-      records.push([slot, withoutRows({ ballot, number: reader.u32(), receipts: reader.text() })]);
+      if ((tag & ~loanFlag) === tags.truncated || ballot === undefined) ballot = readBallot(reader);
+      const [number, receipts] = [reader.u32(), reader.text()];
+      const loan = (tag & loanFlag) === 0 ? 0 : reader.u48();
+      records.push([slot, withoutRows({ ballot, number, receipts, loan })]);
     }
   }
   return records;

@@ -52,6 +52,6 @@ export class RecordSnapshot {
     const submitted = this.#submitted.get(slot)?.find(({ bundle }) => !bundle.isLost);
     if (submitted !== undefined) return { ...submitted.record, receipts: '' };
     const ballot = this.#ballots[slot];
-    return ballot && withoutRows({ ballot, number: this.#numbers[slot]!, receipts: '' });
+    return ballot && withoutRows({ ballot, number: this.#numbers[slot]!, receipts: '', loan: 0 });
   }
 }

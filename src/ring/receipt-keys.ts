@@ -23,9 +23,14 @@ export function isReceiptKey(key: ByteString, at = 0): boolean {
 
 /** Returns the key of a receipt in the database and slot of the stored key `beside`. */
 export function receiptKeyOf(beside: ByteString, name: ByteString): ByteString {
+  return `${databasePrefix(databaseOf(beside))}${marker}${hashTagOf(slotOf(beside))}${name}`;
+}
+
+/** Returns a hash tag of the slot, with its braces. */
+export function hashTagOf(slot: number): ByteString {
   tags ??= findTags();
-  const tag = tags[slotOf(beside)]!;
-  return `${databasePrefix(databaseOf(beside))}${marker}{${String.fromCharCode(tag >> 8, tag & 0xff)}}${name}`;
+  const tag = tags[slot]!;
+  return `{${String.fromCharCode(tag >> 8, tag & 0xff)}}`;
 }
 
 /** A two-byte hash tag for each slot. */

@@ -11,6 +11,11 @@ import { crc16 } from '../base/crc16.ts';
 
 export const SLOT_COUNT = 16384;
 
+/** The slot whose leader also runs the transactions over several slots. See docs/internals/cross-slot.md. */
+export const WIDE_SLOT = 0;
+/** A key of `WIDE_SLOT`, by which requests without keys are routed there. */
+export const WIDE_KEY: ByteString = '';
+
 /** The slot of a key: CRC16(hash tag or key) mod 16384. */
 export function slotOf(key: ByteString): number {
   const open = key.indexOf('{');

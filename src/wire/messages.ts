@@ -67,6 +67,8 @@ export interface ForwardHeader {
   readonly attempt?: Attempt | undefined;
   /** The receiver may extend the deadline while the slot is busy with long work. Not in protocol 6. */
   readonly isExtensible?: boolean | undefined;
+  /** The sender has found no leader, so the update runs even if its slot is lent. Not in protocol 6. */
+  readonly ignoresLoan?: boolean | undefined;
 }
 
 export const FORWARD_READ = 1;
@@ -297,7 +299,8 @@ export function writeForwardHeader(writer: ByteWriter, forward: ForwardHeader): 
   writer.u8(forward.w);
   const { strict, siblings, siblingsError, ttlMs, attempt } = forward;
   const flags = (strict ? 1 : 0) | (siblings ? 2 : 0) | (siblingsError ? 4 : 0) | (ttlMs > 0 ? 8 : 0);
-  writer.u8(flags | (attempt === undefined ? 0 : 16) | (forward.isExtensible === true ? 32 : 0));
+  const newerFlags = (forward.isExtensible === true ? 32 : 0) | (forward.ignoresLoan === true ? 64 : 0);
+  writer.u8(flags | (attempt === undefined ? 0 : 16) | newerFlags);
   if (ttlMs > 0) writer.u48(ttlMs);
   if (attempt !== undefined) writeAttempt(writer, attempt);
   writer.u8(forward.kind);
@@ -475,6 +478,7 @@ function decodeRareMessage<Peer>(
         key,
         attempt,
         isExtensible,
+        ignoresLoan: (flags & 64) !== 0,
       };
       handler.forward(peer, header, reader.blobReader());
       return;

@@ -27,17 +27,27 @@ export interface Attempt {
   readonly fence: number;
   /** An earlier attempt may have been executed. */
   readonly isInDoubt: boolean;
+  readonly scope: Scope;
 }
+
+/**
+ * Which leader runs an attempt (docs/internals/cross-slot.md):
+ *
+ * - `slot`: that of its key's slot.
+ * - `lent`: the wide leader, because that slot is lent. It may return the slot instead.
+ * - `wide`: the wide leader, in any case.
+ */
+export type Scope = 'slot' | 'lent' | 'wide';
 
 export function writeAttempt(
   writer: ByteWriter,
-  { origin, number, lowest, fence, isInDoubt }: Attempt,
+  { origin, number, lowest, fence, isInDoubt, scope }: Attempt,
 ): void {
   writer.u48(origin);
   writer.u48(number);
   writer.u48(lowest);
   writer.u48(fence);
-  writer.u8(isInDoubt ? 1 : 0);
+  writer.u8((isInDoubt ? 1 : 0) | (scope === 'slot' ? 0 : scope === 'lent' ? 2 : 4));
 }
 
 export function readAttempt(reader: ByteReader): Attempt {
@@ -45,5 +55,7 @@ export function readAttempt(reader: ByteReader): Attempt {
   const number = reader.u48();
   const lowest = reader.u48();
   const fence = reader.u48();
-  return { origin, number, lowest, fence, isInDoubt: reader.u8() === 1 };
+  const flags = reader.u8();
+  const scope = flags < 2 ? 'slot' : flags < 4 ? 'lent' : 'wide';
+  return { origin, number, lowest, fence, isInDoubt: (flags & 1) === 1, scope };
 }

@@ -53,7 +53,14 @@ function message<A extends unknown[]>(
 }
 
 const attempt = fc.record(
-  { origin: u48, number: u48, lowest: u48, fence: u48, isInDoubt: fc.boolean() },
+  {
+    origin: u48,
+    number: u48,
+    lowest: u48,
+    fence: u48,
+    isInDoubt: fc.boolean(),
+    scope: fc.constantFrom('slot', 'lent', 'wide'),
+  },
   { noNullPrototype: true },
 );
 const forwardHead = fc.record(
@@ -66,6 +73,7 @@ const forwardHead = fc.record(
     siblings: fc.boolean(),
     siblingsError: fc.boolean(),
     isExtensible: fc.boolean(),
+    ignoresLoan: fc.boolean(),
     ttlMs: u48,
     kind: u8,
     key: text,

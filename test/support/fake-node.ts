@@ -82,6 +82,7 @@ export interface FakeProgress extends WriteProgress {
 }
 
 export class FakeNode implements NodeApi {
+  readonly mayCrossSlots = false;
   olderMember: string | undefined = undefined;
   readonly id = 'n1';
   readonly idHex: string = nodeIdHex('n1');
@@ -379,6 +380,8 @@ export class FakeNode implements NodeApi {
       find: (one: ByteString) => states.get(one),
       read,
       open,
+      isSlotLent: false,
+      changeLoan: () => 0,
     };
     let reply: UpdateReply | undefined;
     while (reply === undefined) {
@@ -387,7 +390,11 @@ export class FakeNode implements NodeApi {
         state.isReading = false;
         state.reset();
       }
-      const view = new TransactionView(context, keys, { policyOf: () => this.policy });
+      const view = new TransactionView(context, keys, {
+        policyOf: () => this.policy,
+        keys: [key],
+        attempt: undefined,
+      });
       try {
         reply = run(view);
         view.commit();
@@ -518,6 +525,10 @@ export class FakeNode implements NodeApi {
       writes: 0,
       updates: 0,
       updatesWithoutMajority: 0,
+      loans: 0,
+      wideUpdates: 0,
+      crossSlotWithoutMajority: 0,
+      slotsBorrowed: 0,
       readsShared: 0,
       prefetches: 0,
       forwards: 0,

@@ -16,7 +16,7 @@ import type { Policy, PolicyPreset, PolicyRule } from '../../src/coordinator/pol
 import { PolicyTable, policyFor } from '../../src/coordinator/policy.ts';
 import type { CountDone, RequestOptions, ScanPage, TransactionFunction } from '../../src/node/api/api.ts';
 import { REQUEST_DEFAULTS } from '../../src/node/api/api.ts';
-import type { Member, NodeLimits } from '../../src/node/api/options.ts';
+import type { Member, NodeLimits, NodeOptions } from '../../src/node/api/options.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import { Node } from '../../src/node/node.ts';
 import type { Clock } from '../../src/ports/clock.ts';
@@ -87,6 +87,9 @@ export interface PumpedOptions {
   readonly nodeClass?: typeof Node;
   /** `always` if left out. */
   readonly durability?: Durability;
+  readonly crossSlot?: NodeOptions['crossSlot'];
+  /** The nodes whose data directories an earlier release created. */
+  readonly upgraded?: readonly NodeId[];
   /** Zone of each node. */
   readonly zones?: readonly string[];
   /** The epoch that all begin with, made from the founding one; that one if left out. */
@@ -165,6 +168,8 @@ export class PumpedCluster extends PumpedNetwork {
         table: this.table,
         ...(seat.topology === undefined ? {} : { topology: seat.topology }),
         policies: this.#policies,
+        crossSlot: this.#options.crossSlot ?? 'split',
+        isUpgraded: this.#options.upgraded?.includes(id) === true,
         durability: this.#options.durability ?? 'always',
         limits: { ...NODE_LIMITS_DEFAULT, ...this.#options.limits },
         updates: asTransactions(this.#options.updates ?? updatesForTests),

@@ -94,6 +94,7 @@ function answerOf(id: string, ids: readonly string[]): AnswerDraft {
     cluster: 'shop',
     epoch: 1,
     replicas: 3,
+    wideShare: 0.25,
     uptimeMs: 192 * minuteMs,
     verdict: 'well',
     reasons: [],

@@ -2,8 +2,8 @@
  * Blocking commands on lists and sorted sets: BLPOP, BLMOVE, BZPOPMIN and their variants.
  *
  * Each retries a non-blocking command (LMPOP, LMOVE, ZMPOP) until that returns an element;
- * `src/commands/core/blocked-clients.ts` schedules the retries. Keys in several slots are tried slot by slot,
- * in argument order. As in Redis, a command in a transaction or script never blocks. Nor does a retry
+ * `src/commands/core/blocked-clients.ts` schedules the retries. Keys that no transaction can access together are tried
+ * slot by slot, in argument order. As in Redis, a command in a transaction or script never blocks. Nor does a retry
  * with a request id, which only settles the outcome of the earlier attempt.
  */
 
@@ -18,6 +18,7 @@ import { refuse } from '../core/arguments.ts';
 import { checkKeyCount } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
+import { maySpanSlots } from '../core/key-groups.ts';
 import { storedKeysOf } from '../core/key-specs.ts';
 import { performWith } from '../core/node-requests.ts';
 import { mpopOf, popFirst, sideOf } from '../lists/commands.ts';
@@ -207,13 +208,20 @@ export function block(call: Call, { attempts, keys, timeout, render, putBack }: 
  * Builds one LMPOP or ZMPOP command for each run of consecutive keys in the same slot.
  * @param firstAt the index of the first key in the call's arguments
  * @param rest the arguments after the keys
+ * @param isWhole build one command for all keys
  */
-function popAttempts(call: Call, name: string, firstAt: number, rest: Attempt): readonly Attempt[] {
+function popAttempts(
+  call: Call,
+  name: string,
+  firstAt: number,
+  rest: Attempt,
+  isWhole: boolean = call.isInTransaction || maySpanSlots(call),
+): readonly Attempt[] {
   checkKeyCount(call);
   const { args, keys } = call;
   const attempts: Attempt[] = [];
   for (let from = 0, to = 1; from < keys.length; to++) {
-    if (to < keys.length && slotOf(keys[to]!) === slotOf(keys[from]!)) continue;
+    if (to < keys.length && (isWhole || slotOf(keys[to]!) === slotOf(keys[from]!))) continue;
     const named = args.slice(firstAt + from, firstAt + to);
     attempts.push([bytesOf(name), bytesOf(String(to - from)), ...named, ...rest]);
     from = to;
@@ -270,7 +278,7 @@ function lmpop(call: Call): void {
   const { args, keys } = call;
   // Validate first: with an invalid `numkeys` the call has no keys.
   mpopOf(args, 1);
-  const attempts = popAttempts(call, 'lmpop', 2, args.slice(2 + keys.length));
+  const attempts = popAttempts(call, 'lmpop', 2, args.slice(2 + keys.length), call.isInTransaction);
   if (attempts.length === 1) popFirst(call);
   else tryEach(call, attempts, (reply) => call.reply(reply));
 }

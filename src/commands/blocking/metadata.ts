@@ -4,8 +4,6 @@ import type { CommandSpec } from '../core/command.ts';
 
 const wakeUp =
   'A blocked client is served shortly after the write that adds an element, not atomically with it, so the next command of the writer may still see that element. The timeout must be decimal, not hexadecimal.';
-const inOneSlot = `The keys must be in one slot: give them a common \`{tag}\`. ${wakeUp}`;
-const bySlot = `Keys in several slots are tried slot by slot, in argument order. ${wakeUp}`;
 
 export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
   {
@@ -20,7 +18,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of provided keys',
     syntax: 'key... timeout:double',
     order: 'update',
-    differs: bySlot,
+    differs: wakeUp,
   },
   {
     name: 'brpop',
@@ -34,7 +32,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of provided keys',
     syntax: 'key... timeout:double',
     order: 'update',
-    differs: bySlot,
+    differs: wakeUp,
   },
   {
     name: 'blmove',
@@ -49,7 +47,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'source destination (wherefrom=LEFT|RIGHT) (whereto=LEFT|RIGHT) timeout:double',
     order: 'update',
-    differs: inOneSlot,
+    differs: wakeUp,
   },
   {
     name: 'brpoplpush',
@@ -64,7 +62,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(1)',
     syntax: 'source destination timeout:double',
     order: 'update',
-    differs: inOneSlot,
+    differs: wakeUp,
   },
   {
     name: 'blmpop',
@@ -78,7 +76,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N+M) where N is the number of provided keys and M is the number of elements returned',
     syntax: 'timeout:double numkeys:integer key... (where=LEFT|RIGHT) [COUNT count]',
     order: 'update',
-    differs: bySlot,
+    differs: wakeUp,
   },
   {
     name: 'bzpopmin',
@@ -93,7 +91,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(log(N)) with N being the number of elements in the sorted set',
     syntax: 'key... timeout:double',
     order: 'update',
-    differs: bySlot,
+    differs: wakeUp,
   },
   {
     name: 'bzpopmax',
@@ -108,7 +106,7 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(log(N)) with N being the number of elements in the sorted set',
     syntax: 'key... timeout:double',
     order: 'update',
-    differs: bySlot,
+    differs: wakeUp,
   },
   {
     name: 'bzmpop',
@@ -123,6 +121,6 @@ export const BLOCKING_COMMANDS: readonly CommandSpec[] = [
       'O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of elements in the sorted set, and M being the number of elements popped',
     syntax: 'timeout:double numkeys:integer key... (where=MIN|MAX) [COUNT count]',
     order: 'update',
-    differs: bySlot,
+    differs: wakeUp,
   },
 ];

@@ -15,8 +15,8 @@ import { executeBatch, executeUpdate } from '../transactions/commands.ts';
 import { refuse } from './arguments.ts';
 import { type CollectionBefore, emitCollectionEvents } from './collection-events.ts';
 import type { Call, Handler } from './command.ts';
-import { CommandError, errorReply } from './error-replies.ts';
-import { areInOneSlot } from './key-groups.ts';
+import { CommandError, crossSlotError, errorReply } from './error-replies.ts';
+import { areInOneSlot, maySpanSlots } from './key-groups.ts';
 import { replyAfterSteps } from './long-commands.ts';
 import { ERROR_WRONG_TYPE, gather } from './node-requests.ts';
 
@@ -27,9 +27,7 @@ import { ERROR_WRONG_TYPE, gather } from './node-requests.ts';
  */
 export type CollectionRun = (call: Call, ...collections: readonly Collection[]) => Stepwise<RespValue>;
 
-const errorCrossSlot = errorReply(
-  'CROSSSLOT the keys of this command must be in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total, or use a database other than 0',
-);
+const errorCrossSlot = crossSlotError('this command');
 
 /** Collections are passed as function arguments, so the stack limits their number. */
 const keysMax = 20_000;
@@ -149,7 +147,7 @@ export function writingAny(run: CollectionRun): Handler {
       return;
     }
     checkKeyCount(call);
-    if (!areInOneSlot(call.keys)) refuse(errorCrossSlot);
+    if (!areInOneSlot(call.keys) && !maySpanSlots(call)) refuse(errorCrossSlot);
     executeUpdate(call);
   };
 }

@@ -9,6 +9,7 @@ import { assert } from '../../base/assert.ts';
 import { refuse } from './arguments.ts';
 import type { Command, CommandLookup, CommandSpec, FastPathHandler, Handler } from './command.ts';
 import { errorReply } from './error-replies.ts';
+import type { WriteRank } from './pipeline-order.ts';
 
 const tableSize = 1024;
 /** The bit that distinguishes lower from upper case in ASCII. */
@@ -71,6 +72,14 @@ function rejectionHandler({ refusal }: CommandSpec): Handler | undefined {
   return () => refuse(reply);
 }
 
+const indexWrites = new Set(['sadd', 'smove', 'zadd', 'zincrby', 'geoadd']);
+const queueWrites = new Set(['lpush', 'rpush', 'lpushx', 'rpushx', 'linsert', 'lmove', 'rpoplpush', 'xadd']);
+
+/** A script may write data as well as a queue. */
+function rankOf({ name, group }: CommandSpec): WriteRank {
+  return queueWrites.has(name) ? 2 : indexWrites.has(name) || group === 'scripting' ? 1 : 0;
+}
+
 function prepare(
   spec: CommandSpec,
   fullName: string,
@@ -92,8 +101,14 @@ function prepare(
     flags,
     mode: isKeyMode ? order : order === 'plain-write' ? 'write' : 'read',
     plainArguments: order === 'plain-write' ? Math.abs(spec.arity) : Infinity,
-    barrier: order === 'barrier' || flags.has('blocking') || spec.keys?.isIncomplete === true,
+    // A pipelined read that overtook WATCH could return an older value than the watched one.
+    barrier:
+      order === 'barrier' ||
+      fullName === 'watch' ||
+      flags.has('blocking') ||
+      spec.keys?.isIncomplete === true,
     afterWrites: order === 'after-writes',
+    rank: rankOf(spec),
     beforeAuth: flags.has('no_auth'),
     isLogged: !flags.has('blocking') && !flags.has('no_auth') && !/^(wait|acl|config)/.test(fullName),
     selects: fullName === 'select' || fullName === 'reset',

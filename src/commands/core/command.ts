@@ -22,7 +22,7 @@ import type { Statistics } from '../monitoring/statistics.ts';
 import type { BlockedClients } from './blocked-clients.ts';
 import { replyOfError } from './error-replies.ts';
 import type { OutboxMessage } from './outbox.ts';
-import type { Footprint, KeyMode } from './pipeline-order.ts';
+import type { Footprint, KeyMode, WriteRank } from './pipeline-order.ts';
 import type { ScriptsContext } from './scripts-context.ts';
 import type { ServerContext } from './server-context.ts';
 import type { Session } from './session.ts';
@@ -191,6 +191,8 @@ export interface Command {
   readonly barrier: boolean;
   /** Waits for earlier writes, so that a client that it notifies can read them. */
   readonly afterWrites: boolean;
+  /** See `pipeline-order.ts`. */
+  readonly rank: WriteRank;
   /** Allowed before authentication. */
   readonly beforeAuth: boolean;
   /**
@@ -263,6 +265,7 @@ export class Call implements Footprint {
   /** The client disabled the reply with CLIENT REPLY. */
   muted = false;
   replied = false;
+  sequence = 0;
   requestId: RequestId | undefined;
 
   constructor(
@@ -295,14 +298,22 @@ export class Call implements Footprint {
 
   /**
    * True if the call must run alone in its pipeline. A command that declares zero keys may access any key. A
-   * command with many keys in one slot runs alone too: a pipeline of such transactions would queue more work
+   * command with many keys in one transaction runs alone too: a pipeline of such transactions would queue more work
    * than the coordinator can finish before their deadlines.
    */
   get barrier(): boolean {
     const { keys } = this;
     const { barrier, spec } = this.command;
-    if (keys.length > concurrentKeysMax && slotOf(keys[0]!) === slotOf(keys.at(-1)!)) return true;
+    if (
+      keys.length > concurrentKeysMax &&
+      (this.data.mayCrossSlots || slotOf(keys[0]!) === slotOf(keys.at(-1)!))
+    )
+      return true;
     return barrier || (keys.length === 0 && spec.keys?.countAt !== undefined);
+  }
+
+  get rank(): WriteRank {
+    return this.command.rank;
   }
 
   get afterWrites(): boolean {
@@ -341,7 +352,7 @@ export class Call implements Footprint {
   }
 
   /**
-   * True inside a transaction or script, where the call operates on a view of one slot and has no access to
+   * True inside a transaction or script, where the call operates on a view and has no access to
    * the node.
    */
   get isInTransaction(): boolean {

@@ -121,3 +121,13 @@ export function replyOfError(error: CodedError): ErrorReply {
   const advice = statesAdvice ? '' : `; ${description.advice}`;
   return new ErrorReply(description.code, `${error.message}${nothing}${advice}`);
 }
+
+/**
+ * Returns the reply to a request whose keys are in several slots, where no transaction can span them.
+ * @param subject such as `a script`
+ */
+export function crossSlotError(subject: string): ErrorReply {
+  return errorReply(
+    `CROSSSLOT the keys of ${subject} must be in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total, or use database 1 (SELECT 1); CONFIG SET cross-slot atomic lifts the limit within database 0, except for keys under SIBLINGS`,
+  );
+}

@@ -1,11 +1,14 @@
 /**
  * Groups a command's keys into sets that one transaction can access: keys of one slot, with the linearizable
  * keys apart from the others. The two kinds are replicated by different protocols, so no transaction spans
- * both.
+ * both. In the mode `atomic`, one transaction can also access any keys of database 0 (`maySpanSlots`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
 import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
+import type { RequestOptions } from '../../node/api/api.ts';
+import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import type { Call } from './command.ts';
 
@@ -36,7 +39,42 @@ export function isLinearizable(call: Call, key: ByteString): boolean {
   return call.node.table.members.length > 1 && hasLinearizablePolicy(call, key);
 }
 
-/** Returns true if one transaction can access all keys of a call. */
+/** Returns true if a transaction over several slots may access these keys. Call it outside a transaction. */
+export function maySpanSlots(call: Call, keys: readonly ByteString[] = call.keys): boolean {
+  if (!call.node.mayCrossSlots) return false;
+  return keys.every((key) => databaseOf(key) === 0 && policyOf(call, key).conflicts !== 'siblings');
+}
+
+/** Returns the options for a transaction of these commands, with `spansSlots` if it does. */
+export function withSpan(options: RequestOptions, commands: readonly Pick<Call, 'keys'>[]): RequestOptions {
+  if (commands.length === 1 && commands[0]!.keys.length < 2) return options;
+  return areInOneSlot(commands.flatMap(({ keys }) => keys)) ? options : { ...options, spansSlots: true };
+}
+
+/** Returns true if keys of two databases must not share a transaction even in one slot, because one may be lent. */
+export function mixesDatabases({ data }: Call, keys: readonly ByteString[]): boolean {
+  return data.mayCrossSlots && keys.some((key) => databaseOf(key) !== databaseOf(keys[0]!));
+}
+
+/**
+ * Returns true if a transaction over several slots wrote nothing for lack of a majority, and its keys are available
+ * without one. Its parts then run separately.
+ */
+export function lacksMajority(
+  call: Call,
+  keys: readonly ByteString[],
+  { code, outcome }: CodedError,
+): boolean {
+  if (code !== 'quorum-unreachable' || outcome === 'unknown') return false;
+  return !keys.some((key) => hasLinearizablePolicy(call, key));
+}
+
+/** Returns true if a transaction wrote nothing because it exceeds a size limit. */
+export function isTooLarge({ code, outcome }: CodedError): boolean {
+  return (code === 'invalid' || code === 'pair-too-large') && outcome !== 'unknown';
+}
+
+/** Returns true if one transaction in one slot can access all keys of a call. */
 export function isOneGroup(call: Call): boolean {
   const { keys } = call;
   if (keys.length < 2) return true;

@@ -9,6 +9,10 @@
  * On one key, reads run concurrently, and so do blind writes if the node preserves their order. All other
  * combinations run serially.
  *
+ * Across keys, a write waits for the earlier writes of a lower rank, so that a queue or an index never names data that
+ * cannot be read yet. It holds its keys meanwhile, and later commands on other keys pass it. Further such writes to its
+ * key line up behind it, and are batched once they are ready.
+ *
  * The size of a reply is unknown until its row is read. A read that finds a large row while other commands run
  * is deferred, and repeated alone once the client has read the earlier replies.
  */
@@ -18,6 +22,9 @@ import type { ByteString } from '../../base/bytes.ts';
 
 /** How a command accesses its keys. A `write` is blind; an `update` is a read-modify-write. */
 export type KeyMode = 'read' | 'write' | 'update';
+
+/** 0 for data, 1 for an index, and 2 for a queue. */
+export type WriteRank = 0 | 1 | 2;
 
 export interface Footprint {
   /** The keys it touches; empty for a command that touches none. */
@@ -29,6 +36,10 @@ export interface Footprint {
   readonly afterWrites: boolean;
   /** True if it may overlap with other blind writes to its keys, because the node preserves their order. */
   readonly overlaps: boolean;
+  /** Ignored for a read. */
+  readonly rank: WriteRank;
+  /** Its position among the connection's commands. `PipelineOrder` sets it. */
+  sequence: number;
   /** Runs the command. `leave` must be called once when it completes. */
   start(): void;
 }
@@ -39,6 +50,15 @@ const runningMax = 128;
 /** Exceeds any number of concurrent writes, so that an update can be distinguished from them. */
 const updateWeight = 1_000_000;
 const weights: Readonly<Record<KeyMode, number>> = { read: 1, write: -1, update: -updateWeight };
+
+/** A write that counts as running, but has not started. */
+interface Postponed {
+  readonly command: Footprint;
+  /** The number of earlier writes of a lower rank that have not completed. */
+  writes: number;
+  /** The sum of the weights of the earlier updates that still hold its key. */
+  holders: number;
+}
 
 export class PipelineOrder {
   /** For each key in use: the number of reads, the negated number of writes, or `-updateWeight`. */
@@ -52,8 +72,11 @@ export class PipelineOrder {
    */
   #alone: Footprint | undefined;
   #barrier = false;
-  /** The number of running commands that may write. */
-  #writing = 0;
+  /** The number of running commands that may write, by rank. */
+  readonly #writing: [number, number, number] = [0, 0, 0];
+  #sequence = 0;
+  /** In pipeline order. */
+  #postponed: Postponed[] = [];
   #draining = false;
   /** Running commands that wait to be repeated alone, in pipeline order. No command starts meanwhile. */
   readonly #deferred: { readonly position: number; readonly resume: () => void }[] = [];
@@ -94,9 +117,9 @@ export class PipelineOrder {
     return this.#running + this.#queue.length - this.#queueAt;
   }
 
-  /** The number of queued commands. */
+  /** The number of commands that have not started. */
   get waiting(): number {
-    return this.#queue.length - this.#queueAt;
+    return this.#queue.length - this.#queueAt + this.#postponed.length;
   }
 
   /** Starts a command, or queues it until it can start. */
@@ -112,12 +135,33 @@ export class PipelineOrder {
   leave(command: Footprint): void {
     assert(this.#running > 0, 'only a running command leaves the pipeline');
     this.#running--;
-    if (command.mode !== 'read') this.#writing--;
+    if (command.mode !== 'read') this.#writing[command.rank]--;
     if (command === this.#alone) this.#alone = undefined;
     else if (command.barrier) this.#barrier = false;
     else for (const key of command.keys) this.#release(key, command.mode);
+    if (this.#postponed.length > 0 && command.mode !== 'read') this.#startPostponed(command);
     if (this.#deferred.length > 0) this.#resumeNext();
     else if (this.#queueAt < this.#queue.length) this.#drain();
+  }
+
+  #startPostponed({ sequence, rank, keys, mode }: Footprint): void {
+    let isAnyReady = false;
+    for (const each of this.#postponed) {
+      if (each.command.sequence < sequence) continue;
+      if (each.command.rank > rank) each.writes--;
+      if (each.holders !== 0)
+        for (const key of keys) if (key === each.command.keys[0]) each.holders -= weights[mode];
+      isAnyReady ||= isReady(each);
+    }
+    if (!isAnyReady) return;
+    const ready = this.#postponed.filter(isReady);
+    this.#postponed = this.#postponed.filter((each) => !isReady(each));
+    for (const { command } of ready) this.#start(command);
+  }
+
+  /** Returns the number of running writes that a command must follow. */
+  #writesBelow({ mode, rank }: Footprint, writing: readonly number[] = this.#writing): number {
+    return mode === 'read' || rank === 0 ? 0 : writing[0]! + (rank === 2 ? writing[1]! : 0);
   }
 
   /**
@@ -141,23 +185,51 @@ export class PipelineOrder {
   takeBatch(first: Footprint, joins: (next: Footprint) => boolean): Footprint[] {
     this.#lockAlone();
     const own = new Map<ByteString, number>();
-    const count = ({ keys, mode }: Footprint): void => {
+    const ownWriting = [0, 0, 0];
+    const count = ({ keys, mode, rank }: Footprint): void => {
+      if (mode !== 'read') ownWriting[rank]!++;
       for (const key of keys) own.set(key, (own.get(key) ?? 0) + weights[mode]);
     };
     count(first);
-    return this.takeNext((next) => {
+    const taken: Footprint[] = [];
+    let isOpen = true;
+    if (this.#postponed.length > 0) {
+      this.#postponed = this.#postponed.filter(({ command, writes, holders }) => {
+        if (!isOpen || writes > 0 || holders !== own.get(command.keys[0]!)) return true;
+        isOpen = joins(command);
+        if (!isOpen) return true;
+        count(command);
+        taken.push(command);
+        return false;
+      });
+    }
+    const queued = this.takeNext((next) => {
       for (const key of next.keys) {
         const others = (this.#keys.get(key) ?? 0) - (own.get(key) ?? 0);
         if (others < 0 || (others > 0 && next.mode !== 'read')) return false;
       }
-      if (!joins(next)) return false;
+      if (!isOpen || this.#writesBelow(next) > this.#writesBelow(next, ownWriting) || !joins(next))
+        return false;
       count(next);
       return true;
     });
+    return taken.length === 0 ? queued : [...taken, ...queued];
   }
 
   #run(command: Footprint): void {
+    const writes = this.#writesBelow(command);
+    const holders = writes > 0 && this.#mayLineUp(command) ? this.#keys.get(command.keys[0]!)! : 0;
     this.#begin(command);
+    if (writes === 0) this.#start(command);
+    else this.#postponed.push({ command, writes, holders });
+  }
+
+  /** Returns true for an update of one key that only other updates hold. */
+  #mayLineUp({ keys, mode }: Footprint): boolean {
+    return mode === 'update' && keys.length === 1 && (this.#keys.get(keys[0]!) ?? 0) <= -updateWeight;
+  }
+
+  #start(command: Footprint): void {
     this.#started++;
     this.#starting = command;
     command.start();
@@ -166,7 +238,8 @@ export class PipelineOrder {
 
   #begin(command: Footprint): void {
     this.#running++;
-    if (command.mode !== 'read') this.#writing++;
+    command.sequence = ++this.#sequence;
+    if (command.mode !== 'read') this.#writing[command.rank]++;
     if (this.#running === 1) this.#alone = command;
     else {
       this.#lockAlone();
@@ -210,7 +283,8 @@ export class PipelineOrder {
     if (this.#deferred.length > 0) return false;
     this.#lockAlone();
     if (this.#barrier || command.barrier || this.#running >= runningMax) return false;
-    if (command.afterWrites && this.#writing > 0) return false;
+    if (command.afterWrites && this.#writing.some((count) => count > 0)) return false;
+    if (this.#writesBelow(command) > 0 && this.#mayLineUp(command)) return true;
     for (const key of command.keys) {
       const users = this.#keys.get(key);
       if (users === undefined) continue;
@@ -232,4 +306,8 @@ export class PipelineOrder {
     if (users === 0) this.#keys.delete(key);
     else this.#keys.set(key, users);
   }
+}
+
+function isReady({ writes, holders }: Postponed): boolean {
+  return writes === 0 && holders === 0;
 }

@@ -1,7 +1,7 @@
 /**
- * Reads a consistent snapshot of several keys in one slot.
+ * Reads a consistent snapshot of several keys that one transaction can access.
  *
- * The command normally runs as a transaction at the slot's coordinator, in the same queue as the transactions
+ * The command normally runs as a transaction at their coordinator, in the same queue as the transactions
  * that change its keys. With R=1 a replica answers from its own rows instead: it stores a transaction in one
  * write batch, so it holds all of it or none.
  *
@@ -16,7 +16,16 @@ import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { sendTransaction } from '../transactions/commands.ts';
 import type { Call, Handler } from './command.ts';
-import { GROUP_KEYS_MAX, hasLinearizablePolicy, isLinearizable, isOneGroup, policyOf } from './key-groups.ts';
+import {
+  areInOneSlot,
+  GROUP_KEYS_MAX,
+  hasLinearizablePolicy,
+  isLinearizable,
+  isOneGroup,
+  isTooLarge,
+  maySpanSlots,
+  policyOf,
+} from './key-groups.ts';
 import { gather, performWith, silent } from './node-requests.ts';
 
 /** The most double collects before the command fails. */
@@ -28,21 +37,24 @@ const errorChanging = new CodedError(
 );
 
 /**
- * Executes a read-only call whose keys are in one slot.
+ * Executes a read-only call whose keys are in one slot, or satisfy `maySpanSlots`.
  * @param byKey the command's handler, which reads each key separately
  */
 export function readSnapshot(call: Call, byKey: Handler): void {
   const { keys, node } = call;
   if (isLocalRead(call, keys)) byKey(call);
-  else if (keys.length > GROUP_KEYS_MAX || !isOneGroup(call)) readValidated(call, byKey);
+  else if (keys.length > GROUP_KEYS_MAX || (areInOneSlot(keys) && !isOneGroup(call)))
+    readValidated(call, byKey);
   else {
     // A transaction does not report expiry times, and a client that caches the values must be notified when
     // they expire.
     if (call.session.tracking !== undefined) for (const key of keys) node.read(key, silent(call), () => {});
     sendTransaction([call], (error, replies) => {
-      // A coordinator of an earlier release answers UNKNOWN to a read of which only some keys failed.
       const [reply] = replies;
-      if (error !== undefined || (reply instanceof ErrorReply && reply.code === 'UNKNOWN'))
+      const isRefused = error !== undefined && error.code !== 'quorum-unreachable' && !isTooLarge(error);
+      if (isRefused && !areInOneSlot(keys)) call.fail(error);
+      // A coordinator of an earlier release answers UNKNOWN to a read of which only some keys failed.
+      else if (error !== undefined || (reply instanceof ErrorReply && reply.code === 'UNKNOWN'))
         readValidated(call, byKey);
       else {
         countLookups(call, reply!);
@@ -50,6 +62,15 @@ export function readSnapshot(call: Call, byKey: Handler): void {
       }
     });
   }
+}
+
+/** Returns true if a read of several slots is a snapshot. With R=1, the user has chosen the nearest rows instead. */
+export function readsSnapshotOfSlots(call: Call): boolean {
+  if (!maySpanSlots(call)) return false;
+  const isAlone = call.node.table.members.length === 1;
+  const needsQuorum = (key: ByteString): boolean =>
+    isAlone || call.node.replicas === 1 || policyOf(call, key).r > 1 || isLinearizable(call, key);
+  return call.keys.some(needsQuorum);
 }
 
 /** Returns true if this node reads all keys synchronously from its own rows, so that no write can come between them. */

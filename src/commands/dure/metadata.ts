@@ -60,7 +60,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     categories: 'write string slow transaction',
     group: 'dure',
     since: '0.1.0',
-    summary: 'Execute steps on keys of one slot atomically, if their preconditions hold',
+    summary: 'Execute steps atomically, if their preconditions hold',
     complexity: 'O(N) for N steps',
     syntax: '(step=key word argument)...',
     order: 'update',
@@ -107,7 +107,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     syntax: 'id time (attempt=FIRST|RETRY) command [arg ...]',
     order: 'free',
     differs:
-      'A command prefix, which may precede `DURE.WITH`: `DURE.ONCE c7f3 1798363200000000 FIRST INCR key`. `id` has up to 64 bytes and is private to the user. `time` is the time of the first attempt in Unix microseconds, within 5 minutes of the cluster clock. If an attempt has an unknown outcome, send the same command, id and time to any node with `RETRY`: it returns the recorded reply, or executes the command now, without blocking. An id serves one request at a time, and may then be reused with a later time. Only writes to keys of one slot, under `last-write-wins` with a majority W, can be retried. `NOID` means that this attempt was not executed because the id cannot be used. Not allowed inside `MULTI`. The prefix needs no ACL permission.',
+      'A command prefix, which may precede `DURE.WITH`: `DURE.ONCE c7f3 1798363200000000 FIRST INCR key`. `id` has up to 64 bytes and is private to the user. `time` is the time of the first attempt in Unix microseconds, within 5 minutes of the cluster clock. If an attempt has an unknown outcome, send the same command, id and time to any node with `RETRY`: it returns the recorded reply, or executes the command now, without blocking. An id serves one request at a time, and may then be reused with a later time. Only writes under `last-write-wins` with a majority W can be retried, and not MSET or DEL over several slots. `NOID` means that this attempt was not executed because the id cannot be used. Not allowed inside `MULTI`. The prefix needs no ACL permission.',
   },
   {
     name: 'dure.topology',

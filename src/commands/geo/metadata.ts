@@ -2,7 +2,6 @@
 
 import type { CommandSpec, KeySpec } from '../core/command.ts';
 
-const inOneSlot = 'The keys must be in one slot: give them a common `{tag}`.';
 const order =
   'Without `ASC` or `DESC` members are returned in score order, and `ANY` returns the first matches in that order.';
 
@@ -98,7 +97,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'destination source (from=FROMMEMBER member|(fromlonlat=FROMLONLAT longitude:double latitude:double)) (by=(circle=(BYRADIUS radius:double) (unit=M|KM|FT|MI))|(box=(BYBOX width:double) height:double (unit=M|KM|FT|MI))) [order=ASC|DESC] [count-block=(COUNT count) [ANY]] [STOREDIST]',
     order: 'update',
-    differs: `${inOneSlot} ${order}`,
+    differs: order,
   },
   {
     name: 'georadius',
@@ -116,7 +115,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
       'key longitude:double latitude:double radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC] [store=(storekey=STORE key)|(storedistkey=STOREDIST key)]',
     order: 'update',
     event: 'georadiusstore',
-    differs: `${inOneSlot} ${order}`,
+    differs: order,
   },
   {
     name: 'georadius_ro',
@@ -150,7 +149,7 @@ export const GEO_COMMANDS: readonly CommandSpec[] = [
       'key member radius:double (unit=M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count-block=(COUNT count) [ANY]] [order=ASC|DESC] [store=(storekey=STORE key)|(storedistkey=STOREDIST key)]',
     order: 'update',
     event: 'georadiusstore',
-    differs: `${inOneSlot} ${order}`,
+    differs: order,
   },
   {
     name: 'georadiusbymember_ro',

@@ -52,8 +52,7 @@ export const HYPERLOGLOGS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) to merge N HyperLogLogs',
     syntax: 'destkey:key [sourcekey:key]...',
     order: 'update',
-    differs:
-      'The keys may be in different slots. Elements added to the destination concurrently are preserved.',
+    differs: 'Elements added to the destination concurrently are preserved.',
   },
   {
     ...redisInternal,

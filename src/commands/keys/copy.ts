@@ -1,9 +1,9 @@
 /**
  * RENAME, RENAMENX, COPY and MOVE: commands on two keys, which may be on different nodes.
  *
- * Within a slot they run atomically as one transaction (`src/commands/multi-key.ts`).
+ * They run atomically as one transaction (`src/commands/multi-key.ts`).
  *
- * No transaction spans two slots, so across slots they run in steps: read the source, write the destination
+ * Where no transaction can access both keys, as across databases, they run in steps: read the source, write the destination
  * with the source's expiry, and, for a rename, delete the source *if it is unchanged*. Between the steps
  * other clients can see both keys. If the source has changed it is kept, as if it had been written after the
  * rename. A crash between the steps loses nothing: at worst both keys remain.

@@ -21,8 +21,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of keys',
     syntax: 'key...',
     order: 'update',
-    differs:
-      'Keys in one slot are deleted atomically ([limits](../coding/transactions.md)). Different slots are independent.',
+    differs: 'Atomic within [limits](../coding/transactions.md#multi-key-commands).',
   },
   {
     name: 'unlink',
@@ -52,7 +51,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of keys to check',
     syntax: 'key...',
     order: 'read',
-    differs: 'Keys in one slot are read as a snapshot. Different slots are independent.',
+    differs: 'A snapshot within [limits](../coding/transactions.md#multi-key-commands).',
   },
   {
     name: 'type',
@@ -219,7 +218,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key newkey',
     order: 'update',
     differs:
-      'Atomic within a slot. Across slots it writes the new key and then deletes the old one if that is unchanged, so other clients can see both in between. If another client writes the old key in the meantime, it is kept, as if written after the rename. A key with several siblings is rejected (`SIBLINGS`), because only one of them would be renamed.',
+      'Atomic unless it is [split by slot](../coding/transactions.md#transactions-across-slots). A key with several siblings is rejected (`SIBLINGS`), because only one of them would be renamed.',
   },
   {
     name: 'renamenx',
@@ -263,7 +262,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'source destination [DB destination-db] [REPLACE]',
     order: 'update',
     differs:
-      'Atomic within a slot. Source and destination may also be in different slots. If the source has siblings, the value that `GET` returns is copied.',
+      'Atomic within one database. If the source has siblings, the value that `GET` returns is copied.',
   },
   {
     name: 'scan',

@@ -1,7 +1,7 @@
 /**
  * SORT and SORT_RO: sort the elements of a list, set or sorted set by their own values or by other keys (BY),
  * optionally returning the values of other keys (GET). Those keys may be in any slot, except inside a
- * transaction or script, which is confined to one slot.
+ * transaction or script that is confined to one slot.
  */
 
 import { type ByteString, byteString, bytesOf, transientBytesOf } from '../../base/bytes.ts';
@@ -18,7 +18,7 @@ import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { areInOneSlot, GROUP_KEYS_MAX, hasLinearizablePolicy } from '../core/key-groups.ts';
+import { areInOneSlot, GROUP_KEYS_MAX, hasLinearizablePolicy, maySpanSlots } from '../core/key-groups.ts';
 import { validateKey } from '../core/key-specs.ts';
 import { afterSteps, listReply, replyAfterSteps } from '../core/long-commands.ts';
 import { ERROR_WRONG_TYPE, gatherValues, updateKey } from '../core/node-requests.ts';
@@ -230,7 +230,7 @@ function staysInSlot({ key, session }: Call, pattern: ByteString): boolean {
 }
 
 /**
- * Runs as one transaction if it touches several keys, all in one slot and within the key limit. Otherwise
+ * Runs as one transaction if it touches several keys that one can access, within the key limit. Otherwise
  * reads key by key.
  */
 function sort(call: Call): void {
@@ -239,7 +239,7 @@ function sort(call: Call): void {
   const patterns = patternsOf(options);
   const isSingleSlot = areInOneSlot(keys) && patterns.every((pattern) => staysInSlot(call, pattern));
   const isSingleKey = keys.length + patterns.length === 1;
-  if (call.isInTransaction || isSingleKey || !isSingleSlot) {
+  if (call.isInTransaction || isSingleKey || !(isSingleSlot || maySpanSlots(call))) {
     sortByKey(call, options);
     return;
   }
@@ -288,7 +288,9 @@ function sortByKey(call: Call, options: Options): void {
     else afterSteps(call, elementsOf(collection!), onElements);
   };
   // A large collection is sorted at its coordinator, unless other keys must be read or written elsewhere.
-  const isSelfContained = patternsOf(options).length === 0 && areInOneSlot(call.keys);
+  const isSelfContained =
+    patternsOf(options).length === 0 &&
+    (call.isInTransaction || areInOneSlot(call.keys) || maySpanSlots(call));
   call.data.readCollection(call.key, call.requestOptions, onCollection, isSelfContained);
 }
 

@@ -4,9 +4,6 @@ import { isWord } from '../core/arguments.ts';
 import type { CommandSpec } from '../core/command.ts';
 import { argumentAfterKeys } from '../core/key-specs.ts';
 
-const inOneSlot = 'The keys must be in one slot: give them a common `{tag}`.';
-const bySlot = 'Keys in several slots are tried slot by slot, in argument order.';
-
 const popEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpop' : 'rpop');
 const pushEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpush' : 'rpush');
 
@@ -217,7 +214,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'source destination (wherefrom=LEFT|RIGHT) (whereto=LEFT|RIGHT)',
     order: 'update',
     event: (args, keyIndex) => (keyIndex === 0 ? popEvent(args[3]!) : pushEvent(args[4]!)),
-    differs: inOneSlot,
   },
   {
     name: 'rpoplpush',
@@ -232,7 +228,6 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'source destination',
     order: 'update',
     event: (_, keyIndex) => (keyIndex === 0 ? 'rpop' : 'lpush'),
-    differs: inOneSlot,
   },
   {
     name: 'lmpop',
@@ -247,6 +242,5 @@ export const LISTS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'numkeys:integer key... (where=LEFT|RIGHT) [COUNT count]',
     order: 'update',
     event: (args) => popEvent(argumentAfterKeys(args, 1)),
-    differs: bySlot,
   },
 ];

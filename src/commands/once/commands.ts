@@ -11,9 +11,9 @@ import type { ErrorReply } from '../../resp/value.ts';
 import { isWord } from '../core/arguments.ts';
 import type { Call, Command, Handler, RequestId } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { isOneGroup, policyOf } from '../core/key-groups.ts';
+import { isOneGroup, maySpanSlots, policyOf } from '../core/key-groups.ts';
 import { mayNeedSteps } from '../dump/restore-steps.ts';
-import { VALUE_GROUPS } from '../multi-key.ts';
+import { isDivisible, VALUE_GROUPS } from '../multi-key.ts';
 import { executeBatch } from '../transactions/commands.ts';
 import { noIdError, supportsReceipts } from './receipts.ts';
 
@@ -55,8 +55,9 @@ function hasReceiptPolicy(call: Call): boolean {
 /** Returns why a call cannot keep a receipt, or undefined if it can. */
 function obstacleOf(call: Call): ErrorReply | undefined {
   const { command, keys } = call;
-  if (keys.length === 0 || !isSlotWrite(command) || !isOneGroup(call) || mayNeedSteps(call))
-    return errorCommand;
+  if (keys.length === 0 || !isSlotWrite(command) || mayNeedSteps(call)) return errorCommand;
+  // A command that is split without a majority must not depend on a receipt.
+  if (!isOneGroup(call) && (isDivisible(command) || !maySpanSlots(call))) return errorCommand;
   return hasReceiptPolicy(call) ? undefined : errorPolicy;
 }
 

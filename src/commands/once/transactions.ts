@@ -74,6 +74,7 @@ export function transactOnce(
 ): void {
   const withReceipt: Parameters<typeof transact>[0] = {
     replicas: node.replicas,
+    mayCrossSlots: node.mayCrossSlots,
     eventClasses: node.eventClasses,
     policyOf: (key) => node.policyOf(key),
     notifyKeyspaceEvent: (key, event) => node.notifyKeyspaceEvent(key, event),

@@ -1,5 +1,5 @@
 /**
- * EVAL, its variants and SCRIPT: Lua scripts over the keys of one slot.
+ * EVAL, its variants and SCRIPT: Lua scripts.
  *
  * The source is sent with each request, so the slot's coordinator does not need to have it cached. A script
  * that declares no keys starts on this node. If it accesses a key anyway, it is forwarded to that key's
@@ -12,10 +12,10 @@ import { runToEnd, type Steps, stepsOf } from '../../base/steps.ts';
 import { KeyNotLoaded, type KeysApi, WouldBlock } from '../../node/api/api.ts';
 import type { Script } from '../../ports/scripts.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
-import { slotOf } from '../../ring/slots.ts';
 import { isWord, refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { CommandError, errorReply } from '../core/error-replies.ts';
+import { areInOneSlot, maySpanSlots, withSpan } from '../core/key-groups.ts';
 import { keyCountOf, keysOf } from '../core/key-specs.ts';
 import { afterSteps } from '../core/long-commands.ts';
 import { gather } from '../core/node-requests.ts';
@@ -62,6 +62,7 @@ function keyProbe(call: Call, use: (key: ByteString) => void): KeysApi {
   return {
     view: { get: found, versions: found, put: found },
     pairBytesMax: call.data.pairBytesMax,
+    mayCrossSlots: call.data.mayCrossSlots,
     eventClasses: 0,
     notifyKeyspaceEvent: () => {},
     wall: () => call.data.wall(),
@@ -93,7 +94,8 @@ export function callerPermissionsOf(session: Session): CallerPermissions | undef
  */
 export function runScriptOf(call: Call, what: Pick<ScriptRun, 'script' | 'name' | 'isReadOnly'>): void {
   const { keys, args, command, context, session } = call;
-  if (keys.length > 1 && keys.some((key) => slotOf(key) !== slotOf(keys[0]!))) refuse(ERROR_SCRIPT_SLOT);
+  if (!areInOneSlot(keys) && !(call.isInTransaction ? call.data.mayCrossSlots : maySpanSlots(call)))
+    refuse(ERROR_SCRIPT_SLOT);
   const script: ScriptRun = {
     script: what.script,
     name: what.name,
@@ -151,7 +153,7 @@ function send(call: Call, key: ByteString, script: ScriptRun): void {
   const encoded = encodeScript(script);
   if (encoded.reduce((sum, { length }) => sum + length + 4, 0) > TRANSACTION_BYTES_MAX) refuse(errorTooLarge);
   const options = script.isReadOnly ? readOnlyOptions(requestOptions) : requestOptions;
-  data.update(key, SCRIPT_TRANSACTION, encoded, options, (error, reply, progress) => {
+  data.update(key, SCRIPT_TRANSACTION, encoded, withSpan(options, [call]), (error, reply, progress) => {
     if (progress !== undefined) session.recordWrite(progress);
     if (error !== undefined) call.fail(error);
     else if (reply instanceof Uint8Array) publishAndReply(call, decodeScriptResult(reply));

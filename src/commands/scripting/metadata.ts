@@ -10,7 +10,7 @@ const bySource = 'script numkeys:integer [key...] [arg...]';
 const byHash = 'sha1 numkeys:integer [key...] [arg...]';
 const flags = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
 const differs =
-  'All keys of a script must be in one slot. A script that ends with an error keeps its earlier writes, as in Redis. One that exceeds `limits.scriptTimeMs` (5 s by default) is aborted and writes nothing. See [scripts](../coding/scripts.md).';
+  'A script that ends with an error keeps its earlier writes, as in Redis. One that exceeds `limits.scriptTimeMs` (5 s by default) is aborted and writes nothing. See [scripts](../coding/scripts.md).';
 
 const common = { categories: 'slow scripting', group: 'scripting' };
 

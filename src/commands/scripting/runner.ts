@@ -1,5 +1,5 @@
 /**
- * Implements `redis.call`: validates and executes a script's commands on the keys of its slot, with Redis's
+ * Implements `redis.call`: validates and executes a script's commands, with Redis's
  * error messages.
  */
 
@@ -9,11 +9,11 @@ import { KeyNotLoaded, WouldBlock } from '../../node/api/api.ts';
 import { TOPIC_CHANNEL, TOPIC_SHARD } from '../../node/api/pubsub.ts';
 import { type ScriptEngine, type ScriptHost, ScriptTimeout } from '../../ports/scripts.ts';
 import { type ErrorReply, OK, type RespValue } from '../../resp/value.ts';
-import { databasePrefix } from '../../ring/databases.ts';
+import { databaseOf, databasePrefix } from '../../ring/databases.ts';
 import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { type Command, type CommandLookup, findSubcommand, type Handler } from '../core/command.ts';
-import { ERROR_DB_INDEX, errorReply } from '../core/error-replies.ts';
+import { crossSlotError, ERROR_DB_INDEX, errorReply } from '../core/error-replies.ts';
 import { ERROR_RECEIPT_KEY, parseDatabase, storedKeysOf } from '../core/key-specs.ts';
 import type { OutboxMessage } from '../core/outbox.ts';
 import type { ScriptResult, ScriptRun } from './codec.ts';
@@ -21,6 +21,8 @@ import { keylessHandlerOf } from './server-commands.ts';
 
 /** Checks and executes a script's commands on behalf of its user. */
 export interface ScriptCommands {
+  /** See `KeysApi`. */
+  readonly mayCrossSlots: boolean;
   /** Executes a command on keys that passed all checks. */
   perform(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): Stepwise<RespValue>;
   /** Executes a keyless command with the handler that it uses in scripts. */
@@ -37,7 +39,7 @@ const errorNotAllowed = errorReply('ERR This Redis command is not allowed from s
 const errorReadOnly = errorReply('ERR Write commands are not allowed from read-only scripts.');
 const errorSelect = errorReply('ERR a script cannot change the database: SELECT it before EVAL');
 export const ERROR_SCRIPT_SLOT: ErrorReply = errorReply(
-  'CROSSSLOT the keys of a script must be in one slot; give them a common {tag}, as in {user7}:cart and {user7}:total',
+  crossSlotError('a script').text.replace(' nothing was done;', ''),
 );
 
 /**
@@ -96,11 +98,16 @@ class CommandHost implements ScriptHost<RespValue> {
     const stored = storedKeysOf(command, args, this.#database);
     for (const key of stored) {
       if (isReceiptKey(key)) return ERROR_RECEIPT_KEY;
-      const slot = slotOf(key);
-      this.#slot ??= slot;
-      if (slot !== this.#slot) return ERROR_SCRIPT_SLOT;
+      if (!this.#mayAccess(key)) return ERROR_SCRIPT_SLOT;
     }
     return this.#execute(command, args, stored);
+  }
+
+  #mayAccess(key: ByteString): boolean {
+    if (this.#commands.mayCrossSlots) return databaseOf(key) === this.#database;
+    const slot = slotOf(key);
+    this.#slot ??= slot;
+    return slot === this.#slot;
   }
 
   #callKeyless(command: Command, args: readonly Uint8Array[]): Stepwise<RespValue> {
@@ -165,7 +172,7 @@ function refusalOf({ fullName, takesPolicy }: Command): ErrorReply {
   if (!takesPolicy)
     return errorReply(`ERR ${name} is not allowed from script; send it as a separate command`);
   return errorReply(
-    `ERR ${name} is not allowed from script: it operates on all keys, and a script is limited to one slot`,
+    `ERR ${name} is not allowed from script: it operates on all keys, which are spread over the cluster`,
   );
 }
 

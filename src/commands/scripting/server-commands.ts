@@ -12,7 +12,7 @@ import { errorReply } from '../core/error-replies.ts';
 import { waitTimeoutOf } from '../server/commands.ts';
 
 const errorKeyspace = errorReply(
-  'ERR INFO KEYSPACE is not allowed from script: it operates on all keys, and a script is limited to one slot',
+  'ERR INFO KEYSPACE is not allowed from script: it operates on all keys, which are spread over the cluster',
 );
 
 /** Commands whose usual handler replies synchronously and changes nothing. */

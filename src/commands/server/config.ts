@@ -1,7 +1,7 @@
 /**
  * CONFIG: reads and changes this node's parameters at run time. Changes are lost on restart, so permanent
- * settings belong in the configuration file. The exception is `notify-keyspace-events`, which applies to all
- * nodes and is persisted.
+ * settings belong in the configuration file. The exceptions are `notify-keyspace-events` and `cross-slot`, which
+ * apply to all nodes and are persisted.
  */
 
 import { byteString, utf8Text } from '../../base/bytes.ts';

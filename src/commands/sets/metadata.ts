@@ -2,8 +2,6 @@
 
 import type { CommandSpec } from '../core/command.ts';
 
-const inOneSlot = 'The keys must be in one slot: give them a common `{tag}`.';
-
 export const SETS_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'sadd',
@@ -129,7 +127,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'source destination member',
     order: 'update',
     event: (_, keyIndex) => (keyIndex === 0 ? 'srem' : 'sadd'),
-    differs: inOneSlot,
   },
   {
     name: 'sinter',
@@ -173,7 +170,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = [
       'O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.',
     syntax: 'destination key...',
     order: 'update',
-    differs: inOneSlot,
   },
   {
     name: 'sunion',
@@ -201,7 +197,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the total number of elements in all given sets.',
     syntax: 'destination key...',
     order: 'update',
-    differs: inOneSlot,
   },
   {
     name: 'sdiff',
@@ -229,7 +224,6 @@ export const SETS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the total number of elements in all given sets.',
     syntax: 'destination key...',
     order: 'update',
-    differs: inOneSlot,
   },
   {
     name: 'sscan',

@@ -4,8 +4,6 @@ import { isWord } from '../core/arguments.ts';
 import type { CommandSpec } from '../core/command.ts';
 import { argumentAfterKeys } from '../core/key-specs.ts';
 
-const inOneSlot = 'The keys must be in one slot: give them a common `{tag}`.';
-
 /** ZADD with the INCR option emits the event of ZINCRBY. The options precede the first score. */
 function zaddEvent(args: readonly Uint8Array[]): string {
   for (const arg of args.slice(2)) {
@@ -223,7 +221,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
       'O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements stored into the destination key.',
     syntax: 'dst:key src:key min max [sortby=BYSCORE|BYLEX] [REV] [limit=LIMIT offset count]',
     order: 'update',
-    differs: inOneSlot,
   },
   {
     name: 'zrank',
@@ -335,7 +332,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'numkeys:integer key... (where=MIN|MAX) [COUNT count]',
     order: 'update',
     event: (args) => (isWord(argumentAfterKeys(args, 1), 'MAX') ? 'zpopmax' : 'zpopmin'),
-    differs: inOneSlot,
   },
   {
     name: 'zrandmember',
@@ -382,7 +378,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'destination numkeys:integer key... [WEIGHTS weight:integer...] [aggregate=AGGREGATE SUM|MIN|MAX]',
     order: 'update',
-    differs: inOneSlot,
   },
   {
     name: 'zinter',
@@ -413,7 +408,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
     syntax:
       'destination numkeys:integer key... [WEIGHTS weight:integer...] [aggregate=AGGREGATE SUM|MIN|MAX]',
     order: 'update',
-    differs: inOneSlot,
   },
   {
     name: 'zintercard',
@@ -456,7 +450,6 @@ export const SORTED_SETS_COMMANDS: readonly CommandSpec[] = [
       'O(L + (N-K)log(N)) worst case where L is the total number of elements in all the sets, N is the size of the first set, and K is the size of the result set.',
     syntax: 'destination numkeys:integer key...',
     order: 'update',
-    differs: inOneSlot,
   },
   {
     name: 'zscan',

@@ -254,8 +254,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
       '(group-block=GROUP group consumer) [COUNT count] [BLOCK milliseconds] [NOACK] (streams=STREAMS key... id...)',
     order: 'update',
     event: null,
-    differs:
-      'The streams must be in one slot. A group or consumer may be named `STREAMS` only if `GROUP` is the first option.',
+    differs: 'A group or consumer may be named `STREAMS` only if `GROUP` is the first option.',
   },
   {
     name: 'xrange',

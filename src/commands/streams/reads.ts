@@ -11,7 +11,7 @@ import { checkDuplicateKeys, checkKeyCount } from '../core/collections.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { areInOneSlot } from '../core/key-groups.ts';
 import { ERROR_WRONG_TYPE, gather } from '../core/node-requests.ts';
-import { readSnapshot } from '../core/snapshot.ts';
+import { readSnapshot, readsSnapshotOfSlots } from '../core/snapshot.ts';
 import { READ, type ReadOptions, readOptionsOf, streamsReply } from './commands.ts';
 import { READ_GROUP } from './consumer-groups.ts';
 
@@ -61,10 +61,10 @@ function resolveIds(
   });
 }
 
-/** Executes a non-blocking XREAD. Streams in different slots are read separately. */
+/** Executes a non-blocking XREAD. */
 function read(call: Call): void {
   if (call.isInTransaction || call.keys.length === 1) READ(call);
-  else if (areInOneSlot(call.keys)) readSnapshot(call, READ);
+  else if (areInOneSlot(call.keys) || readsSnapshotOfSlots(call)) readSnapshot(call, READ);
   else readEach(call);
 }
 

@@ -133,7 +133,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key...',
     order: 'read',
     differs:
-      'Keys in one slot are read as a snapshot ([limits](../coding/transactions.md#multi-key-commands)); different slots are read independently. If one key cannot be read, the whole command fails.',
+      'A snapshot within [limits](../coding/transactions.md#multi-key-commands). If one key cannot be read, the whole command fails.',
   },
   {
     name: 'mset',
@@ -149,7 +149,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     syntax: '(data=key value)...',
     order: 'write',
     differs:
-      'Keys in one slot are written atomically ([limits](../coding/transactions.md#multi-key-commands)); different slots are written independently, so a reader may see a partial result. An oversized key-value pair is rejected before anything is written. If only some keys fail, the reply is `UNKNOWN`.',
+      'Atomic within [limits](../coding/transactions.md#multi-key-commands). An oversized key-value pair is rejected before anything is written. If only some keys fail, the reply is `UNKNOWN`.',
   },
   {
     name: 'msetnx',
@@ -163,8 +163,7 @@ export const STRINGS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the number of keys to set',
     syntax: '(data=key value)...',
     order: 'update',
-    differs:
-      'Atomic within a slot. Across slots it is not atomic: if none of the keys exists, each is set with `NX`. If another client sets one of them first, the keys already set are deleted again unless they have changed, and the reply is 0. Readers may see the intermediate state.',
+    differs: 'Atomic unless it is [split by slot](../coding/transactions.md#transactions-across-slots).',
   },
   {
     name: 'strlen',

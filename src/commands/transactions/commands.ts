@@ -1,15 +1,13 @@
 /**
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH.
  *
- * The dispatcher queues the commands between MULTI and EXEC. EXEC sends each slot's commands to that slot's
- * coordinator as one transaction (`src/commands/operations.ts`), which executes them atomically, and then
- * puts the replies in queue order.
+ * The dispatcher queues the commands between MULTI and EXEC. EXEC sends them to their coordinator as one transaction
+ * (`src/commands/operations.ts`), which executes them atomically, and then puts the replies in queue order. A command
+ * that applies to all keys runs on its own, after all earlier commands and before all later ones. Commands that access
+ * no data run last.
  *
- * A command whose keys span slots, or that applies to all keys, runs on its own, after all earlier commands
- * and before all later ones. This lets `MSET` and similar commands work with libraries that wrap every
- * pipeline in MULTI/EXEC. Commands that access no data run last.
- *
- * With WATCH the transaction is all-or-nothing, so its keys and the watched keys must be in one slot.
+ * Where no transaction can span slots, each slot's commands form one, and a command whose keys span slots runs on its
+ * own too. This lets libraries work that wrap every pipeline in MULTI/EXEC. A transaction with WATCH is never split.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -19,12 +17,21 @@ import type { Versions } from '../../node/api/api.ts';
 import { olderLimitError } from '../../node/api/large-values.ts';
 import { flattened } from '../../resp/long-reply.ts';
 import { EncodedReply, ErrorReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
-import { slotOf } from '../../ring/slots.ts';
+import { databaseOf } from '../../ring/databases.ts';
+import { slotOf, WIDE_SLOT } from '../../ring/slots.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { refuse } from '../core/arguments.ts';
-import { Call, type CallRunner, type CommandLookup, type HandlerTable } from '../core/command.ts';
-import { CommandError, errorReply, replyOfError } from '../core/error-replies.ts';
-import { policyOf } from '../core/key-groups.ts';
+import { Call, type CallRunner, type HandlerTable } from '../core/command.ts';
+import { CommandError, crossSlotError, errorReply, replyOfError } from '../core/error-replies.ts';
+import {
+  areInOneSlot,
+  isTooLarge,
+  lacksMajority,
+  maySpanSlots,
+  mixesDatabases,
+  policyOf,
+  withSpan,
+} from '../core/key-groups.ts';
 import { gather } from '../core/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../core/outbox.ts';
 import type { QueuedCommand } from '../core/queued-commands.ts';
@@ -44,9 +51,7 @@ const errorWatchInside = errorReply('ERR WATCH inside MULTI is not allowed');
 const errorNoExec = errorReply('ERR EXEC without MULTI');
 const errorNoDiscard = errorReply('ERR DISCARD without MULTI');
 const errorExecAbort = errorReply('EXECABORT Transaction discarded because of previous errors.');
-const errorCrossSlot = errorReply(
-  'CROSSSLOT the keys of a transaction with WATCH must be in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total',
-);
+const errorCrossSlot = crossSlotError('a transaction with WATCH');
 
 function multi(call: Call): void {
   if (call.session.queued !== undefined) refuse(errorNested);
@@ -65,7 +70,8 @@ function watch(call: Call): void {
   const { session, keys } = call;
   if (session.queued !== undefined) refuse(errorWatchInside);
   const first = session.watched.keys().next().value ?? call.key;
-  if (keys.some((key) => slotOf(key) !== slotOf(first))) refuse(errorCrossSlot);
+  const all = [first, ...keys];
+  if (!areInOneSlot(all) && !maySpanSlots(call, all)) refuse(errorCrossSlot);
   gather<Versions | undefined>(
     call,
     keys,
@@ -97,14 +103,8 @@ function exec(call: Call): void {
   new Execution(call, queued.list, watched).start();
 }
 
-/** Where a queued command runs: at its slot's coordinator, across slots, or on this node. */
-type Scope = 'slot' | 'everywhere' | 'here';
-
-function scopeOf(table: CommandLookup, { index, keys }: QueuedCommand): Scope {
-  if (!table.all[index]!.takesPolicy) return 'here';
-  const slot = keys.length === 0 ? -1 : slotOf(keys[0]!);
-  return slot >= 0 && keys.every((key) => slotOf(key) === slot) ? 'slot' : 'everywhere';
-}
+/** Where a queued command runs: in the transaction of a slot, on its own, or on this node. */
+type Scope = number | 'everywhere' | 'here';
 
 class Execution {
   readonly #call: Call;
@@ -114,6 +114,8 @@ class Execution {
   readonly #watched: readonly WatchedKey[];
   readonly #replies: RespValue[];
   #at = 0;
+  /** True while all keys count as one slot's, `WIDE_SLOT`. */
+  #spansSlots = false;
   /** For each slot, the queue indices of the commands to send next. */
   #bySlot: Map<number, number[]> = new Map();
   /** The queue indices of the commands that access no data. */
@@ -135,20 +137,33 @@ class Execution {
   }
 
   start(): void {
-    const [first] = this.#watched;
-    if (first !== undefined) {
-      const slot = slotOf(first.key);
-      const isOther = (queued: QueuedCommand): boolean => {
-        const scope = scopeOf(this.#call.context.table, queued);
-        return scope === 'everywhere' || (scope === 'slot' && slotOf(queued.keys[0]!) !== slot);
-      };
-      if (this.#queued.some(isOther)) refuse(errorCrossSlot);
+    const { session, node } = this.#call;
+    const watched = this.#watched.map(({ key }) => key);
+    if (node.mayCrossSlots && session.database === 0) {
+      const own = this.#queued.flatMap(({ keys }) => keys).filter((key) => databaseOf(key) === 0);
+      this.#spansSlots = maySpanSlots(this.#call, [...watched, ...own]);
+    }
+    if (watched.length > 0) {
+      const slot = this.#slotOf(watched);
+      const isOther = (queued: QueuedCommand): boolean => ![slot, 'here'].includes(this.#scopeOf(queued));
+      if (slot === undefined || this.#queued.some(isOther)) refuse(errorCrossSlot);
       this.#bySlot.set(slot, []);
     }
     inlineSources(this.#call, this.#queued, (commands) => {
       this.#commands = commands;
       this.#resume();
     });
+  }
+
+  /** Returns the slot of the transaction that can access these keys, if there is one. */
+  #slotOf(keys: readonly ByteString[]): number | undefined {
+    if (keys.length === 0 || mixesDatabases(this.#call, keys)) return undefined;
+    if (this.#spansSlots) return WIDE_SLOT;
+    return areInOneSlot(keys) ? slotOf(keys[0]!) : undefined;
+  }
+
+  #scopeOf({ index, keys }: QueuedCommand): Scope {
+    return this.#call.context.table.all[index]!.takesPolicy ? (this.#slotOf(keys) ?? 'everywhere') : 'here';
   }
 
   #resume(): void {
@@ -171,12 +186,11 @@ class Execution {
         this.#replies[this.#at] = refusal;
         continue;
       }
-      const scope = scopeOf(this.#call.context.table, queued);
+      const scope = this.#scopeOf(queued);
       if (scope === 'here') this.#local.push(this.#at);
-      else if (scope === 'slot') {
-        const slot = slotOf(queued.keys[0]!);
-        const known = this.#bySlot.get(slot);
-        if (known === undefined) this.#bySlot.set(slot, [this.#at]);
+      else if (scope !== 'everywhere') {
+        const known = this.#bySlot.get(scope);
+        if (known === undefined) this.#bySlot.set(scope, [this.#at]);
         else known.push(this.#at);
       } else {
         if (this.#bySlot.size === 0) this.#runStandalone(this.#at++);
@@ -220,6 +234,7 @@ class Execution {
         }),
       (areUnchanged) => {
         if (areUnchanged.includes(false)) this.#call.reply(NULL_ARRAY);
+        else if (failure !== undefined && this.#maySplit(parts[0]!, failure)) this.#split(parts[0]![0]!);
         else if (failure !== undefined && isOnlyPart) this.#call.fail(failure);
         else {
           this.#hasStarted = true;
@@ -227,6 +242,20 @@ class Execution {
         }
       },
     );
+  }
+
+  #maySplit(part: readonly number[], failure: CodedError): boolean {
+    if (!this.#spansSlots || this.#watched.length > 0) return false;
+    const keys = part.flatMap((at) => this.#queued[at]!.keys);
+    return !areInOneSlot(keys) && (lacksMajority(this.#call, keys, failure) || isTooLarge(failure));
+  }
+
+  /** Goes on slot by slot, from the command at `from`. */
+  #split(from: number): void {
+    while ((this.#local.at(-1) ?? -1) > from) this.#local.pop();
+    this.#spansSlots = false;
+    this.#at = from;
+    this.#resume();
   }
 
   /** Sends the commands of one slot to its coordinator. */
@@ -244,7 +273,9 @@ class Execution {
     const args = encodeTransaction({ database, watched: this.#watched, ...rest });
     const isRead = (at: number): boolean =>
       isReadOnly(context.table.all[this.#queued[at]!.index]!, this.#commands[at]!);
-    const options = part.every(isRead) ? readOnlyOptions(requestOptions) : requestOptions;
+    const all = [{ keys: this.#watched.map(({ key }) => key) }, ...part.map((at) => this.#queued[at]!)];
+    const own = part.every(isRead) ? readOnlyOptions(requestOptions) : requestOptions;
+    const options = this.#spansSlots ? withSpan(own, all) : own;
     data.update(key, EXEC_TRANSACTION, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
       if (error !== undefined) {
@@ -283,7 +314,7 @@ class Execution {
 }
 
 /**
- * Sends calls on the keys of one slot to its coordinator as one transaction. `done` receives one reply per
+ * Sends calls to the coordinator of their keys as one transaction. `done` receives one reply per
  * call, which describes the error if the transaction failed.
  */
 export function sendTransaction(
@@ -307,7 +338,10 @@ export function sendTransaction(
     });
     const isRead = ({ command, requestId }: Call, at: number): boolean =>
       requestId === undefined && isReadOnly(command, commands[at]!);
-    const options = calls.every(isRead) ? readOnlyOptions(requestOptions) : optionsOfSteps(calls);
+    // Calls share a transaction only if each is in the same slot, or each spans slots.
+    const options = withSpan(calls.every(isRead) ? readOnlyOptions(requestOptions) : optionsOfSteps(calls), [
+      first,
+    ]);
     data.update(routingKeyOf(first, calls), EXEC_TRANSACTION, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
       if (error !== undefined) {
@@ -349,7 +383,7 @@ function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): Byte
   return commands[0]!.keys[0]!;
 }
 
-/** Executes a call that writes to keys of one slot at its coordinator, and replies. Not for scripts or SORT. */
+/** Executes a call that writes at the coordinator of its keys, and replies. Not for scripts or SORT. */
 export function executeUpdate(call: Call): void {
   const { data, session, keys } = call;
   if (keys.length > 1 || data.eventClasses !== 0 || call.requestId !== undefined) {
@@ -375,7 +409,7 @@ function withOlderLimit({ node }: Call, reply: RespValue): RespValue {
 }
 
 /**
- * Executes calls on the keys of one slot as one transaction, and replies to each. @param then called
+ * Executes calls as one transaction, and replies to each. @param then called
  * afterwards
  */
 export function executeBatch(calls: readonly Call[], then: () => void = () => {}): void {

@@ -1,5 +1,5 @@
 /**
- * Conditional batches: steps on the keys of one slot, executed atomically if all their preconditions hold.
+ * Conditional batches: steps that are executed atomically if all their preconditions hold.
  * They implement DURE.TRANSACT, `POST /v1/transactions` and the transactions of an embedded node. Unlike
  * MULTI/EXEC, which continues after a failed command, one failed step aborts the batch.
  *
@@ -317,7 +317,10 @@ type TransactDone = (
  * @param steps must not be empty
  */
 export function transact(
-  node: Pick<NodeApi, 'update' | 'policyOf' | 'replicas' | 'eventClasses' | 'notifyKeyspaceEvent'>,
+  node: Pick<
+    NodeApi,
+    'update' | 'policyOf' | 'replicas' | 'mayCrossSlots' | 'eventClasses' | 'notifyKeyspaceEvent'
+  >,
   steps: readonly Step[],
   options: RequestOptions,
   done: TransactDone,
@@ -329,7 +332,7 @@ export function transact(
 
 /** Like `transact`, for steps that are known to be valid. */
 export function sendBatch(
-  node: Pick<KeysApi, 'update' | 'eventClasses' | 'notifyKeyspaceEvent'>,
+  node: Pick<KeysApi, 'update' | 'mayCrossSlots' | 'eventClasses' | 'notifyKeyspaceEvent'>,
   steps: readonly Step[],
   options: RequestOptions,
   done: TransactDone,
@@ -351,7 +354,7 @@ export function sendBatch(
 
 /** Returns an error if the steps cannot run as one transaction. */
 function validateSteps(
-  node: Pick<NodeApi, 'policyOf' | 'replicas'>,
+  node: Pick<NodeApi, 'policyOf' | 'replicas' | 'mayCrossSlots'>,
   steps: readonly Step[],
   { policy }: RequestOptions,
 ): CodedError | undefined {
@@ -366,6 +369,7 @@ function validateSteps(
   const slot = slotOf(first);
   const crossSlot = steps.find(({ key }) => slotOf(key) !== slot);
   if (crossSlot !== undefined) {
+    if (node.mayCrossSlots) return undefined;
     return invalidError(
       `the keys of a transaction must be in one slot, and ${quoted(first)} and ${quoted(crossSlot.key)} are not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
     );

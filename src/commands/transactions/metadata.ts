@@ -26,8 +26,7 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'Depends on commands in the transaction',
     syntax: '',
     order: 'barrier',
-    differs:
-      'Commands on keys in one slot execute atomically. A transaction over several slots executes slot by slot: see [transactions](../coding/transactions.md).',
+    differs: 'Atomic unless it is [split by slot](../coding/transactions.md#transactions-across-slots).',
   },
   {
     name: 'discard',
@@ -54,7 +53,7 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'key...',
     order: 'read',
     differs:
-      'The watched keys and the keys of the transaction must be in one slot. A command that leaves a key unchanged, such as `APPEND` of an empty string, does not abort the transaction. Deleting a key that has recently expired does.',
+      'A command that leaves a key unchanged, such as `APPEND` of an empty string, does not abort the transaction. Deleting a key that has recently expired does.',
   },
   {
     name: 'unwatch',

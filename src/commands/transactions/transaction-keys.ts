@@ -68,6 +68,10 @@ export class TransactionKeys implements KeysApi, ValuesView {
     return this.#view.pairBytesMax;
   }
 
+  get mayCrossSlots(): boolean {
+    return this.#view.mayCrossSlots;
+  }
+
   wall(): number {
     return this.#view.wall;
   }

@@ -247,7 +247,7 @@ const transactionsPath: Json = {
     operationId: 'transact',
     summary: 'Execute operations atomically',
     description:
-      'All keys must be in one slot, for example through a common {tag}. Preconditions are evaluated first, against the state before the transaction. If any fails, nothing is written and `failed` lists the operations. Otherwise the operations run in order.',
+      'If cross-slot is split, all keys must be in one slot, for example through a common {tag}. Preconditions are evaluated first, against the state before the transaction. If any fails, nothing is written and `failed` lists the operations. Otherwise the operations run in order.',
     parameters: [idempotencyKey, ...parametersOf(QUERIES.transaction)],
     requestBody: {
       required: true,

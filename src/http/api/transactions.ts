@@ -1,5 +1,5 @@
 /**
- * `POST /v1/transactions`: executes operations on keys of one slot atomically. If any precondition fails,
+ * `POST /v1/transactions`: executes operations atomically. If any precondition fails,
  * nothing is written.
  *
  * All preconditions are evaluated first, against the state before the transaction. Each operation becomes one

@@ -145,6 +145,10 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     return this.#node.pairBytesMax;
   }
 
+  get mayCrossSlots(): boolean {
+    return this.#node.mayCrossSlots;
+  }
+
   get eventClasses(): number {
     return this.#node.eventClasses;
   }

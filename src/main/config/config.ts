@@ -61,6 +61,7 @@ export interface NodeConfig {
   readonly policyRuleSpecs: readonly PolicyRuleConfig[];
   /** Keyspace event classes; see `src/node/api/events.ts`. */
   readonly notifyKeyspaceEvents: number;
+  readonly crossSlot: RawConfig['crossSlot'];
   /** `limits.memoryBudgetBytes`, or its default. It has been applied to the sizes in `storage` and `limits`. */
   readonly memoryBudgetBytes: number;
   readonly storage: StorageConfig;
@@ -413,6 +414,7 @@ function complete(
     partitions: values.partitions,
     replicas: values.replicas,
     notifyKeyspaceEvents: eventClassesOf(values.notifyKeyspaceEvents)!,
+    crossSlot: values.crossSlot,
     policy: resolvePolicy(values.policy, n),
     policies: values.policies.map((rule) => ({
       prefix: storedPrefix(rule),

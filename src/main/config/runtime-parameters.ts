@@ -11,6 +11,7 @@ import { fixedSetting, integerSetting } from '../../commands/server/config-param
 import { policyText } from '../../coordinator/policy-text.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { EVENTS_METADATA_KEY, eventClassesOf, formatEventClasses } from '../../node/api/events.ts';
+import { CROSS_SLOT_METADATA_KEY } from '../../node/api/options.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { RespServer } from '../../server/resp-server.ts';
 import type { NodeConfig } from './config.ts';
@@ -52,6 +53,7 @@ export function settingsOf(
   };
   return [
     eventsSetting(config, node),
+    crossSlotSetting(node),
     ...logSettings(statistics),
     ...Object.entries(fixed).map(([name, value]) => fixedSetting(name, () => value)),
     fixedSetting('client-output-buffer-limit', () => {
@@ -118,6 +120,23 @@ function eventsSetting({ notifyKeyspaceEvents }: NodeConfig, node: NodeApi): Set
       const entry = bytesOf(formatEventClasses(eventClassesOf(value)!));
       node.setMetadata(new Map([[EVENTS_METADATA_KEY, entry]]), (error) => done(error?.message));
     },
+  };
+}
+
+/** Cluster metadata too. It reads as `split` while a member has not been upgraded. */
+function crossSlotSetting(node: NodeApi): Setting {
+  return {
+    name: CROSS_SLOT_METADATA_KEY,
+    get: () => (node.mayCrossSlots ? 'atomic' : 'split'),
+    problem: (value) => {
+      if (!/^(atomic|split)$/i.test(value)) return 'argument(s) must be one of the following: atomic, split';
+      const older = value.toLowerCase() === 'atomic' ? node.olderMember : undefined;
+      return older === undefined ? undefined : `${older} must be upgraded first`;
+    },
+    set: (value, done) =>
+      node.setMetadata(new Map([[CROSS_SLOT_METADATA_KEY, bytesOf(value.toLowerCase())]]), (error) =>
+        done(error?.message),
+      ),
   };
 }
 

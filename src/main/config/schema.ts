@@ -456,6 +456,11 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
     '',
     'keyspace notifications to publish, until changed by CONFIG SET; use the same value on all nodes',
   ),
+  crossSlot: setting(
+    choice(['auto', 'atomic', 'split']),
+    'auto',
+    'commands over several slots, until changed by CONFIG SET cross-slot: atomic, or split by slot; auto is atomic unless the cluster was upgraded from 0.2.0',
+  ),
   storage,
   limits,
   http,
@@ -626,6 +631,7 @@ export interface RawConfig {
   readonly policy: PolicySpec;
   readonly policies: readonly PolicyRuleConfig[];
   readonly notifyKeyspaceEvents: string;
+  readonly crossSlot: 'auto' | 'atomic' | 'split';
   readonly storage: StorageConfig;
   readonly limits: LimitsConfig;
   readonly http: HttpConfig;

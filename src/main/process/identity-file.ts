@@ -22,6 +22,7 @@ import { META_PREFIX } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { formatAddress } from '../common/http-call.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { VERSION } from '../version.ts';
 
 /**
  * The format version of a data directory, covering its rows, metadata records and files. A release that
@@ -47,6 +48,8 @@ export interface IdentityFile {
   readonly replicas: number;
   /** `id weight zone` of each member, sorted: the inputs of placement. */
   readonly members: readonly string[];
+  /** The release that created the directory. Absent before 0.3.0. */
+  readonly createdBy?: string;
 }
 
 /** The key of the copy in the database. */
@@ -152,8 +155,9 @@ function placedBy({ members }: NodeConfig): string[] {
  * Writes `identity.json` if it is missing or damaged.
  *
  * @param topology the cluster's topology, if it is not the bootstrap topology of this configuration
+ * @param isNew false if the directory has data of an unknown release
  */
-export function ensureIdentity(config: NodeConfig, topology: Topology | undefined): void {
+export function ensureIdentity(config: NodeConfig, topology: Topology | undefined, isNew = true): void {
   if (readIdentity(config) !== undefined) return;
   writeIdentity(config, {
     nodeId: config.nodeId,
@@ -162,6 +166,7 @@ export function ensureIdentity(config: NodeConfig, topology: Topology | undefine
     partitions: topology?.partitionCount ?? config.partitions,
     replicas: topology?.read.replicaCount ?? config.replicas,
     members: placedBy(config),
+    ...(isNew ? { createdBy: VERSION } : {}),
   });
 }
 

@@ -157,7 +157,7 @@ function restoreIdentity(config: NodeConfig, storage: Storage, stored: Topology 
     mismatches.push(`nodeId is now "${config.nodeId}", which this data records as a different member`);
   }
   if (mismatches.length > 0) throw identityMismatchError(config, mismatches);
-  if (copy === undefined) ensureIdentity(config, stored);
+  if (copy === undefined) ensureIdentity(config, stored, false);
   else writeIdentity(config, copy);
   const from = copy === undefined ? 'the configuration' : 'its copy in the database';
   log.write('warn', 'identity-restored', {

@@ -50,7 +50,7 @@ import { VERSION } from '../version.ts';
 import { type Departure, watchTopology } from './departure.ts';
 import { LockedError, lockDirectoryWithRetry } from './directory-lock.ts';
 import { Drain, type Drainable } from './drain.ts';
-import { dataFormat } from './identity-file.ts';
+import { dataFormat, readIdentity } from './identity-file.ts';
 import { type JoinConfig, notMember } from './joining.ts';
 import { checkIdentity, findTopology, replicasBeforeOpen } from './known-topology.ts';
 import type { Listeners, MakeListeners } from './listeners.ts';
@@ -182,7 +182,11 @@ async function assemble(
   const transport = links ?? tcp ?? SINGLE_NODE_TRANSPORT;
   const ports = { clock, random, transport, storage, log, eventLoop: driver };
   const scripts = scriptsContext(lua, random);
-  const node = new Node({ ...nodeOptions(config, topology), updates: operationsOf(scripts) }, ports);
+  const isUpgraded = hasDirectory && readIdentity(config)?.createdBy === undefined;
+  const node = new Node(
+    { ...nodeOptions(config, topology), isUpgraded, updates: operationsOf(scripts) },
+    ports,
+  );
   let fault: string | undefined = 'the node is starting';
   let listeners: Listeners | undefined;
   const drainable: Drainable = {
@@ -446,6 +450,7 @@ function nodeOptions(
     familyOf,
     writeAsUpdate,
     events: config.notifyKeyspaceEvents,
+    crossSlot: config.crossSlot,
   };
 }
 

@@ -58,6 +58,8 @@ export interface RequestOptions {
    * whose receipt row only a majority is certain to hold.
    */
   readonly needsMajority?: boolean;
+  /** The update accesses several slots of database 0. Without this hint, finding that out takes a round trip. */
+  readonly spansSlots?: boolean;
 }
 
 export const REQUEST_DEFAULTS: RequestOptions = {};
@@ -144,7 +146,7 @@ export class KeyNotLoaded {}
 export class WouldBlock {}
 
 /**
- * The keys of one slot as a transaction sees them: the result of a quorum read, overlaid with the writes of
+ * The keys as a transaction sees them: the result of a quorum read, overlaid with the writes of
  * earlier transactions in the batch. An exception from the view aborts the transaction and discards its
  * writes.
  */
@@ -157,6 +159,8 @@ export interface KeysView {
   readonly isLong: boolean;
   /** True if the origin may speak peer protocol 6, which lacks the formats for long replies. */
   readonly mayHaveOlderOrigin: boolean;
+  /** See `KeysApi`. */
+  readonly mayCrossSlots: boolean;
   /**
    * Returns the live value, or undefined if the key does not exist. @throws CodedError if the quorum read
    * failed
@@ -182,7 +186,7 @@ export interface KeysView {
 export type ValuesView = Pick<KeysView, 'get' | 'versions' | 'put'>;
 
 /**
- * A transaction: an atomic read-modify-write of keys in one slot. It is a pure function that runs on the
+ * A transaction: an atomic read-modify-write of keys in one slot, or in several if `KeysView.mayCrossSlots`. It is a pure function that runs on the
  * slot's coordinator, and may be retried on a different state. While it pauses between steps, no other transaction
  * of the slot runs.
  */
@@ -201,6 +205,8 @@ export interface TransactionFunction {
 
 export interface PreparedTransaction {
   readonly keys: readonly ByteString[];
+  /** A hint that it writes its keys without reading them. */
+  readonly isBlind?: boolean;
   run(view: KeysView): Stepwise<UpdateReply>;
 }
 
@@ -318,6 +324,13 @@ export interface NodeFigures extends HintStats, RepairStats {
   readonly updates: number;
   /** Updates that ran without a leader for lack of a majority. Concurrent ones may have overwritten each other. */
   readonly updatesWithoutMajority: number;
+  /** Transactions over several slots that found no majority. They were split by slot or refused. */
+  readonly crossSlotWithoutMajority: number;
+  /** Updates that this node sent to the wide leader, or received as the wide leader. */
+  readonly wideUpdates: number;
+  /** Slots that this node has borrowed for transactions over several slots: in all, and now. */
+  readonly loans: number;
+  readonly slotsBorrowed: number;
   readonly readsShared: number;
   /** Reads that waited for a slow disk in the background. */
   readonly prefetches: number;
@@ -370,6 +383,8 @@ export interface KeysApi {
   /** Set inside a transaction, for synchronous read-modify-writes. It emits no keyspace events. */
   readonly view?: ValuesView;
   readonly pairBytesMax: number;
+  /** True if one transaction may access any keys of database 0. Otherwise it is limited to one slot. */
+  readonly mayCrossSlots: boolean;
   /** Wall time, milliseconds. */
   wall(): number;
   read(key: ByteString, options: RequestOptions, done: ReadDone): void;

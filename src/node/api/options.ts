@@ -69,6 +69,8 @@ export interface NodeLimits {
    * undefined, it leads them all at once.
    */
   readonly warmUpMs?: number | undefined;
+  /** The wide leader returns a slot with other replicas after so many milliseconds without use. Simulations lower it. */
+  readonly loanIdleMs?: number | undefined;
   /** When a collection is split into part rows, and their size. Defaults to `PART_LIMITS`. */
   readonly parts?: PartLimits | undefined;
   /** Long work pauses after this many steps, however little time they took. Simulations set it. */
@@ -100,6 +102,12 @@ export const NODE_LIMITS_DEFAULT: NodeLimits = {
   horizonAlarmMs: 3 * 3_600_000,
 };
 
+/** Whether a command or transaction over several slots of database 0 is atomic, or split by slot where that is possible. */
+export type CrossSlotMode = 'atomic' | 'split';
+
+/** The cluster metadata entry with the mode that was set at run time, which is also its name in CONFIG. */
+export const CROSS_SLOT_METADATA_KEY = 'cross-slot';
+
 export interface NodeOptions {
   readonly id: NodeId;
   readonly clusterName: string;
@@ -128,6 +136,10 @@ export interface NodeOptions {
    * none.
    */
   readonly events?: number;
+  /** Applies unless overridden at run time. `auto` is `atomic`, except in an upgraded cluster. Defaults to `split`. */
+  readonly crossSlot?: CrossSlotMode | 'auto';
+  /** True if an earlier release created this node's data directory. */
+  readonly isUpgraded?: boolean;
 }
 
 export interface NodePorts {

@@ -47,6 +47,7 @@ export type ReasonCode =
   | 'connections-full'
   | 'client-buffers-full'
   | 'saturated'
+  | 'wide-leader-saturated'
   | 'certificate-expires'
   | 'certificate-refused'
   | 'peer-unproven';
@@ -422,4 +423,6 @@ export interface NodeStatus {
   readonly siblings?: SiblingsStatus;
   /** Omitted if there were none. */
   readonly unsafeUpdates?: readonly UnsafeUpdatesStatus[];
+  /** The share of this node's recent requests that the wide leader executed. Omitted if there were none. */
+  readonly wideShare?: number;
 }

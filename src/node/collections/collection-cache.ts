@@ -18,8 +18,8 @@ const cachedBytesDefault = 600_000_000;
 /** The minimum weight of a collection, in bytes, to account for its head row. */
 const weightMin = 50_000;
 
-function weightOf({ collection }: CachedCollection): number {
-  return Math.max(weightMin, collection.indexBytes);
+function weightOf({ heapBytes }: CachedCollection): number {
+  return Math.max(weightMin, heapBytes);
 }
 
 /** An LRU list. The most recently used entry is last. */
@@ -155,6 +155,8 @@ export class CachedCollection {
   /** Parts that are corrupt locally and have not been read from a quorum yet. */
   readonly damaged: Set<ByteString> = new Set();
   pending: PendingRows | undefined = undefined;
+  /** True if this node does not store the collection, so that `fetched` holds all its parts. */
+  isRemote = false;
   /** The bytes that the cache counts for it. */
   weight = 0;
   /** True while `IndexBudget` counts it. */
@@ -176,6 +178,10 @@ export class CachedCollection {
     this.rowKey = rowKey;
     this.collection = collection;
     this.flushes = flushes;
+  }
+
+  get heapBytes(): number {
+    return this.collection.indexBytes + (this.isRemote ? this.collection.bytes : 0);
   }
 
   /**

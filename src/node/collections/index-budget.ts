@@ -48,8 +48,8 @@ export class IndexBudget {
     return new CodedError('overloaded', 'fail', message);
   }
 
-  #recount({ collection }: CachedCollection, holding: Holding): void {
-    this.#bytes += collection.indexBytes - holding.bytes;
-    holding.bytes = collection.indexBytes;
+  #recount({ heapBytes }: CachedCollection, holding: Holding): void {
+    this.#bytes += heapBytes - holding.bytes;
+    holding.bytes = heapBytes;
   }
 }

@@ -5,6 +5,8 @@
  *
  * The local parts may be stale. The head row, read from a quorum, shows whether they are complete. If not,
  * `part-fetch.ts` compares them with the other replicas and reads those that differ.
+ *
+ * The wide leader may use a collection that it does not store. It fetches all parts that way, and keeps them in memory.
  */
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
@@ -86,9 +88,13 @@ export class OpenCollections implements Collections {
     this.#standbys = new StandbyCollections(context, this, this.#cache);
   }
 
-  maySplit(rowKey: RowKey): boolean {
+  maySplit(rowKey: RowKey, isWideLeader: boolean): boolean {
     const { replica, plans } = this.#context();
-    return !replica.evicts && plans.of(rowKeySlot(rowKey)).selfIsReplica;
+    return !replica.evicts && (isWideLeader || plans.of(rowKeySlot(rowKey)).selfIsReplica);
+  }
+
+  isCached(rowKey: RowKey): boolean {
+    return this.#cache.get(rowKey) !== undefined;
   }
 
   partChanged(rowKey: RowKey, isLost = false): void {
@@ -141,7 +147,8 @@ export class OpenCollections implements Collections {
   isLoading(rowKey: RowKey): boolean {
     const { now, limits } = this.#context();
     const cached = this.#cache.get(rowKey);
-    return cached?.waiting !== undefined && now() - cached.advancedAt < limits.requestTimeoutMs / 4;
+    if (cached === undefined || (cached.waiting === undefined && !cached.isRemote)) return false;
+    return now() - cached.advancedAt < limits.requestTimeoutMs / 4;
   }
 
   /** Returns true if a batch may be reading or changing the collection. */
@@ -244,6 +251,8 @@ export class OpenCollections implements Collections {
     this.#cache.delete(rowKey);
     if (cached.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost)
       return false;
+    // The fetched rows may include some of a record that another ballot has superseded.
+    if (cached.isRemote && cached.pending !== pending) return false;
     // A restarted batch may have left uncommitted changes.
     collection.rollBack(0);
     cached.pending = pending;
@@ -282,6 +291,14 @@ export class OpenCollections implements Collections {
     return true;
   }
 
+  grew(cached: CachedCollection): CodedError | undefined {
+    this.#budget.hold(cached);
+    const refusal = this.#budget.grew(cached);
+    this.#budget.release(cached);
+    if (refusal !== undefined) this.evict(cached.rowKey);
+    return refusal;
+  }
+
   /** Records that all parts covered by a head row are present. */
   complete(cached: CachedCollection, { row }: Pick<Head, 'row'>): void {
     cached.timestamp = rowTimestamp(row!).slice();
@@ -298,6 +315,11 @@ export class OpenCollections implements Collections {
     const rowKey = cached.rowKey + element;
     const fetched = cached.fetched.get(element);
     const pending = cached.pending?.pendingRow(rowKey);
+    if (cached.isRemote) {
+      const row = withPending(replica, rowKey, fetched, pending);
+      if (row !== fetched) cached.fetched.set(element, row);
+      return row;
+    }
     let current: Row | undefined;
     try {
       current = newestOf(replica, rowKey, pending);
@@ -324,9 +346,10 @@ export class OpenCollections implements Collections {
       return;
     }
     // The replica cannot merge a write into a corrupt part, so the fetched copy must follow it.
-    for (const [key, row] of cached.fetched.size > 0 ? rows : []) {
+    for (const [key, row] of cached.fetched.size > 0 || cached.isRemote ? rows : []) {
       const element = key.slice(rowKey.length);
-      if (cached.fetched.has(element)) cached.fetched.set(element, row);
+      if (cached.fetched.has(element) || (cached.isRemote && element !== ''))
+        cached.fetched.set(element, row);
     }
     this.#cache.set(cached);
     // Make the next reader verify the parts against the current head row.
@@ -340,12 +363,13 @@ export class OpenCollections implements Collections {
 
   /** Loads all local parts, a few per iteration. */
   load(head: Head, pending: PendingRows | undefined): CachedCollection {
-    const { limits, replica, wall } = this.#context();
+    const { limits, replica, plans, wall } = this.#context();
     const { rowKey, versions } = head;
     const flushedUpTo = replica.flushes.of(rowKey);
     const collection = new Collection(versions, wall(), flushedUpTo, limits.parts);
     const cached = new CachedCollection(rowKey, collection, replica.flushes.changes);
     cached.pending = pending;
+    cached.isRemote = pending !== undefined && !plans.of(rowKeySlot(rowKey)).selfIsTarget;
     this.#readParts(cached);
     this.#cache.set(cached);
     const isAlive = isAliveInPart(versions, wall(), flushedUpTo);
@@ -377,7 +401,8 @@ export class OpenCollections implements Collections {
       (error, entries) => {
         if (error !== undefined) onScanEnd(error);
         else if (entries === undefined) onScanEnd();
-        else {
+        // The rows that a former replica has left may be outdated.
+        else if (!cached.isRemote) {
           for (const [element, row] of entries) {
             // A corrupt part is read from a quorum later.
             if (!isRowIntact(rowKey + element, row)) cached.changed.add(element);

@@ -18,11 +18,15 @@ import { backgroundConcurrency, InFlightRequest } from '../shared/in-flight-requ
 import type { CachedCollection } from './collection-cache.ts';
 
 const concurrentReadsMax = 64;
+/** The parts of a remote collection are indexed in groups of this many, as they arrive. */
+const remotePartsPerStep = 24;
 
 /** The subset of `open-collections.ts` that this file needs. */
 interface CachedCollections {
   open: Collections['open'];
   follow(cached: CachedCollection, head: Head, pending: PendingRows | undefined): boolean;
+  /** Returns an error if a remote collection has outgrown the memory for indexes. */
+  grew(cached: CachedCollection): CodedError | undefined;
   complete(cached: CachedCollection, head: Head): void;
 }
 
@@ -202,13 +206,29 @@ export class PartFetch extends InFlightRequest {
           reading--;
           if (error !== undefined) this.#finish(error);
           else this.#cached.fetched.set(element, row);
-          this.#cached.changed.add(element);
+          if (error === undefined || !this.#cached.isRemote) this.#cached.changed.add(element);
+          if (this.#cached.isRemote && !this.#isFinished) this.#indexRemoteParts();
           next();
         });
       }
       if (left.length === 0 && reading === 0 && !this.#isFinished) done();
     };
     next();
+  }
+
+  #indexRemoteParts(): void {
+    const cached = this.#cached;
+    cached.advancedAt = this.#context.now();
+    if (cached.changed.size < remotePartsPerStep) return;
+    let failure: CodedError | undefined;
+    try {
+      this.#collections.follow(cached, this.#head, this.#pending);
+      failure = this.#collections.grew(cached);
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      failure = error;
+    }
+    if (failure !== undefined) this.#finish(failure);
   }
 
   override expire(): void {

@@ -26,6 +26,7 @@ import { bitOf, isJointQuorum, leastOf } from '../../coordinator/replica-bits.ts
 import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
+import type { RecordRow } from '../../replica/record-rows.ts';
 import type { StoredWaiter } from '../../replica/write-batch.ts';
 import { type Row, rowLogical, rowTime } from '../../rows/row.ts';
 import type { WriteProgress } from '../api/api.ts';
@@ -70,7 +71,19 @@ export interface Proposal extends ConditionalRecord {
   readonly requestCount: number;
   /** Monotonic milliseconds. */
   readonly deadline: number;
+  /** The record changes the loan number. */
+  readonly changesLoan: boolean;
+  /** Set for a wide record with rows that the leader must deliver itself. */
+  readonly delivery: Delivery | undefined;
   ended(outcome: AcceptOutcome, code: ErrorCode | undefined, progress: WriteProgress): void;
+}
+
+/** See `src/node/requests/wide/row-delivery.ts`. */
+export interface Delivery {
+  /** The other rows of the record, which its acceptors replicate. */
+  readonly sharedRows: readonly RecordRow[];
+  /** Calls `then` once a write quorum has stored each delivered row, which may be never. */
+  whenComplete(then: () => void): void;
 }
 
 /** The followers of a replica set that completed its latest quorum when all were asked, fastest first. */
@@ -310,7 +323,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
     this.#accepted |= peer;
     if (this.#isCommitted) {
       this.#applied |= peer;
-      if (!this.#isTruncated && this.#isQuorum(this.#applied)) this.#truncate();
+      if (!this.#isTruncated && this.#isQuorum(this.#applied)) this.#onAppliedOnQuorum();
       this.#checkProgress();
     } else if (this.#isConditional) this.#onPreconditionsMet();
     else if (this.#isQuorum(this.#accepted)) this.#commit();
@@ -345,13 +358,22 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
     else this.#leaveInDoubt(undefined);
   }
 
+  #onAppliedOnQuorum(): void {
+    this.#isTruncated = true;
+    const { delivery, leadership } = this.#proposals[0]!;
+    if (delivery === undefined) this.#truncate();
+    else {
+      leadership.onApplied({ rows: delivery.sharedRows });
+      delivery.whenComplete(() => this.#truncate());
+    }
+  }
+
   /**
    * Truncates the record (step 8). The followers are notified without delay, because retaining the rows costs
    * more than the message.
    */
   #truncate(): void {
     const { links } = this.#context;
-    this.#isTruncated = true;
     for (const { leadership, record } of this.#proposals) leadership.onApplied(record);
     const current = this.#current;
     if (current.record.rows.length === 0) return;
@@ -527,8 +549,9 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
   #storeHints(followers: number): void {
     for (const peer of this.#idsOf(followers)) {
       if (!this.#context.topology.has(peer)) continue;
-      for (const { record } of this.#proposals)
-        for (const { rowKey, row } of record.rows) hintMissedRow(this.#context, peer, rowKey, row);
+      for (const { record, delivery } of this.#proposals)
+        for (const { rowKey, row } of delivery?.sharedRows ?? record.rows)
+          hintMissedRow(this.#context, peer, rowKey, row);
     }
   }
 }

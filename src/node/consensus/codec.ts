@@ -12,7 +12,7 @@ import {
   writeRecordId,
 } from '../../replica/consensus-record.ts';
 import { readSlotRecord, writeSlotRecord } from '../../replica/record-entries.ts';
-import { SLOT_COUNT } from '../../ring/slots.ts';
+import { SLOT_COUNT, WIDE_SLOT } from '../../ring/slots.ts';
 import { isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { ROW_HEADER_BYTES } from '../../rows/row.ts';
 import { ACCEPT, BUNDLE, COMMIT } from '../../wire/consensus-messages.ts';
@@ -111,7 +111,11 @@ export function conditionalRecord(
 
 function checkedRecord(slot: number, record: ConsensusRecord): ConsensusRecord {
   for (const { rowKey, row } of record.rows) {
-    if (!isRowKey(rowKey) || rowKeySlot(rowKey) !== slot || row.length < ROW_HEADER_BYTES)
+    if (
+      !isRowKey(rowKey) ||
+      (rowKeySlot(rowKey) !== slot && slot !== WIDE_SLOT) ||
+      row.length < ROW_HEADER_BYTES
+    )
       throw new CodedError('protocol', 'none', 'a record with a truncated row or a row of another slot');
   }
   return record;

@@ -9,11 +9,11 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
-import type { ConsensusRecord, RecordId } from '../../replica/consensus-record.ts';
+import { type ConsensusRecord, isLent, type RecordId } from '../../replica/consensus-record.ts';
 import { type FlushMark, isLaterFlush, NO_FLUSHES } from '../../replica/flush-marks.ts';
 import { NO_ROWS, overlaid, type RecordRow, rowIn } from '../../replica/record-rows.ts';
 import { databaseOf } from '../../ring/databases.ts';
-import type { RowKey } from '../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import {
   compareTimestamps,
   type Row,
@@ -53,21 +53,22 @@ export class LatestVersions {
   #old: Map<RowKey, LatestVersion> = new Map();
 
   /**
-   * Returns the key's latest version, or undefined if it was evicted or recorded under another leadership.
+   * Returns the key's latest version, or undefined if it was evicted or recorded in another tenure.
+   * @param tenure identifies a period in which only this leader commits to the key's slot
    */
-  get(rowKey: RowKey, leadership: Leadership): StoredVersion | undefined {
+  get(rowKey: RowKey, tenure: object): StoredVersion | undefined {
     const known = this.#recent.get(rowKey) ?? this.#old.get(rowKey);
-    return known?.leadership === leadership ? known : undefined;
+    return known?.tenure === tenure ? known : undefined;
   }
 
-  set(rowKey: RowKey, leadership: Leadership, { row, timestamp }: StoredVersion): void {
+  set(rowKey: RowKey, tenure: object, { row, timestamp }: StoredVersion): void {
     let known = this.#recent.get(rowKey);
     if (known === undefined) {
       if (2 * this.#recent.size >= latestVersionsMax) [this.#old, this.#recent] = [this.#recent, new Map()];
-      known = { leadership, row: undefined, timestamp: new Uint8Array(TIMESTAMP_BYTES) };
+      known = { tenure, row: undefined, timestamp: new Uint8Array(TIMESTAMP_BYTES) };
       this.#recent.set(rowKey, known);
     }
-    known.leadership = leadership;
+    known.tenure = tenure;
     // Record only that the row exists, since it may be large.
     known.row = row && noBytes;
     known.timestamp.set(timestamp);
@@ -76,7 +77,7 @@ export class LatestVersions {
 
 /** Updated in place: fresh entries would live just long enough for the garbage collector to copy them. */
 interface LatestVersion {
-  leadership: Leadership;
+  tenure: object;
   row: Row | undefined;
   readonly timestamp: Timestamp;
 }
@@ -108,8 +109,8 @@ export type LeadershipDone = (error: CodedError | undefined, leadership: Leaders
 /** `retry` means that the new rows were not committed and never will be. */
 export type ProposeDone = (error: CodedError | 'retry' | undefined, progress?: WriteProgress) => void;
 
-/** What a batch contributes to a record: its new rows, and all receipts to be kept. */
-export type RecordContent = Pick<ConsensusRecord, 'rows' | 'receipts'>;
+/** What a batch contributes to a record: its new rows, all receipts to be kept, and the loan number. */
+export type RecordContent = Pick<ConsensusRecord, 'rows' | 'receipts' | 'loan'>;
 
 /** The leader's state for one slot under one ballot. */
 export class Leadership implements PendingRows {
@@ -127,7 +128,14 @@ export class Leadership implements PendingRows {
   receipts: ByteString;
   /** Attempts that were sent before `SlotConsensus.fence` had this value are returned. */
   fence: number;
-  /** The pending rows and receipts as they were before the latest record, for `withdraw`. */
+  /** The loan number of the latest record. */
+  loan: number;
+  /** For the wide leader, the slots that it has borrowed under this ballot. Each value is a tenure. */
+  borrowed: ReadonlyMap<number, object> | undefined = undefined;
+  /** The tenure since the slot's latest loan. See `LatestVersions.get`. */
+  #tenure: object = {};
+  /** The state before the latest record, for `withdraw`. */
+  #previousLoan = 0;
   #previousPending: readonly RecordRow[] = NO_ROWS;
   #previousReceipts: ByteString = '';
   /** True once a batch has accessed a linearizable key. Only those can use `LatestVersions`. */
@@ -152,6 +160,12 @@ export class Leadership implements PendingRows {
     this.flushes = found?.flushes ?? NO_FLUSHES;
     this.receipts = found?.receipts ?? '';
     this.fence = prepared.fence;
+    this.loan = found?.loan ?? 0;
+  }
+
+  /** False once the slot has been lent: the wide leader may have used timestamps that no promise reported. */
+  get allowsBlindWrites(): boolean {
+    return this.prepared.allowsBlindWrites && this.loan === 0;
   }
 
   pendingRow(rowKey: RowKey): Row | undefined {
@@ -180,7 +194,10 @@ export class Leadership implements PendingRows {
   }
 
   /** Builds the next record: the pending rows, overlaid with the rows that the batch wrote. */
-  nextRecord({ rows: written, receipts }: RecordContent): ConsensusRecord {
+  nextRecord({ rows: written, receipts, loan }: RecordContent): ConsensusRecord {
+    if (isLent(this.loan)) this.#tenure = {};
+    this.#previousLoan = this.loan;
+    this.loan = loan;
     this.#previousPending = this.pending;
     const rows = this.pending.length === 0 ? written : overlaid(this.pending, written);
     this.pending = rows;
@@ -194,6 +211,7 @@ export class Leadership implements PendingRows {
       flushes: this.flushes,
       rows,
       receipts,
+      loan,
     };
   }
 
@@ -202,6 +220,7 @@ export class Leadership implements PendingRows {
     if (number !== this.number) return;
     this.pending = this.#previousPending;
     this.receipts = this.#previousReceipts;
+    this.loan = this.#previousLoan;
   }
 
   /** Returns `rows` without those of databases that were flushed after the record was built. */
@@ -217,19 +236,32 @@ export class Leadership implements PendingRows {
    * leadership.
    */
   latestVersionOf(rowKey: RowKey): StoredVersion | undefined {
-    return this.#latestVersions.get(rowKey, this);
+    const tenure = this.#tenureOf(rowKey);
+    return tenure && this.#latestVersions.get(rowKey, tenure);
+  }
+
+  /** Returns undefined while another leader may commit to the key's slot. */
+  #tenureOf(rowKey: RowKey): object | undefined {
+    const slot = rowKeySlot(rowKey);
+    if (slot !== this.slot) return this.borrowed?.get(slot);
+    if (this.loan === 0 || databaseOf(rowKey, 2) !== 0) return this;
+    return isLent(this.loan) ? undefined : this.#tenure;
+  }
+
+  #remember(rowKey: RowKey, version: StoredVersion): void {
+    const tenure = this.#tenureOf(rowKey);
+    if (tenure !== undefined) this.#latestVersions.set(rowKey, tenure, version);
   }
 
   /** Records the version of a key that a read quorum returned under this ballot. */
   onQuorumRead(rowKey: RowKey, version: StoredVersion): void {
-    if (this.cachesVersions) this.#latestVersions.set(rowKey, this, version);
+    if (this.cachesVersions) this.#remember(rowKey, version);
   }
 
   /** Records that a write quorum has accepted the record (step 6). Its rows stay pending until applied. */
   onCommitted({ number, rows }: ConsensusRecord): void {
     if (this.cachesVersions)
-      for (const { rowKey, row } of rows)
-        this.#latestVersions.set(rowKey, this, { row, timestamp: rowTimestamp(row) });
+      for (const { rowKey, row } of rows) this.#remember(rowKey, { row, timestamp: rowTimestamp(row) });
     this.committedNumber = number;
     if (number !== this.number) return;
     this.needsRecord = false;
@@ -241,7 +273,7 @@ export class Leadership implements PendingRows {
    * Removes from the pending rows those that a write quorum has applied. Rows written by a later record stay
    * pending.
    */
-  onApplied({ rows }: ConsensusRecord): void {
+  onApplied({ rows }: Pick<ConsensusRecord, 'rows'>): void {
     this.pending = this.pending === rows ? NO_ROWS : withoutApplied(this.pending, rows);
   }
 }

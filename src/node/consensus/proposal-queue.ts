@@ -25,10 +25,11 @@ const idleMs = 25;
 /** One in so many bundles goes to all followers, to find the fastest. */
 const raceEvery = 64;
 
-/** The records that may share a bundle: those with the same replicas, W, and presence of preconditions. */
+/** The records that may share a bundle: those with the same replicas, W, and presence of rows and of preconditions. */
 interface Stream extends FollowerRanking {
   readonly plan: Plan;
   readonly w: number;
+  readonly hasRows: boolean;
   readonly isConditional: boolean;
   waiting: Proposal[];
   latest: AcceptPhase | undefined;
@@ -51,11 +52,12 @@ export class ProposalQueue {
   }
 
   add(proposal: Proposal): void {
-    const { slot, leadership, record } = proposal;
+    const { slot, leadership, record, changesLoan, delivery } = proposal;
     const { plans, links } = this.#context;
     const plan = plans.of(slot);
     const isSteady = leadership.epoch === plan.epoch && plan.otherMask === 0 && !links.hasOlderPeer;
-    if (!isSteady || record.rows.length === 0 || recordBytes(record) > recordBytesMax) {
+    const mayShare = isSteady && delivery === undefined && (record.rows.length > 0 || changesLoan);
+    if (!mayShare || recordBytes(record) > recordBytesMax) {
       new AcceptPhase(this.#context, this.#records, [proposal]).start();
       return;
     }
@@ -65,14 +67,17 @@ export class ProposalQueue {
     else this.#wake();
   }
 
-  #streamOf(plan: Plan, { w, preconditions }: Proposal): Stream {
+  #streamOf(plan: Plan, { w, preconditions, record }: Proposal): Stream {
     const isConditional = preconditions.length > 0;
-    for (const stream of this.#streams)
-      if (stream.w === w && stream.isConditional === isConditional && hasSameTargets(plan, stream.plan))
-        return stream;
+    const hasRows = record.rows.length > 0;
+    for (const stream of this.#streams) {
+      const isAlike = stream.w === w && stream.isConditional === isConditional && stream.hasRows === hasRows;
+      if (isAlike && hasSameTargets(plan, stream.plan)) return stream;
+    }
     const stream: Stream = {
       plan,
       w,
+      hasRows,
       isConditional,
       waiting: [],
       latest: undefined,

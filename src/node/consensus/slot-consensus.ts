@@ -24,7 +24,7 @@ import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { ConsensusRecord } from '../../replica/consensus-record.ts';
 import { RECEIPTS_KEPT_MS, readRecord, readRecordId, writeRecord } from '../../replica/consensus-record.ts';
 import { readFlushMarks } from '../../replica/flush-marks.ts';
-import { SLOT_COUNT } from '../../ring/slots.ts';
+import { SLOT_COUNT, WIDE_SLOT } from '../../ring/slots.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { isRowIntact, TIMESTAMP_BYTES, TIMESTAMP_NONE } from '../../rows/row.ts';
 import {
@@ -185,6 +185,12 @@ export class SlotConsensus implements FamilyHandler {
   /** Returns true if all writes under `policy` must go through the leader, with no fallback. */
   needsConsensus(policy: Policy, slot: number): boolean {
     return isLinearizablePolicy(policy, this.#context.n) && this.usesConsensus(policy, slot);
+  }
+
+  /** Like `needsConsensus`, for a read or blind write. Even a sole member sends it to the leader if its key is lent. */
+  needsLeader(policy: Policy, rowKey: RowKey): boolean {
+    if (!isLinearizablePolicy(policy, this.#context.n)) return false;
+    return this.usesConsensus(policy, rowKeySlot(rowKey)) || this.#records.isLent(rowKey);
   }
 
   // Proposer.
@@ -520,7 +526,7 @@ export class SlotConsensus implements FamilyHandler {
       return false;
     }
     // A repeated ACCEPT must not be rejected if the first was accepted.
-    return this.#records.isLatest(slot, record) || this.#checkPreconditions(link, id, preconditions);
+    return this.#records.isLatest(slot, record) || this.#checkPreconditions(link, id, slot, preconditions);
   }
 
   /** Handles COMMIT (steps 7 and 8). */
@@ -574,10 +580,12 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /** Returns true if all preconditions are met. Otherwise replies READ_TIMESTAMP. */
-  #checkPreconditions(link: Link, id: number, preconditions: readonly Precondition[]): boolean {
+  #checkPreconditions(link: Link, id: number, slot: number, preconditions: readonly Precondition[]): boolean {
     const { replica, links } = this.#context;
     for (const precondition of preconditions) {
-      if (isPreconditionMet(replica, precondition)) continue;
+      // The key of a wide record may be in a partition that this node is still rebuilding.
+      const isReadable = slot !== WIDE_SLOT || mayVote(this.#context, rowKeySlot(precondition.rowKey));
+      if (isReadable && isPreconditionMet(replica, precondition)) continue;
       const writer = links.writer(link);
       if (writer !== undefined) writeReadTimestamp(writer, id, precondition.timestamp);
       return false;
@@ -594,7 +602,7 @@ export class SlotConsensus implements FamilyHandler {
     if (!mayVote(this.#context, slot)) this.#refuse(link, id, 'unavailable');
     else if (isBelow(ballot, promised)) this.#sendOutbid(link, id, slot, promised!);
     else if (this.#context.replica.flushes.isAbove(slot, flushes)) this.#sendFlushed(link, id, slot);
-    else if (this.#checkPreconditions(link, id, preconditions)) {
+    else if (this.#checkPreconditions(link, id, slot, preconditions)) {
       this.#markLeaderActive(slot);
       const writer = this.#context.links.writer(link);
       if (writer !== undefined) writeReadEqual(writer, id);

@@ -13,6 +13,7 @@ import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { WIDE_SLOT } from '../../ring/slots.ts';
 import { isRowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { isRowIntact, ROW_HEADER_BYTES, rowTimestamp } from '../../rows/row.ts';
@@ -310,10 +311,13 @@ export class HintHandler implements FamilyHandler {
    * will accept none, even after a restart. It rises only while most other members confirm the local clock.
    */
   hintsClosedUpTo(): number {
-    const { links } = this.#context;
+    const { links, records, limits } = this.#context;
     const hints = this.#registry;
     const wall = this.#context.wall();
-    if (links.isClockConfirmed(this.#context.now(), wall)) hints.raiseWatermark(timestampNow(this.#context));
+    // Like a hint, a wide record holds rows that their replicas may not know of.
+    const beforeRecord = records.oldestPendingTime(WIDE_SLOT, WIDE_SLOT + 1) - 1 + limits.horizonMarginMs;
+    if (links.isClockConfirmed(this.#context.now(), wall))
+      hints.raiseWatermark(Math.min(timestampNow(this.#context), beforeRecord));
     return hints.hintsClosedUpTo;
   }
 }

@@ -146,4 +146,6 @@ export interface ForwardedOptions extends RequestOptions {
   /** See `ForwardHeader.attempt`. */
   readonly attempt?: Attempt | undefined;
   readonly requester?: Requester | undefined;
+  /** See `ForwardHeader.ignoresLoan`. */
+  readonly ignoresLoan?: boolean | undefined;
 }

@@ -4,11 +4,12 @@ import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { BYTES_EMPTY, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { Slab } from '../../base/slab.ts';
+import { SLOT_COUNT } from '../../ring/slots.ts';
 import type { RowBody } from '../../rows/row.ts';
 import { KIND_STRING, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../rows/row.ts';
 import type { UpdateReply } from '../api/api.ts';
 import { UpdateError } from '../api/api.ts';
-import { ReturnedRequest } from '../shared/returned-request.ts';
+import { RETURN_REASONS, ReturnedRequest, returnedFor } from '../shared/returned-request.ts';
 import type { ScriptRegistry } from '../shared/script-registry.ts';
 
 /** The status of a FORWARD_REPLY, which determines the layout of its body. */
@@ -18,7 +19,7 @@ export const STATUS_WRITTEN = 2;
 export const STATUS_REPLY = 3;
 /** The update named a script by a hash that the receiver does not know. Nothing was executed. */
 export const STATUS_SCRIPT_UNKNOWN = 4;
-/** The leader returned an attempt: u8 1 if it may have been executed, u8 1 if it needs the quorum path. */
+/** The leader returned an attempt: u8 1 if it may have been executed, u8 reason, and for `slot-unavailable` u16 slot. */
 export const STATUS_RETURNED = 5;
 /** Precedes the reply: the slot is busy with long work, and the request has u32 milliseconds from now. */
 export const STATUS_EXTENDED = 6;
@@ -233,13 +234,17 @@ export function readReply(reader: ByteReader, ahead?: Uint8Array[], depth = 0): 
   throw new CodedError('protocol', 'unknown', `update reply with tag ${tag} at depth ${depth}`);
 }
 
-export function writeReturned(writer: ByteWriter, { outcome, needsQuorumPath }: ReturnedRequest): void {
+export function writeReturned(writer: ByteWriter, { outcome, reason, slot }: ReturnedRequest): void {
   writer.u8(outcome === 'unknown' ? 1 : 0);
-  writer.u8(needsQuorumPath ? 1 : 0);
+  writer.u8(RETURN_REASONS.indexOf(reason));
+  if (reason === 'slot-unavailable') writer.u16(slot);
 }
 
 export function readReturned(reader: ByteReader): ReturnedRequest {
-  return new ReturnedRequest(reader.u8() === 1 ? 'unknown' : 'fail', reader.u8() === 1);
+  const outcome = reader.u8() === 1 ? 'unknown' : 'fail';
+  const reason = RETURN_REASONS[reader.u8()] ?? 'leader-changed';
+  if (reason === 'slot-unavailable') return new ReturnedRequest(outcome, reason, reader.u16() % SLOT_COUNT);
+  return outcome === 'fail' ? returnedFor(reason) : new ReturnedRequest(outcome, reason);
 }
 
 /** @throws CodedError `protocol` for a truncated row */

@@ -52,6 +52,7 @@ import {
 } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { Prefetch } from '../shared/prefetch.ts';
+import { mayLackCommittedWrite } from '../shared/wide.ts';
 import type { ForwardedOptions } from './admission.ts';
 import {
   readReadCall,
@@ -268,9 +269,8 @@ export class PeerHandler implements MessageHandler<Link> {
     } else if (!readiness.servesAllReads && !readiness.mayServeRead(slot, strict)) {
       this.#refuse(link, id, 'unavailable');
       return;
-    } else if (strict && !asLeader && records.hasUnappliedWrite(rowKey)) {
-      // The key is in an accepted record that may be committed but is not applied yet. Only the leader can
-      // answer.
+    } else if (strict && !asLeader && mayLackCommittedWrite(this.#context, rowKey)) {
+      // Only the leader can answer.
       this.#refuse(link, id, 'unavailable');
       return;
     } else if (!asLeader && records.hasUnappliedWrite(rowKey)) {
@@ -423,7 +423,13 @@ export class PeerHandler implements MessageHandler<Link> {
     const { consensus, updates } = this.#requests;
     const reply = new PendingForwardReply(this.#context, consensus, link, header);
     const requester = header.isExtensible ? reply : undefined;
-    const options = { policy: policyOfHeader(header), timeoutMs, attempt, requester };
+    const options = {
+      policy: policyOfHeader(header),
+      timeoutMs,
+      attempt,
+      requester,
+      ignoresLoan: header.ignoresLoan,
+    };
     if (attempt !== undefined) consensus.origins.heardFrom(attempt.origin);
     if (header.kind !== FORWARD_UPDATE) {
       this.#forwardPlain(header, body, options, reply);

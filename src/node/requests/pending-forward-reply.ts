@@ -89,7 +89,7 @@ export class PendingForwardReply implements Requester {
     const isAttempt = this.#isAttempt;
     const missing = status === STATUS_ROW && row === undefined;
     const replyStatus = error !== undefined ? STATUS_ERROR : missing ? STATUS_NONE : status;
-    const isReturned = isAttempt && error instanceof ReturnedRequest;
+    const isReturned = error instanceof ReturnedRequest && (isAttempt || error.endsDoubt);
     const at = writeForwardReplyHeader(writer, this.#id, isReturned ? STATUS_RETURNED : replyStatus);
     if (isAttempt) writer.u48(this.#consensus.fence);
     if (isReturned) writeReturned(writer, error);

@@ -46,7 +46,7 @@ import type { Policies } from './policies.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 import { type BatchedRead, type ReadBatches, SHARED_DEADLINE_MS } from './quorum/read-batches.ts';
 import { type Routable, type RoutedDone, RoutedRequest } from './routed-request.ts';
-import { coordinatorOf, mayCoordinate, NONE_TRIED } from './routing.ts';
+import { coordinatorOf, leadingSlotOf, mayCoordinate, NONE_TRIED } from './routing.ts';
 import type { Updates } from './updates.ts';
 import { visibleFlushMark, visibleRow, visibleVersions } from './visible-value.ts';
 
@@ -196,7 +196,10 @@ export class Reads {
     const slot = rowKeySlot(rowKey);
     const plan = context.plans.of(slot);
     const policy = this.#admission.policyOf(key, options, forwarded);
-    if (forwarded && !mayCoordinate(context, plan, 'read', policy)) {
+    if (
+      forwarded &&
+      !mayCoordinate(context, context.plans.of(leadingSlotOf(slot, options.attempt)), 'read', policy)
+    ) {
       done(notAReplica('none'), undefined);
       return;
     }
@@ -328,7 +331,7 @@ export class Reads {
     const joined = this.#shared.get(rowKey);
     // Replicas refuse a linearizable read while they hold the key in an unapplied record. See "Reads" in
     // docs/internals/consensus.md.
-    const onResult: ReadDone = !this.#consensus.needsConsensus(policy, rowKeySlot(rowKey))
+    const onResult: ReadDone = !this.#consensus.needsLeader(policy, rowKey)
       ? onRow
       : (error, row) => {
           if (error?.code !== 'quorum-unreachable') onRow(error, row);
@@ -452,7 +455,7 @@ export class Reads {
       done: onDone,
       goesFirst: true,
     };
-    this.#batches.enqueue(slotOf(key), true, policy, transaction);
+    this.#batches.enqueue(leadingSlotOf(slotOf(key), attempt), true, policy, transaction);
   }
 }
 

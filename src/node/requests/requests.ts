@@ -75,6 +75,10 @@ export class Requests {
     this.#batches.endIteration();
   }
 
+  get borrowedCount(): number {
+    return this.#batches.borrowedCount;
+  }
+
   /** Called for every row that changes in storage. */
   rowChanged(rowKey: RowKey): void {
     this.#batches.rowChanged(rowKey);

@@ -4,6 +4,9 @@
  *
  * A read can always be retried, and so can a request for the slot's leader, whose receipt makes that safe. See
  * "Retries" in docs/internals/consensus.md. Any other write has an unknown outcome if its coordinator is lost.
+ *
+ * A request moves between its slot's leader and the wide leader only when it is certain not to have run. See "Routing"
+ * in docs/internals/cross-slot.md.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../../base/bytes.ts';
@@ -12,8 +15,9 @@ import { reachableNodes } from '../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { RECEIPTS_KEPT_MS, RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
-import { readError, writeForwardHeader } from '../../wire/messages.ts';
-import type { Attempt } from '../../wire/request-messages.ts';
+import { WIDE_SLOT } from '../../ring/slots.ts';
+import { FORWARD_UPDATE, readError, writeForwardHeader } from '../../wire/messages.ts';
+import type { Attempt, Scope } from '../../wire/request-messages.ts';
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import { olderLimitError } from '../api/large-values.ts';
 import type { RequestNumber } from '../consensus/request-numbers.ts';
@@ -61,17 +65,20 @@ export interface Routable {
   readonly isReadOnly: boolean;
   /** See `RequestOptions`. */
   readonly needsMajority?: boolean;
+  readonly spansSlots?: boolean;
   /** @param includeSources see `writeUpdateCall` */
   writeBody(writer: ByteWriter, includeSources: boolean): void;
   /**
    * @param attempt set if this node runs it as the slot's leader
    * @param deadline the current one, which may have been extended
+   * @param ignoresLoan see `ForwardHeader`
    */
   runHere(
     attempt: Attempt | undefined,
     deadline: number,
     requester: Requester | undefined,
     done: RoutedDone,
+    ignoresLoan: boolean,
   ): void;
 }
 
@@ -84,14 +91,35 @@ const returnsMax = 4;
  * arrive in time for its next bundle.
  */
 const pacedAttemptsMin = 2;
+/** How often the wide leader may send a request back to its slot before it has to run it. */
+const slotReturnsMax = 6;
 /** A request in doubt is retried only while its receipt would certainly still exist. */
 const retryForMs = (2 * RECEIPTS_KEPT_MS) / 3;
+
+const errorSlotBusy = new CodedError(
+  'deadline-exceeded',
+  'fail',
+  'a slot that this request needs stayed busy with other requests; nothing was written',
+);
+const errorSiblingsAcrossSlots = new CodedError(
+  'invalid',
+  'fail',
+  'a transaction or script with a key under SIBLINGS is limited to one slot: give its keys a common {tag}; nothing was written',
+);
 
 export class RoutedRequest extends InFlightRequest implements Requester {
   readonly #dependencies: RequestDependencies;
   readonly #request: Routable;
   readonly #done: RoutedDone;
   #route: Route;
+  #scope: Scope = 'slot';
+  /** The slot whose replicas are tried: the request's, or `WIDE_SLOT`. */
+  #slot: number;
+  #spansSlots = false;
+  #slotReturns = 0;
+  /** The slot without a majority that the wide leader has reported, if any. */
+  #unavailableSlot: number | undefined = undefined;
+  #ignoresLoan = false;
   /** Set for a write on the route `leader`. */
   #number: RequestNumber | undefined = undefined;
   /** The coordinator of the current attempt. */
@@ -119,23 +147,36 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     this.#request = request;
     this.#done = done;
     this.#route = request.route;
+    this.#slot = request.slot;
     this.#startedAt = dependencies.context.now();
   }
 
   start(): void {
-    const { slot, isReadOnly } = this.#request;
-    if (this.#route === 'leader' && !isReadOnly)
-      this.#number = this.#dependencies.consensus.origins.numbers.open(slot);
+    this.#spansSlots = this.#request.spansSlots === true;
+    this.#enter(this.#spansSlots ? 'wide' : 'slot');
     this.#tryNext();
+  }
+
+  /** Directs the next attempts to its slot or to the wide leader. Receipts are per slot, so it gets a new number. */
+  #enter(scope: Scope): void {
+    const { numbers } = this.#dependencies.consensus.origins;
+    const { slot, route, isReadOnly } = this.#request;
+    this.#scope = scope;
+    this.#slot = scope === 'slot' ? slot : WIDE_SLOT;
+    this.#route = scope === 'slot' ? route : 'leader';
+    this.#tried = NONE_TRIED;
+    this.#returns = 0;
+    this.#refusal = undefined;
+    if (this.#number !== undefined) numbers.close(this.#number);
+    this.#number = this.#route === 'leader' && !isReadOnly ? numbers.open(this.#slot) : undefined;
   }
 
   #tryNext(): void {
     const { context, admission } = this.#dependencies;
-    const { slot, policy } = this.#request;
-    const target = coordinatorOf(context, slot, this.#route, policy, this.#tried);
+    const target = coordinatorOf(context, this.#slot, this.#route, this.#request.policy, this.#tried);
     if (context.inFlight.closed) this.#finish(deadlineError(context, this.#operation, 'fail'));
     else if (this.#isInDoubt && !this.#mayRetryInDoubt) this.#finish(this.#refusal);
-    else if (target === undefined) this.#onAllTried();
+    else if (target === undefined) this.#onAllTried(this.#slot);
     else if (target !== context.self) this.#send(target);
     // Other origins no longer send updates to a node that drains, so it must not take the slot back.
     else if (!admission.open && this.#route === 'leader') this.#skip(target);
@@ -150,6 +191,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
           if (error === undefined) this.#finish(undefined, reply, progress, row);
           else this.#onError(error);
         },
+        this.#ignoresLoan,
       );
     }
   }
@@ -171,9 +213,10 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     return {
       origin: own,
       number: this.#number?.number ?? 0,
-      lowest: numbers.lowestIn(this.#request.slot),
+      lowest: numbers.lowestIn(this.#slot),
       fence: target === context.self ? consensus.fence : context.links.get(target)!.fence,
       isInDoubt: this.#isInDoubt,
+      scope: this.#scope,
     };
   }
 
@@ -214,6 +257,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
       key,
       attempt,
       isExtensible: this.#request.isExtensible && link!.version >= RECEIPTS_PROTOCOL,
+      ignoresLoan: this.#ignoresLoan && link!.version >= RECEIPTS_PROTOCOL,
     };
     const at = writeForwardHeader(writer, header);
     this.#request.writeBody(writer, this.#includeSources);
@@ -301,16 +345,42 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     }
     if (this.#refusal?.code !== 'quorum-unreachable') this.#refusal = error;
     if (!(error instanceof ReturnedRequest)) this.#skip(target);
-    else if (error.needsQuorumPath) this.#takeQuorumPath();
+    else if (error.endsDoubt) this.#reroute(error);
+    else if (error.reason === 'siblings') this.#takeQuorumPath();
     else if (++this.#returns > returnsMax) this.#pause();
     // Nodes that have refused stay excluded. Otherwise two of them could win ballots in turn until the deadline.
     else this.#tryNext();
   }
 
-  /** Fails, waits for a leader's quorum, or goes on without one. */
-  #onAllTried(): void {
+  /** Handles the reasons that concern the wide leader. No attempt has been executed. */
+  #reroute({ reason, slot }: ReturnedRequest): void {
+    this.#isInDoubt = false;
+    this.#spansSlots ||= reason === 'cross-slot';
+    if (reason === 'lent' || reason === 'cross-slot') {
+      this.#enter(this.#spansSlots || this.#slotReturns >= slotReturnsMax ? 'wide' : 'lent');
+      this.#tryNext();
+    } else if (reason === 'slot-unavailable') {
+      const message = `too few replicas of slot ${slot} can be reached; nothing was written`;
+      this.#refusal = new CodedError('quorum-unreachable', 'fail', message);
+      this.#unavailableSlot = slot;
+      this.#onAllTried(slot);
+    } else {
+      if (reason === 'slot-returned') {
+        this.#slotReturns++;
+        this.#enter('slot');
+      }
+      this.#refusal = errorSlotBusy;
+      this.#pause();
+    }
+  }
+
+  /**
+   * Fails, waits for a leader's quorum, or goes on without one.
+   * @param slot the slot that has no leader
+   */
+  #onAllTried(slot: number): void {
     const { context, outages } = this.#dependencies;
-    const { slot, policy, isReadOnly } = this.#request;
+    const { policy, isReadOnly } = this.#request;
     if (this.#route !== 'leader') {
       this.#finish(this.#refusal ?? this.#unreachableError());
       return;
@@ -324,7 +394,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const patienceMs = (isLive ? 2 : 1) * context.limits.silenceMaxMs;
     const graceMs = Math.min(patienceMs, (this.deadline - this.#startedAt) / 2);
     const isStrict = isReadOnly ? isLinearizablePolicy(policy, context.n) : policy.strict;
-    const needsMajority = isStrict || this.#request.needsMajority === true;
+    const needsMajority = isStrict || this.#request.needsMajority === true || this.#spansSlots;
     const mayWait = needsMajority || !isReadOnly;
     const outageMs = now - Math.max(this.#outageSince, outages.resumedAt);
     if (this.#isInDoubt || (mayWait && outageMs < graceMs)) this.#pause();
@@ -343,6 +413,13 @@ export class RoutedRequest extends InFlightRequest implements Requester {
       this.#finish(this.#refusal);
       return;
     }
+    if (this.#spansSlots) {
+      this.#finish(errorSiblingsAcrossSlots);
+      return;
+    }
+    this.#ignoresLoan = true;
+    this.#scope = 'slot';
+    this.#slot = this.#request.slot;
     this.#route = 'update';
     this.#tried = NONE_TRIED;
     this.#refusal = undefined;
@@ -378,8 +455,8 @@ export class RoutedRequest extends InFlightRequest implements Requester {
 
   #unreachableError(): CodedError {
     const { context } = this.#dependencies;
-    const { slot, policy, isReadOnly } = this.#request;
-    const plan = context.plans.of(slot);
+    const { policy, isReadOnly } = this.#request;
+    const plan = context.plans.of(this.#slot);
     const needed = this.#route === 'leader' ? leaderQuorumOf(plan, policy) : isReadOnly ? policy.r : policy.w;
     const reached = reachableNodes(plan, false);
     if (reached < needed) return quorumError(context, this.#operation, reached, needed, 'fail');
@@ -418,11 +495,15 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     progress?: WriteProgress,
     row?: Uint8Array,
   ): void {
-    const { consensus, outages } = this.#dependencies;
+    const { context, consensus, outages } = this.#dependencies;
     this.#endAttempt();
     this.#resumeAt = Number.POSITIVE_INFINITY;
     if (this.#number !== undefined) consensus.origins.numbers.close(this.#number);
-    if (error === undefined && this.#route === 'leader') outages.succeeded(this.#request.slot);
+    if (error === undefined && this.#route === 'leader') outages.succeeded(this.#slot);
+    if (error === undefined && this.#route === 'leader' && this.#unavailableSlot !== undefined)
+      outages.succeeded(this.#unavailableSlot);
+    if (this.#scope !== 'slot' && this.#request.kind === FORWARD_UPDATE) context.counters.wideUpdates++;
+    if (this.#spansSlots && error?.code === 'quorum-unreachable') context.counters.crossSlotWithoutMajority++;
     this.#done(error && this.#withOutcome(error), reply, progress, row);
   }
 

@@ -3,6 +3,8 @@
 import { type Plan, reachableNodes } from '../../coordinator/plan.ts';
 import { type Policy, quorumOf } from '../../coordinator/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { WIDE_SLOT } from '../../ring/slots.ts';
+import type { Attempt } from '../../wire/request-messages.ts';
 import { isWarmingUp, type NodeContext } from '../shared/context.ts';
 
 /**
@@ -15,6 +17,11 @@ import { isWarmingUp, type NodeContext } from '../shared/context.ts';
  * - `leader`: the same node, as the slot's leader. Replicas that are warming up come last (`warm-up.ts`).
  */
 export type Route = 'read' | 'write' | 'stamped-write' | 'update' | 'leader';
+
+/** Returns the slot whose leader runs an attempt of a request for `slot`. */
+export function leadingSlotOf(slot: number, attempt: Pick<Attempt, 'scope'> | undefined): number {
+  return attempt === undefined || attempt.scope === 'slot' ? slot : WIDE_SLOT;
+}
 
 export const NONE_TRIED: readonly NodeId[] = [];
 

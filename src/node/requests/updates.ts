@@ -1,7 +1,7 @@
 /**
  * Read-modify-write requests: transactions over keys of one slot. They go to the slot's first live replica in
  * ring order, and join its next update batch. With a leader, this is step 1 of the write path in
- * docs/internals/consensus.md.
+ * docs/internals/consensus.md. Transactions over several slots go to the leader of `WIDE_SLOT`.
  */
 
 import type { ByteString, ByteWriter } from '../../base/bytes.ts';
@@ -10,8 +10,9 @@ import type { Stepwise } from '../../base/steps.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { isLinearizablePolicy, isSamePolicy, policyFor } from '../../coordinator/policy.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
-import { isReceiptKey } from '../../ring/receipt-keys.ts';
-import { slotOf } from '../../ring/slots.ts';
+import { databaseOf } from '../../ring/databases.ts';
+import { hashTagOf, isReceiptKey } from '../../ring/receipt-keys.ts';
+import { slotOf, WIDE_SLOT } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyUserKey } from '../../rows/key.ts';
 import { FORWARD_UPDATE } from '../../wire/messages.ts';
@@ -25,7 +26,8 @@ import type {
 } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
 import type { Requester } from '../shared/requester.ts';
-import { ReturnedRequest } from '../shared/returned-request.ts';
+import { returnedFor } from '../shared/returned-request.ts';
+import { mayCrossSlots } from '../shared/wide.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type ForwardedOptions, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
@@ -33,8 +35,9 @@ import type { QueuedTransaction } from './batches/update-batch.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { type UpdateCall, writeUpdateCall } from './forward-codec.ts';
 import { type Routable, RoutedRequest } from './routed-request.ts';
-import { mayCoordinate, type Route } from './routing.ts';
+import { leadingSlotOf, mayCoordinate, type Route } from './routing.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
+import { LOAN_TRANSACTION, loanTransaction } from './wide/lending.ts';
 
 /** The limit on the total size of an update's arguments, well below the frame limit. */
 const argumentBytesMax = 24 * 1024 * 1024;
@@ -43,8 +46,11 @@ const argumentBytesMax = 24 * 1024 * 1024;
 const finishName = '@finish';
 /** An empty transaction. Its batch makes the leader supersede the slot's untruncated record. */
 const finish: TransactionFunction = { keysOf: () => [], run: () => null };
+/** Stands for the transaction that `loanTransaction` builds. */
+const loan: TransactionFunction = { keysOf: () => [], run: () => null };
 const internalTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
   [finishName, finish],
+  [LOAN_TRANSACTION, loan],
   [FETCH_COLLECTION_NAME, FETCH_COLLECTION],
 ]);
 
@@ -56,10 +62,12 @@ export class Updates {
   readonly #table: UpdateTable;
 
   constructor(dependencies: RequestDependencies, known: UpdateTable) {
-    const { context, policies, consensus } = dependencies;
+    const { context, policies, consensus, batches } = dependencies;
     this.#dependencies = dependencies;
     this.#table = known;
     context.unapplied.finishRecord = (rowKey, done) => this.#finish(rowKey, done);
+    batches.sendLoanRequest = (slot, args, done) =>
+      this.update(hashTagOf(slot), LOAN_TRANSACTION, args, this.#internalOptions, false, done);
     consensus.alwaysUsesConsensus = (rowKey) =>
       isLinearizablePolicy(policies.policyOf(rowKeyUserKey(rowKey)), context.n);
   }
@@ -68,15 +76,26 @@ export class Updates {
    * Asks the slot's leader to commit whatever an untruncated record left pending, and to notify the replicas.
    */
   #finish(rowKey: RowKey, done: (hasLeader: boolean) => void): void {
-    // The key's own policy may be `siblings` by now, which would bypass the leader.
+    this.update(rowKeyUserKey(rowKey), finishName, [], this.#internalOptions, false, (error) =>
+      done(error === undefined || error.code === 'overloaded'),
+    );
+  }
+
+  /** The options of a request for a slot's leader that may be repeated freely. */
+  get #internalOptions(): RequestOptions {
+    // The key's own policy may be `siblings`, which would bypass the leader.
     const policy: Policy = {
       ...policyFor('PC/EC', this.#dependencies.context.n),
       conflicts: 'last-write-wins',
     };
-    const options = { policy, isReadOnly: true };
-    this.update(rowKeyUserKey(rowKey), finishName, [], options, false, (error) =>
-      done(error === undefined || error.code === 'overloaded'),
-    );
+    return { policy, isReadOnly: true };
+  }
+
+  /** The wide leader owns the keys of its own slot without a loan, so their updates must not bypass it. */
+  #usesLeader(known: TransactionFunction, policy: Policy, slot: number): boolean {
+    const { context, consensus } = this.#dependencies;
+    if (consensus.usesConsensus(policy, slot) || known === loan) return true;
+    return slot === WIDE_SLOT && mayCrossSlots(context) && !isSiblingsPolicy(policy);
   }
 
   update(
@@ -127,21 +146,24 @@ export class Updates {
     forwarded: boolean,
     done: UpdateDone,
   ): void {
-    const { context, admission, consensus } = this.#dependencies;
+    const { context, admission } = this.#dependencies;
     const known = this.#table.get(operation) ?? internalTransactions.get(operation);
     // A node that drains or is full still serves its peers' reads, which may be waiting for this record.
     const isAwaited = operation === finishName && !forwarded && !context.unapplied.isIdle;
-    const refusal = (isAwaited ? undefined : admission.refusal(key, true)) ?? unknownError(known, operation);
+    // A loan serves requests that were already admitted.
+    const isExempt = isAwaited || (known === loan && !forwarded && admission.open && admission.isFull);
+    const refusal = (isExempt ? undefined : admission.refusal(key, true)) ?? unknownError(known, operation);
     if (refusal !== undefined || known === undefined) {
       done(refusal, null, undefined);
       return;
     }
     context.counters.updates++;
+    if ((options.attempt?.scope ?? 'slot') !== 'slot') context.counters.wideUpdates++;
     const slot = slotOf(key);
     const policy = admission.policyOf(key, options, forwarded);
     if (!forwarded) context.unsafeUpdates.record(key, policy, context.n, operation, args);
     const deadline = admission.deadline(options, bytesOfArguments(args)) + extraTimeMs(options, args);
-    const route = (forwarded ? options.attempt !== undefined : consensus.usesConsensus(policy, slot))
+    const route = (forwarded ? options.attempt !== undefined : this.#usesLeader(known, policy, slot))
       ? 'leader'
       : 'update';
     const update = new Update(
@@ -157,8 +179,8 @@ export class Updates {
       options,
     );
     if (!forwarded) new RoutedRequest(this.#dependencies, update, done).start();
-    else if (mayCoordinate(context, context.plans.of(slot), route, policy))
-      update.runHere(options.attempt, deadline, options.requester, done);
+    else if (mayCoordinate(context, context.plans.of(leadingSlotOf(slot, options.attempt)), route, policy))
+      update.runHere(options.attempt, deadline, options.requester, done, options.ignoresLoan === true);
     else done(notAReplica('fail'), null, undefined);
   }
 }
@@ -177,6 +199,7 @@ class Update implements UpdateCall, Routable {
   readonly isExtensible: boolean;
   readonly isReadOnly: boolean;
   readonly needsMajority: boolean;
+  readonly spansSlots: boolean;
 
   constructor(
     dependencies: RequestDependencies,
@@ -202,6 +225,7 @@ class Update implements UpdateCall, Routable {
     this.isExtensible = options.timeoutMs === undefined;
     this.isReadOnly = options.isReadOnly === true;
     this.needsMajority = options.needsMajority === true;
+    this.spansSlots = options.spansSlots === true;
   }
 
   get kind(): number {
@@ -218,19 +242,36 @@ class Update implements UpdateCall, Routable {
     deadline: number,
     requester: Requester | undefined,
     done: UpdateDone,
+    ignoresLoan: boolean,
   ): void {
     const { consensus, batches } = this.dependencies;
     const isLeader = attempt !== undefined || consensus.needsConsensus(this.policy, this.slot);
     let transaction: QueuedTransaction;
     try {
-      transaction = new QueuedUpdate(this, isLeader, attempt, deadline, requester, done);
+      transaction =
+        this.known === loan
+          ? loanTransaction(this.dependencies, this.slot, this.policy, this.args, {
+              attempt,
+              deadline,
+              requester,
+              done,
+            })
+          : new QueuedUpdate(this, isLeader, attempt, deadline, requester, done, ignoresLoan);
+      if (transaction.keys.length > 1 && (attempt?.scope ?? 'slot') === 'slot')
+        this.#checkSlots(transaction.keys);
       for (const key of transaction.keys) transaction.policyOf(key);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       done(error, null, undefined);
       return;
     }
-    batches.enqueue(this.slot, isLeader, this.policy, transaction);
+    batches.enqueue(leadingSlotOf(this.slot, attempt), isLeader, this.policy, transaction);
+  }
+
+  /** @throws ReturnedRequest if the declared keys need the wide leader */
+  #checkSlots(keys: readonly ByteString[]): void {
+    if (databaseOf(this.key) !== 0 || !mayCrossSlots(this.dependencies.context)) return;
+    for (const key of keys) if (slotOf(key) !== this.slot) throw returnedFor('cross-slot');
   }
 }
 
@@ -242,6 +283,8 @@ class QueuedUpdate implements QueuedTransaction {
   isLong = false;
   readonly attempt: Attempt | undefined;
   readonly done: UpdateDone;
+  readonly ignoresLoan: boolean;
+  readonly isBlind: boolean;
   readonly #update: Update;
   readonly #isLeader: boolean;
   readonly #prepared: PreparedTransaction | undefined;
@@ -257,6 +300,7 @@ class QueuedUpdate implements QueuedTransaction {
     deadline: number,
     requester: Requester | undefined,
     done: UpdateDone,
+    ignoresLoan: boolean,
   ) {
     const { known, key, args, policy, dependencies } = update;
     const prepared = known.prepare?.(args, key);
@@ -267,6 +311,9 @@ class QueuedUpdate implements QueuedTransaction {
     this.requester = requester;
     this.attempt = attempt;
     this.done = done;
+    // No leader can write a key with siblings.
+    this.ignoresLoan = ignoresLoan || (!isLeader && isSiblingsPolicy(policy));
+    this.isBlind = attempt?.scope === 'wide' && prepared?.isBlind === true;
     this.#update = update;
     this.#isLeader = isLeader;
     this.#prepared = prepared;
@@ -295,12 +342,14 @@ class QueuedUpdate implements QueuedTransaction {
     const { policy, slot, dependencies } = this.#update;
     const { context, policies, consensus } = dependencies;
     const own = policies.of(key, this.#override);
-    if (consensus.needsConsensus(own, slot) !== consensus.needsConsensus(policy, slot)) {
+    // A transaction over several slots never goes on without a leader.
+    const mayMix = this.attempt?.scope === 'wide' || slotOf(key) !== slot;
+    if (consensus.needsConsensus(own, slot) !== consensus.needsConsensus(policy, slot) && !mayMix) {
       const [one, two] = [policy, own].map((each) => policyText(each, context.n));
       const message = `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`;
       throw new CodedError('invalid', 'fail', message);
     }
-    if (this.#isLeader && isSiblingsPolicy(own)) throw new ReturnedRequest('fail', true);
+    if (this.#isLeader && isSiblingsPolicy(own)) throw returnedFor('siblings');
     this.#policies ??= new Map();
     this.#policies.set(key, own);
     return own;

@@ -30,7 +30,7 @@ import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
 import { type Routable, RoutedRequest } from './routed-request.ts';
-import { coordinatorOf, mayCoordinate, NONE_TRIED, type Route } from './routing.ts';
+import { coordinatorOf, leadingSlotOf, mayCoordinate, NONE_TRIED, type Route } from './routing.ts';
 import { pairError } from './size-limit.ts';
 import { isSiblingsPolicy, withDefaultExpiry } from './visible-value.ts';
 
@@ -136,7 +136,7 @@ export class Writes {
     context.counters.writes++;
     const rowKey = rowKeyOf(key);
     const slot = rowKeySlot(rowKey);
-    const plan = context.plans.of(slot);
+    const plan = context.plans.of(leadingSlotOf(slot, options.attempt));
     const policy = this.#admission.policyOf(key, options, forwarded);
     const body = policy.ttlMs === undefined ? given : withDefaultExpiry(given, policy, context.wall());
     const deadline = this.#admission.deadline(options, body.value.length);
@@ -151,7 +151,7 @@ export class Writes {
       }
       if (!isSiblingsPolicy(policy)) seen = undefined;
     }
-    const route = this.#routeOf(policy, slot);
+    const route = this.#routeOf(policy, rowKey);
     const write = { key, rowKey, body, policy, deadline, seen };
     // Fast path: a quorum write here is never retried elsewhere.
     const isHere =
@@ -183,8 +183,8 @@ export class Writes {
     }
   }
 
-  #routeOf(policy: Policy, slot: number): Route {
-    if (this.#consensus.needsConsensus(policy, slot)) return 'leader';
+  #routeOf(policy: Policy, rowKey: RowKey): Route {
+    if (this.#consensus.needsLeader(policy, rowKey)) return 'leader';
     return isMajorityPolicy(policy, this.#context.topology.read.replicaCount) ? 'stamped-write' : 'write';
   }
 
@@ -236,7 +236,7 @@ export class Writes {
       isBlind: true,
     };
     // A blind write needs no read quorum.
-    this.#batches.enqueue(rowKeySlot(rowKey), true, { ...policy, r: 1 }, transaction);
+    this.#batches.enqueue(leadingSlotOf(rowKeySlot(rowKey), attempt), true, { ...policy, r: 1 }, transaction);
   }
 }
 

@@ -47,10 +47,12 @@ export interface Collections extends FamilyHandler {
   /** Called when a write abandons a series of parts, with the key of the head row. */
   onSeriesAbandoned: ((head: RowKey, series: ByteString) => void) | undefined;
   /**
-   * Returns true if a collection may be split into parts. That requires this node to be a replica, and
-   * storage not to evict rows individually.
+   * Returns true if a collection may be split into parts. That requires this node to be a replica or the wide
+   * leader, and storage not to evict rows individually.
    */
-  maySplit(rowKey: RowKey): boolean;
+  maySplit(rowKey: RowKey, isWideLeader: boolean): boolean;
+  /** Returns true if this node has the collection's index, complete or not. */
+  isCached(rowKey: RowKey): boolean;
   /**
    * Reports that a part row has changed.
    * @param isLost true if storage failed to store the previous change

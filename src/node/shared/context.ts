@@ -17,7 +17,7 @@ import type { Row, Timestamp } from '../../rows/row.ts';
 import { rowTime, rowTimestamp, timestampTime } from '../../rows/row.ts';
 import { hasActor, isSiblingsRow, writesIn } from '../../rows/siblings.ts';
 import type { Topology } from '../../topology/topology.ts';
-import type { NodeLimits } from '../api/options.ts';
+import type { CrossSlotMode, NodeLimits } from '../api/options.ts';
 import type { Links } from '../peers/links.ts';
 import type { Collections } from './collections.ts';
 import type { NodeCounters } from './counters.ts';
@@ -39,6 +39,8 @@ export interface NodeContext {
   readonly topology: Topology;
   /** N: the current length of a preference list. */
   readonly n: number;
+  /** It may change at run time. See `mayCrossSlots`. */
+  readonly crossSlot: CrossSlotMode;
   readonly limits: NodeLimits;
   readonly log: Log;
   readonly replica: Replica;

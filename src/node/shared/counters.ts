@@ -6,6 +6,9 @@ export class NodeCounters {
   writes = 0;
   updates = 0;
   updatesWithoutMajority = 0;
+  crossSlotWithoutMajority = 0;
+  wideUpdates = 0;
+  loans = 0;
   readsShared = 0;
   prefetches = 0;
   forwards = 0;

@@ -11,7 +11,8 @@ import type { PlanCache } from '../../coordinator/plan.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { RecordId } from '../../replica/consensus-record.ts';
 import type { Replica } from '../../replica/replica.ts';
-import { type RowKey, rowKeySlot } from '../../rows/key.ts';
+import { WIDE_KEY, WIDE_SLOT } from '../../ring/slots.ts';
+import { type RowKey, rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import type { NodeLimits } from '../api/options.ts';
 
 /** The subset of `NodeContext` that this file uses. */
@@ -29,6 +30,8 @@ const finishingMax = 64;
 
 interface Wait {
   readonly rowKey: RowKey;
+  /** The slot of the record: the key's own, or `WIDE_SLOT`. */
+  readonly slot: number;
   /** The record that was unapplied when the read arrived. Later ones are concurrent with the read. */
   readonly record: RecordId | undefined;
   /** Monotonic milliseconds. */
@@ -56,9 +59,17 @@ export class UnappliedRecords {
   /** Calls `proceed` once the key's local row reflects the records that this replica has accepted so far. */
   afterKey(rowKey: RowKey, proceed: () => void): void {
     const { records, limits, now } = this.#context();
-    const record = records.unappliedWith(rowKey);
+    const slot = rowKeySlot(rowKey);
     const until = now() + limits.requestTimeoutMs * 0.75;
-    const wait = { rowKey, record, until, finishAt: now() + finishAfterMs, proceed };
+    if (records.unappliedWith(rowKey, WIDE_SLOT) === undefined || slot === WIDE_SLOT)
+      this.#wait(rowKey, slot, until, proceed);
+    else this.#wait(rowKey, WIDE_SLOT, until, () => this.#wait(rowKey, slot, until, proceed));
+  }
+
+  #wait(rowKey: RowKey, slot: number, until: number, proceed: () => void): void {
+    const { records, now } = this.#context();
+    const record = records.unappliedWith(rowKey, slot);
+    const wait = { rowKey, slot, record, until, finishAt: now() + finishAfterMs, proceed };
     if (this.#isOver(wait)) proceed();
     else this.#waits.push(wait);
   }
@@ -80,9 +91,8 @@ export class UnappliedRecords {
     one();
   }
 
-  #isOver({ rowKey, record }: Wait): boolean {
+  #isOver({ rowKey, slot, record }: Wait): boolean {
     const { records, plans } = this.#context();
-    const slot = rowKeySlot(rowKey);
     const isApplied = record === undefined || records.hasAppliedSince(slot, record);
     if (isApplied && !records.superseded.has(rowKey)) return true;
     const { remotesLive, selfIsReplica, replicas } = plans.of(slot);
@@ -107,15 +117,15 @@ export class UnappliedRecords {
     this.#release((wait) => now >= wait.until || this.#isOver(wait));
     const { records } = this.#context();
     for (const wait of [...this.#waits]) {
-      const slot = rowKeySlot(wait.rowKey);
+      const { slot } = wait;
       if (now < wait.finishAt || this.#finishing.has(slot) || this.#finishing.size >= finishingMax) continue;
       // Superseded keys are resolved by `SupersededWrites`.
       if (wait.record === undefined || records.hasAppliedSince(slot, wait.record)) continue;
       wait.finishAt = now + finishAfterMs;
       this.#finishing.add(slot);
-      this.finishRecord(wait.rowKey, (hasLeader) => {
+      this.finishRecord(slot === WIDE_SLOT ? rowKeyOf(WIDE_KEY) : wait.rowKey, (hasLeader) => {
         this.#finishing.delete(slot);
-        if (!hasLeader) this.#release(({ rowKey }) => rowKeySlot(rowKey) === slot);
+        if (!hasLeader) this.#release((other) => other.slot === slot);
       });
     }
   }

@@ -38,6 +38,8 @@ export interface ReporterSources {
   readonly topologyHandler: TopologyHandler;
 }
 
+const wideShareMs = 5000;
+
 export class NodeReporter {
   readonly #sources: ReporterSources;
   readonly #startedAt: number;
@@ -45,6 +47,9 @@ export class NodeReporter {
   /** Requests and rows rejected for overload as of the last tick, and when that count last rose. */
   #overloads = 0;
   #overloadedAt = Number.NEGATIVE_INFINITY;
+  /** The counts at the start of the current interval of `wideShare`, and the share in the previous one. */
+  #sample = { at: Number.NEGATIVE_INFINITY, requests: 0, wideUpdates: 0 };
+  #wideShare = 0;
   #availability: Availability | undefined = undefined;
   /** The inputs from which the cached availability was computed. */
   #availabilityInputs: readonly unknown[] = [];
@@ -61,6 +66,18 @@ export class NodeReporter {
     if (overloads !== this.#overloads) this.#overloadedAt = now;
     this.#overloads = overloads;
     if (now - this.#gossipedAt >= gossipRefreshMs) this.updateGossip();
+    if (now - this.#sample.at >= wideShareMs) this.#sampleWideShare(now);
+  }
+
+  #sampleWideShare(at: number): void {
+    const { reads, writes, updates, wideUpdates } = this.#sources.context.counters;
+    const requests = reads + writes + updates;
+    const previous = this.#sample;
+    this.#wideShare = Math.min(
+      1,
+      (wideUpdates - previous.wideUpdates) / Math.max(1, requests - previous.requests),
+    );
+    this.#sample = { at, requests, wideUpdates };
   }
 
   /** Refreshes the gossiped state now, after a change that other members wait for. */
@@ -100,6 +117,7 @@ export class NodeReporter {
       ...counters,
       ...hints.stats(),
       ...repair.stats(),
+      slotsBorrowed: requests.borrowedCount,
       rowsDamaged: replica.rowsDamaged,
       siblingsMost: siblings.siblingsMost,
       requestsInFlight: requests.admission.waiting,
@@ -135,6 +153,7 @@ export class NodeReporter {
       siblings: siblings.status(context),
       unsafeUpdates: unsafeUpdates.status((key) => policies.policyOf(key), context.n),
       policies: policies.status(),
+      wideShare: this.#wideShare,
     });
   }
 

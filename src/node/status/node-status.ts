@@ -53,6 +53,7 @@ export interface StatusSources extends VerdictContext {
   readonly horizonAlarmMs: number;
   readonly siblings?: SiblingsStatus;
   readonly unsafeUpdates?: readonly UnsafeUpdatesStatus[];
+  readonly wideShare?: number;
   readonly policies?: PoliciesStatus;
 }
 
@@ -62,7 +63,7 @@ function rounded(value: number): number {
 }
 
 export function nodeStatus(sources: StatusSources): NodeStatus {
-  const { node, hints, repair, policies, unsafeUpdates = [] } = sources;
+  const { node, hints, repair, policies, unsafeUpdates = [], wideShare = 0 } = sources;
   const findings = {
     node: node.id,
     cluster: node.clusterName,
@@ -85,6 +86,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     ...(policies === undefined ? {} : { policies }),
     ...backupStatus(node),
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
+    ...(wideShare === 0 ? {} : { wideShare }),
   };
   const reasons = reasonsOf(findings, sources);
   // A table that still names a departed member needs another topology change, which the nodes start by

@@ -221,8 +221,8 @@ testBoth('a key that holds something else is named, and left as it is', async (s
   assert.equal((await failure(space.hash('value').getAll())).outcome, 'none');
   assert.equal((await failure(space.sortedSet('value').take())).code, 'WRONGTYPE');
   assert.deepEqual(await space.get('value'), [1, 2]);
-  const far = await failure(space.list('a').move(space.list('b')));
-  assert.deepEqual([far.code, far.outcome], ['CROSSSLOT', 'fail']);
+  await space.list('a').push(1);
+  assert.equal(await space.list('a').move(space.list('b')), 1);
   assert.equal((await failure(space.list('a').push(() => {}))).code, 'codec');
   await assert.rejects(
     async () => (space.set as (key: string, value: unknown) => void)('a', 'b'),

@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { type Footprint, type KeyMode, PipelineOrder } from '../../../src/commands/core/pipeline-order.ts';
+import {
+  type Footprint,
+  type KeyMode,
+  PipelineOrder,
+  type WriteRank,
+} from '../../../src/commands/core/pipeline-order.ts';
 
 class Car implements Footprint {
   started = false;
@@ -12,6 +17,8 @@ class Car implements Footprint {
   readonly barrier: boolean;
   readonly overlaps: boolean;
   afterWrites = false;
+  rank: WriteRank = 0;
+  sequence = 0;
 
   constructor(name: string, mode: KeyMode, keys: readonly string[], barrier = false, overlaps = false) {
     this.name = name;
@@ -97,6 +104,46 @@ describe('a lane', () => {
     assert.equal(lane.pending, 3);
   });
 
+  it('starts a write after the earlier ones of a lower rank, and lets other keys pass it', () => {
+    const ranked = (name: string, rank: WriteRank): Car =>
+      Object.assign(new Car(name, 'update', [name]), { rank });
+    const [data, index, later] = [ranked('data', 0), ranked('index', 1), ranked('later', 0)];
+    const { lane, started } = entered(
+      data,
+      index,
+      ranked('queue', 2),
+      later,
+      new Car('pop', 'update', ['queue']),
+    );
+    assert.equal(started(), 'data later');
+    leave(lane, data);
+    assert.equal(started(), 'data index later');
+    leave(lane, index);
+    assert.equal(started(), 'data index queue later');
+  });
+
+  it('loads 640 jobs and their queue in few round trips', () => {
+    const lane = new PipelineOrder();
+    let inFlight: Footprint[] = [];
+    const enter = (key: string, rank: WriteRank): void => {
+      const car = Object.assign(new Car(key, 'update', [key]), { rank });
+      car.start = () => inFlight.push(car, ...lane.takeBatch(car, ({ keys }) => keys[0] === key));
+      lane.enter(car);
+    };
+    for (let job = 0; job < 640; job++) {
+      enter(`job${job}`, 0);
+      enter('queue', 2);
+    }
+    let roundTrips = 0;
+    for (; inFlight.length > 0; roundTrips++) {
+      const answered = inFlight;
+      inFlight = [];
+      for (const command of answered) lane.leave(command);
+    }
+    assert.equal(lane.pending, 0);
+    assert.ok(roundTrips <= 40, `${roundTrips} round trips`);
+  });
+
   it('does not grow the stack when many commands complete at once', () => {
     const lane = new PipelineOrder();
     const first = new Car('first', 'update', ['a']);
@@ -109,6 +156,8 @@ describe('a lane', () => {
         barrier: false,
         afterWrites: false,
         overlaps: false,
+        rank: 0,
+        sequence: 0,
         start: () => {
           count++;
           lane.leave(command);
@@ -127,18 +176,22 @@ describe('a lane', () => {
       keys: fc.array(fc.constantFrom('a', 'b', 'c'), { maxLength: 3 }),
       barrier: fc.boolean(),
       overlaps: fc.boolean(),
+      rank: fc.constantFrom<WriteRank>(0, 1, 2),
     });
     fc.assert(
       fc.property(
         fc.array(car, { maxLength: 20 }),
         fc.array(fc.nat(), { maxLength: 60 }),
         (specs, choices) => {
-          const cars = specs.map((s, i) => new Car(String(i), s.mode, s.keys, s.barrier, s.overlaps));
+          const cars = specs.map((s, i) =>
+            Object.assign(new Car(String(i), s.mode, s.keys, s.barrier, s.overlaps), { rank: s.rank }),
+          );
           const lane = new PipelineOrder();
           for (const entering of cars) lane.enter(entering);
           const running = (): Car[] => cars.filter((one) => one.started && !one.left);
           for (let step = 0; running().length > 0; step++) {
             checkCompatible(running());
+            checkOrder(cars);
             const choice = running();
             leave(lane, choice[(choices[step] ?? 0) % choice.length]!);
           }
@@ -153,6 +206,17 @@ describe('a lane', () => {
     );
   });
 });
+
+/** A command starts only after the earlier updates of its keys, and the earlier writes of a lower rank. */
+function checkOrder(cars: readonly Car[]): void {
+  for (const [index, later] of cars.entries()) {
+    for (const earlier of later.started ? cars.slice(0, index).filter(({ left }) => !left) : []) {
+      const areWrites = earlier.mode !== 'read' && later.mode !== 'read';
+      assert.ok(!areWrites || earlier.rank >= later.rank, 'ranks are in order');
+      assert.ok(earlier.mode !== 'update' || !earlier.keys.some((key) => later.keys.includes(key)));
+    }
+  }
+}
 
 function checkCompatible(running: readonly Car[]): void {
   for (const [index, earlier] of running.entries()) {

@@ -34,6 +34,8 @@ test('a pipeline releases the commands that were batched with another', () => {
     barrier: false,
     afterWrites: false,
     overlaps: false,
+    rank: 0,
+    sequence: 0,
     start() {},
   });
   assertNoGrowth(() => {

@@ -54,7 +54,7 @@ describe('a script', () => {
     assert.match(evaluate(client, 'return redis.call("GET", "b")', '1', 'a'), crossSlot);
     assert.match(
       evaluate(client, 'return redis.pcall("GET", "b")', '1', 'a'),
-      /tag\}, as in \{user7\}:cart and \{user7\}:total\|$/,
+      /tag\}, as in \{user7\}:cart and \{user7\}:total, or use database 1 /,
     );
     assert.match(
       evaluate(client, 'return redis.call("DBSIZE")'),

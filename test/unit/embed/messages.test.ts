@@ -101,7 +101,7 @@ test('scripts run where their keys are, and what they publish is heard', () =>
     const none = defineScript({ lua: 'return 1', keys: 0 });
     await assert.rejects(one.run(none, []), { code: 'invalid' });
     const two1 = defineScript({ lua: 'return 1', keys: 2 });
-    await assert.rejects(one.run(two1, ['a', 'b']), { code: 'invalid' });
+    assert.equal(await one.run(two1, ['a', 'b']), 1);
     await assert.rejects(one.run(defineScript({ lua: 'return (', keys: 1 }), ['a']), { code: 'ERR' });
     await assert.rejects(
       one.run(defineScript({ function: 'unheard', keys: 1 }), ['a']),

@@ -15,6 +15,10 @@ const figures: NodeFigures = {
   writes: 102,
   updates: 103,
   updatesWithoutMajority: 0,
+  loans: 0,
+  wideUpdates: 0,
+  crossSlotWithoutMajority: 0,
+  slotsBorrowed: 0,
   readsShared: 104,
   prefetches: 204,
   forwards: 105,
@@ -220,6 +224,8 @@ test('a listener that refuses clients shows in status, health and metrics, and t
     assert.deepEqual(await look(), [200, 0, [], []]);
     Object.assign(setup.statistics, { saturatedSince: performance.now() - 10_000 });
     assert.deepEqual(await look(), [200, 0, ['saturated'], []]);
+    setup.node.statusParts = { wideShare: 0.9 };
+    assert.deepEqual(await look(), [200, 0, ['wide-leader-saturated'], []]);
   }));
 
 test('members: as the node sees them, without the fractions of a clock', () =>

@@ -26,7 +26,7 @@ const values: readonly unknown[] = [
     'lru',
     'always',
   ],
-  ...['debug', 'json', 'changes', 'PC/EC', 'PA/EC SIBLINGS', 'XX/EC', 'disk', 'classic-level'],
+  ...['debug', 'json', 'changes', 'PC/EC', 'PA/EC SIBLINGS', 'XX/EC', 'disk', 'classic-level', 'split'],
   ...[
     [],
     ['n1'],

@@ -138,6 +138,7 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
       replicas: '5',
       protocolVersionMax: '4',
       notifyKeyspaceEvents: 'KEg$',
+      crossSlot: 'split',
       policy: '{r: 1, w: 1, quorum: strict}',
       policies: '[{prefix: a, policy: PA/EL}]',
       'storage.engine': 'memory',

@@ -27,7 +27,7 @@ function recordOf(databases: readonly (0 | 7)[]): ConsensusRecord {
     base: undefined,
   }));
   const receipts = receiptOf(request, 6, (writer, reply) => writer.u8(reply));
-  return { ballot: ballotOf(2), number: 3, flushes: [], rows, receipts };
+  return { ballot: ballotOf(2), number: 3, flushes: [], rows, receipts, loan: 0 };
 }
 
 function leadershipAfter(found: ConsensusRecord): Leadership {
@@ -57,6 +57,7 @@ describe('the first record of a new leader', () => {
       const { rows, receipts } = leadership.nextRecord({
         rows: NO_ROWS,
         receipts: leadership.receipts,
+        loan: 0,
       });
       assert.deepEqual(
         rows.map(({ rowKey }) => rowKey),

@@ -28,6 +28,7 @@ const recordOf = (number: number): ConsensusRecord => ({
   flushes: [],
   rows: [{ rowKey, row, base: undefined }],
   receipts: '',
+  loan: 0,
 });
 const full = new CodedError('storage-full', 'fail', 'refused');
 

@@ -38,7 +38,14 @@ function recordOf(key: string, number: number, valueBytes = 9, receipts = ''): C
     { time: 1_700_000_000_000 + number, logical: 0, actor: 7, counter: number },
   );
   const base = number % 3 === 0 ? new Uint8Array(rowTimestamp(row)) : undefined;
-  return { ballot, number, flushes: [], rows: [{ rowKey, row: new Uint8Array(row), base }], receipts };
+  return {
+    ballot,
+    number,
+    flushes: [],
+    rows: [{ rowKey, row: new Uint8Array(row), base }],
+    receipts,
+    loan: 0,
+  };
 }
 
 class Acceptor<S extends Storage> {
@@ -158,7 +165,7 @@ describe('the journal of consensus records', () => {
         [
           {
             slot: neighbour,
-            record: withoutRows({ ballot, number, receipts: '' }),
+            record: withoutRows({ ballot, number, receipts: '', loan: 0 }),
             lastCommitted: undefined,
           },
         ],

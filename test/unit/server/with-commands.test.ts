@@ -244,6 +244,22 @@ test('INFO tells of the server', () =>
     assert.match(client.received, new RegExp(`process_id:${process.pid}\r\n`));
   }));
 
+test('pushes to a queue follow the data written before them', () =>
+  withServer(
+    undefined,
+    async ({ connect, node }) => {
+      const client = await connect();
+      const jobs = ['1', '2', '3', '4'];
+      client.send(
+        jobs.map((id) => command('HSET', `job${id}`, 'f', 'v') + command('RPUSH', 'queue', id)).join(''),
+      );
+      await client.expect(jobs.map((id) => `:1\r\n:${id}\r\n`).join(''));
+      assert.equal(node.log[0], 'exec job1');
+      assert.equal(node.log.at(-1), 'exec queue');
+    },
+    { pendingBytesMax: 64 * MiB },
+  ));
+
 test('changes of one key that come together are carried out together, and in their order', () =>
   withServer(
     undefined,
@@ -251,16 +267,16 @@ test('changes of one key that come together are carried out together, and in the
       const client = await connect();
       client.send(
         [
-          command('LPUSH', 'list', 'a'),
+          command('APPEND', 'text', 'a'),
           command('GET', 'other'),
           command('INCR', 'count'),
-          command('LPUSH', 'list', 'b'),
-          command('RPOP', 'list'),
+          command('APPEND', 'text', 'b'),
+          command('GETDEL', 'text'),
           command('INCR', 'count'),
         ].join(''),
       );
-      await client.expect(':1\r\n$-1\r\n:1\r\n:2\r\n$1\r\na\r\n:2\r\n');
-      assert.deepEqual(node.log, ['read other', 'exec list', 'exec count']);
+      await client.expect(':1\r\n$-1\r\n:1\r\n:2\r\n$2\r\nab\r\n:2\r\n');
+      assert.deepEqual(node.log, ['read other', 'exec text', 'exec count']);
     },
     { pendingBytesMax: 64 * MiB },
   ));

@@ -14,6 +14,7 @@ import type { Attempt } from '../../../wire/request-messages.ts';
 import type { UpdateReply, WriteProgress } from '../../api/api.ts';
 import type { PartReader } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
+import type { Loans } from '../wide/loans.ts';
 import { KeyState, type KeyWriteResult, type TransactionView } from './transaction-view.ts';
 
 /** The batch that a path works for. */
@@ -48,6 +49,8 @@ export interface Executed {
 export interface CommitPath {
   /** Set after `commit` if all transactions share one outcome. Otherwise each key has its own. */
   readonly outcome: KeyWriteResult | undefined;
+  /** True if the slot was lent to the wide leader when the batch began. */
+  readonly isSlotLent: boolean;
   begin(): void;
   /** Returns false if the attempt must be returned to its origin. */
   admits(attempt: Attempt): boolean;
@@ -60,8 +63,9 @@ export interface CommitPath {
   /**
    * Loads the key's row into `state` if that takes no waiting. It may be the local row, which `validateReads` or
    * `commit` validates later.
+   * @param isDeclared false if a transaction is running, which a wait would make run again
    */
-  tryRead(state: KeyState): boolean;
+  tryRead(state: KeyState, isDeclared: boolean): boolean;
   /** Loads the key's row after `tryRead` has returned false. */
   read(state: KeyState, done: (error: CodedError | undefined) => void): void;
   /** Like `read`, but returns a row that needs no later validation. */
@@ -72,6 +76,10 @@ export interface CommitPath {
    */
   validateReads(forceRecord: boolean): void;
   commit(states: readonly KeyState[], executed: readonly Executed[]): void;
+  /** Changes the loan number that the batch's record will have, and returns it. Only a leader can. */
+  changeLoan?(change: (loan: number) => number): number;
+  /** The wide leader's loans. */
+  readonly loans?: Loans | undefined;
 }
 
 /** Loads all parts of a large collection, so that transactions can run on it. */

@@ -10,6 +10,9 @@
  *
  * A read-only batch ends in `validateReads` instead. If a leader change interrupts a record, its requests go
  * back to their origins, and the next leader finds their receipts or executes them.
+ *
+ * A batch of `WIDE_SLOT` may also access other slots (docs/internals/cross-slot.md). It borrows them before step 4,
+ * and delivers their rows after step 6.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -18,15 +21,17 @@ import { appended } from '../../../base/short-list.ts';
 import { STEP_ITEMS, type Steps } from '../../../base/steps.ts';
 import { reachableNodes } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../../../coordinator/policy.ts';
-import type { RecordId } from '../../../replica/consensus-record.ts';
+import { isLent, type RecordId } from '../../../replica/consensus-record.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
 import { NO_ROWS, type RecordRow, rowIn } from '../../../replica/record-rows.ts';
+import { WIDE_SLOT } from '../../../ring/slots.ts';
 import type { Collection } from '../../../rows/collection.ts';
-import type { RowKey } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import {
   BODY_TOMBSTONE,
   compareRowTimestamp,
+  compareTimestamps,
   encodeRow,
   type Row,
   rowTimestamp,
@@ -71,11 +76,15 @@ import {
 import { leaderActorOf } from '../../shared/identity.ts';
 import { ReturnedRequest } from '../../shared/returned-request.ts';
 import { reaffirmingIn } from '../../shared/sibling-composer.ts';
+import { sharesWideReplicas } from '../../shared/wide.ts';
 import { bytesOfReply, writeAttemptReply } from '../forward-codec.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
 import { isLeaderQuorumLive, leaderQuorumOf } from '../routing.ts';
+import { BorrowedKeys } from '../wide/borrowed-keys.ts';
+import type { Loans } from '../wide/loans.ts';
+import { deliveryOf, type RowDelivery } from '../wide/row-delivery.ts';
 import type { CommitPath, Executed, PathListener } from './commit-path.ts';
 import { checkStaged, isWorthStaging, stageParts } from './staged-parts.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
@@ -93,7 +102,17 @@ function writeNothing(): void {}
 /** A key that the batch read locally. */
 type Read = Precondition & StoredVersion;
 
+type VersionDone = (error: CodedError | undefined, version: StoredVersion) => void;
+
+export interface LeaderOwner {
+  readonly context: NodeContext;
+  readonly consensus: SlotConsensus;
+  /** Returns the loans of a leadership of `WIDE_SLOT`. */
+  loansOf(leadership: Leadership): Loans;
+}
+
 export class LeaderPath implements CommitPath {
+  readonly #owner: LeaderOwner;
   readonly #context: NodeContext;
   readonly #consensus: SlotConsensus;
   readonly #slot: number;
@@ -111,13 +130,32 @@ export class LeaderPath implements CommitPath {
   /** The receipts when the attempts were admitted. An origin may give up later, which drops its receipt. */
   #admittedReceipts: ByteString = '';
   #receipts: ReceiptIndex | undefined = undefined;
+  /** The loan number for the batch's record. */
+  #loan = 0;
+  /** Set for the wide leader. */
+  #borrowed: BorrowedKeys | undefined = undefined;
+  /** The reads of declared keys in other slots that this run has started. */
+  #borrowedReads = 0;
+  /** True if a reply comes from a receipt, so that it is not known which rows the request wrote. */
+  #hasReceiptReply = false;
+  isSlotLent = false;
   outcome: KeyWriteResult | undefined = undefined;
 
-  constructor(context: NodeContext, consensus: SlotConsensus, slot: number, listener: PathListener) {
-    this.#context = context;
+  constructor(owner: LeaderOwner, slot: number, listener: PathListener) {
+    this.#owner = owner;
+    this.#context = owner.context;
     this.#listener = listener;
-    this.#consensus = consensus;
+    this.#consensus = owner.consensus;
     this.#slot = slot;
+  }
+
+  get loans(): Loans | undefined {
+    return this.#borrowed?.loans;
+  }
+
+  changeLoan(change: (loan: number) => number): number {
+    this.#loan = change(this.#loan);
+    return this.#loan;
   }
 
   get #deadline(): number {
@@ -142,9 +180,24 @@ export class LeaderPath implements CommitPath {
     this.#receipts = undefined;
     this.#leadership = leadership;
     leadership.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
+    if (this.#slot === WIDE_SLOT) this.#leadWide(leadership);
     this.#flushes = leadership.flushes;
     this.#admittedReceipts = leadership.receipts;
+    this.#loan = leadership.loan;
+    this.isSlotLent = isLent(leadership.loan) && !this.#context.links.hasOlderPeer;
     this.#listener.begun(this.#clockError(leadership));
+  }
+
+  #leadWide(leadership: Leadership): void {
+    this.#borrowedReads = 0;
+    if (this.#borrowed?.loans.leadership === leadership && leadership.flushes === this.#flushes)
+      this.#borrowed.restart();
+    else this.#borrowed = new BorrowedKeys(this.#owner.loansOf(leadership));
+  }
+
+  /** Returns `#borrowed` if the key is in another slot. */
+  #borrowedOf(rowKey: RowKey): BorrowedKeys | undefined {
+    return this.#borrowed !== undefined && rowKeySlot(rowKey) !== WIDE_SLOT ? this.#borrowed : undefined;
   }
 
   /** True if a flush arrived after the batch began, so that the batch may have read deleted rows. */
@@ -194,20 +247,45 @@ export class LeaderPath implements CommitPath {
     this.#leadership!.cachesVersions ||= isLinearizable;
   }
 
-  allowsBlindWrite({ policy }: KeyState): boolean {
+  allowsBlindWrite({ policy, rowKey }: KeyState): boolean {
     this.#includeQuorums(policy);
-    return this.#leadership!.prepared.allowsBlindWrites;
+    if (this.#borrowedOf(rowKey) === undefined) return this.#leadership!.allowsBlindWrites;
+    // Like a plain SET at a replica, it needs no loan, and is ordered by the clock.
+    return !this.#isLinearizable(policy) && this.#context.plans.of(rowKeySlot(rowKey)).selfIsReplica;
   }
 
-  tryRead(state: KeyState): boolean {
+  tryRead(state: KeyState, isDeclared: boolean): boolean {
     this.#includeQuorums(state.policy);
     state.pending = this.#leadership;
+    const borrowed = this.#borrowedOf(state.rowKey);
+    if (borrowed !== undefined) return this.#tryReadBorrowed(borrowed, state, isDeclared);
     // The followers' disks are likely to be as slow. They prefetch for a READ, but not for a precondition.
     const isQuorumFirst = this.#readsQuorumFirst || state.wasPrefetched;
     const local = isQuorumFirst ? undefined : this.#readLocal(state.rowKey);
     if (local === undefined) return false;
     this.#load(state, local);
     if (!this.#isKnownLatest(state, local)) this.#unvalidated = appended(this.#unvalidated, state);
+    return true;
+  }
+
+  #tryReadBorrowed(borrowed: BorrowedKeys, state: KeyState, isDeclared: boolean): boolean {
+    const { rowKey } = state;
+    state.error = borrowed.add(rowKeySlot(rowKey));
+    if (state.error !== undefined) return true;
+    const local = this.#readLocal(rowKey);
+    const read = borrowed.versionOf(rowKey);
+    if (
+      read !== undefined &&
+      (local === undefined || compareTimestamps(local.timestamp, read.timestamp) <= 0)
+    ) {
+      this.#load(state, read);
+      return true;
+    }
+    if (local === undefined && isDeclared && this.#borrowedReads++ < STEP_ITEMS) return false;
+    borrowed.isSpeculative ||= local === undefined;
+    this.#load(state, local ?? { row: undefined, timestamp: this.#context.replica.flushes.of(rowKey) });
+    if (local === undefined || !this.#isKnownLatest(state, local))
+      this.#unvalidated = appended(this.#unvalidated, state);
     return true;
   }
 
@@ -253,12 +331,28 @@ export class LeaderPath implements CommitPath {
    * Reads a key from a quorum. The result stays the latest version until this leader writes the key or loses
    * its ballot.
    */
-  #quorumRead(
-    { rowKey, policy }: KeyState,
-    done: (error: CodedError | undefined, version: StoredVersion) => void,
-  ): void {
+  #quorumRead(state: KeyState, done: VersionDone): void {
+    const borrowed = this.#borrowedOf(state.rowKey);
+    if (borrowed === undefined) this.#startQuorumRead(state, done);
+    else this.#borrowAndRead(borrowed, state, done);
+  }
+
+  #borrowAndRead(borrowed: BorrowedKeys, state: KeyState, done: VersionDone): void {
+    const { rowKey } = state;
+    const slot = rowKeySlot(rowKey);
+    const onRead: VersionDone = (error, version) => {
+      if (error === undefined) borrowed.onQuorumRead(rowKey, version);
+      done(error && borrowed.exclude(slot, error), version);
+    };
+    borrowed.borrow(slot, (error) => {
+      if (error === undefined) this.#startQuorumRead(state, onRead);
+      else done(error, { row: undefined, timestamp: TIMESTAMP_NONE });
+    });
+  }
+
+  #startQuorumRead({ rowKey, policy }: KeyState, done: VersionDone): void {
     const leadership = this.#leadership!;
-    const plan = this.#context.plans.of(this.#slot);
+    const plan = this.#context.plans.of(rowKeySlot(rowKey));
     const request = {
       rowKey,
       plan,
@@ -292,7 +386,7 @@ export class LeaderPath implements CommitPath {
   /** Returns the local version of a key, or undefined if this node may not vote or cannot read the row. */
   #readLocal(rowKey: RowKey): StoredVersion | undefined {
     const { replica } = this.#context;
-    if (!mayVote(this.#context, this.#slot)) return undefined;
+    if (!mayVote(this.#context, rowKeySlot(rowKey))) return undefined;
     try {
       const row = replica.current(rowKey);
       return { row, timestamp: row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row) };
@@ -322,10 +416,11 @@ export class LeaderPath implements CommitPath {
   /** A script may have read more keys than a node may have requests in flight. */
   *#validateInSteps(states: readonly KeyState[]): Steps<boolean> {
     let isLatest = true;
-    for (let at = 0; at < states.length && isLatest; at += STEP_ITEMS) {
+    // The wide leader's next run uses all results.
+    for (let at = 0; at < states.length && (isLatest || this.#borrowed !== undefined); at += STEP_ITEMS) {
       yield (resume) =>
         this.#validate(states.slice(at, at + STEP_ITEMS), (areLatest) => {
-          isLatest = areLatest;
+          isLatest &&= areLatest;
           resume();
         });
     }
@@ -343,6 +438,7 @@ export class LeaderPath implements CommitPath {
           error === undefined && isSameVersion({ row, timestamp }, this.#withPending(state.rowKey, version));
         if (--left > 0) return;
         this.#readsQuorumFirst ||= !isLatest;
+        if (!isLatest && this.#borrowed !== undefined) this.#borrowed.isSearching = true;
         done(isLatest);
       });
     }
@@ -350,6 +446,15 @@ export class LeaderPath implements CommitPath {
 
   /** Ends a read-only batch with CONFIRM, or a record without new writes if needed (invariants 5 and 6). */
   validateReads(forceRecord: boolean): void {
+    if (this.#borrowed?.areAllHeld === false) this.#afterLoans(() => this.#validateReads(forceRecord));
+    else this.#validateReads(forceRecord);
+  }
+
+  #afterLoans(then: () => void): void {
+    this.#borrowed!.borrowAll((areHeld) => (areHeld ? then() : this.#listener.ended('retry')));
+  }
+
+  #validateReads(forceRecord: boolean): void {
     const leadership = this.#leadership!;
     const listener = this.#listener;
     const needsRecord = leadership.needsRecord || forceRecord;
@@ -357,7 +462,8 @@ export class LeaderPath implements CommitPath {
       if (!isLatest || this.#isFlushed) listener.ended('retry');
       else if (!needsRecord) this.#confirm(leadership);
       else {
-        this.#proposeEmpty(leadership, (failure) => {
+        const content = { rows: NO_ROWS, receipts: leadership.receipts, loan: this.#loan };
+        this.#propose(leadership, content, NO_PRECONDITIONS, (failure) => {
           // The batch itself wrote nothing, whatever happened to the pending rows.
           if (!(failure instanceof CodedError)) listener.ended(failure);
           else listener.ended(new CodedError(failure.code, 'fail', failure.message));
@@ -380,7 +486,8 @@ export class LeaderPath implements CommitPath {
 
   /** Validates the read set (step 4), and commits the batch's writes as one record (steps 5 and 6). */
   commit(states: readonly KeyState[], executed: readonly Executed[]): void {
-    if (this.#mayUsePreconditions) this.#commitRows(states, executed);
+    if (this.#borrowed?.areAllHeld === false) this.#afterLoans(() => this.commit(states, executed));
+    else if (this.#mayUsePreconditions) this.#commitRows(states, executed);
     else this.#commitValidated(states, executed);
   }
 
@@ -402,7 +509,19 @@ export class LeaderPath implements CommitPath {
       if (!replica.hasUnpersistedChange(rowKey)) continue;
       if (this.#isLinearizable(policy) || this.#leadership!.pendingRow(rowKey) === undefined) return false;
     }
-    return true;
+    return this.#borrowed === undefined || this.#mayFollowersValidate(this.#borrowed);
+  }
+
+  /** Returns true if the followers replicate all unvalidated keys, and this node's rows of them count as read under a loan. */
+  #mayFollowersValidate({ isSpeculative }: BorrowedKeys): boolean {
+    return this.#unvalidated.every(({ rowKey, row, timestamp = TIMESTAMP_NONE }) => {
+      const slot = rowKeySlot(rowKey);
+      if (slot === WIDE_SLOT) return true;
+      if (this.#readsQuorumFirst || !sharesWideReplicas(this.#context, slot)) return false;
+      if (!isSpeculative) return true;
+      const local = this.#readLocal(rowKey);
+      return local !== undefined && isSameVersion({ row, timestamp }, this.#withPending(rowKey, local));
+    });
   }
 
   #preconditions(): readonly Read[] {
@@ -435,7 +554,8 @@ export class LeaderPath implements CommitPath {
   }
 
   #proposeRows(states: readonly KeyState[], executed: readonly Executed[], rows: readonly RecordRow[]): void {
-    const content = { rows, receipts: this.#receiptsAfter(executed) };
+    const content = { rows, receipts: this.#receiptsAfter(executed), loan: this.#loan };
+    this.#hasReceiptReply = this.#borrowed !== undefined && executed.some(({ view }) => view === undefined);
     this.#requestCount = executed.length;
     const reads = this.#preconditions();
     this.#propose(this.#leadership!, content, reads, (error, progress) => {
@@ -451,9 +571,13 @@ export class LeaderPath implements CommitPath {
   #commitFailed(states: readonly KeyState[], rows: readonly RecordRow[], error: CodedError | 'retry'): void {
     this.#evict(states);
     const isInDoubt = error instanceof ReturnedRequest && error.outcome === 'unknown';
-    if (isInDoubt && this.#context.links.mayHaveOlderPeer)
+    if (isInDoubt && this.#context.links.mayHaveOlderPeer && !this.#hasOtherSlots(rows))
       this.#findOutcome(states[0]!, rowIn(rows, states[0]!.rowKey)!, (...end) => this.#endCommit(...end));
     else this.#endCommit(error);
+  }
+
+  #hasOtherSlots(rows: readonly RecordRow[]): boolean {
+    return this.#hasReceiptReply || rows.some(({ rowKey }) => this.#borrowedOf(rowKey) !== undefined);
   }
 
   #evict(states: readonly KeyState[]): void {
@@ -561,7 +685,9 @@ export class LeaderPath implements CommitPath {
     preconditions: readonly Precondition[],
     done: ProposeDone,
   ): void {
+    const changesLoan = content.loan !== leadership.loan;
     const record = leadership.nextRecord(content);
+    const delivery = this.#borrowed && deliveryOf(this.#context, leadership, record.rows, this.#w);
     this.#consensus.propose({
       slot: this.#slot,
       leadership,
@@ -571,17 +697,39 @@ export class LeaderPath implements CommitPath {
       w: this.#w,
       requestCount: this.#requestCount,
       deadline: this.#deadline,
+      changesLoan,
+      delivery,
       ended: (outcome, code, progress) => {
         this.#consensus.proposalEnded(this.#slot, outcome);
-        if (outcome === 'committed') done(undefined, progress);
-        else this.#onRejected(leadership, record, content.rows.length > 0, { outcome, code }, done);
+        if (outcome === 'committed' && this.loans?.leadership === leadership) this.loans.onCommitted(record);
+        if (outcome !== 'committed')
+          this.#onRejected(leadership, record, content.rows.length > 0, { outcome, code }, done);
+        else if (delivery === undefined) done(undefined, progress);
+        else this.#deliver(delivery, content.rows, (error) => done(error, progress));
       },
+    });
+  }
+
+  /**
+   * A request is answered only once its rows can be read from their own replicas. Otherwise it is retried, finds its
+   * receipt, and waits for the next delivery.
+   */
+  #deliver(
+    delivery: RowDelivery,
+    written: readonly RecordRow[],
+    done: (error: CodedError | undefined) => void,
+  ): void {
+    delivery.start((failedSlots) => {
+      const isNeeded =
+        this.#hasReceiptReply || written.some(({ rowKey }) => failedSlots.has(rowKeySlot(rowKey)));
+      done(failedSlots.size > 0 && isNeeded ? this.#inDoubtError() : undefined);
     });
   }
 
   /** Proposes a record without new writes. */
   #proposeEmpty(leadership: Leadership, done: ProposeDone): void {
-    this.#propose(leadership, { rows: NO_ROWS, receipts: leadership.receipts }, NO_PRECONDITIONS, done);
+    const { receipts, loan } = leadership;
+    this.#propose(leadership, { rows: NO_ROWS, receipts, loan }, NO_PRECONDITIONS, done);
   }
 
   #onRejected(

@@ -24,6 +24,7 @@ export class QuorumPath implements CommitPath {
   readonly #slot: number;
   readonly #listener: PathListener;
   readonly outcome = undefined;
+  isSlotLent = false;
 
   constructor(context: NodeContext, slot: number, listener: PathListener) {
     this.#context = context;
@@ -40,6 +41,8 @@ export class QuorumPath implements CommitPath {
   }
 
   begin(): void {
+    const { records, links } = this.#context;
+    this.isSlotLent = records.isSlotLent(this.#slot) && !links.hasOlderPeer;
     this.#listener.begun(undefined);
   }
 

@@ -13,6 +13,8 @@ import { type CausalContext, contextOf } from '../../../causality/version-set.ts
 import { reachableNodes, reachableOthers } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy, quorumOf } from '../../../coordinator/policy.ts';
 import type { Replica } from '../../../replica/replica.ts';
+import { databaseOf } from '../../../ring/databases.ts';
+import { slotOf } from '../../../ring/slots.ts';
 import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
 import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
@@ -34,9 +36,12 @@ import {
   type Timestamp,
 } from '../../../rows/row.ts';
 import { lazyVersionsOfRow, type RowVersions, versionsOfBody } from '../../../rows/siblings.ts';
+import type { Attempt, Scope } from '../../../wire/request-messages.ts';
 import { KeyNotLoaded, type KeysView, type Versions, type WriteProgress } from '../../api/api.ts';
 import { newestOf, type PendingRows } from '../../shared/collections.ts';
 import { isTooFarAhead, type NodeContext, quorumError } from '../../shared/context.ts';
+import { returnedFor } from '../../shared/returned-request.ts';
+import { mayCrossSlots } from '../../shared/wide.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
 
@@ -231,7 +236,10 @@ export interface BatchKeys {
   /** Reads an undeclared key. Returns undefined if the read does not complete synchronously. */
   read(key: ByteString, policy: Policy): KeyState | undefined;
   /** Starts loading all parts of a large collection, for the next run of the transactions. */
-  open(state: KeyState): void;
+  open(state: KeyState, view: TransactionView): void;
+  /** See `CommitPath`. */
+  readonly isSlotLent: boolean;
+  changeLoan(change: (loan: number) => number): number;
 }
 
 export interface KeyPolicies {
@@ -239,6 +247,17 @@ export interface KeyPolicies {
   policyOf(key: ByteString): Policy;
   /** See `KeysView`. */
   isLong?: boolean;
+  /** The declared keys. The transaction may access others. */
+  readonly keys: readonly ByteString[];
+  /** Set if its origin may retry it. */
+  readonly attempt: Attempt | undefined;
+  /** It runs without a leader even if its slot is lent. */
+  readonly ignoresLoan?: boolean;
+}
+
+/** Returns true if a transaction must leave the key to the wide leader while its slot is lent. */
+export function isSubjectToLoan({ ignoresLoan }: KeyPolicies, key: ByteString | undefined): boolean {
+  return key !== undefined && ignoresLoan !== true && databaseOf(key) === 0;
 }
 
 export class TransactionView implements KeysView {
@@ -279,13 +298,40 @@ export class TransactionView implements KeysView {
     return this.#context.links.hasOlderPeer;
   }
 
-  #state(key: ByteString, isWrite = false): KeyState {
-    let state = this.#latest?.key === key ? this.#latest : this.#keys.find(key);
-    if (rowKeySlot(state?.rowKey ?? rowKeyOf(key)) !== this.#keys.slot) {
+  get scope(): Scope {
+    return this.#policies.attempt?.scope ?? 'slot';
+  }
+
+  get mayCrossSlots(): boolean {
+    return this.scope === 'wide' || mayCrossSlots(this.#context);
+  }
+
+  get isInDoubt(): boolean {
+    return this.#policies.attempt?.isInDoubt === true;
+  }
+
+  /** See `CommitPath.changeLoan`. */
+  changeLoan(change: (loan: number) => number): number {
+    return this.#keys.changeLoan(change);
+  }
+
+  /** @throws CodedError unless the wide leader runs the transaction, and may access the key */
+  #checkOtherSlot(key: ByteString, slot: number): void {
+    const isAllowed =
+      this.mayCrossSlots || (this.scope === 'lent' && slot === slotOf(this.#policies.keys[0] ?? key));
+    if (!isAllowed || databaseOf(key) !== 0) {
       const message =
         'a transaction or script is limited to one slot, and this key is in another: give its keys a common {tag}';
       throw new CodedError('invalid', 'fail', message);
     }
+    if (this.scope === 'slot') throw returnedFor('cross-slot');
+  }
+
+  #state(key: ByteString, isWrite = false): KeyState {
+    let state = this.#latest?.key === key ? this.#latest : this.#keys.find(key);
+    const slot = rowKeySlot(state?.rowKey ?? rowKeyOf(key));
+    if (slot !== this.#keys.slot) this.#checkOtherSlot(key, slot);
+    else if (this.#keys.isSlotLent && isSubjectToLoan(this.#policies, key)) throw returnedFor('lent');
     if (state?.isReading === true) throw new KeyNotLoaded();
     const isUnread = state?.isBlind === true && !isWrite && this.#writtenOf(state) === undefined;
     if (state === undefined || isUnread) state = this.#keys.read(key, this.#policies.policyOf(key));
@@ -311,7 +357,7 @@ export class TransactionView implements KeysView {
     const state = this.#state(key);
     // A load that is in progress would change the collection between the steps of a command.
     if (!collection.isClosed && !state.isLoading) return collection;
-    this.#keys.open(state);
+    this.#keys.open(state, this);
     throw new KeyNotLoaded();
   }
 
@@ -327,11 +373,11 @@ export class TransactionView implements KeysView {
         ? state.collection(this.#context, this.wall)
         : (written.collection ??
           new Collection(versionsOfBody(written.body!), this.wall, flushedUpTo, limits.parts));
-    collection.maySplit = collections.maySplit(state.rowKey);
+    collection.maySplit = collections.maySplit(state.rowKey, this.scope !== 'slot');
     // Assigned through a local: V8 would allocate a directly assigned closure in the old generation, where it
     // would retain the whole batch.
     const onLost = (): never => {
-      this.#keys.open(state);
+      this.#keys.open(state, this);
       throw new KeyNotLoaded();
     };
     collection.onLost = onLost;

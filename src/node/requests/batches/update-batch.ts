@@ -9,8 +9,8 @@ import { appended } from '../../../base/short-list.ts';
 import { isSteps, type Steps, type Stepwise, type Wait } from '../../../base/steps.ts';
 import type { Policy } from '../../../coordinator/policy.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
-import { type RowKey, rowKeyOf, rowKeyUserKey } from '../../../rows/key.ts';
-import type { Attempt } from '../../../wire/request-messages.ts';
+import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
+import { type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import {
   KeyNotLoaded,
   type UpdateDone,
@@ -19,13 +19,13 @@ import {
   type WriteProgress,
 } from '../../api/api.ts';
 import { RECEIPT_REPLY_BYTES_MAX } from '../../consensus/receipts.ts';
-import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import { deadlineError, type NodeContext } from '../../shared/context.ts';
 import { InternalRedirect } from '../../shared/internal-redirect.ts';
 import { Prefetch } from '../../shared/prefetch.ts';
 import type { Requester } from '../../shared/requester.ts';
-import { ReturnedRequest } from '../../shared/returned-request.ts';
+import { ReturnedRequest, type ReturnReason, returnedFor } from '../../shared/returned-request.ts';
 import { bytesOfReply, readReply } from '../forward-codec.ts';
+import { errorOfBorrowedSlot } from '../wide/borrowed-keys.ts';
 import {
   type CommitPath,
   combineOutcomes,
@@ -34,10 +34,11 @@ import {
   type PathListener,
 } from './commit-path.ts';
 import type { DeferredDeletes } from './deferred-deletes.ts';
-import { LeaderPath } from './leader-path.ts';
+import { type LeaderOwner, LeaderPath } from './leader-path.ts';
 import { QuorumPath } from './quorum-path.ts';
 import {
   type BatchKeys,
+  isSubjectToLoan,
   type KeyPolicies,
   KeyState,
   type KeyWriteResult,
@@ -47,8 +48,6 @@ import { AllReplicasRead, needsAllReplicas, needsDeferral, needsTombstone } from
 
 /** A transaction that waits for its batch. */
 export interface QueuedTransaction extends KeyPolicies {
-  /** The declared keys. The transaction may access others. */
-  readonly keys: readonly ByteString[];
   /**
    * Executes the transaction. If it throws a `CodedError`, that is its reply and none of its writes take
    * effect.
@@ -58,8 +57,6 @@ export interface QueuedTransaction extends KeyPolicies {
   /** Set if the deadline may be extended. */
   readonly requester?: Requester | undefined;
   readonly done: UpdateDone;
-  /** Set if its origin may retry it. */
-  readonly attempt: Attempt | undefined;
   /** It writes nothing, and must not see or depend on the batch's uncommitted writes. */
   readonly goesFirst?: boolean;
   /** It does not read the keys that it writes. */
@@ -73,9 +70,7 @@ export interface BatchQueue {
   readonly usesConsensus: boolean;
 }
 
-export interface BatchOwner<Queue extends BatchQueue> {
-  readonly context: NodeContext;
-  readonly consensus: SlotConsensus;
+export interface BatchOwner<Queue extends BatchQueue> extends LeaderOwner {
   readonly deferred: DeferredDeletes;
   /** The number of unanswered transactions. */
   waiting: number;
@@ -110,6 +105,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   wall = 0;
   /** The latest deadline of the transactions. */
   deadline = 0;
+  isSlotLent = false;
   readonly #context: NodeContext;
   readonly #owner: BatchOwner<Queue>;
   readonly #queue: Queue;
@@ -144,7 +140,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   #long: LongWork | undefined = undefined;
 
   constructor(owner: BatchOwner<Queue>, queue: Queue, transactions: readonly QueuedTransaction[]) {
-    const { context, consensus } = owner;
+    const { context } = owner;
     const { slot, usesConsensus } = queue;
     for (const transaction of transactions) this.deadline = Math.max(this.deadline, transaction.deadline);
     this.slot = slot;
@@ -152,9 +148,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     this.#owner = owner;
     this.#queue = queue;
     this.#transactions = transactions;
-    this.#path = usesConsensus
-      ? new LeaderPath(context, consensus, slot, this)
-      : new QuorumPath(context, slot, this);
+    this.#path = usesConsensus ? new LeaderPath(owner, slot, this) : new QuorumPath(context, slot, this);
   }
 
   start(): void {
@@ -163,24 +157,34 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
 
   begun(error: CodedError | undefined): void {
     this.#flushes = this.#context.replica.flushes.ofSlot(this.slot);
+    this.isSlotLent = this.#path.isSlotLent;
     let admitsAll = error === undefined;
-    for (const transaction of this.#transactions) admitsAll &&= this.#admits(transaction);
+    for (const transaction of this.#transactions) admitsAll &&= this.#returnOf(transaction) === undefined;
     if (!admitsAll) this.#refuseSome(error);
     if (this.#transactions.length > 0) this.#readDeclaredKeys();
     else this.#end(noTransactions);
   }
 
-  #admits({ attempt }: QueuedTransaction): boolean {
-    return attempt === undefined || this.#path.admits(attempt);
+  /** Returns why a transaction goes back to its origin without running, if it does. */
+  #returnOf(transaction: QueuedTransaction): ReturnReason | undefined {
+    const { attempt, keys } = transaction;
+    if (attempt !== undefined && !this.#path.admits(attempt)) return 'leader-changed';
+    // Only the end of the batch shows that an attempt in doubt has no receipt here.
+    if (attempt?.isInDoubt) return undefined;
+    if (this.isSlotLent && isSubjectToLoan(transaction, keys[0])) return 'lent';
+    const isLentHere = attempt?.scope === 'lent' && keys.length > 0;
+    return isLentHere && this.#path.loans!.isReturning(slotOf(keys[0]!)) ? 'slot-returned' : undefined;
   }
 
   /** Answers the transactions that the path does not admit, or all of them if it failed to begin. */
   #refuseSome(error: CodedError | undefined): void {
     const all = this.#transactions;
-    const refused = all.filter((transaction) => error !== undefined || !this.#admits(transaction));
-    this.#transactions = all.filter((transaction) => error === undefined && this.#admits(transaction));
-    const refusal = error ?? new ReturnedRequest('fail');
-    for (const transaction of refused) this.#answerOne(transaction, refusal, null);
+    const reasons = all.map((transaction) =>
+      error === undefined ? this.#returnOf(transaction) : 'leader-changed',
+    );
+    this.#transactions = all.filter((_, at) => reasons[at] === undefined);
+    for (const [at, reason] of reasons.entries())
+      if (reason !== undefined) this.#answerOne(all[at]!, error ?? returnedFor(reason), null);
   }
 
   /**
@@ -238,7 +242,10 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
 
   #releaseKeys(): void {
     for (const state of this.#states) state.release();
-    this.#context.collections.release(this.slot, this);
+    const { collections } = this.#context;
+    collections.release(this.slot, this);
+    if (this.slot === WIDE_SLOT)
+      for (const { rowKey } of this.#states) collections.release(rowKeySlot(rowKey), this);
   }
 
   /** Restarts the batch. Nothing was written, and its reads may be stale. */
@@ -369,10 +376,10 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     return state;
   }
 
-  /** @param mayPrefetch false for an undeclared key, since each wait for one makes all transactions run again */
-  #read(state: KeyState, mayPrefetch: boolean): void {
-    state.wasPrefetched = mayPrefetch && this.#context.replica.wouldBlock(state.rowKey, 'value');
-    if (state.wasPrefetched || !this.#path.tryRead(state)) this.#readWaiting(state);
+  /** @param isDeclared false for a key that is not prefetched, since each wait for one makes all transactions run again */
+  #read(state: KeyState, isDeclared: boolean): void {
+    state.wasPrefetched = isDeclared && this.#context.replica.wouldBlock(state.rowKey, 'value');
+    if (state.wasPrefetched || !this.#path.tryRead(state, isDeclared)) this.#readWaiting(state);
   }
 
   /** Reads a key from a slow disk or from other replicas. */
@@ -385,7 +392,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
       return;
     }
     new Prefetch(this.#context, this.deadline, (error) => {
-      if (error !== undefined || this.#path.tryRead(state)) onRead(error);
+      if (error !== undefined || this.#path.tryRead(state, true)) onRead(error);
       else this.#path.read(state, onRead);
     }).start(state.rowKey, 'value');
   }
@@ -397,16 +404,33 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
 
   #onRead(state: KeyState, error: CodedError | undefined): void {
     state.isReading = false;
-    if (error instanceof InternalRedirect) state.error = error;
-    else if (error !== undefined) state.error = new CodedError(error.code, 'fail', error.message);
+    if (error !== undefined) state.error = this.#errorOfRead(rowKeySlot(state.rowKey), error);
     if (state.isLoading) this.#pending--;
     state.isLoading = false;
     if (!this.#isAdvanceSuspended) this.#advance();
   }
 
-  /** Loads all parts of a large collection. The transactions run again afterwards. */
-  open(state: KeyState): void {
+  #errorOfRead(slot: number, error: CodedError): CodedError {
+    if (slot !== this.slot && this.#path.loans !== undefined) return errorOfBorrowedSlot(slot, error);
+    return error instanceof InternalRedirect ? error : new CodedError(error.code, 'fail', error.message);
+  }
+
+  changeLoan(change: (loan: number) => number): number {
+    if (this.#path.changeLoan === undefined) throw new ReturnedRequest('fail');
+    return this.#path.changeLoan(change);
+  }
+
+  /**
+   * Loads all parts of a large collection. The transactions run again afterwards.
+   * @throws ReturnedRequest if the wide leader rather returns the slot, whose own leader is likely to have them
+   */
+  open(state: KeyState, view: TransactionView): void {
     if (state.isLoading) return;
+    const isAlone = view.scope === 'lent' && !view.isInDoubt && slotsReadBy(view).size === 1;
+    if (isAlone && !this.#context.collections.isCached(state.rowKey)) {
+      this.#path.loans!.giveBack(rowKeySlot(state.rowKey));
+      throw returnedFor('slot-returned');
+    }
     this.#markPending(state);
     this.#beginLongWork();
     openParts(this.#context, this.#path, this, state, (error) => this.#onRead(state, error));
@@ -538,6 +562,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   /** @throws CodedError if the transaction's writes cannot be committed */
   #succeed(transaction: QueuedTransaction, view: TransactionView, reply: UpdateReply): void {
     view.commit();
+    if (view.scope !== 'slot') this.#path.loans!.used(slotsReadBy(view));
     // A receipt adds the reply to the record.
     this.#bytesWritten += view.bytesWritten + (view.hasWritten ? bytesOfReply(reply) : 0);
     this.#executed = appended(this.#executed, { transaction, attempt: transaction.attempt, reply, view });
@@ -628,8 +653,15 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
 
   /** @param failure why the reads of a batch without writes could not be validated */
   #reply(failure: CodedError | undefined): void {
-    for (const { transaction, error } of this.#failed ?? noneFailed)
-      this.#answerOne(transaction, error, null);
+    for (const { transaction, error } of this.#failed ?? noneFailed) {
+      const isUnproven =
+        error instanceof ReturnedRequest && (failure ?? this.#path.outcome?.error) !== undefined;
+      this.#answerOne(
+        transaction,
+        isUnproven && error.endsDoubt ? returnedFor('leader-changed') : error,
+        null,
+      );
+    }
     for (const { transaction, reply, view } of this.#executed) {
       if (failure !== undefined) {
         this.#answerOne(transaction, failure, null);
@@ -661,6 +693,12 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     for (const { outcome } of view?.touched ?? []) if (outcome !== undefined) outcomes.push(outcome);
     return combineOutcomes(outcomes, hasWritten);
   }
+}
+
+function slotsReadBy({ touched }: TransactionView): ReadonlySet<number> {
+  const slots: Set<number> = new Set();
+  for (const { rowKey, isBlind } of touched) if (!isBlind) slots.add(rowKeySlot(rowKey));
+  return slots;
 }
 
 function without<T>(list: readonly T[], excluded: ReadonlySet<T>): readonly T[] {

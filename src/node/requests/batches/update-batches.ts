@@ -19,14 +19,17 @@ import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import { type Policy, policyFor } from '../../../coordinator/policy.ts';
-import { SLOT_COUNT } from '../../../ring/slots.ts';
+import { SLOT_COUNT, WIDE_SLOT } from '../../../ring/slots.ts';
 import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
+import type { Leadership } from '../../consensus/leadership.ts';
 import { BUNDLE_RECORDS_MAX } from '../../consensus/proposal-queue.ts';
 import { nameOf } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
 import { deadlineError, type NodeContext } from '../../shared/context.ts';
+import { Loans, type SendLoanRequest } from '../wide/loans.ts';
 import { DeferredDeletes } from './deferred-deletes.ts';
 import { leaderRefusal } from './leader-path.ts';
+import { isSubjectToLoan } from './transaction-view.ts';
 import { type BatchOwner, type BatchQueue, type QueuedTransaction, UpdateBatch } from './update-batch.ts';
 
 interface SlotQueue extends BatchQueue {
@@ -60,6 +63,10 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
   readonly longBatches: Set<UpdateBatch<SlotQueue>> = new Set();
   #extendAt = 0;
   readonly deferred: DeferredDeletes;
+  /** The loans of this node's latest leadership of `WIDE_SLOT`. */
+  #loans: Loans | undefined = undefined;
+  /** Set by `Updates`. */
+  sendLoanRequest: SendLoanRequest = () => {};
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(context: NodeContext, consensus: SlotConsensus, wake: () => void) {
@@ -103,6 +110,25 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
   /** Returns true if updates of the slot are queued or running. */
   isBusy(slot: number): boolean {
     return this.#queues.has(slot) || this.#queues.has(slot + SLOT_COUNT);
+  }
+
+  /** Returns true if a batch without a leader is changing keys that a loan of the slot would cover. */
+  runsWithoutLeader(slot: number): boolean {
+    const transactions = this.#queues.get(slot)?.batch?.transactions ?? [];
+    return transactions.some((transaction) => isSubjectToLoan(transaction, transaction.keys[0]));
+  }
+
+  loansOf(leadership: Leadership): Loans {
+    if (this.#loans?.leadership !== leadership)
+      this.#loans = new Loans(this.context, this.consensus, leadership, this.sendLoanRequest);
+    return this.#loans;
+  }
+
+  /** The number of slots that this node has borrowed. */
+  get borrowedCount(): number {
+    return this.#loans !== undefined && this.consensus.isLeader(this.#loans.leadership)
+      ? this.#loans.count
+      : 0;
   }
 
   /** Delays the slot's batches until `release` has been called as often. */
@@ -190,6 +216,7 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
   /** Times out each transaction at its own deadline, whether it is queued or in a running batch. */
   tick(now: number): void {
     this.deferred.tick();
+    this.#loans?.tick(now);
     if (this.#ready.length > 0) {
       this.#mayPostpone = false;
       this.#wake();
@@ -225,7 +252,8 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
   rowChanged(rowKey: RowKey): void {
     this.deferred.rowChanged(rowKey);
     if (this.longBatches.size === 0) return;
-    for (const batch of this.longBatches) if (batch.slot === rowKeySlot(rowKey)) batch.rowChanged(rowKey);
+    for (const batch of this.longBatches)
+      if (batch.slot === rowKeySlot(rowKey) || batch.slot === WIDE_SLOT) batch.rowChanged(rowKey);
   }
 
   #expireOverdue(now: number): void {

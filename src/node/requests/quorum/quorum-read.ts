@@ -59,6 +59,7 @@ import {
   timestampNow,
 } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+import { mayLackCommittedWrite } from '../../shared/wide.ts';
 
 /** Receives the reconciled row, live or not, and its timestamp. The row is undefined if there is none. */
 export type QuorumReadDone = (
@@ -189,7 +190,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     const strict = hasStrictQuorumOverlap(this.policy, context.n);
     const { readiness } = context;
     const { selfIsReplica, otherMask } = this.#plan;
-    const hasUnappliedWrite = strict && !this.#asLeader && context.records.hasUnappliedWrite(this.#rowKey);
+    const hasUnappliedWrite = strict && !this.#asLeader && mayLackCommittedWrite(context, this.#rowKey);
     const ready =
       !hasUnappliedWrite &&
       (readiness.servesAllReads || readiness.mayServeRead(rowKeySlot(this.#rowKey), strict));

@@ -31,6 +31,7 @@ import type { FamilyHandler } from '../../peers/handler.ts';
 import type { Link } from '../../peers/links.ts';
 import { deadlineError, type NodeContext } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+import { mayLackCommittedWrite } from '../../shared/wide.ts';
 import { QuorumRead, type QuorumReadDone, type ReadRequest } from './quorum-read.ts';
 
 /** Reads share a deadline only if their own are this close, in milliseconds. */
@@ -255,7 +256,10 @@ export class ReadBatches implements FamilyHandler {
     const slot = rowKeySlot(rowKey);
     if (!plans.of(slot).selfIsReplica) return false;
     if (!readiness.servesAllReads && !readiness.mayServeRead(slot, isStrict)) return false;
-    return !records.hasUnappliedWrite(rowKey) && !replica.hasUnpersistedChange(rowKey);
+    const mayBeStale = isStrict
+      ? mayLackCommittedWrite(this.#context, rowKey)
+      : records.hasUnappliedWrite(rowKey);
+    return !mayBeStale && !replica.hasUnpersistedChange(rowKey);
   }
 
   #batchFor(link: Link, request: ReadRequest): ReadBatch {

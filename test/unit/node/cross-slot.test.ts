@@ -1,0 +1,315 @@
+/** Transactions over several slots (docs/internals/cross-slot.md), in schedules that a random search rarely finds. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { bytesOf } from '../../../src/base/bytes.ts';
+import { CROSS_SLOT_METADATA_KEY } from '../../../src/node/api/options.ts';
+import { WIDE_SLOT } from '../../../src/ring/slots.ts';
+import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil, deliverAll, deliverOne, freeze, holdAll } from '../../support/pumped-faults.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+/** Five nodes. `near` has the replicas of the wide leader. `far` is led by the two other nodes, and `shared` has it too. */
+function begin(options: PumpedOptions = {}) {
+  const cluster = new PumpedCluster({
+    ...{ nodes: 5, partitionCount: 1024, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' },
+    ...options,
+  });
+  const [wide, second, shared] = cluster.table.preferenceList(WIDE_SLOT) as [string, string, string];
+  const [lender, follower] = cluster.ids.filter((id) => ![wide, second, shared].includes(id)) as [
+    string,
+    string,
+  ];
+  const [near, far] = [cluster.keyOf(wide, second, shared), cluster.keyOf(lender, follower, shared)];
+  const at = (id: string) => new PumpedClient(cluster, id);
+  const both = ['MULTI', `INCR ${near}`, `INCR ${far}`, 'EXEC'];
+  const sendBoth = (id: string) => {
+    const client = at(id);
+    return both.map((line) => client.send(line)).at(-1)!;
+  };
+  const borrowed = (id: string) => cluster.node(id).figures().slotsBorrowed;
+  return { cluster, wide, second, shared, lender, follower, near, far, at, both, sendBoth, borrowed };
+}
+
+type Scene = ReturnType<typeof begin>;
+
+/** Runs a scenario on the product, and on a mutant, which must end differently. */
+function itCatches(
+  bug: string,
+  name: string,
+  expected: unknown,
+  run: (scene: Scene) => unknown,
+  options: PumpedOptions = {},
+) {
+  it(name, () => {
+    const scene = begin(options);
+    assert.deepEqual(run(scene), expected);
+    scene.cluster.finish();
+  });
+  it(`${name}, unlike the mutant ${bug}`, async () => {
+    assert.notDeepEqual(run(begin({ ...options, ...(await nodesWith(bug)) })), expected);
+  });
+}
+
+/** Increments both keys, and then commits a second increment whose row of `far` does not reach the two other nodes yet. */
+function commitUndelivered({ cluster, wide, lender, follower, near, at, both, sendBoth }: Scene): void {
+  at(wide).askAndWait(...both);
+  const before = textOf(cluster.stored(wide, near));
+  holdAll(cluster);
+  sendBoth(wide);
+  cluster.pump();
+  while (textOf(cluster.stored(wide, near)) === before) assert.ok(deliverOne(cluster));
+  cluster.releaseAll();
+  for (const id of [lender, follower]) cluster.hold(wide, id);
+  cluster.advance(20);
+}
+
+/** Increments both keys without the lender's knowledge, and waits until `far` is returned. */
+function updateBehindLender({ cluster, wide, lender, near, far, at, both, borrowed }: Scene): void {
+  at(lender).askAndWait(`INCR ${far}`);
+  at(wide).askAndWait(`MGET ${near} ${far}`);
+  cluster.hold(wide, lender);
+  at(wide).askAndWait(...both);
+  cluster.drop(wide, lender);
+  cluster.release(wide, lender);
+  advanceUntil(cluster, () => borrowed(wide) === 1);
+  cluster.advance(30);
+}
+
+/** Increments `far` alone and in a transaction at the same time, and returns its value. */
+function race({ cluster, lender, far, at, sendBoth }: Scene, origin: string): string {
+  const answers = [sendBoth(origin), at(lender).send(`INCR ${far}`)];
+  advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+  return at(lender).askAndWait(`GET ${far}`);
+}
+
+const returning = { limits: { loanIdleMs: 300 } };
+
+describe('a transaction over several slots', () => {
+  itCatches(
+    'lent-key-read-at-replicas',
+    'is not seen in part by successive reads',
+    ['$1|2|', '$1|2|'],
+    (scene) => {
+      const { cluster, second, lender, near, far, at } = scene;
+      commitUndelivered(scene);
+      const first = at(second).ask(`GET ${near}`);
+      const later = at(lender).send(`GET ${far}`);
+      cluster.pump();
+      cluster.releaseAll();
+      advanceUntil(cluster, () => !later.pending);
+      return [first, shown(later)];
+    },
+  );
+
+  itCatches('undelivered-rows-dropped', 'is completed by the next wide leader', true, (scene) => {
+    const { cluster, wide, second, lender, follower, near, far, at } = scene;
+    commitUndelivered(scene);
+    cluster.kill(wide);
+    at(second).askAndWait(`INCR ${near}`);
+    cluster.advance(50);
+    return [lender, follower].some((id) => textOf(cluster.stored(id, far)) === '2');
+  });
+
+  itCatches(
+    'loan-granted-before-applied',
+    'sees an update that its slot has not applied',
+    '*2|:1|:4|',
+    (scene) => {
+      const { cluster, wide, shared, lender, follower, far, at, sendBoth } = scene;
+      const acceptWithoutCommit = (): void => {
+        for (const id of [follower, shared]) deliverAll(cluster, lender, id);
+        cluster.pump();
+        for (const id of [follower, shared]) cluster.drop(lender, id);
+      };
+      at(lender).askAndWait(`INCR ${far}`);
+      cluster.advance(50);
+      for (const id of [follower, shared]) cluster.hold(lender, id);
+      at(lender).send(`INCR ${far}`);
+      cluster.pump();
+      // This update shares a record with the loan.
+      const update = at(lender).send(`INCR ${far}`);
+      const transaction = sendBoth(wide);
+      cluster.pump();
+      cluster.hold(wide, lender);
+      for (const id of [follower, shared]) deliverAll(cluster, lender, id);
+      cluster.pump();
+      acceptWithoutCommit();
+      assert.equal(shown(update), ':3|');
+      cluster.kill(lender);
+      advanceUntil(cluster, () => !transaction.pending);
+      return shown(transaction);
+    },
+  );
+
+  itCatches(
+    'versions-cached-across-loans',
+    'is seen by the lender after the return',
+    ':3|',
+    (scene) => {
+      updateBehindLender(scene);
+      return scene.at(scene.lender).askAndWait(`INCR ${scene.far}`);
+    },
+    returning,
+  );
+
+  itCatches(
+    'blind-write-after-loan',
+    'is overwritten by a later SET on a slower clock',
+    '$3|new|',
+    (scene) => {
+      const { cluster, wide, lender, far, at } = scene;
+      cluster.seat(wide).clock.wallMs += 450;
+      updateBehindLender(scene);
+      at(lender).askAndWait(`SET ${far} new`);
+      return at(lender).askAndWait(`GET ${far}`);
+    },
+    returning,
+  );
+
+  itCatches('loans-kept-across-ballots', 'borrows again under a new ballot', ':25|', (scene) => {
+    const { cluster, wide, second, lender, far, at, both } = scene;
+    at(wide).askAndWait(...both);
+    const thaw = freeze(cluster, wide);
+    at(second).askAndWait(...both);
+    for (let count = 0; count < 20; count++) {
+      at(second).askAndWait(`INCR ${far}`);
+      cluster.advance(80);
+    }
+    thaw();
+    cluster.advance(200);
+    commitUndelivered(scene);
+    const update = at(lender).send(`INCR ${far}`);
+    cluster.advance(20);
+    cluster.releaseAll();
+    advanceUntil(cluster, () => !update.pending);
+    return shown(update);
+  });
+
+  itCatches(
+    'loan-number-reused',
+    'keeps its loan when a deposed leader returns an earlier one',
+    '$1|4|',
+    (scene) => {
+      const { cluster, wide, second, lender, at, both, borrowed } = scene;
+      at(wide).askAndWait(...both);
+      cluster.advance(250);
+      cluster.hold(wide, lender);
+      advanceUntil(cluster, () => borrowed(wide) === 1);
+      cluster.advance(30);
+      for (const id of cluster.ids) if (id !== wide) cluster.hold(wide, id);
+      at(second).askAndWait(...both);
+      deliverAll(cluster, wide, lender);
+      cluster.pump();
+      cluster.kill(wide);
+      return race(scene, second);
+    },
+    returning,
+  );
+
+  it('returns a slot that is used only alone', () => {
+    const { cluster, wide, lender, far, at, both, borrowed } = begin();
+    at(lender).askAndWait(...both);
+    assert.equal(borrowed(wide), 2);
+    for (let count = 2; count < 30; count++) {
+      assert.equal(at(lender).askAndWait(`INCR ${far}`), `:${count}|`);
+      cluster.advance(60);
+    }
+    assert.equal(borrowed(wide), 1);
+    cluster.finish();
+  });
+
+  it('may be a script that finds its keys as it runs', () => {
+    const { cluster, follower, near, far, at } = begin();
+    const script = "return redis.call('INCR', redis.call('GET', KEYS[1]))";
+    at(follower).askAndWait(`SET ${far} ${near}`);
+    assert.equal(at(follower).askAndWait(['EVAL', script, '1', far]), ':1|');
+    assert.equal(at(follower).askAndWait(`GET ${near}`), '$1|1|');
+    cluster.finish();
+  });
+});
+
+describe('a pipeline', () => {
+  it('does not read a key before WATCH has', () => {
+    const { cluster, lender, far, at } = begin();
+    const client = at(lender);
+    client.held = [];
+    client.send(`WATCH ${far}`);
+    const read = client.send(`GET ${far}`);
+    const [watch, ...others] = client.held;
+    assert.deepEqual(others, []);
+    client.held = undefined;
+    watch!();
+    cluster.pump();
+    assert.equal(read.pending, false);
+  });
+});
+
+describe('without a majority of the wide leader', () => {
+  function withoutMajority(policy: 'PA/EC' | 'PC/EC'): Scene {
+    const scene = begin({ policy });
+    scene.at(scene.lender).askAndWait(...scene.both);
+    for (const id of [scene.wide, scene.second]) scene.cluster.kill(id);
+    return scene;
+  }
+
+  it('available commands are split by slot, and others are refused', () => {
+    const { cluster, lender, near, far, at, both } = withoutMajority('PA/EC');
+    const client = at(lender);
+    assert.equal(client.askAndWait(...both), '*2|:2|:2|');
+    assert.equal(client.askAndWait(`MSET ${near} 5 ${far} 6`), '+OK|');
+    assert.equal(client.askAndWait(`MGET ${near} ${far}`), '*2|$1|5|$1|6|');
+    assert.equal(client.askAndWait(`INCR ${far}`), ':7|');
+    assert.match(client.askAndWait(`WATCH ${near}`, ...both), /^-TRYAGAIN /);
+    assert.match(
+      client.askAndWait(['EVAL', "return redis.call('DEL', unpack(KEYS))", '2', near, far]),
+      /^-TRYAGAIN /,
+    );
+    assert.equal(client.askAndWait(`DEL ${near} ${far}`), ':2|');
+    assert.equal(cluster.node(lender).figures().crossSlotWithoutMajority, 6);
+  });
+
+  it('linearizable ones are refused, and write nothing', () => {
+    const { cluster, lender, far, at, both } = withoutMajority('PC/EC');
+    assert.match(at(lender).askAndWait(...both), /^-TRYAGAIN /);
+    assert.equal(textOf(cluster.stored(lender, far)), '1');
+  });
+});
+
+describe('the mode', () => {
+  const choose = (cluster: PumpedCluster, mode: string) =>
+    cluster.node('n1').setMetadata(new Map([[CROSS_SLOT_METADATA_KEY, bytesOf(mode)]]), assert.ifError);
+  const modes = ({ cluster }: Scene) => new Set(cluster.ids.map((id) => cluster.node(id).mayCrossSlots));
+  const move = ({ at, lender, near, far }: Scene) =>
+    at(lender).askAndWait(`LPUSH ${near} job`, `LMOVE ${near} ${far} LEFT LEFT`);
+
+  it('is atomic in a new cluster', () => {
+    const scene = begin({ crossSlot: 'auto' });
+    scene.cluster.advance(200);
+    assert.equal(move(scene), '$3|job|');
+  });
+
+  it('is split on all nodes if one was upgraded, until it is switched', () => {
+    const scene = begin({ crossSlot: 'auto', upgraded: ['n2'] });
+    scene.cluster.advance(1500);
+    assert.deepEqual(modes(scene), new Set([false]));
+    assert.match(move(scene), /^-CROSSSLOT .*database 1.*CONFIG SET cross-slot atomic/);
+    choose(scene.cluster, 'atomic');
+    scene.cluster.advance(1500);
+    assert.deepEqual(modes(scene), new Set([true]));
+    assert.equal(move(scene), '$3|job|');
+  });
+
+  it('returns all slots when it is switched to split', () => {
+    const { cluster, wide, far, at, both, borrowed } = begin();
+    at(wide).askAndWait(...both);
+    choose(cluster, 'split');
+    advanceUntil(cluster, () => borrowed(wide) === 0);
+    cluster.advance(100);
+    const { wideUpdates } = cluster.node(wide).figures();
+    assert.equal(at(wide).askAndWait(`INCR ${far}`), ':2|');
+    assert.equal(cluster.node(wide).figures().wideUpdates, wideUpdates);
+  });
+});
