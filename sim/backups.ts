@@ -3,7 +3,8 @@
  * `dure backup` or through a node. Transaction k adds k to two sets of one database, and sets the string `item k`.
  *
  * A snapshot must contain every transaction that was acknowledged before it began, and before any that it contains was
- * sent. It must contain none in part, and none that was sent after it was opened.
+ * sent. It must contain none in part, and none that was sent after it was opened. In database 0, the keys are in
+ * different slots.
  */
 
 import { byteString } from '../src/base/bytes.ts';
@@ -20,8 +21,10 @@ import { ErrorReply } from '../src/resp/value.ts';
 import { databasePrefix } from '../src/ring/databases.ts';
 import type { Cluster } from './cluster.ts';
 import type { Coverage } from './coverage.ts';
+import type { Fallback } from './fallbacks.ts';
 import { hasDataLoss } from './faults.ts';
 import type { Finding } from './oracles/oracle.ts';
+import { hasExactTransactions } from './oracles/serializable.ts';
 import { isLinearizablePlan, type Plan } from './plan.ts';
 import { sendPipeline } from './resp.ts';
 import type { Micros, Schedule } from './schedule.ts';
@@ -49,6 +52,9 @@ export class Backups {
   readonly #random: Prng;
   readonly #transactions: Transaction[] = [];
   readonly #findings: string[] = [];
+  /** The findings about database 0, which do not hold if a transaction was split for lack of a majority. */
+  readonly #findingsUnlessSplit: string[] = [];
+  readonly #databases: readonly number[];
   #untilUs: Micros = 0;
 
   /** @param plan must have `backups` */
@@ -59,6 +65,8 @@ export class Backups {
     this.#plan = plan;
     this.#coverage = coverage;
     this.#random = new Prng(plan.seed ^ 0xbac);
+    const spansSlots = plan.transfers !== undefined && hasExactTransactions(plan);
+    this.#databases = spansSlots ? [0, 0, 0, 1, 10] : databases;
   }
 
   begin(startMs: number): void {
@@ -85,7 +93,7 @@ export class Backups {
     if (count === 0 || this.#schedule.now > this.#untilUs) return;
     const machine = this.#random.pick(this.#cluster.present);
     if (!machine.ready) return;
-    const database = this.#random.pick(databases);
+    const database = this.#random.pick(this.#databases);
     const transaction = { database, sentAt: this.#schedule.now, acknowledgedAt: Infinity };
     const number = String(this.#transactions.push(transaction) - 1);
     const writes = [
@@ -174,7 +182,7 @@ export class Backups {
   }
 
   #collect({ database, key, content }: SnapshotKey, contents: Contents): void {
-    if (!databases.includes(database)) return;
+    if (!this.#databases.includes(database) || !/^(first|last|item \d+)$/.test(key)) return;
     const numbers = content instanceof Uint8Array ? [byteString(content)] : content.names();
     for (const number of numbers.map(Number)) {
       if (this.#transactions[number]?.database !== database)
@@ -190,8 +198,8 @@ export class Backups {
     const plan = this.#plan;
     const name = `the snapshot of ${beganAt / 1000} ms, without ${missing} nodes,`;
     this.#log(() => `${name} has ${contents.size} transactions`);
-    const report = (text: string): void => {
-      this.#findings.push(`${name} ${text}`);
+    const report = (text: string, database?: number): void => {
+      (database === 0 && !plan.strict ? this.#findingsUnlessSplit : this.#findings).push(`${name} ${text}`);
     };
     // A disk that lost data counts as one more missing copy.
     const copiesMissing = missing + (hasDataLoss(plan) ? 1 : 0);
@@ -203,7 +211,7 @@ export class Backups {
     for (const number of contents.keys())
       latestSentAt = Math.max(latestSentAt, this.#transactions[number]!.sentAt);
     if (latestSentAt > openedAt) report('has a transaction that was sent after it was opened');
-    for (const [number, { acknowledgedAt }] of this.#transactions.entries()) {
+    for (const [number, { acknowledgedAt, database }] of this.#transactions.entries()) {
       const found = contents.get(number) ?? [];
       const isRequired = hasAllAcknowledged && acknowledgedAt < latestSentAt;
       // Handoff and repair copy row by row, so the rest of a transaction may be only on a missing node.
@@ -214,8 +222,11 @@ export class Backups {
       this.#coverage.count('backups', isAtomic || found.length === 3);
       if (found.length === 3) continue;
       if (isRequired)
-        report(`has only [${found}] of transaction ${number}, acknowledged at ${acknowledgedAt / 1000} ms`);
-      else if (found.length > 0 && isAtomic) report(`has only [${found}] of transaction ${number}`);
+        report(
+          `has only [${found}] of transaction ${number}, acknowledged at ${acknowledgedAt / 1000} ms`,
+          database,
+        );
+      else if (found.length > 0 && isAtomic) report(`has only [${found}] of transaction ${number}`, database);
     }
   }
 
@@ -237,7 +248,7 @@ export class Backups {
   }
 
   /** Call after recovery. A snapshot must then succeed, at the latest when abandoned ones have expired. */
-  check(): Finding[] {
+  check(fallbacks: readonly Fallback[]): Finding[] {
     if (this.#plan.backups!.awaitsLeases || this.#finalSnapshot() !== undefined) {
       const isClean = (): boolean => this.#cluster.present.every(({ disk }) => disk.openSnapshots === 0);
       if (!this.#runUntil(isClean, 70_000_000, 1_000_000))
@@ -245,6 +256,7 @@ export class Backups {
       const failure = this.#finalSnapshot();
       if (failure !== undefined) this.#findings.push(`after recovery a snapshot failed: ${failure}`);
     }
+    if (fallbacks.length === 0) this.#findings.push(...this.#findingsUnlessSplit);
     return this.#findings.map((text) => ({ oracle: 'P12', text }));
   }
 

@@ -13,6 +13,7 @@ export const SHARES_MIN = {
   snapshots: 0.8,
   // A flush or a network partition ends the checked history of an available key.
   'exactly-once': 0.7,
+  serializable: 0.6,
   counters: 0.8,
   sessions: 0.8,
   acknowledged: 0.8,

@@ -1,5 +1,5 @@
 /**
- * Records when nodes ran updates of available keys in plain quorum rounds, for lack of a majority. Only such an update may
+ * Records when nodes ran updates of available keys in plain quorum rounds, or split a transaction by slot, for lack of a majority. Only such an update may
  * conflict with another, and no reply reveals it, so the simulation polls the nodes' counter.
  */
 
@@ -41,8 +41,9 @@ export class FallbackMonitor {
 
   #read({ id, node }: Machine): void {
     if (node === undefined) return;
-    const count: number | undefined = node.figures().updatesWithoutMajority;
-    if (count === undefined) this.hasEarlierRelease = true;
+    const { updatesWithoutMajority, crossSlotWithoutMajority } = node.figures();
+    const count = updatesWithoutMajority + crossSlotWithoutMajority;
+    if (Number.isNaN(count)) this.hasEarlierRelease = true;
     else if (count > (this.#counts.get(node) ?? 0)) {
       this.#counts.set(node, count);
       this.fallbacks.push({ node: id, after: this.#polledAt, until: this.#schedule.now });

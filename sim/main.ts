@@ -14,7 +14,7 @@ import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
 import { mutantNamed } from './mutants/load.ts';
-import { churnBias, drawPlan, type Plan, readPlan, writePlan } from './plan.ts';
+import { churnBias, drawPlan, type Plan, readPlan, transfersBias, writePlan } from './plan.ts';
 import { type RunResult, runPlan } from './run.ts';
 import { shrinkPlan } from './shrink.ts';
 import { type SeedOutcome, SweepStats, sweepInWorkers } from './sweep.ts';
@@ -70,6 +70,7 @@ function seedRange(from: number, count: number, stride = 1): number[] {
 
 function planOf(seed: number): Plan {
   if (flags.bug !== undefined) return drawPlan(seed, targetedSearchOf(flags.bug).bias);
+  if (flags.transfers) return drawPlan(seed, transfersBias(seed, flags.churn));
   if (flags.failover) return drawPlan(seed, { failover: flags.churn ? { churn: true } : {} });
   return flags.churn ? drawPlan(seed, churnBias(seed)) : drawPlan(seed);
 }
@@ -79,6 +80,7 @@ const planFlags = [
   ...(flags.bug === undefined ? [] : ['--bug', flags.bug]),
   ...(flags.churn ? ['--churn'] : []),
   ...(flags.failover ? ['--failover'] : []),
+  ...(flags.transfers ? ['--transfers'] : []),
 ];
 
 /** Runs a plan on the original code, or on the mutant given by `--bug`. */
@@ -114,6 +116,7 @@ function describe(result: RunResult): string {
   return (
     `seed ${plan.seed}: ${plan.nodes} nodes, ${quorum}, ${plan.durability}, ${plan.faults.length} faults, ` +
     (plan.failover === undefined ? '' : `failover (${plan.failover}), `) +
+    (plan.transfers === undefined ? '' : 'transfers, ') +
     (plan.usesRequestIds ? 'request ids, ' : '') +
     (plan.churn === undefined ? '' : `${plan.churn.changes.length} topology changes, `) +
     `${result.opsOk} of ${result.ops} requests ok, ${result.events} events in ${Math.round(result.virtualMs)} ms ` +

@@ -117,6 +117,17 @@ export interface BackupsPlan {
   readonly awaitsLeases: boolean;
 }
 
+/** The workload of `transfers.ts`. */
+export interface TransfersPlan {
+  readonly forMs: number;
+  readonly accounts: number;
+  readonly requests: number;
+  /** The share of requests on a single account. */
+  readonly singleShare: number;
+  /** `loanIdleMs` of the nodes. */
+  readonly loanIdleMs: number;
+}
+
 /** Settings of anti-entropy, hinted handoff and tombstone collection, as in `NodeLimits`. */
 export interface Maintenance {
   readonly repairIntervalMs: number;
@@ -155,6 +166,8 @@ export interface Plan {
   readonly notifications?: NotificationsPlan;
   /** Present if snapshots are taken. */
   readonly backups?: BackupsPlan;
+  /** Present if the cluster is in the mode `atomic`. */
+  readonly transfers?: TransfersPlan;
   readonly durability: 'always' | 'interval';
   readonly requestTimeoutMs: number;
   readonly requestsMax: number;

@@ -34,6 +34,7 @@ import type { NetworkProfile } from './network.ts';
 import type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan } from './plan-types.ts';
 import { mayInterruptRepair, withInterruptedRepair } from './repair-plan.ts';
 import { mayReadStale, withSessions } from './session-plan.ts';
+import { mayTransfer, withTransfers } from './transfer-plan.ts';
 
 export type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan };
 
@@ -73,15 +74,31 @@ export interface PlanBias {
   readonly siblings?: boolean;
   /** If true, snapshots are taken. The bias must exclude flushes and variations. */
   readonly backups?: boolean;
+  /** If true, transactions span slots, as in a third of the unbiased and varied plans. */
+  readonly transfers?: boolean;
   /** Makes the plan a failover plan, as a fifth of the unbiased ones are. */
   readonly failover?: FailoverBias;
   /** If true, `withVariations` is applied, as in unbiased plans. */
   readonly isVaried?: boolean;
 }
 
+/** Returns a bias for ordinary plans that always have transactions over several slots. */
+export function transfersBias(seed: number, hasChurn: boolean): PlanBias {
+  const churn = hasChurn || new Prng(seed ^ 0x70b0).chance(1 / 3);
+  const backups = new Prng(seed ^ 0xbac6).chance(0.1);
+  if (isFailoverSeed(seed)) return { failover: { churn }, transfers: true };
+  return {
+    ...churnBias(seed),
+    churn,
+    siblings: false,
+    transfers: true,
+    ...(backups ? { backups, opKinds: { read: 1, write: 1, incr: 1 } } : {}),
+  };
+}
+
 /** Returns a bias for ordinary plans that always have topology changes. */
 export function churnBias(seed: number): PlanBias {
-  if (isFailoverSeed(seed)) return { failover: { churn: true } };
+  if (isFailoverSeed(seed)) return { failover: { churn: true }, isVaried: true };
   return {
     churn: true,
     isVaried: true,
@@ -112,6 +129,13 @@ function isFailoverSeed(seed: number): boolean {
 
 /** Generates the plan of a seed. */
 export function drawPlan(seed: number, bias?: PlanBias): Plan {
+  const plan = drawSingleSlotPlan(seed, bias);
+  const prng = new Prng(seed ^ 0x7a5f);
+  const isDrawn = prng.chance(1 / 3) && (bias === undefined || bias.isVaried === true);
+  return (bias?.transfers ?? isDrawn) && mayTransfer(plan) ? withTransfers(prng, plan) : plan;
+}
+
+function drawSingleSlotPlan(seed: number, bias: PlanBias | undefined): Plan {
   const plan = drawBasePlan(seed, bias);
   const failover = bias === undefined && isFailoverSeed(seed) ? {} : bias?.failover;
   if (failover !== undefined) {

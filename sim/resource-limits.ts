@@ -22,7 +22,8 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   };
   // An update counts once as a waiting request, and again for each key while its read or write is in flight. An
   // update of a collection may write any number of parts.
-  const keysMax = plan.backups !== undefined ? 3 : hasTwins(plan) ? 2 : 1;
+  const keysInSlotMax = plan.backups !== undefined ? 3 : hasTwins(plan) ? 2 : 1;
+  const keysMax = Math.max(keysInSlotMax, plan.transfers?.accounts ?? 0);
   if (plan.parts === undefined)
     check('requests in flight', requestsInFlight, (1 + keysMax) * plan.requestsMax);
   // The table of in-flight requests has its own limit (`src/node/shared/in-flight-requests.ts`). Each queued

@@ -46,6 +46,7 @@ import { OPERATIONS } from './resp.ts';
 import { Schedule } from './schedule.ts';
 import { subscribe } from './subscriber.ts';
 import { Trace, type TraceSink } from './trace.ts';
+import { Transfers } from './transfers.ts';
 import { Workload } from './workload.ts';
 
 /** Abbreviates all fields and members of the workload. They then tie in their prefix. */
@@ -138,12 +139,14 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       // Where collections have parts, commands pause after every step.
       stepsPerSlice: plan.parts?.partsPerIteration,
       warmUpMs: plan.warmUpMs,
+      loanIdleMs: plan.transfers?.loanIdleMs,
       vectorEntriesKept: 2,
       ...upkeep,
       // Two clocks with 200 ms of skew and some drift may be 450 ms apart.
       clockOffsetMaxMs: CLOCK_OFFSET_MAX_MS,
     },
     updates: OPERATIONS,
+    crossSlot: plan.transfers === undefined ? 'split' : 'atomic',
     writeAsUpdate,
     events: eventClassesOf(plan.notifications?.events ?? '')!,
   };
@@ -174,6 +177,7 @@ class Run {
   readonly #recovery: Recovery;
   readonly #churn: Churn;
   readonly #backups: Backups | undefined;
+  readonly #transfers: Transfers | undefined;
   readonly #coverage = new Coverage();
   /** The number of register keys in use, and the keys of collections. */
   #keys: number;
@@ -215,6 +219,7 @@ class Run {
     );
     this.#backups =
       plan.backups && new Backups(this.#schedule, this.#trace, this.#cluster, plan, this.#coverage);
+    this.#transfers = plan.transfers && new Transfers(this.#schedule, this.#trace, this.#cluster, plan);
     this.#recovery = new Recovery(
       this.#schedule,
       this.#cluster,
@@ -232,6 +237,7 @@ class Run {
     this.#churn.begin(START_MS);
     this.#workload.begin(START_MS);
     this.#backups?.begin(START_MS);
+    this.#transfers?.begin(START_MS);
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
@@ -240,6 +246,7 @@ class Run {
     monitor.poll();
     const lastMs = Math.max(
       plan.backups?.forMs ?? 0,
+      plan.transfers?.forMs ?? 0,
       ...plan.ops.map((op) => op.atMs),
       ...(plan.churn?.changes ?? []).map(({ atMs }) => atMs + 300),
       ...plan.faults.map(awaitedUntilMs),
@@ -249,7 +256,8 @@ class Run {
     const chaosEnded = this.#states();
     this.#nemesis.healAll();
     this.#churn.healed();
-    const leftovers = this.#recovery.await(chaosEndedAt);
+    this.#transfers?.settle();
+    const leftovers = this.#recovery.await(plan.transfers === undefined ? chaosEndedAt : this.#schedule.now);
     this.#advance(plan.upkeep.lingerMs);
     this.#detectDamage();
     // One anti-entropy session can fill a connection of eight frames, and a broken connection fails reads
@@ -259,6 +267,7 @@ class Run {
     this.#quiesce();
     const recovered = this.#states();
     this.#probe();
+    this.#transfers?.probe();
     this.#readAll('quorum');
     const beforeRepair = this.#states();
     this.#readAll('repair');
@@ -266,7 +275,7 @@ class Run {
     this.#quiesce();
     const afterRepair = this.#states();
     leftovers.push(...(this.#extension?.check() ?? []));
-    const backupFindings = this.#backups?.check() ?? [];
+    const backupFindings = this.#backups?.check(monitor.fallbacks) ?? [];
     const scannedAtMs = this.#cluster.present[0]!.clock.wall();
     const { scanned, counted } = this.#list();
     this.#awaitIdle();
@@ -277,12 +286,14 @@ class Run {
     leftovers.push(...this.#recovery.await(this.#schedule.now));
     this.#cluster.network.ignoresQueueLimit = true;
     this.#readAll('restart');
+    this.#transfers?.audit();
     this.#rewrite();
     this.#quiesce();
     this.#awaitSameEpoch();
     const record: RunRecord = {
       plan,
       history: this.#workload.history,
+      transfers: this.#transfers?.history ?? [],
       witness: this.#witness,
       expiryEvents,
       fallbacks: monitor.fallbacks,
@@ -366,10 +377,9 @@ class Run {
   #detectDamage(): void {
     if (!this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay')) return;
     this.#readAll('meet');
-    this.#backups?.readKeys({
-      timeoutMs: FINAL_TIMEOUT_MS,
-      policy: { ...policyOfPlan(this.#plan), r: this.#plan.n },
-    });
+    const options = { timeoutMs: FINAL_TIMEOUT_MS, policy: { ...policyOfPlan(this.#plan), r: this.#plan.n } };
+    this.#backups?.readKeys(options);
+    this.#transfers?.readKeys(options);
     // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.
     this.#advance(this.#plan.parts === undefined ? 6000 : 36_000);
   }

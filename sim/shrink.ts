@@ -110,6 +110,7 @@ function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
     (p) => ({ ...p, disk: { ...p.disk, writeLaterShare: 0, writeBackShare: 0 } }),
     (p) => ({ ...p, iterationUs: 0 }),
     ({ backups: _, ...p }) => p,
+    ({ transfers: _, ...p }) => p,
     (p) => (p.churn === undefined ? p : { ...p, churn: { ...p.churn, zones: 1 } }),
     (p) => ({ ...p, ops: p.ops.map(({ padBytes: _, ...op }) => op) }),
   ];

@@ -58,6 +58,17 @@ const ONE_COPY: PlanBias = {
 };
 /** Snapshots of transactions whose databases have different replicas. */
 const BACKUPS: PlanBias = { ...ONE_COPY, nodes: [5], ops: 20, durationMs: 1500, calm: true, backups: true };
+/** Transactions over slots with different replicas, beside updates of the same slots. */
+const TRANSFERS: PlanBias = {
+  ...STRICT,
+  nodes: [5],
+  ops: 100,
+  opKinds: { read: 1, write: 1, incr: 1 },
+  durationMs: 1500,
+  calm: true,
+  skewMs: 200,
+  transfers: true,
+};
 /** Deletes whose tombstones are collected within the run. */
 const DELETES: PlanBias = {
   ...SLOPPY,
@@ -584,6 +595,25 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'live-values-uncounted', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
   { mutant: 'log-memory-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
+  { mutant: 'lent-slot-runs-updates', bias: TRANSFERS, seedsMax: 20 },
+  { mutant: 'read-without-loan', bias: TRANSFERS, seedsMax: 20 },
+  { mutant: 'reply-before-delivery', bias: TRANSFERS, seedsMax: 100 },
+  {
+    mutant: 'loan-forgotten-by-new-leader',
+    bias: { ...TRANSFERS, calm: false, faultKinds: ['crash'], faults: [4, 10] },
+    seedsMax: 60,
+  },
+  {
+    mutant: 'slot-returned-without-record',
+    bias: {
+      ...TRANSFERS,
+      calm: false,
+      durationMs: 3000,
+      faultKinds: ['cut', 'cut-one-way', 'isolate', 'delay'],
+      faults: [4, 10],
+    },
+    seedsMax: 200,
+  },
   { mutant: 'snapshot-without-hold', bias: BACKUPS, seedsMax: 60 },
   { mutant: 'snapshot-shares-memtable', bias: BACKUPS, seedsMax: 60 },
   {

@@ -16,6 +16,7 @@ import { checkOrder } from './order.ts';
 import { checkOutcomes } from './outcomes.ts';
 import { checkRestart } from './restart.ts';
 import { checkRewrites } from './rewrite.ts';
+import { checkSerializable } from './serializable.ts';
 import { checkSessions } from './sessions.ts';
 import { checkSiblings } from './siblings.ts';
 import { checkSnapshots } from './snapshots.ts';
@@ -25,6 +26,7 @@ import { checkUpdatesSeeWrites } from './updates.ts';
 export const ORACLES: readonly Oracle[] = [
   checkSnapshots,
   checkLinearizable,
+  checkSerializable,
   checkExactlyOnce,
   checkCounters,
   checkSessions,

@@ -20,10 +20,12 @@ function slackMs(plan: Plan): number {
 
 /**
  * Returns how much later a request's deadline may be because of the latest extension while it ran. Its origin waits a
- * quarter of a timeout longer than its coordinator. Only collections with parts cause long work.
+ * quarter of a timeout longer than its coordinator. Only collections with parts cause long work, and a ledger of
+ * `../transfers.ts` grows to have some at the default limits.
  */
 function extendedMs({ plan, extensions }: RunRecord, { invokedAt, returnedAt }: OpRecord): number {
-  const at = plan.parts === undefined ? undefined : extensions.findLast((time) => time <= returnedAt);
+  const hasParts = plan.parts !== undefined || plan.transfers !== undefined;
+  const at = hasParts ? extensions.findLast((time) => time <= returnedAt) : undefined;
   return at === undefined || at < invokedAt ? 0 : (at - invokedAt) / 1000 + plan.requestTimeoutMs / 4;
 }
 

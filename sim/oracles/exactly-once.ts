@@ -29,7 +29,7 @@ import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './orac
 type Verdict = string[] | undefined;
 
 /** Returns true if the plan's updates run at a leader because of their W. A sole replica has no failover. */
-function hasExactUpdates({ n, w, siblings }: Plan): boolean {
+export function hasExactUpdates({ n, w, siblings }: Plan): boolean {
   return w > 1 && 2 * w > n && siblings === undefined;
 }
 

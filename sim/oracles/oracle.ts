@@ -14,6 +14,7 @@ import { keyOf } from '../keys.ts';
 import type { Plan } from '../plan.ts';
 import type { Micros } from '../schedule.ts';
 import type { ExpiryEvent } from '../subscriber.ts';
+import type { TransferRecord } from '../transfers.ts';
 
 /** A violation of a guarantee. */
 export interface Finding {
@@ -28,6 +29,8 @@ export type { KeyState };
 export interface RunRecord {
   readonly plan: Plan;
   readonly history: readonly OpRecord[];
+  /** The requests of `../transfers.ts`. The last is an audit of all accounts. */
+  readonly transfers: readonly TransferRecord[];
   readonly witness: Witness;
   /** The `expired` events that the subscriber received. */
   readonly expiryEvents: readonly ExpiryEvent[];

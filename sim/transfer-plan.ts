@@ -1,0 +1,21 @@
+/** The variation of a plan that runs in the mode `atomic`, and adds transactions over several slots (`transfers.ts`). */
+
+import type { Prng } from '../src/base/prng.ts';
+import type { Plan } from './plan-types.ts';
+
+/** A key under `siblings` cannot be part of such a transaction. */
+export function mayTransfer({ siblings }: Plan): boolean {
+  return siblings === undefined;
+}
+
+export function withTransfers(prng: Prng, plan: Plan): Plan {
+  const transfers = {
+    forMs: Math.max(0, ...plan.ops.map(({ atMs }) => atMs)),
+    accounts: prng.pick([2, 3, 5, 8]),
+    requests: prng.pick([40, 100, 200]),
+    singleShare: prng.pick([0.2, 0.5, 0.9]),
+    // A loan must outlast a batch, or the wide leader would spend its time borrowing the same slots.
+    loanIdleMs: Math.max(prng.pick([30, 300, 60_000]), (25 * plan.disk.delayMeanUs) / 1000),
+  };
+  return { ...plan, transfers };
+}
