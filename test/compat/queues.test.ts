@@ -1,5 +1,5 @@
 /**
- * Libraries for queues, unmodified and set up as their own documentation shows, in a database of their own (docs/coding/queues.md), on
+ * Libraries for queues, unmodified and set up as their own documentation shows, in database 1 (docs/coding/queues.md), on
  * a cluster of real processes: the node that they are connected to is killed while jobs are added and carried out.
  */
 

@@ -1,6 +1,6 @@
 /**
- * Celery, Sidekiq, BullMQ and PHP sessions, unmodified, stay connected to one node while the other two are killed ten
- * times. The cluster has the default policy and timeouts.
+ * Celery, Sidekiq, BullMQ, a rate limiter and PHP sessions, unmodified and in database 0, stay connected to one node while
+ * the other two are killed ten times and a fourth joins. The cluster has the default policy and timeouts.
  *
  * The programs are in `workers/`. Each reads its address from REDIS_URL, and appends a line to RUNS_FILE for every job
  * that it runs. A producer adds jobs until its input ends, and then prints `added COUNT`.
@@ -14,11 +14,14 @@ import { fileURLToPath } from 'node:url';
 import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { leaderOf } from '../support/leader.ts';
-import { Started } from '../support/process.ts';
+import { freePortBase } from '../support/ports.ts';
+import { DURE, Started } from '../support/process.ts';
 import { hasPhpRedis, hasSidekiq, pythonWithCelery } from '../support/tools.ts';
+import { steadyTopology } from '../support/topology-look.ts';
 import { delay, until } from '../support/wait.ts';
 
 const kills = 10;
+const keyOfWideSlot = '06S';
 /** The jobs that each application must run while a node is dead, and again after it has returned. */
 const jobsPerStep = 5;
 /** How long a node is frozen before every other kill, so that commands are certainly in flight to it. */
@@ -54,6 +57,7 @@ const queues: Readonly<Record<string, Programs>> = {
     producers: [[process.execPath, 'jobs.ts']],
     complaint: /error/i,
   },
+  'the rate limiter': { workers: [], producers: [[process.execPath, 'limiter.ts']], complaint: /error/i },
 };
 const sessions: Programs = {
   workers: [],
@@ -129,6 +133,9 @@ const sorted = (numbers: readonly string[]): number[] => numbers.map(Number).sor
 
 describe('applications connected to a node that survives', { skip }, () => {
   let cluster: TestCluster;
+  let joined: Started | undefined;
+  /** The indices of the nodes that are killed. One is the wide leader. */
+  let victims: readonly number[] = [];
   const applications = new Map<string, Application>();
 
   async function progress(): Promise<void> {
@@ -140,30 +147,25 @@ describe('applications connected to a node that survives', { skip }, () => {
   before(async () => {
     // Few partitions, because every restart compares them all.
     cluster = await TestCluster.start({ flags: ['--partitions', '64'] });
-    const start = (name: string, programs: Programs, database: number): void => {
-      const url = `redis://127.0.0.1:${cluster.respPort(0)}/${database}`;
+    const wideLeader = await leaderOf(cluster.respPort(0), 0, keyOfWideSlot);
+    const survivor = cluster.node(0).id === wideLeader ? 1 : 0;
+    victims = [1 - survivor, 2];
+    const url = `redis://127.0.0.1:${cluster.respPort(survivor)}`;
+    for (const [name, programs] of Object.entries({ PHP: sessions, ...queues }))
       applications.set(name, new Application(name, programs, url, cluster.directory));
-    };
-    start('PHP', sessions, 0);
-    // Each queue gets a database that one of the victims leads.
-    let database = 0;
-    for (const [name, programs] of Object.entries(queues)) {
-      do database++;
-      while ((await leaderOf(cluster.respPort(0), database, 'any')) === cluster.node(0).id);
-      start(name, programs, database);
-    }
     await progress();
   });
 
   after(async () => {
     await Promise.all([...applications.values()].map((each) => each.close()));
+    await joined?.end('SIGKILL');
     await cluster?.close();
   });
 
   it(`neither end nor log an error through ${kills} kills of the other nodes`, async () => {
     const pids = cluster.file().nodes.map(({ pid }) => pid);
     for (let kill = 0; kill < kills; kill++) {
-      const victim = 1 + (kill % 2);
+      const victim = victims[kill % 2]!;
       if (kill % 4 < 2) {
         process.kill(pids[victim]!, 'SIGSTOP');
         await delay(freezeMs);
@@ -174,6 +176,19 @@ describe('applications connected to a node that survives', { skip }, () => {
       await untilLinked(cluster.file().nodes.map(({ httpPort }) => httpPort));
       await progress();
     }
+  });
+
+  it('go on while a node joins', async () => {
+    const port = await freePortBase(1);
+    const httpPorts = cluster.file().nodes.map(({ httpPort }) => httpPort);
+    joined = new Started([
+      ...[...DURE, 'start', '--node-id', 'n4', '--data-dir', join(cluster.directory, 'joined')],
+      ...['--ports-resp', `${port}`, '--ports-peer', `${port + 1000}`, '--ports-http', `${port + 2000}`],
+      ...['--join', `http://127.0.0.1:${httpPorts[0]}`],
+    ]);
+    await joined.says(/node-ready/);
+    await steadyTopology([...httpPorts, port + 2000], ['n1', 'n2', 'n3', 'n4']);
+    await progress();
   });
 
   for (const name of Object.keys(queues)) {

@@ -17,6 +17,7 @@ import { encoded, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
+import { scattered } from '../support/slot-commands.ts';
 import { skipWithout } from '../support/tools.ts';
 
 const skip = skipWithout('redis-server');
@@ -100,7 +101,7 @@ describe('collections answer as those of redis-server', { skip }, () => {
     });
   }
 
-  it('over three processes, each command at any of them', async () => {
+  it('over three processes, each command at any of them, with keys of many slots', async () => {
     const cluster = await TestCluster.start({ isPatient: true });
     const clients = [0, 1, 2].map((index) => new RedisClient(cluster.port + index));
     const prng = new Prng(1);
@@ -113,9 +114,9 @@ describe('collections answer as those of redis-server', { skip }, () => {
         // A transaction is of one connection.
         if (!isOpen) client = prng.pick(clients);
         if (args[0] === 'MULTI' || args[0] === 'EXEC') isOpen = args[0] === 'MULTI';
-        return client.ask(args);
+        return client.ask(scattered(args));
       };
-      await compare((args) => redis.ask(args), dure, 1, 500);
+      await compare((args) => redis.ask(scattered(args)), dure, 1, 500);
     } finally {
       for (const client of clients) client.end();
       await cluster.close();

@@ -33,8 +33,8 @@ const skip = skipWithout('redis-server');
 
 type Command = readonly string[];
 
-const slots = 8;
-/** Of a slot, between two events. */
+const groups = 8;
+/** Per group, between two events. */
 const commandsEach = 120;
 /** A node that is late on a busy machine is waited for. */
 const patient = [
@@ -59,8 +59,8 @@ async function withClients<T>(
   }
 }
 
-/** The commands on the keys of one slot, one after the other: what other slots do meanwhile changes no reply. */
-class Slot {
+/** Sequential commands on the keys of one prefix, which is a hash tag or scatters them over many slots. */
+class KeyGroup {
   readonly #tag: string;
   readonly #prng: Prng;
   readonly #collections: CollectionCommands;
@@ -172,7 +172,10 @@ async function play(seed: number, test: TestContext): Promise<void> {
   });
   const ports = new Map([0, 1, 2].map((index) => [`n${index + 1}`, cluster.respPort(index)]));
   const httpPorts = (): number[] => [...ports.values()].map((port) => port + 2000);
-  const all = Array.from({ length: slots }, (_, at) => new Slot(`{${at}}`, new Prng(seed * slots + at)));
+  const all = Array.from(
+    { length: groups },
+    (_, at) => new KeyGroup(at % 2 === 0 ? `{${at}}` : `${at}:`, new Prng(seed * groups + at)),
+  );
 
   const commands = async (when: string): Promise<void> => {
     await Promise.all(

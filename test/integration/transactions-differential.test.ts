@@ -1,6 +1,6 @@
 /**
  * Transactions against the real thing: two connections that watch, queue and write the same few keys get the replies that
- * `redis-server` gives, over one map and over a cluster of three processes.
+ * `redis-server` gives, over one map and over clusters of real processes.
  *
  * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
@@ -15,7 +15,7 @@ import { encoded, FakeClient, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
-import { SlotCommands } from '../support/slot-commands.ts';
+import { SlotCommands, scattered } from '../support/slot-commands.ts';
 import { skipWithout } from '../support/tools.ts';
 
 const skip = skipWithout('redis-server');
@@ -102,14 +102,24 @@ describe('transactions get the replies of redis-server', { skip }, () => {
     });
   }
 
-  it('over three processes, each connection at another', async () => {
-    const cluster = await TestCluster.start({ isPatient: true });
-    const clients = [0, 1].map((index) => new RedisClient(cluster.port + index));
-    try {
-      await compare(redis.map(ask), clients.map(ask), 1, 3000);
-    } finally {
-      for (const client of clients) client.end();
-      await cluster.close();
-    }
-  });
+  const askScattered =
+    (client: RedisClient): Ask =>
+    (args) =>
+      client.ask(scattered(args));
+
+  for (const [nodes, keys, asker] of [
+    [3, 'one slot', ask],
+    [5, 'many slots', askScattered],
+  ] as const) {
+    it(`over ${nodes} processes, each connection at another, with keys of ${keys}`, async () => {
+      const cluster = await TestCluster.start({ nodes, isPatient: true });
+      const clients = [0, 1].map((index) => new RedisClient(cluster.port + index));
+      try {
+        await compare(redis.map(asker), clients.map(asker), 1, 3000);
+      } finally {
+        for (const client of clients) client.end();
+        await cluster.close();
+      }
+    });
+  }
 });

@@ -31,6 +31,11 @@ export function isOfSlot(words: readonly string[]): boolean {
   return !isWhole || keysOf(command, args).every((key) => slotOf(key) === slotOf('t'));
 }
 
+/** Removes the common hash tag, so that the keys are in different slots. */
+export function scattered(words: readonly string[]): string[] {
+  return words.map((word) => word.replace('{t}', 't:'));
+}
+
 export class SlotCommands extends RandomCommands {
   protected readonly prng: Prng;
 

@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Queue, Worker } from 'bullmq';
 
 const url = new URL(process.env.REDIS_URL!);
-const connection = { host: url.hostname, port: Number(url.port), db: Number(url.pathname.slice(1)) };
+const connection = { host: url.hostname, port: Number(url.port) };
 const logError = (what: unknown): void => console.error('ERROR', what);
 
 if (process.argv[2] === 'worker') {
