@@ -1,8 +1,8 @@
 /**
- * The throughput and CPU time of a BullMQ queue: on three nodes of Dure, and on Redis with two replicas and WAIT 1.
+ * The throughput and CPU time of a BullMQ queue: in databases 0 and 1 of Dure, and on Redis with two replicas and WAIT 1.
  *
  * `node bench/queue/main.ts [--producers 32] [--workers 32] [--connections 1] [--seconds 10] [--rounds 3] [--kept 10000] [--policy PC/EC]
- * [--before CHECKOUT] [--built] [--profile]`
+ * [--nodes 3] [--before CHECKOUT] [--built] [--profile]`
  *
  * Each producer adds one empty job at a time, and `--workers` jobs are processed concurrently. A round ends when the last job is done. Producers
  * and workers each use `--connections` connections, and the scripts of one connection run one after the other.
@@ -31,6 +31,7 @@ const { values: flags } = parseArgs({
     rounds: { type: 'string', default: '3' },
     kept: { type: 'string', default: '10000' },
     policy: { type: 'string', default: 'PC/EC' },
+    nodes: { type: 'string', default: '3' },
     before: { type: 'string' },
     built: { type: 'boolean', default: false },
     profile: { type: 'boolean', default: false },
@@ -42,6 +43,7 @@ const warmUpMs = 10_000;
 interface System {
   readonly name: string;
   readonly port: number;
+  readonly db: number;
   readonly processes: readonly Started[];
   readonly isWaiting: boolean;
 }
@@ -61,9 +63,9 @@ class WaitingRedis extends Redis {
   }
 }
 
-async function measure({ port, processes, isWaiting }: System, ms: number): Promise<Run> {
+async function measure({ port, db, processes, isWaiting }: System, ms: number): Promise<Run> {
   const Client = isWaiting ? WaitingRedis : Redis;
-  const open = (): Redis => new Client({ port, db: 1, maxRetriesPerRequest: null });
+  const open = (): Redis => new Client({ port, db, maxRetriesPerRequest: null });
   const count = Number(flags.connections);
   const clients = Array.from({ length: 2 * count }, open);
   const streams = { events: { maxLen: Number(flags.kept) } };
@@ -102,7 +104,7 @@ async function measure({ port, processes, isWaiting }: System, ms: number): Prom
 /** @param source another checkout */
 async function startDure(directory: string, source?: string): Promise<System> {
   const { respPorts, processes } = await startNodes({
-    count: 3,
+    count: Number(flags.nodes),
     directory,
     // On a busy machine, requests should be slow rather than fail.
     settings: { policy: flags.policy, limits: { requestTimeoutMs: 20_000 } },
@@ -110,7 +112,7 @@ async function startDure(directory: string, source?: string): Promise<System> {
     ...(source === undefined ? { isProfiled: flags.profile } : { source }),
   });
   const name = `${source === undefined ? 'Dure' : 'before'}, ${flags.policy}`;
-  return { name, port: respPorts[0]!, processes, isWaiting: false };
+  return { name, port: respPorts[0]!, db: 1, processes, isWaiting: false };
 }
 
 async function main(): Promise<void> {
@@ -125,9 +127,17 @@ async function main(): Promise<void> {
       profile: false,
       dureFlags: [],
     });
+    const dure = await startDure(directory);
     const systems: readonly System[] = [
-      { name: 'Redis + WAIT 1', port: redis.targets[0]!.port, processes: redis.processes, isWaiting: true },
-      await startDure(directory),
+      {
+        name: 'Redis + WAIT 1',
+        port: redis.targets[0]!.port,
+        db: 1,
+        processes: redis.processes,
+        isWaiting: true,
+      },
+      dure,
+      { ...dure, name: 'in database 0', db: 0 },
       ...(flags.before === undefined ? [] : [await startDure(join(directory, 'before'), flags.before)]),
     ];
     const runs = systems.map((): Run[] => []);
@@ -135,6 +145,7 @@ async function main(): Promise<void> {
       for (const [at, system] of round % 2 === 0 ? systems.entries() : [...systems.entries()].reverse()) {
         const run = await measure(system, round < 0 ? warmUpMs : Number(flags.seconds) * 1000);
         if (round >= 0) runs[at]!.push(run);
+        else console.log(`${system.name}, cold: ${run.perSecond.toFixed(0)} jobs/s`);
       }
     }
     console.log(
@@ -149,7 +160,11 @@ async function main(): Promise<void> {
       const cells = `${perSecond.toFixed(0).padStart(8)} ${serverUs.toFixed(0).padStart(19)}`;
       console.log(`${systems[at]!.name.padEnd(16)} ${cells}`);
     }
-    const [, current, before] = runs;
+    const [, current, spread, before] = runs;
+    const share = median(spread!.map(({ perSecond }, round) => perSecond / current![round]!.perSecond));
+    console.log(
+      `throughput of database 0 over that of database 1, median of the rounds: ${share.toFixed(2)}`,
+    );
     if (before !== undefined) {
       const ratio = median(current!.map(({ serverUs }, round) => serverUs / before[round]!.serverUs));
       console.log(`CPU time over that of ${flags.before}, median of the rounds: ${ratio.toFixed(2)}`);
