@@ -199,7 +199,9 @@ export class Backups {
     const name = `the snapshot of ${beganAt / 1000} ms, without ${missing} nodes,`;
     this.#log(() => `${name} has ${contents.size} transactions`);
     const report = (text: string, database?: number): void => {
-      (database === 0 && !plan.strict ? this.#findingsUnlessSplit : this.#findings).push(`${name} ${text}`);
+      (database === 0 && !isLinearizablePlan(plan) ? this.#findingsUnlessSplit : this.#findings).push(
+        `${name} ${text}`,
+      );
     };
     // A disk that lost data counts as one more missing copy.
     const copiesMissing = missing + (hasDataLoss(plan) ? 1 : 0);

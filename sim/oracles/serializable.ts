@@ -27,7 +27,8 @@ export function checkSerializable(run: RunRecord): Finding[] {
   const final = transfers.at(-1)!;
   if (hasExactTransactions(plan) && final.outcome === 'ok') {
     const isChecked =
-      !run.history.some(({ kind }) => kind === 'flush') && (plan.strict || run.fallbacks.length === 0);
+      !run.history.some(({ kind }) => kind === 'flush') &&
+      (isLinearizablePlan(plan) || run.fallbacks.length === 0);
     coverage.count('serializable', isChecked, final.accesses.length);
     const ledgers = final.accesses.map(({ entries }) => entries!);
     const ordered = transfers.filter((record) => isOrdered(plan, record));
