@@ -144,8 +144,8 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
     const argv = [new URL(import.meta.url).pathname, ...planFlags];
     await sweepInWorkers(argv, from, count, workers, stats);
   }
-  // Most oracles do not apply to the narrow plans of a mutant, or to failover plans.
-  if (flags.bug === undefined && !flags.failover) stats.checkCoverage();
+  // Most oracles do not apply to the narrow plans of a mutant, or to failover plans. Transfers exclude siblings.
+  if (flags.bug === undefined && !flags.failover && !flags.transfers) stats.checkCoverage();
   stats.end(count);
   return stats;
 }

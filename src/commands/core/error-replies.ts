@@ -125,9 +125,11 @@ export function replyOfError(error: CodedError): ErrorReply {
 /**
  * Returns the reply to a request whose keys are in several slots, where no transaction can span them.
  * @param subject such as `a script`
+ * @param mayHaveWritten true for a script, which keeps its earlier writes
  */
-export function crossSlotError(subject: string): ErrorReply {
+export function crossSlotError(subject: string, mayHaveWritten = false): ErrorReply {
+  const outcome = mayHaveWritten ? '' : ' nothing was done;';
   return errorReply(
-    `CROSSSLOT the keys of ${subject} must be in one slot; nothing was done; give them a common {tag}, as in {user7}:cart and {user7}:total, or use database 1 (SELECT 1); CONFIG SET cross-slot atomic lifts the limit within database 0, except for keys under SIBLINGS`,
+    `CROSSSLOT the keys of ${subject} must be in one slot;${outcome} give them a common {tag}, as in {user7}:cart and {user7}:total, or use database 1 (SELECT 1); CONFIG SET cross-slot atomic lifts the limit within database 0, except for keys under SIBLINGS`,
   );
 }

@@ -38,9 +38,7 @@ const errorArity = errorReply('ERR Wrong number of args calling Redis command fr
 const errorNotAllowed = errorReply('ERR This Redis command is not allowed from script');
 const errorReadOnly = errorReply('ERR Write commands are not allowed from read-only scripts.');
 const errorSelect = errorReply('ERR a script cannot change the database: SELECT it before EVAL');
-export const ERROR_SCRIPT_SLOT: ErrorReply = errorReply(
-  crossSlotError('a script').text.replace(' nothing was done;', ''),
-);
+export const ERROR_SCRIPT_SLOT: ErrorReply = crossSlotError('a script', true);
 
 /**
  * After a script has hit a key that is not loaded, it may run this many more commands to discover other keys
