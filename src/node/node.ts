@@ -72,6 +72,7 @@ import { RepairHandler } from './repair/repair-handler.ts';
 import { RepairMarks } from './repair/repair-marks.ts';
 import { KeyspaceRequests } from './requests/keyspace/keyspace-requests.ts';
 import { LocalScans } from './requests/keyspace/local-scans.ts';
+import { WriteBarrier } from './requests/keyspace/write-barrier.ts';
 import { PartCleaner } from './requests/part-cleaner.ts';
 import { PeerHandler } from './requests/peer-handler.ts';
 import { Policies } from './requests/policies.ts';
@@ -200,6 +201,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#cleaner = new PartCleaner(this.#context, storage);
     this.#scans.onSwept = (entries) => this.#cleaner.onScanned(entries);
     this.#scans.afterApplied = (includes, proceed) => this.#context.unapplied.afterSlots(includes, proceed);
+    this.#scans.afterBarrier = (proceed) => new WriteBarrier(this.#context, proceed).start();
     this.#policies = new Policies(options.policies);
     this.#policyHandler = new PolicyHandler(this.#context, this.#policies, storage);
     this.#crossSlot = new CrossSlotSetting(this.#context, options, this.#policies, this.#policyHandler);
@@ -217,12 +219,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       pubsub: this.pubsub,
       options,
     });
-    this.#clusterRequests = new KeyspaceRequests(
-      this.#context,
-      this.#policies,
-      this.#requests.admission,
-      this.#scans,
-    );
+    this.#clusterRequests = new KeyspaceRequests(this.#context, this.#policies, this.#requests, this.#scans);
     this.#rowRepairer = new RowRepairer(this.#context, this.#policies);
     this.#repair = new RepairHandler({ context: this.#context, storage, forest, random, damaged });
     const rebuild = new Rebuild(this.#context, this.#rebuildSource());

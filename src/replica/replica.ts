@@ -734,6 +734,13 @@ export class Replica {
     return cleaned;
   }
 
+  /** Calls `proceed` once the changes made so far are in storage, or have failed. */
+  afterWrites(proceed: () => void): void {
+    const last = isBatchEmpty(this.#writeBatch) ? this.#inFlightBatch : this.#writeBatch;
+    if (last === undefined) proceed();
+    else this.#await(last, { stored: proceed });
+  }
+
   /** Takes a snapshot of all write batches submitted so far, once they are stored. */
   snapshot(done: (snapshot: StorageSnapshot | CodedError) => void): void {
     const stored = (): void => done(this.#failure ?? this.#takeSnapshot());

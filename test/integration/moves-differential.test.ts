@@ -134,8 +134,6 @@ async function contentOf(client: RedisClient): Promise<Map<string, string[]>> {
   for (const name of itemsOf(keys) ?? assert.fail(show(keys))) {
     const key = byteString(name as Uint8Array);
     const told = [show(await client.ask(['TYPE', key]))];
-    // Until its replicas are equal a deleted collection may still be listed.
-    if (told[0] === '+none') continue;
     for (const args of [...(readsOf[told[0]!]?.(key) ?? []), ['TTL', key]])
       told.push(comparableOfAny(args, await client.ask(args)));
     content.set(key, told);

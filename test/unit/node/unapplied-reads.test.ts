@@ -2,9 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { ScanPage } from '../../../src/node/api/api.ts';
+import type { CountDone, ScanPage } from '../../../src/node/api/api.ts';
+import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
 import { advanceUntil, deliverAll, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
 import type { Call } from '../../support/watched-calls.ts';
 
 /** Creates a key by an update at n1, whose COMMIT stays undelivered. */
@@ -42,6 +45,39 @@ function expect<T>(
 ): () => void {
   return () => assert.deepEqual(shown(replyOf(cluster, call)), expected);
 }
+
+describe('an acknowledged write that the first replica has not received', () => {
+  for (const lines of [['SET FIRST 1'], ['MSETNX FIRST 1 OTHER 1', 'DEL OTHER']]) {
+    it(`is counted by DBSIZE: ${lines[0]}`, () => {
+      const cluster = new PumpedCluster({ crossSlot: 'atomic', updates: OPERATIONS });
+      const [writer, , first] = cluster.table.preferenceList(WIDE_SLOT) as [string, string, string];
+      const keys = { FIRST: cluster.keyOf(first), OTHER: cluster.keyOf(writer) };
+      const named = (line: string) => line.replace(/FIRST|OTHER/g, (name) => keys[name as 'FIRST']);
+      const client = new PumpedClient(cluster, writer);
+      client.askAndWait(named('RENAME FIRST OTHER'));
+      cluster.advance(50);
+      cluster.hold(writer, first);
+      assert.doesNotMatch(client.askAndWait(...lines.map(named)), /^-/);
+      const count = cluster.call<CountDone>('count');
+      cluster.node(first).count(slotOf(keys.FIRST), slotOf(keys.FIRST) + 1, {}, count.done);
+      cluster.advance(20);
+      cluster.releaseAll();
+      assert.equal(replyOf(cluster, count as Call<never>), 1);
+      cluster.finish();
+    });
+  }
+
+  it('is seen by KEYS if it deletes a collection', () => {
+    const cluster = new PumpedCluster({ updates: OPERATIONS });
+    const key = cluster.keyOf('n1', 'n3');
+    const client = new PumpedClient(cluster, 'n1');
+    client.askAndWait(`HSET ${key} field value`);
+    cluster.advance(50);
+    cluster.cut('n1', 'n2');
+    assert.equal(client.askAndWait(`HDEL ${key} field`), ':1|');
+    assert.equal(new PumpedClient(cluster, 'n2').askAndWait('KEYS *'), '*0|');
+  });
+});
 
 describe('an acknowledged update that the followers have not applied', () => {
   for (const [name, read] of Object.entries(reads)) {

@@ -6,7 +6,7 @@
  *
  * For each page, R replicas list their keys from the cursor on, and report how far their lists reach. The
  * shortest reach becomes the next cursor. A key's newest timestamp determines whether it is live; with
- * siblings, any live version suffices.
+ * siblings, any live version suffices, and the key is reported as disputed.
  *
  * A replica that is lost or refuses is replaced by another. A page or count fails only if none is left.
  */
@@ -46,7 +46,15 @@ function takesPrecedence(row: ScanRow, known: ScanRow): boolean {
   return isDerivedTimestamp(order > 0 ? row.timestamp : known.timestamp) ? row.live : order > 0;
 }
 
+function isDisputed(one: ScanRow, other: ScanRow): boolean {
+  return (
+    one.live !== other.live && (isDerivedTimestamp(one.timestamp) || isDerivedTimestamp(other.timestamp))
+  );
+}
+
 export class ClusterScan extends InFlightRequest {
+  /** Keys that one replica lists as live and another as dead, where only the merged row can decide. */
+  readonly disputed: Set<ByteString> = new Set();
   readonly #context: NodeContext;
   readonly #local: LocalScans;
   readonly #count: number;
@@ -199,6 +207,7 @@ export class ClusterScan extends InFlightRequest {
         if (row.position < this.#cursor || row.position >= reach) continue;
         const known = newest.get(row.key);
         if (known === undefined || takesPrecedence(row, known)) newest.set(row.key, row);
+        if (known !== undefined && isDisputed(row, known)) this.disputed.add(row.key);
       }
     }
     for (const row of newest.values()) {

@@ -3,12 +3,16 @@
  * member, and are subject to the same admission control as key requests (`src/node/requests/requests.ts`).
  */
 
+import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
+import type { Policy } from '../../../coordinator/policy.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { CountDone, FlushDone, RequestOptions, ScanDone } from '../../api/api.ts';
 import type { NodeContext } from '../../shared/context.ts';
+import { backgroundConcurrency } from '../../shared/in-flight-requests.ts';
 import type { Admission } from '../admission.ts';
 import { flushWOf, type Policies } from '../policies.ts';
+import type { Requests } from '../requests.ts';
 import { ClusterFlush } from './cluster-flush.ts';
 import { ClusterCount, ClusterScan } from './cluster-scan.ts';
 import type { LocalScans } from './local-scans.ts';
@@ -17,14 +21,17 @@ const hashSpan = 0x1_0000_0000;
 
 /** The default timeout of a scan or count, in milliseconds. */
 const scanTimeoutMs = 30_000;
+const readsInFlightMax = 128;
 
 export class KeyspaceRequests {
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #admission: Admission;
+  readonly #reads: Requests['reads'];
   readonly #scans: LocalScans;
 
-  constructor(context: NodeContext, policies: Policies, admission: Admission, scans: LocalScans) {
+  constructor(context: NodeContext, policies: Policies, { admission, reads }: Requests, scans: LocalScans) {
+    this.#reads = reads;
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
@@ -42,10 +49,38 @@ export class KeyspaceRequests {
       done(undefined, { cursor: 0, entries: [] });
       return;
     }
-    const { r } = options.policy ?? this.#policies.defaultPolicy;
+    const { r, w } = options.policy ?? this.#policies.defaultPolicy;
     const bounded = Math.max(1, Math.min(10_000, count));
     const deadline = this.#deadline({ timeoutMs: scanTimeoutMs, ...options });
-    new ClusterScan(this.#context, this.#scans, cursor, bounded, r, deadline, done, database).start();
+    const scanned: ScanDone = (error, page) => {
+      if (page === undefined || scan.disputed.size === 0) done(error, page);
+      else {
+        this.#findDead([...scan.disputed], { r, w, strict: false }, (dead) =>
+          done(undefined, { ...page, entries: page.entries.filter(({ key }) => !dead.has(key)) }),
+        );
+      }
+    };
+    const scan = new ClusterScan(this.#context, this.#scans, cursor, bounded, r, deadline, scanned, database);
+    scan.start();
+  }
+
+  /** Reads the keys, which also repairs them. After a failure, the keys that are left count as live. */
+  #findDead(keys: ByteString[], policy: Policy, done: (dead: ReadonlySet<ByteString>) => void): void {
+    const dead: Set<ByteString> = new Set();
+    const concurrency = backgroundConcurrency(readsInFlightMax, this.#context.limits.requestsMax);
+    const readNext = (): void => {
+      const next = keys.splice(0, concurrency);
+      let left = next.length;
+      if (left === 0) done(dead);
+      for (const key of next) {
+        this.#reads.read(key, { policy }, false, (error, row) => {
+          if (error === undefined && row === undefined) dead.add(key);
+          else if (error !== undefined && error.code !== 'siblings') keys.length = 0;
+          if (--left === 0) readNext();
+        });
+      }
+    };
+    readNext();
   }
 
   /** See `NodeApi.countDatabase`. */

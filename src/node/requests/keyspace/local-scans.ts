@@ -120,6 +120,8 @@ export class LocalScans {
   /** See `UnappliedRecords.afterSlots`. */
   afterApplied: (includes: (slot: number) => boolean, proceed: () => void) => void = (_, proceed) =>
     proceed();
+  /** See `WriteBarrier`. */
+  afterBarrier: (proceed: () => void) => void = (proceed) => proceed();
 
   /**
    * @param clockConfirmed returns true if most peers currently agree with this node's wall clock
@@ -330,10 +332,8 @@ export class LocalScans {
     wanted: IsWanted,
     done: (error: CodedError | undefined, count: number) => void,
   ): void {
-    this.afterApplied(
-      () => true,
-      () => this.#count(ranges, wanted, done),
-    );
+    if (ranges.length === 0) done(undefined, 0);
+    else this.afterBarrier(() => this.#count(ranges, wanted, done));
   }
 
   #count(
