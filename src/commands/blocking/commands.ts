@@ -24,7 +24,7 @@ import { performWith } from '../core/node-requests.ts';
 import { mpopOf, popFirst, sideOf } from '../lists/commands.ts';
 import type { Side } from '../lists/positions.ts';
 import { performOnce } from '../once/perform.ts';
-import { popQueryOf } from '../sorted-sets/commands.ts';
+import { popFirstMembers, popQueryOf } from '../sorted-sets/commands.ts';
 
 const errorTimeout = errorReply('ERR timeout is not a float or out of range');
 const errorTimeoutLarge = errorReply('ERR timeout is out of range');
@@ -274,13 +274,24 @@ function multiPopHandler(name: string, check: (args: readonly Uint8Array[]) => P
   };
 }
 
-function lmpop(call: Call): void {
-  const { args, keys } = call;
-  // Validate first: with an invalid `numkeys` the call has no keys.
-  mpopOf(args, 1);
-  const attempts = popAttempts(call, 'lmpop', 2, args.slice(2 + keys.length), call.isInTransaction);
-  if (attempts.length === 1) popFirst(call);
+/** Executes LMPOP or ZMPOP, slot by slot if `isSplit`. Outside a transaction, keys of several slots get here only then. */
+function popFromAny(call: Call, pop: Handler, isSplit: boolean): void {
+  const { args, keys, command } = call;
+  const attempts = popAttempts(call, command.fullName, 2, args.slice(2 + keys.length), !isSplit);
+  if (attempts.length === 1) pop(call);
   else tryEach(call, attempts, (reply) => call.reply(reply));
+}
+
+function lmpop(call: Call): void {
+  // Validate first: with an invalid `numkeys` the call has no keys.
+  mpopOf(call.args, 1);
+  popFromAny(call, popFirst, !call.isInTransaction);
+}
+
+/** It is split only for lack of a majority, so that BZPOPMIN stays available. */
+function zmpop(call: Call): void {
+  popQueryOf(call.args, 1);
+  popFromAny(call, popFirstMembers, !call.isInTransaction && maySpanSlots(call));
 }
 
 /**
@@ -295,6 +306,7 @@ function blockingMove(call: Call, from: Uint8Array, to: Uint8Array): void {
 
 export const BLOCKING_HANDLERS: HandlerTable = {
   lmpop,
+  zmpop,
   blpop: popHandler('lmpop', 'left', pushBack('left')),
   brpop: popHandler('lmpop', 'right', pushBack('right')),
   blmpop: multiPopHandler('lmpop', (args) => pushBack(mpopOf(args, 2).side)),

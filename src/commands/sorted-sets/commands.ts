@@ -238,7 +238,9 @@ function* popFirst(
   return [keys[at]!, yield* listReply(yield* popMembers(sets[at]!, isMax, count), pairOf)];
 }
 
-const zmpop = writingAny(({ args }, ...sets) => popFirst(args.slice(2), sets, popQueryOf(args, 1)));
+export const popFirstMembers: Handler = writingAny(({ args }, ...sets) =>
+  popFirst(args.slice(2), sets, popQueryOf(args, 1)),
+);
 
 function* zrandmember(call: Call, set: Collection): Steps<RespValue> {
   const { args } = call;
@@ -285,11 +287,6 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
   zremrangebylex: removeRangeHandler('member'),
   zpopmin: popHandler(false),
   zpopmax: popHandler(true),
-  zmpop: (call) => {
-    // Validate first: with an invalid `numkeys` the call has no keys to route by.
-    popQueryOf(call.args, 1);
-    zmpop(call);
-  },
   zrandmember: readingAny((call, set) => zrandmember(call, set!)),
   zscan: scanHandler(KIND_SORTED_SET, (value) => bytesOf(formatDouble(scoreOfValue(value)))),
 };

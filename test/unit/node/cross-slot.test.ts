@@ -271,6 +271,18 @@ describe('without a majority of the wide leader', () => {
     assert.equal(cluster.node(lender).figures().crossSlotWithoutMajority, 6);
   });
 
+  for (const [add, pop] of [
+    ['RPUSH FAR job', 'BLPOP NEAR FAR 1'],
+    ['ZADD FAR 1 job', 'BZPOPMIN NEAR FAR 1'],
+    ['ZADD FAR 1 job', 'BZMPOP 1 2 NEAR FAR MAX'],
+  ] as const) {
+    it(`${pop} tries slot by slot`, () => {
+      const { lender, near, far, at } = withoutMajority('PA/EC');
+      const named = (line: string) => line.replace('NEAR', near).replace('FAR', far);
+      assert.match(at(lender).askAndWait(`DEL ${near} ${far}`, named(add), named(pop)), /job/);
+    });
+  }
+
   it('linearizable ones are refused, and write nothing', () => {
     const { cluster, lender, far, at, both } = withoutMajority('PC/EC');
     assert.match(at(lender).askAndWait(...both), /^-TRYAGAIN /);
