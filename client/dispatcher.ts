@@ -117,11 +117,6 @@ export class Dispatcher implements CallHost {
     return this.#options.deadlineMs;
   }
 
-  /** True if all keys are in one slot, as in a database other than 0. */
-  get isOneSlot(): boolean {
-    return this.#options.slot !== undefined;
-  }
-
   isStrict(key: string): boolean {
     return this.#directory.policies?.isStrict(key) === true;
   }

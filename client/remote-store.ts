@@ -37,10 +37,6 @@ export class RemoteStore implements Store {
     return this.#dispatcher.deadlineMs;
   }
 
-  get isOneSlot(): boolean {
-    return this.#dispatcher.isOneSlot;
-  }
-
   get counters(): ClientCounters {
     return this.#dispatcher.counters;
   }
@@ -97,7 +93,13 @@ export class RemoteStore implements Store {
     isRepeatable: boolean,
     options: CallOptions | undefined,
   ): Promise<RawTransactionResult> {
-    return this.#dispatcher.call(transactOperation(consistency, steps, isRepeatable), options);
+    return this.#dispatcher
+      .call(transactOperation(consistency, steps, isRepeatable), options)
+      .catch((error) => {
+        // Whether keys may span slots depends on the cluster's mode, so only a node can tell.
+        const isSplit = error instanceof DureError && error.message.includes('must be in one slot');
+        throw isSplit ? new DureError('invalid', error.outcome, false, error.message) : error;
+      });
   }
 
   execute(

@@ -278,7 +278,7 @@ export class Space<T> extends Collections {
   }
 
   /**
-   * Atomically reads and writes keys of one hash slot. Keys with a common `{tag}` are in the same slot.
+   * Atomically reads and writes several keys. If the cluster's `cross-slot` mode is `split`, they need a common `{tag}`.
    *
    * Given an array of operations, it applies them only if every `check` holds.
    *
@@ -325,7 +325,6 @@ export class Space<T> extends Collections {
   #transactionHost(): TransactionHost<T> {
     return {
       deadlineMs: this.#store.deadlineMs,
-      isOneSlot: this.#store.isOneSlot,
       ttlMs: this.#ttlMs,
       fullKey: (key) => this.#fullKey(key),
       encode: (value) => this.#encode(value),

@@ -34,8 +34,6 @@ export interface Store {
   /** Default deadline of a call. */
   readonly deadlineMs: number;
   readonly counters: SpaceCounters;
-  /** True if all keys are in one slot regardless of their names, as in a database other than 0. */
-  readonly isOneSlot: boolean;
   /** Returns true if the key's policy is known to use a strict quorum. */
   isStrict?(key: string): boolean;
   /** Returns true if this process holds a replica of the key, which makes caching it pointless. */

@@ -1,5 +1,5 @@
 /**
- * Client transactions: atomic changes to keys of one slot.
+ * Client transactions: atomic changes to several keys.
  *
  * A transaction is given as an array of operations, which is sent as is, or as a function. The function reads
  * keys and buffers writes, which are sent with the versions it read as preconditions. If one of those is out
@@ -22,7 +22,6 @@ import {
 } from './operations.ts';
 import { checkOptionNames, STEP_NAMES } from './option-names.ts';
 import type { Resolver } from './resolver.ts';
-import { slotOfText } from './topology.ts';
 
 /**
  * An operation on one element of a hash (`set`, `unset`), a list (`push`, `shift`) or a set (`add`,
@@ -81,8 +80,6 @@ export interface TransactionOptions<T> extends CallOptions {
 /** The operations of a space that transactions use. */
 export interface TransactionHost<T> {
   readonly deadlineMs: number;
-  /** See `Store`. */
-  readonly isOneSlot: boolean;
   /** Returns the key with the prefix of the space. */
   fullKey(key: string): string;
   encode(value: T): Uint8Array;
@@ -148,17 +145,6 @@ function stepOfElement<T>(host: TransactionHost<T>, operation: ElementOperation<
   return step(operation.remove, 'SREM', host.encode(operation.value));
 }
 
-/** @throws DureError `invalid` */
-function checkSlot(steps: readonly RawStep[]): void {
-  const [{ key: first } = { key: '' }] = steps;
-  const slot = slotOfText(first);
-  const otherSlot = steps.find(({ key }) => slotOfText(key) !== slot);
-  if (otherSlot === undefined) return;
-  throw invalid(
-    `the keys of a transaction must be in one slot, and \`${first}\` and \`${otherSlot.key}\` are not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
-  );
-}
-
 const reasons: Readonly<Partial<Record<RawStep['word'], string>>> = {
   EXISTS: 'does not exist',
   ABSENT: 'already exists',
@@ -212,7 +198,6 @@ export async function transactList<T>(
     steps.push(...stepsOf(host, operation));
   }
   if (steps.length === 0) return [];
-  if (!host.isOneSlot) checkSlot(steps);
   const outcome = await host.transact(steps, options);
   if (outcome.failed.length > 0) {
     // Only single-step operations can fail, so every failed step is in `starts`.
@@ -338,7 +323,6 @@ export async function transactFunction<T, R>(
     const result = await change(transaction);
     const { steps } = transaction;
     if (steps.length === 0) return result;
-    if (!host.isOneSlot) checkSlot(steps);
     const outcome = await host.transact(steps, limits());
     if (outcome.failed.length === 0) return result;
     const error = abortError(steps, outcome);

@@ -133,10 +133,6 @@ export class LocalStore implements Store, CallHost {
     return { ...this.counters, callsUnderWay: this.#calls.size };
   }
 
-  get isOneSlot(): boolean {
-    return (this.#options.database ?? 0) !== 0;
-  }
-
   isStrict(key: string): boolean {
     return this.#node.policyOf(this.storedKey(key)).strict;
   }

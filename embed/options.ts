@@ -101,6 +101,8 @@ export interface NodeOptions<T> {
   readonly policy?: PolicyOption;
   /** Policies for key prefixes. */
   readonly policies?: readonly PolicyRuleOption[];
+  /** Whether commands are atomic across slots; see docs/reference/settings.md. */
+  readonly crossSlot?: 'auto' | 'atomic' | 'split';
   /** The `limits` settings; see docs/reference/settings.md. */
   readonly limits?: Loose<LimitsConfig>;
   /** The `http` settings; see docs/reference/settings.md. */

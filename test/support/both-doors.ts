@@ -1,7 +1,7 @@
 /** One node in this process, as a client sees it over its Redis port and as the program that embeds it: for what both must do. */
 
 import { type Client, connect, type Space } from '../../client/index.ts';
-import { createNode, type EmbeddedNode } from '../../embed/index.ts';
+import { createNode, type EmbeddedNode, type NodeOptions } from '../../embed/index.ts';
 import { freePortBase } from './ports.ts';
 
 export interface BothDoors {
@@ -11,9 +11,12 @@ export interface BothDoors {
   readonly spaces: Readonly<Record<'client' | 'node', Space<unknown>>>;
 }
 
-export async function withBothDoors(run: (doors: BothDoors) => Promise<void>): Promise<void> {
+export async function withBothDoors(
+  run: (doors: BothDoors) => Promise<void>,
+  options: Pick<NodeOptions<unknown>, 'crossSlot'> = {},
+): Promise<void> {
   const resp = await freePortBase(1);
-  const node = await createNode({ nodeId: 'solo', memory: true, ports: { resp } });
+  const node = await createNode({ nodeId: 'solo', memory: true, ports: { resp }, ...options });
   try {
     const client = await connect({ nodes: [`127.0.0.1:${resp}`] });
     try {

@@ -157,25 +157,40 @@ testBoth('a value that expired since it was read is one that changed', async (sp
   assert.equal(await space.get('{e}saw'), 'nothing');
 });
 
+testBoth('a transaction may span slots', async (space) => {
+  await space.transaction([
+    { put: 'a', value: 1 },
+    { increment: 'b', by: 2 },
+  ]);
+  await space.transaction(async (transaction) => transaction.put('c', await transaction.get('b')));
+  assert.deepEqual(await space.transaction([{ get: 'a' }, { get: 'c' }]), [1, 2]);
+});
+
+test('in the mode split, a transaction over several slots is invalid', () =>
+  withBothDoors(
+    async ({ spaces }) => {
+      for (const space of Object.values(spaces)) {
+        const error = await failure(
+          space.transaction((transaction) => {
+            transaction.put('a', 1);
+            transaction.put('b', 1);
+          }),
+        );
+        assert.deepEqual([error.code, error.outcome], ['invalid', 'fail']);
+        assert.match(error.message, /'a' and 'b' are not: give them a common \{tag\}/);
+        assert.equal(await space.get('a'), undefined);
+      }
+    },
+    { crossSlot: 'split' },
+  ));
+
 testBoth('what cannot be a transaction is refused before anything is sent', async (space) => {
   const calls: readonly (readonly [RegExp, () => Promise<unknown>])[] = [
-    [
-      /`\w+:a` and `\w+:b` are not: give them a common \{tag\}/,
-      () => space.transaction([{ get: 'a' }, { get: 'b' }]),
-    ],
     [/`incr` is not an option/, () => space.transaction([{ incr: 'a' } as never])],
     [/must be an integer/, () => space.transaction([{ increment: 'a', by: 0.5 }])],
     [/ttlMs must be a positive integer/, () => space.transaction([{ put: 'a', value: 1, ttlMs: 0 }])],
     [/a list of operations, or a function/, () => space.transaction({} as never)],
     [/`ttl` is not an option of a call/, () => space.transaction([{ get: 'a' }], { ttl: 1 } as never)],
-    [
-      /in one slot/,
-      () =>
-        space.transaction((transaction) => {
-          transaction.put('a', 1);
-          transaction.put('b', 1);
-        }),
-    ],
   ];
   for (const [words, call] of calls) {
     const error = await failure(call());

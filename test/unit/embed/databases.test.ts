@@ -17,18 +17,10 @@ test('all doors lead to the same database', async () => {
     await node.put('a', 1);
     await other.put('a', 0);
     assert.equal(await client.get('a'), 1);
-    // Keys without a common tag: only a database other than 0 takes them as a whole.
     await client.transaction([
       { put: 'b', value: 2 },
       { increment: 'c', by: 3 },
     ]);
-    await assert.rejects(
-      other.transaction([
-        { put: 'b', value: 2 },
-        { increment: 'c', by: 3 },
-      ]),
-      /must be in one slot/,
-    );
     await node.transaction([{ get: 'b' }, { put: 'd', value: 4 }]);
     const keys = async (store: typeof client | typeof node): Promise<string[]> => {
       const found: string[] = [];
