@@ -4,14 +4,18 @@
  * Only the parser and the reply encoder are left out. Commands enter as argument lists, and replies leave as values.
  */
 
+import { LuaScripts } from '../src/adapters/lua/scripts.ts';
 import { unreachable } from '../src/base/assert.ts';
 import { byteString, bytesOf } from '../src/base/bytes.ts';
 import type { ScriptsContext } from '../src/commands/core/scripts-context.ts';
 import type { ServerContext } from '../src/commands/core/server-context.ts';
 import { Session } from '../src/commands/core/session.ts';
+import { REDIS_VERSION } from '../src/commands/core/versions.ts';
 import { Dispatcher } from '../src/commands/dispatcher.ts';
-import { operationsOf } from '../src/commands/operations.ts';
+import { operationsOf, scriptsContext } from '../src/commands/operations.ts';
 import type { NodeApi } from '../src/node/api/api.ts';
+import { LOG_SILENT } from '../src/ports/log.ts';
+import { SCRIPT_LIMITS_DEFAULT } from '../src/ports/scripts.ts';
 import {
   DoubleReply,
   ErrorReply,
@@ -28,23 +32,16 @@ export type CommandLine = readonly string[];
 /** A reply as a RESP2 client library returns it: maps are flat lists, and doubles are text. */
 export type Reply = null | number | string | ErrorReply | readonly Reply[];
 
-const notSimulated =
-  'simulated clients run no scripts, never block, and do not ask about the process' as never;
+const notSimulated = 'simulated clients never block, and do not ask about the process' as never;
 
-/** The seed is fixed, so that SPOP draws the same member in every replay. */
-export const SCRIPTS: ScriptsContext = {
-  get engine() {
-    return unreachable(notSimulated);
-  },
-  get libraries() {
-    return unreachable(notSimulated);
-  },
-  get denials() {
-    return unreachable(notSimulated);
-  },
-  seed: () => 1,
-  run: () => unreachable(notSimulated),
-};
+/**
+ * All nodes share one Lua state. Real time must not end a script, and the seed is fixed, so that SPOP draws the same
+ * member in every replay.
+ */
+export const SCRIPTS: ScriptsContext = scriptsContext(
+  new LuaScripts({ ...SCRIPT_LIMITS_DEFAULT, timeMs: 3_600_000 }, REDIS_VERSION, LOG_SILENT),
+  { u32: () => 1 },
+);
 
 export const SERVER_CONTEXT: ServerContext = {
   version: 'simulated',

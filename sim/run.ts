@@ -266,8 +266,12 @@ class Run {
     this.#cluster.network.ignoresQueueLimit = true;
     this.#quiesce();
     const recovered = this.#states();
+    if (this.#transfers !== undefined) {
+      this.#transfers.probe();
+      // A replica may miss a transfer, and no read at R=N follows for the accounts.
+      leftovers.push(...this.#recovery.await(this.#schedule.now));
+    }
     this.#probe();
-    this.#transfers?.probe();
     this.#readAll('quorum');
     const beforeRepair = this.#states();
     this.#readAll('repair');

@@ -17,5 +17,8 @@ export function withTransfers(prng: Prng, plan: Plan): Plan {
     // A loan must outlast a batch, or the wide leader would spend its time borrowing the same slots.
     loanIdleMs: Math.max(prng.pick([30, 300, 60_000]), (25 * plan.disk.delayMeanUs) / 1000),
   };
-  return { ...plan, transfers };
+  // Without a cache, the wide leader fetches the growing sets of `backups.ts` for each batch, one tiny part at a time.
+  const isSlow = plan.backups !== undefined && plan.parts?.cachedBytesMax === 1;
+  const requestTimeoutMs = Math.max(plan.requestTimeoutMs, isSlow ? 3000 : 0);
+  return { ...plan, requestTimeoutMs, transfers };
 }

@@ -1,5 +1,5 @@
 /**
- * Transactions over several slots under faults. Clients transfer between accounts, and also use them one at a time, so
+ * Transactions and scripts over several slots under faults. Clients transfer between accounts, and also use them one at a time, so
  * that slots are lent and returned. The accounts share their slots with the keys of the main workload.
  *
  * An account is a ledger, stored as a string or a list. Request k appends `-k` to one account and `+k` to another, or
@@ -31,6 +31,14 @@ const tags = [
   '{key1}',
   '{counter1}',
 ];
+
+/** Runs the commands in its arguments, each preceded by its length, and returns their replies. */
+const script = `local replies, at = {}, 1
+while at <= #ARGV do
+  replies[#replies + 1] = redis.call(unpack(ARGV, at + 1, at + ARGV[at]))
+  at = at + ARGV[at] + 1
+end
+return replies`.replaceAll(/\s+/g, ' ');
 
 export interface Access {
   readonly account: number;
@@ -156,7 +164,9 @@ export class Transfers {
     const isWatched = read.length > 0 && this.#random.chance(0.5);
     const inside = isWatched ? writes : [...read, ...writes];
     const watch = isWatched ? [['WATCH', this.#keyOf(checked!)], this.#commandOf(read[0]!)] : [];
-    const commands = [...watch, ['MULTI'], ...inside.map((access) => this.#commandOf(access)), ['EXEC']];
+    const each = inside.map((access) => this.#commandOf(access));
+    const isScript = !isWatched && this.#random.chance(0.4);
+    const commands = isScript ? [this.#scriptOf(each)] : [...watch, ['MULTI'], ...each, ['EXEC']];
     // A pipeline goes on after a failed WATCH or read, and an available read may be older than the watched version.
     const isGuarded = (replies: readonly Reply[]): boolean =>
       isWatched && isLinearizablePlan(this.#plan) && !replies.some((reply) => reply instanceof ErrorReply);
@@ -164,6 +174,13 @@ export class Transfers {
       if (isGuarded(replies)) this.#observe(read[0]!, replies[1]!);
       for (const [at, access] of inside.entries()) this.#observe(access, (replies.at(-1) as Reply[])[at]!);
     });
+  }
+
+  /** It declares none, some or all of its keys. */
+  #scriptOf(commands: readonly CommandLine[]): CommandLine {
+    const keys = commands.slice(0, this.#random.between(0, commands.length)).map(([, key]) => key!);
+    const args = commands.flatMap((command) => [String(command.length), ...command]);
+    return ['EVAL', script, String(keys.length), ...keys, ...args];
   }
 
   #note(machine: Machine, account: number): void {
@@ -209,7 +226,7 @@ export class Transfers {
     };
     this.history.push(record);
     this.#pending.set(record, () => machine.up && machine.incarnation === incarnation);
-    const text = commands.map((command) => command.join(' ')).join('; ');
+    const text = commands.map((command) => command.join(' ').replace(script, '…')).join('; ');
     this.#trace.log(schedule.now, () => `${id} ← ${kind} ${record.number}: ${text}`);
     const done = (replies: readonly Reply[]): void => {
       const last = replies.at(-1)!;
