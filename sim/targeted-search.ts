@@ -597,6 +597,8 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
   { mutant: 'lent-slot-runs-updates', bias: TRANSFERS, seedsMax: 20 },
   { mutant: 'read-without-loan', bias: TRANSFERS, seedsMax: 20 },
+  { mutant: 'read-before-loan', bias: TRANSFERS, seedsMax: 30 },
+  { mutant: 'slots-read-one-by-one', bias: TRANSFERS, seedsMax: 30 },
   { mutant: 'reply-before-delivery', bias: TRANSFERS, seedsMax: 100 },
   {
     mutant: 'loan-forgotten-by-new-leader',

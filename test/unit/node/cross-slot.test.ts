@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
+import { CodedError } from '../../../src/base/errors.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../src/node/api/options.ts';
 import { WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
@@ -35,9 +36,9 @@ function begin(options: PumpedOptions = {}) {
 
 type Scene = ReturnType<typeof begin>;
 
-/** Runs a scenario on the product, and on a mutant, which must end differently. */
+/** Runs a scenario on the product, and on each mutant in the list `bugs`, which must end differently. */
 function itCatches(
-  bug: string,
+  bugs: string,
   name: string,
   expected: unknown,
   run: (scene: Scene) => unknown,
@@ -48,9 +49,11 @@ function itCatches(
     assert.deepEqual(run(scene), expected);
     scene.cluster.finish();
   });
-  it(`${name}, unlike the mutant ${bug}`, async () => {
-    assert.notDeepEqual(run(begin({ ...options, ...(await nodesWith(bug)) })), expected);
-  });
+  for (const bug of bugs.split(' ')) {
+    it(`${name}, unlike the mutant ${bug}`, async () => {
+      assert.notDeepEqual(run(begin({ ...options, ...(await nodesWith(bug)) })), expected);
+    });
+  }
 }
 
 /** Increments both keys, and then commits a second increment whose row of `far` does not reach the two other nodes yet. */
@@ -85,6 +88,7 @@ function race({ cluster, lender, far, at, sendBoth }: Scene, origin: string): st
   return at(lender).askAndWait(`GET ${far}`);
 }
 
+const diskFull = new CodedError('storage-full', 'fail', 'the disk is full');
 const returning = { limits: { loanIdleMs: 300 } };
 
 describe('a transaction over several slots', () => {
@@ -189,7 +193,7 @@ describe('a transaction over several slots', () => {
   });
 
   itCatches(
-    'loan-number-reused',
+    'loan-number-reused any-loan-number-returned',
     'keeps its loan when a deposed leader returns an earlier one',
     '$1|4|',
     (scene) => {
@@ -207,6 +211,167 @@ describe('a transaction over several slots', () => {
       return race(scene, second);
     },
     returning,
+  );
+
+  itCatches('blind-write-by-borrower', 'overwrites an earlier SET on a faster clock', '$3|new|', (scene) => {
+    const { cluster, wide, lender, follower, near, far, at } = scene;
+    for (const id of [lender, follower, scene.shared]) cluster.hold(id, wide);
+    cluster.seat(lender).clock.wallMs += 450;
+    at(lender).askAndWait(`SET ${far} old`);
+    const write = at(wide).send(`MSET ${near} new ${far} new`);
+    cluster.pump();
+    cluster.releaseAll();
+    advanceUntil(cluster, () => !write.pending);
+    return at(lender).askAndWait(`GET ${far}`);
+  });
+
+  itCatches('loan-expires', 'keeps its loan however long it is unused', '$1|3|', (scene) => {
+    scene.at(scene.wide).askAndWait(...scene.both);
+    scene.cluster.advance(600);
+    return race(scene, scene.wide);
+  });
+
+  itCatches('loan-from-own-copy', 'keeps its loan under a leader that missed it', '$1|4|', (scene) => {
+    const { cluster, wide, lender, follower, far, at, both } = scene;
+    cluster.seat(follower).storage.writeError = diskFull;
+    at(wide).askAndWait(...both);
+    cluster.seat(follower).storage.writeError = undefined;
+    cluster.cut(follower, lender);
+    cluster.advance(1500);
+    at(wide).askAndWait(...both);
+    const answers = [scene.sendBoth(wide), at(follower).send(`INCR ${far}`)];
+    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+    return at(wide).askAndWait(`GET ${far}`);
+  });
+
+  itCatches('no-loan-for-reads', 'reads an update that its slot has not applied', '*2|$-1|$1|2|', (scene) => {
+    const { cluster, wide, shared, lender, follower, near, far, at } = scene;
+    at(lender).askAndWait(`INCR ${far}`);
+    cluster.advance(50);
+    for (const id of [follower, shared, wide]) cluster.hold(lender, id);
+    const update = at(lender).send(`INCR ${far}`);
+    while (update.pending) {
+      for (const id of [follower, shared]) deliverAll(cluster, lender, id);
+      cluster.pump();
+    }
+    const read = at(wide).send(`MGET ${near} ${far}`);
+    cluster.advance(80);
+    cluster.releaseAll();
+    advanceUntil(cluster, () => !read.pending);
+    return shown(read);
+  });
+
+  itCatches(
+    'carried-row-wins carried-row-taken-as-latest',
+    'sees a SET that followed a row that the next wide leader recovers',
+    '*2|:3|:11|',
+    (scene) => {
+      const { cluster, wide, second, lender, far, at, both } = scene;
+      commitUndelivered(scene);
+      at(lender).askAndWait(`SET ${far} 10`);
+      cluster.kill(wide);
+      return at(second).askAndWait(...both);
+    },
+    { policy: 'PA/EC' },
+  );
+
+  itCatches('delivery-before-commit', 'leaves nothing if its record is lost', '*2|$1|1|$1|1|', (scene) => {
+    const { cluster, wide, second, shared, near, far, at, both, sendBoth } = scene;
+    at(wide).askAndWait(...both);
+    cluster.advance(50);
+    for (const id of [second, shared]) cluster.hold(wide, id);
+    sendBoth(wide);
+    cluster.advance(20);
+    for (const id of [second, shared]) cluster.drop(wide, id);
+    cluster.kill(wide);
+    return at(second).askAndWait(`MGET ${near} ${far}`);
+  });
+
+  itCatches('read-ignores-wide-record', 'is read at replicas that have not applied it', '$1|2|', (scene) => {
+    const { cluster, wide, second, shared, near, at } = scene;
+    const other = cluster.keyOf(second, wide, shared);
+    at(wide).askAndWait(`MSETNX ${near} 1 ${other} 1`);
+    cluster.advance(50);
+    for (const id of [second, shared]) cluster.hold(wide, id);
+    const update = at(wide).send(`MSET ${near} 2 ${other} 2`);
+    while (update.pending) {
+      for (const id of [second, shared]) deliverAll(cluster, wide, id);
+      cluster.pump();
+    }
+    cluster.hold(second, wide);
+    const read = at(second).send(`GET ${other}`);
+    cluster.advance(80);
+    cluster.releaseAll();
+    advanceUntil(cluster, () => !read.pending);
+    return shown(read);
+  });
+
+  itCatches(
+    'borrowed-versions-cached-across-loans',
+    'sees an update that it missed between two loans',
+    '*2|:2|:3|',
+    ({ cluster, wide, lender, follower, near, at, borrowed }) => {
+      const key = cluster.keyOf(lender, follower, wide);
+      const both = ['MULTI', `INCR ${near}`, `INCR ${key}`, 'EXEC'];
+      at(wide).askAndWait(...both);
+      advanceUntil(cluster, () => borrowed(wide) === 1);
+      cluster.advance(50);
+      cluster.seat(wide).storage.writeError = diskFull;
+      at(lender).askAndWait(`INCR ${key}`);
+      cluster.advance(30);
+      cluster.seat(wide).storage.writeError = undefined;
+      return at(wide).askAndWait(...both);
+    },
+    returning,
+  );
+
+  itCatches(
+    'slot-returned-before-delivery',
+    'keeps a slot until its rows are delivered',
+    '$1|2|',
+    ({ cluster, wide, second, shared, lender, follower, far, at, both, sendBoth, borrowed }) => {
+      const setError = (error: CodedError | undefined): void => {
+        for (const id of [lender, follower]) cluster.seat(id).storage.writeError = error;
+      };
+      at(second).askAndWait(...both);
+      cluster.advance(50);
+      setError(diskFull);
+      // The origin's retry would make the wide leader deliver again.
+      cluster.hold(second, wide);
+      sendBoth(second);
+      deliverAll(cluster, second, wide);
+      while (borrowed(wide) === 2) cluster.advance(5);
+      cluster.advance(5);
+      setError(undefined);
+      cluster.advance(30);
+      cluster.hold(shared, lender);
+      const read = at(lender).send(`GET ${far}`);
+      cluster.advance(80);
+      cluster.releaseAll();
+      advanceUntil(cluster, () => !read.pending);
+      return shown(read);
+    },
+    returning,
+  );
+
+  itCatches(
+    'loan-granted-beside-quorum-batch',
+    'waits for an update that runs without a leader',
+    '$1|2|',
+    ({ cluster, wide, lender, follower, shared, far, at, sendBoth }) => {
+      const client = at(lender);
+      client.askAndWait('DURE.CONSISTENCY R=3 W=1');
+      cluster.hold(shared, lender);
+      const update = client.send(`INCR ${far}`);
+      cluster.pump();
+      const transaction = sendBoth(wide);
+      cluster.advance(20);
+      cluster.releaseAll();
+      advanceUntil(cluster, () => !update.pending && !transaction.pending);
+      cluster.advance(50);
+      return at(follower).askAndWait(`GET ${far}`);
+    },
+    { policy: 'PA/EC' },
   );
 
   it('returns a slot that is used only alone', () => {
