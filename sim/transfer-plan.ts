@@ -1,6 +1,7 @@
 /** The variation of a plan that runs in the mode `atomic`, and adds transactions over several slots (`transfers.ts`). */
 
 import type { Prng } from '../src/base/prng.ts';
+import { isFaultFree } from './oracles/fault-free.ts';
 import type { Plan } from './plan-types.ts';
 
 /** A key under `siblings` cannot be part of such a transaction. */
@@ -17,8 +18,9 @@ export function withTransfers(prng: Prng, plan: Plan): Plan {
     // A loan must outlast a batch, or the wide leader would spend its time borrowing the same slots.
     loanIdleMs: Math.max(prng.pick([30, 300, 60_000]), (25 * plan.disk.delayMeanUs) / 1000),
   };
-  // Without a cache, the wide leader fetches the growing sets of `backups.ts` for each batch, one tiny part at a time.
-  const isSlow = plan.backups !== undefined && plan.parts?.cachedBytesMax === 1;
+  // Each epoch restarts the wide leader's batch, and the sets of `backups.ts` are fetched one tiny part at a time. If
+  // every request must succeed nevertheless, it gets the product's default timeout.
+  const isSlow = isFaultFree(plan) && (plan.churn !== undefined || plan.backups !== undefined);
   const requestTimeoutMs = Math.max(plan.requestTimeoutMs, isSlow ? 3000 : 0);
   return { ...plan, requestTimeoutMs, transfers };
 }

@@ -49,10 +49,10 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
   ),
   mutant(
     'loans-kept-across-ballots',
-    'the wide leader uses the loans of its earlier ballot',
-    'src/node/requests/batches/update-batches.ts',
-    'if (this.#loans?.leadership !== leadership)\n',
-    'if (this.#loans !== undefined) this.#loans.leadership = leadership;\n    else\n',
+    'the wide leader uses the loans of its earlier ballot, although another leader has committed since',
+    loans,
+    'if (!isOwn && compareRecords(',
+    'if (false && compareRecords(',
   ),
   mutant(
     'versions-cached-across-loans',

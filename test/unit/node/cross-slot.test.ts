@@ -173,7 +173,7 @@ describe('a transaction over several slots', () => {
     returning,
   );
 
-  itCatches('loans-kept-across-ballots', 'borrows again under a new ballot', ':25|', (scene) => {
+  itCatches('loans-kept-across-ballots', 'borrows again after another wide leader', ':25|', (scene) => {
     const { cluster, wide, second, lender, far, at, both } = scene;
     at(wide).askAndWait(...both);
     const thaw = freeze(cluster, wide);
@@ -373,6 +373,17 @@ describe('a transaction over several slots', () => {
     },
     { policy: 'PA/EC' },
   );
+
+  it('keeps its loans when another node dies', () => {
+    const { cluster, wide, follower, at, both } = begin();
+    at(wide).askAndWait(...both);
+    const { loans } = cluster.node(wide).figures();
+    assert.equal(loans, 2);
+    cluster.kill(follower);
+    cluster.advance(100);
+    assert.equal(at(wide).askAndWait(...both), '*2|:2|:2|');
+    assert.equal(cluster.node(wide).figures().loans, loans);
+  });
 
   it('returns a slot that is used only alone', () => {
     const { cluster, wide, lender, far, at, both, borrowed } = begin();

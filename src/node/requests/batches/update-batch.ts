@@ -230,6 +230,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     this.#failed = undefined;
     if (this.#long !== undefined) this.#owner.longBatches.delete(this);
     this.#releaseKeys();
+    if (this.#path.loans !== undefined) this.#path.loans.inUse = undefined;
     this.#owner.batchEnded(this.#queue, unserved);
   }
 

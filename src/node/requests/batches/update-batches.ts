@@ -119,9 +119,9 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
   }
 
   loansOf(leadership: Leadership): Loans {
-    if (this.#loans?.leadership !== leadership)
+    if (this.#loans?.leadership !== leadership && this.#loans?.continueUnder(leadership) !== true)
       this.#loans = new Loans(this.context, this.consensus, leadership, this.sendLoanRequest);
-    return this.#loans;
+    return this.#loans!;
   }
 
   /** The number of slots that this node has borrowed. */

@@ -31,6 +31,7 @@ export class BorrowedKeys {
 
   constructor(loans: Loans) {
     this.loans = loans;
+    loans.inUse = this.#slots;
   }
 
   /** Call it when the batch restarts. */
@@ -80,9 +81,7 @@ export class BorrowedKeys {
       areHeld &&= error === undefined;
       if (--left > 0) return;
       this.isSearching = !areHeld;
-      // A loan may have been given up during the wait.
-      if (areHeld && !this.areAllHeld) this.borrowAll(done);
-      else done(areHeld);
+      done(areHeld);
     };
     this.isSpeculative = true;
     for (const slot of this.#slots) {

@@ -2,12 +2,13 @@
  * The borrower's side of loans: the slots that this node has borrowed as the wide leader, and when it returns them. See
  * "Loans" in docs/internals/cross-slot.md.
  *
- * Loans are held in memory, for one ballot. The next ballot borrows again.
+ * Loans are held in memory, for as long as no other node commits a wide record.
  */
 
 import { ByteWriter } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
-import type { ConsensusRecord } from '../../../replica/consensus-record.ts';
+import { compareBallots } from '../../../paxos/ballot.ts';
+import { type ConsensusRecord, compareRecords } from '../../../replica/consensus-record.ts';
 import { WIDE_SLOT } from '../../../ring/slots.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import type { UpdateDone } from '../../api/api.ts';
@@ -58,7 +59,7 @@ interface LoanRequest {
 interface Return {
   readonly number: number;
   /** The latest record that may have been computed under the loan. */
-  readonly lastRecord: number;
+  lastRecord: number;
   state: 'awaiting-record' | 'ready' | 'sent';
 }
 
@@ -66,7 +67,9 @@ interface Return {
 export type SendLoanRequest = (slot: number, args: readonly Uint8Array[], done: UpdateDone) => void;
 
 export class Loans {
-  readonly leadership: Leadership;
+  leadership: Leadership;
+  /** The slots that the running batch has read. They are kept until it ends, or it might never hold all at once. */
+  inUse: ReadonlySet<number> | undefined = undefined;
   readonly #context: NodeContext;
   readonly #consensus: SlotConsensus;
   readonly #send: SendLoanRequest;
@@ -83,6 +86,8 @@ export class Loans {
   #isRecordRequested = false;
   #progressAt = 0;
   #scanAt = 0;
+  /** True once a member has spoken protocol 6, so that lenders may have ignored their loans. */
+  #isVoid = false;
 
   constructor(context: NodeContext, consensus: SlotConsensus, leadership: Leadership, send: SendLoanRequest) {
     this.leadership = leadership;
@@ -91,6 +96,25 @@ export class Loans {
     this.#send = send;
     this.#idleMs = context.limits.loanIdleMs ?? idleMsDefault;
     leadership.borrowed = this.#held;
+  }
+
+  /**
+   * Keeps the loans under a new ballot, unless another leader may have committed a record since the previous one. Without
+   * a record, it cannot have written or returned a slot.
+   * @returns false if the slots must be borrowed again
+   */
+  continueUnder(next: Leadership): boolean {
+    const { ballot, prepared } = this.leadership;
+    const found = next.prepared.recovered.get(WIDE_SLOT);
+    if (found === undefined || this.#isVoid) return false;
+    const isOwn = compareBallots(found.ballot, ballot) === 0;
+    if (!isOwn && compareRecords(found, prepared.recovered.get(WIDE_SLOT)) !== 0) return false;
+    this.leadership = next;
+    next.borrowed = this.#held;
+    // A record in doubt may have outdated the cached versions, which are tied to these objects.
+    for (const [slot, loan] of this.#held) this.#held.set(slot, { ...loan });
+    for (const each of this.#returns.values()) each.lastRecord = 0;
+    return true;
   }
 
   get count(): number {
@@ -192,9 +216,11 @@ export class Loans {
 
   tick(now: number): void {
     if (this.#requests.size > 0 && now - this.#progressAt >= waitMs) this.#stopWaiting();
+    this.#isVoid ||= this.#context.links.hasOlderPeer;
     if (!this.#consensus.isLeader(this.leadership)) return;
     if (now >= this.#scanAt) this.#findIdle(now);
-    for (const slot of this.#unwanted) if (!this.#requests.has(slot)) this.#stopUsing(slot);
+    for (const slot of this.#unwanted)
+      if (!this.#requests.has(slot) && this.inUse?.has(slot) !== true) this.#stopUsing(slot);
     if (this.#returns.size > 0) this.#sendReturns();
   }
 
