@@ -321,12 +321,24 @@ function findKeyspace(call: Call, isNamed: boolean, reply: (keyspace?: Keyspace)
     countEnded(keyspace);
     if (cached === undefined) reply(keyspace);
   };
+  let first: KeyStats | undefined;
+  let others: Keyspace | undefined;
+  const endIfComplete = (): void => {
+    if (first !== undefined && others !== undefined) end(new Map([[0, first], ...others]));
+  };
+  otherDatabases.count(context, (found) => {
+    others = found;
+    endIfComplete();
+  });
   const counted = (keys: KeyStats | CodedError | undefined): void => {
     if (keys instanceof CodedError) {
       countEnded();
       call.fail(keys);
     } else if (keys === undefined) end();
-    else otherDatabases.count(context, (others) => end(new Map([[0, keys], ...others])));
+    else {
+      first = keys;
+      endIfComplete();
+    }
   };
   if (isNamed) keyCount.stats(context, call.requestOptions, counted);
   else keyCount.estimate(context, counted);

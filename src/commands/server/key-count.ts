@@ -142,7 +142,8 @@ export class KeyCount {
     const { node, server } = sources;
     const from = node.monotonic();
     const slots = Math.max(1, Math.floor((keysPerChunk * slot) / Math.max(1, before)));
-    const end = Math.min(SLOT_COUNT, slot === 0 ? firstChunkSlots : slot + Math.min(slots, slot * 8));
+    // Clients wait for INFO when they connect. If the first chunk is nearly empty, the rest is one more.
+    const end = Math.min(SLOT_COUNT, slot === 0 ? firstChunkSlots : slot + slots);
     node.count(slot, end, REQUEST_DEFAULTS, (error, found) => {
       const keys = before + found;
       if (error !== undefined) this.#end(sources, this.#stats);
