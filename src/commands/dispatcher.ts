@@ -49,6 +49,7 @@ import { FAST_PATHS, HANDLERS } from './handlers.ts';
 import { COMMANDS } from './metadata.ts';
 import type { Activity } from './monitoring/activity.ts';
 import { CallRecorder } from './monitoring/call-recorder.ts';
+import { feedMonitors } from './monitoring/monitors.ts';
 import { Statistics } from './monitoring/statistics.ts';
 import { mayShareTransaction, VALUE_GROUPS } from './multi-key.ts';
 import {
@@ -258,7 +259,7 @@ export class Dispatcher implements CallRunner {
   ): boolean {
     if (session.pipeline.pending > 0 || session.replyMode !== 'on' || session.queued !== undefined)
       return false;
-    if (session.tracking !== undefined) return false;
+    if (session.tracking !== undefined || this.statistics.monitors.size > 0) return false;
     if (admissionErrorOf(session, command) !== undefined) return false;
     const { context, statistics } = this;
     const bytes = args[command.spec.keys!.first]!;
@@ -306,6 +307,7 @@ export class Dispatcher implements CallRunner {
     }
     if (rejection !== undefined)
       this.context.audit?.logCommand(session.requester, command, call.args, rejection);
+    else if (this.statistics.monitors.size > 0) feedMonitors(call);
     if (rejection !== undefined || isQueued) {
       call.replied = true;
       call.complete(call.muted ? undefined : (rejection ?? QUEUED));
@@ -372,6 +374,7 @@ export class Dispatcher implements CallRunner {
       other.muted = takeMuted(session);
       if (this.statistics.countCall(other.command.index)) other.startedAt = call.startedAt;
       if (this.statistics.activity !== undefined) recordKeys(this.statistics.activity, other);
+      if (this.statistics.monitors.size > 0) feedMonitors(other);
     }
     return others;
   }
@@ -384,6 +387,7 @@ export class Dispatcher implements CallRunner {
       call.muted = takeMuted(session);
       this.statistics.countCall(command.index);
       if (this.statistics.activity !== undefined) recordKeys(this.statistics.activity, call);
+      if (this.statistics.monitors.size > 0) feedMonitors(call);
     }
     return calls;
   }

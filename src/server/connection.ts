@@ -248,6 +248,7 @@ export class Connection implements SessionLink, ReplySink {
     } else if (
       limits.idleTimeoutMs > 0 &&
       (this.session.subscriptions?.size ?? 0) === 0 &&
+      !this.session.isMonitor &&
       now - this.#commandAt > limits.idleTimeoutMs
     ) {
       this.disconnect('client-idle-timeout');

@@ -242,7 +242,7 @@ export class RespServer implements ConnectionHost {
    */
   #evictSlowSubscribers(): void {
     const subscribers = [...this.#connections.values()].filter(
-      ({ session }) => session.subscriptions !== undefined,
+      ({ session }) => session.subscriptions !== undefined || session.isMonitor,
     );
     let bytes = subscribers.reduce((sum, { bufferedBytes }) => sum + bufferedBytes, 0);
     const bytesMax = this.limits.bufferedBytesMax / 4;

@@ -8,6 +8,7 @@
  */
 
 import assert from 'node:assert/strict';
+import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
@@ -20,12 +21,13 @@ import {
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import { ErrorReply, MapReply, type RespValue, SetReply, VerbatimReply } from '../../src/resp/value.ts';
 import { TestCluster } from '../support/cluster.ts';
-import { encoded, type FakeClient, fakeServer } from '../support/fake-facts.ts';
+import { encoded, FakeClient, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { RandomCommands } from '../support/random-commands.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
+import { until } from '../support/wait.ts';
 
 const skip = skipWithout('redis-server');
 
@@ -353,6 +355,29 @@ describe('random commands get the replies of redis-server', { skip }, () => {
     } finally {
       theirs.end();
       await started.end();
+    }
+  });
+
+  it('MONITOR quotes arguments alike', async () => {
+    const { client, dispatcher, facts } = fakeServer(new FakeNode());
+    const ours = new FakeClient(dispatcher, facts);
+    const theirs = connect(server.port, '127.0.0.1').setEncoding('latin1');
+    let received = '';
+    theirs.on('data', (chunk) => {
+      received += chunk;
+    });
+    try {
+      theirs.write('MONITOR\r\n');
+      ours.ask('MONITOR');
+      await until(() => received !== '', 'Redis monitors');
+      const args = ['echo', String.fromCharCode(...Array.from({ length: 300 }, (_, code) => code))];
+      await redis.ask(args);
+      client.send(args);
+      await until(() => received.endsWith('"\r\n'), 'Redis shows the command');
+      const argumentsOf = (line: string) => /\d+\.\d{6} \[0 127\.0\.0\.1:\d+\] (".*")/.exec(line)![1];
+      assert.equal(argumentsOf(ours.messages[0]!), argumentsOf(received));
+    } finally {
+      theirs.destroy();
     }
   });
 

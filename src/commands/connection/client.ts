@@ -64,6 +64,7 @@ export function describeSession(session: Session, wall: number, monotonic: numbe
   const subscriptions = (kind: TopicKind): number => listener?.names[kind]?.size ?? 0;
   const { tracking } = session;
   const letters: readonly (readonly [string, boolean | undefined])[] = [
+    ['O', session.isMonitor],
     ['P', isSubscriber(session)],
     ['b', session.blocked],
     ['t', tracking !== undefined],

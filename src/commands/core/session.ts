@@ -89,6 +89,8 @@ export class Session {
   libraryVersion: ByteString = '';
   noEvict = false;
   noTouch = false;
+  /** Set by MONITOR. */
+  isMonitor = false;
   /** Set by READONLY. It has no effect, because every node serves reads. */
   readOnly = false;
   replyMode: ReplyMode = 'on';
@@ -248,6 +250,7 @@ export class Session {
     this.name = '';
     this.noEvict = false;
     this.noTouch = false;
+    this.isMonitor = false;
     this.readOnly = false;
     this.replyMode = 'on';
     this.database = 0;

@@ -243,7 +243,15 @@ function hotKeys({ context, node, session }: Call): RespValue {
   ];
 }
 
+function monitor(call: Call): void {
+  const { session, context } = call;
+  session.isMonitor = true;
+  call.reply(OK);
+  session.link.afterReplies(() => context.statistics.monitors.add(session));
+}
+
 export const MONITORING_HANDLERS: HandlerTable = {
+  monitor,
   'latency|latest': replying(latestSamples),
   'latency|history': replying(({ context, args }) =>
     context.statistics.latencyEvents

@@ -1,5 +1,5 @@
 /**
- * Metadata of LATENCY, SLOWLOG, COMMANDLOG (from Valkey) and HOTKEYS (from Redis).
+ * Metadata of MONITOR, LATENCY, SLOWLOG, COMMANDLOG (from Valkey) and HOTKEYS (from Redis).
  * `src/commands/core/command.ts` documents the fields.
  */
 
@@ -148,4 +148,11 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
   },
 ]);
 
-export const MONITORING_COMMANDS: readonly CommandSpec[] = [latency, slowlog, commandlog, hotkeys];
+const monitor: CommandSpec = {
+  ...{ ...adminCommand, name: 'monitor', arity: 1, since: '1.0.0', syntax: '', order: 'barrier' },
+  summary: 'Listen for all requests received by the server in real time',
+  differs:
+    'Per node. It shows the commands of Redis clients, those of a transaction when they are queued, and not the calls inside a script. A line shows at most 64 KiB of arguments. A user who may not read all keys sees only their own commands.',
+};
+
+export const MONITORING_COMMANDS: readonly CommandSpec[] = [latency, slowlog, commandlog, hotkeys, monitor];

@@ -5,6 +5,7 @@
  */
 
 import { Histogram } from '../../base/histogram.ts';
+import type { Session } from '../core/session.ts';
 import { KeyspaceCache, OtherDatabases } from '../server/info-keyspace.ts';
 import { KeyCount } from '../server/key-count.ts';
 import { Activity } from './activity.ts';
@@ -52,6 +53,8 @@ export class Statistics {
   readonly largeRequests: CallLog = new CallLog(largeBytes);
   readonly largeReplies: CallLog = new CallLog(largeBytes);
   readonly latencyEvents: LatencyEvents = new LatencyEvents();
+  /** The connections in MONITOR. One that has closed or was reset stays until the next command. */
+  readonly monitors: Set<Session> = new Set();
   /** The current or last HOTKEYS session, kept until HOTKEYS RESET. */
   keyUsage: KeyUsage | undefined;
   /** Live client activity; undefined while it is not being observed. */

@@ -60,11 +60,6 @@ export const UNSUPPORTED_COMMANDS: readonly CommandSpec[] = [
       '[save-selector=NOSAVE|SAVE] [NOW] [FORCE] [ABORT]',
     ],
   ]),
-  ...unsupported(
-    'server',
-    'there is no live command stream: use INFO commandstats, SLOWLOG GET, the metrics or keyspace notifications',
-    [['monitor', 1, 'admin noscript loading stale', '1.0.0', '']],
-  ),
 ];
 
 export const UNSUPPORTED_CLIENT_SUBCOMMANDS: readonly CommandSpec[] = unsupported(

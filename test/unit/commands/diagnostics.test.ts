@@ -88,7 +88,7 @@ describe('diagnostics', () => {
 
   it('what makes no sense without a master says why', () => {
     const { client } = fakeServer(new FakeNode());
-    for (const line of ['save', 'bgsave', 'replicaof no one', 'cluster meet h 1', 'monitor', 'shutdown'])
+    for (const line of ['save', 'bgsave', 'replicaof no one', 'cluster meet h 1', 'shutdown'])
       assert.match(client.ask(line), /^-ERR [a-z].{20,}\|$/, line);
     assert.match(client.ask('cluster replicas x'), /^-ERR Unknown node x/);
   });
