@@ -66,6 +66,7 @@ import {
   type ScriptResult,
 } from './scripting/codec.ts';
 import { LibraryRegistry } from './scripting/libraries.ts';
+import { Listings } from './scripting/listings.ts';
 import { runScript } from './scripting/runner.ts';
 import { needsServer } from './scripting/server-commands.ts';
 import {
@@ -300,6 +301,13 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
           const { node, server, statistics, users } = scripts.server;
           const own = { node, server, statistics, users, table, scripts, outbox: [] };
           return perform({ ...execution, context: own }, command, args, [], handler);
+        },
+        list({ fullName }, args) {
+          try {
+            return new Listings(data.keyspace!, run.database, account).reply(fullName, args);
+          } catch (error) {
+            return replyOfThrown(data, error);
+          }
         },
         permissionErrorOf: (args) => permissionErrorInScript(context, account, args, data.wall(), session),
         permits: (command, args) => isPermittedInScript(table, account, command, args),

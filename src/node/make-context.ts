@@ -31,6 +31,7 @@ import { UnsafeUpdates } from './shared/unsafe-updates.ts';
 
 /** The inputs of `makeContext`. */
 export interface ContextDependencies {
+  readonly listings: NodeContext['listings'];
   readonly options: NodeOptions;
   readonly ports: NodePorts;
   /** The epoch at startup. */
@@ -147,6 +148,7 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     ),
     siblings: new SiblingComposer(random),
     scripts: new ScriptRegistry(),
+    listings: deps.listings,
     unsafeUpdates: new UnsafeUpdates(options.familyOf),
     hedgeBudget: new HedgeBudget(limits.hedgeShareMax),
     counters,

@@ -195,6 +195,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       plans: this.#plans,
       inFlight: this.#inFlight,
       counters: this.#counters,
+      listings: this,
     });
     const confirmed = (): boolean => this.#links.isClockConfirmed(clock.monotonic(), clock.wall());
     this.#scans = new LocalScans(storage, this.#replica, () => clock.wall(), confirmed, wake, damaged);

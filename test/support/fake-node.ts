@@ -367,6 +367,7 @@ export class FakeNode implements NodeApi {
       },
       links: { all: () => [].values(), isClockDoubted: () => false },
       counters: {},
+      listings: this,
       now: () => this.now,
       wall: () => this.now,
     } as unknown as NodeContext;
@@ -378,11 +379,15 @@ export class FakeNode implements NodeApi {
       slot: slotOf(key),
       wall: this.now,
       find: (one: ByteString) => states.get(one),
+      get states() {
+        return [...states.values()];
+      },
       read,
       open,
       isSlotLent: false,
       changeLoan: () => 0,
     };
+    const policies = { policyOf: () => this.policy, keys: [key], attempt: undefined };
     let reply: UpdateReply | undefined;
     while (reply === undefined) {
       this.programRuns++;
@@ -390,11 +395,7 @@ export class FakeNode implements NodeApi {
         state.isReading = false;
         state.reset();
       }
-      const view = new TransactionView(context, keys, {
-        policyOf: () => this.policy,
-        keys: [key],
-        attempt: undefined,
-      });
+      const view = new TransactionView(context, keys, policies);
       try {
         reply = run(view);
         view.commit();

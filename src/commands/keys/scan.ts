@@ -33,37 +33,45 @@ const countDefault = 10;
 const countMax = 10_000;
 const positionsPerSlot = 2 ** 32;
 
-function patternOf(bytes: Uint8Array): ByteString {
+export function patternOf(bytes: Uint8Array): ByteString {
   return bytes.length > PATTERN_CHARS_MAX ? refuse(errorPattern) : byteString(bytes);
 }
 
-interface ScanOptions {
-  pattern: ByteString;
-  count: number;
+export interface KeyFilter {
+  readonly pattern: ByteString;
   /** The TYPE filter, or undefined for all types. */
-  type: string | undefined;
+  readonly type: string | undefined;
 }
 
-function scanOptionsOf(args: readonly Uint8Array[]): ScanOptions {
-  const options: ScanOptions = { pattern: '*', count: countDefault, type: undefined };
+/** @param stored the key with its database prefix */
+export function matchesFilter({ pattern, type }: KeyFilter, stored: ByteString, kind: number): boolean {
+  if (type !== undefined && kindName(kind) !== type) return false;
+  return matchesAll(pattern) || matchesGlob(pattern, keyInDatabase(stored));
+}
+
+/** Parses the arguments of SCAN. */
+export function scanRequestOf(args: readonly Uint8Array[]): KeyFilter & { cursor: number; count: number } {
+  // Redis also treats an empty cursor as 0.
+  const cursor = args[1]!.length === 0 ? 0 : parseSafeInteger(args[1]!);
+  if (cursor === undefined || cursor < 0) refuse(errorCursor);
+  let [pattern, count] = ['*', countDefault];
+  let type: string | undefined;
   for (let at = 2; at < args.length; at += 2) {
     const value = args[at + 1];
     if (value === undefined) syntaxError();
     if (isWord(args[at]!, 'COUNT')) {
-      options.count = clampedIntegerOf(value);
-      if (options.count < 1) syntaxError();
-    } else if (isWord(args[at]!, 'MATCH')) options.pattern = patternOf(value);
-    else if (isWord(args[at]!, 'TYPE')) options.type = byteString(value).toLowerCase();
+      count = clampedIntegerOf(value);
+      if (count < 1) syntaxError();
+    } else if (isWord(args[at]!, 'MATCH')) pattern = patternOf(value);
+    else if (isWord(args[at]!, 'TYPE')) type = byteString(value).toLowerCase();
     else syntaxError();
   }
-  return options;
+  return { cursor, count: Math.min(count, countMax), pattern, type };
 }
 
 function scan(call: Call): void {
-  // Redis also treats an empty cursor as 0.
-  const cursor = call.args[1]!.length === 0 ? 0 : parseSafeInteger(call.args[1]!);
-  if (cursor === undefined || cursor < 0) refuse(errorCursor);
-  const { pattern, count, type } = scanOptionsOf(call.args);
+  const request = scanRequestOf(call.args);
+  const { cursor, count } = request;
   // A client that reads from replicas may scan only this node, if an older release advertised it as a
   // replica.
   const isSkipped = cursor === 0 && !call.session.readOnly && isKeylessFor(call);
@@ -71,22 +79,20 @@ function scan(call: Call): void {
     call.reply(['0', []]);
     return;
   }
-  const each = Math.min(count, countMax);
   const answer: ScanDone = (error, page) => {
     if (error !== undefined) {
       call.fail(error);
       return;
     }
-    const all = matchesAll(pattern);
     const keys: Uint8Array[] = [];
     for (const { key: stored, kind } of page!.entries) {
       const key = keyInDatabase(stored);
-      if ((!all && !matchesGlob(pattern, key)) || !call.session.account.canSeeKey(key)) continue;
-      if (type === undefined || kindName(kind) === type) keys.push(bytesOf(key));
+      if (matchesFilter(request, stored, kind) && call.session.account.canSeeKey(key))
+        keys.push(bytesOf(key));
     }
     call.reply([String(page!.cursor), keys]);
   };
-  call.node.scan(cursor, each, call.requestOptions, answer, call.session.database);
+  call.node.scan(cursor, count, call.requestOptions, answer, call.session.database);
 }
 
 /**

@@ -61,6 +61,12 @@ function keyProbe(call: Call, use: (key: ByteString) => void): KeysApi {
   };
   return {
     view: { get: found, versions: found, put: found },
+    keyspace: call.data.keyspace ?? {
+      requests: call.node,
+      memo: new Map(),
+      writtenKeys: () => [],
+      writtenKind: () => undefined,
+    },
     pairBytesMax: call.data.pairBytesMax,
     mayCrossSlots: call.data.mayCrossSlots,
     eventClasses: 0,
@@ -125,12 +131,13 @@ function* runWithoutKeys(call: Call, script: ScriptRun): Steps<ScriptResult | By
   const data = keyProbe(call, (used) => {
     discoveredKey ??= used;
   });
-  for (let isLong = false; ; isLong = true) {
+  for (let isLong = false; ; ) {
     try {
       return yield* stepsOf(call.context.scripts.run(data, script, isLong));
     } catch (error) {
       if (discoveredKey !== undefined) return discoveredKey;
-      if (!(error instanceof WouldBlock)) throw error;
+      if (error instanceof WouldBlock) isLong = true;
+      else if (!(error instanceof KeyNotLoaded)) throw error;
     }
   }
 }

@@ -17,6 +17,7 @@ import { crossSlotError, ERROR_DB_INDEX, errorReply } from '../core/error-replie
 import { ERROR_RECEIPT_KEY, parseDatabase, storedKeysOf } from '../core/key-specs.ts';
 import type { OutboxMessage } from '../core/outbox.ts';
 import type { ScriptResult, ScriptRun } from './codec.ts';
+import { LISTING_COMMANDS, ListingNeeded } from './listings.ts';
 import { keylessHandlerOf } from './server-commands.ts';
 
 /** Checks and executes a script's commands on behalf of its user. */
@@ -27,6 +28,8 @@ export interface ScriptCommands {
   perform(command: Command, args: readonly Uint8Array[], keys: readonly ByteString[]): Stepwise<RespValue>;
   /** Executes a keyless command with the handler that it uses in scripts. */
   performKeyless(command: Command, args: readonly Uint8Array[], handler: Handler): Stepwise<RespValue>;
+  /** Executes KEYS, SCAN or DBSIZE. @throws ListingNeeded */
+  list(command: Command, args: readonly Uint8Array[]): RespValue;
   /** Returns an error if the user may not run a command, and records the denial in ACL LOG. */
   permissionErrorOf(args: readonly Uint8Array[]): ErrorReply | undefined;
   /** Returns true if the user may run a command. Nothing is logged. */
@@ -109,6 +112,10 @@ class CommandHost implements ScriptHost<RespValue> {
   }
 
   #callKeyless(command: Command, args: readonly Uint8Array[]): Stepwise<RespValue> {
+    if (LISTING_COMMANDS.has(command.fullName)) {
+      this.#countCall();
+      return this.#commands.list(command, args);
+    }
     const handler = keylessHandlerOf(command);
     if (handler === undefined) return refusalOf(command);
     this.#countCall();
@@ -176,7 +183,7 @@ function refusalOf({ fullName, takesPolicy }: Command): ErrorReply {
 
 /**
  * Runs a script, with its commands executed by `commands`.
- * @throws KeyNotLoaded if the script accessed a key that is not loaded yet
+ * @throws KeyNotLoaded if the script needed a key or a listing that was not loaded yet
  * @throws WouldBlock if it must run again with `isLong`
  */
 export function runScript(
@@ -194,6 +201,7 @@ export function runScript(
   try {
     return host.resultOf(engine.run(script, keys, args, seed, host, name));
   } catch (error) {
+    if (error instanceof ListingNeeded && host.unknown === undefined) return error.load;
     throw host.unknown ?? (error instanceof ScriptTimeout && long !== undefined ? new WouldBlock() : error);
   }
 }
@@ -202,6 +210,7 @@ function* finishLong(host: CommandHost, steps: Steps<RespValue>): Steps<ScriptRe
   try {
     return host.resultOf(yield* steps);
   } catch (error) {
+    if (error instanceof ListingNeeded && host.unknown === undefined) return yield* error.load;
     throw host.unknown ?? error;
   }
 }

@@ -10,6 +10,7 @@ import { isSteps, type Steps } from '../../base/steps.ts';
 import type {
   CollectionDone,
   KeysApi,
+  Keyspace,
   KeysView,
   ReadDone,
   RequestOptions,
@@ -105,6 +106,10 @@ export class TransactionKeys implements KeysApi, ValuesView {
     if (isCommandError(error)) this.commandError = error;
     else this.failure = error;
     return error;
+  }
+
+  get keyspace(): Keyspace {
+    return this.#view.keyspace;
   }
 
   get view(): ValuesView {

@@ -180,6 +180,21 @@ export interface KeysView {
   put(key: ByteString, body: RowBody, isNew: boolean): void;
   /** Opens a key as a collection. Changes to it commit with the rest of the transaction. */
   collection(key: ByteString): Collection;
+  readonly keyspace: Keyspace;
+}
+
+export type ListingRequests = Pick<NodeApi, 'scan' | 'countDatabase'>;
+
+/** What a transaction needs to list keys. A listing is not part of its read set. */
+export interface Keyspace {
+  /** They see only committed writes. */
+  readonly requests: ListingRequests;
+  /** Holds the results when the transaction runs again. */
+  readonly memo: Map<string, unknown>;
+  /** Returns the keys that the transaction, or an earlier one of its batch, has written or deleted. */
+  writtenKeys(): readonly ByteString[];
+  /** Returns the row kind of such a key, and undefined for others. */
+  writtenKind(key: ByteString): number | undefined;
 }
 
 /** The part of a view that commands on whole values use. */
@@ -382,6 +397,8 @@ export type TopologyDone = (
 export interface KeysApi {
   /** Set inside a transaction, for synchronous read-modify-writes. It emits no keyspace events. */
   readonly view?: ValuesView;
+  /** Set inside a transaction. */
+  readonly keyspace?: Keyspace;
   readonly pairBytesMax: number;
   /** True if one transaction may access any keys of database 0. Otherwise it is limited to one slot. */
   readonly mayCrossSlots: boolean;

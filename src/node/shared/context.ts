@@ -17,6 +17,7 @@ import type { Row, Timestamp } from '../../rows/row.ts';
 import { rowTime, rowTimestamp, timestampTime } from '../../rows/row.ts';
 import { hasActor, isSiblingsRow, writesIn } from '../../rows/siblings.ts';
 import type { Topology } from '../../topology/topology.ts';
+import type { ListingRequests } from '../api/api.ts';
 import type { CrossSlotMode, NodeLimits } from '../api/options.ts';
 import type { Links } from '../peers/links.ts';
 import type { Collections } from './collections.ts';
@@ -69,6 +70,7 @@ export interface NodeContext {
   /** Builds the rows of writes under the `siblings` policy. */
   readonly siblings: SiblingComposer;
   readonly scripts: ScriptRegistry;
+  readonly listings: ListingRequests;
   /** Tracks updates that are unsafe under their key's policy. */
   readonly unsafeUpdates: UnsafeUpdates;
   readonly hedgeBudget: HedgeBudget;

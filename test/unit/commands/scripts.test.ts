@@ -57,8 +57,8 @@ describe('a script', () => {
       /tag\}, as in \{user7\}:cart and \{user7\}:total, or use database 1 /,
     );
     assert.match(
-      evaluate(client, 'return redis.call("DBSIZE")'),
-      /^-ERR DBSIZE is not allowed from script: it operates on all keys/,
+      evaluate(client, 'return redis.call("RANDOMKEY")'),
+      /^-ERR RANDOMKEY is not allowed from script: it operates on all keys/,
     );
   });
 

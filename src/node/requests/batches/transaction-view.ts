@@ -37,7 +37,13 @@ import {
 } from '../../../rows/row.ts';
 import { lazyVersionsOfRow, type RowVersions, versionsOfBody } from '../../../rows/siblings.ts';
 import type { Attempt, Scope } from '../../../wire/request-messages.ts';
-import { KeyNotLoaded, type KeysView, type Versions, type WriteProgress } from '../../api/api.ts';
+import {
+  KeyNotLoaded,
+  type Keyspace,
+  type KeysView,
+  type Versions,
+  type WriteProgress,
+} from '../../api/api.ts';
 import { newestOf, type PendingRows } from '../../shared/collections.ts';
 import { isTooFarAhead, type NodeContext, quorumError } from '../../shared/context.ts';
 import { returnedFor } from '../../shared/returned-request.ts';
@@ -233,6 +239,7 @@ export interface BatchKeys {
   readonly wall: number;
   /** Returns the state of a key that the batch has accessed. */
   find(key: ByteString): KeyState | undefined;
+  readonly states: readonly KeyState[];
   /** Reads an undeclared key. Returns undefined if the read does not complete synchronously. */
   read(key: ByteString, policy: Policy): KeyState | undefined;
   /** Starts loading all parts of a large collection, for the next run of the transactions. */
@@ -247,6 +254,8 @@ export interface KeyPolicies {
   policyOf(key: ByteString): Policy;
   /** See `KeysView`. */
   isLong?: boolean;
+  /** See `Keyspace`. */
+  memo?: Map<string, unknown>;
   /** The declared keys. The transaction may access others. */
   readonly keys: readonly ByteString[];
   /** Set if its origin may retry it. */
@@ -308,6 +317,21 @@ export class TransactionView implements KeysView {
 
   get isInDoubt(): boolean {
     return this.#policies.attempt?.isInDoubt === true;
+  }
+
+  get keyspace(): Keyspace {
+    const kindOf = (state: KeyState | undefined): number | undefined => {
+      const written = state && this.#writtenOf(state);
+      return written?.collection === undefined ? written?.body?.kind : written.collection.kind;
+    };
+    this.#policies.memo ??= new Map();
+    return {
+      requests: this.#context.listings,
+      memo: this.#policies.memo,
+      writtenKeys: () =>
+        this.#keys.states.filter((state) => kindOf(state) !== undefined).map(({ key }) => key),
+      writtenKind: (key) => kindOf(this.#keys.find(key)),
+    };
   }
 
   /** See `CommitPath.changeLoan`. */

@@ -357,6 +357,10 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     this.#advance();
   }
 
+  get states(): readonly KeyState[] {
+    return this.#states;
+  }
+
   find(key: ByteString): KeyState | undefined {
     if (this.#index !== undefined) return this.#index.get(key);
     for (const state of this.#states) if (state.key === key) return state;
