@@ -32,6 +32,8 @@ const cacheFactor = 10;
  */
 const sampleValidMs = 60_000;
 const sampleRefreshMs = 5000;
+/** A sample of few keys is reused likewise if it took longer than this, as among the tombstones of a queue. */
+const slowSampleMs = 25;
 
 /** Receives undefined if no count is available yet. */
 type StatsCallback = (stats: KeyStats | undefined) => void;
@@ -51,8 +53,8 @@ export class KeyCount {
   /** The cached DBSIZE result and its expiry, in monotonic milliseconds. */
   #cached: { readonly keys: number; readonly until: number } | undefined;
   #isRefreshing = false;
-  /** The last sample of a large key space, and when it or its refresh started. */
-  #sample: { readonly stats: KeyStats; at: number } | undefined;
+  /** The last sample, and when it or its refresh started. */
+  #sample: { readonly stats: KeyStats; readonly isSlow: boolean; at: number } | undefined;
   #flushes = 0;
 
   /** Counts the keys. For a large key space the result may be a recently cached one. */
@@ -76,26 +78,32 @@ export class KeyCount {
   /** Counts the keys as `count` does, and samples their expiry times. */
   stats(sources: KeySources, options: RequestOptions, done: (stats: KeyStats | CodedError) => void): void {
     this.count(sources, options, (error, keys) => {
-      const sample = this.#sample;
-      const now = sources.node.monotonic();
       if (error !== undefined) done(error);
       else if (keys <= cacheKeysMin) sampleKeys(sources, keys, done);
-      else if (sample === undefined || now - sample.at >= sampleValidMs)
-        this.#takeSample(sources, keys, done);
-      else {
-        const { stats } = sample;
-        done({ ...stats, keys, expires: Math.round((stats.expires * keys) / stats.keys) });
-        if (now - sample.at < sampleRefreshMs) return;
-        sample.at = now;
-        this.#takeSample(sources, keys, () => {});
-      }
+      else this.#reuseSample(sources, keys, done);
     });
+  }
+
+  /** Scales the last sample to `keys`, unless it is too old. */
+  #reuseSample(sources: KeySources, keys: number, done: (stats: KeyStats) => void): void {
+    const sample = this.#sample;
+    const now = sources.node.monotonic();
+    if (sample === undefined || now - sample.at >= sampleValidMs) {
+      this.#takeSample(sources, keys, done);
+      return;
+    }
+    const { stats } = sample;
+    done({ ...stats, keys, expires: Math.round((stats.expires * keys) / stats.keys) });
+    if (now - sample.at < sampleRefreshMs) return;
+    sample.at = now;
+    this.#takeSample(sources, keys, () => {});
   }
 
   #takeSample(sources: KeySources, keys: number, done: (stats: KeyStats) => void): void {
     const [at, flushes] = [sources.node.monotonic(), this.#flushes];
     sampleKeys(sources, keys, (stats) => {
-      if (flushes === this.#flushes) this.#sample = { stats, at };
+      const isSlow = sources.node.monotonic() - at > slowSampleMs;
+      if (flushes === this.#flushes && keys > 0) this.#sample = { stats, at, isSlow };
       done(stats);
     });
   }
@@ -148,9 +156,10 @@ export class KeyCount {
       const keys = before + found;
       if (error !== undefined) this.#end(sources, this.#stats);
       else if (end === SLOT_COUNT) {
-        sampleKeys(sources, keys, (stats) =>
-          this.#end(sources, flushes === this.#flushes ? stats : undefined),
-        );
+        const sampled = (stats: KeyStats): void =>
+          this.#end(sources, flushes === this.#flushes ? stats : undefined);
+        if (this.#sample?.isSlow) this.#reuseSample(sources, keys, sampled);
+        else this.#takeSample(sources, keys, sampled);
       } else if (keys <= quickKeysMax) this.#countFrom(sources, end, keys, flushes);
       else {
         this.#continueInBackground(sources, Math.round((keys * SLOT_COUNT) / end));

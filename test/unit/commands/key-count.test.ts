@@ -128,6 +128,24 @@ describe('the number of keys', () => {
     assert.match(queue.ask('info'), /db1:keys=1,/, 'it is exact again once counting is quick');
   });
 
+  it('stays exact in database 0 where sampling is slow, and connecting clients share a sample', () => {
+    let samples = 0;
+    class SlowNode extends FakeNode {
+      override scan(...args: Parameters<FakeNode['scan']>): void {
+        samples++;
+        this.now += 100;
+        super.scan(...args);
+      }
+    }
+    const { client } = fakeServer(new SlowNode());
+    for (let i = 1; i <= 10; i++) {
+      client.ask(`set k${i} v${i > 5 ? ' ex 100' : ''}`);
+      assert.equal(keysIn(client.ask('info')), i);
+    }
+    assert.equal(samples, 1);
+    assert.match(client.ask('info keyspace'), /db0:keys=10,expires=5,/);
+  });
+
   it('is not followed by a scan for a sample where there are none', () => {
     const node = new FakeNode();
     node.scan = () => assert.fail('scanned');
