@@ -22,5 +22,7 @@ export function withTransfers(prng: Prng, plan: Plan): Plan {
   // every request must succeed nevertheless, it gets the product's default timeout.
   const isSlow = isFaultFree(plan) && (plan.churn !== undefined || plan.backups !== undefined);
   const requestTimeoutMs = Math.max(plan.requestTimeoutMs, isSlow ? 3000 : 0);
-  return { ...plan, requestTimeoutMs, transfers };
+  // The loans and reads of one transfer are several requests, and so are the returns that follow it.
+  const requestsMax = Math.max(plan.requestsMax, 16);
+  return { ...plan, requestTimeoutMs, requestsMax, transfers };
 }

@@ -176,11 +176,12 @@ export class Transfers {
     });
   }
 
-  /** It declares none, some or all of its keys. */
+  /** It declares none, some or all of its keys. Some first list keys, which pauses their batch. */
   #scriptOf(commands: readonly CommandLine[]): CommandLine {
     const keys = commands.slice(0, this.#random.between(0, commands.length)).map(([, key]) => key!);
     const args = commands.flatMap((command) => [String(command.length), ...command]);
-    return ['EVAL', script, String(keys.length), ...keys, ...args];
+    const listing = !this.#isFinal && this.#random.chance(0.1) ? "redis.call('KEYS', '*account') " : '';
+    return ['EVAL', listing + script, String(keys.length), ...keys, ...args];
   }
 
   #note(machine: Machine, account: number): void {
