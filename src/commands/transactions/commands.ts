@@ -18,7 +18,7 @@ import { olderLimitError } from '../../node/api/large-values.ts';
 import { flattened } from '../../resp/long-reply.ts';
 import { EncodedReply, ErrorReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import { databaseOf } from '../../ring/databases.ts';
-import { slotOf, WIDE_SLOT } from '../../ring/slots.ts';
+import { slotOf, WIDE_KEY, WIDE_SLOT } from '../../ring/slots.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { refuse } from '../core/arguments.ts';
 import { Call, type CallRunner, type HandlerTable } from '../core/command.ts';
@@ -163,7 +163,12 @@ class Execution {
   }
 
   #scopeOf({ index, keys }: QueuedCommand): Scope {
-    return this.#call.context.table.all[index]!.takesPolicy ? (this.#slotOf(keys) ?? 'everywhere') : 'here';
+    const { takesPolicy, spec } = this.#call.context.table.all[index]!;
+    if (!takesPolicy) return 'here';
+    // A script without declared keys may access any.
+    if (this.#spansSlots && keys.length === 0 && spec.group === 'scripting' && spec.keys !== undefined)
+      return WIDE_SLOT;
+    return this.#slotOf(keys) ?? 'everywhere';
   }
 
   #resume(): void {
@@ -247,7 +252,8 @@ class Execution {
   #maySplit(part: readonly number[], failure: CodedError): boolean {
     if (!this.#spansSlots || this.#watched.length > 0) return false;
     const keys = part.flatMap((at) => this.#queued[at]!.keys);
-    return !areInOneSlot(keys) && (lacksMajority(this.#call, keys, failure) || isTooLarge(failure));
+    const isInOneSlot = areInOneSlot(keys) && part.every((at) => this.#queued[at]!.keys.length > 0);
+    return !isInOneSlot && (lacksMajority(this.#call, keys, failure) || isTooLarge(failure));
   }
 
   /** Goes on slot by slot, from the command at `from`. */
@@ -380,7 +386,7 @@ function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): Byte
       if (changed !== undefined) return changed;
     }
   }
-  return commands[0]!.keys[0]!;
+  return commands.find(({ keys }) => keys.length > 0)?.keys[0] ?? WIDE_KEY;
 }
 
 /** Executes a call that writes at the coordinator of its keys, and replies. Not for scripts or SORT. */

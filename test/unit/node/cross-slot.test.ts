@@ -407,6 +407,30 @@ describe('a transaction over several slots', () => {
   });
 });
 
+describe('a script without declared keys', () => {
+  const increment = (key: string) => ['EVAL', "return redis.call('INCR', ARGV[1])", '0', key];
+
+  it('is part of its transaction', () => {
+    const { cluster, wide, lender, near, far, at } = begin();
+    const [client, other] = [at(lender), at(wide)];
+    const transaction = ['MULTI', increment(far), `INCR ${near}`, 'EXEC'];
+    assert.equal(client.askAndWait(`WATCH ${near}`, ...transaction), '*2|:1|:1|');
+    client.askAndWait(`WATCH ${near}`);
+    other.askAndWait(`INCR ${near}`);
+    assert.equal(client.askAndWait(...transaction), '*-1|');
+    assert.equal(client.askAndWait('MULTI', increment(far), increment(near), 'EXEC'), '*2|:2|:3|');
+    assert.equal(client.askAndWait('MULTI', ['EVAL', 'return 7', '0'], 'EXEC'), '*1|:7|');
+    cluster.finish();
+  });
+
+  it('runs by itself without a majority', () => {
+    const { cluster, wide, second, lender, near, far, at } = begin({ policy: 'PA/EC' });
+    for (const id of [wide, second]) cluster.kill(id);
+    assert.equal(at(lender).askAndWait('MULTI', `INCR ${far}`, increment(near), 'EXEC'), '*2|:1|:1|');
+    assert.equal(at(lender).askAndWait('MULTI', increment(far), 'EXEC'), '*1|:2|');
+  });
+});
+
 describe('a pipeline', () => {
   it('does not read a key before WATCH has', () => {
     const { cluster, lender, far, at } = begin();
