@@ -41,6 +41,18 @@ describe('clean-up of expired rows', () => {
     cluster.finish();
   });
 
+  test('under memory pressure, a value goes within two seconds of its expiry, and not before', () => {
+    const cluster = lasting();
+    const { storage } = cluster.seat('n1');
+    const figures = storage.figures();
+    Object.assign(storage, { bytesFree: () => 400, figures: () => ({ ...figures, bytesMemory: 600 }) });
+    const held = () => cluster.ids.map((id) => textOf(cluster.stored(id, 'plum')));
+    cluster.advance(598_900, 100);
+    assert.deepEqual(held(), ['A', 'A', 'A']);
+    cluster.advance(2000, 100);
+    assert.deepEqual(held(), ['', 'A', 'A']);
+  });
+
   test('a jump between two heartbeats is seen at once', () => {
     const cluster = lasting();
     const { clock, node } = cluster.seat('n1');
