@@ -484,8 +484,11 @@ export class RoutedRequest extends InFlightRequest implements Requester {
 
   override expire(): void {
     const { context } = this.#dependencies;
+    // The command layer would split it for lack of a majority, which may have returned.
+    const mustNotSplit = this.#spansSlots && this.#refusal !== errorSlotBusy;
     if (this.#target !== undefined) this.#finish(deadlineError(context, this.#operation, 'unknown'));
-    else if (context.inFlight.closed) this.#finish(deadlineError(context, this.#operation, 'fail'));
+    else if (context.inFlight.closed || mustNotSplit)
+      this.#finish(deadlineError(context, this.#operation, 'fail'));
     else this.#finish(this.#leaderlessError());
   }
 

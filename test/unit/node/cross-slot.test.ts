@@ -483,6 +483,17 @@ describe('without a majority of the wide leader', () => {
     });
   }
 
+  it('a command whose node was frozen past its deadline is not split', () => {
+    const { cluster, lender, near, far, at } = withoutMajority('PA/EC');
+    const write = at(lender).send(`MSET ${near} 5 ${far} 6`);
+    cluster.advance(100);
+    const thaw = freeze(cluster, lender);
+    cluster.advance(4000);
+    thaw();
+    advanceUntil(cluster, () => !write.pending);
+    assert.match(shown(write), /^-TRYAGAIN the write did not finish in time; nothing was written/);
+  });
+
   it('linearizable ones are refused, and write nothing', () => {
     const { cluster, lender, far, at, both } = withoutMajority('PC/EC');
     assert.match(at(lender).askAndWait(...both), /^-TRYAGAIN /);
