@@ -267,6 +267,8 @@ class Run {
     this.#quiesce();
     const recovered = this.#states();
     if (this.#transfers !== undefined) {
+      // A listing whose request was dropped holds up the wide leader until it times out.
+      this.#awaitIdle();
       this.#transfers.probe();
       // A replica may miss a transfer, and no read at R=N follows for the accounts.
       leftovers.push(...this.#recovery.await(this.#schedule.now));

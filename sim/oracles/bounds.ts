@@ -104,6 +104,15 @@ function isInDoubtByFlush({ plan, history, epochChanges }: RunRecord, op: OpReco
   );
 }
 
+/** A pipelined read fails with the update whose transaction it shared. */
+function sharesDoubt(run: RunRecord, op: OpRecord): boolean {
+  const isBatched = ({ node, invokedAt, returnedAt }: OpRecord): boolean =>
+    node === op.node && invokedAt === op.invokedAt && returnedAt === op.returnedAt;
+  return (
+    op.outcome === 'none' && run.history.some((other) => isBatched(other) && isInDoubtByFlush(run, other))
+  );
+}
+
 function checkFaultFree(run: RunRecord): Finding[] {
   const findings: Finding[] = [];
   const increments = new Map<number, OpRecord[]>();
@@ -111,7 +120,7 @@ function checkFaultFree(run: RunRecord): Finding[] {
     // Even without faults, the sibling limit applies, and a joining or leaving node rejects requests.
     const isJoiningOrLeaving = run.plan.churn !== undefined && (op.code === 'LOADING' || op.code === 'MOVED');
     const isExcused = op.code === 'SIBLINGS' || isJoiningOrLeaving || isFlushWaiting(run.plan, op);
-    if (op.outcome !== 'ok' && !isExcused && !isInDoubtByFlush(run, op)) {
+    if (op.outcome !== 'ok' && !isExcused && !isInDoubtByFlush(run, op) && !sharesDoubt(run, op)) {
       findings.push({
         oracle: 'calm',
         text: `in a fault-free run, ${describeOp(op)} returned ${op.outcome} ${op.code}`,

@@ -8,7 +8,7 @@
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Steps } from '../../base/steps.ts';
-import { KeyNotLoaded, type Keyspace, REQUEST_DEFAULTS, type ScanEntry } from '../../node/api/api.ts';
+import { KeyNotLoaded, type Keyspace, type RequestOptions, type ScanEntry } from '../../node/api/api.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
 import { isReceiptKey } from '../../ring/receipt-keys.ts';
@@ -24,6 +24,8 @@ const pageKeysMin = 1000;
 const keysMax = 100_000;
 /** A script whose pattern or cursor differs in each run would otherwise never end. */
 const restartsMax = 100;
+/** The slot's other updates wait for the listings of a transaction, at most for this many milliseconds. */
+const listingMsMax = 5000;
 
 interface Page {
   readonly cursor: number;
@@ -75,8 +77,9 @@ function* resultOf<T>(request: (done: (error: CodedError | undefined, result: T)
   }
   const { error, result } = state.outcome!;
   if (error === undefined) return result;
-  // Not `quorum-unreachable`, which would send the script to other leaders.
-  throw new CodedError('overloaded', 'fail', `the script could not list the keys: ${error.message}`);
+  // If this node drains, the origin tries another. For `quorum-unreachable`, it would try them all in vain.
+  const code = error.code === 'unavailable' ? error.code : 'overloaded';
+  throw new CodedError(code, 'fail', `the script could not list the keys: ${error.message}`);
 }
 
 export class Listings {
@@ -117,12 +120,20 @@ export class Listings {
     throw new ListingNeeded(this.#keyspace, this.#count(name));
   }
 
+  /** @throws CodedError if none is left */
+  #timeLeft(): RequestOptions {
+    const { memo, requests } = this.#keyspace;
+    const now = requests.monotonic();
+    const deadline = (memo.get('deadline') as number | undefined) ?? now + listingMsMax;
+    memo.set('deadline', deadline);
+    if (now >= deadline) throw limitError(`list keys for at most ${listingMsMax / 1000} s`);
+    return { timeoutMs: deadline - now };
+  }
+
   *#count(name: string): Steps<void> {
     const { memo, requests } = this.#keyspace;
-    memo.set(
-      name,
-      yield* resultOf<number>((done) => requests.countDatabase(this.#database, REQUEST_DEFAULTS, done)),
-    );
+    const options = this.#timeLeft();
+    memo.set(name, yield* resultOf<number>((done) => requests.countDatabase(this.#database, options, done)));
   }
 
   #all(filter: KeyFilter): readonly ScanEntry[] {
@@ -166,8 +177,9 @@ export class Listings {
   *#load(scan: Scan, filter: KeyFilter, count: number, from: number, pageCount: number): Steps<void> {
     const { requests } = this.#keyspace;
     for (let [cursor, left] = [from, pageCount]; left > 0; left--) {
+      const options = this.#timeLeft();
       const page = (yield* resultOf<Page | undefined>((done) =>
-        requests.scan(cursor, count, REQUEST_DEFAULTS, done, this.#database),
+        requests.scan(cursor, count, options, done, this.#database),
       ))!;
       const entries = page.entries.filter(({ key, kind }) => matchesFilter(filter, key, kind));
       scan.pages.set(cursor, { cursor: page.cursor, entries });

@@ -183,7 +183,7 @@ export interface KeysView {
   readonly keyspace: Keyspace;
 }
 
-export type ListingRequests = Pick<NodeApi, 'scan' | 'countDatabase'>;
+export type ListingRequests = Pick<NodeApi, 'scan' | 'countDatabase' | 'monotonic'>;
 
 /** What a transaction needs to list keys. A listing is not part of its read set. */
 export interface Keyspace {

@@ -106,6 +106,17 @@ describe('a script that lists keys', () => {
     assert.equal(client.askAndWait(`GET ${key}`), '$-1|');
   });
 
+  it('is ended after 5 s if a replica does not answer', () => {
+    const { cluster, client } = begin();
+    cluster.seat('n2').storage.range = () => {};
+    const answer = client.send(['EVAL', clearByKeys, '0', 'page:*']);
+    assert.equal(
+      advanceUntil(cluster, () => !answer.pending, 6000),
+      5000,
+    );
+    assert.match(shown(answer), /^-TRYAGAIN the script could not list the keys/);
+  });
+
   it('is ended after too many listings', () => {
     const { client, run } = begin();
     const script = "redis.call('SET', 'a', 1) for i = 1, 200 do redis.call('KEYS', i) end";
