@@ -224,6 +224,11 @@ function testCluster(release: Release, stored: Directories): void {
   it('has nodes that show what those of the release did', () => compareSurface(release, nodes));
 
   if (updates) it('is updated as the release updates it', () => replay(nodes, 'n3', updates));
+
+  it('keeps the mode split', async () => {
+    for (const name of names)
+      assert.match(await nodes.ask(name, 'LMOVE', 'a', 'b', 'LEFT', 'LEFT'), /CROSSSLOT/);
+  });
 }
 
 async function compareSurface(release: Release, nodes: Nodes): Promise<void> {

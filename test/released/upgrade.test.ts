@@ -196,6 +196,33 @@ function testUpgrade(release: Release): void {
     });
   });
 
+  async function switchTo(mode: string): Promise<void> {
+    assert.equal(await nodes.ask('n2', 'CONFIG', 'SET', 'cross-slot', mode), 'OK');
+    for (const name of nodes.terminals.keys())
+      await until(async () => (await nodes.ask(name, 'CONFIG', 'GET', 'cross-slot')).includes(mode), mode);
+  }
+
+  it('splits commands by slot until it is switched, also at the member with new data', async () => {
+    await nodes.ask('n1', 'RPUSH', 'from', 'a', 'b', 'c', 'd');
+    const move = (name: string) => nodes.ask(name, 'LMOVE', 'from', 'to', 'LEFT', 'RIGHT');
+    for (const name of nodes.terminals.keys()) assert.match(await move(name), /CROSSSLOT/);
+    await switchTo('atomic');
+    for (const name of nodes.terminals.keys()) assert.match(await move(name), /^[a-d]$/);
+  });
+
+  it('goes back on the same data once the loans are returned, and forth again', async () => {
+    await switchTo('split');
+    for (const name of nodes.terminals.keys()) {
+      const metrics = async () => (await fetch(nodes.url(name, '/metrics'))).text();
+      await until(async () => /^dure_slots_borrowed\S* 0$/m.test(await metrics()), 'no slot is borrowed');
+    }
+    await replace('n1', installed.command);
+    assert.doesNotMatch(nodes.processes.get('n1')!.stdout, /disk-lost-rows/);
+    assert.equal(await nodes.ask('n1', 'RPUSH', 'to', 'e'), '(integer) 5');
+    await replace('n1', DURE);
+    assert.equal(await nodes.ask('n1', 'LRANGE', 'to', '0', '-1'), '[a, b, c, d, e]');
+  });
+
   it('serves the client of the release, and an embedded node of it as a member', async () => {
     await useClient(released!, addresses(), 'z:');
     app = await useEmbedded(released!, {
