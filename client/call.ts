@@ -28,6 +28,8 @@ export interface Operation<T> {
   readonly isWrite: boolean;
   /** True if it may be retried even when an earlier attempt may have been applied. */
   readonly isRepeatable: boolean;
+  /** It goes to a random node, whatever the routing. */
+  readonly isSpread?: boolean;
   /** True if it is sent with a request id, which makes a retry safe. */
   readonly takesId?: boolean;
   /**

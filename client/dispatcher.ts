@@ -26,6 +26,7 @@ import { deadlineMsMax } from './deadlines.ts';
 import { Directory, type DirectoryOptions } from './directory.ts';
 import { DureError, invalid } from './errors.ts';
 import { Emitter } from './events.ts';
+import { HotSlots } from './hot-slots.ts';
 import type { Link } from './link.ts';
 import { ClientCounters } from './metrics.ts';
 import { type BlockingCommand, type ConsistencyArgs, withConsistency } from './operations.ts';
@@ -93,6 +94,7 @@ export class Dispatcher implements CallHost {
   #isFull = false;
   /** Called when the last in-flight call settles during `close`. */
   #onIdle: (() => void) | undefined;
+  readonly #hotSlots: HotSlots = new HotSlots();
 
   constructor(options: DispatcherOptions) {
     this.#options = options;
@@ -119,6 +121,13 @@ export class Dispatcher implements CallHost {
 
   isStrict(key: string): boolean {
     return this.#directory.policies?.isStrict(key) === true;
+  }
+
+  /** Counts a GET, and returns true if it should go to any node instead of the first replica. */
+  isHot(consistency: ConsistencyArgs, key: string, slot: number): boolean {
+    const isEventual =
+      consistency.length === 0 ? this.#directory.policies?.isEventual(key) : consistency.join() === 'PA/EL';
+    return isEventual === true && this.#hotSlots.read(slot, now());
   }
 
   get callsInFlight(): number {
@@ -162,6 +171,7 @@ export class Dispatcher implements CallHost {
         const call = new Call(operation, times, signal, this, resolve, reject);
         this.counters.requests += 1;
         this.#budget.deposit();
+        if (operation.isWrite) this.#hotSlots.written(operation.slot);
         if (operation.takesId === true) call.id = this.#acquireId(operation.slot);
         this.#start(call as Call<unknown>);
       }
@@ -341,7 +351,7 @@ export class Dispatcher implements CallHost {
     const slot = keySlot < 0 ? keySlot : (this.#options.slot ?? keySlot);
     const directory = this.#directory;
     const replicas = slot < 0 ? noNodes : (directory.topology?.nodesOf(slot) ?? noNodes);
-    if (this.#options.routing === 'replicas') {
+    if (this.#options.routing === 'replicas' && call.operation.isSpread !== true) {
       for (const address of replicas) {
         if (isEligible?.(address) === false) continue;
         if (this.#send(call, directory.link(address), true)) return true;

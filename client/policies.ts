@@ -1,5 +1,5 @@
 /**
- * The client's copy of the cluster's policies, reduced to which prefixes use a strict quorum. For those keys,
+ * The client's copy of the cluster's policies, reduced to which prefixes use a strict quorum or `PA/EL`. For strict keys,
  * a write with an unknown outcome is retried only with a request id, and reads bypass the near cache.
  *
  * Policies are refreshed with the slot map. If the nodes lack or deny the command, no prefix is considered
@@ -12,6 +12,7 @@ import { MapReply, type RespValue } from '../src/resp/value.ts';
 interface Rule {
   readonly prefix: string;
   readonly isStrict: boolean;
+  readonly isEventual?: boolean;
 }
 
 /** Sanity limit: a Dure node never sends more rules. */
@@ -32,6 +33,11 @@ export class Policies {
     if (!this.#hasStrict) return false;
     return this.#rules.find(({ prefix }) => key.startsWith(prefix))?.isStrict === true;
   }
+
+  /** Returns true if the key's policy is `PA/EL`. */
+  isEventual(key: string): boolean {
+    return this.#rules.find(({ prefix }) => key.startsWith(prefix))?.isEventual === true;
+  }
 }
 
 /** Parses the reply to `DURE.POLICY LIST`. Anything unrecognized counts as not strict. */
@@ -41,10 +47,10 @@ export function readPolicies(reply: RespValue): Policies {
   for (const entry of reply as readonly RespValue[]) {
     if (!(entry instanceof MapReply)) continue;
     const fields = new Map(entry.pairs.map(([name, value]) => [textOf(name), textOf(value)]));
-    const prefix = fields.get('prefix');
+    const [prefix, policy = ''] = [fields.get('prefix'), fields.get('policy')];
     // Matches `PC/EC` or `R=1 W=3 STRICT`, for example.
-    if (prefix !== undefined)
-      rules.push({ prefix, isStrict: /^PC\/|\bSTRICT\b/.test(fields.get('policy') ?? '') });
+    const isStrict = /^PC\/|\bSTRICT\b/.test(policy);
+    if (prefix !== undefined) rules.push({ prefix, isStrict, isEventual: policy.startsWith('PA/EL') });
   }
   return new Policies(rules);
 }

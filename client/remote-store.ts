@@ -52,7 +52,9 @@ export class RemoteStore implements Store {
   ): Promise<Uint8Array | null> {
     const limits = sharedDeadline(options, this.deadlineMs);
     try {
-      return await this.#dispatcher.call(getOperation(consistency, key), options);
+      const operation = getOperation(consistency, key);
+      const isSpread = this.#dispatcher.isHot(consistency, key, operation.slot);
+      return await this.#dispatcher.call(isSpread ? { ...operation, isSpread } : operation, options);
     } catch (error) {
       if (!(error instanceof DureError) || error.code !== 'WRONGTYPE') throw error;
       // The key holds a collection, which DURE.GET returns as JSON.

@@ -187,6 +187,7 @@ const messages = {
   noCommands: ['No client is sending commands.', '지금은 명령을 보내는 클라이언트가 없습니다.'],
   slowestNode: ['Latencies are those of the slowest node.', '시간은 가장 느린 노드의 값입니다.'],
   hotKeys: ['Hot keys', '가장 많이 찾는 키'],
+  copiedKey: ['served from copies', '사본에서 응답'],
   key: ['Key', '키'],
   noKeys: ['No key was requested in the last few seconds.', '최근 몇 초 동안 요청된 키가 없습니다.'],
   slow: ['Slow commands', '느린 명령'],

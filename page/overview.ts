@@ -180,10 +180,11 @@ function HotKeys({ rates, say }: RatesProps): VNode {
             </thead>
             <tbody>
               ${keys.map(
-                ({ key, db, reads, writes }) => html`<tr key=${`${db} ${key}`}>
+                ({ key, db, reads, writes, isCopied }) => html`<tr key=${`${db} ${key}`}>
                   <th class="key">
                     <span class="share" style=${{ width: `${((reads + writes) / most) * 100}%` }}></span>
                     <a href=${hrefOf('data', key, db)}>${key}</a>${db === 0 ? '' : ` (db ${db})`}
+                    ${isCopied && html`<span class="dim"> ${say('copiedKey')}</span>`}
                   </th>
                   <td>${perSecond(reads)}</td>
                   <td>${perSecond(writes)}</td>

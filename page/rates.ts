@@ -26,6 +26,8 @@ export interface KeyRates {
   readonly db: number;
   readonly reads: number;
   readonly writes: number;
+  /** Set if a node serves it from a copy. */
+  readonly isCopied?: true;
 }
 
 /** The cluster's rates, per second, over one polling interval. */
@@ -111,10 +113,10 @@ function maxLatency(one: number | null, other: number | null | undefined): numbe
 function keyRates(pairs: readonly Pair[]): readonly KeyRates[] {
   const byKey = new Map<string, KeyRates>();
   for (const [, { keys }] of pairs) {
-    for (const { key, db, reads, writes } of keys) {
+    for (const { key, db, reads, writes, isCopied } of keys) {
       const known = byKey.get(`${db} ${key}`);
       const sums = { reads: reads + (known?.reads ?? 0), writes: writes + (known?.writes ?? 0) };
-      byKey.set(`${db} ${key}`, { key, db, ...sums });
+      byKey.set(`${db} ${key}`, { ...known, key, db, ...sums, ...(isCopied && { isCopied }) });
     }
   }
   const all = [...byKey.values()].sort((a, b) => b.reads + b.writes - a.reads - a.writes);

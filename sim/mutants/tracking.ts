@@ -6,6 +6,18 @@ const file = 'src/node/tracking/tracking-handler.ts';
 
 export const TRACKING_MUTANTS: readonly Mutant[] = [
   {
+    name: 'copy-never-expires',
+    description: 'a node serves its first copy of a hot key for as long as the key is hot',
+    patches: [
+      {
+        file: 'src/node/requests/hot-copies.ts',
+        original: 'if (at >= copy.refreshAt) this.#refresh(key, policy, copy, at);',
+        mutated:
+          'if (copy.readAt > 0) copy.readAt = at;\n    else if (at >= copy.refreshAt) this.#refresh(key, policy, copy, at);',
+      },
+    ],
+  },
+  {
     name: 'changes-missed-in-silence',
     description: 'a node that missed invalidations while unreachable receives only later ones',
     patches: [{ file, original: 'if (writer !== undefined) writeAnyChanged(writer);', mutated: '' }],

@@ -94,6 +94,11 @@ const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
   ['dure_slot_loans_total', 'Slots this node borrowed for transactions over several slots', (f) => f.loans],
   ['dure_reads_shared_total', 'Reads coalesced with an identical in-flight read', (f) => f.readsShared],
   [
+    'dure_reads_from_copies_total',
+    'Reads of hot keys that this node served from a copy',
+    (f) => f.readsFromCopies,
+  ],
+  [
     'dure_reads_prefetched_total',
     'Reads that waited for a slow disk without blocking the node',
     (f) => f.prefetches,

@@ -212,6 +212,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#consensus = new SlotConsensus(this.#context, this.#context.records, random, wakeToSend);
     const { updates } = options;
     this.#requests = new Requests(this.#context, this.#policies, updates, this.#consensus, wake);
+    // A client would cache a stale copy that no invalidation follows.
+    this.#requests.reads.copies.isSuspended = () => this.tracking.hasClients;
     this.#events = new KeyEvents({
       context: this.#context,
       storage,
@@ -673,6 +675,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
+    this.#requests.reads.copies.written(key);
     if (this.#events.classes !== 0) this.#events.write(this, key, body, options, done);
     else this.#requests.writes.write(key, body, options, false, done);
   }
@@ -684,7 +687,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     options: RequestOptions,
     done: UpdateDone,
   ): void {
+    if (options.isReadOnly !== true) this.#requests.reads.copies.written(key);
     this.#requests.updates.update(key, operation, args, options, false, done);
+  }
+
+  get copiedKeys(): readonly ByteString[] {
+    return this.#requests.reads.copies.keys;
   }
 
   runSteps(steps: Steps<void>): void {

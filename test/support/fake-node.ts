@@ -344,6 +344,8 @@ export class FakeNode implements NodeApi {
     });
   }
 
+  readonly copiedKeys: readonly ByteString[] = [];
+
   runSteps(steps: Steps<void>): void {
     runToEnd(steps);
   }
@@ -531,6 +533,7 @@ export class FakeNode implements NodeApi {
       crossSlotWithoutMajority: 0,
       slotsBorrowed: 0,
       readsShared: 0,
+      readsFromCopies: 0,
       prefetches: 0,
       forwards: 0,
       hedges: 0,

@@ -14,6 +14,7 @@ import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { slotOf } from '../../ring/slots.ts';
 import { sendTransaction } from '../transactions/commands.ts';
 import type { Call, Handler } from './command.ts';
 import {
@@ -81,6 +82,8 @@ export function isLocalRead(call: Call, keys: readonly ByteString[]): boolean {
   const options: ReadOptions = { ...silent(call), isSmallOnly: true };
   return keys.every((key) => {
     if (!isAlone && (policyOf(call, key).r > 1 || isLinearizable(call, key))) return false;
+    // Copies of hot keys differ in age.
+    if (!node.table.isReplica(slotOf(key), node.id)) return false;
     let isAnswered = false;
     node.read(key, options, (error, row) => {
       isAnswered = error === undefined && (row?.length ?? 0) <= LARGE_BYTES;

@@ -37,6 +37,8 @@ export interface KeyActivity {
   readonly db: number;
   readonly reads: number;
   readonly writes: number;
+  /** Set if this node serves it from a copy. */
+  readonly isCopied?: true;
 }
 
 export interface SlowCommand {
@@ -104,6 +106,7 @@ function activityResponse(node: NodeApi, { statistics, table }: ActivitySources)
   const now = node.monotonic();
   const activity = statistics.watch(now);
   const { reads, writes, updates, storage, ...stats } = node.figures();
+  const { copiedKeys } = node;
   const { user, system } = process.cpuUsage();
   return {
     node: node.id,
@@ -124,6 +127,7 @@ function activityResponse(node: NodeApi, { statistics, table }: ActivitySources)
       key: textOf(keyInDatabase(key)),
       db: databaseOf(key),
       ...rates,
+      ...(copiedKeys.includes(key) ? ({ isCopied: true } as const) : {}),
     })),
     slow: statistics.slowLog.last(slowCommandsMax).map((entry) => {
       const { amount, ...command } = loggedCommand(entry);

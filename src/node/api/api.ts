@@ -347,6 +347,8 @@ export interface NodeFigures extends HintStats, RepairStats {
   readonly loans: number;
   readonly slotsBorrowed: number;
   readonly readsShared: number;
+  /** Reads that a copy of a hot key answered. */
+  readonly readsFromCopies: number;
   /** Reads that waited for a slow disk in the background. */
   readonly prefetches: number;
   readonly forwards: number;
@@ -527,6 +529,8 @@ export interface NodeApi extends KeysApi {
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database?: number): void;
   /** Counts the live keys of database 0 in slots [`slotFrom`, `slotTo`) across the cluster. */
   count(slotFrom: number, slotTo: number, options: RequestOptions, done: CountDone): void;
+  /** The hot keys that this node serves from copies, although it is not their replica. */
+  readonly copiedKeys: readonly ByteString[];
   /** Counts the live keys of a database. */
   countDatabase(database: number, options: RequestOptions, done: CountDone): void;
   /**

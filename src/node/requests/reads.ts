@@ -26,6 +26,7 @@ import type {
   ValuesDone,
   VersionsDone,
 } from '../api/api.ts';
+import { REQUEST_DEFAULTS } from '../api/api.ts';
 import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
 import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
@@ -41,6 +42,7 @@ import {
   fetchCollectionArguments,
 } from './fetch-collection.ts';
 import { writeReadCall } from './forward-codec.ts';
+import { HotCopies } from './hot-copies.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
@@ -57,7 +59,10 @@ const errorLargeRow = new CodedError(
   'the value is large and must be read separately',
 );
 
+const smallOnly: ReadOptions = { isSmallOnly: true };
+
 export class Reads {
+  readonly copies: HotCopies;
   readonly #dependencies: RequestDependencies;
   readonly #context: NodeContext;
   readonly #policies: Policies;
@@ -83,6 +88,9 @@ export class Reads {
     this.#large = large;
     this.#updates = updates;
     this.#readBatches = readBatches;
+    this.copies = new HotCopies(context, (key, policy, done) =>
+      this.#route('read', key, policy, admission.deadline(REQUEST_DEFAULTS), smallOnly, done),
+    );
   }
 
   /** Call it last before the iteration's frames are sent. */
@@ -216,14 +224,13 @@ export class Reads {
       return;
     }
     if (!forwarded && coordinatorOf(context, slot, 'read', policy, NONE_TRIED) !== context.self) {
-      this.#route(
-        'read',
-        key,
-        policy,
-        this.#admission.deadline(options),
-        options,
-        this.#onRow(rowKey, policy, raw, done),
-      );
+      const onRow = this.#onRow(rowKey, policy, raw, done);
+      const copy = raw ? undefined : this.copies.find(key, policy);
+      if (copy !== undefined) onRow(undefined, copy ?? undefined);
+      else {
+        this.copies.count(key, policy);
+        this.#route('read', key, policy, this.#admission.deadline(options), options, onRow);
+      }
       return;
     }
     const localRow = raw && !forwarded ? undefined : this.#tryReadLocal(rowKey, plan, policy);
@@ -300,7 +307,18 @@ export class Reads {
           valuesOfRow(row, context.wall(), visibleFlushMark(context, rowKey, row, policy)),
         );
     };
-    this.read(key, options, false, onRow, true);
+    const copy = this.#copyOf(key, rowKey, policy);
+    if (copy === undefined) this.read(key, options, false, onRow, true);
+    else {
+      context.counters.reads++;
+      onRow(undefined, copy ?? undefined);
+    }
+  }
+
+  /** See `HotCopies.find`. */
+  #copyOf(key: ByteString, rowKey: RowKey, policy: Policy): Row | null | undefined {
+    if (policy.r > 1 || this.#context.plans.of(rowKeySlot(rowKey)).selfIsReplica) return undefined;
+    return this.#admission.refusal(key, false) === undefined ? this.copies.find(key, policy) : undefined;
   }
 
   /** Returns a callback that answers with the raw or the visible row. */
@@ -362,9 +380,20 @@ export class Reads {
       return undefined;
     if ((!mayBlock && this.#wouldBlock(key)) || this.#queuedBytesOf(key) !== undefined) return undefined;
     const rowKey = rowKeyOf(key);
-    const row = this.#tryReadLocal(rowKey, this.#context.plans.of(rowKeySlot(rowKey)), policy, isBrief);
+    const plan = this.#context.plans.of(rowKeySlot(rowKey));
+    const row = plan.selfIsReplica
+      ? this.#tryReadLocal(rowKey, plan, policy, isBrief)
+      : this.#tryReadCopy(key, policy);
     if (row !== undefined) this.#context.counters.reads++;
     return row;
+  }
+
+  /** Like `#tryReadLocal`, at a node that is not a replica. */
+  #tryReadCopy(key: ByteString, policy: Policy): Row | null | undefined {
+    const row = this.copies.find(key, policy);
+    if (row === undefined || row === null) return row;
+    if (isSiblingsRow(row)) return undefined;
+    return isRowLive(row, rowExpireAt(row) === 0 ? 0 : this.#context.wall()) ? row : null;
   }
 
   /**

@@ -94,5 +94,6 @@ export class Requests {
     this.#large.tick();
     this.#batches.tick(now);
     this.#superseded.tick(now);
+    this.reads.copies.tick(now);
   }
 }

@@ -10,6 +10,7 @@ export class NodeCounters {
   wideUpdates = 0;
   loans = 0;
   readsShared = 0;
+  readsFromCopies = 0;
   prefetches = 0;
   forwards = 0;
   hedges = 0;

@@ -20,6 +20,7 @@ const figures: NodeFigures = {
   crossSlotWithoutMajority: 0,
   slotsBorrowed: 0,
   readsShared: 104,
+  readsFromCopies: 0,
   prefetches: 204,
   forwards: 105,
   hedges: 106,

@@ -63,7 +63,7 @@ describe('rates of the page', () => {
         clockMs: 2,
         keys: [
           { ...key, key: 'x', reads: 3 },
-          { ...key, key: 'y', reads: 2 },
+          { ...key, key: 'y', reads: 2, isCopied: true },
         ],
       },
       {
@@ -77,11 +77,11 @@ describe('rates of the page', () => {
     );
     const rates = ratesBetween(look({ node: 'a', clockMs: 1 }, { node: 'b', clockMs: 1 }), now, 0);
     assert.deepEqual(
-      rates?.keys.map(({ key, db, reads }) => [key, db, reads]),
+      rates?.keys.map(({ key, db, reads, isCopied }) => [key, db, reads, isCopied]),
       [
-        ['y', 0, 4],
-        ['x', 0, 3],
-        ['y', 1, 1],
+        ['y', 0, 4, true],
+        ['x', 0, 3, undefined],
+        ['y', 1, 1, undefined],
       ],
     );
   });
