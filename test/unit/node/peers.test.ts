@@ -162,7 +162,9 @@ describe('a peer that lies', () => {
     cluster.releaseAll();
     cluster.trace = [];
     cluster.pump();
-    assert.deepEqual(cluster.trace, [], 'nobody wants the answers any more');
+    // The counts that were admitted exchange their barriers with n3.
+    const toRequester = cluster.trace.filter((line) => line.includes('>n2'));
+    assert.deepEqual(toRequester, [], 'nobody wants the answers any more');
     assert.equal(cluster.mustScan('n2', 10_000).length, 2500, 'scans are taken again');
     cluster.finish();
   });

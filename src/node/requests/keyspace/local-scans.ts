@@ -335,8 +335,15 @@ export class LocalScans {
     wanted: IsWanted,
     done: (error: CodedError | undefined, count: number) => void,
   ): void {
-    if (ranges.length === 0) done(undefined, 0);
-    else this.afterBarrier(() => this.#count(ranges, wanted, done));
+    const refusal = ranges.length === 0 ? undefined : this.#admitScan();
+    if (ranges.length === 0 || refusal !== undefined) {
+      done(refusal, 0);
+      return;
+    }
+    this.afterBarrier(() => {
+      this.#activeScans--;
+      if (wanted()) this.#count(ranges, wanted, done);
+    });
   }
 
   #count(
