@@ -605,17 +605,6 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...TRANSFERS, calm: false, faultKinds: ['crash'], faults: [4, 10] },
     seedsMax: 60,
   },
-  {
-    mutant: 'slot-returned-without-record',
-    bias: {
-      ...TRANSFERS,
-      calm: false,
-      durationMs: 3000,
-      faultKinds: ['cut', 'cut-one-way', 'isolate', 'delay'],
-      faults: [4, 10],
-    },
-    seedsMax: 200,
-  },
   { mutant: 'snapshot-without-hold', bias: BACKUPS, seedsMax: 60 },
   { mutant: 'snapshot-shares-memtable', bias: BACKUPS, seedsMax: 60 },
   {

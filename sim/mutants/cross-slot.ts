@@ -42,7 +42,7 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
   ),
   mutant(
     'slot-returned-without-record',
-    'the wide leader returns a slot at once, with a batch in flight or without knowing that it still leads',
+    'the wide leader returns a slot at once, without a record that shows that it still leads and has delivered the rows',
     loans,
     "lastRecord: this.leadership.number,\n      state: 'awaiting-record',",
     "lastRecord: this.leadership.number,\n      state: 'ready',",

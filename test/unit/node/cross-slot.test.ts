@@ -326,7 +326,7 @@ describe('a transaction over several slots', () => {
   );
 
   itCatches(
-    'slot-returned-before-delivery',
+    'slot-returned-before-delivery slot-returned-without-record',
     'keeps a slot until its rows are delivered',
     '$1|2|',
     ({ cluster, wide, second, shared, lender, follower, far, at, both, sendBoth, borrowed }) => {
