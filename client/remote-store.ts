@@ -26,6 +26,9 @@ import {
 } from './operations.ts';
 import type { Store } from './store.ts';
 
+/** A node's refusal of a transaction over several slots. Nodes of 0.2.0 say "lie". */
+const oneSlotOnly = /must (?:be|lie) in one slot/;
+
 export class RemoteStore implements Store {
   readonly #dispatcher: Dispatcher;
 
@@ -99,7 +102,7 @@ export class RemoteStore implements Store {
       .call(transactOperation(consistency, steps, isRepeatable), options)
       .catch((error) => {
         // Whether keys may span slots depends on the cluster's mode, so only a node can tell.
-        const isSplit = error instanceof DureError && error.message.includes('must be in one slot');
+        const isSplit = error instanceof DureError && oneSlotOnly.test(error.message);
         throw isSplit ? new DureError('invalid', error.outcome, false, error.message) : error;
       });
   }
