@@ -24,7 +24,10 @@ export function mergeReadRepair(
   theirs: number,
   waiter: StoredWaiter | undefined,
 ): void {
-  const trusted = theirs > 0 && replica.horizons.acceptsReadRepair(rowKeySlot(rowKey), theirs);
+  const { horizons } = replica;
+  const slot = rowKeySlot(rowKey);
+  // A tombstone that this replica has collected is acknowledged without being stored, whatever the source's horizon.
+  const trusted = (theirs > 0 && horizons.acceptsReadRepair(slot, theirs)) || horizons.isPast(slot, row);
   replica.merge(rowKey, row, waiter, trusted ? 'read-repair' : 'request');
 }
 

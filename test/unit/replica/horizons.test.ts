@@ -103,6 +103,7 @@ describe('horizons', () => {
     assert.equal(handed(0, 90), 'straggler, not held, 0', 'our own may be forgotten');
     assert.equal(handed(80, 0), 'straggler, not held, 0', 'nobody vouches for it');
     assert.equal(handed(80, 80, row(50, KIND_TOMBSTONE)), 'ok, not held, 0', 'it is gone');
+    assert.equal(handed(80, 70, row(50, KIND_TOMBSTONE)), 'ok, not held, 0', 'its holder is a round behind');
     assert.equal(handed(80, 0, row(101)), 'ok, held, 0', 'before the fence nobody asks');
   });
 
