@@ -47,6 +47,7 @@ export type PolicyOption =
       readonly conflicts?: 'siblings' | 'last-write-wins';
       readonly siblingsRead?: 'newest' | 'error';
       readonly ttl?: string;
+      readonly evict?: boolean;
     };
 
 export interface PolicyRuleOption {
@@ -92,7 +93,9 @@ export interface NodeOptions<T> {
   /** Keeps data in memory only. Give either this or `dataDir`. */
   readonly memory?: true;
   /** The `storage` settings; see docs/reference/settings.md. */
-  readonly storage?: Loose<Omit<StorageConfig, 'engine'>>;
+  readonly storage?: Loose<Omit<StorageConfig, 'engine' | 'evictionPolicy'>> & {
+    readonly evictionPolicy?: StorageConfig['evictionPolicy'] | 'none' | 'lru' | 'lfu';
+  };
   /** The replication factor N. Default 3, or the number of members if that is smaller. */
   readonly replicas?: number;
   /** The number of ring partitions: a power of two, fixed when the cluster is created. Default 1024. */

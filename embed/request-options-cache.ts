@@ -3,7 +3,7 @@
 import type { ConsistencyArgs } from '../client/operations.ts';
 import { CodedError } from '../src/base/errors.ts';
 import type { Policy } from '../src/coordinator/policy.ts';
-import { policyFromText } from '../src/coordinator/policy-text.ts';
+import { requestPolicyFromText } from '../src/coordinator/policy-text.ts';
 import { type NodeApi, REQUEST_DEFAULTS, type RequestOptions } from '../src/node/api/api.ts';
 import { errorOf } from './local-call.ts';
 
@@ -39,7 +39,7 @@ export class RequestOptionsCache {
 
   #policyOf(text: string): Policy {
     try {
-      return policyFromText(text, this.#node.replicas);
+      return requestPolicyFromText(text, this.#node.replicas);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       throw errorOf(error, 'none', false);

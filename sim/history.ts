@@ -11,6 +11,7 @@ import type { Outcome } from '../src/base/errors.ts';
 import type { Sibling, WriteEvent } from '../src/causality/version-set.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
 import { decodeEntry, isRecordEntry } from '../src/replica/record-entries.ts';
+import { isEvictionTombstone } from '../src/rows/eviction-tombstone.ts';
 import { isHeadKey, META_PREFIX, type RowKey, rowKeyElement, rowKeyUserKey } from '../src/rows/key.ts';
 import { isSeriesName } from '../src/rows/names.ts';
 import { seriesOf } from '../src/rows/part.ts';
@@ -320,6 +321,8 @@ export class Witness {
   #recordDot(key: string, row: Row): void {
     // An expired row shrinks to a tombstone with the same dot, which is not a reuse.
     if (rowKind(row) === KIND_TOMBSTONE && row.length === ROW_HEADER_BYTES) return;
+    // The timestamp of an eviction is derived from that of the evicted row.
+    if (isEvictionTombstone(row)) return;
     // The key plus the header's checksum (over key, timestamp and value) identifies the row.
     this.#checkDotUnique(rowActor(row), rowCounter(row), key + byteString(row, 28, 32));
   }

@@ -14,7 +14,7 @@ import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
 import { mutantNamed } from './mutants/load.ts';
-import { churnBias, drawPlan, type Plan, readPlan, transfersBias, writePlan } from './plan.ts';
+import { churnBias, drawPlan, evictionBias, type Plan, readPlan, transfersBias, writePlan } from './plan.ts';
 import { type RunResult, runPlan } from './run.ts';
 import { shrinkPlan } from './shrink.ts';
 import { type SeedOutcome, SweepStats, sweepInWorkers } from './sweep.ts';
@@ -71,6 +71,7 @@ function seedRange(from: number, count: number, stride = 1): number[] {
 function planOf(seed: number): Plan {
   if (flags.bug !== undefined) return drawPlan(seed, targetedSearchOf(flags.bug).bias);
   if (flags.transfers) return drawPlan(seed, transfersBias(seed, flags.churn));
+  if (flags.eviction) return drawPlan(seed, evictionBias(seed, flags.churn));
   if (flags.failover) return drawPlan(seed, { failover: flags.churn ? { churn: true } : {} });
   return flags.churn ? drawPlan(seed, churnBias(seed)) : drawPlan(seed);
 }
@@ -81,6 +82,7 @@ const planFlags = [
   ...(flags.churn ? ['--churn'] : []),
   ...(flags.failover ? ['--failover'] : []),
   ...(flags.transfers ? ['--transfers'] : []),
+  ...(flags.eviction ? ['--eviction'] : []),
 ];
 
 /** Runs a plan on the original code, or on the mutant given by `--bug`. */

@@ -1,5 +1,6 @@
 /** The data types of a simulation plan, shared by `plan.ts` and the generators that it calls. */
 
+import type { SizeLimit } from '../src/node/api/eviction.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
 import type { ChurnPlan } from './churn-plan.ts';
 import type { ClockFaults } from './clock.ts';
@@ -128,6 +129,15 @@ export interface TransfersPlan {
   readonly loanIdleMs: number;
 }
 
+/** The workload of `eviction.ts`. */
+export interface EvictionPlan {
+  readonly limit: SizeLimit;
+  readonly forMs: number;
+  /** The expected number of cache keys, and the size of each string. */
+  readonly keys: number;
+  readonly valueBytes: number;
+}
+
 /** Settings of anti-entropy, hinted handoff and tombstone collection, as in `NodeLimits`. */
 export interface Maintenance {
   readonly repairIntervalMs: number;
@@ -168,6 +178,8 @@ export interface Plan {
   readonly backups?: BackupsPlan;
   /** Present if the cluster is in the mode `atomic`. */
   readonly transfers?: TransfersPlan;
+  /** Present if there is a size limit. */
+  readonly eviction?: EvictionPlan;
   readonly durability: 'always' | 'interval';
   readonly requestTimeoutMs: number;
   readonly requestsMax: number;

@@ -28,6 +28,7 @@ import {
   withTwins,
 } from './command-plan.ts';
 import type { DiskProfile } from './disk.ts';
+import { withEviction } from './eviction-plan.ts';
 import { asFailoverPlan, type FailoverBias } from './failover-plan.ts';
 import { drawFaults, FAULT_KINDS, type FaultKind, type PlanFault } from './faults.ts';
 import type { NetworkProfile } from './network.ts';
@@ -76,6 +77,8 @@ export interface PlanBias {
   readonly backups?: boolean;
   /** If true, transactions span slots, as in a third of the unbiased and varied plans. */
   readonly transfers?: boolean;
+  /** If true, a cache exceeds a size limit. */
+  readonly eviction?: boolean;
   /** Makes the plan a failover plan, as a fifth of the unbiased ones are. */
   readonly failover?: FailoverBias;
   /** If true, `withVariations` is applied, as in unbiased plans. */
@@ -93,6 +96,15 @@ export function transfersBias(seed: number, hasChurn: boolean): PlanBias {
     siblings: false,
     transfers: true,
     ...(backups ? { backups, opKinds: { read: 1, write: 1, incr: 1 } } : {}),
+  };
+}
+
+/** Returns a bias for ordinary plans that always have a size limit. */
+export function evictionBias(seed: number, hasChurn: boolean): PlanBias {
+  const churn = hasChurn || new Prng(seed ^ 0x70b0).chance(1 / 3);
+  return {
+    ...(isFailoverSeed(seed) ? { failover: { churn } } : { ...churnBias(seed), churn }),
+    eviction: true,
   };
 }
 
@@ -129,7 +141,8 @@ function isFailoverSeed(seed: number): boolean {
 
 /** Generates the plan of a seed. */
 export function drawPlan(seed: number, bias?: PlanBias): Plan {
-  const plan = drawSingleSlotPlan(seed, bias);
+  const drawn = drawSingleSlotPlan(seed, bias);
+  const plan = bias?.eviction === true ? withEviction(new Prng(seed ^ 0xe71c), drawn) : drawn;
   const prng = new Prng(seed ^ 0x7a5f);
   const isDrawn = prng.chance(1 / 3) && (bias === undefined || bias.isVaried === true);
   return (bias?.transfers ?? isDrawn) && mayTransfer(plan) ? withTransfers(prng, plan) : plan;

@@ -14,6 +14,7 @@ import type { CodedError } from '../src/base/errors.ts';
 import { writeAsUpdate } from '../src/commands/core/write-if.ts';
 import { PolicyTable } from '../src/coordinator/policy.ts';
 import { eventClassesOf } from '../src/node/api/events.ts';
+import { NO_SIZE_LIMIT } from '../src/node/api/eviction.ts';
 import { type Member, NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';
 import { Node } from '../src/node/node.ts';
 import { place } from '../src/ring/placement.ts';
@@ -24,6 +25,7 @@ import { Churn, zonesOf } from './churn.ts';
 import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
 import { Coverage, type KeyCounts } from './coverage.ts';
+import { CACHE_PREFIX, Eviction } from './eviction.ts';
 import { FallbackMonitor } from './fallbacks.ts';
 import { hasLargeClockJumps, type PlanFault } from './faults.ts';
 import { type Phase, Witness } from './history.ts';
@@ -128,7 +130,8 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
     // Only bootstrap nodes are listed. A spare receives the topology when it joins.
     members: members.slice(0, plan.nodes),
     table: simTable(plan.nodes, plan.n, zones),
-    policies: new PolicyTable(policyOfPlan(plan), [], plan.n),
+    policies: policiesOf(plan),
+    sizeLimit: plan.eviction?.limit ?? NO_SIZE_LIMIT,
     durability: plan.durability,
     limits: {
       ...NODE_LIMITS_DEFAULT,
@@ -148,8 +151,15 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
     updates: OPERATIONS,
     crossSlot: plan.transfers === undefined ? 'split' : 'atomic',
     writeAsUpdate,
-    events: eventClassesOf(plan.notifications?.events ?? '')!,
+    events: eventClassesOf((plan.notifications?.events ?? '') + (plan.eviction === undefined ? '' : 'Ee'))!,
   };
+}
+
+function policiesOf(plan: Plan): PolicyTable {
+  const policy = policyOfPlan(plan);
+  if (plan.eviction === undefined) return new PolicyTable(policy, [], plan.n);
+  const cache = { prefix: CACHE_PREFIX, policy: { ...policy, evict: true } };
+  return new PolicyTable({ ...policy, evict: false }, [cache], plan.n);
 }
 
 /** Executes a plan and runs the oracles. */
@@ -178,6 +188,7 @@ class Run {
   readonly #churn: Churn;
   readonly #backups: Backups | undefined;
   readonly #transfers: Transfers | undefined;
+  readonly #eviction: Eviction | undefined;
   readonly #coverage = new Coverage();
   /** The number of register keys in use, and the keys of collections. */
   #keys: number;
@@ -204,7 +215,10 @@ class Run {
     };
     this.#cluster = new Cluster(this.#schedule, this.#trace, config, options.nodes ?? NODE_FACTORY);
     for (const machine of this.#cluster.machines) {
-      machine.disk.onEntry = (key, value) => this.#witness.entry(this.#schedule.now, key, value);
+      machine.disk.onEntry = (key, value) => {
+        this.#witness.entry(this.#schedule.now, key, value);
+        this.#eviction?.entry(key, value);
+      };
     }
     this.#workload = new Workload(this.#schedule, this.#trace, this.#cluster, plan);
     this.#witness.reAdded = this.#workload.reAdded;
@@ -220,6 +234,7 @@ class Run {
     this.#backups =
       plan.backups && new Backups(this.#schedule, this.#trace, this.#cluster, plan, this.#coverage);
     this.#transfers = plan.transfers && new Transfers(this.#schedule, this.#trace, this.#cluster, plan);
+    this.#eviction = plan.eviction && new Eviction(this.#schedule, this.#trace, this.#cluster, plan);
     this.#recovery = new Recovery(
       this.#schedule,
       this.#cluster,
@@ -238,6 +253,7 @@ class Run {
     this.#workload.begin(START_MS);
     this.#backups?.begin(START_MS);
     this.#transfers?.begin(START_MS);
+    this.#eviction?.begin(START_MS);
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
@@ -247,6 +263,7 @@ class Run {
     const lastMs = Math.max(
       plan.backups?.forMs ?? 0,
       plan.transfers?.forMs ?? 0,
+      plan.eviction?.forMs ?? 0,
       ...plan.ops.map((op) => op.atMs),
       ...(plan.churn?.changes ?? []).map(({ atMs }) => atMs + 300),
       ...plan.faults.map(awaitedUntilMs),
@@ -264,6 +281,7 @@ class Run {
     // that need every node. Recovery had to work under that limit, but from here on all requests must
     // succeed.
     this.#cluster.network.ignoresQueueLimit = true;
+    this.#eviction?.settle();
     this.#quiesce();
     const recovered = this.#states();
     if (this.#transfers !== undefined) {
@@ -282,6 +300,7 @@ class Run {
     const afterRepair = this.#states();
     leftovers.push(...(this.#extension?.check() ?? []));
     const backupFindings = this.#backups?.check(monitor.fallbacks) ?? [];
+    const evictionFindings = this.#eviction?.check() ?? [];
     const scannedAtMs = this.#cluster.present[0]!.clock.wall();
     const { scanned, counted } = this.#list();
     this.#awaitIdle();
@@ -323,7 +342,7 @@ class Run {
       epochConflicts: [...this.#cluster.epochConflicts],
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
-    const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings];
+    const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
     return {
       plan,
       findings,
@@ -386,6 +405,7 @@ class Run {
     const options = { timeoutMs: FINAL_TIMEOUT_MS, policy: { ...policyOfPlan(this.#plan), r: this.#plan.n } };
     this.#backups?.readKeys(options);
     this.#transfers?.readKeys(options);
+    this.#eviction?.readKeys(options);
     // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.
     this.#advance(this.#plan.parts === undefined ? 6000 : 36_000);
   }

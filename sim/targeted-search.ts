@@ -125,6 +125,15 @@ const ENGINE: PlanBias = {
   durability: 'always',
   faults: [6, 12],
 };
+/** A cache beside protected keys. */
+const EVICTION: PlanBias = { ...SLOPPY, ops: 40, durationMs: 2000, calm: true, eviction: true };
+/** A replica that is cut off evicts values that the others have replaced. */
+const EVICTION_WHILE_CUT_OFF: PlanBias = {
+  ...EVICTION,
+  calm: false,
+  faultKinds: ['isolate', 'cut-one-way', 'delay'],
+  faults: [3, 6],
+};
 /** Disables hinted handoff and anti-entropy, so rows stay where they were written. */
 const NO_REPAIR = { hintBytesMax: 1, repairIntervalMs: 600_000 } as const;
 /** Without hints, a node that returns leads its slots with outdated rows. */
@@ -612,6 +621,11 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...BACKUPS, calm: false, faultKinds: ['crash'], faults: [4, 8], upkeep: { hintBytesMax: 300 } },
     seedsMax: 60,
   },
+  { mutant: 'protected-prefix-evicted', bias: EVICTION, seedsMax: 20 },
+  { mutant: 'persistent-key-evicted', bias: EVICTION, seedsMax: 20 },
+  { mutant: 'eviction-reported-by-all', bias: { ...EVICTION, faults: [0, 0] }, seedsMax: 20 },
+  { mutant: 'evicted-without-tombstone', bias: EVICTION_WHILE_CUT_OFF, seedsMax: 60 },
+  { mutant: 'evicted-with-new-timestamp', bias: EVICTION_WHILE_CUT_OFF, seedsMax: 60 },
 ];
 
 export interface TargetedSearchResult {

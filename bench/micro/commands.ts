@@ -109,7 +109,7 @@ async function clusterOf(source: string): Promise<Run> {
           limits: { ...NODE_LIMITS_DEFAULT, requestTimeoutMs: 60_000 },
         },
         {
-          ...{ clock, random, transport, storage: new MemoryStorage({ clock, random }) },
+          ...{ clock, random, transport, storage: new MemoryStorage({ random }) },
           log: { write: () => {} },
           eventLoop: { wake: () => awake.add(id) },
         },

@@ -101,7 +101,7 @@ export class LevelDbStorage implements MeasuredStorage {
   }
 
   figures(): StorageStats {
-    return { bytesMemory: 0, bytesDisk: 0, evictions: 0, commits: 0, syncs: 0 };
+    return { bytesMemory: 0, bytesDisk: 0, commits: 0, syncs: 0 };
   }
 
   close(done: (error?: CodedError) => void): void {

@@ -6,7 +6,6 @@
  * machine disturbs both, and the order favours neither; what is told is the ratio of the medians.
  */
 
-import { SystemClock } from '../../src/adapters/clock.ts';
 import { SecureRandom } from '../../src/adapters/random.ts';
 import { MemoryStorage } from '../../src/adapters/storage/memory-storage.ts';
 import { bytesOf } from '../../src/base/bytes.ts';
@@ -25,7 +24,7 @@ const warmUpSlices = 100;
 
 const body: RowBody = { kind: KIND_STRING, value: bytesOf('x'.repeat(1024)), expireAt: 0 };
 const rowKeys = Array.from({ length: rows }, (_, i) => rowKeyOf(`key:${String(i).padStart(12, '0')}`));
-const storage = new MemoryStorage({ clock: new SystemClock(), random: new SecureRandom() });
+const storage = new MemoryStorage({ random: new SecureRandom() });
 const prng = new Prng(1);
 let time = 1_700_000_000_000;
 

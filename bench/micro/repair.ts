@@ -31,7 +31,7 @@ function hashRows(iterations: number): void {
 function mark(iterations: number): void {
   const forest = new MerkleForest();
   const marks = new RepairMarks(forest);
-  for (let i = 0; i < iterations; i++) marks.rowChanged(rowKeys[i % rows]!, false);
+  for (let i = 0; i < iterations; i++) marks.rowChanged(rowKeys[i % rows]!, undefined);
   if (!forest.isMarked(0)) throw new Error('nothing was marked');
 }
 

@@ -12,7 +12,6 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { SystemClock } from '../../src/adapters/clock.ts';
 import { SecureRandom } from '../../src/adapters/random.ts';
 import { DiskStorage } from '../../src/adapters/storage/disk-storage.ts';
 import { MemoryStorage } from '../../src/adapters/storage/memory-storage.ts';
@@ -127,36 +126,28 @@ function orderOf(count: number, below: number): Uint32Array {
 }
 
 async function memoryRows(): Promise<void> {
-  for (const evictionPolicy of ['none', 'lru', 'lfu'] as const) {
-    const bounded = evictionPolicy === 'none' ? 0 : 100 * 1024 * 1024;
-    const storage = new MemoryStorage({
-      clock: new SystemClock(),
-      random: new SecureRandom(),
-      evictionPolicy,
-      memoryBytesMax: bounded,
-    });
-    const write = (row: StorageWrite): void => storage.write([row], 'interval', () => {});
-    for (let i = 0; i < keyCount; i++) write({ key: keys[i]!, value: valueAt(i) });
-    const order = orderOf(1_000_000, keyCount);
-    const warm = orderOf(100_000, keyCount);
-    for (const n of warm) storage.get(keys[n]!);
-    await measure(`memory ${evictionPolicy}: get, 100k keys`, order.length, () => {
-      for (const n of order) storage.get(keys[n]!);
-    });
-    const few = orderOf(1_000_000, 1000);
-    await measure(`memory ${evictionPolicy}: get, 1000 keys`, few.length, () => {
-      for (const n of few) storage.get(keys[n]!);
-    });
-    await measure(
-      `memory ${evictionPolicy}: write 1 row of 1 KiB`,
-      order.length,
-      () => {
-        for (const n of order) write({ key: keys[n]!, value: valueAt(n) });
-      },
-      () => `${storage.figures().evictions} evicted, arena ${Math.round(storage.arenaBytes / 1e6)} MB`,
-    );
-    storage.close(() => {});
-  }
+  const storage = new MemoryStorage({ random: new SecureRandom() });
+  const write = (row: StorageWrite): void => storage.write([row], 'interval', () => {});
+  for (let i = 0; i < keyCount; i++) write({ key: keys[i]!, value: valueAt(i) });
+  const order = orderOf(1_000_000, keyCount);
+  const warm = orderOf(100_000, keyCount);
+  for (const n of warm) storage.get(keys[n]!);
+  await measure('memory: get, 100k keys', order.length, () => {
+    for (const n of order) storage.get(keys[n]!);
+  });
+  const few = orderOf(1_000_000, 1000);
+  await measure('memory: get, 1000 keys', few.length, () => {
+    for (const n of few) storage.get(keys[n]!);
+  });
+  await measure(
+    'memory: write 1 row of 1 KiB',
+    order.length,
+    () => {
+      for (const n of order) write({ key: keys[n]!, value: valueAt(n) });
+    },
+    () => `arena ${Math.round(storage.arenaBytes / 1e6)} MB`,
+  );
+  storage.close(() => {});
 }
 
 async function withDisk(

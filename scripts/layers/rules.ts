@@ -47,6 +47,7 @@ export const MODULES: ReadonlyMap<string, readonly string[]> = new Map([
       'policies',
       'pubsub',
       'events',
+      'eviction',
       'scripts',
       'tracking',
       'repair',

@@ -3,7 +3,6 @@
  * real machines run over real memory engines; only the wire is a counter.
  */
 
-import { SystemClock } from '../../src/adapters/clock.ts';
 import { SecureRandom } from '../../src/adapters/random.ts';
 import { MemoryStorage } from '../../src/adapters/storage/memory-storage.ts';
 import { Prng } from '../../src/base/prng.ts';
@@ -93,5 +92,5 @@ export function measureRepairCost(rows: number, differences: number, valueBytes:
 }
 
 function engine(): Storage {
-  return new MemoryStorage({ clock: new SystemClock(), random: new SecureRandom() });
+  return new MemoryStorage({ random: new SecureRandom() });
 }

@@ -37,9 +37,9 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/consensus-log.ts',
-        original: 'else this.#persist(bundle, waiter, encoded);',
+        original: 'new RecordBundle(slots, records, this.#now()), waiter, encoded);',
         mutated:
-          'else { this.#persist(bundle, waiter, encoded); this.apply(slots[0], records[0], undefined); }',
+          'new RecordBundle(slots, records, this.#now()), waiter, encoded); this.apply(slots[0], records[0], undefined);',
       },
     ],
   },

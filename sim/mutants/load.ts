@@ -17,6 +17,7 @@ import { COMMAND_MUTANTS } from './commands.ts';
 import { CONSENSUS_MUTANTS } from './consensus.ts';
 import { CROSS_SLOT_MUTANTS } from './cross-slot.ts';
 import { ENGINE_MUTANTS } from './engine.ts';
+import { EVICTION_MUTANTS } from './eviction.ts';
 import { HINT_MUTANTS } from './hints.ts';
 import type { Mutant } from './mutant.ts';
 import { PUBSUB_MUTANTS } from './pubsub.ts';
@@ -51,6 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CLOCK_MUTANTS,
   ...COMMAND_MUTANTS,
   ...SNAPSHOT_MUTANTS,
+  ...EVICTION_MUTANTS,
 ];
 
 const root = new URL('../../', import.meta.url).href;

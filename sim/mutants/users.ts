@@ -21,8 +21,8 @@ export const USER_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/policies/policy-handler.ts',
-        original: 'this.#catchUp = { done, deadline: this.#context.now() + peerWaitMs };',
-        mutated: 'done();',
+        original: 'this.#catchUp = { done: caughtUp, deadline: this.#context.now() + peerWaitMs };',
+        mutated: 'caughtUp();',
       },
     ],
   },

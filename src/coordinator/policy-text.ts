@@ -7,11 +7,11 @@
  *
  * ```
  * policy := [PA/EL | PA/EC | PC/EL | PC/EC] option…        needs a preset, or both R and W
- * option := R=n | W=n | STRICT | SLOPPY | SIBLINGS | LWW | SIBLINGS-READ=NEWEST|ERROR | TTL=30s
+ * option := R=n | W=n | STRICT | SLOPPY | SIBLINGS | LWW | SIBLINGS-READ=NEWEST|ERROR | TTL=30s | EVICT | NOEVICT
  * ```
  *
  * YAML and JSON also accept an object: `{policy: PA/EC, r: 2, w: 2, quorum: strict, conflicts: siblings,
- * siblingsRead: newest, ttl: 30s}`. Options are case-insensitive, and none may be repeated.
+ * siblingsRead: newest, ttl: 30s, evict: false}`. Options are case-insensitive, and none may be repeated.
  */
 
 import { CodedError } from '../base/errors.ts';
@@ -27,6 +27,7 @@ export interface PolicySpec {
   readonly conflicts?: ConflictRule;
   readonly siblingsRead?: SiblingsRead;
   readonly ttlMs?: number;
+  readonly evict?: boolean;
 }
 
 /** The JSON form of a policy, which `policyFromValue` accepts. */
@@ -38,6 +39,8 @@ export interface PolicyView {
   readonly siblingsRead: SiblingsRead;
   /** For example `30s`; `0` means no default expiry. */
   readonly ttl: string;
+  /** Absent if the policy inherits it. */
+  readonly evict?: boolean;
 }
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
@@ -52,13 +55,13 @@ const presets = Object.keys(POLICY_PRESETS) as PolicyPreset[];
 const replicasMax = 15;
 
 const modifiers =
-  'R=, W=, STRICT or SLOPPY, SIBLINGS or LWW, SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR, TTL=30s';
+  'R=, W=, STRICT or SLOPPY, SIBLINGS or LWW, SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR, TTL=30s, EVICT or NOEVICT';
 
 /** The text syntax, for error messages. */
 const POLICY_SYNTAX: string = `${presets.join(', ')}, or R=1 W=3 STRICT, followed by modifiers: ${modifiers}`;
 
 /** The text and object syntax, for error messages. */
-export const POLICY_FIELDS: string = `${presets.join(', ')}, with modifiers as in PA/EC SIBLINGS TTL=30s, or {r: 1, w: 3, quorum: strict | sloppy, conflicts: siblings | last-write-wins, siblingsRead: newest | error, ttl: 30s}`;
+export const POLICY_FIELDS: string = `${presets.join(', ')}, with modifiers as in PA/EC SIBLINGS TTL=30s, or {r: 1, w: 3, quorum: strict | sloppy, conflicts: siblings | last-write-wins, siblingsRead: newest | error, ttl: 30s, evict: true | false}`;
 
 function invalid(message: string): CodedError {
   return new CodedError('invalid', 'none', message);
@@ -70,6 +73,16 @@ function invalid(message: string): CodedError {
  */
 export function policyFromText(text: string, n: number): Policy {
   return resolvePolicy(policySpecFromText(text), n);
+}
+
+/**
+ * Reads the policy of a request or connection from text.
+ * @throws CodedError `invalid`
+ */
+export function requestPolicyFromText(text: string, n: number): Policy {
+  const policy = policyFromText(text, n);
+  if (policy.evict === undefined) return policy;
+  throw invalid('EVICT and NOEVICT apply to a prefix, not to a request: set them with DURE.POLICY SET');
 }
 
 /**
@@ -121,6 +134,9 @@ function parseToken(spec: Mutable<PolicySpec>, token: string, upperCase: string)
   } else if (given === undefined && (name === 'SIBLINGS' || name === 'LWW')) {
     rejectRepeat(spec, 'conflicts', token);
     spec.conflicts = name === 'LWW' ? 'last-write-wins' : 'siblings';
+  } else if (given === undefined && (name === 'EVICT' || name === 'NOEVICT')) {
+    rejectRepeat(spec, 'evict', token);
+    spec.evict = name === 'EVICT';
   } else if (given !== undefined && (name === 'R' || name === 'W')) {
     const key = name === 'R' ? 'r' : 'w';
     rejectRepeat(spec, key, token);
@@ -143,7 +159,7 @@ function rejectRepeat(spec: PolicySpec, key: keyof PolicySpec, token: string): v
   if (spec[key] !== undefined) throw invalid(`${quoted(token)} repeats an earlier option`);
 }
 
-const fieldNames = ['policy', 'r', 'w', 'quorum', 'conflicts', 'siblingsRead', 'ttl'] as const;
+const fieldNames = ['policy', 'r', 'w', 'quorum', 'conflicts', 'siblingsRead', 'ttl', 'evict'] as const;
 
 /** @throws CodedError `invalid` */
 export function policySpecFromValue(value: unknown): PolicySpec {
@@ -154,7 +170,7 @@ export function policySpecFromValue(value: unknown): PolicySpec {
   const fields = value as Readonly<Record<string, unknown>>;
   const unknown = Object.keys(fields).find((name) => !fieldNames.some((known) => known === name));
   if (unknown !== undefined) throw invalid(`unknown key ${quoted(unknown)}; expected ${POLICY_FIELDS}`);
-  const { policy, r, w, quorum, conflicts, siblingsRead, ttl } = fields;
+  const { policy, r, w, quorum, conflicts, siblingsRead, ttl, evict } = fields;
   const spec: Mutable<PolicySpec> = policy === undefined ? {} : { ...policySpecFromValue(policy) };
   if (r !== undefined) spec.r = replicasOf('r', r, describeValue(value));
   if (w !== undefined) spec.w = replicasOf('w', w, describeValue(value));
@@ -165,6 +181,8 @@ export function policySpecFromValue(value: unknown): PolicySpec {
   if (siblingsRead !== undefined)
     spec.siblingsRead = choice('siblingsRead', siblingsRead, ['newest', 'error']);
   if (ttl !== undefined) spec.ttlMs = typeof ttl === 'number' ? ttlInRange(ttl, ttl) : ttlOf(ttl, ttl);
+  if (typeof evict === 'boolean') spec.evict = evict;
+  else if (evict !== undefined) spec.evict = choice('evict', evict, ['true', 'false']) === 'true';
   return requireQuorums(spec, value);
 }
 
@@ -252,7 +270,7 @@ function describeValue(value: unknown): string {
  * the inverse.
  */
 export function policyText(policy: Policy, n: number): string {
-  const { r, w, strict, conflicts, siblingsRead, ttlMs } = policy;
+  const { r, w, strict, conflicts, siblingsRead, ttlMs, evict } = policy;
   const preset = presets.find((name) => {
     const named = policyFor(name, n);
     return named.r === r && named.w === w && named.strict === strict;
@@ -261,6 +279,7 @@ export function policyText(policy: Policy, n: number): string {
   if (conflicts !== undefined) tokens.push(conflicts === 'siblings' ? 'SIBLINGS' : 'LWW');
   if (siblingsRead !== undefined) tokens.push(`SIBLINGS-READ=${siblingsRead.toUpperCase()}`);
   if (ttlMs !== undefined) tokens.push(`TTL=${formatTtl(ttlMs)}`);
+  if (evict !== undefined) tokens.push(evict ? 'EVICT' : 'NOEVICT');
   return tokens.join(' ');
 }
 
@@ -273,5 +292,6 @@ export function policyView(policy: Policy): PolicyView {
     conflicts: policy.conflicts ?? 'last-write-wins',
     siblingsRead: policy.siblingsRead ?? 'newest',
     ttl: formatTtl(policy.ttlMs ?? 0),
+    ...(policy.evict === undefined ? {} : { evict: policy.evict }),
   };
 }

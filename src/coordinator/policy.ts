@@ -31,6 +31,11 @@ export interface Policy {
   readonly siblingsRead?: SiblingsRead;
   /** The TTL of values written without an expiry, in milliseconds. Absent or 0 means none. */
   readonly ttlMs?: number;
+  /**
+   * Whether the eviction policy applies to the keys. If absent, the next shorter prefix decides, and finally true.
+   * It has no meaning for a request.
+   */
+  readonly evict?: boolean;
 }
 
 export type PolicyPreset = 'PA/EL' | 'PA/EC' | 'PC/EL' | 'PC/EC';
@@ -50,7 +55,7 @@ export function policyFor(preset: PolicyPreset, n: number): Policy {
   return { r: policy.r === 1 ? 1 : majority, w: policy.w === 1 ? 1 : majority, strict: policy.strict };
 }
 
-/** Returns true if two policies are equivalent. */
+/** Returns true if two policies are equivalent for a request. */
 export function isSamePolicy(a: Policy, b: Policy): boolean {
   if (a === b) return true;
   if (a.r !== b.r || a.w !== b.w || a.strict !== b.strict) return false;

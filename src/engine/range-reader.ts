@@ -35,7 +35,8 @@ export function readEntries(
     if (next === undefined || key === undefined || (isForward ? key >= to : key < from)) break;
     const value = valueAt(next, tree, state, headsOnly);
     if (value !== undefined) {
-      entries.push({ key, value });
+      const isHead = headsOnly && !(next instanceof MemtableCursor) && next.row.isSeparated;
+      entries.push(isHead ? { key, value, valueLength: next.row.valueLength } : { key, value });
       bytes += value.length;
       if (bytes >= bytesMax) break;
     }

@@ -411,7 +411,6 @@ export class EngineStorage implements Storage, Prefetcher {
       bytesMemory:
         this.#tree.bytesMemory + this.#rowCache.bytes + this.#wal.bytesQueued + this.#unflushedBytes(),
       bytesDisk: this.#bytesDisk() + this.#tree.pins.bytesObsolete,
-      evictions: 0,
       commits: this.#wal.commits,
       syncs: this.#wal.syncs,
       full: this.#wal.bytesRejected > 0,

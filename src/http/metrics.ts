@@ -66,6 +66,9 @@ export interface RespServerView {
 export interface MetricsSources {
   readonly node: NodeApi;
   readonly respServer: RespServerView;
+  readonly activity?: {
+    readonly statistics: { readonly keyspaceHits: number; readonly keyspaceMisses: number };
+  };
   /** The client-facing certificate; undefined if clients cannot use TLS. */
   readonly certificates?: CertificateView | undefined;
   /** The peer certificate; undefined if peer connections do not use TLS. */
@@ -146,7 +149,7 @@ const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
   ],
   ['dure_repair_failures_total', 'Anti-entropy sessions that were aborted', (f) => f.repairFailures],
   ['dure_repair_seconds_total', 'Time spent on anti-entropy', (f) => f.repairTimeMs / 1000],
-  ['dure_storage_evictions_total', 'Rows evicted by a memory engine', (f) => f.storage.evictions],
+  ['dure_storage_evictions_total', 'Keys evicted; each is counted by one node', (f) => f.evictedKeys],
   ['dure_storage_commits_total', 'Write batches committed', (f) => f.storage.commits],
   ['dure_storage_syncs_total', 'Write batches fsynced', (f) => f.storage.syncs],
   ['dure_storage_gets_total', 'Point reads from storage', (f) => f.storage.files?.gets ?? 0],
@@ -179,6 +182,12 @@ const nodeGauges: readonly MetricDefinition<NodeFigures>[] = [
     'dure_writes_unsettled',
     'Acknowledged writes that are still waiting for their slowest replicas',
     (f) => f.writesUnsettled,
+  ],
+  ['dure_data_bytes', 'Bytes that count towards maxmemory; 0 without a limit', (f) => f.dataBytes],
+  [
+    'dure_tombstone_bytes',
+    "Bytes of the memory engine's tombstones; 0 without a limit",
+    (f) => f.tombstoneBytes,
   ],
   ['dure_storage_memory_bytes', 'Bytes the storage engine holds in memory', (f) => f.storage.bytesMemory],
   ['dure_storage_disk_bytes', 'Bytes the storage engine holds on disk', (f) => f.storage.bytesDisk],
@@ -303,6 +312,18 @@ export class Metrics {
     for (const metric of STATUS_METRICS) this.#statusMetric(metric);
     this.registry.registerMetric(new LatencyHistogram(respServer.statistics.latency));
     this.registry.registerMetric(new SiblingsHistogram(() => this.#status));
+    this.#gauge('dure_data_bytes_max', 'maxmemory; 0 without a limit', () => node.sizeLimit.bytesMax);
+    const lookups = sources.activity?.statistics;
+    this.#counter(
+      'dure_keyspace_hits_total',
+      'Lookups by Redis commands that found their key',
+      () => lookups?.keyspaceHits ?? 0,
+    );
+    this.#counter(
+      'dure_keyspace_misses_total',
+      'Lookups by Redis commands that found no key',
+      () => lookups?.keyspaceMisses ?? 0,
+    );
     this.#gauge('dure_ready', 'Whether the node is ready to serve requests', () =>
       this.#readiness.ready ? 1 : 0,
     );

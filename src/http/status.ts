@@ -5,6 +5,7 @@
  * The schema is the contract that `dure status` relies on. docs/reference/metrics.md has an example.
  */
 
+import { EVICTION_POLICIES } from '../node/api/eviction.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { BOOLEAN, enumSchema, INTEGER, listSchema, NUMBER, objectSchema, STRING } from './schema.ts';
 
@@ -75,6 +76,10 @@ export const STATUS_SCHEMA: object = objectSchema(
         rowsDamaged: INTEGER,
       },
       {
+        limit: objectSchema(
+          { bytesMax: INTEGER, policy: enumSchema(...EVICTION_POLICIES), bytes: INTEGER },
+          { full: enumSchema('data', 'tombstones') },
+        ),
         files: objectSchema({
           bytesLive: INTEGER,
           bytesDead: INTEGER,

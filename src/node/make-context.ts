@@ -14,11 +14,13 @@ import type { CrossSlotMode, NodeOptions, NodePorts } from './api/options.ts';
 import { OpenCollections } from './collections/open-collections.ts';
 import { HintRegistry } from './handoff/hint-registry.ts';
 import { type LinkEvents, Links } from './peers/links.ts';
+import { Capacity } from './shared/capacity.ts';
 import type { NodeContext } from './shared/context.ts';
 import type { NodeCounters } from './shared/counters.ts';
 import type { Hints } from './shared/hints.ts';
 import type { Identity } from './shared/identity.ts';
 import type { InFlightRequests } from './shared/in-flight-requests.ts';
+import { KeyAccesses } from './shared/key-accesses.ts';
 import { OpenFlushes } from './shared/open-flushes.ts';
 import { PeerRecords } from './shared/peer-records.ts';
 import { ScriptRegistry } from './shared/script-registry.ts';
@@ -28,6 +30,9 @@ import { Throttle } from './shared/throttle.ts';
 import { TypeConflictMonitor } from './shared/type-conflict-monitor.ts';
 import { UnappliedRecords } from './shared/unapplied-records.ts';
 import { UnsafeUpdates } from './shared/unsafe-updates.ts';
+
+/** The share of the memory budget that the table of accesses may take. */
+const accessTableShare = 1 / 32;
 
 /** The inputs of `makeContext`. */
 export interface ContextDependencies {
@@ -150,6 +155,8 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     scripts: new ScriptRegistry(),
     listings: deps.listings,
     unsafeUpdates: new UnsafeUpdates(options.familyOf),
+    capacity: new Capacity(options.id, replica.size, limits.memoryBudgetBytes),
+    accesses: new KeyAccesses(plans, random, limits.memoryBudgetBytes * accessTableShare),
     hedgeBudget: new HedgeBudget(limits.hedgeShareMax),
     counters,
     now: () => clock.monotonic(),

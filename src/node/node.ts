@@ -20,8 +20,9 @@ import type { Replica } from '../replica/replica.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import type { Table } from '../ring/table.ts';
 import { type RowKey, rowKeyOf, rowKeyUserKey } from '../rows/key.ts';
-import type { Row, RowBody } from '../rows/row.ts';
+import { isTombstone, type Row, type RowBody, rowTime } from '../rows/row.ts';
 import type { Topology } from '../topology/topology.ts';
+import { EVICTION_PROTOCOL } from '../wire/eviction-messages.ts';
 import type {
   CollectionDone,
   CountDone,
@@ -45,6 +46,7 @@ import type {
   WriteDone,
   WriteProgress,
 } from './api/api.ts';
+import { type KeyAccess, NO_SIZE_LIMIT, type SizeLimit } from './api/eviction.ts';
 import type { NodeOptions, NodePorts } from './api/options.ts';
 import type { RebalanceStats } from './api/rebalance-stats.ts';
 import type { RepairDone, RepairProgress, RepairRequest } from './api/repair.ts';
@@ -53,6 +55,7 @@ import type { NodeStatus } from './api/status.ts';
 import { ClockRecovery } from './clocks/clock-recovery.ts';
 import { SlotConsensus } from './consensus/slot-consensus.ts';
 import { KeyEvents } from './events/key-events.ts';
+import { Evictor } from './eviction/evictor.ts';
 import { FrameReceiver } from './frame-receiver.ts';
 import { HintHandler } from './handoff/hint-handler.ts';
 import type { HintRegistry } from './handoff/hint-registry.ts';
@@ -118,6 +121,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   #backgroundTickedAt = 0;
   readonly #requests: Requests;
   readonly #events: KeyEvents;
+  readonly #evictor: Evictor;
   readonly #receiver: FrameReceiver;
   readonly #hintRegistry: HintRegistry;
   readonly #hints: HintHandler;
@@ -167,8 +171,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       identity: this.#identity,
       counters: this.#counters,
       watcher: {
-        rowChanged: (rowKey, isDeleted) => {
-          marks.rowChanged(rowKey, isDeleted);
+        rowChanged: (rowKey, row) => {
+          const isDeleted = row === undefined;
+          if (isDeleted || isTombstone(row)) this.#context.accesses.forget(rowKey);
+          marks.rowChanged(rowKey, row);
           this.#scans.rowChanged(rowKey);
           if (this.tracking.isWanted) this.tracking.rowChanged(rowKey, isDeleted);
           this.#events.rowChanged(rowKey);
@@ -208,7 +214,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#crossSlot = new CrossSlotSetting(this.#context, options, this.#policies, this.#policyHandler);
     this.pubsub = new PubSubHandler(this.#context, wake);
     this.scripts = new ScriptHandler(this.#context);
-    this.tracking = new TrackingHandler(this.#context, this.pubsub, wake);
+    this.tracking = new TrackingHandler(this.#context, this.pubsub);
     this.#consensus = new SlotConsensus(this.#context, this.#context.records, random, wakeToSend);
     const { updates } = options;
     this.#requests = new Requests(this.#context, this.#policies, updates, this.#consensus, wake);
@@ -232,14 +238,13 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     storage.onReopened = () => {
       this.#snapshots.local.closeAll('storage was reopened');
       forest.markRange(0, SLOT_COUNT);
+      this.#replica.size.recount();
       this.#orphanMarks.storageReopened();
       this.#hintRegistry.recount();
       this.#context.records.storageReopened();
       this.#diskLoss.storageReopened();
     };
-    storage.onEvicted = (rowKey) => {
-      if (this.tracking.isWanted) this.tracking.rowEvicted(rowKey);
-    };
+    this.#evictor = this.#makeEvictor(options, wake);
     const gossip = new GossipHandler(this.#links, this.#context.now);
     this.#horizon = this.#makeHorizonHandler(confirmed);
     this.#rebalancing = new RebalanceHandler(this.#context, storage, {
@@ -277,6 +282,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.#warmUp,
       this.#requests.readBatches,
       this.#snapshots,
+      this.#evictor,
     ];
     this.#receiver = this.#makeReceiver();
   }
@@ -293,10 +299,33 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       },
       compare: (partition, peer, done, compareOptions) =>
         this.#consensus.transferState(partition, peer, (error) => {
-          if (error !== undefined) done(error, undefined);
-          else repair.compare(partition, peer, done, compareOptions);
+          if (error !== undefined) return done(error, undefined);
+          const isOptional = !compareOptions.moves && this.#mayRefuseComparison(peer);
+          const compared: typeof done = (failure, result) => done(isOptional ? undefined : failure, result);
+          repair.compare(partition, peer, compared, compareOptions);
         }),
     };
+  }
+
+  /** A memory engine on protocol 6 refuses comparisons once it has evicted a row. A rebuild does without its rows. */
+  #mayRefuseComparison(peer: NodeId): boolean {
+    const isOlder = this.#links.get(peer)?.version === EVICTION_PROTOCOL - 1;
+    return isOlder && this.#context.capacity.evicts && !this.#ports.storage.durable;
+  }
+
+  #makeEvictor({ sizeLimit = NO_SIZE_LIMIT }: NodeOptions, wake: () => void): Evictor {
+    return new Evictor({
+      context: this.#context,
+      storage: this.#ports.storage,
+      random: this.#ports.random,
+      policies: this.#policies,
+      updates: this.#requests.updates,
+      configured: sizeLimit,
+      mayEvict: () => this.#requests.admission.isServing && !this.#policyHandler.isCatchingUp,
+      notify: (key) => this.#events.publish(key, 'evicted'),
+      onSwept: (entries) => this.#cleaner.onScanned(entries),
+      wake,
+    });
   }
 
   #makeReceiver(): FrameReceiver {
@@ -332,6 +361,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       hintsClosedUpToOf: (member) => this.#reporter.hintsClosedUpToOf(member),
       isReady: (partition) => this.#context.readiness.isAuthoritativeFor(partition),
       isClockConfirmed,
+      hasManyTombstones: () => this.#evictor.hasManyTombstones,
     });
   }
 
@@ -347,6 +377,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       diskLoss: this.#diskLoss,
       policies: this.#policies,
       topologyHandler: this.#topologyHandler,
+      evictor: this.#evictor,
     });
   }
 
@@ -528,6 +559,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#links.tick(now, this.#ports.clock.wall(), this.#replica.flushes);
     this.#scans.sweep(now);
     this.#events.tick(now);
+    this.#evictor.onTick(now);
     const isBusy = this.#requests.admission.waiting > busyRequestsMin;
     this.#replica.submitDeferred(isBusy);
     this.#consensus.sendWaiting();
@@ -547,7 +579,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** True if no work depends on ticks, so that they may be less frequent. */
   get isQuiet(): boolean {
     const isIdle = this.#inFlight.unanswered + this.#inFlight.answered === 0;
-    return isIdle && this.#context.unapplied.isIdle && this.#isBackgroundQuiet;
+    return isIdle && this.#context.unapplied.isIdle && this.#evictor.isQuiet && this.#isBackgroundQuiet;
   }
 
   get #isBackgroundQuiet(): boolean {
@@ -565,6 +597,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   endIteration(): void {
     this.#isAboutToSend = true;
     this.#context.steps.endIteration();
+    this.#evictor.endIteration();
     this.#requests.endIteration();
     this.#scans.advanceScans();
     this.#diskLoss.endIteration();
@@ -778,11 +811,11 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     return this.#reporter.status(this);
   }
 
-  idleSeconds(key: ByteString): number | undefined {
-    return this.#ports.storage.idleSeconds?.(rowKeyOf(key));
+  readAccess(key: ByteString, row: Row, done: (access: KeyAccess) => void): void {
+    this.#evictor.accessSharing.read(rowKeyOf(key), rowTime(row), done);
   }
 
-  frequency(key: ByteString): number | undefined {
-    return this.#ports.storage.frequency?.(rowKeyOf(key));
+  get sizeLimit(): SizeLimit {
+    return this.#context.capacity.limit;
   }
 }

@@ -31,6 +31,8 @@ export interface StorageWrite {
 export interface StorageEntry {
   readonly key: ByteString;
   readonly value: Uint8Array;
+  /** The length of the whole value, if `value` is only its head. */
+  readonly valueLength?: number;
 }
 
 export interface RangeQuery {
@@ -92,8 +94,6 @@ export interface StorageStats {
   readonly bytesMemory: number;
   /** Bytes on disk, 0 for a memory engine. Approximate. */
   readonly bytesDisk: number;
-  /** Rows evicted to stay below `memoryBytesMax`. */
-  readonly evictions: number;
   /** Batches committed, and fsyncs issued. */
   readonly commits: number;
   readonly syncs: number;
@@ -138,8 +138,8 @@ export interface Storage {
   readonly engine: string;
   /** True if data survives a process restart. */
   readonly durable: boolean;
-  /** True if the engine evicts rows to stay below a memory limit, as a cache does. */
-  readonly evicts?: boolean;
+  /** The bytes that a row takes beyond its key and value, if they count towards the size limit. */
+  readonly rowOverheadBytes?: number;
   /**
    * Set, to a description, if the engine may have lost acknowledged data. Reported on every open until
    * `lossNoted` is called.
@@ -153,8 +153,6 @@ export interface Storage {
    * what is gone.
    */
   onReopened?: (() => void) | undefined;
-  /** Set by the node. Called for each evicted row; must not call back into the engine. */
-  onEvicted?: ((key: ByteString) => void) | undefined;
   /**
    * Returns the value of `key`, or undefined. Sees every acknowledged batch, and may see one in flight. The
    * returned bytes are read-only.
@@ -176,20 +174,10 @@ export interface Storage {
    * @throws CodedError as `get`
    */
   sizeOf?(key: ByteString): number;
-  /**
-   * Returns the bytes that writes may still add before they are rejected, or Infinity. Implemented together with
-   * `growthOf`, by engines that are not `durable`.
-   */
-  bytesFree?(): number;
-  /** Returns the change in used bytes if `key` were given a value of this length. */
-  growthOf?(key: ByteString, valueLength: number): number;
   /** Applies `batch` atomically. Batches are applied in submission order. */
   write(batch: readonly StorageWrite[], durability: Durability, done: (error?: CodedError) => void): void;
-  /**
-   * Stores one value synchronously. Returns false if it is rejected; `write` then reports the reason. Omitted
-   * by engines that must wait for durability.
-   */
-  put?(key: ByteString, value: Uint8Array): boolean;
+  /** Stores one value synchronously. Omitted by engines that must wait for durability. */
+  put?(key: ByteString, value: Uint8Array): void;
   /**
    * Reads a key range in byte order. Sees every batch submitted before the call. Returns all entries up to
    * the limits, or an error: unreadable entries are never skipped silently.
@@ -211,14 +199,4 @@ export interface Storage {
   figures(): StorageStats;
   /** Waits for operations in flight, makes them durable, and closes the engine. No calls may follow. */
   close(done: (error?: CodedError) => void): void;
-}
-
-/** Optional interface of an evicting engine: access statistics for `OBJECT FREQ` and `OBJECT IDLETIME`. */
-export interface StorageUsage {
-  /** Returns the seconds since the row was last read or written, or undefined if it does not exist. */
-  idleSeconds(key: ByteString): number | undefined;
-  /**
-   * Returns the logarithmic access counter as in Redis (0 to 255), or undefined if the row does not exist.
-   */
-  frequency(key: ByteString): number | undefined;
 }

@@ -43,7 +43,6 @@ import {
 } from './consensus-record.ts';
 import { LatestRecords } from './latest-records.ts';
 import { type LoadCallback, loadEntries } from './load-entries.ts';
-import { MemoryReservations } from './memory-reservations.ts';
 import { PersistentMap } from './persistent-map.ts';
 import { RecordBundle, type ReplacedRecord } from './record-bundle.ts';
 import { numberedKey, numberOfKey } from './record-entries.ts';
@@ -88,7 +87,6 @@ export class ConsensusLog {
   readonly #isOwned: (slot: number) => boolean;
   readonly #journal: RecordJournal;
   readonly #latest: LatestRecords = new LatestRecords();
-  readonly #reservations: MemoryReservations = new MemoryReservations(this.#latest);
   /** The promised ballot per group. Records of lower ballots are rejected. */
   readonly #promises: PersistentMap<Ballot>;
   readonly #superseded: Map<RowKey, RecordId> = new Map();
@@ -119,7 +117,6 @@ export class ConsensusLog {
 
   /** Loads all promises and records from storage. No record can be stored before `done` is called. */
   load(storage: Storage, done: LoadCallback): void {
-    this.#reservations.storage = storage;
     const loadPromise = (key: ByteString, value: Uint8Array): boolean => {
       const ballot = decodePromise(value);
       if (ballot !== undefined) this.#promises.load(numberOfKey(promisePrefix, key), ballot);
@@ -377,10 +374,7 @@ export class ConsensusLog {
         this.apply(slot, lastCommitted, undefined);
     const slots = proposed.map(({ slot }) => slot);
     const records = proposed.map(({ record }) => record);
-    const bundle = new RecordBundle(slots, records, this.#now());
-    const refusal = this.#reservations.reserve(bundle);
-    if (refusal !== undefined) waiter.stored(refusal);
-    else this.#persist(bundle, waiter, encoded);
+    this.#persist(new RecordBundle(slots, records, this.#now()), waiter, encoded);
   }
 
   /**
@@ -403,9 +397,6 @@ export class ConsensusLog {
     const stored = (error: CodedError | undefined): void => {
       // If the write failed, the rows are not applied after all.
       bundle.isApplied = bundle.isAppliedDurably = error === undefined;
-      for (const slot of bundle.slots)
-        if (error === undefined || this.#latest.bundleOf(slot) !== bundle)
-          this.#reservations.release(bundle, slot);
       this.#tryTruncate(bundle);
       waiter?.stored(error);
     };
@@ -479,9 +470,7 @@ export class ConsensusLog {
   #removeActive(slot: number): void {
     const bundle = this.#latest.bundleOf(slot)!;
     this.#journal.retire(slot, this.#latest.remove(slot));
-    if (bundle.isApplied) return;
-    bundle.isComplete = false;
-    this.#reservations.release(bundle, slot);
+    if (!bundle.isApplied) bundle.isComplete = false;
   }
 
   /** Notifies `waiter` once the slot's record is durable, synchronously if it already is. */
@@ -500,7 +489,6 @@ export class ConsensusLog {
   #persist(bundle: RecordBundle, waiter: StoredWaiter, encoded: Uint8Array | undefined): void {
     const writeBatch = this.#journal.append(bundle, encoded);
     if (writeBatch instanceof CodedError) {
-      for (const slot of bundle.slots) this.#reservations.release(bundle, slot);
       waiter.stored(writeBatch);
       return;
     }

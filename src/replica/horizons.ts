@@ -212,11 +212,10 @@ export class Horizons {
    * restored old disk could otherwise revive.
    * @param current the local row
    */
-  withoutSettledValues(rowKey: RowKey, row: Row, current: Row | undefined, storage: Storage): Row {
+  withoutSettledValues(rowKey: RowKey, row: Row, current: Row | undefined): Row {
     if (!isSiblingsRow(row)) return row;
     const horizon = this.#horizons[rowKeySlot(rowKey) >> this.#shift]!;
-    // After evictions, a missing value does not prove that it was overwritten.
-    if (horizon === 0 || storage.figures().evictions > 0) return row;
+    if (horizon === 0) return row;
     if (current === undefined && this.#mayHaveExpiredBefore(row, horizon)) return row;
     return withoutSettled(rowKey, row, current, horizon);
   }

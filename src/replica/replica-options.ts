@@ -18,7 +18,8 @@ export type MergeSource = 'request' | 'sync' | 'read-repair' | 'replace-damaged'
 
 /** Notified of every row written to or deleted from storage. Keeps the Merkle trees up to date. */
 export interface RowWatcher {
-  rowChanged(rowKey: RowKey, isDeleted: boolean): void;
+  /** @param row undefined if it is deleted. It must not be retained */
+  rowChanged(rowKey: RowKey, row: Row | undefined): void;
   /**
    * Called as soon as a part row changes, before it is written, and again with `isLost` if the write fails.
    */

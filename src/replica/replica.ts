@@ -37,6 +37,7 @@ import {
   tombstoneOf,
 } from '../rows/row.ts';
 import { isSiblingsRow, withoutFlushed } from '../rows/siblings.ts';
+import { DataSize } from './data-size.ts';
 import { FlushMarks } from './flush-marks.ts';
 import { Horizons } from './horizons.ts';
 import { MetadataStore } from './metadata-store.ts';
@@ -86,6 +87,8 @@ export class Replica {
   #isFlushDurable = true;
   #flushBatch: WriteBatch | undefined = undefined;
   #failure: CodedError | undefined = undefined;
+  /** True from a failed write batch until one succeeds. */
+  isLastBatchLost = false;
   /** False if any of the node's metadata records was unreadable or failed its checksum at startup. */
   isMetadataIntact = true;
   /** The keys of those records. */
@@ -101,6 +104,7 @@ export class Replica {
   readonly #admission: SlotAdmission = new SlotAdmission();
   /** The tombstone fence and horizon of each partition. */
   readonly horizons: Horizons;
+  readonly size: DataSize;
   /** Metadata records that are read back before they are durable, such as hints. */
   readonly metadata: MetadataStore;
   /** While this set has a member, no write batch is submitted. See "Snapshots" in docs/internals/backups.md. */
@@ -108,6 +112,7 @@ export class Replica {
 
   constructor(options: ReplicaOptions) {
     this.#options = options;
+    this.size = new DataSize(options.storage);
     this.metadata = new MetadataStore({
       storage: options.storage,
       writeBatch: () => this.#writeBatch,
@@ -150,14 +155,9 @@ export class Replica {
     return this.#options.durability === 'always';
   }
 
-  /** True if storage evicts rows, in which case no replica can be proved complete. */
-  get evicts(): boolean {
-    return this.#options.storage.evicts === true;
-  }
-
   /** True if a stored row may be missing although it was never overwritten. */
   get mayHaveLostData(): boolean {
-    return this.evicts || this.rowsReplaced > 0 || this.#options.storage.loss !== undefined;
+    return this.rowsReplaced > 0 || this.#options.storage.loss !== undefined;
   }
 
   /**
@@ -356,7 +356,7 @@ export class Replica {
     // A last-write-wins row above its slot's mark supersedes anything stored, including siblings.
     if (isAboveMark && !isSiblingsRow(row)) {
       if (this.#options.types?.isLate(row))
-        this.#notifyTypeWatcher(rowKey, this.#currentHeader(rowKey), row, row);
+        this.#notifyTypeWatcher(rowKey, this.currentHeader(rowKey), row, row);
       this.#stage(rowKey, row, waiter);
       return;
     }
@@ -401,7 +401,7 @@ export class Replica {
   }
 
   /** Returns at least the header of the local row, without verifying its checksum. */
-  #currentHeader(rowKey: RowKey): Row | undefined {
+  currentHeader(rowKey: RowKey): Row | undefined {
     const { storage } = this.#options;
     const peek = storage.head === undefined ? peekStored : peekHeader;
     const current = this.#batchOf(rowKey)?.rows.get(rowKey) ?? peek(storage, rowKey);
@@ -440,16 +440,15 @@ export class Replica {
   put(rowKey: RowKey, row: Row): boolean {
     const { storage, watcher } = this.#options;
     if (this.isFlushed(rowKey, row) || !this.#marks.raise(rowKeySlot(rowKey), row)) return false;
-    if (!storage.put!(rowKey, row)) return false;
-    watcher?.rowChanged(rowKey, false);
+    this.size.beforeWrite(rowKey, row);
+    storage.put!(rowKey, row);
+    watcher?.rowChanged(rowKey, row);
     return true;
   }
 
   #mergeIncoming(rowKey: RowKey, old: Row | undefined, row: Row, source: MergeSource): Row {
     const incoming =
-      source === 'replace-damaged'
-        ? row
-        : this.horizons.withoutSettledValues(rowKey, row, old, this.#options.storage);
+      source === 'replace-damaged' ? row : this.horizons.withoutSettledValues(rowKey, row, old);
     return this.#merged(rowKey, old, incoming);
   }
 
@@ -767,6 +766,7 @@ export class Replica {
    */
   commit(): void {
     this.#admission.endIteration();
+    if (this.size.isCounting && this.#inFlightBatch === undefined) this.size.scan();
     const writeBatch = this.#writeBatch;
     if (writeBatch.isDeferred) return;
     if (this.#inFlightBatch !== undefined || isBatchEmpty(writeBatch) || this.holds.size > 0) return;
@@ -783,6 +783,7 @@ export class Replica {
       this.#committed(writeBatch, undefined);
       return;
     }
+    this.size.beforeBatch(batch);
     const metadataWrite = this.#options.commitMetadata();
     if (metadataWrite !== undefined) batch.push(metadataWrite);
     const durability = writeBatch.isSynced ? 'always' : this.#options.durability;
@@ -796,14 +797,16 @@ export class Replica {
     const { watcher } = this.#options;
     if (watcher === undefined) return;
     for (const { key, value } of batch) {
-      if (key.charCodeAt(0) < 0x40) watcher.rowChanged(key, value === undefined);
+      if (key.charCodeAt(0) < 0x40) watcher.rowChanged(key, value);
     }
   }
 
   #committed(writeBatch: WriteBatch, error: CodedError | undefined): void {
     this.#inFlightBatch = undefined;
+    this.isLastBatchLost = error !== undefined;
     // Tell the watchers that the batch's changes did not happen.
     if (error !== undefined) {
+      this.size.recount();
       this.#notifyWatcher(writeBatch.blindWrites);
       for (const rowKey of writeBatch.rows.keys())
         if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, true);

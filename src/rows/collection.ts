@@ -130,7 +130,7 @@ export class Collection {
   mark: () => WriterMark = noMark;
   /** The transaction that uses the collection, if any. */
   reader: NameReader | undefined = undefined;
-  /** Whether the collection may be split into part rows. False if storage evicts rows. */
+  /** Whether the collection may be split into part rows. */
   maySplit = false;
   /** Whether `reaffirm` writes. Needed only where a concurrent removal is possible. */
   mayReaffirm = false;

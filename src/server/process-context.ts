@@ -15,8 +15,6 @@ export interface StorageDescription {
   readonly engine: string;
   readonly durable: boolean;
   readonly durability: string;
-  readonly memoryBytesMax: number;
-  readonly eviction: string;
 }
 
 export interface ProcessContextOptions {
@@ -110,8 +108,6 @@ export class ProcessContext implements ServerContext {
       storageEngine: storage.engine,
       storageDurable: storage.durable,
       storageDurability: storage.durability,
-      storageMemoryBytesMax: storage.memoryBytesMax,
-      storageEviction: storage.eviction,
     };
   }
 

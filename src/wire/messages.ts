@@ -174,6 +174,7 @@ export const FAMILY_SNAPSHOTS = 16;
 export const FAMILY_REQUESTS = 17;
 export const FAMILY_WARM_UP = 18;
 export const FAMILY_READ_BATCHES = 19;
+export const FAMILY_EVICTION = 20;
 
 /** Begins a family message; `type` is ten times the family plus 0 to 9. The caller appends the body. */
 export function writeFamilyHeader(writer: ByteWriter, type: number, id: number): void {

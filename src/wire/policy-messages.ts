@@ -14,6 +14,7 @@
  *             then for a policy: u8 R, u8 W, u48 TTL in milliseconds; for metadata: blob
  *   flags     1 set (else unset), 2 strict, 4 has `conflicts`, 8 siblings, 16 has `siblingsRead`,
  *             32 reads of siblings fail, 64 has a TTL, 128 cluster metadata instead of a policy
+ *   R         since protocol 7, plus 64 for EVICT or 128 for NOEVICT
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -34,6 +35,7 @@ export interface WirePolicy {
   readonly conflicts?: 'last-write-wins' | 'siblings';
   readonly siblingsRead?: 'newest' | 'error';
   readonly ttlMs?: number;
+  readonly evict?: boolean;
 }
 
 /** The wire form of a rule. A rule without a policy unsets its prefix. */
@@ -69,6 +71,9 @@ const flagReadsFail = 32;
 const flagTtl = 64;
 const flagMetadata = 128;
 
+const rEvict = 64;
+const rNoEvict = 128;
+
 const pageLast = 1;
 const pageWanted = 2;
 
@@ -97,7 +102,7 @@ export function writeRules(writer: ByteWriter, rules: readonly WireRule[]): void
     writer.u8(metadata === undefined ? flagsOf(policy) : flagMetadata);
     if (metadata !== undefined) writer.blob(metadata);
     if (policy === undefined) continue;
-    writer.u8(policy.r);
+    writer.u8(policy.r | (policy.evict === undefined ? 0 : policy.evict ? rEvict : rNoEvict));
     writer.u8(policy.w);
     writer.u48(policy.ttlMs ?? 0);
   }
@@ -125,7 +130,8 @@ export function readRules(reader: ByteReader): WireRule[] {
 
 function readPolicy(flags: number, reader: ByteReader): WirePolicy | undefined {
   if ((flags & flagSet) === 0) return undefined;
-  const r = reader.u8();
+  const rByte = reader.u8();
+  const r = rByte % rEvict;
   const w = reader.u8();
   const ttlMs = reader.u48();
   if (r < 1 || w < 1) throw new CodedError('protocol', 'none', `a policy with R=${r} and W=${w}`);
@@ -140,6 +146,7 @@ function readPolicy(flags: number, reader: ByteReader): WirePolicy | undefined {
       ? {}
       : { siblingsRead: (flags & flagReadsFail) === 0 ? 'newest' : 'error' }),
     ...((flags & flagTtl) === 0 ? {} : { ttlMs }),
+    ...(rByte === r ? {} : { evict: (rByte & rNoEvict) === 0 }),
   };
 }
 

@@ -74,8 +74,9 @@ function engineOf(opened: StorageOpened, settle: Settle): Engine {
     async write(batch, durability = 'interval') {
       const [first, second] = batch;
       // What can be stored at once is, wherever an engine does that.
-      if (first?.value !== undefined && second === undefined) {
-        if (engine.storage.put?.(first.key, first.value) === true) return;
+      if (first?.value !== undefined && second === undefined && engine.storage.put !== undefined) {
+        engine.storage.put(first.key, first.value);
+        return;
       }
       const error = await completion<CodedError | undefined>(settle, (done) =>
         engine.storage.write(batch, durability, done),
@@ -425,7 +426,7 @@ function durabilityTests({ withEngine }: SuiteContext): void {
       assert.ok(engine.storage.engine.length > 0);
       assert.ok(after.commits >= before.commits + 2);
       if (engine.storage.durable) assert.ok(after.syncs > before.syncs);
-      assert.ok(after.bytesMemory >= 0 && after.bytesDisk >= 0 && after.evictions >= 0);
+      assert.ok(after.bytesMemory >= 0 && after.bytesDisk >= 0);
     }));
 
   it('holds everything after it was closed and opened, when it is durable', () =>

@@ -59,7 +59,7 @@ async function seat(id: string, members: readonly Member[], proxies: Map<string,
     limits: NODE_LIMITS_DEFAULT,
     updates: new Map(),
   };
-  const storage = new MemoryStorage({ clock, random });
+  const storage = new MemoryStorage({ random });
   const node = new Node(options, { clock, random, transport, storage, log: LOG_SILENT, eventLoop: driver });
   driver.start(node);
   const started = new Promise<void>((resolve, reject) =>

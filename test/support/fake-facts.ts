@@ -62,8 +62,6 @@ export class FakeFacts implements ServerContext {
       storageEngine: 'memory',
       storageDurable: false,
       storageDurability: 'interval',
-      storageMemoryBytesMax: 0,
-      storageEviction: 'noeviction',
     };
   }
 

@@ -37,6 +37,7 @@ import {
   type WriteDone,
   type WriteProgress,
 } from '../../src/node/api/api.ts';
+import { type KeyAccess, NO_SIZE_LIMIT, type SizeLimit } from '../../src/node/api/eviction.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import type { RebalanceStats } from '../../src/node/api/rebalance-stats.ts';
 import { NO_REBALANCING } from '../../src/node/api/rebalance-stats.ts';
@@ -142,7 +143,7 @@ export class FakeNode implements NodeApi {
     const context = { ...own, links, now: wall, wall, replica, readiness };
     this.pubsub = new PubSubHandler(context, () => {});
     this.scripts = new ScriptHandler({ ...context, scripts: new ScriptRegistry() });
-    this.tracking = new TrackingHandler(context, this.pubsub, () => {});
+    this.tracking = new TrackingHandler(context, this.pubsub);
     this.progress = () => ({ acknowledgements: this.replicas, settled: true });
   }
 
@@ -369,6 +370,8 @@ export class FakeNode implements NodeApi {
       },
       links: { all: () => [].values(), isClockDoubted: () => false },
       counters: {},
+      capacity: { isLimited: false },
+      accesses: { touch: () => {}, written: () => {} },
       listings: this,
       now: () => this.now,
       wall: () => this.now,
@@ -576,7 +579,10 @@ export class FakeNode implements NodeApi {
       writesUnsettled: 0,
       framesSent: 0,
       messagesSent: 0,
-      storage: { bytesMemory: 0, bytesDisk: 0, evictions: 0, commits: 0, syncs: 0 },
+      evictedKeys: 0,
+      dataBytes: 0,
+      tombstoneBytes: 0,
+      storage: { bytesMemory: 0, bytesDisk: 0, commits: 0, syncs: 0 },
     };
   }
 
@@ -602,11 +608,9 @@ export class FakeNode implements NodeApi {
   idle: number | undefined = undefined;
   uses: number | undefined = undefined;
 
-  idleSeconds(): number | undefined {
-    return this.idle;
+  readAccess(_key: ByteString, _row: Row, done: (access: KeyAccess) => void): void {
+    done({ idleMs: 1000 * (this.idle ?? 0), frequency: this.uses });
   }
 
-  frequency(): number | undefined {
-    return this.uses;
-  }
+  readonly sizeLimit: SizeLimit = NO_SIZE_LIMIT;
 }

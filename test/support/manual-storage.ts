@@ -24,7 +24,6 @@ interface PendingBatch {
 export class ManualStorage implements Storage {
   readonly engine = 'manual';
   readonly durable = true;
-  evicts = false;
   /** What is stored for good. */
   readonly entries: Map<ByteString, Uint8Array> = new Map();
   /** Batches handed in and not completed. */
@@ -58,10 +57,8 @@ export class ManualStorage implements Storage {
   /** From now on it is an engine that waits for nothing, where it is asked for that. */
   storeAtOnce(): void {
     this.put = (key, value) => {
-      if (this.writeError !== undefined) return false;
       this.commits++;
       this.entries.set(key, new Uint8Array(value));
-      return true;
     };
   }
 
@@ -139,7 +136,7 @@ export class ManualStorage implements Storage {
   }
 
   figures(): StorageStats {
-    return { bytesMemory: 0, bytesDisk: 0, evictions: 0, commits: this.commits, syncs: this.commits };
+    return { bytesMemory: 0, bytesDisk: 0, commits: this.commits, syncs: this.commits };
   }
 
   lossNoted(): void {

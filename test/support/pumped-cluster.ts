@@ -16,6 +16,7 @@ import type { Policy, PolicyPreset, PolicyRule } from '../../src/coordinator/pol
 import { PolicyTable, policyFor } from '../../src/coordinator/policy.ts';
 import type { CountDone, RequestOptions, ScanPage, TransactionFunction } from '../../src/node/api/api.ts';
 import { REQUEST_DEFAULTS } from '../../src/node/api/api.ts';
+import { NO_SIZE_LIMIT, type SizeLimit } from '../../src/node/api/eviction.ts';
 import type { Member, NodeLimits, NodeOptions } from '../../src/node/api/options.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import { Node } from '../../src/node/node.ts';
@@ -87,6 +88,9 @@ export interface PumpedOptions {
   readonly nodeClass?: typeof Node;
   /** `always` if left out. */
   readonly durability?: Durability;
+  readonly sizeLimit?: SizeLimit;
+  /** The nodes that speak protocol 6. */
+  readonly older?: readonly NodeId[];
   readonly crossSlot?: NodeOptions['crossSlot'];
   /** The nodes whose data directories an earlier release created. */
   readonly upgraded?: readonly NodeId[];
@@ -111,6 +115,7 @@ export class PumpedCluster extends PumpedNetwork {
     const count = options.nodes ?? 3;
     super(Array.from({ length: count }, (_, i) => `n${i + 1}`));
     this.#options = options;
+    for (const id of options.older ?? []) this.versions.set(id, 6);
     this.#members = this.ids.map((id, i) => pumpedMember(id, options.zones?.[i]));
     const replicaCount = options.replicas ?? 3;
     this.table = place(undefined, this.#members, {
@@ -169,6 +174,7 @@ export class PumpedCluster extends PumpedNetwork {
         ...(seat.topology === undefined ? {} : { topology: seat.topology }),
         policies: this.#policies,
         crossSlot: this.#options.crossSlot ?? 'split',
+        sizeLimit: this.#options.sizeLimit ?? NO_SIZE_LIMIT,
         isUpgraded: this.#options.upgraded?.includes(id) === true,
         durability: this.#options.durability ?? 'always',
         limits: { ...NODE_LIMITS_DEFAULT, ...this.#options.limits },

@@ -15,7 +15,7 @@ export class MemorySnapshot implements StorageSnapshot, OrderedRows {
   readonly #current: OrderedRows;
   readonly #onClosed: () => void;
   readonly #keys: Map<number, readonly ByteString[]> = new Map();
-  /** Undefined for a row that was evicted. */
+  /** Undefined for a key that was listed, but had been deleted. */
   readonly #preImages: Map<ByteString, Uint8Array | undefined> = new Map();
   #failure: CodedError | undefined;
 

@@ -1,21 +1,17 @@
 /**
- * The memory engine's per-row metadata: four words per row in one typed array, indexed by row number.
+ * The memory engine's per-row metadata: two words per row in one typed array, indexed by row number.
  *
- * An object per row would add marking and copying work for the garbage collector. An entry here is 16 bytes,
+ * An object per row would add marking and copying work for the garbage collector. An entry here is 8 bytes,
  * never spans two cache lines, and is invisible to the collector. Entries of deleted rows are reused through
  * a free list.
  */
 
 /** Words per row. */
-export const ROW_WORDS = 4;
+export const ROW_WORDS = 2;
 /** The row's slab number; in a free entry, the next free entry. */
 export const ROW_SLAB = 0;
 /** The offset in the slab, in 4-byte words. */
 export const ROW_OFFSET = 1;
-/** The last access time, in ticks (`eviction.ts`). */
-export const ROW_LAST_ACCESS = 2;
-/** The index in the list of evictable rows, or -1. */
-export const ROW_EVICTION_INDEX = 3;
 
 const rowsInitial = 64;
 
@@ -25,17 +21,9 @@ export class RowTable {
    * `add`.
    */
   words: Int32Array = new Int32Array(rowsInitial * ROW_WORDS);
-  /** The LFU counter of each row; empty unless requested. */
-  counters: Uint8Array;
-  readonly #hasCounters: boolean;
   /** The next unused row number. 0 means no row. */
   #next = 1;
   #free = 0;
-
-  constructor(hasCounters: boolean) {
-    this.#hasCounters = hasCounters;
-    this.counters = new Uint8Array(hasCounters ? rowsInitial : 0);
-  }
 
   /** Allocates a row number (1 or more). Its fields are uninitialized. */
   add(): number {
@@ -58,7 +46,6 @@ export class RowTable {
 
   clear(): void {
     this.words = new Int32Array(rowsInitial * ROW_WORDS);
-    this.counters = new Uint8Array(this.#hasCounters ? rowsInitial : 0);
     this.#next = 1;
     this.#free = 0;
   }
@@ -67,9 +54,5 @@ export class RowTable {
     const words = new Int32Array(this.words.length * 2);
     words.set(this.words);
     this.words = words;
-    if (!this.#hasCounters) return;
-    const counters = new Uint8Array(this.counters.length * 2);
-    counters.set(this.counters);
-    this.counters = counters;
   }
 }

@@ -246,7 +246,9 @@ export const CLIENT_HANDLERS: HandlerTable = {
     call.reply(OK);
   },
   'client|no-touch': (call) => {
-    call.session.noTouch = onOff(call);
+    const { session } = call;
+    session.noTouch = onOff(call);
+    session.requestOptions = { ...session.requestOptions, isUntouched: session.noTouch };
     call.reply(OK);
   },
 };

@@ -20,6 +20,7 @@ export const ERROR_WRONG_TYPE: ErrorReply = errorReply(
 );
 
 const smallOnlyDefaults: ReadOptions = { isSmallOnly: true };
+const untouchedDefaults: RequestOptions = { isUntouched: true };
 
 /**
  * Reads the first key and passes its live row, or undefined, to `then`. Replies itself on an error. Large rows
@@ -77,8 +78,9 @@ export function readContent(
   then: (content: Uint8Array | Collection | undefined) => void,
   key: ByteString = call.key,
   onLarge?: () => void,
+  requestOptions: RequestOptions = call.requestOptions,
 ): void {
-  const { data, requestOptions, context } = call;
+  const { data, context } = call;
   data.read(key, requestOptions, (error, row) => {
     if (error !== undefined) call.fail(error);
     else if (row === undefined) {
@@ -92,7 +94,7 @@ export function readContent(
         if (failure !== undefined) call.fail(failure);
         else if (collection!.isClosed) onLarge!();
         // The key changed type between the two reads.
-        else if (!collection!.isCollection) readContent(call, then, key, onLarge);
+        else if (!collection!.isCollection) readContent(call, then, key, onLarge, requestOptions);
         else {
           context.statistics.keyspaceHits++;
           then(collection);
@@ -126,6 +128,11 @@ export function checkPairBytes(call: Call, bytes: number): void {
 /** Returns request options that suppress keyspace events, for one step of a command that emits its own. */
 export function silent({ requestOptions }: Call): RequestOptions {
   return { ...requestOptions, isSilent: true };
+}
+
+/** Returns request options for a read that does not count as an access to the key. */
+export function untouched({ requestOptions }: Call): RequestOptions {
+  return requestOptions === REQUEST_DEFAULTS ? untouchedDefaults : { ...requestOptions, isUntouched: true };
 }
 
 /**

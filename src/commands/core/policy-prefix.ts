@@ -9,7 +9,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { byteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { POLICY_TEXT_MAX, policyFromText } from '../../coordinator/policy-text.ts';
+import { POLICY_TEXT_MAX, requestPolicyFromText } from '../../coordinator/policy-text.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { isWord } from './arguments.ts';
@@ -75,7 +75,7 @@ export class PolicyPrefix {
 
 function optionsOf(text: string, n: number): RequestOptions | ErrorReply {
   try {
-    return { policy: policyFromText(text, n) };
+    return { policy: requestPolicyFromText(text, n) };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return replyOfError(error);

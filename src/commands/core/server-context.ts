@@ -52,12 +52,6 @@ export interface ServerStats {
   readonly storageDurable: boolean;
   /** `always` or `interval`. */
   readonly storageDurability: string;
-  /**
-   * The memory engine's limit in bytes (0 for none), and its eviction policy as Redis names it
-   * (`allkeys-lru`).
-   */
-  readonly storageMemoryBytesMax: number;
-  readonly storageEviction: string;
 }
 
 export interface ServerContext {

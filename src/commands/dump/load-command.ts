@@ -57,13 +57,8 @@ interface PreparedStep extends KeyStep {
   readonly at: number;
 }
 
-export function loadLimitsOf({ context, node }: Call): LoadLimits {
-  const evicts = context.server.stats().storageEviction !== 'noeviction';
-  return {
-    pairBytesMax: node.pairBytesMax,
-    elementBytesMax: COLLECTION_BYTES_MAX,
-    collectionBytesMax: evicts ? COLLECTION_BYTES_MAX : Number.POSITIVE_INFINITY,
-  };
+export function loadLimitsOf({ node }: Call): LoadLimits {
+  return { pairBytesMax: node.pairBytesMax, elementBytesMax: COLLECTION_BYTES_MAX };
 }
 
 /** Returns the options of a request that must end by a wall-clock deadline. */
@@ -330,11 +325,10 @@ function loadSteps(call: Call): void {
   new StepBatch(call, deadline, steps.length).run(steps);
 }
 
-/** Replies with the time and `LoadLimits`. Zero stands for no limit. */
+/** Replies with the time and `LoadLimits`. */
 function limits(call: Call): void {
-  const { pairBytesMax, elementBytesMax, collectionBytesMax } = loadLimitsOf(call);
-  const wholeBytesMax = Number.isFinite(collectionBytesMax) ? collectionBytesMax : 0;
-  call.reply([Math.floor(call.node.wall()), pairBytesMax, elementBytesMax, wholeBytesMax]);
+  const { pairBytesMax, elementBytesMax } = loadLimitsOf(call);
+  call.reply([Math.floor(call.node.wall()), pairBytesMax, elementBytesMax]);
 }
 
 export const LOAD_HANDLERS: HandlerTable = { 'dure.load|steps': loadSteps, 'dure.load|limits': limits };

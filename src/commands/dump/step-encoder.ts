@@ -17,8 +17,6 @@ export interface LoadLimits {
   readonly pairBytesMax: number;
   /** One element of a collection, with its overhead. */
   readonly elementBytesMax: number;
-  /** A whole collection. Infinite unless storage evicts. */
-  readonly collectionBytesMax: number;
 }
 
 export interface EncodedStep {
@@ -56,7 +54,6 @@ export class StepEncoder {
   /** The elements of the next step, by name. */
   #next: Map<ByteString, Element> | undefined = undefined;
   #nextBytes = 0;
-  #storedBytes = 0;
 
   /** @param token see `StepHeader` */
   constructor(
@@ -121,14 +118,8 @@ export class StepEncoder {
 
   #checkSizes({ name, value }: Element): void {
     const bytes = bytesOfEntry({ name, value: { value, expireAt: 0 }, part: undefined });
-    this.#storedBytes += bytes;
     checkSize('a field or member is', name.length, nameBytesMax);
     checkSize('an element is', bytes, this.#limits.elementBytesMax);
-    checkSize(
-      'storage evicts, and the collection is at least',
-      this.#storedBytes,
-      this.#limits.collectionBytesMax,
-    );
   }
 
   #takeNext(next: Map<ByteString, Element>, flags: number): EncodedStep {

@@ -8,7 +8,7 @@ import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { unpackArguments } from '../../base/packed-arguments.ts';
-import { policyFromText, policyText } from '../../coordinator/policy-text.ts';
+import { policyText, requestPolicyFromText } from '../../coordinator/policy-text.ts';
 import { ErrorReply, MapReply, OK, SimpleString } from '../../resp/value.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
 import type { RowBody } from '../../rows/row.ts';
@@ -200,7 +200,7 @@ function consistency(call: Call): void {
   try {
     session.requestOptions = {
       ...session.requestOptions,
-      policy: policyFromText(text, node.topology.read.replicaCount),
+      policy: requestPolicyFromText(text, node.topology.read.replicaCount),
     };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;

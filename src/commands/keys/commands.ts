@@ -2,13 +2,13 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { byteString, utf8Text } from '../../base/bytes.ts';
-import type { ValuesView } from '../../node/api/api.ts';
+import type { RequestOptions, ValuesView } from '../../node/api/api.ts';
 import { type RespValue, SimpleString } from '../../resp/value.ts';
 import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, rowExpireAt, rowKind } from '../../rows/row.ts';
 import { type ExpireUnit, expireAtOf, refuse } from '../core/arguments.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { gather, readRow, writeKeyIf } from '../core/node-requests.ts';
+import { gather, readRow, untouched, writeKeyIf } from '../core/node-requests.ts';
 import { kindName } from '../core/type-names.ts';
 import { emit, updating } from '../core/updates.ts';
 
@@ -39,13 +39,13 @@ const deleteOne = updating((call, view) => {
 });
 
 /** Counts the keys that exist. A key named twice counts twice, as in Redis. */
-function exists(call: Call): void {
+function exists(call: Call, options: RequestOptions): void {
   gather<boolean>(
     call,
     call.keys,
     // Do not retain the rows: together they could exceed the available memory.
     (key: ByteString, _, done) =>
-      call.data.read(key, call.requestOptions, (error, row) => done(error, row !== undefined)),
+      call.data.read(key, options, (error, row) => done(error, row !== undefined)),
     (results) => {
       const found = results.filter((isPresent) => isPresent).length;
       call.context.statistics.keyspaceHits += found;
@@ -56,7 +56,11 @@ function exists(call: Call): void {
 }
 
 function type(call: Call): void {
-  readRow(call, (row) => call.reply(row === undefined ? typeNone : new SimpleString(kindName(rowKind(row)))));
+  readRow(
+    call,
+    (row) => call.reply(row === undefined ? typeNone : new SimpleString(kindName(rowKind(row)))),
+    untouched(call),
+  );
 }
 
 /** Parses the conditions of EXPIRE: any of NX, XX, GT and LT. */
@@ -106,11 +110,15 @@ function persist(call: Call, view: ValuesView): RespValue {
 
 /** Replies -2 if the key does not exist, -1 if it has no expiry, and otherwise `render(expireAt)`. */
 function expiry(call: Call, render: (expireAt: number) => number): void {
-  readRow(call, (row) => {
-    if (row === undefined) call.reply(-2);
-    else if (rowExpireAt(row) === 0) call.reply(-1);
-    else call.reply(render(rowExpireAt(row)));
-  });
+  readRow(
+    call,
+    (row) => {
+      if (row === undefined) call.reply(-2);
+      else if (rowExpireAt(row) === 0) call.reply(-1);
+      else call.reply(render(rowExpireAt(row)));
+    },
+    untouched(call),
+  );
 }
 
 /** Rounds to the nearest second, as Redis rounds a TTL. */
@@ -121,8 +129,8 @@ function inSeconds(milliseconds: number): number {
 export const KEYS_HANDLERS: HandlerTable = {
   del,
   unlink: del,
-  exists,
-  touch: exists,
+  exists: (call) => exists(call, untouched(call)),
+  touch: (call) => exists(call, { ...call.requestOptions, isUntouched: false }),
   type,
   expire: expire({ seconds: true, absolute: false }),
   pexpire: expire({ seconds: false, absolute: false }),

@@ -1,36 +1,35 @@
 /** OBJECT and MEMORY USAGE: information about how a key is stored. */
 
-import type { ByteString } from '../../base/bytes.ts';
+import type { KeyAccess } from '../../node/api/eviction.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
-import { ROW_HEADER_BYTES } from '../../rows/row.ts';
+import { ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
 import { clampedIntegerOf, isWord, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { encodingOf } from '../core/encodings.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { readContent, readRow } from '../core/node-requests.ts';
+import { readContent, readRow, untouched } from '../core/node-requests.ts';
 import { executeBatch } from '../transactions/commands.ts';
 
 const errorNoFrequency = errorReply(
   'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.',
 );
-const errorNoIdleTime = errorReply(
-  'ERR idle time is not tracked here: it requires the memory engine, on a replica of the key',
+const errorInTransaction = errorReply(
+  'ERR the idle time and frequency of a key are not available inside a transaction or script',
 );
 /** Estimated overhead of a row in the memory engine: a Map entry and two object headers. */
 const rowOverheadBytes = 96;
 /** The slot prefix and the terminator that a row key adds to the key. */
 const rowKeyOverheadBytes = 4;
 
-/** Replies with an access statistic from this node's engine, or null if the key does not exist. */
-function replyWithAccessStat(
-  call: Call,
-  statOf: (key: ByteString) => number | undefined,
-  otherwise: ReturnType<typeof errorReply>,
-): void {
-  // Fetch the statistic first, because reading the key counts as an access.
-  const value = statOf(call.key);
-  readRow(call, (row) => call.reply(row === undefined ? null : (value ?? otherwise)));
+/** Replies with an access statistic, or null if the key does not exist. */
+function replyWithAccess(call: Call, render: (access: KeyAccess) => RespValue): void {
+  const onRow = (row: Row | undefined): void => {
+    if (row === undefined) call.reply(null);
+    else if (call.isInTransaction) call.reply(errorInTransaction);
+    else call.node.readAccess(call.key, row, (access) => call.reply(render(access)));
+  };
+  readRow(call, onRow, untouched(call));
 }
 
 /**
@@ -40,7 +39,7 @@ function replyWithAccessStat(
 function describe(call: Call, render: (content: Uint8Array | Collection) => RespValue): void {
   const answer = (content: Uint8Array | Collection | undefined): void =>
     call.reply(content === undefined ? null : render(content));
-  readContent(call, answer, call.key, () => executeBatch([call]));
+  readContent(call, answer, call.key, () => executeBatch([call]), untouched(call));
 }
 
 function memoryUsage(call: Call): void {
@@ -57,9 +56,9 @@ function memoryUsage(call: Call): void {
 
 export const OBJECT_HANDLERS: HandlerTable = {
   'object|encoding': (call) => describe(call, encodingOf),
-  'object|refcount': (call) => readRow(call, (row) => call.reply(row === undefined ? null : 1)),
-  'object|freq': (call) => replyWithAccessStat(call, (key) => call.data.frequency(key), errorNoFrequency),
-  'object|idletime': (call) =>
-    replyWithAccessStat(call, (key) => call.data.idleSeconds(key), errorNoIdleTime),
+  'object|refcount': (call) =>
+    readRow(call, (row) => call.reply(row === undefined ? null : 1), untouched(call)),
+  'object|freq': (call) => replyWithAccess(call, ({ frequency }) => frequency ?? errorNoFrequency),
+  'object|idletime': (call) => replyWithAccess(call, ({ idleMs }) => Math.floor(idleMs / 1000)),
   'memory|usage': memoryUsage,
 };

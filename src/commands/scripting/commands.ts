@@ -78,8 +78,6 @@ function keyProbe(call: Call, use: (key: ByteString) => void): KeysApi {
     write: found,
     update: found,
     runSteps: runToEnd,
-    idleSeconds: found,
-    frequency: found,
   };
 }
 

@@ -103,18 +103,20 @@ function clients({ node, server }: CommandContext, { server: values }: InfoSnaps
   ];
 }
 
-function memory(_: CommandContext, { server: values, node: { storage } }: InfoSnapshot): readonly Field[] {
+function memory({ node }: CommandContext, { server: values, node: figures }: InfoSnapshot): readonly Field[] {
+  const { bytesMax, policy } = node.sizeLimit;
   return [
     ['used_memory', values.memoryHeapUsedBytes],
     ['used_memory_human', formatBytes(values.memoryHeapUsedBytes)],
     ['used_memory_rss', values.memoryResidentBytes],
     ['used_memory_rss_human', formatBytes(values.memoryResidentBytes)],
-    ['used_memory_dataset', storage.bytesMemory],
+    ['used_memory_dataset', bytesMax === 0 ? figures.storage.bytesMemory : figures.dataBytes],
     ['total_system_memory', values.memorySystemBytes],
     ['total_system_memory_human', formatBytes(values.memorySystemBytes)],
-    ['maxmemory', values.storageMemoryBytesMax],
-    ['maxmemory_human', formatBytes(values.storageMemoryBytesMax)],
-    ['maxmemory_policy', values.storageEviction],
+    ['maxmemory', bytesMax],
+    ['maxmemory_human', formatBytes(bytesMax)],
+    ['maxmemory_policy', policy],
+    ['mem_not_counted_for_evict', figures.tombstoneBytes],
     ['dure_memory_heap_total', values.memoryHeapTotalBytes],
     ['dure_memory_rss_peak', values.memoryResidentPeakBytes],
   ];
@@ -151,7 +153,7 @@ function stats({ node, statistics, scripts }: CommandContext, own: InfoSnapshot)
     ['total_net_input_bytes', values.inputBytes],
     ['total_net_output_bytes', values.outputBytes],
     ['rejected_connections', values.connectionsRejected],
-    ['evicted_keys', own.node.storage.evictions],
+    ['evicted_keys', own.node.evictedKeys],
     ['keyspace_hits', statistics.keyspaceHits],
     ['keyspace_misses', statistics.keyspaceMisses],
     ['acl_access_denied_auth', denied.auth],

@@ -594,8 +594,16 @@ const writeHandler = (run: (call: Call, stream: Stream) => Stepwise<RespValue>) 
 const readHandler = (run: (call: Call, stream: Stream) => Stepwise<RespValue>) =>
   reading(KIND_STREAM, (call, values) => run(call, new Stream(values!)));
 
+/** Consumers record their deliveries, and must be able to drain a stream that has filled the node. */
+function consuming(handler: Handler): Handler {
+  return (call) => {
+    for (const key of call.keys) call.data.exemptFromSizeLimit?.(key);
+    handler(call);
+  };
+}
+
 /** Non-blocking XREADGROUP. */
-export const READ_GROUP: Handler = writingAny((call, ...all) => xreadgroup(call, all));
+export const READ_GROUP: Handler = consuming(writingAny((call, ...all) => xreadgroup(call, all)));
 
 export const STREAM_GROUPS_HANDLERS: HandlerTable = {
   'xgroup|create': writingAny((call, values) => create(call, values!)),
@@ -610,8 +618,8 @@ export const STREAM_GROUPS_HANDLERS: HandlerTable = {
     return 1;
   }),
   xack: writeHandler(xack),
-  xclaim: writeHandler(xclaim),
-  xautoclaim: writingAny((call, values) => xautoclaim(call, values!)),
+  xclaim: consuming(writeHandler(xclaim)),
+  xautoclaim: consuming(writingAny((call, values) => xautoclaim(call, values!))),
   xpending: readingAny((call, values) => xpending(call, values!)),
   'xinfo|stream': readHandler(infoStream),
   'xinfo|groups': readHandler(infoGroups),

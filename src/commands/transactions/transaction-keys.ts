@@ -73,6 +73,11 @@ export class TransactionKeys implements KeysApi, ValuesView {
     return this.#view.mayCrossSlots;
   }
 
+  /** See `KeysView`. */
+  exemptFromSizeLimit(key: ByteString): void {
+    this.#view.exemptFromSizeLimit?.(key);
+  }
+
   wall(): number {
     return this.#view.wall;
   }
@@ -212,14 +217,5 @@ export class TransactionKeys implements KeysApi, ValuesView {
   /** Returns the next work that the running command has started, if any. */
   takeSteps(): Steps<void> | undefined {
     return this.#steps?.shift();
-  }
-
-  /** Access statistics exist only in the storage engine. */
-  idleSeconds(): number | undefined {
-    return undefined;
-  }
-
-  frequency(): number | undefined {
-    return undefined;
   }
 }

@@ -64,6 +64,9 @@ export interface ActivityResponse {
   /** Requests that failed for lack of a quorum, by timeout, or because of overload. */
   readonly failures: number;
   readonly evictions: number;
+  /** Redis commands that found their key, and that did not. Nodes of older releases omit them. */
+  readonly hits?: number;
+  readonly misses?: number;
   readonly memoryBytes: number;
   /** CPU time since startup. */
   readonly processorMs: number;
@@ -105,7 +108,7 @@ function changeRequester(
 function activityResponse(node: NodeApi, { statistics, table }: ActivitySources): ActivityResponse {
   const now = node.monotonic();
   const activity = statistics.watch(now);
-  const { reads, writes, updates, storage, ...stats } = node.figures();
+  const { reads, writes, updates, ...stats } = node.figures();
   const { copiedKeys } = node;
   const { user, system } = process.cpuUsage();
   return {
@@ -114,7 +117,9 @@ function activityResponse(node: NodeApi, { statistics, table }: ActivitySources)
     reads,
     writes: writes + updates,
     failures: stats.failuresQuorum + stats.failuresDeadline + stats.failuresOverload,
-    evictions: storage.evictions,
+    evictions: stats.evictedKeys,
+    hits: statistics.keyspaceHits,
+    misses: statistics.keyspaceMisses,
     memoryBytes: process.memoryUsage.rss(),
     processorMs: (user + system) / 1000,
     commands: table.all.flatMap(({ index, fullName }): readonly CommandActivity[] => {

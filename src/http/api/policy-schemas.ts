@@ -45,6 +45,9 @@ const replicaCount = z.int().min(1).max(15);
 const quorum = z.enum(['strict', 'sloppy']);
 const conflicts = z.enum(['siblings', 'last-write-wins']);
 const siblingsRead = z.enum(['newest', 'error']);
+const evict = z
+  .boolean()
+  .meta({ description: 'Whether the keys may be evicted. If absent, the next shorter prefix decides.' });
 const dateTime = z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' });
 
 const policyFields = {
@@ -55,6 +58,7 @@ const policyFields = {
   conflicts,
   siblingsRead,
   ttl: z.string().meta({ description: 'Time to live of values that are written without one; 0 for none.' }),
+  evict: evict.optional(),
 };
 
 const policy = z.object({
@@ -86,6 +90,7 @@ const policyRequest = z.union([
     conflicts: conflicts.optional(),
     siblingsRead: siblingsRead.optional(),
     ttl: z.union([z.string(), z.int()]).optional(),
+    evict: evict.optional(),
   }),
 ]);
 

@@ -2,12 +2,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { checkPolicy, type Policy } from '../../coordinator/policy.ts';
-import {
-  POLICY_TTL_MS_MAX,
-  policySpecFromText,
-  resolvePolicy,
-  timeMs,
-} from '../../coordinator/policy-text.ts';
+import { POLICY_TTL_MS_MAX, requestPolicyFromText, timeMs } from '../../coordinator/policy-text.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { Problem } from './problem.ts';
 import { type ConsistencyQuery, TIMEOUT_MS_MAX } from './schemas.ts';
@@ -38,8 +33,7 @@ function overrideOf(node: UserNode, key: ByteString, query: ConsistencyQuery): P
   const { consistency, quorum } = query;
   if ([consistency, query.r, query.w, quorum].every((each) => each === undefined)) return undefined;
   const { r, w, strict } = node.policyOf(key);
-  const named =
-    consistency === undefined ? {} : resolvePolicy(policySpecFromText(consistency), node.replicas);
+  const named = consistency === undefined ? {} : requestPolicyFromText(consistency, node.replicas);
   const policy: Policy = {
     ...{ r, w, strict },
     ...named,

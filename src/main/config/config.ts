@@ -96,7 +96,7 @@ export function loadConfig(sources: Sources): LoadedConfig {
   const members = hasUnreadableSource ? undefined : membersOf(values, merged, problems);
   const warnings = [...merged.warnings];
   checkPolicies(values, members, merged, problems, warnings);
-  checkStorage(values, merged, problems);
+  checkLimits(values, merged, problems);
   checkTls(values.tls, values.peers, (path, message) => {
     problems.push({ where: merged.whereOf(path), message });
   });
@@ -307,31 +307,11 @@ function checkPolicies(
   });
 }
 
-function checkStorage(values: Partial<RawConfig>, merged: MergedSources, problems: ConfigProblem[]): void {
-  const { storage, limits } = values;
+function checkLimits(values: Partial<RawConfig>, merged: MergedSources, problems: ConfigProblem[]): void {
+  const { limits } = values;
   const report = (path: readonly string[], message: string): void => {
     problems.push({ where: merged.whereOf(path), message });
   };
-  if (storage?.engine === 'disk') {
-    if (storage.evictionPolicy !== 'none') {
-      report(
-        ['storage', 'evictionPolicy'],
-        'only the memory engine evicts; expected none with the disk engine',
-      );
-    }
-    if (storage.memoryBytesMax !== 0) {
-      report(['storage', 'memoryBytesMax'], 'only the memory engine has this limit; see storage.hotBytesMax');
-    }
-  }
-  if (storage?.engine === 'memory') {
-    const { evictionPolicy, memoryBytesMax } = storage;
-    if (evictionPolicy !== 'none' && memoryBytesMax === 0) {
-      report(
-        ['storage', 'evictionPolicy'],
-        `${evictionPolicy} needs a limit: set storage.memoryBytesMax too`,
-      );
-    }
-  }
   if (limits !== undefined) {
     if (limits.silenceMaxMs < 2 * limits.heartbeatIntervalMs) {
       report(

@@ -7,10 +7,15 @@ import { bytesOf, utf8Text } from '../../base/bytes.ts';
 import type { Setting } from '../../commands/core/server-context.ts';
 import { logSettings } from '../../commands/monitoring/log-settings.ts';
 import type { Statistics } from '../../commands/monitoring/statistics.ts';
-import { fixedSetting, integerSetting } from '../../commands/server/config-parameters.ts';
+import { fixedSetting, integerSetting, memoryBytesOf } from '../../commands/server/config-parameters.ts';
 import { policyText } from '../../coordinator/policy-text.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { EVENTS_METADATA_KEY, eventClassesOf, formatEventClasses } from '../../node/api/events.ts';
+import {
+  EVICTION_POLICIES,
+  MAXMEMORY_METADATA_KEY,
+  MAXMEMORY_POLICY_METADATA_KEY,
+} from '../../node/api/eviction.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../node/api/options.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { RespServer } from '../../server/resp-server.ts';
@@ -25,7 +30,6 @@ export function settingsOf(
 ): readonly Setting[] {
   const { storage, limits, self } = config;
   const durable = storage.engine !== 'memory';
-  const eviction = storage.evictionPolicy === 'none' ? 'noeviction' : `allkeys-${storage.evictionPolicy}`;
   const fixed: Readonly<Record<string, string>> = {
     port: String(self.respPort),
     bind: config.bind,
@@ -34,8 +38,6 @@ export function settingsOf(
     save: '',
     appendonly: durable ? 'yes' : 'no',
     appendfsync: storage.durability === 'always' ? 'always' : 'everysec',
-    maxmemory: String(storage.memoryBytesMax),
-    'maxmemory-policy': eviction,
     'tcp-keepalive': '300',
     'busy-reply-threshold': String(limits.scriptTimeMs),
     'lua-time-limit': String(limits.scriptTimeMs),
@@ -54,6 +56,7 @@ export function settingsOf(
   return [
     eventsSetting(config, node),
     crossSlotSetting(node),
+    ...sizeLimitSettings(node),
     ...logSettings(statistics),
     ...Object.entries(fixed).map(([name, value]) => fixedSetting(name, () => value)),
     fixedSetting('client-output-buffer-limit', () => {
@@ -138,6 +141,39 @@ function crossSlotSetting(node: NodeApi): Setting {
         done(error?.message),
       ),
   };
+}
+
+/** Cluster metadata too. A member on protocol 6 would keep its configured limit. */
+function sizeLimitSettings(node: NodeApi): readonly Setting[] {
+  const setting = (
+    name: string,
+    get: () => string,
+    parse: (value: string) => string | undefined,
+    problem: string,
+  ): Setting => ({
+    name,
+    get,
+    problem: (value) => {
+      if (parse(value) === undefined) return problem;
+      return node.olderMember === undefined ? undefined : `${node.olderMember} must be upgraded first`;
+    },
+    set: (value, done) =>
+      node.setMetadata(new Map([[name, bytesOf(parse(value)!)]]), (error) => done(error?.message)),
+  });
+  return [
+    setting(
+      MAXMEMORY_METADATA_KEY,
+      () => String(node.sizeLimit.bytesMax),
+      (value) => memoryBytesOf(value)?.toString(),
+      'argument must be a memory value',
+    ),
+    setting(
+      MAXMEMORY_POLICY_METADATA_KEY,
+      () => node.sizeLimit.policy,
+      (value) => EVICTION_POLICIES.find((name) => name === value.toLowerCase()),
+      `argument(s) must be one of the following: ${EVICTION_POLICIES.join(', ')}`,
+    ),
+  ];
 }
 
 /** Formats the policies of the selected prefixes on one line: `cart: PA/EC SIBLINGS; lock: PC/EC`. */

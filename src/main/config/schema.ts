@@ -11,6 +11,7 @@ import { POLICY_FIELDS, type PolicySpec, policySpecFromValue } from '../../coord
 import { SPACE_POLICY_DEFAULT } from '../../engine/compaction-policy.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from '../../http/limits.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
+import { EVICTION_POLICIES, type EvictionPolicy } from '../../node/api/eviction.ts';
 import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../../ports/scripts.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
@@ -168,11 +169,15 @@ const storage = z.strictObject({
     SPACE_POLICY_DEFAULT.amplification,
     'disk engine: most disk use for each byte of live data; more saves CPU time when large values are overwritten',
   ),
-  memoryBytesMax: setting(bytes(0), 0, 'memory engine: limit on the size of its rows; 0 for no limit'),
+  memoryBytesMax: setting(
+    bytes(0),
+    0,
+    "limit on each node's data, in memory or on disk (maxmemory); 0 for no limit",
+  ),
   evictionPolicy: setting(
-    choice(['none', 'lru', 'lfu']),
-    'none',
-    'memory engine at its limit: reject writes, or evict the least recently or least frequently used rows',
+    choice(EVICTION_POLICIES, { none: 'noeviction', lru: 'allkeys-lru', lfu: 'allkeys-lfu' }),
+    'noeviction',
+    'what happens at that limit (maxmemory-policy); none, lru and lfu are aliases of noeviction, allkeys-lru and allkeys-lfu',
   ),
 });
 
@@ -380,6 +385,7 @@ const policyFields: Readonly<Record<string, ValueSchema>> = {
   conflicts: { enum: ['siblings', 'last-write-wins'] },
   siblingsRead: { enum: ['newest', 'error'] },
   ttl: { anyOf: [{ type: 'string' }, { type: 'integer' }] },
+  evict: { type: 'boolean' },
 };
 const policySchema: ValueSchema = {
   anyOf: [
@@ -564,7 +570,7 @@ export interface StorageConfig {
   readonly hotBytesMax: number;
   readonly spaceAmplification: number;
   readonly memoryBytesMax: number;
-  readonly evictionPolicy: 'none' | 'lru' | 'lfu';
+  readonly evictionPolicy: EvictionPolicy;
 }
 
 export interface LimitsConfig {

@@ -48,7 +48,6 @@ interface Copied {
 const defaultLimits: LoadLimits = {
   pairBytesMax: NODE_LIMITS_DEFAULT.pairBytesMax,
   elementBytesMax: COLLECTION_BYTES_MAX,
-  collectionBytesMax: Infinity,
 };
 
 /** npx and some supervisors forward a signal that the terminal has already delivered. */

@@ -247,7 +247,6 @@ async function requestJoin(config: JoinConfig, address: string, tlsMode: PeerTls
   const { id, host, respPort, peerPort, httpPort, zone, weight } = config.self;
   const before = await topologyOf(config, address);
   if (!before.has(id)) {
-    if (config.storage.evictionPolicy !== 'none') throw new StartError(EXIT.failed, evictionMessage(config));
     const body = { id, host, respPort, peerPort, httpPort, zone, weight, cluster: config.clusterName };
     await config.beforeJoin?.();
     const headers = tlsMode === undefined ? {} : { [PEERS_HEADER]: tlsMode };
@@ -275,14 +274,6 @@ async function requestJoin(config: JoinConfig, address: string, tlsMode: PeerTls
   }
   checkAddress(config, now);
   return now;
-}
-
-function evictionMessage({ nodeId, storage }: NodeConfig): string {
-  return [
-    `node ${nodeId} evicts rows (storage.evictionPolicy is ${storage.evictionPolicy}): it could never prove that it holds`,
-    'its share of the data, and its join would never complete. Create a cache with all its members; a node that joins',
-    'a cluster needs storage.evictionPolicy none.',
-  ].join('\n');
 }
 
 function problemIn(text: string): Partial<ProblemBody> | undefined {

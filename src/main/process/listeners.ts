@@ -183,8 +183,6 @@ function makeRespServer(
       engine: storage.engine,
       durable: storage.engine !== 'memory',
       durability: storage.durability,
-      memoryBytesMax: storage.memoryBytesMax,
-      eviction: storage.evictionPolicy === 'none' ? 'noeviction' : `allkeys-${storage.evictionPolicy}`,
     },
   });
   const dispatcher = new Dispatcher(node, serverContext, scripts, new Audit(log, config.log.audit));

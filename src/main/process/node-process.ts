@@ -148,7 +148,6 @@ async function assemble(
   const storage = await (options.openStorage?.(fail) ??
     openStorage({
       config,
-      clock,
       random,
       log,
       isReplicated: replicasBeforeOpen(config, hasDirectory) > 1,
@@ -425,7 +424,9 @@ function nodeOptions(
     ...(topology === undefined ? {} : { topology }),
     policies: policyTableOf(config, n),
     durability: config.storage.durability,
+    sizeLimit: { bytesMax: config.storage.memoryBytesMax, policy: config.storage.evictionPolicy },
     limits: {
+      memoryBudgetBytes,
       pairBytesMax: limits.pairBytesMax,
       siblingsMax: limits.siblingsMax,
       requestsMax: limits.requestsMax,

@@ -23,7 +23,6 @@ import { MemoryStorage } from '../../adapters/storage/memory-storage.ts';
 import { makePrivateDirectory, restrictDataDirectory } from '../../adapters/storage/private-files.ts';
 import { CodedError } from '../../base/errors.ts';
 import { SPACE_POLICY_DEFAULT } from '../../engine/compaction-policy.ts';
-import type { Clock } from '../../ports/clock.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -34,7 +33,6 @@ import { DATA_FORMAT, readIdentity, writeIdentity } from './identity-file.ts';
 
 export interface OpenStorageOptions {
   readonly config: NodeConfig;
-  readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
   /** True if other nodes hold replicas of this node's rows. */
@@ -46,9 +44,9 @@ export interface OpenStorageOptions {
 
 /** @throws StartError; CodedError `corrupt` if the database is unusable and other replicas hold its rows */
 export async function openStorage(options: OpenStorageOptions): Promise<Storage> {
-  const { config, clock, random, log, isReplicated, acceptLoss, onFail } = options;
-  const { engine, memoryBytesMax, evictionPolicy } = config.storage;
-  if (engine === 'memory') return new MemoryStorage({ clock, random, memoryBytesMax, evictionPolicy });
+  const { config, random, log, isReplicated, acceptLoss, onFail } = options;
+  if (config.storage.engine === 'memory')
+    return new MemoryStorage({ random, snapshotBytesMax: config.memoryBudgetBytes / 4 });
   await convertIfEarlier(options);
   recordLossIfMissing(config);
   const { durability, syncIntervalMs, cacheBytes, writeBufferBytes, hotBytesMax } = config.storage;

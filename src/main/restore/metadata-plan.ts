@@ -107,11 +107,8 @@ function comparePolicy(
   );
   if (present === undefined) return 'absent';
   try {
-    const isSame = isSamePolicy(
-      policyFromText(wanted.policy, replicas),
-      policyFromText(present.policy, replicas),
-    );
-    return isSame ? 'equal' : 'different';
+    const [one, other] = [policyFromText(wanted.policy, replicas), policyFromText(present.policy, replicas)];
+    return isSamePolicy(one, other) && one.evict === other.evict ? 'equal' : 'different';
   } catch (error) {
     // Its R or W exceeds this cluster's N.
     if (error instanceof CodedError) return 'different';

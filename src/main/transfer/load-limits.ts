@@ -34,12 +34,11 @@ export async function readLoadLimits(
       `the cluster cannot load keys (${answer}). Nothing was written. Upgrade all nodes to the release of this tool`,
     );
   }
-  const [time = 0, pairBytesMax = 0, elementBytesMax = 0, collectionBytesMax] = reply.map(Number);
+  const [time = 0, pairBytesMax = 0, elementBytesMax = 0] = reply.map(Number);
   return {
     time,
     pairBytesMax,
     elementBytesMax,
-    collectionBytesMax: collectionBytesMax || Number.POSITIVE_INFINITY,
   };
 }
 

@@ -19,6 +19,7 @@ import type { Row, RowBody } from '../../rows/row.ts';
 import type { Values } from '../../rows/values.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
+import type { KeyAccess, SizeLimit } from './eviction.ts';
 import type { PubSubApi } from './pubsub.ts';
 import type { RebalanceStats } from './rebalance-stats.ts';
 import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from './repair.ts';
@@ -51,6 +52,8 @@ export interface RequestOptions {
   readonly context?: Uint8Array;
   /** Suppresses automatic keyspace notifications; the caller emits them with `KeysApi.notifyKeyspaceEvent`. */
   readonly isSilent?: boolean;
+  /** The read does not count as an access, for eviction and OBJECT IDLETIME. */
+  readonly isUntouched?: boolean;
   /** The update cannot write. It is retried freely, and its errors have the outcome `none`. */
   readonly isReadOnly?: boolean;
   /**
@@ -180,6 +183,8 @@ export interface KeysView {
   put(key: ByteString, body: RowBody, isNew: boolean): void;
   /** Opens a key as a collection. Changes to it commit with the rest of the transaction. */
   collection(key: ByteString): Collection;
+  /** Lets the transaction enlarge this key although the size limit is reached. */
+  exemptFromSizeLimit?(key: ByteString): void;
   readonly keyspace: Keyspace;
 }
 
@@ -382,6 +387,11 @@ export interface NodeFigures extends HintStats, RepairStats {
   readonly writesUnsettled: number;
   readonly framesSent: number;
   readonly messagesSent: number;
+  /** Evicted keys. Each is counted by one node. */
+  readonly evictedKeys: number;
+  /** The bytes that count towards the size limit, and those of the memory engine's tombstones. Both are 0 without a limit. */
+  readonly dataBytes: number;
+  readonly tombstoneBytes: number;
   readonly storage: StorageStats;
 }
 
@@ -401,6 +411,8 @@ export interface KeysApi {
   readonly view?: ValuesView;
   /** Set inside a transaction. */
   readonly keyspace?: Keyspace;
+  /** Set inside a transaction; see `KeysView`. */
+  exemptFromSizeLimit?(key: ByteString): void;
   readonly pairBytesMax: number;
   /** True if one transaction may access any keys of database 0. Otherwise it is limited to one slot. */
   readonly mayCrossSlots: boolean;
@@ -441,9 +453,6 @@ export interface KeysApi {
    * acknowledged.
    */
   notifyKeyspaceEvent(key: ByteString, event: string): void;
-  /** Seconds since the row's last access, and its access frequency. Only the memory engine tracks them. */
-  idleSeconds(key: ByteString): number | undefined;
-  frequency(key: ByteString): number | undefined;
 }
 
 /** The requests that a node serves. `src/node/node.ts` is the only implementation. */
@@ -476,7 +485,7 @@ export interface NodeApi extends KeysApi {
   /**
    * Sets the policy of a prefix on all nodes, overriding their configuration. Undefined removes the override.
    * It applies to requests that start afterwards. Completes when the change is durable on all reachable
-   * members.
+   * members. A prefix under NOEVICT stays so unless the policy says EVICT.
    */
   setPolicy(prefix: ByteString, policy: Policy | undefined, done: PolicyDone): void;
   /**
@@ -529,6 +538,10 @@ export interface NodeApi extends KeysApi {
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database?: number): void;
   /** Counts the live keys of database 0 in slots [`slotFrom`, `slotTo`) across the cluster. */
   count(slotFrom: number, slotTo: number, options: RequestOptions, done: CountDone): void;
+  /** Finds out when, and how often, a key was accessed at any node. @param row its live row */
+  readAccess(key: ByteString, row: Row, done: (access: KeyAccess) => void): void;
+  /** The limit in effect. It is changed through the cluster metadata (`eviction.ts`). */
+  readonly sizeLimit: SizeLimit;
   /** The hot keys that this node serves from copies, although it is not their replica. */
   readonly copiedKeys: readonly ByteString[];
   /** Counts the live keys of a database. */

@@ -57,6 +57,7 @@ const names: readonly (readonly [RegExp, number])[] = [
   [/^(z|geo)/, bitOf('z')],
   [/^x/, bitOf('t')],
   [/^expired$/, EXPIRED],
+  [/^evicted$/, bitOf('e')],
   [/^keymiss$/, EVENTS_MISS],
   [/^new$/, EVENTS_NEW],
 ];

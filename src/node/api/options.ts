@@ -8,12 +8,13 @@ import type { Clock } from '../../ports/clock.ts';
 import type { EventLoop } from '../../ports/event-loop.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
-import type { Durability, Storage, StorageUsage } from '../../ports/storage.ts';
+import type { Durability, Storage } from '../../ports/storage.ts';
 import type { NodeId, Transport } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
 import type { PartLimits } from '../../rows/parts.ts';
 import type { Topology, TopologyMember } from '../../topology/topology.ts';
 import type { KeysApi, TransactionFunction } from './api.ts';
+import type { SizeLimit } from './eviction.ts';
 import type { UpdateFamily } from './status.ts';
 
 /** A member of the cluster. `host` is what clients and peers dial; `weight` is 1 by default. */
@@ -33,6 +34,8 @@ export interface NodeLimits {
   readonly waitingBytesMax: number;
   /** Maximum memory of this node's subscriptions, and of its table of tracked keys. */
   readonly tableBytesMax: number;
+  /** The memory of the node, which bounds its table of accesses and the memory engine's tombstones. */
+  readonly memoryBudgetBytes: number;
   /** Default request timeout, in milliseconds. A request outlasts a frozen node only if it exceeds `silenceMaxMs`. */
   readonly requestTimeoutMs: number;
   /** A row whose timestamp is further than this ahead of the local clock is rejected. Milliseconds. */
@@ -87,6 +90,7 @@ export const NODE_LIMITS_DEFAULT: NodeLimits = {
   requestsMax: 20_000,
   waitingBytesMax: 256 * 1024 * 1024,
   tableBytesMax: 256 * 1024 * 1024,
+  memoryBudgetBytes: 2048 * 1024 * 1024,
   requestTimeoutMs: 3000,
   clockOffsetMaxMs: 500,
   heartbeatIntervalMs: 200,
@@ -138,6 +142,8 @@ export interface NodeOptions {
   readonly events?: number;
   /** Applies unless overridden at run time. `auto` is `atomic`, except in an upgraded cluster. Defaults to `split`. */
   readonly crossSlot?: CrossSlotMode | 'auto';
+  /** Applies unless overridden at run time. Defaults to none. */
+  readonly sizeLimit?: SizeLimit;
   /** True if an earlier release created this node's data directory. */
   readonly isUpgraded?: boolean;
 }
@@ -146,7 +152,7 @@ export interface NodePorts {
   readonly clock: Clock;
   readonly random: Random;
   readonly transport: Transport;
-  readonly storage: Storage & Partial<StorageUsage>;
+  readonly storage: Storage;
   readonly log: Log;
   readonly eventLoop: EventLoop;
 }

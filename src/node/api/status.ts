@@ -12,6 +12,7 @@ import type { FileStats } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import type { ChangeKind } from '../../topology/topology.ts';
+import type { FullReason, SizeLimit } from './eviction.ts';
 
 /**
  * - `well`: no problem needs attention.
@@ -319,6 +320,13 @@ export interface BackupStatus {
   readonly ageMs: number;
 }
 
+export interface SizeLimitStatus extends SizeLimit {
+  /** The size of this node's live rows. */
+  readonly bytes: number;
+  /** Present while writes that add data are refused. */
+  readonly full?: FullReason;
+}
+
 export interface StorageStatus {
   readonly engine: string;
   /** Whether data outlives the process. */
@@ -331,6 +339,8 @@ export interface StorageStatus {
   readonly bytesDisk: number;
   /** Rows that failed their checksum since start. */
   readonly rowsDamaged: number;
+  /** Present if there is a size limit. */
+  readonly limit?: SizeLimitStatus;
   /** Omitted by the memory engine, and by nodes of release 0.1.0. */
   readonly files?: FileStats;
 }

@@ -100,6 +100,17 @@ function storageReasons({ node, storage }: Findings, reasons: StatusReason[]): v
         "check this node's disk and log, replace the disk if necessary, and restart the node",
       ]),
     );
+  } else if (storage.limit?.full !== undefined) {
+    const isData = storage.limit.full === 'data';
+    reasons.push(
+      reason('critical', 'storage-full', node, [
+        isData ? `the data of ${node} has reached maxmemory` : `tombstones have filled the memory of ${node}`,
+        'writes that add data to its keys are refused; reads and deletes continue',
+        isData
+          ? 'delete keys, add a node, raise maxmemory, or let more keys be evicted'
+          : 'restart or remove any member that is down: tombstones are collected only while all are up',
+      ]),
+    );
   } else if (storage.state === 'full') {
     reasons.push(
       reason('critical', 'storage-full', node, [

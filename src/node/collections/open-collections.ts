@@ -36,7 +36,7 @@ import {
   type PendingRows,
   withPending,
 } from '../shared/collections.ts';
-import type { NodeContext } from '../shared/context.ts';
+import { mayPeersDropRows, type NodeContext } from '../shared/context.ts';
 import type { InternalRedirect } from '../shared/internal-redirect.ts';
 import { CachedCollection, CollectionCache } from './collection-cache.ts';
 import { IndexBudget } from './index-budget.ts';
@@ -89,8 +89,8 @@ export class OpenCollections implements Collections {
   }
 
   maySplit(rowKey: RowKey, isWideLeader: boolean): boolean {
-    const { replica, plans } = this.#context();
-    return !replica.evicts && (isWideLeader || plans.of(rowKeySlot(rowKey)).selfIsReplica);
+    const context = this.#context();
+    return !mayPeersDropRows(context) && (isWideLeader || context.plans.of(rowKeySlot(rowKey)).selfIsReplica);
   }
 
   isCached(rowKey: RowKey): boolean {

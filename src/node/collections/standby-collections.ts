@@ -121,8 +121,8 @@ export class StandbyCollections {
     const rowKey = reader.text();
     if (!isRowKey(rowKey) || !isHeadKey(rowKey))
       throw new CodedError('protocol', 'none', 'a CACHED with an invalid key');
-    const { plans, replica, now } = this.#context();
-    const mayCache = this.#cache.hasRoom && plans.of(rowKeySlot(rowKey)).selfIsReplica && !replica.evicts;
+    const { plans, now } = this.#context();
+    const mayCache = this.#cache.hasRoom && plans.of(rowKeySlot(rowKey)).selfIsReplica;
     if (!mayCache && this.#cache.get(rowKey) === undefined) return;
     this.#announced.set(rowKey, now());
     const cached = this.#cache.get(rowKey) ?? this.#startLoading(rowKey);

@@ -8,7 +8,7 @@ import { compareRowTimestamp, type Row, TIMESTAMP_BYTES, type Timestamp } from '
 import { isSiblingsRow } from '../../rows/siblings.ts';
 import { ACCEPT } from '../../wire/consensus-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
-import type { NodeContext } from '../shared/context.ts';
+import { mayPeersDropRows, type NodeContext } from '../shared/context.ts';
 import { type Accept, type ConditionalRecord, conditionalRecord } from './codec.ts';
 import type { Leadership, LeadershipDone, ProposeDone, StoredVersion } from './leadership.ts';
 import { checkedKey, NO_PRECONDITIONS } from './preconditions.ts';
@@ -76,7 +76,8 @@ export function findOutcome(
     else if (failure !== undefined) record.giveUp();
     else {
       record.readLatest((error, latest) => {
-        const mayBeGone = replica.flushes.isAbove(slot, flushes) || (replica.evicts && !latest.row);
+        const mayBeGone =
+          replica.flushes.isAbove(slot, flushes) || (mayPeersDropRows(context) && !latest.row);
         const outcome = error !== undefined || mayBeGone ? 'unknown' : outcomeOfRecord(read, written, latest);
         if (outcome === 'unknown') record.giveUp();
         else record.done(outcome === 'committed' ? undefined : 'retry', progress);

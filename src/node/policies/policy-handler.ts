@@ -112,6 +112,8 @@ export class PolicyHandler implements FamilyHandler {
   #isStarted = false;
   /** The pending `learn` call and its deadline. */
   #catchUp: { readonly done: () => void; readonly deadline: number } | undefined = undefined;
+  /** True until `learn` has completed. */
+  isCatchingUp = false;
   /** True while changes are accepted. */
   open = false;
 
@@ -181,7 +183,12 @@ export class PolicyHandler implements FamilyHandler {
    * made while this node was down, or before it joined, would not apply to its first clients.
    */
   learn(done: () => void): void {
-    this.#catchUp = { done, deadline: this.#context.now() + peerWaitMs };
+    this.isCatchingUp = true;
+    const caughtUp = (): void => {
+      this.isCatchingUp = false;
+      done();
+    };
+    this.#catchUp = { done: caughtUp, deadline: this.#context.now() + peerWaitMs };
     this.#tryCatchUp(this.#context.now());
   }
 
@@ -207,7 +214,11 @@ export class PolicyHandler implements FamilyHandler {
   // Local changes.
 
   /** See `NodeApi.setPolicy`. */
-  change(prefix: ByteString, policy: Policy | undefined, done: PolicyDone): void {
+  change(prefix: ByteString, given: Policy | undefined, done: PolicyDone): void {
+    const isProtected = this.#policies
+      .list()
+      .some((each) => each.prefix === prefix && each.policy.evict === false);
+    const policy = given !== undefined && isProtected ? { evict: false, ...given } : given;
     const rejection = this.#checkAvailable() ?? this.#checkPolicy(prefix, policy);
     if (rejection !== undefined) done(rejection, undefined);
     else this.#commit([{ prefix, policy }], done);
@@ -339,6 +350,12 @@ export class PolicyHandler implements FamilyHandler {
       const why = 'only run-time policies can be unset; DURE.POLICY LIST or dure policy list shows them';
       return notChanged('invalid', `no policy was set at run time for this prefix: ${why}`);
     }
+    // Protocol 6 cannot encode it, and its members evict every key.
+    if (policy.evict !== undefined && this.#context.links.hasOlderPeer)
+      return notChanged(
+        'invalid',
+        'EVICT and NOEVICT need all members to run this release: finish the upgrade',
+      );
     try {
       checkPolicy(policy, this.#context.topology.read.replicaCount);
     } catch (error) {

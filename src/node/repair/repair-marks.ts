@@ -7,6 +7,7 @@ import type { MerkleForest } from '../../merkle/merkle-forest.ts';
 import type { RowWatcher } from '../../replica/replica.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
+import type { Row } from '../../rows/row.ts';
 import type { OrphanMarks } from './orphan-marks.ts';
 
 export class RepairMarks implements RowWatcher {
@@ -18,9 +19,9 @@ export class RepairMarks implements RowWatcher {
     this.#orphans = orphans;
   }
 
-  rowChanged(rowKey: RowKey, isDeleted: boolean): void {
+  rowChanged(rowKey: RowKey, row: Row | undefined): void {
     const slot = rowKeySlot(rowKey);
-    if (!isDeleted) this.#orphans?.stored(slot);
+    if (row !== undefined) this.#orphans?.stored(slot);
     this.#forest.mark(slot);
   }
 }

@@ -232,11 +232,6 @@ export class RepairRows implements LocalRows {
       job.done(new CodedError('overloaded', 'none', 'too many anti-entropy scans are queued on this node'));
       return;
     }
-    if (this.#storage.figures().evictions > 0) {
-      const meaning = 'the storage of this node evicts rows: its replicas cannot be kept in sync';
-      job.done(new CodedError('unsupported', 'none', meaning));
-      return;
-    }
     this.#jobs.push(job);
     this.#pump();
   }

@@ -31,7 +31,10 @@ import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
 
-const rowsPerTick = 12;
+const rowsPerPage = 12;
+/** In a store that evicts, writes depend on the space, so a tick cleans more than one page. */
+const evictingPagesPerTick = 64;
+const evictingWritesMax = 256;
 const timeoutMs = 5000;
 const jobsMax = 1000;
 
@@ -41,6 +44,9 @@ const policy: Policy = { r: 1, w: 1, strict: false };
 /** The remaining parts of one series to examine. */
 interface Job {
   readonly head: RowKey;
+  readonly series: ByteString;
+  /** Until this monotonic time, the delete that started the job may not have reached the replica. */
+  readonly deleteDeadline: number;
   from: RowKey;
   readonly to: RowKey;
   /** See `PartCleaner.#settledUpTo`; 0 for a delete that this node coordinated. */
@@ -53,6 +59,7 @@ export class PartCleaner {
   readonly #jobs: Map<RowKey, Job> = new Map();
   #isReading = false;
   #writesInFlight = 0;
+  #pagesLeft = 0;
 
   constructor(context: NodeContext, storage: Storage) {
     this.#context = context;
@@ -66,8 +73,10 @@ export class PartCleaner {
 
   #begin(head: RowKey, series: ByteString, settledUpTo: number): void {
     const [first, end] = elementsOf(series);
-    if (this.#jobs.size < jobsMax)
-      this.#jobs.set(head + series, { head, from: head + first, to: head + end, settledUpTo });
+    const { now, limits } = this.#context;
+    const deleteDeadline = settledUpTo === 0 ? now() + limits.requestTimeoutMs : 0;
+    const job = { head, series, deleteDeadline, from: head + first, to: head + end, settledUpTo };
+    if (this.#jobs.size < jobsMax) this.#jobs.set(head + series, job);
   }
 
   /**
@@ -120,9 +129,23 @@ export class PartCleaner {
   }
 
   tick(): void {
+    if (this.#isReading || this.#writesInFlight > 0) return;
+    this.#pagesLeft = this.#context.capacity.evicts ? evictingPagesPerTick : 1;
+    this.#nextPage();
+  }
+
+  #nextPage(): void {
     const [next] = this.#jobs;
-    if (next === undefined || this.#isReading || this.#writesInFlight > 0) return;
+    const writesMax = backgroundConcurrency(evictingWritesMax, this.#context.limits.requestsMax);
+    if (next === undefined || this.#pagesLeft-- <= 0 || 2 * this.#writesInFlight > writesMax) return;
     const [name, job] = next;
+    if (this.#context.now() < job.deleteDeadline && this.#isReferenced(job.head, job.series, 0)) {
+      // The delete is not committed yet. Later jobs go first.
+      this.#jobs.delete(name);
+      this.#jobs.set(name, job);
+      if (this.#jobs.size > 1) this.#nextPage();
+      return;
+    }
     this.#isReading = true;
     this.#readHead(job, (error, head) => {
       if (error === undefined) this.#cleanPage(name, job, head);
@@ -152,7 +175,7 @@ export class PartCleaner {
   }
 
   #cleanPage(name: RowKey, job: Job, head: Row | undefined): void {
-    const limit = backgroundConcurrency(rowsPerTick, this.#context.limits.requestsMax);
+    const limit = backgroundConcurrency(rowsPerPage, this.#context.limits.requestsMax);
     const query = { from: job.from, to: job.to, limit, bytesMax: PAGE_BYTES };
     this.#storage.range(query, (error, entries) => {
       this.#isReading = false;
@@ -160,6 +183,7 @@ export class PartCleaner {
       // The background scan will find unreadable parts again.
       if (error !== undefined || !isPageFull(query, entries)) this.#jobs.delete(name);
       else job.from = `${entries.at(-1)!.key}\0`;
+      this.#nextPage();
     });
   }
 

@@ -28,12 +28,16 @@ export class Policies {
    * replicas.
    */
   flushWLeast = 1;
+  /** True if some prefix is under NOEVICT. */
+  hasProtectedPrefix = false;
+  /** The rules with EVICT or NOEVICT. */
+  #evictionTable: PolicyTable;
   /** Caches merged policies, by override and then by the key's own policy. */
   #overridden: WeakMap<Policy, WeakMap<Policy, Policy>> = new WeakMap();
 
   constructor(configured: PolicyTable) {
     this.#configured = configured;
-    this.#table = configured;
+    this.#table = this.#evictionTable = configured;
     this.#install(configured);
   }
 
@@ -44,6 +48,11 @@ export class Policies {
 
   policyOf(key: ByteString): Policy {
     return this.#table.policyOf(key);
+  }
+
+  /** Returns false if the longest prefix that says EVICT or NOEVICT protects the key. */
+  mayEvict(key: ByteString): boolean {
+    return this.#evictionTable.policyOf(key).evict !== false;
   }
 
   /**
@@ -102,6 +111,11 @@ export class Policies {
   #install(table: PolicyTable): void {
     this.#table = table;
     const { defaultPolicy, rules, n } = table;
+    const evictionRules = rules.filter(({ policy }) => policy.evict !== undefined);
+    this.#evictionTable = new PolicyTable(defaultPolicy, evictionRules, n);
+    this.hasProtectedPrefix = [{ policy: defaultPolicy }, ...rules].some(
+      ({ policy }) => policy.evict === false,
+    );
     this.flushW = flushWOf(defaultPolicy, n);
     this.flushWLeast = defaultPolicy.w;
     for (const { prefix, policy } of rules) {

@@ -13,7 +13,7 @@ import { Collection } from '../../rows/collection.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
-import { isRowLive, rowExpireAt } from '../../rows/row.ts';
+import { isRowLive, isTombstone, rowExpireAt } from '../../rows/row.ts';
 import { isSiblingsRow, lazyVersionsOfRow, withoutFlushed } from '../../rows/siblings.ts';
 import { valuesOfRow } from '../../rows/values.ts';
 import { FORWARD_READ } from '../../wire/messages.ts';
@@ -211,8 +211,9 @@ export class Reads {
       done(notAReplica('none'), undefined);
       return;
     }
+    const isAccess = !forwarded && options.isUntouched !== true;
     if (options.attempt !== undefined) {
-      const onRow = this.#onRow(rowKey, policy, raw, done);
+      const onRow = this.#onRow(rowKey, policy, raw, isAccess, done);
       this.#enqueue(
         key,
         policy,
@@ -224,7 +225,7 @@ export class Reads {
       return;
     }
     if (!forwarded && coordinatorOf(context, slot, 'read', policy, NONE_TRIED) !== context.self) {
-      const onRow = this.#onRow(rowKey, policy, raw, done);
+      const onRow = this.#onRow(rowKey, policy, raw, isAccess, done);
       const copy = raw ? undefined : this.copies.find(key, policy);
       if (copy !== undefined) onRow(undefined, copy ?? undefined);
       else {
@@ -241,9 +242,12 @@ export class Reads {
         policy,
         this.#admission.deadline(options),
         options,
-        this.#onRow(rowKey, policy, raw, done),
+        this.#onRow(rowKey, policy, raw, isAccess, done),
       );
-    else done(undefined, localRow ?? undefined);
+    else {
+      if (isAccess) this.#touch(rowKey, localRow);
+      done(undefined, localRow ?? undefined);
+    }
   }
 
   /** See `NodeApi.readVersions`. */
@@ -311,6 +315,7 @@ export class Reads {
     if (copy === undefined) this.read(key, options, false, onRow, true);
     else {
       context.counters.reads++;
+      if (options.isUntouched !== true) this.#touch(rowKey, copy);
       onRow(undefined, copy ?? undefined);
     }
   }
@@ -322,11 +327,16 @@ export class Reads {
   }
 
   /** Returns a callback that answers with the raw or the visible row. */
-  #onRow(rowKey: RowKey, policy: Policy, raw: boolean, done: ReadDone): ReadDone {
+  #onRow(rowKey: RowKey, policy: Policy, raw: boolean, isAccess: boolean, done: ReadDone): ReadDone {
     return (error, row) => {
+      if (isAccess) this.#touch(rowKey, row);
       if (error !== undefined) done(error, undefined);
       else answerWith(done, () => this.#replyOf(rowKey, policy, raw, row));
     };
+  }
+
+  #touch(rowKey: RowKey, row: Row | null | undefined): void {
+    if (row !== undefined && row !== null && !isTombstone(row)) this.#context.accesses.touch(rowKey);
   }
 
   #replyOf(rowKey: RowKey, policy: Policy, raw: boolean, row: Row | undefined): Row | CodedError | undefined {
@@ -385,6 +395,7 @@ export class Reads {
       ? this.#tryReadLocal(rowKey, plan, policy, isBrief)
       : this.#tryReadCopy(key, policy);
     if (row !== undefined) this.#context.counters.reads++;
+    if (options.isUntouched !== true) this.#touch(rowKey, row);
     return row;
   }
 

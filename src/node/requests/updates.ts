@@ -32,6 +32,7 @@ import type { RequestDependencies } from './admission.ts';
 import { type ForwardedOptions, notAReplica } from './admission.ts';
 import type { TransactionView } from './batches/transaction-view.ts';
 import type { QueuedTransaction } from './batches/update-batch.ts';
+import { EVICT_KEY, EVICT_KEY_NAME } from './evict-key.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { type UpdateCall, writeUpdateCall } from './forward-codec.ts';
 import { type Routable, RoutedRequest } from './routed-request.ts';
@@ -52,6 +53,7 @@ const internalTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
   [finishName, finish],
   [LOAN_TRANSACTION, loan],
   [FETCH_COLLECTION_NAME, FETCH_COLLECTION],
+  [EVICT_KEY_NAME, EVICT_KEY],
 ]);
 
 /** The transaction functions, by the names that nodes use to forward them. */

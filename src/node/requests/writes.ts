@@ -13,7 +13,7 @@ import { hasStrictQuorumOverlap, isMajorityPolicy } from '../../coordinator/poli
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import type { RowBody } from '../../rows/row.ts';
-import { encodeRowTransient } from '../../rows/row.ts';
+import { encodeRowTransient, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../rows/row.ts';
 import { FORWARD_WRITE } from '../../wire/messages.ts';
 import type { Attempt } from '../../wire/request-messages.ts';
 import type { RequestOptions, UpdateDone, WriteDone, WriteProgress } from '../api/api.ts';
@@ -66,9 +66,24 @@ export class Writes {
     const rowKey = rowKeyOf(key);
     const policy = this.#policies.of(key, options.policy);
     const body = policy.ttlMs === undefined ? given : withDefaultExpiry(given, policy, context.wall());
+    const { capacity, replica } = context;
+    const bytes = replica.size.bytesOf(rowKey, ROW_HEADER_BYTES + body.value.length);
+    if (capacity.fullReason(bytes) !== undefined) return undefined;
     const progress = this.#tryWriteLocal(rowKey, body, context.plans.of(rowKeySlot(rowKey)), policy);
-    if (progress !== undefined) context.counters.writes++;
+    if (progress === undefined) return undefined;
+    context.counters.writes++;
+    context.accesses.written(rowKey);
     return progress;
+  }
+
+  /** Returns the error for a write that exceeds the size limit. */
+  #capacityError(rowKey: RowKey, body: RowBody, plan: Plan): CodedError | undefined {
+    const { capacity, replica } = this.#context;
+    if (!capacity.isLimited || body.kind === KIND_TOMBSTONE) return undefined;
+    const bytes = replica.size.bytesOf(rowKey, ROW_HEADER_BYTES + body.value.length);
+    // The row that it replaces is looked up only if that matters.
+    const isTight = capacity.fullPeers.size > 0 || capacity.fullReason(bytes) !== undefined;
+    return capacity.admit(plan, isTight ? bytes - replica.size.liveBytesOf(rowKey) : bytes);
   }
 
   /**
@@ -79,7 +94,8 @@ export class Writes {
     if (plan.targets.length > 1 || !plan.selfIsReplica) return undefined;
     if (isSiblingsPolicy(policy) || hasStrictQuorumOverlap(policy, context.n)) return undefined;
     const { replica } = context;
-    if (!replica.mayPut(rowKey)) return undefined;
+    // A caller that never yields to the event loop would keep eviction from running.
+    if (!replica.mayPut(rowKey) || context.capacity.isEvictionOverdue) return undefined;
     try {
       const row = encodeRowTransient(rowKey, body, nextTimestamp(context, 'rejects writes', 'written'));
       return replica.put(rowKey, row) ? storedHere : undefined;
@@ -208,6 +224,12 @@ export class Writes {
       done(notReadyError(), undefined);
       return;
     }
+    const refusal = this.#capacityError(rowKey, body, plan);
+    if (refusal !== undefined) {
+      done(refusal, undefined);
+      return;
+    }
+    context.accesses.written(rowKey);
     const progress = this.#tryWriteLocal(rowKey, body, plan, policy);
     if (progress !== undefined) done(undefined, progress);
     else new QuorumWrite(context, { rowKey, body, plan, policy, deadline, seen }, done).start(false);

@@ -48,7 +48,7 @@ export interface Collections extends FamilyHandler {
   onSeriesAbandoned: ((head: RowKey, series: ByteString) => void) | undefined;
   /**
    * Returns true if a collection may be split into parts. That requires this node to be a replica or the wide
-   * leader, and storage not to evict rows individually.
+   * leader, and no member to drop single rows.
    */
   maySplit(rowKey: RowKey, isWideLeader: boolean): boolean;
   /** Returns true if this node has the collection's index, complete or not. */

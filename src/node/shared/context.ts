@@ -20,11 +20,13 @@ import type { Topology } from '../../topology/topology.ts';
 import type { ListingRequests } from '../api/api.ts';
 import type { CrossSlotMode, NodeLimits } from '../api/options.ts';
 import type { Links } from '../peers/links.ts';
+import type { Capacity } from './capacity.ts';
 import type { Collections } from './collections.ts';
 import type { NodeCounters } from './counters.ts';
 import type { Hints } from './hints.ts';
 import type { Identity } from './identity.ts';
 import type { InFlightRequests } from './in-flight-requests.ts';
+import type { KeyAccesses } from './key-accesses.ts';
 import type { OpenFlushes } from './open-flushes.ts';
 import type { PeerRecords } from './peer-records.ts';
 import type { ScriptRegistry } from './script-registry.ts';
@@ -73,6 +75,8 @@ export interface NodeContext {
   readonly listings: ListingRequests;
   /** Tracks updates that are unsafe under their key's policy. */
   readonly unsafeUpdates: UnsafeUpdates;
+  readonly capacity: Capacity;
+  readonly accesses: KeyAccesses;
   readonly hedgeBudget: HedgeBudget;
   readonly counters: NodeCounters;
   /** The budget for background work. */
@@ -235,4 +239,14 @@ export function deadlineError(
 /** Returns true if the member has restarted, and has not taken this slot back yet. */
 export function isWarmingUp({ warmingUp }: NodeContext, id: NodeId, slot: number): boolean {
   return slot >= (warmingUp.get(id) ?? Number.POSITIVE_INFINITY);
+}
+
+/** Returns true if no other node holds rows of this cluster, or can return with some. */
+export function isSoleMember({ topology }: NodeContext): boolean {
+  return topology.members.length === 1 && topology.lost.length === 0;
+}
+
+/** Returns true if a member on protocol 6 may evict. It drops single rows, and tells no other replica. */
+export function mayPeersDropRows({ capacity, links }: NodeContext): boolean {
+  return capacity.evicts && links.hasOlderPeer;
 }

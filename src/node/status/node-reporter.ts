@@ -9,6 +9,7 @@ import type { NodePorts } from '../api/options.ts';
 import type { NodeStatus } from '../api/status.ts';
 import { REFUSED_RECENTLY_MS } from '../api/verdict.ts';
 import type { ClockRecovery } from '../clocks/clock-recovery.ts';
+import type { Evictor } from '../eviction/evictor.ts';
 import type { HintHandler } from '../handoff/hint-handler.ts';
 import { memberViews } from '../peers/member-views.ts';
 import type { DiskLossDetector } from '../recovery/disk-loss-detector.ts';
@@ -36,6 +37,7 @@ export interface ReporterSources {
   readonly diskLoss: DiskLossDetector;
   readonly policies: Policies;
   readonly topologyHandler: TopologyHandler;
+  readonly evictor: Evictor;
 }
 
 const wideShareMs = 5000;
@@ -111,7 +113,7 @@ export class NodeReporter {
   }
 
   stats(): NodeFigures {
-    const { context, storage, requests, hints, repair } = this.#sources;
+    const { context, storage, requests, hints, repair, evictor } = this.#sources;
     const { counters, replica, siblings, inFlight, links } = context;
     return {
       ...counters,
@@ -124,6 +126,9 @@ export class NodeReporter {
       writesUnsettled: inFlight.answered,
       framesSent: links.framesSent,
       messagesSent: links.messagesSent,
+      evictedKeys: evictor.evictedKeys,
+      dataBytes: replica.size.liveBytes,
+      tombstoneBytes: replica.size.tombstoneBytes,
       storage: storage.figures(),
     };
   }
@@ -139,6 +144,7 @@ export class NodeReporter {
       availability: this.#availabilityOf(node),
       storage,
       failure: replica.failure,
+      fullReason: this.#sources.evictor.fullReason,
       clockDoubted: links.clockDoubted,
       clockSetBack: byMs === 0 ? undefined : { byMs, waitsFor: clocks.olderMember },
       isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,

@@ -8,6 +8,7 @@ import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { memberState } from '../../topology/member-state.ts';
 import type { MemberView, NodeApi } from '../api/api.ts';
+import type { FullReason } from '../api/eviction.ts';
 import { lastBackupOf } from '../api/last-backup.ts';
 import { NO_REBALANCING } from '../api/rebalance-stats.ts';
 import type {
@@ -37,6 +38,7 @@ export interface StatusSources extends VerdictContext {
   readonly storage: Pick<Storage, 'engine' | 'durable'>;
   /** The error that made storage unusable. */
   readonly failure: CodedError | undefined;
+  readonly fullReason?: FullReason | undefined;
   /** A linearizable write has not yet been applied to this node's rows. */
   readonly hasOpenRecords: boolean;
   /** Returns a member's clock minus ours in milliseconds, or null if unknown. */
@@ -202,17 +204,20 @@ function memberStatus(sources: StatusSources, member: MemberView): MemberStatus 
   };
 }
 
-function storageStatus({ node, storage, failure }: StatusSources): StorageStatus {
+function storageStatus({ node, storage, failure, fullReason: full }: StatusSources): StorageStatus {
   const stats = node.figures();
   const { files } = stats.storage;
+  const limit = { ...node.sizeLimit, bytes: stats.dataBytes, ...(full === undefined ? {} : { full }) };
   return {
     engine: storage.engine,
     durable: storage.durable,
-    state: failure !== undefined ? 'failed' : stats.storage.full === true ? 'full' : 'ok',
+    state:
+      failure !== undefined ? 'failed' : stats.storage.full === true || full !== undefined ? 'full' : 'ok',
     failure: failure?.message ?? '',
     bytesMemory: stats.storage.bytesMemory,
     bytesDisk: stats.storage.bytesDisk,
     rowsDamaged: stats.rowsDamaged,
+    ...(limit.bytesMax === 0 ? {} : { limit }),
     ...(files === undefined ? {} : { files }),
   };
 }

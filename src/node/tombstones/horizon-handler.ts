@@ -51,6 +51,8 @@ export interface HorizonDependencies {
   isReady(partition: number): boolean;
   /** Returns true if most other members' clocks currently agree with ours. */
   isClockConfirmed(): boolean;
+  /** Returns true if tombstones crowd a node that has a size limit. */
+  hasManyTombstones(): boolean;
 }
 
 /** For status, INFO and metrics. */
@@ -109,7 +111,7 @@ export class HorizonHandler implements FamilyHandler {
   readonly #activeRounds: Map<number, ActiveRound> = new Map();
   readonly #fenced: Map<number, Fenced> = new Map();
   #next = 0;
-  #nextAt = 0;
+  #begunAt = Number.NEGATIVE_INFINITY;
   #alarmAt = 0;
   #id = 0;
   #raised = 0;
@@ -182,10 +184,15 @@ export class HorizonHandler implements FamilyHandler {
       const [peer] = active.round.missing;
       this.#abandon(active, peer ?? this.#context.self, 'it did not answer in time');
     }
-    if (this.#leaderPartitions.length === 0 || now < this.#nextAt) return;
+    if (this.#leaderPartitions.length === 0) return;
     // Rounds are spread over the interval in small groups, which share frames and write batches.
     const groupSize = Math.min(groupMax, this.#leaderPartitions.length);
-    this.#nextAt = now + (this.#context.limits.horizonIntervalMs * groupSize) / this.#leaderPartitions.length;
+    const { horizonIntervalMs, horizonMarginMs } = this.#context.limits;
+    const intervalMs = this.#deps.hasManyTombstones()
+      ? Math.min(horizonIntervalMs, horizonMarginMs / 2)
+      : horizonIntervalMs;
+    if (now < this.#begunAt + (intervalMs * groupSize) / this.#leaderPartitions.length) return;
+    this.#begunAt = now;
     for (let i = 0; i < groupSize && this.#activeRounds.size < roundsMax; i++) {
       this.#begin(this.#leaderPartitions[this.#next++ % this.#leaderPartitions.length]!);
     }

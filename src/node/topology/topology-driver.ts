@@ -26,7 +26,6 @@ import {
   type Transition,
 } from '../../topology/changes.ts';
 import { decodeTopology, encodeTopology } from '../../topology/codec.ts';
-import { movesData } from '../../topology/moves-data.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { TopologyDone } from '../api/api.ts';
@@ -231,13 +230,6 @@ export class TopologyDriver {
       return;
     }
     queued.warnings = queued.draft.transition.warnings;
-    if (this.#context.replica.evicts && queued.request.kind !== 'force' && movesData(topology, next)) {
-      const message =
-        'this cluster evicts rows (storage.evictionPolicy), so new replicas could never prove that they ' +
-        'hold them all, and the change would never complete. To resize a cache, create a new cluster';
-      this.#fail(queued, 'invalid', message);
-      return;
-    }
     if (!this.#areGoneMembersDown(queued, next, now)) return;
     if (queued.request.kind === 'force') this.#force(queued, next);
     else if (this.#mayBegin(queued, next, now)) this.#propose(next, queued.deadline, queued);

@@ -72,7 +72,6 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   isWanted = false;
   readonly #context: TrackingContext;
   /** Schedules the end of the iteration. */
-  readonly #wake: () => void;
   readonly #pubsub: PubSubHandler;
   readonly #clients: Map<CachingClient, CachingHolder> = new Map();
   readonly #keys: TrackedKeys = new TrackedKeys();
@@ -83,12 +82,10 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   #flushes = 0;
   #readiness = 0;
   #readinessAt = 0;
-  #evicted: RowKey[] = [];
   #invalidations = 0;
 
-  constructor(context: TrackingContext, pubsub: PubSubHandler, wake: () => void) {
+  constructor(context: TrackingContext, pubsub: PubSubHandler) {
     this.#context = context;
-    this.#wake = wake;
     this.#pubsub = pubsub;
     this.#flushes = context.replica.flushes.changes;
     pubsub.onInterest = () => this.#refreshPeers();
@@ -241,15 +238,6 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     this.#changed(key);
   }
 
-  /**
-   * Called when the storage engine evicts a row. The notification is deferred, because the engine must not be
-   * reentered.
-   */
-  rowEvicted(rowKey: RowKey): void {
-    this.#evicted.push(rowKey);
-    this.#wake();
-  }
-
   /** Invalidates everything, locally and on peers, because any row of this replica may have changed. */
   #invalidateEverywhere(): void {
     this.#notified = new Map();
@@ -311,8 +299,6 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   }
 
   endIteration(): void {
-    if (this.#evicted.length > 0)
-      for (const rowKey of this.#evicted.splice(0)) this.rowChanged(rowKey, false);
     const { changes } = this.#context.replica.flushes;
     if (changes === this.#flushes) return;
     this.#flushes = changes;

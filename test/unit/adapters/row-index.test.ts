@@ -92,7 +92,7 @@ describe('row index', () => {
 
 describe('row table', () => {
   it('gives numbers from 1 on, each to one row at a time, and keeps its lines while it grows', () => {
-    const table = new RowTable(true);
+    const table = new RowTable();
     const held = new Map<number, number>();
     const random = new Prng(5);
     for (let i = 0; i < 5000; i++) {
@@ -105,14 +105,12 @@ describe('row table', () => {
       const row = table.add();
       assert.ok(row >= 1 && !held.has(row));
       for (let word = 0; word < ROW_WORDS; word++) table.words[row * ROW_WORDS + word] = i * 7 + word;
-      table.counters[row] = i;
       held.set(row, i);
     }
     for (const [row, i] of held) {
       for (let word = 0; word < ROW_WORDS; word++) {
         assert.equal(table.words[row * ROW_WORDS + word], i * 7 + word);
       }
-      assert.equal(table.counters[row], i & 0xff);
     }
   });
 });

@@ -168,7 +168,7 @@ describe('the loader', () => {
       reasons,
     );
     assert.deepEqual(world.ask('KEYS', '*'), ['fits']);
-    const limits = { pairBytesMax: 100, elementBytesMax: 1e6, collectionBytesMax: Number.POSITIVE_INFINITY };
+    const limits = { pairBytesMax: 100, elementBytesMax: 1e6 };
     assert.deepEqual(
       pieces.flatMap((piece) => problemOfPiece(piece, limits)?.reason ?? []),
       reasons,

@@ -239,7 +239,6 @@ describe('key commands', () => {
     );
     const { client } = fakeServer(node);
     assert.match(client.ask('object freq a'), /^-ERR An LFU maxmemory policy is not selected/);
-    assert.match(client.ask('object idletime a'), /^-ERR idle time is not tracked here/);
     node.idle = 7;
     node.uses = 5;
     assert.equal(client.ask('object idletime a'), ':7|');

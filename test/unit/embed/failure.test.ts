@@ -9,7 +9,6 @@ import { test } from 'node:test';
 import { createNode, DureError, type EmbeddedNode, type NodeOptions } from '../../../embed/index.ts';
 import { createNodeWith } from '../../../embed/node.ts';
 import { resolveOptions } from '../../../embed/options.ts';
-import { SystemClock } from '../../../src/adapters/clock.ts';
 import { SecureRandom } from '../../../src/adapters/random.ts';
 import { MemoryStorage } from '../../../src/adapters/storage/memory-storage.ts';
 import { CodedError } from '../../../src/base/errors.ts';
@@ -20,10 +19,7 @@ import { until } from '../../support/wait.ts';
 /** An engine whose disk can be broken, as `DiskStorage` behaves then: it says so once, and answers no more. */
 function breakable(onFail: (failure: string) => void): { storage: Storage; break: () => void } {
   const memory = new MemoryStorage({
-    clock: new SystemClock(),
     random: new SecureRandom(),
-    memoryBytesMax: 0,
-    evictionPolicy: 'none',
   });
   let broken = false;
   const failure = (): CodedError => new CodedError('storage-failed', 'unknown', 'an fsync failed (EIO)');

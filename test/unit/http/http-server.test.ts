@@ -63,10 +63,12 @@ const figures: NodeFigures = {
   writesUnsettled: 123,
   framesSent: 116,
   messagesSent: 117,
+  evictedKeys: 120,
+  dataBytes: 0,
+  tombstoneBytes: 0,
   storage: {
     bytesMemory: 118,
     bytesDisk: 119,
-    evictions: 120,
     commits: 121,
     syncs: 122,
     files: {

@@ -349,7 +349,6 @@ policies:
 ${three}  - {id: n3, respPort: 6371, peerPort: 7374, httpPort: 8374}
 policy: {r: 5, w: 2}
 policies: [{prefix: x, policy: PA/EL}, {prefix: x, policy: PC/EC}]
-storage: {evictionPolicy: lru, memoryBytesMax: 1MiB}
 limits: {silenceMaxMs: 210, outputBytesSoft: 256MiB, horizonMarginMs: 1s, horizonAlarmMs: 5m}
 `),
     });
@@ -358,8 +357,6 @@ limits: {silenceMaxMs: 210, outputBytesSoft: 256MiB, horizonMarginMs: 1s, horizo
       /members\[3\].id: "n3" is the id of two members/,
       /members\[3\].respPort: 127.0.0.1:6371 is also the respPort of n1/,
       /policies\[1\]: the prefix "x" has two policies/,
-      /storage.evictionPolicy: only the memory engine evicts/,
-      /storage.memoryBytesMax: only the memory engine/,
       /limits.silenceMaxMs: expected at least twice/,
       /limits.outputBytesSoft: expected at most/,
       /limits.horizonMarginMs: expected at least/,

@@ -43,9 +43,11 @@ class Replicas {
   readonly owners: readonly string[];
 
   constructor(policy: Policy, evicts: boolean, nodes = 3) {
-    this.cluster = new PumpedCluster({ nodes, policy, updates, limits: { repairShareMax: 0 } });
+    // Only members on protocol 6 drop rows by themselves.
+    const cache = { sizeLimit: { bytesMax: 2 ** 30, policy: 'allkeys-lru' }, older: ['n1', 'n2'] } as const;
+    const limits = { repairShareMax: 0 };
+    this.cluster = new PumpedCluster({ nodes, policy, updates, limits, ...(evicts ? cache : {}) });
     this.owners = this.cluster.table.preferenceList(slotOf(key));
-    for (const { storage } of this.cluster.seats.values()) storage.evicts = evicts;
   }
 
   get last(): string {
@@ -79,8 +81,7 @@ class Replicas {
 }
 
 for (const [setting, policy, evicts, nodes] of [
-  ['an evicting cache', quorum, true, 3],
-  ['a linearizable evicting cache', linearizable, true, 3],
+  ['a cache that is being upgraded', quorum, true, 3],
   ['R=1 W=1', single, false, 3],
   ['a sloppy quorum with fallback nodes', quorum, false, 5],
 ] as const) {
@@ -106,7 +107,7 @@ for (const [setting, policy, evicts, nodes] of [
 }
 
 for (const [setting, policy, evicts] of [
-  ['an evicting cache', quorum, true],
+  ['a cache that is being upgraded', quorum, true],
   ['R=1 W=1', single, false],
 ] as const) {
   describe(`in ${setting}`, () => {
@@ -118,14 +119,6 @@ for (const [setting, policy, evicts] of [
     });
   });
 }
-
-it('a field is deleted from a hash that only the last replica of a cache holds', () => {
-  const replicas = new Replicas(quorum, true);
-  replicas.run('edit', key, '+a', '+b');
-  replicas.leaveOnLast();
-  assert.equal(replicas.run('edit', key, '-a'), '1 b');
-  replicas.cluster.finish();
-});
 
 it('a delete of an absent key stores nothing while too few nodes are down to hide a write', () => {
   for (const nodes of [3, 5]) {
@@ -152,32 +145,6 @@ it('a delete reaches a write that only fallback nodes acknowledged', () => {
   assert.equal(replicas.run('del'), 0);
   cluster.advance(1000, 50);
   replicas.assertGone();
-});
-
-for (const [name, policy] of Object.entries({ quorum, linearizable })) {
-  it(`a delete reaches a replica that was away, also if the others have evicted its tombstone: ${name}`, () => {
-    const replicas = new Replicas(policy, true);
-    replicas.cluster.mustWrite(replicas.last, key, 'old');
-    replicas.cluster.advance(200, 20);
-    replicas.cluster.isolate(replicas.last);
-    replicas.cluster.advance(2000, 50);
-    assert.equal(replicas.run('del'), 1);
-    replicas.leaveOnLast();
-    replicas.assertGone();
-  });
-}
-
-describe('a delete in a cache reaches the only holder', () => {
-  for (const fault of ['cut', 'hold'] as const) {
-    it(fault === 'cut' ? 'after a network partition' : 'without waiting for it, if it is slow', () => {
-      const replicas = new Replicas(quorum, true);
-      replicas.cluster.mustWrite(replicas.last, key, 'old');
-      replicas.leaveOnLast();
-      replicas.cluster[fault](replicas.owners[0]!, replicas.last);
-      assert.equal(replicas.run('del'), 0);
-      replicas.assertGone();
-    });
-  }
 });
 
 describe('a delete under R=1 W=1 that cannot reach the last replica', () => {

@@ -6,12 +6,12 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { CodedError } from '../../../src/base/errors.ts';
-import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
+import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 
 describe('clean-up of expired rows', () => {
   /** A row that expires in ten minutes lies on all nodes. */
-  function lasting(): PumpedCluster {
-    const cluster = new PumpedCluster();
+  function lasting(options: PumpedOptions = {}): PumpedCluster {
+    const cluster = new PumpedCluster(options);
     const expireAt = cluster.seat('n1').clock.wallMs + 600_000;
     const call = cluster.call<(error?: CodedError) => void>('a write that expires');
     cluster.node('n1').write('plum', { kind: 1, value: new Uint8Array([65]), expireAt }, {}, call.done);
@@ -42,15 +42,12 @@ describe('clean-up of expired rows', () => {
   });
 
   test('under memory pressure, a value goes within two seconds of its expiry, and not before', () => {
-    const cluster = lasting();
-    const { storage } = cluster.seat('n1');
-    const figures = storage.figures();
-    Object.assign(storage, { bytesFree: () => 400, figures: () => ({ ...figures, bytesMemory: 600 }) });
+    const cluster = lasting({ sizeLimit: { bytesMax: 60, policy: 'noeviction' } });
     const held = () => cluster.ids.map((id) => textOf(cluster.stored(id, 'plum')));
     cluster.advance(598_900, 100);
     assert.deepEqual(held(), ['A', 'A', 'A']);
     cluster.advance(2000, 100);
-    assert.deepEqual(held(), ['', 'A', 'A']);
+    assert.deepEqual(held(), ['', '', '']);
   });
 
   test('a jump between two heartbeats is seen at once', () => {

@@ -79,6 +79,7 @@ class Leader {
       hintsClosedUpToOf: () => wall,
       isReady: () => true,
       isClockConfirmed: () => true,
+      hasManyTombstones: () => false,
     });
     for (let now = 1000; this.asked.length < 2; now += 1) {
       assert.ok(now < 1200, 'a round of the partition begins');

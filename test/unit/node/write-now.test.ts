@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { REQUEST_DEFAULTS } from '../../../src/node/api/api.ts';
 import { rowExpireAt } from '../../../src/rows/row.ts';
@@ -73,15 +72,16 @@ describe('a write for which one node decides', () => {
       assert.equal(cluster.mustRead('n1', 'k'), 'v');
       cluster.finish();
     }
-    const full = instant({ limits: { pairBytesMax: 100 } });
+    const full = instant({
+      limits: { pairBytesMax: 100 },
+      sizeLimit: { bytesMax: 100, policy: 'noeviction' },
+    });
     assert.equal(writeNow(full, 'k', 'x'.repeat(100)), undefined);
-    full.seat('n1').storage.writeError = new CodedError('storage-full', 'fail', 'full');
-    assert.equal(writeNow(full, 'k', 'v'), undefined);
-    const refused = full.write('n1', 'k', 'v');
+    assert.equal(writeNow(full, 'k', 'x'.repeat(80)), undefined);
+    const refused = full.write('n1', 'k', 'x'.repeat(80));
     full.pump();
     assert.equal(refused.error?.code, 'storage-full');
     full.node('n1').drain();
-    full.seat('n1').storage.writeError = undefined;
     assert.equal(writeNow(full, 'k', 'v'), undefined);
     full.finish();
   });

@@ -1,4 +1,4 @@
-/** How leaves stay right: writes during a reading, batches that fail, restarts, storage that fails or evicts. */
+/** How leaves stay right: writes during a reading, batches that fail, restarts, storage that fails. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -6,7 +6,7 @@ import type { ByteString } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import type { ScanOptions } from '../../../src/node/repair/ports.ts';
-import type { RangeQuery, StorageEntry, StorageStats } from '../../../src/ports/storage.ts';
+import type { RangeQuery, StorageEntry } from '../../../src/ports/storage.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { ManualStorage } from '../../support/manual-storage.ts';
@@ -15,7 +15,6 @@ import { Pair, rowOf, type Side, totals } from '../../support/repair-pair.ts';
 /** A storage whose pages are read when they are asked for, and handed out when the test says so. */
 class HeldStorage extends ManualStorage {
   held: (() => void)[] | undefined = undefined;
-  evictions = 0;
   pages = 0;
 
   constructor(entries?: ReadonlyMap<ByteString, Uint8Array>) {
@@ -31,10 +30,6 @@ class HeldStorage extends ManualStorage {
       if (this.held === undefined) done(error, entries);
       else this.held.push(() => done(error, entries));
     });
-  }
-
-  override figures(): StorageStats {
-    return { ...super.figures(), evictions: this.evictions };
   }
 }
 
@@ -230,7 +225,7 @@ describe('leaves', () => {
     assert.equal(pair.a.forest.isMarked(slot), false);
   });
 
-  it('more jobs than the bound, and a storage that evicts, are refused', () => {
+  it('more jobs than the bound are refused', () => {
     const storage = new HeldStorage();
     const pair = pairOn(storage);
     storage.held = [];
@@ -247,15 +242,6 @@ describe('leaves', () => {
     storage.held = undefined;
     for (let i = 0; i < 20; i++) pair.a.pass(5);
     assert.equal(codes.length, 262);
-    pair.a.put('key', 9);
-    storage.evictions = 1;
-    pair.a.nowMs += 1;
-    pair.a.rows.refresh(
-      [{ first: slot, end: slot + 1 }],
-      needOf(pair.a),
-      (error) => void codes.push(error?.code),
-    );
-    assert.equal(codes.at(-1), 'unsupported');
   });
 
   it('patient work waits while the token bucket is empty', () => {

@@ -289,29 +289,12 @@ describe('the journal of consensus records', () => {
 });
 
 describe('consensus records on the memory engine', () => {
-  function limited(): Acceptor<MemoryStorage> {
-    const clock = { wall: () => 0, monotonic: () => 0 };
-    return new Acceptor(new MemoryStorage({ clock, random: new Prng(1), memoryBytesMax: 10_000 }));
-  }
-
-  test('take no memory, and are refused only if their rows would not fit', () => {
-    const acceptor = limited();
+  test('take no memory', () => {
+    const storage = new MemoryStorage({ random: new Prng(1) });
+    const acceptor = new Acceptor(storage);
     for (let number = 1; number <= 100; number++)
       assert.equal(acceptor.write('k', recordOf('k', number, 9000)), 'ok');
-    assert.equal(acceptor.write('other', recordOf('other', 1, 1000)), 'storage-full');
-    assert.equal(acceptor.log.record(slotOf('other')), undefined);
-    assert.equal(acceptor.write('k', recordOf('k', 101, 8000)), 'ok');
-    assert.equal(acceptor.write('other', recordOf('other', 1, 1000)), 'ok');
-    assert.equal(recordsIn(acceptor.log.snapshot()).get(slotOf('k'))?.number, 101);
-  });
-
-  test('reserve room until they are applied or gone', () => {
-    const acceptor = limited();
-    for (const number of [1, 2]) acceptor.accept('k', recordOf('k', number, 6000), assert.ifError);
-    acceptor.replica.commit();
-    assert.equal(acceptor.write('other', recordOf('other', 1, 6000)), 'storage-full');
-    acceptor.log.forget(slotOf('k'));
-    assert.equal(acceptor.write('other', recordOf('other', 1, 6000)), 'ok');
-    assert.equal(acceptor.write('k', recordOf('k', 3, 3000)), 'ok');
+    assert.ok(storage.figures().bytesMemory < 10_000);
+    assert.equal(recordsIn(acceptor.log.snapshot()).get(slotOf('k'))?.number, 100);
   });
 });

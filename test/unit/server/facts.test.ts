@@ -14,8 +14,6 @@ const options: ProcessContextOptions = {
     engine: 'memory',
     durable: false,
     durability: 'interval',
-    memoryBytesMax: 0,
-    eviction: 'noeviction',
   },
 };
 

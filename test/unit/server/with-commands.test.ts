@@ -36,8 +36,6 @@ async function withServer(
       engine: 'memory',
       durable: false,
       durability: 'interval',
-      memoryBytesMax: 0,
-      eviction: 'noeviction',
     },
   });
   const server = new RespServer(

@@ -14,8 +14,10 @@ import { reachableNodes, reachableOthers } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy, quorumOf } from '../../../coordinator/policy.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { databaseOf } from '../../../ring/databases.ts';
+import { isReceiptKey } from '../../../ring/receipt-keys.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
+import { isEvictionTombstone } from '../../../rows/eviction-tombstone.ts';
 import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import { isCollectionKind } from '../../../rows/names.ts';
@@ -28,6 +30,7 @@ import {
   isTombstone,
   KIND_TOMBSTONE,
   liveBody,
+  ROW_HEADER_BYTES,
   type Row,
   type RowBody,
   rowExpireAt,
@@ -68,6 +71,8 @@ interface OpenedCollection {
   readonly collection: Collection;
   /** The collection's change count when it was opened: the rollback point. */
   readonly changes: number;
+  /** Its size then. */
+  readonly bytes: number;
 }
 
 const noBytes = new Uint8Array(0);
@@ -223,10 +228,6 @@ export class KeyState {
     return true;
   }
 
-  writeTombstone(): void {
-    this.written = { body: BODY_TOMBSTONE, context: noBytes };
-  }
-
   /** The causal context for a write of the key; undefined under `last-write-wins`. */
   get seen(): CausalContext | undefined {
     return isSiblingsPolicy(this.policy) ? contextOf(this.versions) : undefined;
@@ -276,6 +277,7 @@ export class TransactionView implements KeysView {
   /** The key that was accessed last. */
   #latest: KeyState | undefined = undefined;
   #nameReader: NameReader | undefined = undefined;
+  #exemptKeys: readonly ByteString[] | undefined = undefined;
   /** Keys that the transaction deleted and found absent. */
   deletedUnseen: KeyState[] | undefined = undefined;
   /** Keys that the transaction read or wrote. */
@@ -413,7 +415,7 @@ export class TransactionView implements KeysView {
     collection.mayReaffirm = topology.members.length > 1 && !isLinearizablePolicy(policy, n);
     const { ttlMs = 0 } = policy;
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
-    state.opened = { collection, changes: collection.changes };
+    state.opened = { collection, changes: collection.changes, bytes: collection.bytes };
     return collection;
   }
 
@@ -479,16 +481,26 @@ export class TransactionView implements KeysView {
 
   /**
    * Deletes a key that reads as absent. An expired value gets a tombstone, because a node with a slower clock would
-   * still return it. The tombstone keeps the expiry, for the `expired` event.
+   * still return it. The tombstone keeps the expiry, for the `expired` event. An evicted value gets one too, because
+   * no quorum has acknowledged its eviction.
    */
   #deleteAbsent(key: ByteString, state: KeyState): void {
     const { row } = state;
     this.deletedUnseen ??= [];
     this.deletedUnseen.push(state);
-    if (row === undefined || isTombstone(row) || isRowLive(row, this.wall)) return;
-    if (this.#writtenOf(state) !== undefined) return;
-    if (isCollectionKind(rowKind(row))) this.#collection(key).clear();
-    else this.put(key, { ...BODY_TOMBSTONE, expireAt: rowExpireAt(row) }, false);
+    if (row === undefined || this.#writtenOf(state) !== undefined || this.clearExpiredCollection(key)) return;
+    if (isEvictionTombstone(row) || !(isTombstone(row) || isRowLive(row, this.wall)))
+      this.put(key, { ...BODY_TOMBSTONE, expireAt: rowExpireAt(row) }, false);
+  }
+
+  /** Removes the elements of a collection that has expired. Returns false if the key is anything else. */
+  clearExpiredCollection(key: ByteString): boolean {
+    const state = this.#state(key, true);
+    const { row } = state;
+    if (row === undefined || this.#writtenOf(state) !== undefined) return false;
+    if (!isCollectionKind(rowKind(row)) || isRowLive(row, this.wall)) return false;
+    this.#collection(key).clear();
+    return true;
   }
 
   /**
@@ -539,17 +551,59 @@ export class TransactionView implements KeysView {
     }
   }
 
+  exemptFromSizeLimit(key: ByteString): void {
+    if (this.#context.capacity.isLimited) this.#exemptKeys = [...(this.#exemptKeys ?? []), key];
+  }
+
+  /**
+   * Admits the transaction if it adds no data in total, as a move does, or if the keys that it enlarges have room.
+   * @throws CodedError `storage-full`
+   */
+  #checkCapacity(): void {
+    const { capacity, plans } = this.#context;
+    const growths = this.touched.map((state) => this.#growthOf(state));
+    let total = growths.reduce((sum, bytes) => sum + bytes, 0);
+    for (const [at, growth] of growths.entries()) {
+      const bytes = Math.min(growth, total);
+      if (bytes <= 0) continue;
+      const refusal = capacity.admit(plans.of(rowKeySlot(this.touched[at]!.rowKey)), bytes);
+      if (refusal !== undefined) throw refusal;
+      total -= bytes;
+    }
+  }
+
+  /** Estimates the bytes that the transaction adds to a key. The receipt of a request id must not block a delete. */
+  #growthOf({ key, rowKey, row, written, uncommitted, opened }: KeyState): number {
+    if (this.#exemptKeys?.includes(key) || isReceiptKey(key)) return 0;
+    const { size } = this.#context.replica;
+    const bytesOf = (valueBytes: number): number => size.bytesOf(rowKey, ROW_HEADER_BYTES + valueBytes);
+    const bytesOfBody = ({ kind, value }: RowBody): number =>
+      kind === KIND_TOMBSTONE ? 0 : bytesOf(value.length);
+    if (opened !== undefined && isChanged(opened)) {
+      const { collection, bytes } = opened;
+      return (collection.kind === 0 ? 0 : bytesOf(collection.bytes)) - (bytes === 0 ? 0 : bytesOf(bytes));
+    }
+    if (uncommitted?.body === undefined) return 0;
+    if (written?.body !== undefined) return bytesOfBody(uncommitted.body) - bytesOfBody(written.body);
+    const stored = row === undefined ? size.liveBytesOf(rowKey) : size.bytesOf(rowKey, row.length);
+    return bytesOfBody(uncommitted.body) - (row !== undefined && isTombstone(row) ? 0 : stored);
+  }
+
   /**
    * Makes the transaction's writes visible to the later transactions of the batch.
-   * @throws CodedError if only some of them could be written
+   * @throws CodedError if only some of them could be written, or they exceed the size limit
    */
   commit(): void {
+    const { capacity, accesses } = this.#context;
     if (this.touched.length > 1) this.#checkWriteQuorums();
+    if (capacity.isLimited) this.#checkCapacity();
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;
     for (const state of this.touched) {
       const { uncommitted, opened } = state;
       state.uncommitted = state.opened = undefined;
+      if (state.row !== undefined && !isTombstone(state.row)) accesses.touch(state.rowKey);
+      else if (uncommitted !== undefined) accesses.written(state.rowKey);
       if (uncommitted !== undefined) {
         this.hasWritten = true;
         state.written = uncommitted;

@@ -3,10 +3,9 @@
  * in docs/internals/requests.md.
  *
  * A delete that finds no key writes nothing, so it is lost if the key is on a replica that was not read. That
- * can happen if R+W<=N, if fallback nodes acknowledged the write, or if replicas evict rows independently.
- * Writing a tombstone for every absent key would fill storage and abort WATCH, so the batch reads all
- * replicas instead. If some are silent, it writes a tombstone if storage evicts, and otherwise defers the
- * delete (`deferred-deletes.ts`).
+ * can happen if R+W<=N, or if fallback nodes acknowledged the write. Writing a tombstone for every absent key would
+ * fill storage and abort WATCH, so the batch reads all replicas instead. If some are silent, it defers the delete
+ * (`deferred-deletes.ts`).
  */
 
 import { isLinearizablePolicy, quorumOf } from '../../../coordinator/policy.ts';
@@ -16,7 +15,7 @@ import { mergeRows } from '../../../rows/merge.ts';
 import { isRowIntact, isRowLive, type Row, rowTimestamp, TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { writeRead } from '../../../wire/messages.ts';
 import type { Link } from '../../peers/links.ts';
-import { type NodeContext, observeTimestamp } from '../../shared/context.ts';
+import { mayPeersDropRows, type NodeContext, observeTimestamp } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 import { isSiblingsPolicy } from '../visible-value.ts';
 import type { KeyState } from './transaction-view.ts';
@@ -25,10 +24,11 @@ import type { KeyState } from './transaction-view.ts';
 const waitDivisor = 10;
 
 /** Returns true if an acknowledged write of the key may be stored only on nodes outside the read quorum. */
-function mayBeUnseen({ n, replica, topology }: NodeContext, { policy }: KeyState): boolean {
+function mayBeUnseen(context: NodeContext, { policy }: KeyState): boolean {
+  const { n, topology } = context;
   const unasked = n - quorumOf(policy.r, n);
   if (!policy.strict && topology.members.length > n) return true;
-  return unasked >= (replica.evicts ? 1 : quorumOf(policy.w, n));
+  return unasked >= (mayPeersDropRows(context) ? 1 : quorumOf(policy.w, n));
 }
 
 /**
@@ -36,21 +36,10 @@ function mayBeUnseen({ n, replica, topology }: NodeContext, { policy }: KeyState
  * transactions have run.
  */
 export function needsAllReplicas(context: NodeContext, state: KeyState): boolean {
-  const { evicts } = context.replica;
-  if (state.silentReplicas !== undefined || !(evicts || state.isDeletedUnseen)) return false;
+  if (state.silentReplicas !== undefined || !state.isDeletedUnseen) return false;
   if (state.isBlind || state.error !== undefined || isLinearizablePolicy(state.policy, context.n))
     return false;
-  // Eviction makes misses routine, so then every update reads all replicas: HDEL and EXPIRE must not be lost
-  // either.
   return !isRowLive(state.row, context.wall()) && mayBeUnseen(context, state);
-}
-
-/** Returns true if deleting a key that no replica reported must still write a tombstone. */
-export function needsTombstone(context: NodeContext, state: KeyState): boolean {
-  if (!state.isDeletedUnseen || state.written !== undefined || !context.replica.evicts) return false;
-  // The leader of a linearizable key reads no further replicas.
-  if (isLinearizablePolicy(state.policy, context.n)) return mayBeUnseen(context, state);
-  return (state.silentReplicas ?? 0) > 0 && !isSiblingsPolicy(state.policy);
 }
 
 /**

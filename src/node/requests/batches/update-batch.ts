@@ -44,7 +44,7 @@ import {
   type KeyWriteResult,
   TransactionView,
 } from './transaction-view.ts';
-import { AllReplicasRead, needsAllReplicas, needsDeferral, needsTombstone } from './unseen-rows.ts';
+import { AllReplicasRead, needsAllReplicas, needsDeferral } from './unseen-rows.ts';
 
 /** A transaction that waits for its batch. */
 export interface QueuedTransaction extends KeyPolicies {
@@ -638,10 +638,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   /** Commits the batch's writes, or validates its reads if there are none. */
   #commit(): void {
     let written: KeyState[] = [];
-    for (const state of this.#states) {
-      if (needsTombstone(this.#context, state)) state.writeTombstone();
-      if (state.written !== undefined) written = appended(written, state);
-    }
+    for (const state of this.#states) if (state.written !== undefined) written = appended(written, state);
     // A receipt may be in a record that was never committed, so its reply waits for this batch's record.
     if (written.length === 0 && this.#executed.every(({ view }) => view !== undefined)) {
       this.#path.validateReads(this.#transactions.some(({ keys }) => keys.length === 0));

@@ -96,7 +96,10 @@ export class Inserts {
       if (replica.peek(rowKey) !== undefined) return undefined;
       const base = replica.flushes.of(rowKey);
       const row = encodeRow(rowKey, body, nextTimestamp(context, 'rejects writes', 'written'));
-      return compareRowTimestamp(row, base) > 0 ? { at, rowKey, body, policy, base, row } : undefined;
+      if (compareRowTimestamp(row, base) <= 0) return undefined;
+      const { capacity, plans } = context;
+      const refusal = capacity.admit(plans.of(rowKeySlot(rowKey)), replica.size.bytesOf(rowKey, row.length));
+      return refusal === undefined ? { at, rowKey, body, policy, base, row } : undefined;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return undefined;
@@ -105,12 +108,12 @@ export class Inserts {
 
   /** Returns true if this node coordinates the slot's updates, has none in progress, and could run one in one round trip. */
   #mayInsert(slot: number, policy: Policy): boolean {
-    const { plans, readiness, replica, self } = this.#context;
+    const { plans, readiness, self } = this.#context;
     const { batches } = this.#dependencies;
     const plan = plans.of(slot);
     const n = plan.replicas.length;
     if (policy.strict || isSiblingsPolicy(policy) || isWarmingUp(this.#context, self, slot)) return false;
-    if (plan.primary !== self || plan.otherLength > 0 || replica.evicts || batches.isBusy(slot)) return false;
+    if (plan.primary !== self || plan.otherLength > 0 || batches.isBusy(slot)) return false;
     if (!readiness.servesAllReads && !readiness.mayServeRead(slot, false)) return false;
     const readQuorum = quorumOf(policy.r, n);
     if (readQuorum > Math.min(2, 1 + plan.remotesLive.length)) return false;

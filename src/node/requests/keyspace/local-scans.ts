@@ -57,9 +57,6 @@ const flushRetryMs = 1000;
  * irreversible.
  */
 const expiredForMs = 60_000;
-/** The same, and the longest pause of the sweep, while a memory limit is nearly reached. */
-const expiredUnderPressureForMs = 1000;
-const sweepUnderPressurePauseMs = 100;
 
 export type LocalScanDone = (
   error: CodedError | undefined,
@@ -500,8 +497,6 @@ export class LocalScans {
     this.#retryFlushMark(now);
     this.#restartSweepAfterFlush();
     this.#order.tick();
-    const isUnderPressure = this.#isUnderPressure;
-    if (isUnderPressure) this.#sweepAt = Math.min(this.#sweepAt, now + sweepUnderPressurePauseMs);
     if (this.#sweeping || (!this.#sweepFast && now < this.#sweepAt)) return;
     const from = this.#sweepFrom;
     this.#sweeping = true;
@@ -511,8 +506,7 @@ export class LocalScans {
       this.#sweepAt = now + sweepPauseMs;
       // A flush during this read restarted the sweep, so leave its position alone.
       if (error !== undefined || this.#sweepFrom !== from) return;
-      const keptMs = isUnderPressure ? expiredUnderPressureForMs : expiredForMs;
-      const expiredBefore = this.#clockConfirmed() ? this.#wall() - keptMs : Number.NEGATIVE_INFINITY;
+      const expiredBefore = this.#clockConfirmed() ? this.#wall() - expiredForMs : Number.NEGATIVE_INFINITY;
       // The sweep reads every row eventually, so it also scrubs: corrupt rows are repaired even if no client
       // reads them.
       if (this.#storage.durable) {
@@ -527,13 +521,6 @@ export class LocalScans {
         this.#sweepFast = false;
         this.#sweepAt = now + sweepPassPauseMs;
       }
-      if (isUnderPressure && cleaned > 0) this.#sweepAt = now;
     });
-  }
-
-  /** True if more than half of a memory limit is used. */
-  get #isUnderPressure(): boolean {
-    const free = this.#storage.bytesFree?.() ?? Number.POSITIVE_INFINITY;
-    return free !== Number.POSITIVE_INFINITY && free < this.#storage.figures().bytesMemory;
   }
 }

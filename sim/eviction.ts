@@ -1,0 +1,296 @@
+/**
+ * A cache beside the other workloads, whose keys are protected and keep all their oracles.
+ *
+ * Each cache key is created with a long TTL, as a string or a hash. It may later be overwritten, made persistent or
+ * deleted, often just when it is evicted. A value that was overwritten or deleted must not return, a hash must be whole
+ * or absent, and under a `volatile` policy a key without a TTL must stay.
+ */
+
+import { byteString } from '../src/base/bytes.ts';
+import { Prng } from '../src/base/prng.ts';
+import type { RequestOptions } from '../src/node/api/api.ts';
+import { ErrorReply } from '../src/resp/value.ts';
+import { isRowKey } from '../src/rows/key.ts';
+import {
+  compareTimestamps,
+  isRowIntact,
+  isTombstone,
+  KIND_STRING,
+  ROW_HEADER_BYTES,
+  rowKind,
+  rowTimestamp,
+  type Timestamp,
+} from '../src/rows/row.ts';
+import type { Cluster, Machine } from './cluster.ts';
+import { hasDataLoss, hasLargeClockJumps } from './faults.ts';
+import { isFaultFree } from './oracles/fault-free.ts';
+import type { Finding } from './oracles/oracle.ts';
+import { isLinearizablePlan, type Plan } from './plan.ts';
+import { type CommandLine, type Reply, sendPipeline } from './resp.ts';
+import type { Micros, Schedule } from './schedule.ts';
+import type { Trace } from './trace.ts';
+
+export const CACHE_PREFIX = 'cache:';
+/** Longer than any run. */
+const ttlMs = String(7 * 86_400_000);
+const fieldCount = 6;
+const finalTimeoutMs = 3000;
+const settleMaxMs = 10_000;
+
+type Change = 'overwrite' | 'protect' | 'persist' | 'delete';
+
+interface CacheKey {
+  readonly name: string;
+  readonly isHash: boolean;
+  isCreated: boolean;
+  /** The one request that follows its creation. */
+  change: { readonly kind: Change; acknowledgedAt: Micros; reply: Reply | undefined } | undefined;
+  /** The timestamps of the first value and of the second, once a disk has stored them. */
+  readonly timestamps: (Timestamp | undefined)[];
+  evictedEvents: number;
+}
+
+export class Eviction {
+  readonly #schedule: Schedule;
+  readonly #trace: Trace;
+  readonly #cluster: Cluster;
+  readonly #plan: Plan;
+  readonly #random: Prng;
+  readonly #keys: CacheKey[] = [];
+  readonly #findings: string[] = [];
+  #untilUs: Micros = 0;
+
+  /** @param plan must have `eviction` */
+  constructor(schedule: Schedule, trace: Trace, cluster: Cluster, plan: Plan) {
+    this.#schedule = schedule;
+    this.#trace = trace;
+    this.#cluster = cluster;
+    this.#plan = plan;
+    this.#random = new Prng(plan.seed ^ 0xe71c);
+  }
+
+  begin(startMs: number): void {
+    const { forMs, keys } = this.#plan.eviction!;
+    this.#untilUs = (startMs + forMs) * 1000;
+    this.#schedule.after(startMs * 1000, () => {
+      this.#subscribe();
+      this.#repeat((forMs * 1000) / keys, () => this.#create());
+      this.#repeat((forMs * 1000) / keys, () => this.#change());
+      this.#repeat((forMs * 1000) / keys, () => this.#readSome());
+    });
+  }
+
+  #repeat(meanUs: Micros, action: () => void): void {
+    this.#schedule.after(this.#random.between(1, Math.round(2 * meanUs)), () => {
+      if (this.#schedule.now > this.#untilUs) return;
+      action();
+      this.#repeat(meanUs, action);
+    });
+  }
+
+  #subscribe(): void {
+    const push = (message: Uint8Array): void => {
+      const name = byteString(message).split('\r\n').at(-2)!;
+      const key = this.#keys.find((each) => each.name === name);
+      if (key !== undefined) key.evictedEvents++;
+      else this.#findings.push(`${name} is protected, and was reported as evicted`);
+    };
+    const commands = [['SUBSCRIBE', '__keyevent@0__:evicted']];
+    const machine = this.#cluster.present[0]!;
+    if (machine.ready)
+      this.#cluster.input(machine, (node) => sendPipeline(node, [{ commands, done: () => {} }], { push }));
+  }
+
+  /** Calls `done` with the last reply, unless that is an error. */
+  #send(commands: readonly CommandLine[], done: (reply: Reply) => void, at?: Machine): void {
+    const machine = at ?? this.#random.pick(this.#cluster.present);
+    if (!machine.ready) return;
+    const text = commands.map((command) => command.slice(0, 2).join(' ')).join(', ');
+    const answered = (replies: readonly Reply[]): void => {
+      const reply = replies.at(-1)!;
+      const error = [reply].flat().find((each) => each instanceof ErrorReply);
+      this.#trace.log(
+        this.#schedule.now,
+        () => `${machine.id} → ${text}: ${error?.text ?? `${reply}`.slice(0, 20)}`,
+      );
+      if (error === undefined) done(reply);
+      else if (
+        at !== undefined ||
+        (isFaultFree(this.#plan) && this.#plan.churn === undefined && !this.#hasFlush)
+      )
+        this.#findings.push(`${text} failed at ${machine.id}: ${error.text}`);
+    };
+    const timeoutMs = at === undefined ? undefined : finalTimeoutMs;
+    this.#trace.log(this.#schedule.now, () => `${machine.id} ← ${text}`);
+    this.#cluster.input(machine, (node) => sendPipeline(node, [{ commands, done: answered }], { timeoutMs }));
+  }
+
+  #create(): void {
+    const name = `${CACHE_PREFIX}${this.#keys.length}`;
+    const isHash = this.#random.chance(0.3);
+    const key: CacheKey = {
+      name,
+      isHash,
+      isCreated: false,
+      change: undefined,
+      timestamps: [],
+      evictedEvents: 0,
+    };
+    this.#keys.push(key);
+    const { valueBytes } = this.#plan.eviction!;
+    const fields = Array.from({ length: fieldCount }, (_, at) => [`field${at}`, '.'.repeat(150)]);
+    const commands = isHash
+      ? [['MULTI'], ['HSET', name, ...fields.flat()], ['PEXPIRE', name, ttlMs], ['EXEC']]
+      : [['SET', name, 'first'.padEnd(valueBytes), 'PX', ttlMs]];
+    this.#send(commands, () => {
+      key.isCreated = true;
+    });
+  }
+
+  /** Changes a key. An old one is the most likely to be evicted at the same time. */
+  #change(): void {
+    const unchanged = this.#keys.filter(({ isCreated, change }) => isCreated && change === undefined);
+    const key = unchanged.at(-this.#random.between(4, 16));
+    if (key === undefined) return;
+    // A large string without a TTL would fill the limit. A SET of siblings does not replace the first value.
+    const ofString: Change[] =
+      this.#plan.siblings === undefined ? ['overwrite', 'protect', 'delete'] : ['delete'];
+    const kind = this.#random.pick<Change>(key.isHash ? ['persist', 'delete'] : ofString);
+    const change = { kind, acknowledgedAt: Infinity, reply: undefined as Reply | undefined };
+    key.change = change;
+    const command = {
+      overwrite: ['SET', key.name, 'second'.padEnd(this.#plan.eviction!.valueBytes), 'PX', ttlMs],
+      protect: ['SET', key.name, 'second'],
+      persist: ['PERSIST', key.name],
+      delete: ['DEL', key.name],
+    }[kind];
+    this.#send([command], (reply) => {
+      change.acknowledgedAt = this.#schedule.now;
+      change.reply = reply;
+    });
+  }
+
+  #readSome(): void {
+    if (this.#keys.length > 0) this.#read(this.#random.pick(this.#keys));
+  }
+
+  /** @param finalAt the node of a read after recovery, when all replicas are equal */
+  #read(key: CacheKey, finalAt?: Machine, done: (exists: boolean) => void = () => {}): void {
+    const { name, isHash, change, timestamps } = key;
+    const isChanged = change !== undefined && change.acknowledgedAt < this.#schedule.now;
+    const seesAll = finalAt !== undefined || this.#quorumsSeeAll;
+    const onReply = (reply: Reply): void => {
+      const fields = Array.isArray(reply) ? reply.length / 2 : 0;
+      const value = isHash ? (fields === 0 ? undefined : 'first') : reply?.toString().trim();
+      const report = (text: string): unknown =>
+        this.#findings.push(`${name} ${text} (${this.#schedule.now / 1000} ms)`);
+      done(value !== undefined);
+      if (!seesAll) return;
+      if (fields !== 0 && fields !== fieldCount && !this.#hasFlush)
+        report(`has ${fields} of ${fieldCount} fields`);
+      if (!isChanged) return;
+      const [first, second] = timestamps;
+      const isOverwritten =
+        first !== undefined && second !== undefined && compareTimestamps(second, first) > 0;
+      if (value === 'first' && isOverwritten) report('has its first value, although it was overwritten');
+      if (value !== undefined && change.kind === 'delete' && this.#quorumsSeeAll)
+        report('exists, although it was deleted');
+      const isProtected =
+        change.kind === 'protect' ? isOverwritten : change.kind === 'persist' && change.reply === 1;
+      if (value === undefined && isProtected && this.#keepsPersistentKeys(isHash))
+        report('has no TTL, and was evicted');
+    };
+    this.#send([[isHash ? 'HGETALL' : 'GET', name]], onReply, finalAt);
+  }
+
+  get #hasFlush(): boolean {
+    return this.#plan.ops.some(({ kind }) => kind === 'flush');
+  }
+
+  /** True if every quorum contains every acknowledged write. */
+  get #quorumsSeeAll(): boolean {
+    const plan = this.#plan;
+    const hasNoFallbacks = plan.strict || (plan.nodes === plan.n && plan.churn === undefined);
+    const isIntact = !hasDataLoss(plan) && !hasLargeClockJumps(plan);
+    return isLinearizablePlan(plan) || (hasNoFallbacks && plan.r + plan.w > plan.n && isIntact);
+  }
+
+  /** A hash is evicted by a transaction, which has the guarantees of a DEL. */
+  #keepsPersistentKeys(isHash: boolean): boolean {
+    const plan = this.#plan;
+    if (this.#hasFlush || hasLargeClockJumps(plan) || !plan.eviction!.limit.policy.startsWith('volatile'))
+      return false;
+    return !isHash || (this.#quorumsSeeAll && plan.siblings === undefined && 2 * plan.w > plan.n);
+  }
+
+  /** Called for every entry that a disk stores. */
+  entry(rowKey: string, row: Uint8Array | undefined): void {
+    if (row === undefined || !rowKey.startsWith(CACHE_PREFIX, 2) || rowKind(row) !== KIND_STRING) return;
+    const key = this.#keys[Number.parseInt(rowKey.slice(2 + CACHE_PREFIX.length), 10)];
+    if (key !== undefined && isRowIntact(rowKey, row))
+      key.timestamps[byteString(row, ROW_HEADER_BYTES, ROW_HEADER_BYTES + 5) === 'first' ? 0 : 1] =
+        rowTimestamp(row).slice();
+  }
+
+  /** Reads each key at each node, so that damaged rows are found and repaired. */
+  readKeys(options: RequestOptions): void {
+    for (const { name } of this.#keys) {
+      for (const machine of this.#cluster.present)
+        this.#await((done) => this.#cluster.input(machine, (node) => node.read(name, options, done)));
+    }
+  }
+
+  #await(request: (done: () => void) => void): void {
+    let isAnswered = false;
+    request(() => {
+      isAnswered = true;
+    });
+    const deadline = this.#schedule.now + finalTimeoutMs * 1000;
+    while (!isAnswered && this.#schedule.now < deadline) this.#schedule.runUntil(this.#schedule.now + 1000);
+  }
+
+  /** Call after recovery. */
+  check(): Finding[] {
+    const plan = this.#plan;
+    const hasExactEvents = isFaultFree(plan) && plan.churn === undefined && !this.#hasFlush;
+    for (const key of this.#keys) {
+      const onRead = (exists: boolean): void => {
+        if (hasExactEvents && key.change === undefined && key.evictedEvents !== (exists ? 0 : 1))
+          this.#findings.push(
+            `${key.name} ${exists ? 'exists' : 'is gone'} after ${key.evictedEvents} evicted events`,
+          );
+      };
+      this.#await((done) =>
+        this.#read(key, this.#random.pick(this.#cluster.present), (exists) => {
+          onRead(exists);
+          done();
+        }),
+      );
+    }
+    for (const machine of this.#cluster.present) this.#checkSize(machine);
+    return this.#findings.map((text) => ({ oracle: 'eviction', text }));
+  }
+
+  /** Waits until every node is within the limit. Parts that a fault has left behind are noticed only after a while. */
+  settle(): void {
+    const { bytesMax } = this.#plan.eviction!.limit;
+    const deadline = this.#schedule.now + settleMaxMs * 1000;
+    const isAbove = ({ node }: Machine): boolean => (node?.figures().dataBytes ?? 0) > bytesMax;
+    while (this.#cluster.present.some(isAbove) && this.#schedule.now < deadline)
+      this.#schedule.runUntil(this.#schedule.now + 100_000);
+  }
+
+  /** The size that a node reports must be that of its disk, and within the limit. */
+  #checkSize({ id, node, disk }: Machine): void {
+    const { bytesMax } = this.#plan.eviction!.limit;
+    let stored = 0;
+    for (const [key, row] of disk.entries())
+      if (isRowKey(key) && !isTombstone(row)) stored += key.length + row.length;
+    const reported = node?.figures().dataBytes ?? stored;
+    const mayMiscount = this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay');
+    if (reported !== stored && !mayMiscount)
+      this.#findings.push(`${id} reports ${reported} bytes, and stores ${stored}`);
+    if (stored > bytesMax * (mayMiscount ? 1.1 : 1))
+      this.#findings.push(`${id} stores ${stored} bytes, and the limit is ${bytesMax}`);
+  }
+}

@@ -1,0 +1,40 @@
+/** Mutants of eviction (`sim/eviction.ts`). */
+
+import type { Mutant } from './mutant.ts';
+
+const evictions = 'src/node/eviction/evictions.ts';
+const sweep = 'src/node/eviction/victim-sweep.ts';
+
+export const EVICTION_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'protected-prefix-evicted',
+    description: 'NOEVICT is ignored',
+    patches: [{ file: sweep, original: 'policies.mayEvict(rowKeyUserKey(rowKey))', mutated: 'true' }],
+  },
+  {
+    name: 'persistent-key-evicted',
+    description: 'a volatile policy evicts keys without a TTL',
+    patches: [{ file: sweep, original: 'isVolatileOnly && rowExpireAt(header) === 0', mutated: 'false' }],
+  },
+  {
+    name: 'evicted-without-tombstone',
+    description: 'each replica drops rows by itself, so that an older version returns from another',
+    patches: [{ file: evictions, original: 'if (isSoleMember(this.#context))', mutated: 'if (true)' }],
+  },
+  {
+    name: 'evicted-with-new-timestamp',
+    description: 'an eviction supersedes later writes that the replica has not seen',
+    patches: [
+      {
+        file: evictions,
+        original: 'evictionTombstone(rowKey, evicted, fence)',
+        mutated: 'evictionTombstone(rowKey, evicted, Math.max(fence, context.identity.hlc.time))',
+      },
+    ],
+  },
+  {
+    name: 'eviction-reported-by-all',
+    description: 'every replica publishes the evicted event',
+    patches: [{ file: evictions, original: 'isLive && plans.of(slot).primary === self', mutated: 'isLive' }],
+  },
+];

@@ -1,0 +1,128 @@
+/**
+ * The size of a replica's rows, which the size limit applies to.
+ *
+ * It is kept only while there is a limit, because every write must then look up the row that it replaces. One scan counts
+ * the existing rows. Until it ends, the totals cover the rows below its cursor, and so are never too high.
+ */
+
+import type { Storage, StorageEntry, StorageWrite } from '../ports/storage.ts';
+import { SLOT_COUNT } from '../ring/slots.ts';
+import { isHeadKey, type RowKey, slotStart } from '../rows/key.ts';
+import { isTombstone, type Row } from '../rows/row.ts';
+import { peekHeader, peekSize, peekStored } from './stored-bytes.ts';
+
+const pageRows = 1024;
+const endOfRows = slotStart(SLOT_COUNT);
+
+export class DataSize {
+  /** The bytes of the rows that hold values, including expired and flushed ones that are still stored. */
+  liveBytes = 0;
+  /** The bytes of tombstones. Counted only for the memory engine. */
+  tombstoneBytes = 0;
+  /** The change that admitted writes and evictions will make. The next write batch or `put` resets it. */
+  reservedBytes = 0;
+  /** Called when a part row shrinks. */
+  onPartShrunk: (rowKey: RowKey, bytes: number) => void = () => {};
+  readonly #storage: Storage;
+  readonly #rowOverhead: number;
+  /** The rows below this key are counted. Undefined while counting is off. */
+  #cursor: RowKey | undefined = undefined;
+  /** Rises with every write and restart, which make a page that is being read stale. */
+  #changes = 0;
+  #isReading = false;
+
+  constructor(storage: Storage) {
+    this.#storage = storage;
+    this.#rowOverhead = storage.rowOverheadBytes ?? 0;
+  }
+
+  get isEnabled(): boolean {
+    return this.#cursor !== undefined;
+  }
+
+  set isEnabled(isEnabled: boolean) {
+    if (isEnabled === this.isEnabled) return;
+    this.#cursor = isEnabled ? '' : undefined;
+    this.recount();
+  }
+
+  /** True while the scan is incomplete. */
+  get isCounting(): boolean {
+    return this.#cursor !== undefined && this.#cursor !== endOfRows;
+  }
+
+  /** Starts again, because storage may hold other rows than those that were counted. */
+  recount(): void {
+    if (this.#cursor !== undefined) this.#cursor = '';
+    this.liveBytes = this.tombstoneBytes = this.reservedBytes = 0;
+    this.#changes++;
+  }
+
+  /** Returns the bytes that a row of this length counts as. */
+  bytesOf(rowKey: RowKey, rowLength: number): number {
+    return rowKey.length + rowLength + this.#rowOverhead;
+  }
+
+  bytesOfEntry({ key, value, valueLength = value.length }: StorageEntry): number {
+    return this.bytesOf(key, valueLength);
+  }
+
+  /** Returns the bytes of the stored row, or 0 if it is missing or a tombstone. */
+  liveBytesOf(rowKey: RowKey): number {
+    const header = this.#headerOf(rowKey);
+    return header === undefined || isTombstone(header) ? 0 : this.#storedBytesOf(rowKey);
+  }
+
+  #headerOf(rowKey: RowKey): Row | undefined {
+    return (this.#storage.head === undefined ? peekStored : peekHeader)(this.#storage, rowKey);
+  }
+
+  #storedBytesOf(rowKey: RowKey): number {
+    return this.bytesOf(rowKey, peekSize(this.#storage, rowKey));
+  }
+
+  /** Counts one more page. No write batch may be in flight. */
+  scan(): void {
+    if (!this.isCounting || this.#isReading) return;
+    const changes = this.#changes;
+    this.#isReading = true;
+    const query = { from: this.#cursor!, to: endOfRows, limit: pageRows, headsOnly: true };
+    this.#storage.range(query, (error, entries) => {
+      this.#isReading = false;
+      if (error !== undefined || changes !== this.#changes) return;
+      for (const entry of entries) this.#add(entry.value, this.bytesOfEntry(entry));
+      this.#cursor = entries.length < pageRows ? endOfRows : `${entries.at(-1)!.key}\x00`;
+    });
+  }
+
+  /** Call it just before a batch is written, while no other is in flight. */
+  beforeBatch(batch: readonly StorageWrite[]): void {
+    if (this.#cursor === undefined) return;
+    // A row may be deleted and written again in one batch.
+    const latest = new Map<RowKey, Row | undefined>();
+    for (const { key, value } of batch) latest.set(key, value);
+    for (const [key, value] of latest) this.beforeWrite(key, value);
+  }
+
+  /** Call it just before one row is stored or deleted. */
+  beforeWrite(rowKey: RowKey, row: Row | undefined): void {
+    if (this.#cursor === undefined) return;
+    this.#changes++;
+    this.reservedBytes = 0;
+    if (rowKey >= this.#cursor) return;
+    const before = this.liveBytes;
+    const old = this.#headerOf(rowKey);
+    if (old !== undefined && this.#isCounted(old)) this.#add(old, -this.#storedBytesOf(rowKey));
+    if (row !== undefined) this.#add(row, this.bytesOf(rowKey, row.length));
+    if (this.liveBytes < before && !isHeadKey(rowKey)) this.onPartShrunk(rowKey, before - this.liveBytes);
+  }
+
+  #isCounted(header: Row): boolean {
+    return !isTombstone(header) || !this.#storage.durable;
+  }
+
+  #add(header: Row, bytes: number): void {
+    if (!isTombstone(header)) this.liveBytes += bytes;
+    else if (this.#isCounted(header)) this.tombstoneBytes += bytes;
+  }
+}
