@@ -43,7 +43,12 @@ function NodeCard({ node, look, rates, say, more }: NodesProps & { readonly node
   else if (own !== undefined) stats.push([say('memory'), formatBytes(own.storage.bytesMemory)]);
   if (own?.storage.durable) stats.push([say('disk'), formatBytes(own.storage.bytesDisk)]);
   if (rate !== undefined) stats.push([say('processor'), `${Math.round(rate.processor * 100)} %`]);
-  const warnings = warningsOf(node, say);
+  const limit = own?.storage.limit;
+  if (limit !== undefined) {
+    const percent = String(Math.round((100 * limit.bytes) / limit.bytesMax));
+    stats.push([say('sizeLimit'), say('shareOf', percent, formatBytes(limit.bytesMax))]);
+  }
+  const warning = own === undefined || own.storage.state === 'ok' ? undefined : say(own.storage.state);
   return html`<li class="node ${tone}" data-node=${id}>
     <header>
       <i class="dot"></i>
@@ -56,7 +61,7 @@ function NodeCard({ node, look, rates, say, more }: NodesProps & { readonly node
       ${others.hints > 0 ? say('waiting', formatCount(others.hints)) : say('nothingWaits')}
       ${others.lagMs > 0 ? `, ${say('behind', formatDuration(others.lagMs))}` : ''}
     </p>
-    ${warnings.map((note) => html`<p class="waits" key=${note}>${note}</p>`)} ${more?.(node)}
+    ${warning !== undefined && html`<p class="waits">${warning}</p>`} ${more?.(node)}
   </li>`;
 }
 
@@ -67,13 +72,4 @@ function stateOf({ own, others }: PageNode, say: Say): [state: string, tone: Ton
   if (own.fault !== '') return [say('notServing'), 'warn'];
   if (own.state === 'joining' || own.state === 'leaving') return [say(own.state), 'warn'];
   return [say('up', formatDuration(own.uptimeMs)), 'good'];
-}
-
-function warningsOf({ own, activity }: PageNode, say: Say): readonly string[] {
-  const warnings: string[] = [];
-  if (own !== undefined && own.storage.state !== 'ok') warnings.push(say(own.storage.state));
-  if (activity !== undefined && activity.evictions > 0) {
-    warnings.push(say('evictions', formatCount(activity.evictions)));
-  }
-  return warnings;
 }

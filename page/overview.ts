@@ -110,6 +110,7 @@ function ClientActivity(props: ViewProps): VNode {
       <${Chart} title=${say('requestsChart')} times=${times} lines=${requests} span=${CHART_SECONDS} />
       <${Chart} title=${say('latencyChart')} times=${times} lines=${latencies} span=${CHART_SECONDS} />
     </div>
+    ${look.nodes.some(({ own }) => own?.storage.limit !== undefined) && html`<${CacheCharts} ...${props} />`}
     ${history.length < chartPointsFew && html`<p class="dim">${say('chartsBegin')}</p>`}
     <div class="pair">
       <${HotKeys} rates=${rates} say=${say} />
@@ -119,6 +120,20 @@ function ClientActivity(props: ViewProps): VNode {
       <${SlowCommands} look=${look} say=${say} />
       <${LargeKeys} look=${look} say=${say} />
     </div>`;
+}
+
+function CacheCharts({ history, say }: ViewProps): VNode {
+  const times = history.map(({ at }) => at);
+  const hits: Line = { name: say('hits'), color: '--reads', values: history.map((each) => each.hitPercent) };
+  const evictions: Line = {
+    name: say('evicted'),
+    color: '--writes',
+    values: history.map((each) => each.evictions),
+  };
+  return html`<div class="pair">
+    <${Chart} title=${say('hitRatioChart')} times=${times} lines=${[hits]} span=${CHART_SECONDS} />
+    <${Chart} title=${say('evictionsChart')} times=${times} lines=${[evictions]} span=${CHART_SECONDS} />
+  </div>`;
 }
 
 function milliseconds(value: number | null): string {

@@ -37,6 +37,9 @@ export interface Rates {
   readonly reads: number;
   readonly writes: number;
   readonly failures: number;
+  readonly evictions: number;
+  /** The percentage of lookups that found their key; null without any. */
+  readonly hitPercent: number | null;
   readonly nodes: ReadonlyMap<string, NodeRates>;
   /** Sorted by call rate, highest first. */
   readonly commands: readonly CommandRates[];
@@ -60,13 +63,16 @@ export function ratesBetween(before: ClusterOverview, now: ClusterOverview, at: 
     return isSameProcess && activity.processorMs >= earlier.processorMs ? [[earlier, activity]] : [];
   });
   if (pairs.length === 0) return undefined;
-  const sum = (name: 'reads' | 'writes' | 'failures'): number =>
-    pairs.reduce((all, pair) => all + rate(pair, ([one, other]) => other[name] - one[name]), 0);
+  const sum = (name: 'reads' | 'writes' | 'failures' | 'evictions' | 'hits' | 'misses'): number =>
+    pairs.reduce((all, pair) => all + rate(pair, ([one, other]) => (other[name] ?? 0) - (one[name] ?? 0)), 0);
+  const lookups = sum('hits') + sum('misses');
   return {
     at,
     reads: sum('reads'),
     writes: sum('writes'),
     failures: sum('failures'),
+    evictions: sum('evictions'),
+    hitPercent: lookups === 0 ? null : (100 * sum('hits')) / lookups,
     nodes: new Map(pairs.map((pair) => [pair[1].node, nodeRates(pair)])),
     commands: commandRates(pairs),
     keys: keyRates(pairs),

@@ -37,6 +37,16 @@ describe('rates of the page', () => {
     assert.deepEqual(rates.nodes.get('a'), { requests: 10, processor: 0.25 });
   });
 
+  test('include the hit ratio and the evictions, without nodes that report no lookups', () => {
+    const before = look({ node: 'a', clockMs: 0, hits: 10, misses: 10 }, { node: 'b', clockMs: 0 });
+    const now = look(
+      { node: 'a', clockMs: 1000, hits: 40, misses: 20, evictions: 7 },
+      { node: 'b', clockMs: 1000, evictions: 2 },
+    );
+    const rates = ratesBetween(before, now, 0);
+    assert.deepEqual([rates?.hitPercent, rates?.evictions], [75, 9]);
+  });
+
   test('of a command: calls add up, times are the longest', () => {
     const commands = [{ ...get, calls: 4 }];
     const before = look({ node: 'a', clockMs: 0, commands }, { node: 'b', clockMs: 0 });
