@@ -26,6 +26,8 @@ export interface Nodes {
   readonly respPorts: readonly number[];
   readonly httpPorts: readonly number[];
   readonly processes: readonly Started[];
+  /** Starts one more node with the same settings, which joins the cluster. */
+  join(): Promise<Started>;
 }
 
 /** Starts nodes and waits until each answers quorum writes, so all of them know of each other. */
@@ -37,7 +39,7 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
     const [respPort, peerPort, httpPort] = [await freePort(), await freePort(), await freePort()];
     members.push({ id: `n${index}`, host: '127.0.0.1', respPort, peerPort, httpPort });
   }
-  const processes = members.map(({ id }) => {
+  const startNode = (id: string, membership: object): Started => {
     const own = join(directory, id);
     mkdirSync(own, { recursive: true });
     const file = join(own, 'node.yaml');
@@ -46,7 +48,7 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
       nodeId: id,
       clusterName: 'bench',
       dataDir: join(own, 'data'),
-      members,
+      ...membership,
       log,
       ...settings,
     };
@@ -55,10 +57,15 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
     const profile = isProfiled ? ['--cpu-prof', `--cpu-prof-dir=${own}`, '--cpu-prof-interval=500'] : [];
     const args = [...profile, ...program, 'start', '--config', file, ...flags];
     return start(`dure ${id}`, process.execPath, args, join(own, 'output.txt'));
-  });
+  };
+  const processes = members.map(({ id }) => startNode(id, { members }));
+  const joinOne = async (): Promise<Started> => {
+    const ports = { resp: await freePort(), peer: await freePort(), http: await freePort() };
+    return startNode(`joined${ports.resp}`, { ports, join: [`http://127.0.0.1:${members[0]!.httpPort}`] });
+  };
   const respPorts = members.map(({ respPort }) => respPort);
   await until(processes, () => answer(respPorts));
-  return { respPorts, httpPorts: members.map(({ httpPort }) => httpPort), processes };
+  return { respPorts, httpPorts: members.map(({ httpPort }) => httpPort), processes, join: joinOne };
 }
 
 /** Returns the arguments of `node` that `src/main/bin.mjs` amounts to in an installed package. */
