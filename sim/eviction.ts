@@ -283,10 +283,18 @@ export class Eviction {
   /** The size that a node reports must be that of its disk, and within the limit. */
   #checkSize({ id, node, disk }: Machine): void {
     const { bytesMax } = this.#plan.eviction!.limit;
-    let stored = 0;
-    for (const [key, row] of disk.entries())
-      if (isRowKey(key) && !isTombstone(row)) stored += key.length + row.length;
-    const reported = node?.figures().dataBytes ?? stored;
+    const measure = (): [number, number] => {
+      let stored = 0;
+      for (const [key, row] of disk.entries())
+        if (isRowKey(key) && !isTombstone(row)) stored += key.length + row.length;
+      return [node?.figures().dataBytes ?? stored, stored];
+    };
+    let [reported, stored] = measure();
+    // The reported size includes a write batch that is still in flight.
+    for (let tries = 0; reported !== stored && tries < 10; tries++) {
+      this.#schedule.runUntil(this.#schedule.now + 30_000);
+      [reported, stored] = measure();
+    }
     const mayMiscount = this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay');
     if (reported !== stored && !mayMiscount)
       this.#findings.push(`${id} reports ${reported} bytes, and stores ${stored}`);
