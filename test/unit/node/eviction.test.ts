@@ -3,8 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
+import { CodedError } from '../../../src/base/errors.ts';
 import { policyFromText } from '../../../src/coordinator/policy-text.ts';
 import type { EvictionPolicy } from '../../../src/node/api/eviction.ts';
+import { Capacity } from '../../../src/node/shared/capacity.ts';
+import type { DataSize } from '../../../src/replica/data-size.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { isEvictionTombstone } from '../../../src/rows/eviction-tombstone.ts';
 import { isRowKey } from '../../../src/rows/key.ts';
@@ -139,6 +142,20 @@ describe('without eviction', () => {
     assert.equal(cache.evicted, 0);
   });
 
+  it('an expired collection stays while a fallback node may hold its renewal', () => {
+    const bytesLeft = (nodes: number): number => {
+      const cache = new Cache('noeviction', { nodes });
+      cache.fill(names('{t}s', 60));
+      const total = (): number => cache.sizes().reduce((sum, size) => sum + size);
+      const before = total();
+      cache.client.askAndWait(`HSET {t}h f ${value}`, 'PEXPIRE {t}h 100');
+      cache.cluster.advance(4000, 20);
+      return total() - before;
+    };
+    assert.equal(bytesLeft(3), 0);
+    assert.ok(bytesLeft(5) > 3 * value.length);
+  });
+
   it('a node that is no replica refuses writes to a full one, until that has room or is gone', () => {
     const cache = new Cache('noeviction', { nodes: 5 });
     const { cluster } = cache;
@@ -210,6 +227,34 @@ describe('the eviction policies', () => {
     cache.cluster.advance(2000, 20);
     cache.fill(names('new', 55));
     assert.equal(cache.evicted, 0);
+  });
+
+  it('a node whose disk refuses writes does not empty the other replicas', () => {
+    const cache = new Cache('allkeys-random');
+    const keys = names('k', 100);
+    cache.fill(keys);
+    // The new limit is still stored, so that n3 applies it.
+    const { storage } = cache.cluster.seat('n3');
+    const write = storage.write.bind(storage);
+    storage.write = (batch, durability, done) => {
+      if (batch.some(({ key }) => isRowKey(key)))
+        storage.writeError = new CodedError('storage-full', 'fail', 'full');
+      write(batch, durability, done);
+    };
+    cache.setLimit('maxmemory', '50000');
+    cache.cluster.advance(3000);
+    // Within one tick, n1 and n2 may each evict another half of so small a store.
+    for (const size of cache.sizes().slice(0, 2)) assert.ok(size <= 50_000 && size > 15_000, `${size}`);
+  });
+
+  it('a burst is refused once it exceeds the limit by 10 % plus 32 MiB', () => {
+    const size = { liveBytes: bytesMax, reservedBytes: 0, tombstoneBytes: 0 };
+    const capacity = new Capacity('n1', size as DataSize, 0);
+    capacity.use({ bytesMax, policy: 'allkeys-lru' });
+    capacity.tick();
+    size.liveBytes = 110_000 + 32 * 1024 * 1024 - 100;
+    capacity.tick();
+    assert.deepEqual([capacity.fullReason(99), capacity.fullReason(101)], [undefined, 'data']);
   });
 
   it('a value above the limit is refused, and evicts nothing', () => {
