@@ -1,4 +1,4 @@
-/** OBJECT and MEMORY USAGE: information about how a key is stored. */
+/** OBJECT and MEMORY USAGE: how a key is stored, and when and how often it was accessed. */
 
 import type { KeyAccess } from '../../node/api/eviction.ts';
 import type { RespValue } from '../../resp/value.ts';

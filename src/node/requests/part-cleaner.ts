@@ -1,12 +1,13 @@
 /**
  * Garbage-collects the parts of large collections that were deleted, overwritten, expired or never committed. A delete changes
- * only the head row. The parts are emptied afterwards, a few per tick; until then they only take up space.
+ * only the head row. The parts are emptied afterwards, a few per tick, or many in a store that evicts. Until then
+ * they only take up space.
  *
  * Removing a value from a part is a replicated write, so acting on a stale view would destroy the value
  * everywhere. There are two safe cases:
  *
- * - The coordinator of a delete starts immediately. It removes only the values that its durable head row
- *   records as deleted.
+ * - The coordinator of a delete starts once the delete has reached its replica. It removes only the values
+ *   that its durable head row records as deleted.
  * - The background scan finds all other parts. A missing head row may still be in transit, and an expiry may
  *   have been extended elsewhere. So it cleans only behind the partition's horizon, using the head row read
  *   from all replicas.

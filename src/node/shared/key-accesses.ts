@@ -13,7 +13,7 @@ import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import type { EvictionPolicy } from '../api/eviction.ts';
 import { type Access, AccessTable } from './access-table.ts';
 
-export const FREQUENCY_INITIAL = 5;
+const frequencyInitial = 5;
 const frequencyMax = 255;
 const logFactor = 10;
 const decayMs = 60_000;
@@ -51,7 +51,7 @@ export class KeyAccesses {
   touch(rowKey: RowKey): void {
     if (this.isShared) this.#record(rowKey, true);
     // Every read passes here. A signed hash is never boxed.
-    else this.#table.set(murmur3(rowKey) | 0, this.now, FREQUENCY_INITIAL);
+    else this.#table.set(murmur3(rowKey) | 0, this.now, frequencyInitial);
   }
 
   /** Records a blind write, which may have created the key. The row's timestamp already shows when it happened. */
@@ -62,7 +62,7 @@ export class KeyAccesses {
   #record(rowKey: RowKey, exists: boolean): void {
     const hash = murmur3(rowKey);
     const known = this.of(hash);
-    const before = known?.frequency ?? FREQUENCY_INITIAL;
+    const before = known?.frequency ?? frequencyInitial;
     const rises = this.countsFrequency && (exists || known !== undefined) && this.#rises(before);
     if (!rises && known !== undefined && known.ageMs < resolutionMs) return;
     const frequency = rises ? before + 1 : before;
@@ -75,7 +75,7 @@ export class KeyAccesses {
   }
 
   #rises(frequency: number): boolean {
-    const odds = Math.max(0, frequency - FREQUENCY_INITIAL) * logFactor + 1;
+    const odds = Math.max(0, frequency - frequencyInitial) * logFactor + 1;
     return frequency < frequencyMax && this.#random.u32() * odds < 2 ** 32;
   }
 
@@ -102,7 +102,7 @@ export class KeyAccesses {
    */
   withWrite(access: Access | undefined, writtenAt: number): Access {
     const ageMs = Math.max(0, this.now - writtenAt);
-    if (access === undefined) return { ageMs, frequency: this.#decayed(FREQUENCY_INITIAL, ageMs) };
+    if (access === undefined) return { ageMs, frequency: this.#decayed(frequencyInitial, ageMs) };
     return { ageMs: Math.min(ageMs, access.ageMs), frequency: access.frequency };
   }
 
