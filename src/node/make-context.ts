@@ -156,7 +156,7 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     listings: deps.listings,
     unsafeUpdates: new UnsafeUpdates(options.familyOf),
     capacity: new Capacity(options.id, replica.size, limits.memoryBudgetBytes),
-    accesses: new KeyAccesses(plans, random, limits.memoryBudgetBytes * accessTableShare),
+    accesses: new KeyAccesses(plans, ports.storage, random, limits.memoryBudgetBytes * accessTableShare),
     hedgeBudget: new HedgeBudget(limits.hedgeShareMax),
     counters,
     now: () => clock.monotonic(),

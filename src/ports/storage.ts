@@ -167,6 +167,13 @@ export interface Storage {
   head?(key: ByteString): Uint8Array | undefined;
   /** A hint that these keys are about to be read, so that the engine can overlap their CPU cache misses. Reads no file. */
   preload?(keys: readonly ByteString[]): void;
+  /**
+   * Notes a time, a 32-bit integer, with a stored key. Returns false if there is no such key. Implemented only where it
+   * costs next to nothing after `get`.
+   */
+  touch?(key: ByteString, time: number): boolean;
+  /** Returns the last time that `touch` noted, or 0. */
+  touchedAt?(key: ByteString): number;
   /** Omitted by engines that read no files. */
   readonly prefetcher?: Prefetcher;
   /**

@@ -4,7 +4,7 @@
  *   EVICT         text row key, the 20-byte timestamp of the evicted string; no reply
  *   FULL          u8 reason, an index into `FULL_REASONS`, or 0 if the sender has room again; no reply
  *   ACCESSES      u16 count, then each: u32 hash of the row key, u8 frequency; no reply
- *   ACCESS_QUERY  u32 hash of the row key; answered by ACCESS_REPLY
+ *   ACCESS_QUERY  text row key; answered by ACCESS_REPLY
  *   ACCESS_REPLY  u8 1, u48 idle milliseconds and u8 frequency; or u8 0 if the sender knows of no access
  */
 

@@ -26,7 +26,7 @@ import type {
 import { ByteArena } from './byte-arena.ts';
 import { groupOf, type KeyExists, KeyGroup, type OrderedRows, readRange } from './key-groups.ts';
 import { MemorySnapshot } from './memory-snapshot.ts';
-import { RowTable } from './row-table.ts';
+import { ROW_TOUCHED, ROW_WORDS, RowTable } from './row-table.ts';
 
 export interface MemoryStorageOptions {
   readonly random: Random;
@@ -66,6 +66,9 @@ export class MemoryStorage implements Storage {
     },
   };
   readonly #snapshots: Set<MemorySnapshot> = new Set();
+  /** The last key that `get` looked up, and its row number, which `touch` usually needs next. */
+  #lastKey: ByteString | undefined = undefined;
+  #lastRow = 0;
   #bytes = 0;
   #commits = 0;
   #closed = false;
@@ -79,7 +82,20 @@ export class MemoryStorage implements Storage {
 
   get(key: ByteString, isBrief = false): Uint8Array | undefined {
     const row = this.#find(key);
+    this.#lastKey = key;
+    this.#lastRow = row;
     return row === 0 ? undefined : this.#arena.value(row, isBrief);
+  }
+
+  touch(key: ByteString, time: number): boolean {
+    const row = key === this.#lastKey ? this.#lastRow : this.#find(key);
+    if (row !== 0) this.#table.words[row * ROW_WORDS + ROW_TOUCHED] = time;
+    return row !== 0;
+  }
+
+  touchedAt(key: ByteString): number {
+    const row = this.#find(key);
+    return row === 0 ? 0 : this.#table.words[row * ROW_WORDS + ROW_TOUCHED]!;
   }
 
   head(key: ByteString): Uint8Array | undefined {
@@ -110,6 +126,7 @@ export class MemoryStorage implements Storage {
   }
 
   #afterWrite(): void {
+    this.#lastKey = undefined;
     this.#arena.compact();
     this.#commits++;
   }
@@ -177,6 +194,7 @@ export class MemoryStorage implements Storage {
     this.#bytes += isNew ? costOf(key, value.length) : value.length - this.#arena.valueLength(row);
     if (isNew) {
       row = this.#table.add();
+      this.#table.words[row * ROW_WORDS + ROW_TOUCHED] = 0;
       this.#index.insert(this.#key.hash, row);
     }
     if (isNew || !this.#arena.replace(row, value)) {

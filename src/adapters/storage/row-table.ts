@@ -1,17 +1,19 @@
 /**
- * The memory engine's per-row metadata: two words per row in one typed array, indexed by row number.
+ * The memory engine's per-row metadata: three words per row in one typed array, indexed by row number.
  *
- * An object per row would add marking and copying work for the garbage collector. An entry here is 8 bytes,
- * never spans two cache lines, and is invisible to the collector. Entries of deleted rows are reused through
+ * An object per row would add marking and copying work for the garbage collector. An entry here is 12 bytes,
+ * and is invisible to the collector. Entries of deleted rows are reused through
  * a free list.
  */
 
 /** Words per row. */
-export const ROW_WORDS = 2;
+export const ROW_WORDS = 3;
 /** The row's slab number; in a free entry, the next free entry. */
 export const ROW_SLAB = 0;
 /** The offset in the slab, in 4-byte words. */
 export const ROW_OFFSET = 1;
+/** See `Storage.touch`. */
+export const ROW_TOUCHED = 2;
 
 const rowsInitial = 64;
 

@@ -4,7 +4,6 @@
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
-import { murmur3 } from '../../base/murmur3.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { ACCESS_QUERY, ACCESS_REPLY, ACCESSES, EVICTION_PROTOCOL } from '../../wire/eviction-messages.ts';
@@ -57,7 +56,7 @@ export class AccessSharing {
   }
 
   onQuery(link: Link, id: number, reader: ByteReader): void {
-    const access = this.#context.accesses.of(reader.u32());
+    const access = this.#context.accesses.ofKey(reader.text());
     const writer = this.#context.links.writer(link);
     if (writer === undefined) return;
     writeFamilyHeader(writer, ACCESS_REPLY, id);
@@ -80,9 +79,8 @@ export class AccessSharing {
       const { ageMs, frequency } = accesses.withWrite(recorded, writtenAt);
       done({ idleMs: ageMs, frequency: accesses.countsFrequency ? frequency : undefined });
     };
-    const hash = murmur3(rowKey);
-    if (accesses.isShared && plans.of(rowKeySlot(rowKey)).selfIsReplica) answer(accesses.of(hash));
-    else new AccessQuery(this.#context, answer).start(hash);
+    if (accesses.isShared && plans.of(rowKeySlot(rowKey)).selfIsReplica) answer(accesses.ofKey(rowKey));
+    else new AccessQuery(this.#context, answer).start(rowKey);
   }
 }
 
@@ -99,7 +97,7 @@ class AccessQuery extends InFlightRequest {
     this.#done = done;
   }
 
-  start(hash: number): void {
+  start(rowKey: RowKey): void {
     const { accesses, inFlight, links, self } = this.#context;
     inFlight.add(this);
     this.#waiting.add(self);
@@ -108,9 +106,9 @@ class AccessQuery extends InFlightRequest {
       if (writer === undefined) continue;
       this.#waiting.add(link.member.id);
       writeFamilyHeader(writer, ACCESS_QUERY, this.id);
-      writer.u32(hash);
+      writer.text(rowKey);
     }
-    this.answeredBy(self, accesses.of(hash));
+    this.answeredBy(self, accesses.ofKey(rowKey));
   }
 
   answeredBy(peer: NodeId, access: Access | undefined): void {

@@ -29,8 +29,7 @@ export class AccessTable {
     const words = this.#segments[hash >>> 24];
     const at = words === undefined ? -1 : indexOf(words, hash);
     if (at < 0) return undefined;
-    const ageMs = Math.max(0, (ticksOf(now) - words![at + 1]!) | 0) * ACCESS_TICK_MS;
-    return { ageMs, frequency: words![at]! & 0xff };
+    return { ageMs: ageOf(words![at + 1]!, now), frequency: words![at]! & 0xff };
   }
 
   set(hash: number, now: number, frequency: number): void {
@@ -70,8 +69,13 @@ export class AccessTable {
   }
 }
 
-function ticksOf(ms: number): number {
+export function ticksOf(ms: number): number {
   return (ms / ACCESS_TICK_MS) | 0 || 1;
+}
+
+/** Returns the milliseconds from a time in ticks until `now`. */
+export function ageOf(ticks: number, now: number): number {
+  return Math.max(0, (ticksOf(now) - ticks) | 0) * ACCESS_TICK_MS;
 }
 
 function bucketOf(words: Int32Array, hash: number): number {

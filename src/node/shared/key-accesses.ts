@@ -9,9 +9,10 @@
 import { murmur3 } from '../../base/murmur3.ts';
 import type { Plan, PlanCache } from '../../coordinator/plan.ts';
 import type { Random } from '../../ports/random.ts';
+import type { Storage } from '../../ports/storage.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import type { EvictionPolicy } from '../api/eviction.ts';
-import { type Access, AccessTable } from './access-table.ts';
+import { type Access, AccessTable, ageOf, ticksOf } from './access-table.ts';
 
 const frequencyInitial = 5;
 const frequencyMax = 255;
@@ -23,8 +24,6 @@ const resolutionMs = 100;
 const unsharedBytesMax = 4 * 1024 * 1024;
 
 export class KeyAccesses {
-  /** The time on the timestamp scale, in milliseconds. The owner advances it. */
-  now = 0;
   /** True under LRU and LFU, where every replica needs to know the accesses to its keys. */
   isShared = false;
   countsFrequency = false;
@@ -32,13 +31,27 @@ export class KeyAccesses {
   readonly #bytesMax: number;
   readonly #plans: Pick<PlanCache, 'of'>;
   readonly #random: Random;
+  readonly #storage: Storage;
   #unshared: Map<Plan, number[]> = new Map();
+  #now = 0;
+  #ticks = 1;
 
-  constructor(plans: Pick<PlanCache, 'of'>, random: Random, bytesMax: number) {
+  constructor(plans: Pick<PlanCache, 'of'>, storage: Storage, random: Random, bytesMax: number) {
     this.#plans = plans;
+    this.#storage = storage;
     this.#random = random;
     this.#bytesMax = bytesMax;
     this.use('noeviction');
+  }
+
+  /** The time on the timestamp scale, in milliseconds. The owner advances it. */
+  get now(): number {
+    return this.#now;
+  }
+
+  set now(ms: number) {
+    this.#now = ms;
+    this.#ticks = ticksOf(ms);
   }
 
   use(policy: EvictionPolicy): void {
@@ -51,7 +64,8 @@ export class KeyAccesses {
   touch(rowKey: RowKey): void {
     if (this.isShared) this.#record(rowKey, true);
     // Every read passes here. A signed hash is never boxed.
-    else this.#table.set(murmur3(rowKey) | 0, this.now, frequencyInitial);
+    else if (!this.#storage.touch?.(rowKey, this.#ticks))
+      this.#table.set(murmur3(rowKey) | 0, this.now, frequencyInitial);
   }
 
   /** Records a blind write, which may have created the key. The row's timestamp already shows when it happened. */
@@ -94,6 +108,15 @@ export class KeyAccesses {
     const access = this.#table.get(hash, this.now);
     if (access === undefined || !this.countsFrequency) return access;
     return { ageMs: access.ageMs, frequency: this.#decayed(access.frequency, access.ageMs) };
+  }
+
+  /** Like `of`, but also knows the accesses that the engine has recorded, which eviction does not use. */
+  ofKey(rowKey: RowKey): Access | undefined {
+    const access = this.of(murmur3(rowKey));
+    const ticks = this.#storage.touchedAt?.(rowKey) ?? 0;
+    if (ticks === 0) return access;
+    const ageMs = Math.min(ageOf(ticks, this.now), access?.ageMs ?? Infinity);
+    return { ageMs, frequency: access?.frequency ?? frequencyInitial };
   }
 
   /**

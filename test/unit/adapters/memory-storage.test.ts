@@ -109,3 +109,20 @@ describe('a snapshot of the memory engine', () => {
     assert.equal(storage.figures().bytesMemory, before);
   });
 });
+
+it('the memory engine keeps the time of a touch with its key only', () => {
+  const { storage, put, write } = rigOf();
+  for (const key of ['a', 'b']) put(key, 10);
+  storage.get('a');
+  assert.deepEqual(
+    [storage.touch('a', 7), storage.touch('b', -8), storage.touch('c', 9)],
+    [true, true, false],
+  );
+  put('a', 5000);
+  assert.deepEqual([storage.touchedAt('a'), storage.touchedAt('b')], [7, -8]);
+  storage.get('a');
+  // The new key reuses the row number.
+  write([{ key: 'a', value: undefined }]);
+  put('c', 10);
+  assert.deepEqual([storage.touch('a', 9), storage.touchedAt('c')], [false, 0]);
+});
