@@ -220,6 +220,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#requests = new Requests(this.#context, this.#policies, updates, this.#consensus, wake);
     // A client would cache a stale copy that no invalidation follows.
     this.#requests.reads.copies.isSuspended = () => this.tracking.hasClients;
+    this.tracking.onPeerChange = (key) => this.#requests.reads.copies.invalidate(key);
     this.#events = new KeyEvents({
       context: this.#context,
       storage,
@@ -708,7 +709,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
-    this.#requests.reads.copies.written(key);
+    this.#requests.reads.copies.invalidate(key);
     if (this.#events.classes !== 0) this.#events.write(this, key, body, options, done);
     else this.#requests.writes.write(key, body, options, false, done);
   }
@@ -720,7 +721,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    if (options.isReadOnly !== true) this.#requests.reads.copies.written(key);
+    if (options.isReadOnly !== true) this.#requests.reads.copies.invalidate(key);
     this.#requests.updates.update(key, operation, args, options, false, done);
   }
 

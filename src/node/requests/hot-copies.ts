@@ -1,19 +1,23 @@
 /**
  * Copies of frequently read keys at a node that is not their replica. See "Hot keys" in docs/internals/requests.md.
  *
- * A copy expires within milliseconds and is refreshed while it is read, so it needs no invalidation.
+ * The replicas invalidate a copy when they store a change. Since a fault can lose that message, a copy also expires.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { Policy } from '../../coordinator/policy.ts';
+import { slotOf } from '../../ring/slots.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
+import { WATCH_PROTOCOL, writeWatch } from '../../wire/tracking-messages.ts';
 import type { ReadDone } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
 
 /** A copy is served for this long after its read was sent, and refreshed earlier. Milliseconds. */
 export const COPY_AGE_MAX_MS = 50;
-const refreshMs = 10;
+const refreshMs = 25;
+/** The least time between two reads of a key that keeps changing. */
+const refreshMinMs = 5;
 /** Reads are counted in windows of this length, in milliseconds. */
 const windowMs = 200;
 /** A key gets a copy at this many reads in one window, and loses it below a quarter of that. */
@@ -29,10 +33,12 @@ interface Copy {
   /** When the read that returned `row` was sent, and when the next may be. Monotonic milliseconds. */
   readAt: number;
   refreshAt: number;
+  /** False until a read has returned a row that may be kept, and after one has not. */
+  isUsable: boolean;
   /** The number of reads in the current window. */
   reads: number;
-  /** Counts this node's writes of the key. */
-  writes: number;
+  /** The number of invalidations. */
+  changes: number;
 }
 
 /** Reads the stored row at a replica. */
@@ -54,7 +60,7 @@ export class HotCopies {
 
   /** The keys that have a copy. */
   get keys(): readonly ByteString[] {
-    return [...this.#copies].filter(([, { readAt }]) => readAt > -Infinity).map(([key]) => key);
+    return [...this.#copies].filter(([, { isUsable }]) => isUsable).map(([key]) => key);
   }
 
   /** Returns true if a read under this policy may miss an acknowledged write anyway. */
@@ -69,7 +75,14 @@ export class HotCopies {
     const reads = (this.#counts.get(key) ?? 0) + 1;
     if (copy !== undefined) copy.reads++;
     else if (reads >= hotReadsMin && this.#copies.size < copiesMax)
-      this.#copies.set(key, { row: undefined, readAt: -Infinity, refreshAt: 0, reads, writes: 0 });
+      this.#copies.set(key, {
+        row: undefined,
+        readAt: -Infinity,
+        refreshAt: 0,
+        isUsable: false,
+        reads,
+        changes: 0,
+      });
     else if (reads > 1 || this.#counts.size < countedKeysMax) this.#counts.set(key, reads);
   }
 
@@ -90,23 +103,31 @@ export class HotCopies {
   }
 
   #refresh(key: ByteString, policy: Policy, copy: Copy, sentAt: number): void {
-    const { writes } = copy;
+    const { links, plans } = this.#context;
+    const { changes } = copy;
     copy.refreshAt = Infinity;
+    for (const id of plans.of(slotOf(key)).targets) {
+      const link = links.get(id);
+      const writer = link?.live === true && link.version >= WATCH_PROTOCOL ? links.writer(link) : undefined;
+      if (writer !== undefined) writeWatch(writer, key);
+    }
     this.#read(key, policy, (error, row) => {
-      const isUsable = error === undefined && (row?.length ?? 0) <= rowBytesMax;
-      copy.refreshAt = sentAt + (isUsable ? refreshMs : windowMs);
-      if (copy.writes !== writes) return;
-      copy.readAt = isUsable ? sentAt : -Infinity;
+      copy.isUsable = error === undefined && (row?.length ?? 0) <= rowBytesMax;
+      const isCurrent = copy.changes === changes;
+      copy.refreshAt = sentAt + (!copy.isUsable ? windowMs : isCurrent ? refreshMs : refreshMinMs);
+      if (!isCurrent) return;
+      copy.readAt = copy.isUsable ? sentAt : -Infinity;
       // The row is a view of a frame.
-      copy.row = isUsable && row !== undefined ? new Uint8Array(row) : undefined;
+      copy.row = copy.isUsable && row !== undefined ? new Uint8Array(row) : undefined;
     });
   }
 
-  /** Call it when this node starts a write of the key, so that the writer's next read goes to a replica. */
-  written(key: ByteString): void {
+  /** Call it when a replica reports a change of the key, and when this node starts a write of it. */
+  invalidate(key: ByteString): void {
     const copy = this.#copies.size === 0 ? undefined : this.#copies.get(key);
     if (copy === undefined) return;
-    copy.writes++;
+    copy.changes++;
+    if (copy.readAt > -Infinity && copy.refreshAt < Infinity) copy.refreshAt = copy.readAt + refreshMinMs;
     copy.readAt = -Infinity;
   }
 

@@ -10,6 +10,8 @@
  * Missed notifications are not recovered. A node that loses frames, a peer or its partitions tells its
  * clients to drop their whole cache, and so does a node whose peer reports such an event.
  *
+ * A peer that keeps a copy of a hot key asks for that key's next change only.
+ *
  * See docs/internals/client-side-caching.md for the alternatives.
  */
 
@@ -23,6 +25,7 @@ import { FAMILY_TRACKING } from '../../wire/messages.ts';
 import {
   TRACKING_ANY,
   TRACKING_CHANGED,
+  TRACKING_WATCH,
   writeAnyChanged,
   writeChanged,
 } from '../../wire/tracking-messages.ts';
@@ -37,6 +40,8 @@ import { type Holder, TrackedKeys } from './tracked-keys.ts';
 
 /** Minimum interval between full invalidations while a node rebuilds partition by partition. */
 const readinessPauseMs = 1000;
+/** A WATCH is forgotten after once to twice this many milliseconds, when its copy has long expired. */
+const watchMs = 500;
 /** The node topic that nodes with tracking clients subscribe to. */
 const topic = 'changes';
 
@@ -70,6 +75,8 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   keysMax = 1_000_000;
   /** True if any client, local or remote, needs change notifications. Every write checks this. */
   isWanted = false;
+  /** Called with each key that a peer reports as changed. */
+  onPeerChange: (key: ByteString) => void = () => {};
   readonly #context: TrackingContext;
   /** Schedules the end of the iteration. */
   readonly #pubsub: PubSubHandler;
@@ -79,6 +86,9 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   readonly #prefixes: Map<ByteString, Set<Holder>> = new Map();
   /** The peers that are notified of every change, each with the generation of its connection. */
   #notified: ReadonlyMap<Link, number> = new Map();
+  /** The peers that are notified of a key's next change. */
+  readonly #watches: Map<ByteString, { readonly peers: Set<Link>; isRecent: boolean }> = new Map();
+  #watchesAgedAt = 0;
   #flushes = 0;
   #readiness = 0;
   #readinessAt = 0;
@@ -231,11 +241,34 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   rowChanged(rowKey: RowKey, isDeleted: boolean): void {
     if (isReceiptKey(rowKey, 2) || (isDeleted && this.#context.replica.isDead(rowKey))) return;
     const key = rowKeyUserKey(rowKey);
-    for (const link of this.#notified.keys()) {
-      const writer = this.#context.links.writer(link);
-      if (writer !== undefined) writeChanged(writer, key);
+    for (const link of this.#notified.keys()) this.#notify(link, key);
+    for (const link of this.#watches.get(key)?.peers ?? []) this.#notify(link, key);
+    this.#watches.delete(key);
+    if (this.#clients.size > 0) this.#changed(key);
+  }
+
+  #notify(link: Link, key: ByteString): void {
+    const writer = this.#context.links.writer(link);
+    if (writer !== undefined) writeChanged(writer, key);
+  }
+
+  #watch(link: Link, key: ByteString): void {
+    const peers = this.#watches.get(key)?.peers ?? new Set();
+    this.#watches.set(key, { peers: peers.add(link), isRecent: true });
+    this.isWanted = true;
+  }
+
+  #ageWatches(now: number): void {
+    this.#watchesAgedAt = now;
+    for (const [key, watch] of this.#watches) {
+      if (!watch.isRecent) this.#watches.delete(key);
+      watch.isRecent = false;
     }
-    this.#changed(key);
+    this.#updateIsWanted();
+  }
+
+  #updateIsWanted(): void {
+    this.isWanted = this.#notified.size + this.#clients.size + this.#watches.size > 0;
   }
 
   /** Invalidates everything, locally and on peers, because any row of this replica may have changed. */
@@ -259,11 +292,15 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
       if (writer !== undefined) writeAnyChanged(writer);
     }
     this.#notified = notified;
-    this.isWanted = notified.size > 0 || this.#clients.size > 0;
+    this.#updateIsWanted();
   }
 
-  message(_link: Link, type: number, _id: number, reader: ByteReader): void {
-    if (type === TRACKING_CHANGED) this.#changed(reader.text());
+  message(link: Link, type: number, _id: number, reader: ByteReader): void {
+    if (type === TRACKING_CHANGED) {
+      const key = reader.text();
+      this.onPeerChange(key);
+      this.#changed(key);
+    } else if (type === TRACKING_WATCH) this.#watch(link, reader.text());
     else if (type === TRACKING_ANY) this.#invalidateAll();
     else throw new CodedError('protocol', 'none', `tracking message of unknown type ${type}`);
   }
@@ -287,6 +324,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   }
 
   tick(now: number): void {
+    if (this.isWanted && now >= this.#watchesAgedAt + watchMs) this.#ageWatches(now);
     const { changes } = this.#context.readiness;
     if (changes !== this.#readiness && now >= this.#readinessAt) {
       this.#readiness = changes;

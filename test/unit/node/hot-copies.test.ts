@@ -19,16 +19,34 @@ function begin(policy: 'PA/EL' | 'PA/EC' | 'PC/EL' = 'PA/EL') {
 }
 
 describe('a hot key under PA/EL', () => {
-  it('is served without a message, and shows a write within 50 ms', () => {
+  it('is served without a message until a replica reports a write, and then copied again', () => {
     const { cluster, key, reader, writer, heat, copied } = begin();
     heat();
     assert.deepEqual(copied(), [key]);
+    assert.equal(shown(reader.send(`GET ${key}`)), '$3|old|');
+    for (const value of ['one', 'two']) {
+      writer.ask(`SET ${key} ${value}`);
+      assert.equal(reader.ask(`GET ${key}`), `$3|${value}|`);
+      cluster.advance(5);
+      reader.ask(`GET ${key}`);
+      assert.equal(shown(reader.send(`GET ${key}`)), `$3|${value}|`);
+    }
+    cluster.advance(1100);
+    assert.deepEqual(copied(), []);
+    assert.ok(cluster.ids.every((id) => !cluster.node(id).tracking.isWanted));
+  });
+
+  it('shows a write within 50 ms if the invalidations do not arrive', () => {
+    const { cluster, key, reader, writer, heat } = begin();
+    heat();
+    for (const id of cluster.ids.slice(1)) cluster.hold(id, 'n1');
     writer.ask(`SET ${key} new`);
     assert.equal(shown(reader.send(`GET ${key}`)), '$3|old|');
     cluster.advance(55);
-    assert.equal(reader.ask(`GET ${key}`), '$3|new|');
-    cluster.advance(500);
-    assert.deepEqual(copied(), []);
+    const late = reader.send(`GET ${key}`);
+    cluster.releaseAll();
+    cluster.pump();
+    assert.equal(shown(late), '$3|new|');
   });
 
   it('may be a hash', () => {
@@ -41,7 +59,7 @@ describe('a hot key under PA/EL', () => {
   it("shows the node's own writes, a flush and an expiry at once", () => {
     const { cluster, key, reader, writer, heat } = begin();
     heat();
-    cluster.advance(15);
+    cluster.advance(30);
     // This read starts a refresh, whose reply predates the write.
     reader.send(`GET ${key}`);
     assert.equal(reader.ask(`SET ${key} new PX 5`, `GET ${key}`), '$3|new|');
@@ -56,10 +74,11 @@ describe('a hot key under PA/EL', () => {
   });
 
   it('is read at a replica by a stronger read, by a snapshot, and while a client tracks keys', () => {
-    const { key, reader, writer, heat } = begin();
+    const { cluster, key, reader, writer, heat } = begin();
     const other = `{${key}}other`;
     heat();
     heat(`GET ${other}`);
+    cluster.node('n1').tracking.onPeerChange = () => {};
     writer.ask(`MSET ${key} new ${other} new`);
     assert.equal(reader.ask(`DURE.WITH PA/EC DO GET ${key}`), '$3|new|');
     assert.equal(reader.ask(`MGET ${key} ${other}`), '*2|$3|new|$3|new|');
