@@ -324,6 +324,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       configured: sizeLimit,
       mayEvict: () => this.#requests.admission.isServing && !this.#policyHandler.isCatchingUp,
       notify: (key) => this.#events.publish(key, 'evicted'),
+      flush: (done) => this.flush({}, done),
       onSwept: (entries) => this.#cleaner.onScanned(entries),
       wake,
     });

@@ -30,6 +30,7 @@ import type { Link } from '../peers/links.ts';
 import { type NodeContext, timestampNow } from '../shared/context.ts';
 import { AccessSharing } from './access-sharing.ts';
 import { Evictions, type EvictionsDependencies } from './evictions.ts';
+import { TombstoneFlush, type TombstoneFlushDependencies } from './tombstone-flush.ts';
 import { type SweepDependencies, type SweptPage, VictimSweep } from './victim-sweep.ts';
 
 /** Eviction frees this share of the limit more than it must, so that one message carries several keys. */
@@ -59,7 +60,10 @@ const leaseMs = 1000;
 /** Above this share of tombstones among the rows, horizons advance more often. */
 const manyTombstonesShare = 1 / 8;
 
-export interface EvictorDependencies extends EvictionsDependencies, SweepDependencies {
+export interface EvictorDependencies
+  extends EvictionsDependencies,
+    SweepDependencies,
+    Pick<TombstoneFlushDependencies, 'flush'> {
   readonly configured: SizeLimit;
   /** Returns false while the node is not serving, or may have missed a change of the policies. */
   readonly mayEvict: () => boolean;
@@ -72,6 +76,7 @@ export class Evictor implements FamilyHandler {
   readonly #context: NodeContext;
   readonly #sweep: VictimSweep;
   readonly #evictions: Evictions;
+  readonly #tombstoneFlush: TombstoneFlush;
   /** True from when the data exceeds the limit until it is `batchShare` below. */
   #isEvicting = false;
   /** Whether the last page had a victim, and whether it had many dead rows. */
@@ -100,6 +105,7 @@ export class Evictor implements FamilyHandler {
     this.accessSharing = new AccessSharing(context);
     this.#sweep = new VictimSweep(deps);
     this.#evictions = new Evictions(deps);
+    this.#tombstoneFlush = new TombstoneFlush(deps);
     policies.onMetadata((metadata) => this.#configure(metadata));
   }
 
@@ -163,6 +169,7 @@ export class Evictor implements FamilyHandler {
     if (!replica.hasUnsubmittedWrites) replica.size.reservedBytes = 0;
     if (capacity.refusals !== this.#refusals) this.#refusedAt = now;
     this.#refusals = capacity.refusals;
+    if (this.#deps.mayEvict()) this.#tombstoneFlush.tick(now);
     this.#makeRoom(true);
     this.#announce(now);
   }

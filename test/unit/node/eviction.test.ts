@@ -379,19 +379,52 @@ describe('the tombstones of evicted keys', () => {
     assert.ok(rowsOf(cache, 'n1').length <= 101);
   });
 
-  it('end the writes of the memory engine when they exceed their own limit, and say why', () => {
-    const cache = new Cache('allkeys-lru', { limits: { memoryBudgetBytes: 0 } });
-    for (const { storage } of cache.cluster.seats.values()) Object.assign(storage, { durable: false });
-    cache.cluster.kill('n3');
+  /** Writes until a reply is an error, at most so many keys that their tombstones would almost fill the memory twice. */
+  function outlast(policy: EvictionPolicy, options: PumpedOptions = {}, down = ['n3']) {
+    const cache = new Cache(policy, { limits: { memoryBudgetBytes: 0 }, ...options });
+    const { cluster } = cache;
+    for (const { storage } of cluster.seats.values()) Object.assign(storage, { durable: false });
+    cache.ask('SET safe:deleted v');
+    for (const id of down) cluster.isolate(id);
+    cluster.advance(3000, 20);
+    for (const command of ['DEL safe:deleted', 'SET safe:kept v']) cache.ask(command);
     const key = 'k'.repeat(30_000);
     let [count, reply] = [0, '+OK'];
-    for (; reply === '+OK' && count < 2000; count++) reply = cache.ask(`SET ${count}${key} v`);
-    assert.match(reply, /^-OOM .*tombstones .* restart or remove any member that is down/);
-    assert.ok(count > 1100, `${count}`);
-    assert.equal(cache.ask('FLUSHALL'), '+OK');
-    cache.cluster.advance(2000);
-    assert.equal(cache.ask('SET k v'), '+OK');
+    for (; reply === '+OK' && count < 2000; count++) {
+      reply = cache.ask(`SET ${count}${key} v EX 9000`);
+      if (count % 4 === 0) cluster.advance(5);
+    }
+    const flushes = cluster.ids
+      .flatMap((id) => cluster.seat(id).events)
+      .filter((event) => event === 'cache-flushed');
+    return { cache, count, reply, flushes: flushes.length };
+  }
+
+  it('are flushed from a memory cache whose member stays down, which then returns without its old keys', () => {
+    const { cache, reply, flushes } = outlast('allkeys-lru');
+    assert.equal(reply, '+OK');
+    assert.ok(flushes >= 2 && flushes <= 4, `${flushes}`);
+    cache.cluster.healAll();
+    cache.cluster.advance(3000, 20);
+    assert.equal(cache.ask('DURE.WITH R=3 W=3 DO GET safe:deleted', 'n3'), 'nil');
   });
+
+  const rules = [{ prefix: 'safe:', policy: policyFromText('PA/EC NOEVICT', 3) }];
+  for (const [name, ...setting] of [
+    ['a protected prefix', 'allkeys-lru', { rules }],
+    ['keys without a TTL', 'volatile-lru'],
+    ['only a minority', 'allkeys-lru', { policy: 'PA/EL' }, ['n2', 'n3']],
+  ] satisfies [string, ...Parameters<typeof outlast>][]) {
+    it(`end the writes of a memory cache with ${name}, and say why`, () => {
+      const { cache, count, reply, flushes } = outlast(...(setting as Parameters<typeof outlast>));
+      assert.match(reply, /^-OOM .*tombstones .* restart or remove any member that is down/);
+      assert.deepEqual([count > 1100, flushes], [true, 0]);
+      if (name !== 'only a minority') assert.equal(cache.ask('GET safe:kept'), '$1|v');
+      assert.equal(cache.ask('FLUSHALL'), '+OK');
+      cache.cluster.advance(2000);
+      assert.equal(cache.ask('SET k v'), '+OK');
+    });
+  }
 });
 
 describe('OBJECT', () => {
