@@ -32,6 +32,8 @@ export interface MemberOptions {
   readonly httpPort?: number;
   /** The member's failure domain, such as a rack or an availability zone. Default `default`. */
   readonly zone?: string;
+  /** The member's data center. All members have one, or none has. */
+  readonly site?: string;
   /** The member's share of the data, relative to the other members. Default 1. */
   readonly weight?: number;
 }

@@ -8,6 +8,7 @@ import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { formatDuration } from '../src/base/format.ts';
+import type { SiteView } from '../src/main/cli/site-view.ts';
 import type { PageNode } from '../src/main/process/cluster-overview.ts';
 import type { Say } from './messages.ts';
 import { Nodes } from './nodes.ts';
@@ -107,7 +108,7 @@ export function FaultInjection(props: ViewProps): VNode {
     setFailed(response?.ok !== true);
   };
   const more = ({ id, own, others }: PageNode): VNode | undefined => {
-    const button = (treatment: Fault): VNode =>
+    const button = (treatment: Exclude<Fault, `${string}-site`>): VNode =>
       html`<button key=${treatment} onClick=${() => treat(id, treatment)}>${say(treatment === 'slow' ? 'slowDown' : treatment)}</button>`;
     if (own === undefined) return html`<p class="buttons">${button('revive')}</p>`;
     // Do not offer to kill or freeze the node that serves this page.
@@ -115,6 +116,12 @@ export function FaultInjection(props: ViewProps): VNode {
     const linkButtons =
       nodesWithLinkFault.has(id) || others.down > 0 ? [button('mend')] : [button('cut'), button('slow')];
     return html`<p class="buttons">${processButtons} ${linkButtons}</p>`;
+  };
+  const moreOfSite = ({ to }: SiteView, [first]: readonly PageNode[]): VNode | undefined => {
+    if (first === undefined || to.length === 0) return undefined;
+    const isCut = to.every(({ roundTripMs }) => roundTripMs === null);
+    const click = (): unknown => treat(first.id, isCut ? 'mend-site' : 'cut-site');
+    return html`<p class="buttons"><button onClick=${click}>${say(isCut ? 'mendSite' : 'cutSite')}</button></p>`;
   };
   return html`<section class="table">
       <h2>${say('trial')}</h2>
@@ -136,7 +143,7 @@ export function FaultInjection(props: ViewProps): VNode {
       ${hasFailed && html`<p class="waits" role="alert">${say('notAnswered')}</p>`}
       <${ReplicaAvailability} ...${props} />
     </section>
-    <${Nodes} ...${{ look, rates: history.at(-1), say, more }} />
+    <${Nodes} ...${{ look, rates: history.at(-1), say, more, moreOfSite }} />
     <${Tours} ...${{ look, treat, say, language: props.language }} />
     <${Trees} ...${{ look, say }} />
     <${Verdict} ...${props} />`;

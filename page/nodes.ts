@@ -1,11 +1,13 @@
-/** One card per node, grouped by zone: its state, resource usage and pending hints. */
+/** One card per node, grouped by site or zone: its state, resource usage and pending hints. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { formatBytes, formatCount, formatDuration } from '../src/base/format.ts';
+import type { SiteView } from '../src/main/cli/site-view.ts';
 import type { ClusterOverview, PageNode } from '../src/main/process/cluster-overview.ts';
 import type { Say } from './messages.ts';
 import type { Rates } from './rates.ts';
+import { SiteHeading } from './sites.ts';
 
 interface NodesProps {
   readonly look: ClusterOverview;
@@ -13,24 +15,28 @@ interface NodesProps {
   readonly say: Say;
   /** Renders extra content for a node's card, such as buttons. */
   readonly more?: ((node: PageNode) => VNode | undefined) | undefined;
+  /** Like `more`, for a site. */
+  readonly moreOfSite?: (site: SiteView, nodes: readonly PageNode[]) => VNode | undefined;
 }
 
 type Tone = 'good' | 'warn' | 'bad';
 
-export function Nodes({ look, rates, say, more }: NodesProps): VNode {
+export function Nodes({ look, rates, say, more, moreOfSite }: NodesProps): VNode {
+  const cards = (nodes: readonly PageNode[]): VNode =>
+    html`<ul>${nodes.map((node) => html`<${NodeCard} key=${node.id} ...${{ node, look, rates, say, more }} />`)}</ul>`;
   const zones = [...new Set(look.nodes.map(({ zone }) => zone))].sort();
-  return html`<section class="nodes" aria-label=${say('nodes')}>
-    ${zones.map(
-      (zone) => html`<div class="zone" key=${zone}>
-        ${zones.length > 1 ? html`<h3>${say('zone', zone || '–')}</h3>` : ''}
-        <ul>
-          ${look.nodes
-            .filter((node) => node.zone === zone)
-            .map((node) => html`<${NodeCard} key=${node.id} ...${{ node, look, rates, say, more }} />`)}
-        </ul>
-      </div>`,
-    )}
-  </section>`;
+  const ofSite = (site: SiteView): VNode => {
+    const nodes = look.nodes.filter((node) => node.site === site.name);
+    return html`<div class="zone" key=${site.name}>
+      <${SiteHeading} ...${{ site, say, more: moreOfSite?.(site, nodes) }} />
+      ${cards(nodes)}
+    </div>`;
+  };
+  const ofZone = (zone: string): VNode => html`<div class="zone" key=${zone}>
+    ${zones.length > 1 ? html`<h3>${say('zone', zone || '–')}</h3>` : ''}
+    ${cards(look.nodes.filter((node) => node.zone === zone))}
+  </div>`;
+  return html`<section class="nodes" aria-label=${say('nodes')}>${look.sites?.map(ofSite) ?? zones.map(ofZone)}</section>`;
 }
 
 function NodeCard({ node, look, rates, say, more }: NodesProps & { readonly node: PageNode }): VNode {

@@ -9,7 +9,7 @@ import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
 import { fetchFromNode } from './polling.ts';
 import { locateKey } from './ring.ts';
 
-export type Fault = 'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend';
+export type Fault = 'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend' | 'cut-site' | 'mend-site';
 export type InjectFault = (id: string, fault: Fault | 'add') => Promise<void>;
 
 /** The outcome of a command. `text` is formatted as `redis-cli` would show it. */

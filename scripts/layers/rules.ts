@@ -51,6 +51,7 @@ export const MODULES: ReadonlyMap<string, readonly string[]> = new Map([
       'scripts',
       'tracking',
       'repair',
+      'sites',
       'topology',
       'rebalancing',
       'snapshots',
@@ -110,6 +111,7 @@ export const OUTSIDE_FOLDERS: ReadonlyMap<string, OutsideFolder> = new Map([
         'src/http/api/topology-plan.ts',
         'src/http/api/policies.ts',
         'src/http/repair.ts',
+        'src/main/cli/site-view.ts',
         'src/main/process/cluster-overview.ts',
       ],
       packages: new Map([

@@ -180,7 +180,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
         file: 'src/node/events/key-events.ts',
         original: "const notify = (key: ByteString): void => this.publish(key, 'expired');",
         mutated:
-          "const notify = (key) => {\n        const body = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };\n        requests.writes.write(key, body, {}, false, () => this.publish(key, 'expired'));\n      };",
+          "const notify = (key) => {\n        const body = { kind: KIND_TOMBSTONE, value: new Uint8Array(0), expireAt: 0 };\n        requestsOf(key, {}).writes.write(key, body, {}, false, () => this.publish(key, 'expired'));\n      };",
       },
     ],
   },

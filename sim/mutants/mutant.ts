@@ -34,6 +34,6 @@ export const DISABLE_CONSENSUS: Patch = {
 /** Reads exactly R replicas, as strict siblings do. A search with R=1 needs it beside `DISABLE_CONSENSUS`. */
 export const READ_EXACTLY_R: Patch = {
   file: 'src/node/requests/quorum/quorum-read.ts',
-  original: 'readQuorumOf(this.policy, this.#context.n)',
+  original: 'readQuorumOf(policyIn(plan, this.policy, length), this.#context.n)',
   mutated: 'this.policy.r',
 };

@@ -11,8 +11,8 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
       READ_EXACTLY_R,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        original: 'quorumOf(w, plan.replicas.length)',
-        mutated: 'Math.max(1, quorumOf(w, plan.replicas.length) - 1)',
+        original: '      needed,\n      quorumOf(',
+        mutated: '      Math.max(1, needed - 1),\n      quorumOf(',
       },
     ],
   },
@@ -22,8 +22,8 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
-        original: 'quorumOf(r, plan.replicas.length)',
-        mutated: 'Math.max(1, quorumOf(r, plan.replicas.length) - 1)',
+        original: 'quorumOf(r, length)',
+        mutated: 'Math.max(1, quorumOf(r, length) - 1)',
       },
     ],
   },

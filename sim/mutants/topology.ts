@@ -11,7 +11,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
       DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        original: 'quorumOf(w, plan.otherLength)',
+        original: 'quorumOf(policyIn(plan, this.#policy, otherLength).w, otherLength)',
         mutated: '0',
       },
     ],

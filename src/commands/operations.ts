@@ -223,6 +223,7 @@ function perform(
   session.account = account;
   const call = new Call(runner, session, command, args, keys, undefined, ignoreReply);
   try {
+    if (data instanceof TransactionKeys) data.checkCommand(command.fullName, args, keys);
     handler(call);
   } catch (error) {
     return replyOfThrown(data, error);

@@ -12,6 +12,7 @@
 
 import type { NodeId } from '../ports/transport.ts';
 import type { Topology } from '../topology/topology.ts';
+import type { Policy } from './policy.ts';
 
 /** Which targets of a write belong to which replica set. */
 export interface JointMasks {
@@ -33,12 +34,14 @@ export interface Plan extends JointMasks {
   readonly targets: readonly NodeId[];
   /** The same number for all plans of an epoch that have these targets, in any order. */
   readonly targetSet: number;
+  /** True if the targets lie in several sites. See `policyIn`. */
+  readonly isStretched: boolean;
   /** True if this node is in `replicas`, and so may coordinate. */
   readonly selfIsReplica: boolean;
   /** True if this node is in `targets`, and so stores the partition's rows. */
   readonly selfIsTarget: boolean;
   /**
-   * The live remote replicas, by preference: same zone first, then members of both replica sets, then ring
+   * The live remote replicas, by preference: same site and zone first, then members of both replica sets, then ring
    * order.
    */
   readonly remotesLive: readonly NodeId[];
@@ -81,6 +84,20 @@ export function reachableNodes(
 export function reachableOthers(plan: Plan, sloppy: boolean): number {
   const { otherLiveCount, otherLength, fallbacks } = plan;
   return sloppy ? Math.min(otherLength, otherLiveCount + fallbacks.length) : otherLiveCount;
+}
+
+/**
+ * Returns the policy that applies to one of a plan's replica sets. R and W refer to a single site, so over several sites a
+ * strict quorum is at least a majority.
+ */
+export function policyIn(
+  { isStretched }: Pick<Plan, 'isStretched'>,
+  policy: Policy,
+  listLength: number,
+): Policy {
+  if (!isStretched || !policy.strict) return policy;
+  const majority = (listLength >> 1) + 1;
+  return { ...policy, r: Math.max(policy.r, majority), w: Math.max(policy.w, majority) };
 }
 
 /** Returns the second replica set, which is empty unless the partition is being rebalanced. */
@@ -165,12 +182,14 @@ export class PlanCache {
     const leaving = phase !== 'steady' && change?.kind === 'leave' ? change.nodes : noNodes;
     const maySubstitute = (id: NodeId): boolean =>
       this.#isLive(id) && !others.includes(id) && !leaving.includes(id);
+    const isStretched = read.isStretched || other?.isStretched === true;
     return {
       epoch: topology.epoch,
       replicas,
       others,
       targets,
       targetSet: this.#targetSetOf(targets),
+      isStretched,
       readMask: maskOf(replicas),
       otherMask: maskOf(second),
       otherLength: second.length,
@@ -180,7 +199,7 @@ export class PlanCache {
       remotesDead: remotes.filter((id) => !this.#isLive(id)),
       othersLive: this.#nearestFirst(others, second),
       otherLiveCount: second.filter((id) => this.#isLive(id)).length,
-      fallbacks: read.fallbacks(slot).filter(maySubstitute),
+      fallbacks: isStretched ? noNodes : read.fallbacks(slot).filter(maySubstitute),
       primary: replicas.find((id) => this.#isLive(id)),
     };
   }
@@ -198,13 +217,15 @@ export class PlanCache {
   }
 
   /**
-   * Returns the live remote nodes: same zone first and, within a zone, members of the second replica set
+   * Returns the live remote nodes: same site and zone first and, within a zone, members of the second replica set
    * first.
    */
   #nearestFirst(ids: readonly NodeId[], second: readonly NodeId[]): NodeId[] {
     const zone = this.#liveness.zoneOf(this.#self);
+    const site = this.#topology.siteOf(this.#self);
     const rank = (id: NodeId): number =>
-      (this.#liveness.zoneOf(id) === zone ? 0 : 2) + (second.includes(id) ? 0 : 1);
+      (this.#topology.siteOf(id) !== site ? 4 : this.#liveness.zoneOf(id) === zone ? 0 : 2) +
+      (second.includes(id) ? 0 : 1);
     return ids.filter((id) => id !== this.#self && this.#isLive(id)).sort((a, b) => rank(a) - rank(b));
   }
 }

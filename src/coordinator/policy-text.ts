@@ -15,6 +15,7 @@
  */
 
 import { CodedError } from '../base/errors.ts';
+import { SITE_NAME_PATTERN, SITE_NAME_SYNTAX } from '../ring/sites.ts';
 import type { ConflictRule, Policy, PolicyPreset, SiblingsRead } from './policy.ts';
 import { checkPolicy, POLICY_PRESETS, policyFor } from './policy.ts';
 
@@ -28,6 +29,7 @@ export interface PolicySpec {
   readonly siblingsRead?: SiblingsRead;
   readonly ttlMs?: number;
   readonly evict?: boolean;
+  readonly home?: string;
 }
 
 /** The JSON form of a policy, which `policyFromValue` accepts. */
@@ -41,6 +43,7 @@ export interface PolicyView {
   readonly ttl: string;
   /** Absent if the policy inherits it. */
   readonly evict?: boolean;
+  readonly home?: string;
 }
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
@@ -55,13 +58,13 @@ const presets = Object.keys(POLICY_PRESETS) as PolicyPreset[];
 const replicasMax = 15;
 
 const modifiers =
-  'R=, W=, STRICT or SLOPPY, SIBLINGS or LWW, SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR, TTL=30s, EVICT or NOEVICT';
+  'R=, W=, STRICT or SLOPPY, SIBLINGS or LWW, SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR, TTL=30s, EVICT or NOEVICT, HOME=site';
 
 /** The text syntax, for error messages. */
 const POLICY_SYNTAX: string = `${presets.join(', ')}, or R=1 W=3 STRICT, followed by modifiers: ${modifiers}`;
 
 /** The text and object syntax, for error messages. */
-export const POLICY_FIELDS: string = `${presets.join(', ')}, with modifiers as in PA/EC SIBLINGS TTL=30s, or {r: 1, w: 3, quorum: strict | sloppy, conflicts: siblings | last-write-wins, siblingsRead: newest | error, ttl: 30s, evict: true | false}`;
+export const POLICY_FIELDS: string = `${presets.join(', ')}, with modifiers as in PA/EC SIBLINGS TTL=30s, or {r: 1, w: 3, quorum: strict | sloppy, conflicts: siblings | last-write-wins, siblingsRead: newest | error, ttl: 30s, evict: true | false, home: site}`;
 
 function invalid(message: string): CodedError {
   return new CodedError('invalid', 'none', message);
@@ -81,8 +84,8 @@ export function policyFromText(text: string, n: number): Policy {
  */
 export function requestPolicyFromText(text: string, n: number): Policy {
   const policy = policyFromText(text, n);
-  if (policy.evict === undefined) return policy;
-  throw invalid('EVICT and NOEVICT apply to a prefix, not to a request: set them with DURE.POLICY SET');
+  if (policy.evict === undefined && policy.home === undefined) return policy;
+  throw invalid('EVICT, NOEVICT and HOME apply to a prefix, not to a request: set them with DURE.POLICY SET');
 }
 
 /**
@@ -147,6 +150,9 @@ function parseToken(spec: Mutable<PolicySpec>, token: string, upperCase: string)
       throw invalid(`expected SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR; found ${quoted(token)}`);
     }
     spec.siblingsRead = given === 'NEWEST' ? 'newest' : 'error';
+  } else if (name === 'HOME') {
+    rejectRepeat(spec, 'home', token);
+    spec.home = homeOf(given);
   } else if (name === 'TTL') {
     rejectRepeat(spec, 'ttlMs', token);
     spec.ttlMs = ttlOf(given, token);
@@ -155,11 +161,29 @@ function parseToken(spec: Mutable<PolicySpec>, token: string, upperCase: string)
   }
 }
 
+function homeOf(value: unknown): string {
+  const name = typeof value === 'string' ? value.toLowerCase() : '';
+  if (SITE_NAME_PATTERN.test(name)) return name;
+  throw invalid(
+    `expected the name of a site as the home (${SITE_NAME_SYNTAX}); found ${describeValue(value ?? '')}`,
+  );
+}
+
 function rejectRepeat(spec: PolicySpec, key: keyof PolicySpec, token: string): void {
   if (spec[key] !== undefined) throw invalid(`${quoted(token)} repeats an earlier option`);
 }
 
-const fieldNames = ['policy', 'r', 'w', 'quorum', 'conflicts', 'siblingsRead', 'ttl', 'evict'] as const;
+const fieldNames = [
+  'policy',
+  'r',
+  'w',
+  'quorum',
+  'conflicts',
+  'siblingsRead',
+  'ttl',
+  'evict',
+  'home',
+] as const;
 
 /** @throws CodedError `invalid` */
 export function policySpecFromValue(value: unknown): PolicySpec {
@@ -170,7 +194,7 @@ export function policySpecFromValue(value: unknown): PolicySpec {
   const fields = value as Readonly<Record<string, unknown>>;
   const unknown = Object.keys(fields).find((name) => !fieldNames.some((known) => known === name));
   if (unknown !== undefined) throw invalid(`unknown key ${quoted(unknown)}; expected ${POLICY_FIELDS}`);
-  const { policy, r, w, quorum, conflicts, siblingsRead, ttl, evict } = fields;
+  const { policy, r, w, quorum, conflicts, siblingsRead, ttl, evict, home } = fields;
   const spec: Mutable<PolicySpec> = policy === undefined ? {} : { ...policySpecFromValue(policy) };
   if (r !== undefined) spec.r = replicasOf('r', r, describeValue(value));
   if (w !== undefined) spec.w = replicasOf('w', w, describeValue(value));
@@ -183,6 +207,7 @@ export function policySpecFromValue(value: unknown): PolicySpec {
   if (ttl !== undefined) spec.ttlMs = typeof ttl === 'number' ? ttlInRange(ttl, ttl) : ttlOf(ttl, ttl);
   if (typeof evict === 'boolean') spec.evict = evict;
   else if (evict !== undefined) spec.evict = choice('evict', evict, ['true', 'false']) === 'true';
+  if (home !== undefined) spec.home = homeOf(home);
   return requireQuorums(spec, value);
 }
 
@@ -270,7 +295,7 @@ function describeValue(value: unknown): string {
  * the inverse.
  */
 export function policyText(policy: Policy, n: number): string {
-  const { r, w, strict, conflicts, siblingsRead, ttlMs, evict } = policy;
+  const { r, w, strict, conflicts, siblingsRead, ttlMs, evict, home } = policy;
   const preset = presets.find((name) => {
     const named = policyFor(name, n);
     return named.r === r && named.w === w && named.strict === strict;
@@ -280,6 +305,7 @@ export function policyText(policy: Policy, n: number): string {
   if (siblingsRead !== undefined) tokens.push(`SIBLINGS-READ=${siblingsRead.toUpperCase()}`);
   if (ttlMs !== undefined) tokens.push(`TTL=${formatTtl(ttlMs)}`);
   if (evict !== undefined) tokens.push(evict ? 'EVICT' : 'NOEVICT');
+  if (home !== undefined) tokens.push(`HOME=${home}`);
   return tokens.join(' ');
 }
 
@@ -293,5 +319,6 @@ export function policyView(policy: Policy): PolicyView {
     siblingsRead: policy.siblingsRead ?? 'newest',
     ttl: formatTtl(policy.ttlMs ?? 0),
     ...(policy.evict === undefined ? {} : { evict: policy.evict }),
+    ...(policy.home === undefined ? {} : { home: policy.home }),
   };
 }

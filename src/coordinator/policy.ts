@@ -36,6 +36,8 @@ export interface Policy {
    * It has no meaning for a request.
    */
   readonly evict?: boolean;
+  /** The site that runs all requests for the keys. Like `evict`, it belongs to a prefix, not to a request. */
+  readonly home?: string;
 }
 
 export type PolicyPreset = 'PA/EL' | 'PA/EC' | 'PC/EL' | 'PC/EC';
@@ -64,7 +66,7 @@ export function isSamePolicy(a: Policy, b: Policy): boolean {
   return !isSiblings || (a.siblingsRead === 'error') === (b.siblingsRead === 'error');
 }
 
-/** Throws `invalid` unless R and W are between 1 and N. */
+/** Throws `invalid` unless R and W are between 1 and N, and the options fit together. */
 export function checkPolicy(policy: Policy, n: number): void {
   for (const [name, value] of [
     ['R', policy.r],
@@ -78,6 +80,12 @@ export function checkPolicy(policy: Policy, n: number): void {
       );
     }
   }
+  if (policy.home !== undefined && isLinearizablePolicy(policy, n))
+    throw new CodedError(
+      'invalid',
+      'none',
+      'linearizable keys cannot have a HOME: all sites decide them together',
+    );
 }
 
 /**

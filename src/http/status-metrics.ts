@@ -4,6 +4,7 @@
  * zeros.
  */
 
+import type { SiteStatus } from '../node/api/status.ts';
 import { type MemberStatus, type NodeStatus, REFUSAL_CODES, type UpdateFamily } from '../node/api/status.ts';
 
 type Labels = Readonly<Record<string, string>>;
@@ -36,6 +37,13 @@ function counter(name: string, help: string, read: (status: NodeStatus) => numbe
 
 function single(value: number | undefined | null): readonly Sample[] {
   return value === undefined || value === null ? [] : [[none, value]];
+}
+
+/** Defines a gauge with one sample per site. */
+function siteGauge(name: string, help: string, read: (site: SiteStatus) => number | undefined): StatusMetric {
+  const samples = ({ sites = [] }: NodeStatus): readonly Sample[] =>
+    sites.flatMap((site) => single(read(site)).map(([, value]): Sample => [{ site: site.name }, value]));
+  return { name, help, kind: 'gauge', labels: ['site'], samples };
 }
 
 /** Defines a gauge with one sample per peer. */
@@ -263,6 +271,24 @@ export const STATUS_METRICS: readonly StatusMetric[] = [
     'dure_policy_fingerprint',
     'Fingerprint of the policies in effect; equal on nodes that use the same policies',
     (s) => (s.policies === undefined ? undefined : Number.parseInt(s.policies.inForce.slice(0, 8), 16)),
+  ),
+  siteGauge(
+    'dure_site_lag_seconds',
+    'Age of the oldest row that this node knows another site to lack',
+    (site) => (site.isOwn ? undefined : site.lagMs / 1000),
+  ),
+  siteGauge(
+    'dure_site_members_reachable',
+    'Members of a site that this node can reach',
+    (site) => site.reachable,
+  ),
+  siteGauge('dure_site_round_trip_seconds', 'Round trip to the nearest reachable member of a site', (site) =>
+    site.roundTripMs === null ? undefined : site.roundTripMs / 1000,
+  ),
+  siteGauge(
+    'dure_site_loss_survived',
+    'Whether linearizable keys would stay available without a site',
+    (site) => flag(site.isLossSurvived),
   ),
   gauge(
     'dure_backup_timestamp_seconds',

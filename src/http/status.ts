@@ -7,6 +7,7 @@
 
 import { EVICTION_POLICIES } from '../node/api/eviction.ts';
 import type { NodeStatus } from '../node/api/status.ts';
+import { SITE_ROLES } from '../ring/sites.ts';
 import { BOOLEAN, enumSchema, INTEGER, listSchema, NUMBER, objectSchema, STRING } from './schema.ts';
 
 /** The response to `GET /status`. */
@@ -39,24 +40,27 @@ export const STATUS_SCHEMA: object = objectSchema(
     ),
     settled: BOOLEAN,
     members: listSchema(
-      objectSchema({
-        id: STRING,
-        host: STRING,
-        respPort: INTEGER,
-        httpPort: INTEGER,
-        zone: STRING,
-        state: enumSchema('owning', 'joining', 'leaving', 'gone'),
-        status: enumSchema('alive', 'suspect', 'down', 'left'),
-        reachable: BOOLEAN,
-        phi: NUMBER,
-        incarnation: INTEGER,
-        silenceMs: NUMBER,
-        clockOffsetMs: { type: 'number', nullable: true },
-        replyP95Ms: NUMBER,
-        seenThrough: STRING,
-        lagMs: NUMBER,
-        rebuildingMs: NUMBER,
-      }),
+      objectSchema(
+        {
+          id: STRING,
+          host: STRING,
+          respPort: INTEGER,
+          httpPort: INTEGER,
+          zone: STRING,
+          state: enumSchema('owning', 'joining', 'leaving', 'gone'),
+          status: enumSchema('alive', 'suspect', 'down', 'left'),
+          reachable: BOOLEAN,
+          phi: NUMBER,
+          incarnation: INTEGER,
+          silenceMs: NUMBER,
+          clockOffsetMs: { type: 'number', nullable: true },
+          replyP95Ms: NUMBER,
+          seenThrough: STRING,
+          lagMs: NUMBER,
+          rebuildingMs: NUMBER,
+        },
+        { site: STRING },
+      ),
     ),
     partitions: objectSchema({
       count: INTEGER,
@@ -161,6 +165,18 @@ export const STATUS_SCHEMA: object = objectSchema(
       abandoned: INTEGER,
     }),
     policies: objectSchema({ atRunTime: INTEGER, changedAt: INTEGER, fingerprint: STRING, inForce: STRING }),
+    sites: listSchema(
+      objectSchema({
+        name: STRING,
+        role: enumSchema(...SITE_ROLES),
+        isOwn: BOOLEAN,
+        members: INTEGER,
+        reachable: INTEGER,
+        roundTripMs: { type: 'number', nullable: true },
+        lagMs: NUMBER,
+        isLossSurvived: BOOLEAN,
+      }),
+    ),
     backup: objectSchema({ id: STRING, time: INTEGER, ageMs: NUMBER }),
     past: objectSchema({
       whole: BOOLEAN,

@@ -27,13 +27,18 @@ import {
   seedOptionsOf,
 } from './cli/options.ts';
 import { restoreCommand } from './cli/restore-command.ts';
+import { siteCommand } from './cli/site-commands.ts';
 import { EXIT } from './common/exit-codes.ts';
 import { formatProblems, loadConfig } from './config/config.ts';
 import { configJsonSchema, SETTINGS, type SettingInfo } from './config/schema.ts';
 import { type ConfigProblem, suggestion } from './config/sources.ts';
+import { duration } from './config/values.ts';
 import { DEV_NODES_DEFAULT, DEV_OWN_SETTINGS, DEV_PORT_DEFAULT, runDev } from './dev/dev-cluster.ts';
 import { collectByGrowth, disablePretenuring } from './process/v8-tuning.ts';
 import { VERSION } from './version.ts';
+
+/** With a longer delay, the sites would suspect each other. */
+const devDelayMsMax = 200;
 
 const nodeSettings: readonly SettingInfo[] = SETTINGS;
 const devSettings: readonly SettingInfo[] = SETTINGS.filter(({ path }) => !DEV_OWN_SETTINGS.has(path));
@@ -111,6 +116,11 @@ function devCommand(): Command {
       '--port <port>',
       `Redis port of the first node; peer ports from +1000, HTTP from +2000 (default: as in the last run, otherwise ${DEV_PORT_DEFAULT})`,
     )
+    .option(
+      '--sites <count>',
+      `spread the nodes over this many sites, with ${DEV_NODES_DEFAULT} each by default`,
+    )
+    .option('--delay <duration>', 'delay in each direction between two sites, such as 80ms')
     .option('--data-dir <directory>', "parent of the nodes' data directories", '.dure')
     .option('--engine <name>', 'alias of --storage-engine')
     .option('--durability <word>', 'alias of --storage-durability')
@@ -126,13 +136,19 @@ function devCommand(): Command {
       const value = options[alias];
       if (value !== undefined && !flags.has(flag)) flags.set(flag, value);
     }
+    const delay = duration(0, devDelayMsMax);
+    const delayMs = options.delay === undefined ? undefined : delay.read(options.delay);
+    const isDelayValid = options.delay === undefined || delayMs !== undefined;
+    const delayProblems = isDelayValid ? [] : [{ where: '--delay', message: `expected ${delay.expected}` }];
     process.exitCode = await runDev({
+      sites: options.sites === undefined ? undefined : Number(options.sites),
+      delayMs,
       nodes: options.nodes === undefined ? undefined : Number(options.nodes),
       port: options.port === undefined ? undefined : Number(options.port),
       dataDir: options.dataDir!,
       flags,
       autoscale,
-      problems: [...unknownArguments(command), ...problems],
+      problems: [...unknownArguments(command), ...problems, ...delayProblems],
     });
   });
 }
@@ -325,6 +341,7 @@ async function main(): Promise<void> {
     .addCommand(tuned(importCommand()))
     .addCommand(tuned(exportCommand()))
     .addCommand(nodeCommand())
+    .addCommand(siteCommand())
     .addCommand(ringCommand())
     .addCommand(autoscaleCommand())
     .addCommand(podStopCommand())

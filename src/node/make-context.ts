@@ -5,6 +5,7 @@ import type { TimestampOffset } from '../causality/timestamp-offset.ts';
 import { HedgeBudget } from '../coordinator/hedge.ts';
 import type { PlanCache } from '../coordinator/plan.ts';
 import { ConsensusLog } from '../replica/consensus-log.ts';
+import { SITE_LOG } from '../replica/load-entries.ts';
 import { PartitionReadiness } from '../replica/partition-readiness.ts';
 import { Replica } from '../replica/replica.ts';
 import type { ReplicaOptions } from '../replica/replica-options.ts';
@@ -25,6 +26,7 @@ import { OpenFlushes } from './shared/open-flushes.ts';
 import { PeerRecords } from './shared/peer-records.ts';
 import { ScriptRegistry } from './shared/script-registry.ts';
 import { SiblingComposer } from './shared/sibling-composer.ts';
+import type { Sites } from './shared/sites.ts';
 import { StepScheduler } from './shared/step-scheduler.ts';
 import { Throttle } from './shared/throttle.ts';
 import { TypeConflictMonitor } from './shared/type-conflict-monitor.ts';
@@ -115,24 +117,37 @@ export interface MutableContext extends NodeContext {
   topology: Topology;
   n: number;
   crossSlot: CrossSlotMode;
+  missedAtSite: NodeContext['missedAtSite'];
+  nearPlans: PlanCache;
+  wideRoundTripMs: number;
+  readonly logs: ConsensusLog[];
+  readonly collections: OpenCollections;
 }
 
 export function makeContext(deps: ContextDependencies): MutableContext {
   const { options, ports, topology, replica, hints, identity, links, plans, inFlight, counters } = deps;
   const { limits } = options;
   const { log, clock, random, storage, eventLoop } = ports;
+  const records = new ConsensusLog(
+    replica,
+    () => clock.monotonic(),
+    (slot) => plans.of(slot).selfIsTarget,
+  );
   const context: MutableContext = {
     self: options.id,
     topology,
-    n: topology.read.listLength,
+    n: topology.read.siteListLength,
+    replicaCount: topology.read.replicaCount,
+    isSiteLane: false,
+    sites: undefined,
+    missedAtSite: undefined,
+    nearPlans: plans,
+    wideRoundTripMs: 0,
     limits,
     log,
     replica,
-    records: new ConsensusLog(
-      replica,
-      () => clock.monotonic(),
-      (slot) => plans.of(slot).selfIsTarget,
-    ),
+    records,
+    logs: [records],
     crossSlot: 'split',
     unapplied: new UnappliedRecords(() => context),
     // At most half the timeout, so that a write that waits for a flush is still answered in time.
@@ -167,6 +182,42 @@ export function makeContext(deps: ContextDependencies): MutableContext {
       storage,
       () => eventLoop.wake(),
       limits.parts,
+    ),
+  };
+  return context;
+}
+
+/**
+ * Returns the context of the site lane. It shares everything with `whole` but the plans and what depends on them.
+ * @param topology this node's site as a cluster of its own
+ */
+export function makeSiteContext(
+  whole: MutableContext,
+  topology: Topology,
+  plans: PlanCache,
+  sites: Sites,
+  { storage, eventLoop }: NodePorts,
+): MutableContext {
+  const { replica, now, limits } = whole;
+  const records = new ConsensusLog(replica, now, (slot) => plans.of(slot).selfIsTarget, SITE_LOG);
+  whole.logs.push(records);
+  const context: MutableContext = {
+    ...whole,
+    topology,
+    isSiteLane: true,
+    sites,
+    missedAtSite: undefined,
+    nearPlans: plans,
+    wideRoundTripMs: 0,
+    records,
+    unapplied: new UnappliedRecords(() => context),
+    plans,
+    collections: new OpenCollections(
+      () => context,
+      storage,
+      () => eventLoop.wake(),
+      limits.parts,
+      whole.collections,
     ),
   };
   return context;

@@ -16,6 +16,7 @@ import { PlanCache } from '../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../coordinator/policy.ts';
 import { MerkleForest } from '../merkle/merkle-forest.ts';
 import type { NodeId, TransportHandler } from '../ports/transport.ts';
+import type { LoadCallback } from '../replica/load-entries.ts';
 import type { Replica } from '../replica/replica.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import type { Table } from '../ring/table.ts';
@@ -53,12 +54,12 @@ import type { RepairDone, RepairProgress, RepairRequest } from './api/repair.ts'
 import type { SnapshotDone, SnapshotReplyDone } from './api/snapshot.ts';
 import type { NodeStatus } from './api/status.ts';
 import { ClockRecovery } from './clocks/clock-recovery.ts';
-import { SlotConsensus } from './consensus/slot-consensus.ts';
 import { KeyEvents } from './events/key-events.ts';
 import { Evictor } from './eviction/evictor.ts';
 import { FrameReceiver } from './frame-receiver.ts';
 import { HintHandler } from './handoff/hint-handler.ts';
 import type { HintRegistry } from './handoff/hint-registry.ts';
+import { Lane, type LaneDependencies } from './lane.ts';
 import { type MutableContext, makeContext, makeHints, makeLinks, makeReplica } from './make-context.ts';
 import { GossipHandler } from './peers/gossip-handler.ts';
 import type { FamilyHandler } from './peers/handler.ts';
@@ -73,13 +74,12 @@ import { RowRepairer } from './recovery/row-repair.ts';
 import { OrphanMarks } from './repair/orphan-marks.ts';
 import { RepairHandler } from './repair/repair-handler.ts';
 import { RepairMarks } from './repair/repair-marks.ts';
-import { KeyspaceRequests } from './requests/keyspace/keyspace-requests.ts';
 import { LocalScans } from './requests/keyspace/local-scans.ts';
 import { WriteBarrier } from './requests/keyspace/write-barrier.ts';
 import { PartCleaner } from './requests/part-cleaner.ts';
 import { PeerHandler } from './requests/peer-handler.ts';
 import { Policies } from './requests/policies.ts';
-import { Requests } from './requests/requests.ts';
+import type { Requests } from './requests/requests.ts';
 import { WarmUp } from './requests/warm-up.ts';
 import { ScriptHandler } from './scripts/script-handler.ts';
 import { hasStartedBefore, raiseBootNumber } from './shared/boot-number.ts';
@@ -88,6 +88,7 @@ import { nodeIdHex } from './shared/id-hex.ts';
 import { clockMark, Identity } from './shared/identity.ts';
 import { InFlightRequests } from './shared/in-flight-requests.ts';
 import { mayCrossSlots } from './shared/wide.ts';
+import { SiteLane } from './site-lane.ts';
 import { SnapshotHandler } from './snapshots/snapshot-handler.ts';
 import { NodeReporter } from './status/node-reporter.ts';
 import { HorizonHandler } from './tombstones/horizon-handler.ts';
@@ -114,12 +115,15 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #plans: PlanCache;
   readonly #scans: LocalScans;
   readonly #cleaner: PartCleaner;
-  readonly #consensus: SlotConsensus;
+  /** The lane of the whole cluster. With sites, it serves only linearizable keys. */
+  readonly #whole: Lane;
+  #site: SiteLane | undefined = undefined;
+  #lanes: readonly Lane[];
+  readonly #laneDependencies: LaneDependencies;
   /** True while an iteration ends. Its messages and bundles are sent at that end, and need no further iteration. */
   #isAboutToSend = false;
   /** Monotonic milliseconds. */
   #backgroundTickedAt = 0;
-  readonly #requests: Requests;
   readonly #events: KeyEvents;
   readonly #evictor: Evictor;
   readonly #receiver: FrameReceiver;
@@ -135,14 +139,13 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #rebalancing: RebalanceHandler;
   readonly #orphanMarks: OrphanMarks;
   readonly #snapshots: SnapshotHandler;
-  /** Handlers for the less frequent messages, one per message family. */
   readonly #warmUp: WarmUp;
-  readonly #handlers: readonly FamilyHandler[];
+  /** Handlers for the less frequent messages, one per message family and lane. */
+  readonly #handlers: FamilyHandler[];
   readonly #context: MutableContext;
   readonly #counters: NodeCounters = new NodeCounters();
   readonly #rowRepairer: RowRepairer;
   readonly #diskLoss: DiskLossDetector;
-  readonly #clusterRequests: KeyspaceRequests;
   readonly #reporter: NodeReporter;
   /** Started, and not stopped. */
   #isRunning = false;
@@ -178,10 +181,13 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
           this.#scans.rowChanged(rowKey);
           if (this.tracking.isWanted) this.tracking.rowChanged(rowKey, isDeleted);
           this.#events.rowChanged(rowKey);
-          this.#requests.rowChanged(rowKey);
+          this.#whole.requests.rowChanged(rowKey);
+          this.#site?.requests.rowChanged(rowKey);
           if (this.pubsub.hasNodeTopics) this.pubsub.rowChanged(rowKey);
         },
-        partChanged: (rowKey, isLost) => this.#context.collections.partChanged(rowKey, isLost),
+        partChanged: (rowKey, isLost) => {
+          for (const { context } of this.#lanes) context.collections.partChanged(rowKey, isLost);
+        },
       },
       rowDamaged: damaged,
       usesConsensus: (rowKey) => isLinearizablePolicy(this.policyOf(rowKeyUserKey(rowKey)), this.#context.n),
@@ -207,29 +213,38 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#scans = new LocalScans(storage, this.#replica, () => clock.wall(), confirmed, wake, damaged);
     this.#cleaner = new PartCleaner(this.#context, storage);
     this.#scans.onSwept = (entries) => this.#cleaner.onScanned(entries);
-    this.#scans.afterApplied = (includes, proceed) => this.#context.unapplied.afterSlots(includes, proceed);
-    this.#scans.afterBarrier = (proceed) => new WriteBarrier(this.#context, proceed).start();
+    this.#scans.afterApplied = (includes, proceed) =>
+      this.#context.unapplied.afterSlots(includes, () => {
+        if (this.#site === undefined) proceed();
+        else this.#site.context.unapplied.afterSlots(includes, proceed);
+      });
+    this.#scans.afterBarrier = (proceed) => new WriteBarrier(this.#listingLane.context, proceed).start();
     this.#policies = new Policies(options.policies);
     this.#policyHandler = new PolicyHandler(this.#context, this.#policies, storage);
     this.#crossSlot = new CrossSlotSetting(this.#context, options, this.#policies, this.#policyHandler);
     this.pubsub = new PubSubHandler(this.#context, wake);
     this.scripts = new ScriptHandler(this.#context);
     this.tracking = new TrackingHandler(this.#context, this.pubsub);
-    this.#consensus = new SlotConsensus(this.#context, this.#context.records, random, wakeToSend);
     const { updates } = options;
-    this.#requests = new Requests(this.#context, this.#policies, updates, this.#consensus, wake);
-    // A client would cache a stale copy that no invalidation follows.
-    this.#requests.reads.copies.isSuspended = () => this.tracking.hasClients;
-    this.tracking.onPeerChange = (key) => this.#requests.reads.copies.invalidate(key);
+    this.#laneDependencies = {
+      policies: this.#policies,
+      updates,
+      scans: this.#scans,
+      random,
+      wake,
+      wakeToSend,
+    };
+    this.#whole = new Lane(this.#context, this.#laneDependencies);
+    this.#lanes = [this.#whole];
+    this.#watchCopies(this.#whole);
     this.#events = new KeyEvents({
       context: this.#context,
       storage,
-      requests: this.#requests,
+      requestsOf: (key, requestOptions) => this.#requestsOf(key, requestOptions),
       policies: this.#policies,
       pubsub: this.pubsub,
       options,
     });
-    this.#clusterRequests = new KeyspaceRequests(this.#context, this.#policies, this.#requests, this.#scans);
     this.#rowRepairer = new RowRepairer(this.#context, this.#policies);
     this.#repair = new RepairHandler({ context: this.#context, storage, forest, random, damaged });
     const rebuild = new Rebuild(this.#context, this.#rebuildSource());
@@ -242,7 +257,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.#replica.size.recount();
       this.#orphanMarks.storageReopened();
       this.#hintRegistry.recount();
-      this.#context.records.storageReopened();
+      for (const records of this.#context.logs) records.storageReopened();
       this.#diskLoss.storageReopened();
     };
     this.#evictor = this.#makeEvictor(options, wake);
@@ -274,18 +289,70 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.#policyHandler,
       this.#topologyHandler,
       this.#rebalancing,
-      this.#consensus,
-      this.#consensus.origins,
+      ...this.#whole.handlers,
       this.pubsub,
       this.scripts,
       this.tracking,
-      this.#context.collections,
       this.#warmUp,
-      this.#requests.readBatches,
       this.#snapshots,
       this.#evictor,
     ];
     this.#receiver = this.#makeReceiver();
+    if (topology.hasSites) this.#addSiteLane();
+  }
+
+  /** Lets invalidations reach the copies of hot keys in a lane, which is the last that may have any. */
+  #watchCopies({ requests: { reads } }: Lane): void {
+    // A client would cache a stale copy that no invalidation follows.
+    reads.copies.isSuspended = () => this.tracking.hasClients;
+    this.tracking.onPeerChange = (key) => reads.copies.invalidate(key);
+  }
+
+  #addSiteLane(): SiteLane {
+    const site = new SiteLane(this.#whole, this.#laneDependencies, this.#ports, (peer, partition, time) =>
+      this.#repair.missed(peer, partition, time),
+    );
+    this.#site = site;
+    this.#lanes = [this.#whole, site];
+    this.#handlers.push(...site.handlers);
+    this.#watchCopies(site);
+    this.#policies.onMetadata(() => {
+      site.context.crossSlot = this.#context.crossSlot;
+    });
+    return site;
+  }
+
+  /** Returns the site lane, and starts it if this node has just learned that the cluster has sites. */
+  #runningSiteLane(): SiteLane {
+    if (this.#site !== undefined) return this.#site;
+    const site = this.#addSiteLane();
+    if (this.#whole.requests.admission.isDrained) site.requests.admission.drain();
+    this.#loadRecords(
+      (done) => site.load(done),
+      () => this.#updateAdmission(),
+    );
+    return site;
+  }
+
+  /** Returns the requests of the lane that serves a key. */
+  #requestsOf(key: ByteString, options: RequestOptions): Requests {
+    const site = this.#site;
+    if (site === undefined || !this.#usesSiteLane) return this.#whole.requests;
+    return this.#isLinearizable(key, options) ? this.#whole.requests : site.requests;
+  }
+
+  get #usesSiteLane(): boolean {
+    const { topology } = this.#context;
+    return topology.hasSites && !(topology.isNamingFirstSite && this.#site!.holdsUpdates);
+  }
+
+  #isLinearizable(key: ByteString, options: RequestOptions): boolean {
+    return isLinearizablePolicy(this.#policies.of(key, options.policy), this.#context.n);
+  }
+
+  /** The lane whose replicas list and count keys. */
+  get #listingLane(): Lane {
+    return this.#site?.sites.plans.isServing === true && this.#usesSiteLane ? this.#site : this.#whole;
   }
 
   /**
@@ -299,13 +366,23 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
         return repair.open;
       },
       compare: (partition, peer, done, compareOptions) =>
-        this.#consensus.transferState(partition, peer, (error) => {
+        this.#transferState(partition, peer, (error) => {
           if (error !== undefined) return done(error, undefined);
           const isOptional = !compareOptions.moves && this.#mayRefuseComparison(peer);
           const compared: typeof done = (failure, result) => done(isOptional ? undefined : failure, result);
           repair.compare(partition, peer, compared, compareOptions);
         }),
     };
+  }
+
+  /** Fetches a peer's consensus state of a partition, for each lane that the two share. */
+  #transferState(partition: number, peer: NodeId, done: (error: CodedError | undefined) => void): void {
+    this.#whole.consensus.transferState(partition, peer, (error) => {
+      const { topology } = this.#context;
+      const isNear = topology.hasSites && topology.siteOf(peer) === topology.siteOf(this.id);
+      if (error === undefined && isNear) this.#site!.consensus.transferState(partition, peer, done);
+      else done(error);
+    });
   }
 
   /** A memory engine on protocol 6 refuses comparisons once it has evicted a row. A rebuild does without its rows. */
@@ -320,9 +397,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       storage: this.#ports.storage,
       random: this.#ports.random,
       policies: this.#policies,
-      updates: this.#requests.updates,
+      updates: {
+        update: (key, name, args, options, ...rest) =>
+          this.#requestsOf(key, options).updates.update(key, name, args, options, ...rest),
+      },
       configured: sizeLimit,
-      mayEvict: () => this.#requests.admission.isServing && !this.#policyHandler.isCatchingUp,
+      mayEvict: () => this.#whole.requests.admission.isServing && !this.#policyHandler.isCatchingUp,
       notify: (key) => this.#events.publish(key, 'evicted'),
       flush: (done) => this.flush({}, done),
       onSwept: (entries) => this.#cleaner.onScanned(entries),
@@ -332,9 +412,17 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   #makeReceiver(): FrameReceiver {
     const hintDelivered = (slot: number): void => this.#repair.hintDelivered(slot);
+    const peers = new PeerHandler(
+      this.#context,
+      this.#whole.requests,
+      this.#scans,
+      this.#handlers,
+      hintDelivered,
+    );
+    peers.inSite = () => this.#runningSiteLane().peers;
     return new FrameReceiver(this.#context, {
       transport: this.#ports.transport,
-      peers: new PeerHandler(this.#context, this.#requests, this.#scans, this.#handlers, hintDelivered),
+      peers,
       topology: this.#topologyHandler,
       handlers: this.#handlers,
     });
@@ -345,9 +433,11 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     return new TopologyHandler(this.#context, storage, random, {
       beforeStore: (topology) => rebuild.beforeTopologyChange(this.#context.topology, topology),
       adopt: (topology) => this.#adopt(topology),
-      isSettled: () => this.#rebalancing.isSettled,
+      isSettled: () =>
+        this.#rebalancing.isSettled &&
+        (!this.#context.topology.isNamingFirstSite || this.#site!.hasTakenOver),
       unansweredCount: () => this.#diskLoss.unheard,
-      isBusy: () => this.#requests.admission.waiting > 0,
+      isBusy: () => this.#waiting > 0,
       gossipChanged: () => {
         this.#reporter.updateGossip();
         this.#links.announce();
@@ -371,7 +461,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     return new NodeReporter({
       context: this.#context,
       storage: this.#ports.storage,
-      requests: this.#requests,
+      oldestUndelivered: (site) => this.#site?.sites.oldestUndelivered(site) ?? Number.POSITIVE_INFINITY,
+      requests: () => this.#lanes.map(({ requests }) => requests),
       hints: this.#hints,
       repair: this.#repair,
       horizon: this.#horizon,
@@ -381,6 +472,11 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       topologyHandler: this.#topologyHandler,
       evictor: this.#evictor,
     });
+  }
+
+  /** The number of unanswered requests. */
+  get #waiting(): number {
+    return Math.max(this.#whole.requests.admission.waiting, this.#site?.requests.admission.waiting ?? 0);
   }
 
   /** The current epoch on this node. */
@@ -405,15 +501,17 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   #adopt(topology: Topology): void {
     const before = this.#context.topology;
     this.#context.topology = topology;
-    this.#context.n = topology.read.listLength;
+    this.#context.n = topology.read.siteListLength;
     // Dropping a link retries the requests that waited for it, and they must find the new replica sets.
     this.#plans.setTopology(topology);
+    if (topology.hasSites) this.#runningSiteLane();
+    this.#site?.adoptTopology();
     // Send pending messages to departing members before their connections are closed.
     this.#links.epoch = topology.epoch;
     this.#links.setMembers(topology.members, this.monotonic());
     this.#ports.transport.setPeers(topology.members, topology.epoch);
     this.#context.peerRecords.setMembers([...this.#links.all()].map(({ member }) => member.id));
-    this.#requests.topologyChanged(before, topology);
+    this.#whole.requests.topologyChanged(before, topology);
     for (const handler of this.#handlers) handler.topologyChanged?.(before, topology);
     this.#inFlight.topologyChanged();
     if (!topology.has(this.id)) this.#leaveCluster();
@@ -432,9 +530,11 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** Starts or stops admitting requests, according to the topology handler. */
   #updateAdmission(): void {
     const { rejectionReason } = this.#topologyHandler;
-    this.#requests.admission.closedReason = rejectionReason;
     const isOpen = this.#isRunning && rejectionReason === undefined;
-    this.#requests.admission.isServing = isOpen;
+    for (const lane of this.#lanes) {
+      lane.requests.admission.closedReason = rejectionReason;
+      lane.requests.admission.isServing = isOpen && (lane !== this.#site || this.#site.isLoaded);
+    }
     this.#policyHandler.open = isOpen;
   }
 
@@ -455,11 +555,22 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#try(() => {
       this.#identity.loadOffset(storage);
       this.#replica.start(clockMark(storage));
-      this.#context.records.load(storage, (areRead, damaged) => {
-        if (!areRead) this.#replica.isMetadataIntact = false;
-        this.#replica.foundDamaged(damaged);
-        this.#try(() => this.#startParts());
-      });
+      const site = this.#site;
+      const startParts = (): void => this.#try(() => this.#startParts());
+      const loadSite = (): void =>
+        this.#try(() => this.#loadRecords((loaded) => site!.load(loaded), startParts));
+      this.#loadRecords(
+        (loaded) => this.#context.records.load(storage, loaded),
+        site ? loadSite : startParts,
+      );
+    });
+  }
+
+  #loadRecords(load: (done: LoadCallback) => void, then: () => void): void {
+    load((areRead, damaged) => {
+      if (!areRead) this.#replica.isMetadataIntact = false;
+      this.#replica.foundDamaged(damaged);
+      then();
     });
   }
 
@@ -493,25 +604,27 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       stepDone(error);
     });
     this.#diskLoss.start(stepDone);
-    const { records, openFlushes, identity } = this.#context;
-    if (records.hadRecordsAtStart) openFlushes.votedUpTo(identity.highest());
+    const { logs, openFlushes, identity } = this.#context;
+    if (logs.some((records) => records.hadRecordsAtStart)) openFlushes.votedUpTo(identity.highest());
     this.#topologyHandler.start(stepDone);
   }
 
   /** Stops admitting requests. Those in flight continue, and peers are still served. */
   drain(): void {
-    this.#requests.admission.drain();
+    for (const { requests } of this.#lanes) requests.admission.drain();
   }
 
   /** Stops admitting requests and fails those in flight. */
   stop(): void {
     this.#isRunning = false;
-    this.#requests.admission.isServing = false;
+    for (const { requests } of this.#lanes) requests.admission.isServing = false;
+    this.#site?.release();
+    this.#site?.sites.sender.endIteration();
     this.#repair.open = false;
     this.#policyHandler.stop();
     this.#topologyHandler.stop();
     this.#snapshots.local.closeAll('the node is stopping');
-    this.#context.records.stop();
+    for (const records of this.#context.logs) records.stop();
     this.#replica.submitDeferred();
     this.#inFlight.expireAll();
     this.#links.leave();
@@ -544,6 +657,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   livenessChanged(link: Link): void {
     this.#plans.invalidate();
+    this.#site?.sites.plans.livenessChanged();
     if (link.live) this.#inFlight.peerRecovered(link.member.id);
     // A peer that announced its shutdown still finishes its requests, so it counts as lost only when its
     // connection closes.
@@ -557,17 +671,19 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   tick(): void {
     const now = this.#ports.clock.monotonic();
     this.#inFlight.tick(now);
-    this.#requests.tick(now);
+    for (const { requests } of this.#lanes) requests.tick(now);
+    this.#site?.release();
     this.#links.tick(now, this.#ports.clock.wall(), this.#replica.flushes);
     this.#scans.sweep(now);
     this.#events.tick(now);
     this.#evictor.onTick(now);
-    const isBusy = this.#requests.admission.waiting > busyRequestsMin;
+    const isBusy = this.#waiting > busyRequestsMin;
     this.#replica.submitDeferred(isBusy);
-    this.#consensus.sendWaiting();
-    this.#context.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, this.#requests.admission.waiting);
+    for (const { consensus } of this.#lanes) consensus.sendWaiting();
+    this.#context.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, this.#waiting);
     if (isBusy && now - this.#backgroundTickedAt < busyBackgroundTickMs && this.#isBackgroundQuiet) return;
     this.#backgroundTickedAt = now;
+    if (this.#site !== undefined) this.#context.wideRoundTripMs = this.#links.wideRoundTripMs;
     this.#cleaner.tick();
     // A departing node starts no background work. It only waits for the remaining members to adopt the epoch.
     const { isDeparting } = this.#topologyHandler;
@@ -581,7 +697,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** True if no work depends on ticks, so that they may be less frequent. */
   get isQuiet(): boolean {
     const isIdle = this.#inFlight.unanswered + this.#inFlight.answered === 0;
-    return isIdle && this.#context.unapplied.isIdle && this.#evictor.isQuiet && this.#isBackgroundQuiet;
+    return (
+      isIdle &&
+      this.#lanes.every(({ context }) => context.unapplied.isIdle) &&
+      this.#evictor.isQuiet &&
+      this.#isBackgroundQuiet
+    );
   }
 
   get #isBackgroundQuiet(): boolean {
@@ -598,23 +719,31 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** Ends an event-loop iteration: sends one write batch to storage and one frame to each peer. */
   endIteration(): void {
     this.#isAboutToSend = true;
+    const [whole, site] = [this.#whole, this.#site];
     this.#context.steps.endIteration();
     this.#evictor.endIteration();
-    this.#requests.endIteration();
+    whole.requests.endIteration();
+    site?.requests.endIteration();
     this.#scans.advanceScans();
     this.#diskLoss.endIteration();
     this.#hints.endIteration();
     this.#topologyHandler.endIteration();
-    this.#consensus.endIteration();
+    whole.consensus.endIteration();
+    site?.consensus.endIteration();
     this.pubsub.endIteration();
     this.tracking.endIteration();
-    this.#context.collections.endIteration();
+    whole.context.collections.endIteration();
+    site?.context.collections.endIteration();
     this.#snapshots.endIteration();
     this.#replica.commit();
     // A write that completed at once may have committed a bundle. The next one then shares the frames of its replies.
-    this.#requests.startBatches();
-    this.#consensus.endIteration();
-    this.#requests.reads.endIteration();
+    whole.requests.startBatches();
+    site?.requests.startBatches();
+    whole.consensus.endIteration();
+    site?.consensus.endIteration();
+    whole.requests.reads.endIteration();
+    site?.requests.reads.endIteration();
+    site?.sites.sender.endIteration();
     this.#isAboutToSend = false;
     this.#links.flush();
   }
@@ -660,7 +789,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   read(key: ByteString, options: RequestOptions, done: ReadDone): void {
     const callback = this.#events.wrapRead(key, options, done);
-    this.#requests.reads.read(
+    this.#requestsOf(key, options).reads.read(
       key,
       options,
       false,
@@ -670,7 +799,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   readVersions(key: ByteString, options: RequestOptions, done: VersionsDone): void {
     const { tracking } = this;
-    this.#requests.reads.readVersions(
+    this.#requestsOf(key, options).reads.readVersions(
       key,
       options,
       tracking.hasClients ? tracking.wrapVersionsRead(key, done) : done,
@@ -683,11 +812,11 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     done: CollectionDone,
     mayBeClosed?: boolean,
   ): void {
-    this.#requests.reads.readCollection(key, options, done, mayBeClosed);
+    this.#requestsOf(key, options).reads.readCollection(key, options, done, mayBeClosed);
   }
 
   readValues(key: ByteString, options: RequestOptions, done: ValuesDone): void {
-    this.#requests.reads.readValues(key, options, done);
+    this.#requestsOf(key, options).reads.readValues(key, options, done);
   }
 
   readNow(
@@ -697,22 +826,25 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     mayBlock = false,
   ): Row | null | undefined {
     if (this.#events.reportsMisses) return undefined;
-    return this.#requests.reads.readNow(key, options, isBrief, mayBlock);
+    return this.#requestsOf(key, options).reads.readNow(key, options, isBrief, mayBlock);
   }
 
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined {
     if (this.#events.classes !== 0) return undefined;
-    return this.#requests.writes.writeNow(key, body, options);
+    return this.#requestsOf(key, options).writes.writeNow(key, body, options);
   }
 
   insert(keys: readonly NewKey[], options: RequestOptions, done: InsertDone): void {
-    this.#requests.inserts.insert(keys, options, done);
+    // The fast path declines linearizable keys.
+    const lane = this.#site !== undefined && this.#usesSiteLane ? this.#site : this.#whole;
+    lane.requests.inserts.insert(keys, options, done);
   }
 
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
-    this.#requests.reads.copies.invalidate(key);
+    const { reads, writes } = this.#requestsOf(key, options);
+    reads.copies.invalidate(key);
     if (this.#events.classes !== 0) this.#events.write(this, key, body, options, done);
-    else this.#requests.writes.write(key, body, options, false, done);
+    else writes.write(key, body, options, false, done);
   }
 
   update(
@@ -722,12 +854,17 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     options: RequestOptions,
     done: UpdateDone,
   ): void {
-    if (options.isReadOnly !== true) this.#requests.reads.copies.invalidate(key);
-    this.#requests.updates.update(key, operation, args, options, false, done);
+    if (this.#site?.holdsUpdates === true && this.#isRunning && !this.#isLinearizable(key, options)) {
+      this.#site.hold(key, operation, args, options, done);
+      return;
+    }
+    const { reads, updates } = this.#requestsOf(key, options);
+    if (options.isReadOnly !== true) reads.copies.invalidate(key);
+    updates.update(key, operation, args, options, false, done);
   }
 
   get copiedKeys(): readonly ByteString[] {
-    return this.#requests.reads.copies.keys;
+    return (this.#site ?? this.#whole).requests.reads.copies.keys;
   }
 
   runSteps(steps: Steps<void>): void {
@@ -751,19 +888,19 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   }
 
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database?: number): void {
-    this.#clusterRequests.scan(cursor, count, options, done, database);
+    this.#listingLane.keyspace.scan(cursor, count, options, done, database);
   }
 
   countDatabase(database: number, options: RequestOptions, done: CountDone): void {
-    this.#clusterRequests.countDatabase(database, options, done);
+    this.#listingLane.keyspace.countDatabase(database, options, done);
   }
 
   count(slotFrom: number, slotTo: number, options: RequestOptions, done: CountDone): void {
-    this.#clusterRequests.count(slotFrom, slotTo, options, done);
+    this.#listingLane.keyspace.count(slotFrom, slotTo, options, done);
   }
 
   flush(options: RequestOptions, done: FlushDone, database?: number): void {
-    this.#clusterRequests.flush(options, done, database);
+    this.#whole.keyspace.flush(options, done, database);
   }
 
   changeTopology(request: TopologyRequest, done: TopologyDone): void {

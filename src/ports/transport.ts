@@ -16,6 +16,7 @@ export interface PeerAddress {
   readonly id: NodeId;
   readonly host: string;
   readonly peerPort: number;
+  readonly site?: string;
 }
 
 /** Milliseconds for which a transport keeps draining its connections with a removed member. */

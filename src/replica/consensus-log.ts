@@ -42,7 +42,7 @@ import {
   withoutRows,
 } from './consensus-record.ts';
 import { LatestRecords } from './latest-records.ts';
-import { type LoadCallback, loadEntries } from './load-entries.ts';
+import { inNamespace, type LoadCallback, loadEntries } from './load-entries.ts';
 import { PersistentMap } from './persistent-map.ts';
 import { RecordBundle, type ReplacedRecord } from './record-bundle.ts';
 import { numberedKey, numberOfKey } from './record-entries.ts';
@@ -84,6 +84,7 @@ const supersededMax = 100_000;
 export class ConsensusLog {
   readonly #replica: Replica;
   readonly #now: () => number;
+  readonly #namespace: ByteString;
   readonly #isOwned: (slot: number) => boolean;
   readonly #journal: RecordJournal;
   readonly #latest: LatestRecords = new LatestRecords();
@@ -98,19 +99,26 @@ export class ConsensusLog {
   /**
    * @param now monotonic milliseconds
    * @param isOwned returns true if this node stores the slot's rows
+   * @param namespace see `inNamespace`
    */
-  constructor(replica: Replica, now: () => number, isOwned: (slot: number) => boolean = () => true) {
+  constructor(
+    replica: Replica,
+    now: () => number,
+    isOwned: (slot: number) => boolean = () => true,
+    namespace: ByteString = '',
+  ) {
+    this.#namespace = namespace;
     this.#isOwned = isOwned;
     this.#replica = replica;
     this.#now = now;
     const { metadata, horizons } = replica;
     const { slotFirst, slotEnd } = horizons.slotsOf(0);
     this.groupSlots = Math.min(groupSlotsMax, slotEnd - slotFirst);
-    this.#journal = new RecordJournal(metadata, this.#latest);
+    this.#journal = new RecordJournal(metadata, this.#latest, namespace);
     this.#promises = new PersistentMap({
       metadata,
       keyCount: SLOT_COUNT / this.groupSlots,
-      storageKeyOf: (group) => numberedKey(promisePrefix, group),
+      storageKeyOf: (group) => inNamespace(namespace, numberedKey(promisePrefix, group)),
       encode: encodePromise,
     });
   }
@@ -126,11 +134,17 @@ export class ConsensusLog {
       this.hadRecordsAtStart = true;
       this.#addDurable(slot, record, undefined);
     };
-    loadEntries(storage, [promisePrefix], loadPromise, (arePromisesRead, promisesDamaged) => {
-      this.#journal.load(storage, loadRecord, (areRecordsRead, recordsDamaged) => {
-        done(arePromisesRead && areRecordsRead, [...promisesDamaged, ...recordsDamaged]);
-      });
-    });
+    loadEntries(
+      storage,
+      this.#namespace,
+      [promisePrefix],
+      loadPromise,
+      (arePromisesRead, promisesDamaged) => {
+        this.#journal.load(storage, loadRecord, (areRecordsRead, recordsDamaged) => {
+          done(arePromisesRead && areRecordsRead, [...promisesDamaged, ...recordsDamaged]);
+        });
+      },
+    );
   }
 
   /** Stores all records again, because storage may have lost some. */

@@ -24,7 +24,7 @@ import {
 } from './consensus-record.ts';
 import { DirtyPages, PAGE_SLOTS, pageOf } from './dirty-pages.ts';
 import type { LatestRecords } from './latest-records.ts';
-import { type LoadCallback, loadEntries } from './load-entries.ts';
+import { inNamespace, type LoadCallback, loadEntries } from './load-entries.ts';
 import type { MetadataStore } from './metadata-store.ts';
 import type { RecordBundle } from './record-bundle.ts';
 import {
@@ -58,6 +58,7 @@ type SlotEntryState = SlotEntry | 'unknown';
 
 export class RecordJournal {
   readonly #metadata: MetadataStore;
+  readonly #namespace: ByteString;
   readonly #source: LatestRecords;
   #mode: 'loading' | 'durable' | 'volatile' = 'loading';
   /** The next journal entry. Its buffer alternates with that of the batch in flight. */
@@ -88,7 +89,9 @@ export class RecordJournal {
   /** The slot entries that the batch in flight changes, each with its state if the batch fails. */
   #undo: [slot: number, state: SlotEntryState][] = [];
 
-  constructor(metadata: MetadataStore, source: LatestRecords) {
+  /** @param namespace see `inNamespace` */
+  constructor(metadata: MetadataStore, source: LatestRecords, namespace: ByteString) {
+    this.#namespace = namespace;
     this.#metadata = metadata;
     this.#source = source;
   }
@@ -122,7 +125,7 @@ export class RecordJournal {
       }
       return true;
     };
-    loadEntries(storage, RECORD_PREFIXES, load, (areRead, damaged) => {
+    loadEntries(storage, this.#namespace, RECORD_PREFIXES, load, (areRead, damaged) => {
       this.#firstSequence = this.#nextSequence;
       this.#mode = storage.durable ? 'durable' : 'volatile';
       for (const [slot, record] of records) found(slot, record);
@@ -213,7 +216,7 @@ export class RecordJournal {
     const writeBatch = this.#metadata.openBatch();
     if (writeBatch instanceof CodedError || writeBatch === this.#joined) return writeBatch;
     this.#joined = writeBatch;
-    writeBatch.addWrites = this.#addWrites;
+    writeBatch.journals.push(this.#addWrites);
     writeBatch.waiters.push(this.#waiter);
     return writeBatch;
   }
@@ -221,6 +224,7 @@ export class RecordJournal {
   readonly #addWrites = (writes: StorageWrite[]): void => {
     this.#joined = undefined;
     if (this.#mode === 'volatile') return;
+    const first = writes.length;
     const writer = this.#open;
     this.#open = this.#submitted;
     this.#open.clear();
@@ -228,6 +232,8 @@ export class RecordJournal {
     if (this.#isCheckpointDue || this.#isStopping || !this.#hasMarker) this.#addCheckpoint(writer, writes);
     else this.#addJournalEntry(writer, writes);
     if (this.#changed.size > 0) this.#changed.clear();
+    for (let at = first; this.#namespace !== '' && at < writes.length; at++)
+      writes[at] = { key: inNamespace(this.#namespace, writes[at]!.key), value: writes[at]!.value };
   };
 
   #addJournalEntry(writer: EntryWriter, writes: StorageWrite[]): void {

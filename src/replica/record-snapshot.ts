@@ -3,11 +3,19 @@
  * had a slot entry, so readers need not know the journal. Receipts are omitted.
  */
 
+import type { ByteString } from '../base/bytes.ts';
 import type { Ballot } from '../paxos/ballot.ts';
 import type { RangeQuery, StorageEntry } from '../ports/storage.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { type ConsensusRecord, type RecordId, withoutRows } from './consensus-record.ts';
+import { inNamespace, SITE_LOG } from './load-entries.ts';
 import { encodeSlotEntry, numberedKey, numberOfKey, SLOT_ENTRY_PREFIX } from './record-entries.ts';
+
+/** The prefixes under which a snapshot reads the log of the whole cluster, and that of a site. */
+export const RECORD_RANGES: readonly ByteString[] = [
+  SLOT_ENTRY_PREFIX,
+  inNamespace(SITE_LOG, SLOT_ENTRY_PREFIX),
+];
 
 /** A record whose write was submitted before the snapshot. The write ends before the snapshot is read. */
 export interface SubmittedRecord {
@@ -31,14 +39,17 @@ export class RecordSnapshot {
     this.#submitted.set(slot, [...(this.#submitted.get(slot) ?? []), record]);
   }
 
-  /** Like `StorageSnapshot.range`, for keys under `SLOT_ENTRY_PREFIX`. */
-  range({ from, to, limit, bytesMax = Infinity }: RangeQuery): readonly StorageEntry[] {
+  /** Like `StorageSnapshot.range`, for keys under one of `RECORD_RANGES`. */
+  range(
+    { from, to, limit, bytesMax = Infinity }: RangeQuery,
+    prefix: ByteString = SLOT_ENTRY_PREFIX,
+  ): readonly StorageEntry[] {
     const entries: StorageEntry[] = [];
-    let slot = numberOfKey(SLOT_ENTRY_PREFIX, from.slice(0, SLOT_ENTRY_PREFIX.length + 2));
+    let slot = numberOfKey(prefix, from.slice(0, prefix.length + 2));
     for (let bytes = 0; slot < SLOT_COUNT && entries.length < limit && bytes < bytesMax; slot++) {
       const record = this.#record(slot);
       if (record === undefined) continue;
-      const key = numberedKey(SLOT_ENTRY_PREFIX, slot);
+      const key = numberedKey(prefix, slot);
       if (key >= to) break;
       if (key < from) continue;
       const value = encodeSlotEntry(record);

@@ -26,7 +26,7 @@ export interface WriteBatch {
   /** Writes that are not read back from the batch: node metadata and row deletions. */
   blindWrites: StorageWrite[];
   /** Adds writes that are encoded only when the batch is submitted: those of `record-journal.ts`. */
-  addWrites: ((writes: StorageWrite[]) => void) | undefined;
+  readonly journals: ((writes: StorageWrite[]) => void)[];
   waiters: StoredWaiter[];
   /** Bytes added to the batch, including rows that were replaced within it. */
   bytes: number;
@@ -42,7 +42,7 @@ export function emptyBatch(): WriteBatch {
     rows: new Map(),
     metadata: undefined,
     blindWrites: [],
-    addWrites: undefined,
+    journals: [],
     waiters: [],
     bytes: 0,
     isSynced: false,
@@ -71,7 +71,7 @@ export function toStorageWrites(writeBatch: WriteBatch): StorageWrite[] {
   const batch: StorageWrite[] = writeBatch.blindWrites;
   if (writeBatch.metadata !== undefined)
     for (const [key, value] of writeBatch.metadata) batch.push({ key, value });
-  writeBatch.addWrites?.(batch);
+  for (const addWrites of writeBatch.journals) addWrites(batch);
   for (const [key, value] of writeBatch.rows) batch.push({ key, value });
   return batch;
 }

@@ -7,6 +7,8 @@
  * where they can, so a join or decommission moves little more than that node's own share.
  * docs/internals/ring.md explains why preference lists are stored instead of derived from a ring walk.
  *
+ * Each site is placed by itself, as a cluster of its own would be.
+ *
  * Ties are broken by Murmur3 of the member id, seeded with the partition, so each node shares partitions with
  * many others. Second positions in the lists are not balanced.
  */
@@ -16,6 +18,7 @@ import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import { Assignment, NO_MEMBER } from './assignment.ts';
 import { fairShares, zoneBounds } from './shares.ts';
+import { inRoleOrder, replicaCountOf, type Site } from './sites.ts';
 import {
   checkShape,
   PARTITION_COUNT_DEFAULT,
@@ -30,6 +33,10 @@ export interface PlacementOptions {
   readonly partitionCount?: number;
   /** N, from 1 to 15. Defaults to the previous table's, or 3. */
   readonly replicaCount?: number;
+  /** Defaults to the previous table's. Sites without members are dropped, and those that only members name are `new`. */
+  readonly sites?: readonly Site[];
+  /** A site whose members are as in the previous table keeps its lists, unless it is this one. */
+  readonly changedSite?: string | undefined;
 }
 
 /** The inputs that are the same for every partition. */
@@ -55,6 +62,7 @@ export function place(
   members: readonly RingMember[],
   options: PlacementOptions = {},
 ): Table {
+  if (members.some(({ site }) => site !== undefined)) return placeSites(previous, members, options);
   const layout = layoutOf(previous, members, options);
   const shares = replicaShares(layout);
   const replicas = replicaAssignment(layout, shares, (partition, member) => primaries.has(partition, member));
@@ -85,6 +93,43 @@ export function place(
   });
 }
 
+function placeSites(
+  previous: Table | undefined,
+  unsorted: readonly RingMember[],
+  options: PlacementOptions,
+): Table {
+  const { members, partitionCount, replicaCount } = layoutOf(previous, unsorted, options);
+  const known = options.sites ?? previous?.sites ?? [];
+  const names = new Set(members.flatMap(({ site }) => site ?? []));
+  const added = [...names].filter((name) => !known.some((site) => site.name === name));
+  const sites = inRoleOrder([
+    ...known.filter(({ name }) => names.has(name)),
+    ...added.map((name): Site => ({ name, role: 'new' })),
+  ]);
+  const tables = sites
+    .filter(({ role }) => role !== 'new')
+    .map((site) => {
+      const own = members.flatMap(({ site: name, ...member }) => (name === site.name ? [member] : []));
+      const shape = { partitionCount, replicaCount: replicaCountOf(site, replicaCount) };
+      const before = previous?.ofSite(site.name);
+      const isSame = before?.replicaCount === shape.replicaCount && haveSamePlaces(before.members, own);
+      return isSame && site.name !== options.changedSite ? before : place(before, own, shape);
+    });
+  const indexOfId = new Map(members.map(({ id }, index) => [id, index]));
+  const lists: number[] = [];
+  for (let partition = 0; partition < partitionCount; partition++)
+    for (const table of tables)
+      for (const id of table.preferenceListOfPartition(partition)) lists.push(indexOfId.get(id)!);
+  const epoch = previous ? previous.epoch + 1 : 1;
+  return new Table({ epoch, partitionCount, replicaCount, members, sites, lists: Uint16Array.from(lists) });
+}
+
+function haveSamePlaces(a: readonly RingMember[], b: readonly RingMember[]): boolean {
+  const isSame = ({ id, weight, zone }: RingMember, at: number): boolean =>
+    id === b[at]!.id && weight === b[at]!.weight && zone === b[at]!.zone;
+  return a.length === b.length && a.every(isSame);
+}
+
 /** Balances the replicas, moving primaries with them where one move serves both. */
 function settleReplicas(
   layout: Layout,
@@ -110,9 +155,25 @@ export function fairSharesOf(table: Table): {
   readonly replicas: readonly number[];
   readonly primaries: readonly number[];
 } {
+  if (table.sites.length > 0) return fairSharesInSites(table);
   const layout = layoutOf(table, table.members, {});
   const replicas = replicaShares(layout);
   return { replicas, primaries: primaryShares(layout, replicas) };
+}
+
+/** Only the first site has primaries of the whole lists. */
+function fairSharesInSites(table: Table): ReturnType<typeof fairSharesOf> {
+  const [replicas, primaries] = [table.members.map(() => 0), table.members.map(() => 0)];
+  for (const [position, { name }] of table.sites.entries()) {
+    const own = table.ofSite(name);
+    if (own === undefined) continue;
+    const fair = fairSharesOf(own);
+    for (const [at, { id }] of own.members.entries()) {
+      replicas[table.indexOf(id)] = fair.replicas[at]!;
+      if (position === 0) primaries[table.indexOf(id)] = fair.primaries[at]!;
+    }
+  }
+  return { replicas, primaries };
 }
 
 function layoutOf(

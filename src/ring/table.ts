@@ -5,6 +5,8 @@
  * request maps its slot to a partition by a shift, and the partition to its list by an array read, without
  * allocating.
  *
+ * With sites, a preference list is the concatenation of the sites' own lists.
+ *
  * Members are sorted by id, so that nodes in the same epoch hold identical tables. `placement.ts` computes
  * tables, and `difference.ts` compares them.
  */
@@ -12,13 +14,14 @@
 import { byteString, utf8Bytes } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
+import { checkSiteName, listLengthsOf, replicaCountOf, type Site } from './sites.ts';
 import { SLOT_COUNT } from './slots.ts';
 
 export const PARTITION_COUNT_DEFAULT = 1024;
 export const REPLICA_COUNT_DEFAULT = 3;
 /** Limits that keep a table received from a peer from using unbounded memory. */
 export const MEMBER_COUNT_MAX = 1024;
-const REPLICA_COUNT_MAX = 15;
+export const REPLICA_COUNT_MAX = 15;
 export const WEIGHT_MAX = 1_000_000;
 const ID_LENGTH_MAX = 256;
 
@@ -28,8 +31,10 @@ export interface RingMember {
   readonly id: string;
   /** Its relative share: above 0, up to `WEIGHT_MAX`. */
   readonly weight: number;
-  /** Its failure domain: a rack, host or data center. */
+  /** Its failure domain: a rack, host or availability zone. */
   readonly zone: string;
+  /** Its data center. Absent in a cluster without sites. */
+  readonly site?: string;
 }
 
 /** How many partitions a member has. */
@@ -42,13 +47,27 @@ export interface Shares {
 
 const noShares: Shares = Object.freeze({ primaries: 0, replicas: 0 });
 
-/** A table's data. `lists` holds `min(replicaCount, members.length)` member indexes per partition. */
+/** A table's data. `lists` holds `listLengthOf` member indexes per partition. */
 export interface TableContent {
   readonly epoch: number;
   readonly partitionCount: number;
   readonly replicaCount: number;
   readonly members: readonly RingMember[];
+  readonly sites?: readonly Site[];
   readonly lists: Uint16Array;
+}
+
+export function listLengthOf({
+  sites = [],
+  members,
+  replicaCount,
+}: Pick<TableContent, 'sites' | 'members' | 'replicaCount'>): number {
+  return listLengthsOf(sites, members, replicaCount).reduce((sum, length) => sum + length);
+}
+
+/** Returns only the properties that a table keeps. */
+export function ringMemberOf({ id, weight, zone, site }: RingMember): RingMember {
+  return site === undefined ? { id, weight, zone } : { id, weight, zone, site };
 }
 
 export class Table {
@@ -61,8 +80,12 @@ export class Table {
   readonly slotsPerPartition: number;
   /** N, the replication factor. */
   readonly replicaCount: number;
-  /** The number of replicas a list has: N, or the number of members if that is less. */
+  /** The number of replicas a list has: N, or the number of members if that is less. With sites, the sum of those. */
   readonly listLength: number;
+  /** The longest part of a list that lies in one site. R and W refer to it. */
+  readonly siteListLength: number;
+  /** In the order of their parts in a list. Empty in a cluster without sites. */
+  readonly sites: readonly Site[];
   /** The member index of each partition's primary. */
   readonly owners: Uint16Array;
   readonly #shift: number;
@@ -73,16 +96,19 @@ export class Table {
   /** Computed on first use and cached, because monitoring asks several times a second. */
   #shares: readonly Shares[] | undefined;
   #hash: number | undefined;
+  readonly #siteTables: Map<string, Table | undefined> = new Map();
 
   /** @throws CodedError `invalid`, naming the fault, if the content is not a valid table */
   constructor(content: TableContent) {
     checkContent(content);
     this.epoch = content.epoch;
-    this.members = Object.freeze(content.members.map(({ id, weight, zone }) => ({ id, weight, zone })));
+    this.members = Object.freeze(content.members.map(ringMemberOf));
+    this.sites = content.sites ?? [];
     this.partitionCount = content.partitionCount;
     this.slotsPerPartition = SLOT_COUNT / content.partitionCount;
     this.replicaCount = content.replicaCount;
-    this.listLength = Math.min(content.replicaCount, content.members.length);
+    this.listLength = listLengthOf(content);
+    this.siteListLength = Math.max(...listLengthsOf(this.sites, this.members, this.replicaCount));
     this.#shift = Math.log2(this.slotsPerPartition);
     this.#lists = content.lists.slice();
     this.#indexOfId = new Map(this.members.map((member, index) => [member.id, index]));
@@ -95,6 +121,31 @@ export class Table {
       preferenceLists.push(Object.freeze(Array.from(indices, (index) => this.members[index]!.id)));
     }
     this.#preferenceLists = preferenceLists;
+  }
+
+  /** True if several sites hold replicas. */
+  get isStretched(): boolean {
+    return this.listLength > this.siteListLength;
+  }
+
+  /** Returns a site's own table, which has no sites, or undefined if it holds no replicas. Cached. */
+  ofSite(name: string): Table | undefined {
+    if (!this.#siteTables.has(name)) this.#siteTables.set(name, this.#buildSiteTable(name));
+    return this.#siteTables.get(name);
+  }
+
+  #buildSiteTable(name: string): Table | undefined {
+    const site = this.sites.find((each) => each.name === name);
+    if (site === undefined || site.role === 'new') return undefined;
+    const own = this.members.filter((member) => member.site === name);
+    const indexInSite = this.members.map((member) => own.indexOf(member));
+    return new Table({
+      epoch: this.epoch,
+      partitionCount: this.partitionCount,
+      replicaCount: replicaCountOf(site, this.replicaCount),
+      members: own.map(({ id, weight, zone }) => ({ id, weight, zone })),
+      lists: this.#lists.filter((index) => indexInSite[index]! >= 0).map((index) => indexInSite[index]!),
+    });
   }
 
   /** Returns the partition of a slot (0 to 16,383). A partition is a contiguous range of slots. */
@@ -213,6 +264,7 @@ export class Table {
       this.replicaCount,
       this.members,
       [...this.#lists],
+      ...this.sites,
     ]);
   }
 }
@@ -265,17 +317,41 @@ function checkContent(content: TableContent): void {
   const sorted = sortedMembers(members);
   if (sorted.some((member, index) => member !== members[index]))
     throw invalid('members are not sorted by id');
-  const listLength = Math.min(replicaCount, members.length);
+  const siteOfPlace = checkSites(content);
+  const listLength = listLengthOf(content);
   if (lists.length !== partitionCount * listLength) throw invalid('lists has the wrong length');
   for (let partition = 0; partition < partitionCount; partition++) {
     const list = lists.subarray(partition * listLength, (partition + 1) * listLength);
     for (let place = 0; place < listLength; place++) {
       if (list[place]! >= members.length) throw invalid(`list of partition ${partition} names no member`);
+      if (members[list[place]!]!.site !== siteOfPlace[place])
+        throw invalid(`list of partition ${partition} names a member of the wrong site`);
       if (list.indexOf(list[place]!) !== place) {
         throw invalid(`list of partition ${partition} names a member twice`);
       }
     }
   }
+}
+
+/** Returns the site of each place in a list; empty without sites. */
+function checkSites({ sites = [], members, replicaCount }: TableContent): readonly string[] {
+  const names = sites.map(({ name }) => name);
+  for (const name of names) checkSiteName(name);
+  const stray = members.find(({ site }) => (site === undefined ? names.length > 0 : !names.includes(site)));
+  if (stray !== undefined) throw invalid(`${stray.id} is in none of the sites`);
+  if (new Set(members.flatMap(({ site }) => site ?? [])).size !== names.length)
+    throw invalid('a site is listed twice, or has no members');
+  const lengths = listLengthsOf(sites, members, replicaCount);
+  const places = names.flatMap((name, at) => new Array<string>(lengths[at]!).fill(name));
+  if (names.length > 0 && places.length === 0) throw invalid('no site holds replicas');
+  checkListLength(places.length);
+  return places;
+}
+
+/** @throws CodedError `invalid` */
+export function checkListLength(length: number): void {
+  if (length > REPLICA_COUNT_MAX)
+    throw invalid(`all sites together may have ${REPLICA_COUNT_MAX} replicas of a key, not ${length}`);
 }
 
 function invalid(fault: string): CodedError {

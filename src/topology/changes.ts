@@ -17,7 +17,8 @@ import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import { formatDuration, plural } from '../base/format.ts';
 import { place } from '../ring/placement.ts';
-import { Table } from '../ring/table.ts';
+import { checkSiteName, type Site } from '../ring/sites.ts';
+import { checkListLength, listLengthOf, type RingMember, ringMemberOf, Table } from '../ring/table.ts';
 import { checkAddresses, checkMember, checkWeight, invalidRequest, ringMember } from './checks.ts';
 import type { TopologyRequest } from './request.ts';
 import {
@@ -30,6 +31,10 @@ import {
 
 /** How far a forced epoch skips ahead, so that it cannot collide with one that the lost majority chose. */
 export const FORCED_EPOCHS = 1000;
+
+const secondSiteWarning =
+  'Each site will write its own copy of a key that is neither linearizable nor has a HOME. Increments of such keys are ' +
+  'refused, and locks and queues are not shared: set their policies first.';
 
 export interface Transition {
   /** The next epoch, or the given one if the request is already satisfied. */
@@ -47,6 +52,7 @@ interface ChangeStart {
   readonly members: readonly TopologyMember[];
   /** The participants that hold no replicas afterwards. */
   readonly leaving: readonly string[];
+  readonly sites: readonly Site[];
   readonly epoch: number;
 }
 
@@ -72,15 +78,17 @@ export function applyRequest(
   const origin = { id: changeId, wall: Math.floor(wall) };
   switch (request.kind) {
     case 'join':
-      return startJoin(topology, request.member, origin);
+      return startJoin(topology, withSite(topology, request.member), origin);
     case 'leave':
       return startLeave(topology, request.id, origin);
     case 'remove':
       return removeMembers(topology, request.ids, origin);
     case 'replace':
-      return startReplace(topology, request.id, request.member, origin);
+      return startReplace(topology, request.id, withSite(topology, request.member, request.id), origin);
     case 'weight':
       return startWeightChange(topology, request.id, request.weight, origin);
+    case 'site':
+      return startSiteChange(topology, { name: request.name, role: request.role }, origin);
     case 'cancel':
       return cancelChange(topology);
     case 'force':
@@ -249,6 +257,66 @@ function startWeightChange(topology: Topology, id: string, weight: number, origi
   return startChange(topology, origin, { kind: 'weight', nodes: [id], members });
 }
 
+/**
+ * Returns a new member with its site, which it may omit if that is unambiguous.
+ * @param replaced the member whose place it takes
+ */
+function withSite(topology: Topology, member: TopologyMember, replaced?: string): TopologyMember {
+  const { id, site: given } = member;
+  const names = topology.read.sites.map(({ name }) => name);
+  if (names.length === 0 && given !== undefined)
+    throw invalidRequest(
+      `${id} is in site ${given}, but the cluster has no sites: first name its present site with "dure site add"`,
+    );
+  const implied = topology.siteOf(replaced ?? id);
+  if (replaced !== undefined && implied !== undefined && (given ?? implied) !== implied)
+    throw invalidRequest(`${id} is in site ${given}, and cannot replace a member of ${implied}`);
+  const site = given ?? implied ?? (names.length === 1 ? names[0] : undefined);
+  if (site === undefined && names.length > 0)
+    throw invalidRequest(`${id} needs the setting "site": the cluster has the sites ${names.join(', ')}`);
+  return site === undefined ? member : { ...member, site };
+}
+
+function startSiteChange(topology: Topology, site: Site, origin: ChangeOrigin): Transition {
+  const { name, role } = site;
+  checkSiteName(name);
+  const { sites } = topology.next;
+  if (sites.some((each) => each.name === name && each.role === role)) return { topology, warnings: [] };
+  checkSteady(topology, origin.wall);
+  if (!topology.hasSites && role === 'full')
+    return { topology: withFirstSite(topology, name, origin), warnings: [] };
+  if (!topology.hasSites)
+    throw invalidRequest('the cluster has no sites: first name its present site with "dure site add"');
+  const nodes = topology.members.filter((member) => member.site === name).map(({ id }) => id);
+  if (nodes.length === 0)
+    throw invalidRequest(
+      `no member is in site ${name}: start its nodes with the settings "site" and "join" first`,
+    );
+  const others = sites.filter((each) => each.name !== name);
+  if (role !== 'full' && !others.some((each) => each.role === 'full'))
+    throw invalidRequest(`${name} is the only full site`);
+  const started = startChange(topology, origin, { kind: 'site', nodes, sites: [...others, site] });
+  const isSecond = role === 'full' && others.filter((each) => each.role === 'full').length === 1;
+  return isSecond ? { ...started, warnings: [...started.warnings, secondSiteWarning] } : started;
+}
+
+/** Returns the epoch in which all members belong to one site. No replica moves. */
+function withFirstSite(topology: Topology, name: string, origin: ChangeOrigin): Topology {
+  const epoch = epochAfter(topology);
+  const members = topology.members.map((member) => ({ ...member, site: name }));
+  const renamed = new Map(topology.read.members.map((member) => [member.id, { ...member, site: name }]));
+  const read = tableWith(topology.read, epoch, renamed, [{ name, role: 'full' }]);
+  const change = {
+    kind: 'site',
+    id: origin.id,
+    nodes: [],
+    gone: topology.ghosts,
+    epoch,
+    beganAt: origin.wall,
+  } as const;
+  return new Topology({ epoch, phase: 'copy', members, read, other: read, change });
+}
+
 function removeMembers(topology: Topology, ids: readonly string[], origin: ChangeOrigin): Transition {
   const lost = lostAmong(topology, ids);
   if (lost.length === 0) return { topology, warnings: [] };
@@ -353,7 +421,9 @@ function finishEnrol(topology: Topology, change: TopologyChange, epoch: number):
   const { members, read, lost } = topology;
   const renamed = new Map<string, TopologyMember>();
   if (change.kind === 'replace') renamed.set(lost[0]!.id, topology.member(change.nodes[0]!)!);
-  const other = place(tableWith(read, epoch - 1, renamed), members);
+  const other = place(tableWith(read, epoch - 1, renamed), members, {
+    changedSite: topology.siteOf(change.nodes[0]!),
+  });
   return new Topology({ epoch, phase: 'copy', members, read, other, change, lost });
 }
 
@@ -365,17 +435,22 @@ function startChange(
 ): Transition {
   const { kind, nodes, gone = [], members = topology.members, leaving = [] } = draft;
   const { read } = topology;
+  const { sites = read.sites } = draft;
   const epoch = draft.epoch ?? epochAfter(topology);
   const owners = members.filter(({ id }) => !leaving.includes(id));
-  if (owners.length === 0) throw invalidRequest('at least one member must remain to hold the data');
+  const holdsData = ({ site }: TopologyMember): boolean =>
+    site === undefined || sites.some(({ name, role }) => name === site && role !== 'new');
+  if (!owners.some(holdsData)) throw invalidRequest('at least one member must remain to hold the data');
   const isEnrolling = members.some(({ id }) => !read.has(id));
   const lost = topology.members.filter(({ id }) => gone.includes(id));
+  // Refuse now a join that would fail when its placement is computed.
+  if (isEnrolling) checkListLength(listLengthOf({ ...read, members }));
   const next = new Topology({
     epoch,
     phase: isEnrolling ? 'enrol' : 'copy',
     members,
     read,
-    other: isEnrolling ? undefined : place(tableWith(read, epoch - 1), owners),
+    other: isEnrolling ? undefined : place(tableWith(read, epoch - 1), owners, { sites }),
     change: {
       kind,
       id: origin.id,
@@ -397,13 +472,12 @@ function startChange(
 function tableWith(
   table: Table,
   epoch: number,
-  renamed: ReadonlyMap<string, TopologyMember> = new Map(),
+  renamed: ReadonlyMap<string, RingMember> = new Map(),
+  sites: readonly Site[] = table.sites,
 ): Table {
   if (table.epoch === epoch && renamed.size === 0) return table;
   const named = table.members.map((member) => renamed.get(member.id) ?? member);
-  const members = named
-    .map(({ id, weight, zone }) => ({ id, weight, zone }))
-    .sort((a, b) => (a.id < b.id ? -1 : 1));
+  const members = named.map(ringMemberOf).sort((a, b) => (a.id < b.id ? -1 : 1));
   const placeOf = new Map(members.map(({ id }, index) => [id, index]));
   const indexNow = named.map(({ id }) => placeOf.get(id)!);
   const { partitionCount, replicaCount, listLength } = table;
@@ -414,7 +488,7 @@ function tableWith(
       lists[partition * listLength + place] = indexNow[old[place]!]!;
     }
   }
-  return new Table({ epoch, partitionCount, replicaCount, members, lists });
+  return new Table({ epoch, partitionCount, replicaCount, members, sites, lists });
 }
 
 /** Returns true if the member is in the table after the change in progress, or now if there is none. */
@@ -489,7 +563,7 @@ function checkSteady(topology: Topology, wall: number): void {
 /** Describes how a member differs from the requested one, or returns undefined if they match. */
 function differenceOf(known: TopologyMember | undefined, requested: TopologyMember): string | undefined {
   if (known === undefined) return 'name';
-  const fields = ['host', 'respPort', 'peerPort', 'httpPort', 'zone', 'weight'] as const;
+  const fields = ['host', 'respPort', 'peerPort', 'httpPort', 'zone', 'site', 'weight'] as const;
   const differing = fields.filter((field) => known[field] !== requested[field]);
   if (differing.length === 0) return undefined;
   return differing.map((field) => `${field} (${known[field]}, not ${requested[field]})`).join(' and ');
@@ -498,8 +572,8 @@ function differenceOf(known: TopologyMember | undefined, requested: TopologyMemb
 /** Warns if the change leaves partitions with fewer replicas. */
 function replicationWarnings(topology: Topology): string[] {
   const { old, next } = topology;
-  if (old === undefined || next.listLength >= old.listLength) return [];
-  const { listLength, replicaCount } = next;
+  if (old === undefined || next.siteListLength >= old.siteListLength) return [];
+  const { siteListLength: listLength, replicaCount } = next;
   return [
     `Only ${plural(listLength, 'member')} will be left: keys have ${plural(listLength, 'replica')} ` +
       `instead of ${replicaCount} until others join.`,

@@ -4,6 +4,7 @@
  */
 
 import { CodedError } from '../base/errors.ts';
+import { checkSiteName } from '../ring/sites.ts';
 import { type RingMember, type Table, WEIGHT_MAX } from '../ring/table.ts';
 import { EPOCH_MAX, hasTwoTables, type TopologyContent, type TopologyMember } from './topology.ts';
 
@@ -26,6 +27,7 @@ export function checkMember(member: TopologyMember): void {
     throw invalidRequest(`the zone of ${id} is not a text of 1 to ${zoneLengthMax} characters`);
   }
   checkWeight(id, member.weight);
+  if (member.site !== undefined) checkSiteName(member.site);
   const ports = [respPort, peerPort, httpPort];
   for (const port of ports) {
     if (!Number.isInteger(port) || port < 0 || port > portMax)
@@ -79,7 +81,10 @@ export function checkTopology(content: TopologyContent): void {
     if (table.epoch > epoch) throw invalid('a table has a future epoch');
     if (table.partitionCount !== read.partitionCount) throw invalid('tables of two clusters');
   }
+  const hasSites = read.sites.length > 0;
   for (const member of members) checkMember(member);
+  if ([...members, ...(other?.members ?? [])].some(({ site }) => (site !== undefined) !== hasSites))
+    throw invalid('only some members have a site');
   checkMembership(content, tables);
   if (change === undefined) return;
   if (change.epoch > epoch) throw invalid('the change begins in a future epoch');
@@ -98,8 +103,8 @@ function checkMembership(content: TopologyContent, tables: readonly Table[]): vo
       ringMember(next, member.id) ?? tables.map((table) => ringMember(table, member.id)).find(Boolean);
     if (named === undefined && isEnrolling(content, member.id)) continue;
     if (named === undefined) throw invalid(`${member.id} is a member but is in no ring table`);
-    if (named.weight !== member.weight || named.zone !== member.zone) {
-      throw invalid(`${member.id} has a different weight or zone in the table`);
+    if (named.weight !== member.weight || named.zone !== member.zone || named.site !== member.site) {
+      throw invalid(`${member.id} has a different weight, zone or site in the table`);
     }
   }
   for (const { id } of tables.flatMap((table) => table.members)) {

@@ -10,13 +10,17 @@
  *            · text zone; then each partition's replicas, primary first, u16 each
  *   other    like read; only in `copy` and `switch`
  *
+ * A cluster with sites has format 2. Each zone is then followed by the text of the site, and each table's members by
+ * u8 count and its sites, each: text name · u8 role (0 full, 1 witness, 2 new).
+ *
  * A text is a u16 length followed by UTF-8. A table of 1024 partitions with three replicas takes 6 KiB.
  */
 
 import { ByteReader, ByteWriter, byteString, readU32, utf8Bytes, utf8Text } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import { SITE_ROLES, type Site } from '../ring/sites.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
-import { checkShape, MEMBER_COUNT_MAX, type RingMember, Table } from '../ring/table.ts';
+import { checkShape, listLengthOf, MEMBER_COUNT_MAX, type RingMember, Table } from '../ring/table.ts';
 import { checkTopology } from './checks.ts';
 import {
   type ChangeKind,
@@ -28,6 +32,7 @@ import {
 } from './topology.ts';
 
 const format = 1;
+const formatWithSites = 2;
 const textBytesMax = 1024;
 const phases: readonly TopologyPhase[] = ['steady', 'copy', 'switch', 'enrol'];
 const kinds: readonly (ChangeKind | undefined)[] = [
@@ -37,12 +42,13 @@ const kinds: readonly (ChangeKind | undefined)[] = [
   'remove',
   'replace',
   'weight',
+  'site',
 ];
 
 export function encodeTopology(topology: Topology): Uint8Array {
   const { epoch, phase, members, lost, change, read, other } = topology;
   const writer = new ByteWriter(16_384);
-  writer.u8(format);
+  writer.u8(topology.hasSites ? formatWithSites : format);
   writer.u32(epoch);
   writer.u8(phases.indexOf(phase));
   writeMembers(writer, members);
@@ -58,7 +64,7 @@ export function encodeTopology(topology: Topology): Uint8Array {
  * milliseconds, and most received ones are already known.
  */
 export function encodedEpoch(bytes: Uint8Array): number {
-  return bytes.length > 5 && bytes[0] === format ? readU32(bytes, 1) : 0;
+  return bytes.length > 5 && (bytes[0] === format || bytes[0] === formatWithSites) ? readU32(bytes, 1) : 0;
 }
 
 /**
@@ -68,15 +74,16 @@ export function encodedEpoch(bytes: Uint8Array): number {
  */
 export function decodeTopology(bytes: Uint8Array): Topology {
   const reader = new ByteReader(bytes);
-  if (reader.u8() !== format) throw malformed('format');
+  const hasSites = bytes[0] === formatWithSites;
+  if (reader.u8() !== format && !hasSites) throw malformed('format');
   const epoch = reader.u32();
   const phase = phases[reader.u8()];
   if (phase === undefined) throw malformed('phase');
-  const members = readMembers(reader);
-  const lost = readMembers(reader);
+  const members = readMembers(reader, hasSites);
+  const lost = readMembers(reader, hasSites);
   const change = readChange(reader);
-  const read = readTable(reader);
-  const other = hasTwoTables(phase) ? readTable(reader) : undefined;
+  const read = readTable(reader, hasSites);
+  const other = hasTwoTables(phase) ? readTable(reader, hasSites) : undefined;
   if (reader.remaining > 0) throw malformed('length');
   const content = { epoch, phase, members, lost, change, read, other };
   checkTopology(content);
@@ -95,11 +102,11 @@ function writeMembers(writer: ByteWriter, members: readonly TopologyMember[]): v
 }
 
 /** Members must be sorted by id. */
-function readMembers(reader: ByteReader): TopologyMember[] {
+function readMembers(reader: ByteReader, hasSites: boolean): TopologyMember[] {
   const members: TopologyMember[] = [];
   for (let count = readCount(reader); count > 0; count--) {
     members.push({
-      ...readRingMember(reader),
+      ...readRingMember(reader, hasSites),
       host: readText(reader),
       respPort: reader.u16(),
       peerPort: reader.u16(),
@@ -145,36 +152,51 @@ function writeTable(writer: ByteWriter, table: Table): void {
   writer.u8(table.replicaCount);
   writer.u16(table.members.length);
   for (const member of table.members) writeRingMember(writer, member);
+  if (table.sites.length > 0) writer.u8(table.sites.length);
+  for (const { name, role } of table.sites) {
+    writeText(writer, name);
+    writer.u8(SITE_ROLES.indexOf(role));
+  }
   for (let partition = 0; partition < table.partitionCount; partition++) {
     for (const index of table.replicaIndices(partition)) writer.u16(index);
   }
 }
 
 /** The `Table` constructor does the remaining validation. */
-function readTable(reader: ByteReader): Table {
+function readTable(reader: ByteReader, hasSites: boolean): Table {
   const epoch = reader.u32();
   const partitionCount = 2 ** Math.min(reader.u8(), Math.log2(SLOT_COUNT) + 1);
   const replicaCount = reader.u8();
   checkShape(partitionCount, replicaCount);
   const members: RingMember[] = [];
-  for (let count = readCount(reader); count > 0; count--) members.push(readRingMember(reader));
-  const length = partitionCount * Math.min(replicaCount, members.length);
+  for (let count = readCount(reader); count > 0; count--) members.push(readRingMember(reader, hasSites));
+  const sites = hasSites ? Array.from({ length: reader.u8() }, () => readSite(reader)) : [];
+  const shape = { epoch, partitionCount, replicaCount, members, sites };
+  const length = partitionCount * listLengthOf(shape);
   const bytes = reader.raw(length * 2);
   const lists = new Uint16Array(length);
   for (let place = 0; place < length; place++) {
     lists[place] = (bytes[2 * place]! << 8) | bytes[2 * place + 1]!;
   }
-  return new Table({ epoch, partitionCount, replicaCount, members, lists });
+  return new Table({ ...shape, lists });
 }
 
-function writeRingMember(writer: ByteWriter, { id, weight, zone }: RingMember): void {
+function readSite(reader: ByteReader): Site {
+  const [name, role] = [readText(reader), SITE_ROLES[reader.u8()]];
+  if (role === undefined) throw malformed('role of a site');
+  return { name, role };
+}
+
+function writeRingMember(writer: ByteWriter, { id, weight, zone, site }: RingMember): void {
   writeText(writer, id);
   writer.f64(weight);
   writeText(writer, zone);
+  if (site !== undefined) writeText(writer, site);
 }
 
-function readRingMember(reader: ByteReader): RingMember {
-  return { id: readText(reader), weight: reader.f64(), zone: readText(reader) };
+function readRingMember(reader: ByteReader, hasSites: boolean): RingMember {
+  const member = { id: readText(reader), weight: reader.f64(), zone: readText(reader) };
+  return hasSites ? { ...member, site: readText(reader) } : member;
 }
 
 function writeIds(writer: ByteWriter, ids: readonly string[]): void {

@@ -1,6 +1,7 @@
 /** A request to change the topology. `changes.ts` computes the resulting epoch. */
 
 import type { NodeId } from '../ports/transport.ts';
+import type { SiteRole } from '../ring/sites.ts';
 import type { TopologyMember } from './topology.ts';
 
 export type TopologyRequest =
@@ -16,6 +17,11 @@ export type TopologyRequest =
   /** Replaces a dead member with a new node. */
   | { readonly kind: 'replace'; readonly id: NodeId; readonly member: TopologyMember }
   | { readonly kind: 'weight'; readonly id: NodeId; readonly weight: number }
+  /**
+   * Gives a site replicas, or with the role `new` takes them away. In a cluster without sites, it makes the members the
+   * first site.
+   */
+  | { readonly kind: 'site'; readonly name: string; readonly role: SiteRole }
   /** Cancels the change in progress, as long as it has not finished copying. */
   | { readonly kind: 'cancel' }
   /**

@@ -19,6 +19,7 @@
  */
 
 import { assert } from '../base/assert.ts';
+import type { Site } from '../ring/sites.ts';
 import type { RingMember, Table } from '../ring/table.ts';
 
 /** A member of the cluster. `host` is what clients and peers dial. */
@@ -32,14 +33,14 @@ export interface TopologyMember extends RingMember {
 
 export type TopologyPhase = 'steady' | 'enrol' | 'copy' | 'switch';
 
-export type ChangeKind = 'join' | 'leave' | 'remove' | 'replace' | 'weight';
+export type ChangeKind = 'join' | 'leave' | 'remove' | 'replace' | 'weight' | 'site';
 
 /** A change of members or weights: the one in progress, or the one that led to this epoch. */
 export interface TopologyChange {
   readonly kind: ChangeKind;
   /** 48 random bits, by which the requester recognizes its own change. */
   readonly id: number;
-  /** The members that join, leave or change weight. For `replace`, the new one. */
+  /** The members that join, leave or change weight. For `replace`, the new one. For `site`, its members, unless it is the first. */
   readonly nodes: readonly string[];
   /** Members that are permanently lost and no longer contacted (`remove`, `replace`). */
   readonly gone: readonly string[];
@@ -85,6 +86,7 @@ export class Topology {
   /** In `enrol` and `copy`, the members that the change declares gone. A cancel reinstates them. */
   readonly lost: readonly TopologyMember[];
   readonly #byId: ReadonlyMap<string, TopologyMember>;
+  #servingSites: readonly string[] | undefined = undefined;
 
   constructor(content: TopologyContent) {
     const { epoch, phase, members, read, other, change, lost } = content;
@@ -122,10 +124,12 @@ export class Topology {
   /**
    * The members that choose the next epoch: those that serve reads. So neither a joining node that never
    * starts nor a member that has handed over its reads can block it. All members if none serves reads (after
-   * `force`).
+   * `force`). With several sites they are the replicas of partition 0, so that a large site has no more votes than a small one.
    */
   get voters(): readonly TopologyMember[] {
     const readers = this.members.filter(({ id }) => this.read.has(id));
+    const replicas = this.read.isStretched ? this.read.preferenceListOfPartition(0) : [];
+    if (replicas.some((id) => this.has(id))) return readers.filter(({ id }) => replicas.includes(id));
     return readers.length > 0 ? readers : this.members;
   }
 
@@ -133,6 +137,56 @@ export class Topology {
   get joiningNodes(): readonly TopologyMember[] {
     if (this.phase !== 'enrol' && this.phase !== 'copy') return [];
     return this.members.filter(({ id }) => !this.read.has(id));
+  }
+
+  get hasSites(): boolean {
+    return this.read.sites.length > 0;
+  }
+
+  /** True in the first epoch of a cluster's first site. See "The first site" in docs/internals/sites.md. */
+  get isNamingFirstSite(): boolean {
+    return this.phase === 'copy' && this.change?.kind === 'site' && this.change.nodes.length === 0;
+  }
+
+  /** Returns the site of a member, or of a former member that a table still lists. */
+  siteOf(id: string): string | undefined {
+    return (this.member(id) ?? this.read.members[this.read.indexOf(id)])?.site;
+  }
+
+  /** The sites that run requests: those that are full in every table of the epoch, or else any with replicas. */
+  get servingSites(): readonly string[] {
+    this.#servingSites ??= this.#findServingSites();
+    return this.#servingSites;
+  }
+
+  #findServingSites(): readonly string[] {
+    const { read, other = read } = this;
+    const holding = read.sites.filter(({ name }) => read.ofSite(name) && other.ofSite(name));
+    const isFull = (site: Site): boolean =>
+      site.role === 'full' && other.sites.some(({ name, role }) => name === site.name && role === 'full');
+    return (holding.some(isFull) ? holding.filter(isFull) : holding).map(({ name }) => name);
+  }
+
+  /** Returns this epoch as if the site were a cluster of its own, or undefined if no table gives it replicas. */
+  ofSite(name: string): Topology | undefined {
+    const { epoch, phase, change } = this;
+    const read = this.read.ofSite(name) ?? this.other?.ofSite(name);
+    if (read === undefined) return undefined;
+    const other = this.other && (this.other.ofSite(name) ?? read);
+    const [members, lost] = [this.members, this.lost].map((all) => all.filter(({ site }) => site === name));
+    return new Topology({ epoch, phase, members: members!, read, other, change, lost: lost! });
+  }
+
+  /** Returns these replica sets with no member left to contact. */
+  withoutMembers(epoch: number): Topology {
+    return new Topology({
+      epoch,
+      phase: 'steady',
+      members: [],
+      read: this.read,
+      other: undefined,
+      change: undefined,
+    });
   }
 
   get partitionCount(): number {

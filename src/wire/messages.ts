@@ -34,6 +34,8 @@ const COUNT = 16;
 const COUNT_REPLY = 17;
 const REPAIR_WRITE = 18;
 const DATABASE_FLUSH_MARK = 19;
+/** Since protocol 7: one byte without an id. It directs the next message to the receiver's site lane. */
+const IN_SITE = 255;
 
 const TIMESTAMP_BYTES = 20;
 /** Flags of a READ. */
@@ -87,6 +89,8 @@ export interface ScanRow {
 
 /** Receives the messages of a frame. `peer` is its sender. */
 export interface MessageHandler<Peer> {
+  /** Returns the handler of the site lane. Absent in that handler itself. */
+  readonly inSite?: (() => MessageHandler<Peer>) | undefined;
   /**
    * Requests a row; the sender holds the version `timestamp`.
    *
@@ -175,10 +179,17 @@ export const FAMILY_REQUESTS = 17;
 export const FAMILY_WARM_UP = 18;
 export const FAMILY_READ_BATCHES = 19;
 export const FAMILY_EVICTION = 20;
+export const FAMILY_SITES = 21;
 
 /** Begins a family message; `type` is ten times the family plus 0 to 9. The caller appends the body. */
 export function writeFamilyHeader(writer: ByteWriter, type: number, id: number): void {
   header(writer, type, id);
+}
+
+/** Call it before each message whose meaning depends on the lane that sends it. Replies need no mark. */
+export function markLane(writer: ByteWriter, { isSiteLane }: { readonly isSiteLane: boolean }): ByteWriter {
+  if (isSiteLane) writer.u8(IN_SITE);
+  return writer;
 }
 
 function header(writer: ByteWriter, type: number, id: number): void {
@@ -378,6 +389,10 @@ export function decodeMessages<Peer>(frame: Uint8Array, peer: Peer, handler: Mes
 
 function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHandler<Peer>): void {
   const type = reader.u8();
+  if (type === IN_SITE && handler.inSite !== undefined) {
+    decodeMessage(reader, peer, handler.inSite());
+    return;
+  }
   const id = reader.u32();
   switch (type) {
     case READ: {

@@ -15,6 +15,7 @@
  *   flags     1 set (else unset), 2 strict, 4 has `conflicts`, 8 siblings, 16 has `siblingsRead`,
  *             32 reads of siblings fail, 64 has a TTL, 128 cluster metadata instead of a policy
  *   R         since protocol 7, plus 64 for EVICT or 128 for NOEVICT
+ *   W         since protocol 7, plus 128 if the text of a HOME follows the TTL
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -36,6 +37,7 @@ export interface WirePolicy {
   readonly siblingsRead?: 'newest' | 'error';
   readonly ttlMs?: number;
   readonly evict?: boolean;
+  readonly home?: string;
 }
 
 /** The wire form of a rule. A rule without a policy unsets its prefix. */
@@ -72,6 +74,7 @@ const flagTtl = 64;
 const flagMetadata = 128;
 
 const rEvict = 64;
+const wHome = 128;
 const rNoEvict = 128;
 
 const pageLast = 1;
@@ -103,8 +106,9 @@ export function writeRules(writer: ByteWriter, rules: readonly WireRule[]): void
     if (metadata !== undefined) writer.blob(metadata);
     if (policy === undefined) continue;
     writer.u8(policy.r | (policy.evict === undefined ? 0 : policy.evict ? rEvict : rNoEvict));
-    writer.u8(policy.w);
+    writer.u8(policy.w | (policy.home === undefined ? 0 : wHome));
     writer.u48(policy.ttlMs ?? 0);
+    if (policy.home !== undefined) writer.text(policy.home);
   }
 }
 
@@ -132,7 +136,8 @@ function readPolicy(flags: number, reader: ByteReader): WirePolicy | undefined {
   if ((flags & flagSet) === 0) return undefined;
   const rByte = reader.u8();
   const r = rByte % rEvict;
-  const w = reader.u8();
+  const wByte = reader.u8();
+  const w = wByte % wHome;
   const ttlMs = reader.u48();
   if (r < 1 || w < 1) throw new CodedError('protocol', 'none', `a policy with R=${r} and W=${w}`);
   return {
@@ -147,6 +152,7 @@ function readPolicy(flags: number, reader: ByteReader): WirePolicy | undefined {
       : { siblingsRead: (flags & flagReadsFail) === 0 ? 'newest' : 'error' }),
     ...((flags & flagTtl) === 0 ? {} : { ttlMs }),
     ...(rByte === r ? {} : { evict: (rByte & rNoEvict) === 0 }),
+    ...(wByte === w ? {} : { home: reader.text() }),
   };
 }
 

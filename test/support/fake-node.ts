@@ -134,12 +134,18 @@ export class FakeNode implements NodeApi {
     );
     this.replicas = Math.min(3, memberCount);
     this.pairBytesMax = pairBytesMax;
-    const links = { all: () => [].values(), writer: () => undefined };
+    const links = { all: () => [].values(), writer: () => undefined, isNear: () => true };
     const replica = { flushes: { changes: 0 }, isDead: () => false };
     const readiness = { changes: 0 };
     const wall = (): number => this.now;
     const plans = { of: () => ({ primary: this.id }) };
-    const own = { self: this.id, plans, limits: NODE_LIMITS_DEFAULT, warmingUp: new Set<string>() };
+    const own = {
+      self: this.id,
+      plans,
+      nearPlans: plans,
+      limits: NODE_LIMITS_DEFAULT,
+      warmingUp: new Set<string>(),
+    };
     const context = { ...own, links, now: wall, wall, replica, readiness };
     this.pubsub = new PubSubHandler(context, () => {});
     this.scripts = new ScriptHandler({ ...context, scripts: new ScriptRegistry() });

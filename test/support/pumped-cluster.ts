@@ -96,6 +96,9 @@ export interface PumpedOptions {
   readonly upgraded?: readonly NodeId[];
   /** Zone of each node. */
   readonly zones?: readonly string[];
+  /** The site of each node, and the one that is a witness. */
+  readonly sites?: readonly string[];
+  readonly witness?: string;
   /** The epoch that all begin with, made from the founding one; that one if left out. */
   readonly topology?: (founding: Topology) => Topology;
 }
@@ -116,11 +119,18 @@ export class PumpedCluster extends PumpedNetwork {
     super(Array.from({ length: count }, (_, i) => `n${i + 1}`));
     this.#options = options;
     for (const id of options.older ?? []) this.versions.set(id, 6);
-    this.#members = this.ids.map((id, i) => pumpedMember(id, options.zones?.[i]));
+    this.#members = this.ids.map((id, i) => ({
+      ...pumpedMember(id, options.zones?.[i]),
+      ...(options.sites === undefined ? {} : { site: options.sites[i]! }),
+    }));
     const replicaCount = options.replicas ?? 3;
     this.table = place(undefined, this.#members, {
       partitionCount: options.partitionCount ?? 64,
       replicaCount,
+      sites: [...new Set(options.sites)].map((name) => ({
+        name,
+        role: name === options.witness ? 'witness' : 'full',
+      })),
     });
     const n = Math.min(replicaCount, count);
     const policy = options.policy ?? 'PA/EC';

@@ -37,6 +37,7 @@ import {
 } from '../../src/wire/pubsub-messages.ts';
 import { READ_BATCH, READ_BATCH_REPLY } from '../../src/wire/read-batch-messages.ts';
 import { ANSWERED } from '../../src/wire/request-messages.ts';
+import { MISSED, RELAY, readMissed, readRelay } from '../../src/wire/site-messages.ts';
 import { TRACKING_ANY, TRACKING_CHANGED } from '../../src/wire/tracking-messages.ts';
 
 interface Pipe {
@@ -296,12 +297,13 @@ export abstract class PumpedNetwork {
 /** Names of the messages of a frame, in order; those of a family are called by the family. */
 export function messageNames(frame: Uint8Array): string[] {
   const names: string[] = [];
-  const handler = new Proxy({} as MessageHandler<undefined>, {
+  const handler: MessageHandler<undefined> = new Proxy({} as MessageHandler<undefined>, {
     get:
       (_target, name) =>
       (...args: unknown[]) => {
-        if (name === 'family') names.push(skipFamily(args[1] as number, args[3] as ByteReader));
-        else names.push(String(name));
+        if (name === 'inSite') return handler;
+        names.push(name === 'family' ? skipFamily(args[1] as number, args[3] as ByteReader) : String(name));
+        return undefined;
       },
   });
   decodeMessages(frame, undefined, handler);
@@ -359,6 +361,14 @@ function skipFamily(type: number, reader: ByteReader): string {
   if (type === READ_BATCH_REPLY) {
     reader.skip(reader.u8());
     return 'read-batch-reply';
+  }
+  if (type === RELAY) {
+    readRelay(reader);
+    return 'relay';
+  }
+  if (type === MISSED) {
+    readMissed(reader);
+    return 'missed';
   }
   if (type === TRACKING_ANY) return 'any-changed';
   if (type === TRACKING_CHANGED) {

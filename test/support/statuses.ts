@@ -15,7 +15,8 @@ export type Draft<T> = T extends readonly (infer Item)[]
     : T;
 
 export type AnswerDraft = Draft<
-  Required<Omit<StatusResponse, 'change' | 'backup'>> & Pick<StatusResponse, 'change' | 'backup'>
+  Required<Omit<StatusResponse, 'change' | 'backup' | 'sites'>> &
+    Pick<StatusResponse, 'change' | 'backup' | 'sites'>
 >;
 
 /** A cluster of which each node answers, and all is well. */

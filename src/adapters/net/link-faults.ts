@@ -8,12 +8,14 @@
  */
 
 import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../ports/transport.ts';
-import type { TcpTransport } from './tcp-transport.ts';
+import { distantAmong, type TcpTransport } from './tcp-transport.ts';
 
 export interface LinkFault {
   readonly isCut: boolean;
   /** Added delay in each direction. */
   readonly delayMs: number;
+  /** The links to other sites: whether they are cut, and the delay of the frames that this node sends there. */
+  readonly wide?: { readonly isCut: boolean; readonly delayMs: number };
 }
 
 const noFault: LinkFault = { isCut: false, delayMs: 0 };
@@ -40,17 +42,20 @@ export class FaultInjectingTransport implements Transport {
   readonly #opened: Map<NodeId, number | undefined> = new Map();
   #timer: ReturnType<typeof setInterval> | undefined;
 
-  constructor(inner: TcpTransport) {
+  readonly #self: NodeId;
+  /** The peers in other sites. */
+  #distant: ReadonlySet<NodeId> = new Set();
+
+  constructor(inner: TcpTransport, self: NodeId) {
+    this.#self = self;
     this.#inner = inner;
   }
 
   set(fault: LinkFault): void {
     this.#fault = fault;
     this.#inner.rejectsConnections = fault.isCut;
-    if (!fault.isCut) {
-      for (const [peer, version] of this.#opened) this.#handler?.peerUp(peer, version);
-      this.#opened.clear();
-    }
+    for (const [peer, version] of this.#opened)
+      if (!this.#isCut(peer) && this.#opened.delete(peer)) this.#handler?.peerUp(peer, version);
     this.#timer ??= setInterval(() => this.#deliver(), stepMs).unref();
   }
 
@@ -59,7 +64,7 @@ export class FaultInjectingTransport implements Transport {
     this.#handler = handler;
     return {
       peerUp: (peer, version) => {
-        if (this.#fault.isCut) this.#opened.set(peer, version);
+        if (this.#isCut(peer)) this.#opened.set(peer, version);
         else handler.peerUp(peer, version);
       },
       peerDown: (peer, reason) => {
@@ -75,10 +80,18 @@ export class FaultInjectingTransport implements Transport {
   }
 
   /** Queues the frame and returns true, unless there is no fault and the queue is empty. */
+  #isCut(peer: NodeId): boolean {
+    return this.#fault.isCut || (this.#fault.wide?.isCut === true && this.#distant.has(peer));
+  }
+
+  #delayMs(queues: Map<NodeId, Queue>, peer: NodeId): number {
+    const { delayMs, wide } = this.#fault;
+    return delayMs + (queues === this.#outgoing && this.#distant.has(peer) ? (wide?.delayMs ?? 0) : 0);
+  }
+
   #enqueue(queues: Map<NodeId, Queue>, peer: NodeId, frame: Uint8Array): boolean {
-    const { isCut, delayMs } = this.#fault;
     const queue = queues.get(peer) ?? { frames: [], bytes: 0 };
-    if (!isCut && delayMs === 0 && queue.frames.length === 0) return false;
+    if (!this.#isCut(peer) && this.#delayMs(queues, peer) === 0 && queue.frames.length === 0) return false;
     queues.set(peer, queue);
     queue.frames.push({ frame: frame.slice(), queuedAt: performance.now() });
     queue.bytes += frame.length;
@@ -88,9 +101,10 @@ export class FaultInjectingTransport implements Transport {
 
   #deliver(): void {
     if (this.#fault.isCut) return;
-    const until = performance.now() - this.#fault.delayMs;
+    const now = performance.now();
     const release = (queues: Map<NodeId, Queue>, pass: (peer: NodeId, frame: Uint8Array) => void): void => {
       for (const [peer, queue] of queues) {
+        const until = this.#isCut(peer) ? -1 : now - this.#delayMs(queues, peer);
         while (queue.frames.length > 0 && queue.frames[0]!.queuedAt <= until) {
           const { frame } = queue.frames.shift()!;
           queue.bytes -= frame.length;
@@ -104,7 +118,7 @@ export class FaultInjectingTransport implements Transport {
     });
     release(this.#incoming, (peer, frame) => this.#handler?.frame(peer, frame));
     const isIdle = [...this.#outgoing.values(), ...this.#incoming.values()].every(({ bytes }) => bytes === 0);
-    if (!isIdle || this.#fault.delayMs > 0) return;
+    if (!isIdle || this.#fault.delayMs > 0 || this.#fault.wide !== undefined) return;
     clearInterval(this.#timer);
     this.#timer = undefined;
   }
@@ -130,6 +144,12 @@ export class FaultInjectingTransport implements Transport {
   }
 
   setPeers(peers: readonly PeerAddress[], epoch?: number): void {
+    this.setSites(peers);
     this.#inner.setPeers(peers, epoch);
+  }
+
+  /** @param members including this node */
+  setSites(members: readonly PeerAddress[]): void {
+    this.#distant = distantAmong(members, this.#self);
   }
 }

@@ -53,6 +53,8 @@ export interface OutboundOptions {
   /** Returns the current identity; its members and epoch change over time. */
   readonly identity: () => HandshakeIdentity;
   readonly times: TransportTimes;
+  /** Returns true if the peer is in another site. */
+  readonly isDistant?: () => boolean;
   readonly queueBytesMax: number;
   readonly clock: Clock;
   readonly random: Random;
@@ -71,6 +73,8 @@ type State = 'waiting' | 'dialling' | 'up' | 'finishing' | 'closed';
 const keepAliveMs = 5000;
 /** An attempt unanswered for this long is restarted when the peer is known to be up. */
 const staleMs = 200;
+/** Added to the handshake's timeout for a peer in another site: four round trips of 400 ms, for TCP, TLS and the hello. */
+export const DISTANT_HANDSHAKE_MS = 1600;
 /** A peer that is unreachable for longer than this is logged as a warning. */
 const lateMs = 3000;
 
@@ -133,12 +137,16 @@ export class OutboundConnection {
     return this.#state === 'up' && this.#socket?.writableLength === 0;
   }
 
+  get #extraMs(): number {
+    return this.#options.isDistant?.() === true ? DISTANT_HANDSHAKE_MS : 0;
+  }
+
   /**
    * Dials without waiting for the backoff, unless the connection is up. Called at startup and when the peer
    * is known to be up. A stale attempt is restarted, because it was probably made during a network partition.
    */
   dialNow(): void {
-    const isStale = this.#options.clock.monotonic() - this.#attemptAt >= staleMs;
+    const isStale = this.#options.clock.monotonic() - this.#attemptAt >= staleMs + this.#extraMs / 4;
     const hangs = this.#state === 'dialling' && !this.#isReached && isStale;
     if (this.#state !== 'waiting' && !hangs) return;
     this.#abandon();
@@ -263,9 +271,10 @@ export class OutboundConnection {
     socket.on('close', () => {
       if (this.#owns(socket)) this.#fail('the peer closed the connection', false);
     });
+    const timeoutMs = times.handshakeTimeoutMs + this.#extraMs;
     this.#timer = setTimeout(() => {
-      this.#fail(`no answer from ${target.host}:${target.port} in ${times.handshakeTimeoutMs} ms`, false);
-    }, times.handshakeTimeoutMs);
+      this.#fail(`no answer from ${target.host}:${target.port} in ${timeoutMs} ms`, false);
+    }, timeoutMs);
   }
 
   /**

@@ -19,6 +19,7 @@ import { FRAME_BYTES_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from '../../w
 import { checkHello, type HandshakeIdentity, type Hello } from '../../wire/handshake.ts';
 import { InboundConnection, type ReadFrom } from './inbound-connection.ts';
 import {
+  DISTANT_HANDSHAKE_MS,
   type DialTarget,
   type DirectWriteTo,
   OutboundConnection,
@@ -88,6 +89,8 @@ export class TcpTransport implements Transport {
   #identity: HandshakeIdentity;
   readonly #times: TransportTimes;
   readonly #outbound: Map<NodeId, OutboundConnection> = new Map();
+  /** The peers in other sites. */
+  #distant: ReadonlySet<NodeId>;
   /** The peer addresses of the other members. */
   readonly #addresses: Map<NodeId, DialTarget> = new Map();
   /** Connections to former members that are still draining. */
@@ -108,6 +111,7 @@ export class TcpTransport implements Transport {
   rejectsConnections = false;
 
   constructor(options: TcpTransportOptions) {
+    this.#distant = distantAmong(options.members, options.nodeId);
     this.#options = options;
     this.#times = { ...TRANSPORT_TIMES_DEFAULT, ...options.times };
     const { clusterName, nodeId, bootId, members, epoch = 1 } = options;
@@ -170,6 +174,7 @@ export class TcpTransport implements Transport {
   setPeers(peers: readonly PeerAddress[], epoch = 1): void {
     const memberIds = new Set(peers.map(({ id }) => id));
     this.#identity = { ...this.#identity, memberIds, epoch };
+    this.#distant = distantAmong(peers, this.#identity.nodeId);
     for (const id of [...this.#outbound.keys()]) if (!memberIds.has(id)) this.#remove(id);
     for (const peer of peers) {
       if (peer.id === this.#identity.nodeId) continue;
@@ -224,6 +229,7 @@ export class TcpTransport implements Transport {
       target: () => dialTarget?.(peer) ?? this.#addresses.get(peer)!,
       identity: () => this.#identity,
       times: this.#times,
+      isDistant: () => this.#distant.has(peer),
       queueBytesMax: queueBytesMax ?? FRAME_BYTES_MAX,
       clock,
       random,
@@ -255,7 +261,8 @@ export class TcpTransport implements Transport {
     const connection = new InboundConnection(socket, {
       nodeId: this.#identity.nodeId,
       bootId: this.#identity.bootId,
-      handshakeTimeoutMs: this.#times.handshakeTimeoutMs,
+      handshakeTimeoutMs:
+        this.#times.handshakeTimeoutMs + (this.#distant.size > 0 ? DISTANT_HANDSHAKE_MS : 0),
       log,
       readFrom,
       monotonic: () => clock.monotonic(),
@@ -329,4 +336,10 @@ export class TcpTransport implements Transport {
     this.#refused.set(peer, reason);
     return 'warn';
   }
+}
+
+/** Returns the members that are in another site than `self`. */
+export function distantAmong(members: readonly PeerAddress[], self: NodeId): ReadonlySet<NodeId> {
+  const own = members.find(({ id }) => id === self)?.site;
+  return new Set(members.filter(({ site }) => site !== own).map(({ id }) => id));
 }

@@ -20,6 +20,7 @@ import type { Table } from '../../ring/table.ts';
 import { refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
+import { siteMembersOf, siteTableOf } from '../core/own-site.ts';
 import { asksAnotherForKeys, isGlide, recordSlotMap } from './glide.ts';
 
 /** A node's additional names and addresses (a map in RESP3, an array in RESP2). Always empty. */
@@ -53,7 +54,7 @@ function servingNodesOf(
  * away.
  */
 function advertisedMembers({ node, context }: Call): readonly MemberView[] {
-  const members = node.members();
+  const members = siteMembersOf(node);
   if (!context.server.isDraining) return members;
   return members.map((member) => (member.id === node.id ? { ...member, live: false } : member));
 }
@@ -61,7 +62,9 @@ function advertisedMembers({ node, context }: Call): readonly MemberView[] {
 /** Returns the node that is advertised as the master of a slot. */
 export function primaryOf(call: Call, slot: number): NodeId | undefined {
   const members = new Map(advertisedMembers(call).map((member) => [member.id, member]));
-  const listed = call.node.table.preferenceList(slot).flatMap((id) => members.get(id) ?? []);
+  const listed = siteTableOf(call.node)
+    .preferenceList(slot)
+    .flatMap((id) => members.get(id) ?? []);
   return servingNodesOf(listed, members)[0]?.id;
 }
 
@@ -86,7 +89,7 @@ interface SlotMap {
 const slotMaps: WeakMap<NodeApi, SlotMap> = new WeakMap();
 
 function slotMapOf(call: Call): SlotMap {
-  const { table } = call.node;
+  const table = siteTableOf(call.node);
   const advertised = advertisedMembers(call);
   const members = advertised
     .map(({ id, live, host, respPort }) => `${id} ${live} ${host} ${respPort}`)
@@ -184,7 +187,7 @@ function nodes(call: Call): void {
     list.push(range.from === range.to ? String(range.from) : `${range.from}-${range.to}`);
   }
   const wall = node.wall();
-  const lines = node.members().map((member) => {
+  const lines = siteMembersOf(node).map((member) => {
     const isSelf = member.id === node.id;
     const portless = member.respPort === 0 ? ',noaddr' : '';
     const flags = `${isSelf ? 'myself,' : ''}master${member.live ? '' : ',fail'}${portless}`;
@@ -213,7 +216,7 @@ function nodes(call: Call): void {
  */
 function info(call: Call): void {
   const { node } = call;
-  const members = node.members();
+  const members = siteMembersOf(node);
   const partitions = node.table.partitionCount;
   const served = (partitions - partitionsWithoutQuorum(node)) * (SLOT_COUNT / partitions);
   const primaries = new Set(slotMapOf(call).ranges.map((range) => range.nodes[0]!.id));
@@ -235,7 +238,7 @@ function info(call: Call): void {
 /** Returns the member whose CLUSTER NODES id is the command's argument. */
 function memberNamed(call: Call): MemberView {
   const id = call.text(2);
-  const found = call.node.members().find((member) => nodeIdHex(member.id) === id);
+  const found = siteMembersOf(call.node).find((member) => nodeIdHex(member.id) === id);
   return found ?? refuse(errorReply(`ERR Unknown node ${utf8Text(call.args[2]!)}`));
 }
 
@@ -246,7 +249,7 @@ function replicas(call: Call): void {
 }
 
 function links(call: Call): void {
-  const reached = call.node.members().filter(({ id, reachable }) => reachable && id !== call.node.id);
+  const reached = siteMembersOf(call.node).filter(({ id, reachable }) => reachable && id !== call.node.id);
   const linkTo = ({ id }: MemberView): MapReply =>
     new MapReply([
       ['direction', 'to'],

@@ -23,6 +23,7 @@ import {
 import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import { applicationOf } from '../connection/client-application.ts';
 import type { CommandContext } from '../core/command.ts';
+import { siteMembersOf } from '../core/own-site.ts';
 
 /** How often `SentinelEvents.tick` should be called, in milliseconds. */
 export const SENTINEL_TICK_MS = 50;
@@ -44,7 +45,7 @@ type Sources = Pick<CommandContext, 'node' | 'server'>;
 /** Returns the members that have a Redis port, are live and are not draining. */
 function available({ node, server }: Sources): MemberView[] {
   const draining = node.pubsub.subscribedNodes(drainingTopic);
-  return node.members().filter(({ id, respPort, live }) => {
+  return siteMembersOf(node).filter(({ id, respPort, live }) => {
     return respPort > 0 && live && !(id === node.id ? server.isDraining : draining.includes(id));
   });
 }
@@ -58,7 +59,7 @@ export function successorOf(sources: Sources): MemberView | undefined {
 }
 
 function mayAnnounce(node: NodeApi): boolean {
-  const members = node.members();
+  const members = siteMembersOf(node);
   return (
     2 * members.filter(({ live }) => live).length >= members.length || partitionsWithoutQuorum(node) === 0
   );

@@ -15,13 +15,14 @@ import { MapReply, NULL_ARRAY, type RespValue, SimpleString } from '../../resp/v
 import { refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
+import { siteMembersOf } from '../core/own-site.ts';
 import { successorOf } from './sentinel-events.ts';
 
 const errorName = errorReply('ERR No such master with that name');
 
 /** Returns the members that have a Redis port, including this node. */
 function reachable({ node }: Call): readonly MemberView[] {
-  return node.members().filter(({ respPort }) => respPort > 0);
+  return siteMembersOf(node).filter(({ respPort }) => respPort > 0);
 }
 
 /** Returns this node, or its successor while this node is draining. */

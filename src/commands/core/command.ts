@@ -22,6 +22,7 @@ import type { Statistics } from '../monitoring/statistics.ts';
 import type { BlockedClients } from './blocked-clients.ts';
 import { replyOfError } from './error-replies.ts';
 import type { OutboxMessage } from './outbox.ts';
+import { runsInOwnSite } from './own-site.ts';
 import type { Footprint, KeyMode, WriteRank } from './pipeline-order.ts';
 import type { ScriptsContext } from './scripts-context.ts';
 import type { ServerContext } from './server-context.ts';
@@ -333,6 +334,7 @@ export class Call implements Footprint {
     const { policy } = this.requestOptions;
     for (const key of this.keys) {
       if ((policy ?? node.policyOf(key)).strict || !node.table.isReplica(slotOf(key), node.id)) return false;
+      if (node.table.isStretched && !runsInOwnSite(node, key)) return false;
     }
     return true;
   }

@@ -31,7 +31,7 @@ export function policyOf({ node, requestOptions: { policy } }: Call, key: ByteSt
 }
 
 export function hasLinearizablePolicy(call: Call, key: ByteString): boolean {
-  return isLinearizablePolicy(policyOf(call, key), call.node.table.listLength);
+  return isLinearizablePolicy(policyOf(call, key), call.node.table.siteListLength);
 }
 
 /** Returns true if the leader of the slot orders all changes of the key. A single node needs no leader. */
@@ -39,9 +39,19 @@ export function isLinearizable(call: Call, key: ByteString): boolean {
   return call.node.table.members.length > 1 && hasLinearizablePolicy(call, key);
 }
 
+/** Returns a number that differs for two keys that no transaction in one slot may share: linearizable or not, and their home. */
+function classOf(call: Call, key: ByteString): number {
+  if (isLinearizable(call, key)) return 1;
+  const { sites } = call.node.table;
+  const home = sites.length === 0 ? undefined : call.node.policyOf(key).home;
+  return home === undefined ? 0 : 3 + sites.findIndex(({ name }) => name === home);
+}
+
 /** Returns true if a transaction over several slots may access these keys. Call it outside a transaction. */
 export function maySpanSlots(call: Call, keys: readonly ByteString[] = call.keys): boolean {
   if (!call.node.mayCrossSlots) return false;
+  if (call.node.topology.hasSites && keys.some((key) => classOf(call, key) !== classOf(call, keys[0]!)))
+    return false;
   return keys.every((key) => databaseOf(key) === 0 && policyOf(call, key).conflicts !== 'siblings');
 }
 
@@ -78,8 +88,8 @@ export function isTooLarge({ code, outcome }: CodedError): boolean {
 export function isOneGroup(call: Call): boolean {
   const { keys } = call;
   if (keys.length < 2) return true;
-  const isFirstLinearizable = isLinearizable(call, call.key);
-  return areInOneSlot(keys) && keys.every((key) => isLinearizable(call, key) === isFirstLinearizable);
+  const first = classOf(call, call.key);
+  return areInOneSlot(keys) && keys.every((key) => classOf(call, key) === first);
 }
 
 /** Positions in `Call.keys`, ascending. */
@@ -104,7 +114,7 @@ export function groupsOf(call: Call, staysSingle?: (key: ByteString) => boolean)
       singles.push(at);
       continue;
     }
-    const id = (isOneSlot ? 0 : slotOf(key)) + (isLinearizable(call, key) ? SLOT_COUNT : 0);
+    const id = (isOneSlot ? 0 : slotOf(key)) + classOf(call, key) * SLOT_COUNT;
     const group = byId.get(id);
     if (group === undefined) byId.set(id, [at]);
     else group.push(at);

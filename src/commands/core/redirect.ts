@@ -11,6 +11,7 @@ import type { MemberView } from '../../node/api/api.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Call } from './command.ts';
+import { siteTableOf } from './own-site.ts';
 
 /**
  * Returns a redirection to replace a `LOADING` error, or undefined if there is no target or this node will
@@ -32,9 +33,11 @@ export function redirectionOf(call: Call): ErrorReply | undefined {
 /** Returns the first other replica of a slot that accepts Redis clients, preferring a live one. */
 function otherReplica({ node }: Call, slot: number): MemberView | undefined {
   const members = new Map(node.members().map((member) => [member.id, member]));
-  const others = node.table.preferenceList(slot).flatMap((id) => {
-    const member = id === node.id ? undefined : members.get(id);
-    return member === undefined || member.respPort === 0 ? [] : [member];
-  });
+  const others = siteTableOf(node)
+    .preferenceList(slot)
+    .flatMap((id) => {
+      const member = id === node.id ? undefined : members.get(id);
+      return member === undefined || member.respPort === 0 ? [] : [member];
+    });
   return others.find(({ live }) => live) ?? others[0];
 }

@@ -41,6 +41,7 @@ import { slotOf } from '../../ring/slots.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
 import { EXPIRE_AT_MAX } from '../core/arguments.ts';
+import { checkIncrement } from '../core/increments.ts';
 import { TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
 import { incremented } from '../strings/integer.ts';
 import { readOnlyOptions } from './read-only.ts';
@@ -244,6 +245,7 @@ class WriteBuffer {
         this.#pending.set(key, { body: undefined, isNew: true });
         return null;
       case 'INCRBY': {
+        checkIncrement(this.#view, key);
         const current = this.#get(key);
         const delta = parseInteger(argument);
         if (delta === undefined || (current !== undefined && current.kind !== KIND_STRING)) return undefined;

@@ -24,6 +24,7 @@ import type {
 } from '../../node/api/api.ts';
 import { EVENTS_NEW, eventClassOf } from '../../node/api/events.ts';
 import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
+import { checkIncrement, isIncrement } from '../core/increments.ts';
 import { KEY_EVENT, type OutboxMessage } from '../core/outbox.ts';
 
 /**
@@ -63,6 +64,11 @@ export class TransactionKeys implements KeysApi, ValuesView {
     this.#outbox = outbox;
     this.#view = view;
     this.#transactions = transactions;
+  }
+
+  /** @throws CodedError if the command must not run on its key here */
+  checkCommand(name: string, args: readonly Uint8Array[], keys: readonly ByteString[]): void {
+    if (this.#view.hasSeveralSites && isIncrement(name, args)) checkIncrement(this.#view, keys[0]!);
   }
 
   get pairBytesMax(): number {

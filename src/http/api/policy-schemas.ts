@@ -45,6 +45,7 @@ const replicaCount = z.int().min(1).max(15);
 const quorum = z.enum(['strict', 'sloppy']);
 const conflicts = z.enum(['siblings', 'last-write-wins']);
 const siblingsRead = z.enum(['newest', 'error']);
+const home = z.string().meta({ description: 'The site that runs all requests for the keys.' });
 const evict = z
   .boolean()
   .meta({ description: 'Whether the keys may be evicted. If absent, the next shorter prefix decides.' });
@@ -59,6 +60,7 @@ const policyFields = {
   siblingsRead,
   ttl: z.string().meta({ description: 'Time to live of values that are written without one; 0 for none.' }),
   evict: evict.optional(),
+  home: home.optional(),
 };
 
 const policy = z.object({
@@ -91,6 +93,7 @@ const policyRequest = z.union([
     siblingsRead: siblingsRead.optional(),
     ttl: z.union([z.string(), z.int()]).optional(),
     evict: evict.optional(),
+    home: home.optional(),
   }),
 ]);
 

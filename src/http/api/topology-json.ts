@@ -9,6 +9,7 @@
 
 import type { NodeApi } from '../../node/api/api.ts';
 import type { RebalanceStats } from '../../node/api/rebalance-stats.ts';
+import type { Site } from '../../ring/sites.ts';
 import type { Shares, Table } from '../../ring/table.ts';
 import { type MemberState, memberState } from '../../topology/member-state.ts';
 import type { ChangeKind, Topology, TopologyChange, TopologyPhase } from '../../topology/topology.ts';
@@ -18,6 +19,7 @@ export interface TopologyMemberJson extends Shares {
   readonly id: string;
   readonly state: MemberState;
   readonly zone: string;
+  readonly site?: string;
   readonly weight: number;
   /** Omitted for `gone` members, as are the ports. */
   readonly host?: string;
@@ -68,6 +70,8 @@ export interface TopologyResponse {
   /** Sorted by id. */
   readonly members: readonly TopologyMemberJson[];
   readonly zones: readonly ZoneJson[];
+  /** After the change in progress. Absent in a cluster without sites. */
+  readonly sites?: readonly Site[];
   /** Rebalancing progress of the responding node. */
   readonly moves: RebalanceStats;
   readonly lists?: ListsJson;
@@ -96,6 +100,7 @@ export function topologyResponse(node: TopologySource): TopologyResponse {
     ...(change === undefined ? {} : { change: changeJson(change) }),
     members: membersJson(node),
     zones: zonesJson(read),
+    ...(topology.hasSites ? { sites: topology.next.sites } : {}),
     moves: node.rebalanceStats(),
   };
 }
@@ -108,10 +113,18 @@ function membersJson(node: TopologySource): TopologyMemberJson[] {
   const { topology } = node;
   const live = new Map(node.members().map((member) => [member.id, member.live]));
   const known = topology.members.map((member): TopologyMemberJson => {
-    const { id, host, respPort, peerPort, httpPort, zone, weight } = member;
+    const { id, host, respPort, peerPort, httpPort, zone, site, weight } = member;
     const state = memberState(topology, id);
     const addresses = { host, respPort, peerPort, httpPort, live: live.get(id) ?? false };
-    return { id, state, zone, weight, ...addresses, ...sharesIn(topology, id) };
+    return {
+      id,
+      state,
+      zone,
+      ...(site === undefined ? {} : { site }),
+      weight,
+      ...addresses,
+      ...sharesIn(topology, id),
+    };
   });
   // A `gone` member remains in the old table for as long as that table is in use.
   const tables = topology.other === undefined ? [topology.read] : [topology.read, topology.other];

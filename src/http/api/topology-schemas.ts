@@ -1,6 +1,7 @@
 /** Request and response schemas of the topology routes (`topology.ts`), and their OpenAPI paths. */
 
 import { z } from 'zod';
+import { SITE_NAME_PATTERN, SITE_NAME_SYNTAX, SITE_ROLES, type Site } from '../../ring/sites.ts';
 import type { TopologyMember } from '../../topology/topology.ts';
 import type { ProblemCode } from './problem.ts';
 
@@ -32,6 +33,10 @@ const weight = z
   .max(1_000_000)
   .meta({ description: 'Its share of the data, relative to the others.' });
 const zone = memberId.meta({ description: 'Its failure domain, such as a rack or availability zone.' });
+const site = z.string().regex(SITE_NAME_PATTERN, `expected ${SITE_NAME_SYNTAX}`);
+const role = z
+  .enum(SITE_ROLES)
+  .meta({ description: 'full: N replicas of each key. witness: one. new: none.' });
 const ids = z.array(memberId).max(1024);
 
 const memberFields = {
@@ -46,6 +51,7 @@ const memberFields = {
   peerPort: port(1).meta({ description: 'Port for the other nodes.' }),
   httpPort: port(0).default(0).meta({ description: 'Port for HTTP; 0: none.' }),
   zone: zone.default('default'),
+  site: site.exactOptional().meta({ description: 'Its data center, in a cluster with sites.' }),
   weight: weight.default(1),
 };
 
@@ -55,6 +61,7 @@ export interface Join extends TopologyMember {
 }
 
 export const MEMBER_ID: z.ZodType<string> = memberId;
+export const SITE: z.ZodType<Site> = z.strictObject({ name: site, role });
 export const JOIN: z.ZodType<Join> = z.strictObject({
   ...memberFields,
   cluster: memberId
@@ -86,6 +93,7 @@ const memberJson = z.object({
       'owning: a member both before and after the change in progress. gone: the change proceeds without it, and it has no address.',
   }),
   zone: z.string(),
+  site: z.string().optional(),
   weight: z.number(),
   host: z.string().optional(),
   respPort: count.optional(),
@@ -100,9 +108,11 @@ const memberJson = z.object({
 });
 
 const change = z.object({
-  kind: z.enum(['join', 'leave', 'remove', 'replace', 'weight']),
+  kind: z.enum(['join', 'leave', 'remove', 'replace', 'weight', 'site']),
   id: z.int().meta({ description: 'Chosen at random by the node that proposed the change.' }),
-  nodes: z.array(z.string()).meta({ description: 'The nodes that join, leave or change weight.' }),
+  nodes: z
+    .array(z.string())
+    .meta({ description: 'The nodes that join, leave or change weight, or whose site changes.' }),
   gone: z.array(z.string()).meta({ description: 'The nodes that are permanently lost.' }),
   epoch: count.meta({ description: 'Its first epoch.' }),
   beganAt: z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' }),
@@ -154,6 +164,7 @@ export interface TopologySchemas {
   readonly NodeReplace: z.ZodType;
   readonly NodeWeight: z.ZodType;
   readonly TopologyForce: z.ZodType;
+  readonly TopologySite: z.ZodType;
 }
 
 /** Body schemas, by their names in the OpenAPI document. */
@@ -173,6 +184,10 @@ export const TOPOLOGY_SCHEMAS: TopologySchemas = {
       .meta({ description: 'The change in progress or, in phase steady, the last one.' }),
     members: z.array(memberJson),
     zones: z.array(z.object({ zone: z.string(), members: count, ...shares })),
+    sites: z
+      .array(z.object({ name: z.string(), role }))
+      .optional()
+      .meta({ description: 'Absent in a cluster without sites.' }),
     moves: moves.meta({
       description: 'Rebalancing progress of the responding node. Query every node for the total.',
     }),
@@ -189,6 +204,7 @@ export const TOPOLOGY_SCHEMAS: TopologySchemas = {
   NodeReplace: REPLACE,
   NodeWeight: WEIGHT,
   TopologyForce: FORCE,
+  TopologySite: SITE,
 };
 
 export const ID_PARAMETER: Json = {
@@ -291,6 +307,15 @@ export function topologyPaths(problems: Problems, coordinatorErrors: readonly Pr
         errorResponses,
         'TopologyForce',
         'Send this to one node only. Data that only the lost members held is lost.',
+      ),
+    },
+    '/v1/topology/sites': {
+      post: changeOperation(
+        'changeSite',
+        'Give a site replicas, or take them away',
+        errorResponses,
+        'TopologySite',
+        'Its nodes must have joined. In a cluster without sites, the members become the first site.',
       ),
     },
     ...memberPaths(errorResponses),

@@ -23,6 +23,7 @@ import {
   JOIN,
   REMOVE,
   REPLACE,
+  SITE,
   TOPOLOGY_QUERY,
   WEIGHT,
 } from './topology-schemas.ts';
@@ -70,6 +71,7 @@ const changes: readonly (readonly [
     (request) => ({ kind: 'weight', id: memberIdOf(request), ...parseBody(WEIGHT, request) }),
   ],
   ['post', '/topology/cancel', (request) => ({ kind: 'cancel', ...parseBody(EMPTY_BODY, request) })],
+  ['post', '/topology/sites', (request) => ({ kind: 'site', ...parseBody(SITE, request) })],
   ['post', '/topology/force', (request) => ({ kind: 'force', ...parseBody(FORCE, request) })],
 ];
 

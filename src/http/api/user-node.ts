@@ -395,6 +395,8 @@ function idsOf(request: TopologyRequest): string {
       return request.ids.join(' ');
     case 'force':
       return request.gone.join(' ');
+    case 'site':
+      return `${request.name} ${request.role}`;
     case 'cancel':
       return '';
     default:

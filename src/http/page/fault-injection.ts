@@ -17,9 +17,19 @@ import { validate } from '../api/schemas.ts';
 
 /**
  * `revive` resumes a frozen node or restarts a killed one. `cut` isolates a node from its peers, `slow`
- * delays its peer traffic, and `mend` undoes both. `add` starts another node.
+ * delays its peer traffic, and `mend` undoes both. `cut-site` and `mend-site` do so for the links between a node's
+ * site and the others. `add` starts another node.
  */
-export type FaultAction = 'kill' | 'freeze' | 'revive' | 'cut' | 'slow' | 'mend' | 'add';
+export type FaultAction =
+  | 'kill'
+  | 'freeze'
+  | 'revive'
+  | 'cut'
+  | 'slow'
+  | 'mend'
+  | 'cut-site'
+  | 'mend-site'
+  | 'add';
 
 export interface FaultInjector {
   readonly isAvailable: boolean;
@@ -42,7 +52,10 @@ export interface FaultInjector {
 const proxiedRoutes: ReadonlySet<string> = new Set(['batch', 'transactions']);
 
 const BODY: z.ZodType<{ id: string; treatment: FaultAction }> = z.discriminatedUnion('treatment', [
-  z.strictObject({ id: z.string(), treatment: z.enum(['kill', 'freeze', 'revive', 'cut', 'slow', 'mend']) }),
+  z.strictObject({
+    id: z.string(),
+    treatment: z.enum(['kill', 'freeze', 'revive', 'cut', 'slow', 'mend', 'cut-site', 'mend-site']),
+  }),
   z.strictObject({ id: z.literal('').default(''), treatment: z.literal('add') }),
 ]);
 

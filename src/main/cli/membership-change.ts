@@ -9,6 +9,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TopologyChangeJson, TopologyResponse } from '../../http/api/topology-json.ts';
 import type { TopologyPlan } from '../../http/api/topology-plan.ts';
+import type { SiteRole } from '../../ring/sites.ts';
 import type { TopologyMember } from '../../topology/topology.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { formatAddress, type Login } from '../common/http-call.ts';
@@ -46,6 +47,8 @@ export type NodeCommand =
   | { readonly kind: 'remove'; readonly ids: readonly string[]; readonly force: boolean }
   | { readonly kind: 'replace'; readonly id: string; readonly member: TopologyMember }
   | { readonly kind: 'weight'; readonly id: string; readonly weight: number }
+  | { readonly kind: 'site'; readonly name: string; readonly role: SiteRole }
+  | { readonly kind: 'lost-site'; readonly name: string; readonly force: boolean }
   | { readonly kind: 'cancel' };
 
 export interface Streams {
@@ -71,7 +74,9 @@ export async function runNodeChange(
   const found = await discover(options, streams);
   if (found === undefined) return EXIT.failed;
   const { snapshot, login, seeds } = found;
-  const call = callOf(command);
+  const resolved = command.kind === 'lost-site' ? removalOf(command, snapshot) : command;
+  if (typeof resolved === 'string') return printProblems([resolved], streams);
+  const call = callOf(resolved);
   if (options.plan) return printPlan(addressesOf(snapshot), call, login, options.json, streams);
   const result = await callWithFailover<TopologyResponse>(addressesOf(snapshot), call, login);
   if (!('body' in result)) return printProblems(result.problems, streams);
@@ -124,7 +129,19 @@ function deduplicate(problems: readonly string[]): string[] {
   });
 }
 
-function callOf(command: NodeCommand): NodeCall {
+/** Returns the removal of all members of a lost site, or why it is refused. */
+function removalOf(
+  { name, force }: Extract<NodeCommand, { kind: 'lost-site' }>,
+  { answers }: TopologySnapshot,
+): Extract<NodeCommand, { kind: 'remove' }> | string {
+  const ids = answers[0]!.members.filter(({ site }) => site === name).map(({ id }) => id);
+  const running = ids.filter((id) => answers.some(({ node }) => node === id));
+  if (ids.length === 0) return `no member is in site ${name}; nothing was changed`;
+  if (running.length === 0) return { kind: 'remove', ids, force };
+  return `${running.join(', ')} in ${name} still answered, and would go on acknowledging writes: stop the site first, or omit --lost; nothing was changed`;
+}
+
+function callOf(command: Exclude<NodeCommand, { kind: 'lost-site' }>): NodeCall {
   const path = (id: string, what: string): string => `/v1/nodes/${encodeURIComponent(id)}/${what}`;
   switch (command.kind) {
     case 'join':
@@ -139,6 +156,8 @@ function callOf(command: NodeCommand): NodeCall {
       return { path: path(command.id, 'replace'), method: 'POST', body: { member: command.member } };
     case 'weight':
       return { path: path(command.id, 'weight'), method: 'PUT', body: { weight: command.weight } };
+    case 'site':
+      return { path: '/v1/topology/sites', method: 'POST', body: { name: command.name, role: command.role } };
     case 'cancel':
       return { path: '/v1/topology/cancel', method: 'POST' };
   }

@@ -30,18 +30,21 @@ export function nodeCommand(): Command {
     .addCommand(cancelCommand());
 }
 
-function baseCommand(name: string, description: string): Command {
+export function baseCommand(name: string, description: string): Command {
   return addSeedOptions(new Command(name)).description(description).option('--json', 'print JSON');
 }
 
 /** Creates a command that starts a membership change and watches it. */
-function changeCommand(name: string, description: string): Command {
+export function changeCommand(name: string, description: string): Command {
   return baseCommand(name, description)
     .option('--plan', 'change nothing: print how much data would move, and how long it would take')
     .option('--no-wait', 'exit once the change has started; it continues in the background');
 }
 
-async function change(command: NodeCommand, options: ParsedOptions & { wait?: boolean }): Promise<void> {
+export async function change(
+  command: NodeCommand,
+  options: ParsedOptions & { wait?: boolean },
+): Promise<void> {
   exitOnBrokenPipe();
   process.once('SIGINT', () => {
     process.stderr.write(interruptedMessage);
@@ -91,7 +94,8 @@ function addMemberOptions(command: Command): Command {
     .requiredOption('--peer-port <port>', 'its peer port')
     .option('--resp-port <port>', 'its Redis port; 0: none (default: the peer port - 1000)')
     .option('--http-port <port>', 'its HTTP port; 0: none (default: the peer port + 1000)')
-    .option('--zone <name>', 'its failure domain: a host, a rack, a data centre', 'default')
+    .option('--zone <name>', 'its failure domain: a host, a rack, an availability zone', 'default')
+    .option('--site <name>', 'its data center, in a cluster with sites')
     .option('--weight <number>', 'its share of the data, relative to the others', '1');
 }
 
@@ -114,6 +118,7 @@ function memberOf(id: string, options: ParsedOptions): TopologyMember | undefine
       respPort: number('resp-port', options.respPort ?? peerPort - portStep, 0, 65_535),
       httpPort: number('http-port', options.httpPort ?? peerPort + portStep, 0, 65_535),
       zone: String(options.zone),
+      ...(options.site === undefined ? {} : { site: String(options.site) }),
       weight: number('weight', options.weight, 0.001, 1_000_000),
     };
   } catch (error) {

@@ -28,6 +28,8 @@ export function changeName({
       return `removal of ${gone.join(', ') || ids}`;
     case 'weight':
       return `weight change of ${ids}`;
+    case 'site':
+      return ids === '' ? 'naming of the first site' : `change of the site of ${ids}`;
     default:
       return `${kind} of ${ids}`;
   }
@@ -120,7 +122,7 @@ export function changeOutcome(
   { change, members }: Pick<TopologyResponse, 'change' | 'members'>,
 ): ChangeOutcome {
   if (watched === undefined || change?.id === watched.id) return change?.cancelled ? 'cancelled' : 'done';
-  if (watched.kind === 'weight') return 'unknown';
+  if (watched.kind === 'weight' || watched.kind === 'site') return 'unknown';
   const isIn = (id: string): boolean => {
     const state = members.find((member) => member.id === id)?.state;
     return state === 'owning' || state === 'leaving';

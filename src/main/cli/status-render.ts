@@ -10,6 +10,7 @@ import type { StatusResponse } from '../../http/status.ts';
 import type { FileStats } from '../../ports/storage.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import { formatReplicas } from './node-view.ts';
+import { siteLines } from './site-view.ts';
 import type { ClusterView, NodeView, PeerObservations, SharedReason } from './status-view.ts';
 
 export interface RenderOptions {
@@ -129,6 +130,7 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
     lines.push(...wrapped(`Last backup: ${formatDuration(ageMs)} ago (${id})`, textWidth));
   }
   lines.push('', ...tableLines(view, visible, paint), '');
+  if (view.sites !== undefined) lines.push(...siteLines(view.sites), '');
   lines.push(...wrapped(verdictLine(view), textWidth).map((line) => paint(line, verdictTones[view.verdict])));
   for (const reason of view.reasons.slice(0, reasonsMax)) {
     lines.push('', ...reasonLines(reason, textWidth, paint));

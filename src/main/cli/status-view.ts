@@ -17,6 +17,7 @@ import type {
   Verdict,
 } from '../../node/api/status.ts';
 import { differencesOf } from './policy-view.ts';
+import { type SiteView, siteViewsOf } from './site-view.ts';
 import type { ClusterReport, NodeReport } from './status-fetch.ts';
 
 /** A node as its peers see it. */
@@ -44,6 +45,8 @@ export interface NodeView {
   readonly id: string;
   readonly address: string;
   readonly zone: string;
+  /** Absent in a cluster without sites. */
+  readonly site?: string;
   readonly answer: StatusResponse | undefined;
   readonly problem: string;
   readonly others: PeerObservations;
@@ -65,6 +68,8 @@ export interface ClusterView {
   readonly cluster: string;
   readonly epoch: number;
   readonly replicas: number;
+  /** Absent in a cluster without sites. */
+  readonly sites?: readonly SiteView[];
   /** The Dure versions of the responding nodes. */
   readonly versions: readonly string[];
   readonly verdict: Verdict;
@@ -108,6 +113,7 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
     cluster: first?.cluster ?? '',
     epoch: Math.max(0, ...answers.map(({ epoch }) => epoch)),
     replicas: first?.replicas ?? 0,
+    ...(answers.some(({ sites }) => sites !== undefined) ? { sites: siteViewsOf(answers) } : {}),
     versions: [...new Set(answers.map(({ version }) => version))].sort(),
     verdict: sorted[0]?.severity ?? 'well',
     settled: answers.length === nodes.length && answers.every(({ settled }) => settled),
@@ -139,8 +145,16 @@ function adviceOf(answers: readonly StatusResponse[]): string {
 
 function nodeView(report: NodeReport, answers: readonly StatusResponse[]): NodeView {
   const { id, address, answer, problem } = report;
-  const zone = answers[0]?.members.find((member) => member.id === id)?.zone ?? '';
-  return { id, address, zone, answer, problem, others: peerViewOf(id, answers) };
+  const { zone = '', site } = answers[0]?.members.find((member) => member.id === id) ?? {};
+  return {
+    id,
+    address,
+    zone,
+    ...(site === undefined ? {} : { site }),
+    answer,
+    problem,
+    others: peerViewOf(id, answers),
+  };
 }
 
 function peerViewOf(id: string, answers: readonly StatusResponse[]): PeerObservations {

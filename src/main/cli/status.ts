@@ -17,6 +17,7 @@ import {
   type Output,
   type SeedOptions,
 } from './cluster-seeds.ts';
+import { siteLines } from './site-view.ts';
 import { type ClusterReport, fetchClusterStatus } from './status-fetch.ts';
 import { withKeyNames } from './status-login.ts';
 import { renderCluster } from './status-render.ts';
@@ -51,6 +52,26 @@ export async function runStatus(
   }
 }
 
+/** `dure site list`. Returns the exit code. */
+export async function runSiteList(
+  options: SeedOptions & { readonly json: boolean },
+  out: Output = process.stdout,
+  stderr: Output = process.stderr,
+): Promise<number> {
+  const seeds = findSeeds(options, stderr);
+  if (seeds === undefined) return EXIT.failed;
+  const cluster = await fetchWithLogin(seeds, options);
+  if (cluster.nodes.length === 0) {
+    stderr.write(formatNoResponse(cluster, 'site list'));
+    return EXIT.failed;
+  }
+  const { sites = [] } = clusterView(cluster);
+  if (options.json) out.write(`${JSON.stringify({ sites }, undefined, 2)}\n`);
+  else if (sites.length > 0) out.write(`${siteLines(sites).join('\n')}\n`);
+  else out.write('The cluster has no sites. "dure site add NAME" makes its nodes the first.\n');
+  return 0;
+}
+
 async function printStatus(
   options: StatusOptions,
   seeds: readonly string[],
@@ -77,7 +98,7 @@ async function printStatus(
   return options.check && view.verdict !== 'well' ? EXIT.notWell : 0;
 }
 
-async function fetchWithLogin(seeds: readonly string[], options: StatusOptions): Promise<ClusterReport> {
+async function fetchWithLogin(seeds: readonly string[], options: SeedOptions): Promise<ClusterReport> {
   const login = loginOf(options);
   const cluster = await fetchClusterStatus(seeds, timeoutMs, {
     tls: typeof login === 'object' ? login.tls : undefined,

@@ -13,6 +13,7 @@ import { type Policy, type PolicyRule, PolicyTable } from '../../coordinator/pol
 import { type PolicySpec, resolvePolicy } from '../../coordinator/policy-text.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
 import { databasePrefix } from '../../ring/databases.ts';
+import type { Site } from '../../ring/sites.ts';
 import { formatAddress } from '../common/http-call.ts';
 import { type JoinToken, readToken } from '../pki/join-token.ts';
 import { budgetWarning, withinBudget } from './memory-budget.ts';
@@ -29,6 +30,7 @@ import {
   type StorageConfig,
 } from './schema.ts';
 import { emptySecuritySettings } from './security.ts';
+import { bootstrapSites, checkSites } from './sites.ts';
 import { type ConfigProblem, type MergedSources, mergeSources, type Sources, suggestion } from './sources.ts';
 import { decodedText, withoutLineEnd } from './text.ts';
 import { checkTls, type PeerFiles, peerFilesOf, type TlsFiles, tlsFilesOf } from './tls.ts';
@@ -54,6 +56,8 @@ export interface NodeConfig {
   readonly partitions: number;
   /** The configured replication factor N. A cluster with fewer members keeps one replica on each. */
   readonly replicas: number;
+  /** The sites at bootstrap. Empty if the members name none. */
+  readonly sites: readonly Site[];
   readonly policy: Policy;
   readonly policies: readonly PolicyRule[];
   /** The policies as written, before N is applied; see `policyTableOf`. */
@@ -192,6 +196,7 @@ function membersOf(
       peerPort: peer,
       httpPort: http,
       zone: values.zone ?? 'default',
+      ...(values.site === undefined ? {} : { site: values.site }),
       weight: values.weight ?? 1,
     };
     checkMembers([self], ['ports'], report);
@@ -199,6 +204,7 @@ function membersOf(
     return [self];
   }
   checkMembers(members, ['members'], report);
+  checkSites(values, members, report);
   const index = members.findIndex((member) => member.id === nodeId);
   if (index < 0) {
     const ids = members.map((member) => member.id);
@@ -218,11 +224,13 @@ function membersOf(
       `expected ${self[field]}, as members specifies for "${nodeId}", or nothing; found ${ports[key]}`,
     );
   }
-  for (const field of ['host', 'zone', 'weight'] as const) {
+  for (const field of ['host', 'zone', 'site', 'weight'] as const) {
     if (values[field] === undefined || values[field] === self[field]) continue;
     report(
       [field],
-      `expected ${self[field]}, as members specifies for "${nodeId}", or nothing; found ${values[field]}`,
+      self[field] === undefined
+        ? `expected nothing, because members specifies no ${field} for "${nodeId}"; found ${values[field]}`
+        : `expected ${self[field]}, as members specifies for "${nodeId}", or nothing; found ${values[field]}`,
     );
   }
   checkJoin(values, self, report);
@@ -393,6 +401,7 @@ function complete(
     join: values.join,
     partitions: values.partitions,
     replicas: values.replicas,
+    sites: bootstrapSites(values, members),
     notifyKeyspaceEvents: eventClassesOf(values.notifyKeyspaceEvents)!,
     crossSlot: values.crossSlot,
     policy: resolvePolicy(values.policy, n),

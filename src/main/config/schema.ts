@@ -35,6 +35,7 @@ import {
   PORT_OR_NONE,
   required,
   type SettingMetadata,
+  SITE_NAME,
   setting,
   show,
   stringList,
@@ -111,15 +112,22 @@ function reader<T>(read: (value: unknown) => ParseResult<T>): z.ZodType<T> {
 const policy = reader<PolicySpec>((value) => readPolicy(value ?? 'PA/EC'));
 const rule = reader(readRule);
 
-const member = z.strictObject({
+const memberFields = z.strictObject({
   id: required(NAME, 'node ID; must never change'),
   host: setting(HOST, '127.0.0.1', 'address that clients and peers connect to'),
   respPort: required(PORT_OR_NONE, 'Redis port; 0: none'),
   peerPort: required(PORT, 'peer port'),
   httpPort: required(PORT_OR_NONE, 'HTTP port; 0: none'),
-  zone: setting(NAME, 'default', 'failure domain: a rack, a host, a data centre'),
+  zone: setting(NAME, 'default', 'failure domain: a host, a rack, an availability zone'),
+  site: optional(SITE_NAME, 'none', 'data center; all members have one, or none has'),
   weight: setting(number(0.001, 1_000_000, false), 1, 'its share of the data, relative to the others'),
 });
+
+function withoutAbsentSite({ site, ...member }: z.output<typeof memberFields>): MemberConfig {
+  return site === undefined ? member : { ...member, site };
+}
+
+const member = memberFields.transform(withoutAbsentSite);
 
 function list<T extends z.ZodType>(item: T, metadata: Omit<SettingMetadata, 'text' | 'defaultText'>) {
   return describe(
@@ -386,6 +394,7 @@ const policyFields: Readonly<Record<string, ValueSchema>> = {
   siblingsRead: { enum: ['newest', 'error'] },
   ttl: { anyOf: [{ type: 'string' }, { type: 'integer' }] },
   evict: { type: 'boolean' },
+  home: { type: 'string' },
 };
 const policySchema: ValueSchema = {
   anyOf: [
@@ -413,6 +422,11 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   bind: optional(HOST, 'host', 'address to listen on; 0.0.0.0 for all'),
   ports,
   zone: optional(NAME, "the member's zone, else default", 'failure domain of this node'),
+  site: optional(
+    SITE_NAME,
+    "the member's site, else none",
+    'data center of this node, in a cluster with sites',
+  ),
   weight: optional(
     number(0.001, 1_000_000, false),
     "the member's weight, else 1",
@@ -421,7 +435,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   members: list(member, {
     description: 'the initial members of the cluster, including this node; none: a single node',
     expected: 'a list of members',
-    schema: { type: 'array', items: fieldsSchema(member.shape) },
+    schema: { type: 'array', items: fieldsSchema(memberFields.shape) },
   }),
   join: setting(
     ADDRESSES,
@@ -437,6 +451,16 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
     },
     1024,
     'number of ring partitions; fixed when the cluster is created',
+  ),
+  primarySite: optional(
+    SITE_NAME,
+    'the first by name',
+    'at bootstrap, the site whose nodes lead linearizable keys',
+  ),
+  witnessSite: optional(
+    SITE_NAME,
+    'none',
+    'at bootstrap, the site that holds one replica of each key instead of N',
   ),
   replicas: setting(integer(1, 15), 3, 'N, the replication factor (limited to the number of nodes)'),
   policy: describe(policy, {
@@ -558,6 +582,7 @@ export interface MemberConfig {
   readonly peerPort: number;
   readonly httpPort: number;
   readonly zone: string;
+  readonly site?: string;
   readonly weight: number;
 }
 
@@ -629,6 +654,9 @@ export interface RawConfig {
     readonly http?: number | undefined;
   };
   readonly zone: string | undefined;
+  readonly site: string | undefined;
+  readonly primarySite: string | undefined;
+  readonly witnessSite: string | undefined;
   readonly weight: number | undefined;
   readonly members: readonly MemberConfig[];
   readonly join: readonly string[];
@@ -662,7 +690,7 @@ export interface Issue {
 export function keysAt(path: readonly (string | number)[]): readonly string[] {
   const [first] = path;
   if (first === undefined) return Object.keys(tree);
-  if (first === 'members') return Object.keys(member.shape);
+  if (first === 'members') return Object.keys(memberFields.shape);
   return Object.keys(sections[String(first)]?.shape ?? {});
 }
 

@@ -6,6 +6,7 @@
  */
 
 import { z } from 'zod';
+import { SITE_NAME_PATTERN, SITE_NAME_SYNTAX } from '../../ring/sites.ts';
 import { readToken } from '../pki/join-token.ts';
 
 /** The subset of JSON Schema used to describe values to editors. Omitted fields impose no constraint. */
@@ -53,6 +54,16 @@ function normalized(value: unknown): unknown {
 }
 
 const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
+
+export const SITE_NAME: ValueType<string> = {
+  expected: SITE_NAME_SYNTAX,
+  text: true,
+  schema: { type: 'string', pattern: SITE_NAME_PATTERN.source },
+  read: (value) => {
+    const name = typeof value === 'number' ? String(value) : value;
+    return typeof name === 'string' && SITE_NAME_PATTERN.test(name) ? name : undefined;
+  },
+};
 
 export const NAME: ValueType<string> = {
   expected: '1 to 64 chars of A-Z a-z 0-9 . _ -',

@@ -22,7 +22,15 @@ import { LockedError, lockDirectory, lockOwner } from '../process/directory-lock
 import { VERSION } from '../version.ts';
 import { commandOf, dataDirOptions, displayPath } from './command-hints.ts';
 import { type ClusterFile, dataOf, departedFrom, ignoreFolder, readClusterFile } from './files.ts';
-import { DEV_NODES_MAX, earlierSpecs, hasChanged, type NodeSpec, nodeSpecOf, portOf } from './node-specs.ts';
+import {
+  DEV_NODES_MAX,
+  DEV_SITES,
+  earlierSpecs,
+  hasChanged,
+  type NodeSpec,
+  nodeSpecOf,
+  portOf,
+} from './node-specs.ts';
 import { Resize } from './resize.ts';
 import { formatRemoved, Supervisor, signalOwner } from './supervisor.ts';
 
@@ -34,6 +42,10 @@ export interface DevOptions {
    * ports 2000 higher. Default: as in the last run, otherwise 6371.
    */
   readonly port: number | undefined;
+  /** The number of sites at bootstrap. */
+  readonly sites?: number | undefined;
+  /** The delay in each direction between two sites, in milliseconds. */
+  readonly delayMs?: number | undefined;
   readonly dataDir: string;
   /** Settings for every node, by flag name. */
   readonly flags: ReadonlyMap<string, string>;
@@ -54,6 +66,7 @@ export const DEV_OWN_SETTINGS: ReadonlySet<string> = new Set([
   'ports.http',
   'members',
   'zone',
+  'site',
   'weight',
   'join',
 ]);
@@ -113,6 +126,7 @@ export async function runDev(options: DevOptions): Promise<number> {
       config,
       settings: await withDevCa(settingsOf(options), config, dataDir),
       autoscale: options.autoscale,
+      delayMs: options.delayMs ?? 0,
     });
   } finally {
     release();
@@ -135,15 +149,17 @@ function presentIn(dataDir: string, file: ClusterFile | undefined): ClusterFile 
   return { nodes: file.nodes.filter(({ id }) => !departed.has(id)) };
 }
 
-function planOf({ nodes, port }: DevOptions, earlier: ClusterFile | undefined): DevPlan {
+function planOf({ nodes, port, sites }: DevOptions, earlier: ClusterFile | undefined): DevPlan {
   const before = earlier === undefined ? undefined : portOf(earlier);
   const used = port ?? before ?? DEV_PORT_DEFAULT;
   if (earlier !== undefined && earlier.nodes.length > 0) {
     return { specs: earlierSpecs(earlier, used), nodes, port: used };
   }
-  const count = nodes ?? DEV_NODES_DEFAULT;
+  const count = nodes ?? DEV_NODES_DEFAULT * (sites || 1);
   const bootstrapCount = Number.isInteger(count) ? Math.max(1, Math.min(count, DEV_NODES_MAX)) : 1;
-  const specs = Array.from({ length: bootstrapCount }, (_, i) => nodeSpecOf(i + 1, used, false));
+  const specs = Array.from({ length: bootstrapCount }, (_, i) =>
+    nodeSpecOf(i + 1, used, false, sites ? DEV_SITES[Math.floor((i * sites) / bootstrapCount)] : undefined),
+  );
   return { specs, nodes: count, port: used };
 }
 
@@ -174,6 +190,16 @@ function validate(
   if (nodes !== undefined && !(Number.isInteger(nodes) && nodes >= 1 && nodes <= DEV_NODES_MAX)) {
     problems.push({ where: '--nodes', message: `expected a whole number from 1 to ${DEV_NODES_MAX}` });
   }
+  const { sites, delayMs } = options;
+  const siteCount = new Set(members.flatMap(({ site }) => site ?? [])).size;
+  if (sites !== undefined && !(Number.isInteger(sites) && sites >= 1 && sites <= DEV_SITES.length))
+    problems.push({ where: '--sites', message: `expected a whole number from 1 to ${DEV_SITES.length}` });
+  else if (sites !== undefined && sites !== siteCount) {
+    const message = `the cluster would have ${siteCount}: a site needs a node, and an earlier run keeps its sites`;
+    problems.push({ where: '--sites', message });
+  }
+  if (delayMs !== undefined && siteCount < 2)
+    problems.push({ where: '--delay', message: 'it applies between sites: add --sites 3' });
   if (!Number.isInteger(port) || port < 1 || port + DEV_NODES_MAX + 2000 > 65535) {
     problems.push({
       where: '--port',
@@ -262,6 +288,7 @@ interface Cluster {
   /** Settings common to all nodes. */
   readonly settings: Readonly<Record<string, unknown>>;
   readonly autoscale: LocalAutoscale | undefined;
+  readonly delayMs: number;
 }
 
 async function runCluster(cluster: Cluster): Promise<number> {
@@ -279,6 +306,7 @@ async function runCluster(cluster: Cluster): Promise<number> {
     settings,
     environment: nodeEnvironment(),
     isPretty,
+    wideDelayMs: cluster.delayMs,
   });
   supervisor.start(plan.specs);
   await Promise.race([Promise.all(supervisor.children.map(({ settled }) => settled)), stopped]);
@@ -312,7 +340,7 @@ function welcome({ dataDir, plan, config }: Cluster, supervisor: Supervisor): st
   const count = children.length;
   const n = Math.min(replicas, count);
   const rows = children.map(({ node, pid, isReady }) => [
-    node.id,
+    node.site === undefined ? node.id : `${node.id} in ${node.site}`,
     `127.0.0.1:${node.respPort}`,
     `http://127.0.0.1:${node.httpPort}/health/ready`,
     `127.0.0.1:${node.peerPort}`,

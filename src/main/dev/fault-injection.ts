@@ -26,11 +26,15 @@ interface ParentMessage {
   readonly links?: LinkFault;
 }
 
+/** The fault that arrived before the node had a transport. */
+let earlyFault: LinkFault | undefined;
+
 /** Subscribes to the link faults that `dure dev` injects. Undefined if the process has no IPC channel. */
 export const onLinkFault: ((set: (fault: LinkFault) => void) => void) | undefined =
   process.send === undefined
     ? undefined
     : (set) => {
+        if (earlyFault !== undefined) set(earlyFault);
         process.on('message', ({ links }: ParentMessage) => {
           if (links !== undefined) set(links);
         });
@@ -42,6 +46,7 @@ export function parentFaultInjector(tls: CallTls): FaultInjector {
   if (process.send !== undefined) {
     process.on('message', (message: ParentMessage) => {
       mayBreak ||= message.mayBreak === true;
+      earlyFault = message.links ?? earlyFault;
     });
   }
   return {

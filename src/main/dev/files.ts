@@ -21,6 +21,8 @@ import { readMembersFile } from '../process/identity-file.ts';
 /** A node in `cluster.json`. */
 export interface ClusterNode {
   readonly id: string;
+  /** Absent in a cluster without sites. */
+  readonly site?: string;
   /** 0 if the process could not be started. */
   readonly pid: number;
   readonly respPort: number;
@@ -88,11 +90,22 @@ function nodesByFolders(dataDir: string): ClusterNode[] {
     const { respPort, peerPort, httpPort } = ports.get(id) ?? { respPort: 0, peerPort: 0, httpPort: 0 };
     const joined = settings[i]!.join === undefined ? {} : { joined: true };
     const config = join(dataDir, id, 'node.yaml');
-    return { id, pid: 0, respPort, peerPort, httpPort, config, argv: [], ...joined };
+    const site = ports.get(id)?.site;
+    return {
+      id,
+      ...(site === undefined ? {} : { site }),
+      pid: 0,
+      respPort,
+      peerPort,
+      httpPort,
+      config,
+      argv: [],
+      ...joined,
+    };
   });
 }
 
-type Ports = Pick<MemberConfig, 'respPort' | 'peerPort' | 'httpPort'>;
+type Ports = Pick<MemberConfig, 'respPort' | 'peerPort' | 'httpPort' | 'site'>;
 
 const folderName = /^n\d{1,3}$/;
 const nodeFiles: readonly string[] = ['node.yaml', 'data'];

@@ -21,12 +21,15 @@ export interface NodeSpec {
 export const DEV_HOST = '127.0.0.1';
 /** The maximum number of nodes. */
 export const DEV_NODES_MAX = 100;
+/** The names of the sites, in the order of their nodes and ports. */
+export const DEV_SITES: readonly string[] = ['a', 'b', 'c', 'd', 'e'];
 
 /** Returns the spec of node `n{number}` in a cluster whose first node has Redis port `port`. */
-export function nodeSpecOf(number: number, port: number, joined: boolean): NodeSpec {
+export function nodeSpecOf(number: number, port: number, joined: boolean, site?: string): NodeSpec {
   const i = number - 1;
   const ports = { respPort: port + i, peerPort: port + 1000 + i, httpPort: port + 2000 + i };
-  return { member: { id: `n${number}`, host: DEV_HOST, ...ports, zone: 'default', weight: 1 }, joined };
+  const place = { zone: 'default', ...(site === undefined ? {} : { site }), weight: 1 };
+  return { member: { id: `n${number}`, host: DEV_HOST, ...ports, ...place }, joined };
 }
 
 function numberOf(id: string): number {
@@ -45,7 +48,7 @@ export function portOf({ nodes }: ClusterFile): number | undefined {
 
 /** Returns the specs of an earlier run's nodes, for the base port `port`. */
 export function earlierSpecs({ nodes }: ClusterFile, port: number): NodeSpec[] {
-  return nodes.map(({ id, joined }) => nodeSpecOf(numberOf(id), port, joined === true));
+  return nodes.map(({ id, joined, site }) => nodeSpecOf(numberOf(id), port, joined === true, site));
 }
 
 /** Returns true if the membership has changed since bootstrap, after which addresses must not change. */
@@ -56,14 +59,17 @@ export function hasChanged(dataDir: string, { nodes }: ClusterFile): boolean {
   });
 }
 
-/** Returns a spec for a new node, with the first ID that is unused and has no leftover directory. */
+/** Returns a spec for a new node in the smallest site, with the first ID that is unused and has no leftover directory. */
 export function nextNodeSpec(
   dataDir: string,
   specs: readonly NodeSpec[],
   port: number,
 ): NodeSpec | undefined {
+  const [smallest] = [...Map.groupBy(specs, ({ member }) => member.site)].sort(
+    ([, a], [, b]) => a.length - b.length,
+  );
   for (let number = 1; number <= DEV_NODES_MAX; number++) {
-    const spec = nodeSpecOf(number, port, true);
+    const spec = nodeSpecOf(number, port, true, smallest?.[0]);
     const { id } = spec.member;
     const isFree = !specs.some(({ member }) => member.id === id) && !existsSync(join(dataDir, id));
     if (isFree) return spec;
@@ -94,6 +100,15 @@ export function nodeOf(
   config: string,
   argv: readonly string[],
 ): Omit<ClusterNode, 'pid'> {
-  const { id, respPort, peerPort, httpPort } = member;
-  return { id, respPort, peerPort, httpPort, config, argv, ...(joined ? { joined } : {}) };
+  const { id, site, respPort, peerPort, httpPort } = member;
+  return {
+    id,
+    ...(site === undefined ? {} : { site }),
+    respPort,
+    peerPort,
+    httpPort,
+    config,
+    argv,
+    ...(joined ? { joined } : {}),
+  };
 }

@@ -48,6 +48,8 @@ const pollIntervalMs = 250;
 const script = fileURLToPath(import.meta.url).replace(/dev[\\/]supervisor(\.[jt]s)$/, 'cli$1');
 
 export interface SupervisorOptions {
+  /** The delay in each direction between two sites, in milliseconds. */
+  readonly wideDelayMs?: number;
   readonly dataDir: string;
   /** Redis port of node `n1`. */
   readonly port: number;
@@ -60,6 +62,7 @@ export interface SupervisorOptions {
 }
 
 export class Supervisor {
+  readonly #cutSites: Set<string | undefined> = new Set();
   readonly #options: SupervisorOptions;
   /** In start order. */
   readonly #children: ManagedChild[] = [];
@@ -146,6 +149,8 @@ export class Supervisor {
       // Enable fault injection on the node's status page.
       subprocess.send({ mayBreak: true }, () => {});
     });
+    // Before its first heartbeat, which measures the round trip.
+    if (child.node.site !== undefined) this.#setLinks(child, 'mend');
     const onExit = (code: number | null, signal: string | null): void => {
       if (code === EXIT.notMember) child.departed ??= 'removed';
       this.#onExit(child, describeExit(code, signal), code !== 0);
@@ -228,10 +233,28 @@ export class Supervisor {
       child.isKilled = true;
       this.#signal(child, 'SIGKILL');
     } else if (treatment === 'freeze') this.#signal(child, 'SIGSTOP');
-    else if (treatment !== 'revive') child.subprocess?.send({ links: linkFaults[treatment] }, () => {});
+    else if (treatment === 'cut-site' || treatment === 'mend-site')
+      this.#setSiteLinks(child, treatment === 'cut-site');
+    else if (treatment !== 'revive') this.#setLinks(child, treatment);
     else if (child.hasExited) this.#restart(child);
     else if (child.isKilled) child.isRestartPending = true;
     else this.#signal(child, 'SIGCONT');
+  }
+
+  #setLinks({ node: { site }, subprocess }: ManagedChild, fault: keyof typeof linkFaults): void {
+    const wide = { isCut: this.#cutSites.has(site), delayMs: this.#options.wideDelayMs ?? 0 };
+    subprocess?.send(
+      { links: { ...linkFaults[fault], ...(wide.isCut || wide.delayMs > 0 ? { wide } : {}) } },
+      () => {},
+    );
+  }
+
+  /** Cuts a node's site off from the others, or connects it again. */
+  #setSiteLinks({ node: { site } }: ManagedChild, isCut: boolean): void {
+    if (isCut) this.#cutSites.add(site);
+    else this.#cutSites.delete(site);
+    for (const child of this.#members)
+      if (child.node.site === site && !child.hasExited) this.#setLinks(child, 'mend');
   }
 
   /** Adds a node on request from the status page. */

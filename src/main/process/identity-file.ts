@@ -147,8 +147,12 @@ function compare(mismatches: string[], what: string, was: unknown, is: unknown):
   if (was !== is) mismatches.push(`${what} was ${JSON.stringify(was)} and is now ${JSON.stringify(is)}`);
 }
 
-function placedBy({ members }: NodeConfig): string[] {
-  return members.map(({ id, weight, zone }) => `${id} ${weight} ${zone}`).sort();
+function placedBy({ members, sites }: NodeConfig): string[] {
+  const inSite = (name: string | undefined): string => {
+    const at = sites.findIndex((site) => site.name === name);
+    return at < 0 ? '' : ` in ${sites[at]!.role} site ${name}, number ${at + 1}`;
+  };
+  return members.map(({ id, weight, zone, site }) => `${id} ${weight} ${zone}${inSite(site)}`).sort();
 }
 
 /**
@@ -215,7 +219,7 @@ export function writeMembersFile({ dataDir }: NodeConfig, { epoch, read, members
   const file: MembersFile = {
     format: 1,
     epoch,
-    replicas: read.listLength,
+    replicas: read.siteListLength,
     members: members.map(({ id, host, httpPort }) => ({
       id,
       http: httpPort === 0 ? '' : formatAddress(host, httpPort),

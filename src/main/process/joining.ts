@@ -244,10 +244,10 @@ class JoinDeferredError extends Error {
  * @throws JoinDeferredError if it should be retried; StartError if that is pointless; or a system error
  */
 async function requestJoin(config: JoinConfig, address: string, tlsMode: PeerTlsMode): Promise<Topology> {
-  const { id, host, respPort, peerPort, httpPort, zone, weight } = config.self;
+  const { id, host, respPort, peerPort, httpPort, zone, site, weight } = config.self;
   const before = await topologyOf(config, address);
   if (!before.has(id)) {
-    const body = { id, host, respPort, peerPort, httpPort, zone, weight, cluster: config.clusterName };
+    const body = { id, host, respPort, peerPort, httpPort, zone, site, weight, cluster: config.clusterName };
     await config.beforeJoin?.();
     const headers = tlsMode === undefined ? {} : { [PEERS_HEADER]: tlsMode };
     const login = { password: config.password, tls: { ...callTlsOf(config.tls), dialPeer: config.dialPeer } };
@@ -371,8 +371,8 @@ export function checkAddress({ self, nodeId, dataDir }: NodeConfig, topology: To
 export function topologyWarnings({ self, members, join }: NodeConfig, topology: Topology): string[] {
   const warnings: string[] = [];
   const known = topology.member(self.id)!;
-  for (const field of ['zone', 'weight'] as const) {
-    if (known[field] === self[field]) continue;
+  for (const field of ['zone', 'site', 'weight'] as const) {
+    if (known[field] === self[field] || self[field] === undefined) continue;
     const advice = field === 'weight' ? '; "dure node weight" changes it' : '';
     warnings.push(
       `${field} of this node is ${self[field]} in the configuration and ${known[field]} in the topology, ` +

@@ -176,7 +176,10 @@ async function assemble(
   const driver = makeDriver(config, clock);
   const tcp = makeTransport(config, topology, security?.tls, { clock, random, log });
   const links =
-    tcp === undefined || options.onLinks === undefined ? undefined : new FaultInjectingTransport(tcp);
+    tcp === undefined || options.onLinks === undefined
+      ? undefined
+      : new FaultInjectingTransport(tcp, config.nodeId);
+  links?.setSites(topology?.members ?? config.members);
   if (links !== undefined) options.onLinks!((fault) => links.set(fault));
   const transport = links ?? tcp ?? SINGLE_NODE_TRANSPORT;
   const ports = { clock, random, transport, storage, log, eventLoop: driver };
@@ -420,7 +423,11 @@ function nodeOptions(
     id: config.nodeId,
     clusterName: config.clusterName,
     members,
-    table: place(undefined, members, { partitionCount: config.partitions, replicaCount: config.replicas }),
+    table: place(undefined, members, {
+      partitionCount: config.partitions,
+      replicaCount: config.replicas,
+      sites: config.sites,
+    }),
     ...(topology === undefined ? {} : { topology }),
     policies: policyTableOf(config, n),
     durability: config.storage.durability,

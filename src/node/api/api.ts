@@ -164,6 +164,10 @@ export interface KeysView {
   readonly mayHaveOlderOrigin: boolean;
   /** See `KeysApi`. */
   readonly mayCrossSlots: boolean;
+  /** False if `isWrittenBySeveralSites` is false for every key. */
+  readonly hasSeveralSites: boolean;
+  /** Returns true if each site runs the key's updates on its own copy: it is neither linearizable nor has a home. */
+  isWrittenBySeveralSites(key: ByteString): boolean;
   /**
    * Returns the live value, or undefined if the key does not exist. @throws CodedError if the quorum read
    * failed
@@ -288,6 +292,8 @@ export interface MemberView {
   readonly peerPort: number;
   readonly httpPort: number;
   readonly zone: string;
+  /** Absent in a cluster without sites. */
+  readonly site?: string;
   readonly weight: number;
   /** Whether requests are sent to it. Always true for the node itself. */
   readonly live: boolean;

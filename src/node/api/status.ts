@@ -10,6 +10,7 @@
 
 import type { FileStats } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { Site } from '../../ring/sites.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import type { ChangeKind } from '../../topology/topology.ts';
 import type { FullReason, SizeLimit } from './eviction.ts';
@@ -91,6 +92,8 @@ export interface MemberStatus {
   readonly respPort: number;
   readonly httpPort: number;
   readonly zone: string;
+  /** Absent in a cluster without sites. */
+  readonly site?: string;
   /**
    * Its role in the topology: `joining` while it copies its future partitions, `leaving` while it hands over
    * its partitions.
@@ -312,6 +315,19 @@ export interface PoliciesStatus {
   readonly inForce: string;
 }
 
+/** A site, as one node sees it. */
+export interface SiteStatus extends Site {
+  readonly isOwn: boolean;
+  readonly members: number;
+  readonly reachable: number;
+  /** To its nearest member; null if no other node is reachable there. */
+  readonly roundTripMs: number | null;
+  /** The age of the oldest row that this node knows the site to lack; 0 for its own. */
+  readonly lagMs: number;
+  /** True if linearizable keys would stay available without the site, given the members that are live now. */
+  readonly isLossSurvived: boolean;
+}
+
 /** The last good backup. Its location is left out, because the status needs no login. */
 export interface BackupStatus {
   readonly id: string;
@@ -427,6 +443,8 @@ export interface NodeStatus {
   readonly horizon?: HorizonView;
   readonly past?: RebuildStatus;
   readonly policies?: PoliciesStatus;
+  /** Omitted in a cluster without sites. */
+  readonly sites?: readonly SiteStatus[];
   /** Omitted if no backup is recorded. */
   readonly backup?: BackupStatus;
   /** Omitted until a key under the `siblings` policy has been accessed. */

@@ -284,10 +284,11 @@ function describeChange({ kind, nodes, gone, cancelled }: ChangeStatus): string 
     remove: 'removal',
     weight: 'weight change',
     replace: 'replacement',
+    site: 'site change',
   };
   const subjects = kind === 'remove' || kind === 'replace' ? gone : nodes;
   const by = kind === 'replace' ? ` by ${nodes.join(', ')}` : '';
-  return `the ${named[kind]} of ${subjects.join(', ')}${by}${cancelled ? ', which was cancelled,' : ''}`;
+  return `the ${named[kind]} of ${subjects.join(', ') || 'all members'}${by}${cancelled ? ', which was cancelled,' : ''}`;
 }
 
 /** Describes a member's remaining work for the change. */

@@ -71,19 +71,24 @@ export class OpenCollections implements Collections {
   readonly #users: Map<number, SlotUser> = new Map();
   /** The latest wall time at which cached values may have been expired, in milliseconds. */
   #wallMax = 0;
-  onSeriesAbandoned: Collections['onSeriesAbandoned'] = undefined;
+  onSeriesAbandoned: Collections['onSeriesAbandoned'];
 
-  /** @param wake schedules a callback at the end of the event-loop iteration */
+  /**
+   * @param wake schedules a callback at the end of the event-loop iteration
+   * @param other those of the node's other lane, whose memory budget and cleaner these share
+   */
   constructor(
     context: () => NodeContext,
     storage: Storage,
     wake: () => void,
     limits: PartLimits | undefined,
+    other?: OpenCollections,
   ) {
     this.#context = context;
     this.#partsPerIteration = limits?.partsPerIteration ?? partsPerIterationDefault;
     this.#cache = new CollectionCache(limits);
-    this.#budget = new IndexBudget(limits?.indexBytesMax);
+    this.#budget = other === undefined ? new IndexBudget(limits?.indexBytesMax) : other.#budget;
+    this.onSeriesAbandoned = other?.onSeriesAbandoned;
     this.#scanner = new PartScan(() => context().replica, storage, wake);
     this.#standbys = new StandbyCollections(context, this, this.#cache);
   }

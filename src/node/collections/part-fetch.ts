@@ -6,6 +6,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
+import { type Plan, policyIn } from '../../coordinator/plan.ts';
 import { hasStrictQuorumOverlap, quorumOf } from '../../coordinator/policy.ts';
 import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -109,7 +110,9 @@ export class PartFetch extends InFlightRequest {
       this.#collections.open(this.#head, this.#pending, this.#reader, this.#done);
     } else if (this.#cached.timestamp !== undefined) this.#finish(undefined);
     else if (isCompared) {
-      this.#cached.collection.mayLackParts = this.#listed.least < this.#sufficient;
+      // Another site's head row may have arrived before its parts.
+      const mayBeEarly = this.#context.sites?.hasOthers === true;
+      this.#cached.collection.mayLackParts = mayBeEarly || this.#listed.least < this.#sufficient;
       this.#cached.comparedAt = this.#context.now();
       this.#collections.complete(this.#cached, this.#head);
       this.#finish(undefined);
@@ -137,14 +140,22 @@ export class PartFetch extends InFlightRequest {
   get #needed(): number {
     const { n } = this.#context;
     const { policy } = this.#reader;
+    const { length } = this.#plan.replicas;
     // Linearizable keys need a majority, even if R is smaller.
-    return Math.max(quorumOf(policy.r, n), hasStrictQuorumOverlap(policy, n) ? Math.floor(n / 2) + 1 : 1);
+    return Math.max(
+      quorumOf(policy.r, length),
+      hasStrictQuorumOverlap(policy, n) ? Math.floor(length / 2) + 1 : 1,
+    );
   }
 
   /** The number of replicas that intersects every write quorum. If R+W≤N, it is more than `#needed`. */
   get #sufficient(): number {
-    const { length } = this.#context.plans.of(rowKeySlot(this.#head.rowKey)).replicas;
-    return length - quorumOf(this.#reader.policy.w, length) + 1;
+    const { length } = this.#plan.replicas;
+    return length - quorumOf(policyIn(this.#plan, this.#reader.policy, length).w, length) + 1;
+  }
+
+  get #plan(): Plan {
+    return this.#context.plans.of(rowKeySlot(this.#head.rowKey));
   }
 
   get #needsOthers(): boolean {

@@ -17,6 +17,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import { isHeadKey, isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { isAliveInPart } from '../../rows/parts.ts';
 import { versionsOfRow } from '../../rows/siblings.ts';
+import { markLane } from '../../wire/messages.ts';
 import { writeCached } from '../../wire/part-messages.ts';
 import type { Link } from '../peers/links.ts';
 import { type Head, newestOf, type PendingRows } from '../shared/collections.ts';
@@ -112,7 +113,7 @@ export class StandbyCollections {
     if (waiting !== undefined) return;
     for (const id of peers) {
       const writer = this.#context().links.writerTo(id);
-      if (writer !== undefined) writeCached(writer, rowKey);
+      if (writer !== undefined) writeCached(markLane(writer, this.#context()), rowKey);
     }
   }
 

@@ -29,6 +29,7 @@ import { RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
 import type { RecordRow } from '../../replica/record-rows.ts';
 import type { StoredWaiter } from '../../replica/write-batch.ts';
 import { type Row, rowLogical, rowTime } from '../../rows/row.ts';
+import { markLane } from '../../wire/messages.ts';
 import type { WriteProgress } from '../api/api.ts';
 import type { Link } from '../peers/links.ts';
 import { type NodeContext, refusalCode } from '../shared/context.ts';
@@ -206,7 +207,8 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
       this.#end();
       return;
     }
-    if (isThrifty && ranking !== undefined) this.#chooseLearners(ranking.fastest, live);
+    if (isThrifty && ranking !== undefined && !this.#plan.isStretched)
+      this.#chooseLearners(ranking.fastest, live);
     this.#ranking = ranking;
     this.#send(this.#followers & ~this.#learners);
     if (!this.#isConditional) this.#acceptLocally();
@@ -278,6 +280,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
       const writer = piggyback ? links.deferredWriter(link) : links.writer(link);
       if (writer === undefined) continue;
       this.#waiting |= peer;
+      markLane(writer, this.#context);
       if (this.#isCommitted && isLearner) writeCommittedRecords(writer, this.id, this.#encoded);
       else if (this.#isCommitted)
         writeCommit(writer, this.id, this.#current, proposals.length, false, this.#learners !== 0);
@@ -346,7 +349,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
     const peer = bitOf(this.#plan, link.member.id);
     if (this.#isCommitted || !this.#takeReply(peer)) return;
     if (!this.#isConditional) this.#send(peer);
-    else this.#unmet = { peer, until: this.#context.now() + unmetWaitMs };
+    else this.#unmet = { peer, until: this.#context.now() + unmetWaitMs + this.#context.wideRoundTripMs };
     this.#checkProgress();
   }
 
@@ -380,7 +383,8 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
     for (let left = this.#followers & ~this.#learners; left !== 0; left &= left - 1) {
       const link = this.#linkOf(left);
       const writer = link?.live ? links.deferredWriter(link) : undefined;
-      if (writer !== undefined) writeCommit(writer, 0, current, this.#proposals.length, true);
+      if (writer !== undefined)
+        writeCommit(markLane(writer, this.#context), 0, current, this.#proposals.length, true);
     }
     this.#records.truncate(current.slot, current.record);
   }
@@ -390,8 +394,11 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
    * its rows enter the key space (invariant 2).
    */
   #commit(): void {
-    const { inFlight, replica } = this.#context;
+    const { inFlight, replica, sites } = this.#context;
     for (const { leadership, record } of this.#proposals) leadership.onCommitted(record);
+    if (sites !== undefined)
+      for (const { record } of this.#proposals)
+        for (const { rowKey, row } of record.rows) sites.relay(rowKey, row);
     if (this.#ranking !== undefined && this.#voters !== undefined) this.#ranking.fastest = this.#voters;
     inFlight.renumber(this);
     this.#isCommitted = true;

@@ -12,6 +12,7 @@ import { ReplicaBits } from '../../coordinator/replica-bits.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { writeFlushMarks } from '../../replica/flush-marks.ts';
 import { CONFIRM, WITH_PRECONDITIONS, writeSlotBallot } from '../../wire/consensus-messages.ts';
+import { markLane } from '../../wire/messages.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
@@ -63,7 +64,13 @@ export class LeadershipCheck extends InFlightRequest {
       const writer = links.writerTo(peer);
       if (writer === undefined) continue;
       this.#waiting.add(peer);
-      writeSlotBallot(writer, CONFIRM, this.id, slot + (hasPreconditions ? WITH_PRECONDITIONS : 0), ballot);
+      writeSlotBallot(
+        markLane(writer, this.#context),
+        CONFIRM,
+        this.id,
+        slot + (hasPreconditions ? WITH_PRECONDITIONS : 0),
+        ballot,
+      );
       writeFlushMarks(writer, flushes);
       if (hasPreconditions) writePreconditions(writer, this.#preconditions);
     }

@@ -8,7 +8,7 @@ import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Random } from '../../ports/random.ts';
 import { RECEIPTS_KEPT_MS, RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
-import { FAMILY_REQUESTS, writeFamilyHeader } from '../../wire/messages.ts';
+import { FAMILY_REQUESTS, markLane, writeFamilyHeader } from '../../wire/messages.ts';
 import { ANSWERED } from '../../wire/request-messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
@@ -32,6 +32,8 @@ export class Origins implements FamilyHandler {
   /** This process as an origin. */
   readonly own: number;
   readonly numbers: RequestNumbers = new RequestNumbers();
+  /** True once this node has sent a request to another site, whose members then need the announcements too. */
+  hasLeftSite = false;
   readonly #context: NodeContext;
   readonly #remotes: Map<number, RemoteOrigin> = new Map();
   #announced: number;
@@ -78,11 +80,12 @@ export class Origins implements FamilyHandler {
     const { lowest } = this.numbers;
     if (lowest === this.#announced) return;
     this.#announced = lowest;
-    const { links } = this.#context;
+    const { links, topology } = this.#context;
     for (const link of links.all()) {
+      if (!this.hasLeftSite && !topology.has(link.member.id)) continue;
       const writer = link.live && link.version >= RECEIPTS_PROTOCOL ? links.deferredWriter(link) : undefined;
       if (writer === undefined) continue;
-      writeFamilyHeader(writer, ANSWERED, 0);
+      writeFamilyHeader(markLane(writer, this.#context), ANSWERED, 0);
       writer.u48(this.own);
       writer.u48(lowest);
     }

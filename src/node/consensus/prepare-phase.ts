@@ -19,6 +19,7 @@ import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { type ConsensusRecord, compareRecords } from '../../replica/consensus-record.ts';
 import type { Timestamp } from '../../rows/row.ts';
 import { PREPARE, writeSlotBallot } from '../../wire/consensus-messages.ts';
+import { markLane } from '../../wire/messages.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { deadlineError, isTooFarAhead, observeTimestamp, quorumError } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
@@ -145,7 +146,7 @@ export class PreparePhase extends InFlightRequest {
       const writer = links.writerTo(peer);
       if (writer === undefined) continue;
       this.#waiting.add(peer);
-      writeSlotBallot(writer, PREPARE, id, this.#slot, ballot);
+      writeSlotBallot(markLane(writer, this.#context), PREPARE, id, this.#slot, ballot);
       writer.u8(0);
     }
     const stored = (error: CodedError | undefined): void => {
@@ -240,7 +241,8 @@ export class PreparePhase extends InFlightRequest {
   }
 
   #backOff(): void {
-    const longest = Math.min(backoffMsMax, backoffMs * 2 ** this.#attempts++);
+    const longest =
+      Math.min(backoffMsMax, backoffMs * 2 ** this.#attempts++) + 2 * this.#context.wideRoundTripMs;
     this.#retryAt = this.#context.now() + (longest * (1 + this.#random.u32() / 2 ** 32)) / 2;
   }
 

@@ -46,6 +46,7 @@ import {
 } from '../../wire/consensus-messages.ts';
 import {
   FAMILY_CONSENSUS,
+  markLane,
   writeFamilyHeader,
   writeReadEqual,
   writeReadFlushedUpTo,
@@ -172,11 +173,12 @@ export class SlotConsensus implements FamilyHandler {
    * Linearizable keys need one even for N=1, because another member may flush the slot.
    */
   usesConsensus(policy: Policy, slot: number): boolean {
-    const { n, topology, links } = this.#context;
-    const isMajority = isMajorityPolicy(policy, topology.read.replicaCount) && !links.hasOlderPeer;
+    const { n, replicaCount, topology, links, isSiteLane } = this.#context;
+    const isMajority = isMajorityPolicy(policy, replicaCount) && !links.hasOlderPeer;
     if (!isMajority && !isLinearizablePolicy(policy, n)) return false;
     return (
       topology.members.length !== 1 ||
+      isSiteLane ||
       this.#records.hasPendingRows(slot) ||
       this.origins.numbers.hasOpen(slot)
     );
@@ -420,7 +422,7 @@ export class SlotConsensus implements FamilyHandler {
   #sendOutbid(link: Link, id: number, slot: number, ballot: Ballot): void {
     const writer = this.#context.links.writer(link);
     if (writer === undefined) return;
-    writeSlotBallot(writer, NACK, id, slot, ballot);
+    writeSlotBallot(markLane(writer, this.#context), NACK, id, slot, ballot);
     writer.u8(0);
   }
 
@@ -470,15 +472,16 @@ export class SlotConsensus implements FamilyHandler {
    * each other's writes. If origins disagree about the leader for long, the candidates take turns.
    */
   #otherLeader(slot: number, node: NodeId): NodeId | undefined {
-    const { links } = this.#context;
+    const { links, wideRoundTripMs: tripMs } = this.#context;
     const now = this.#context.now();
     const group = this.#records.groupOf(slot);
     const leader = this.#records.highestPromised(slot)?.node;
     if (leader === undefined || leader === node) return undefined;
-    if (now - this.#leaderSeenAt[group]! >= leaderStickinessMs || !links.isLive(leader)) return undefined;
+    if (now - this.#leaderSeenAt[group]! >= leaderStickinessMs + 2 * tripMs || !links.isLive(leader))
+      return undefined;
     const contest = this.#contests.get(group);
-    if (contest?.leader === leader && now - contest.since < contestForgottenMs)
-      return now - contest.since < leaderTurnMs ? leader : undefined;
+    if (contest?.leader === leader && now - contest.since < contestForgottenMs + 12 * tripMs)
+      return now - contest.since < leaderTurnMs + 6 * tripMs ? leader : undefined;
     this.#contests.set(group, { leader, since: now });
     return leader;
   }

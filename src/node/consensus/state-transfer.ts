@@ -10,7 +10,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { ConsensusRecord } from '../../replica/consensus-record.ts';
 import { FETCH } from '../../wire/consensus-messages.ts';
-import { writeFamilyHeader } from '../../wire/messages.ts';
+import { markLane, writeFamilyHeader } from '../../wire/messages.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { observeRow } from '../shared/context.ts';
 import { InFlightRequest } from '../shared/in-flight-requests.ts';
@@ -54,7 +54,7 @@ export class StateTransfer extends InFlightRequest {
       this.#fail('unavailable');
       return;
     }
-    writeFamilyHeader(writer, FETCH, this.id);
+    writeFamilyHeader(markLane(writer, this.#context), FETCH, this.id);
     writer.u16(this.#partition);
   }
 

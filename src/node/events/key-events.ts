@@ -36,7 +36,8 @@ import { ExpiryWatcher } from './expiry-watcher.ts';
 export interface KeyEventsDependencies {
   readonly context: NodeContext;
   readonly storage: Storage;
-  readonly requests: Requests;
+  /** Returns the requests of the lane that serves a key. */
+  readonly requestsOf: (key: ByteString, options: RequestOptions) => Requests;
   readonly policies: Policies;
   readonly pubsub: Pick<PubSubApi, 'publish'>;
   readonly options: Pick<NodeOptions, 'writeAsUpdate' | 'events'>;
@@ -60,9 +61,12 @@ export class KeyEvents {
     this.classes = (classes & (EVENTS_BY_KEY | EVENTS_BY_NAME)) === 0 ? 0 : classes;
     if ((this.classes & EVENTS_EXPIRED) === 0) this.#expiry = undefined;
     else if (this.#expiry === undefined) {
-      const { context, storage, requests } = this.#deps;
+      const { context, storage, requestsOf } = this.#deps;
+      const reads: Pick<Requests['reads'], 'readVersions'> = {
+        readVersions: (key, options, done) => requestsOf(key, options).reads.readVersions(key, options, done),
+      };
       const notify = (key: ByteString): void => this.publish(key, 'expired');
-      this.#expiry = new ExpiryWatcher(context, storage, requests.reads, notify);
+      this.#expiry = new ExpiryWatcher(context, storage, reads, notify);
     }
   }
 
@@ -105,12 +109,12 @@ export class KeyEvents {
 
   /** See `KeysApi.write`. */
   write(node: KeysApi, key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
-    const { requests, options: own } = this.#deps;
+    const { requestsOf, options: own } = this.#deps;
     if (own.writeAsUpdate !== undefined && this.#mayEmitNew(key, body, options)) {
       own.writeAsUpdate(node, key, body, options, done);
       return;
     }
-    requests.writes.write(key, body, options, false, (error, progress) => {
+    requestsOf(key, options).writes.write(key, body, options, false, (error, progress) => {
       if (error === undefined && options.isSilent !== true) {
         this.publish(key, body.kind === KIND_TOMBSTONE ? 'del' : 'set');
         if (body.expireAt > 0) this.publish(key, 'expire');

@@ -102,10 +102,10 @@ export class Evictions {
 
   /** Starts to evict a key, unless it has changed since the sweep passed it. Returns true if it did. */
   evict(victim: Victim): boolean {
-    const { replica, records, n } = this.#context;
+    const { replica, logs, n } = this.#context;
     const { rowKey, header } = victim;
     const timestamp = rowTimestamp(header);
-    if (this.#pending.has(rowKey) || records.hasUnappliedWrite(rowKey)) return false;
+    if (this.#pending.has(rowKey) || logs.some((records) => records.hasUnappliedWrite(rowKey))) return false;
     const current = replica.currentHeader(rowKey);
     if (current === undefined || isTombstone(current) || compareRowTimestamp(current, timestamp) !== 0)
       return false;
@@ -226,7 +226,7 @@ export class Evictions {
   }
 
   #isReachable(rowKey: RowKey, { r, w }: Policy): boolean {
-    const plan = this.#context.plans.of(rowKeySlot(rowKey));
+    const plan = this.#context.nearPlans.of(rowKeySlot(rowKey));
     return reachableNodes(plan, false) >= quorumOf(Math.max(r, w), plan.replicas.length);
   }
 

@@ -311,11 +311,12 @@ export class HintHandler implements FamilyHandler {
    * will accept none, even after a restart. It rises only while most other members confirm the local clock.
    */
   hintsClosedUpTo(): number {
-    const { links, records, limits } = this.#context;
+    const { links, logs, limits } = this.#context;
     const hints = this.#registry;
     const wall = this.#context.wall();
     // Like a hint, a wide record holds rows that their replicas may not know of.
-    const beforeRecord = records.oldestPendingTime(WIDE_SLOT, WIDE_SLOT + 1) - 1 + limits.horizonMarginMs;
+    const oldest = Math.min(...logs.map((records) => records.oldestPendingTime(WIDE_SLOT, WIDE_SLOT + 1)));
+    const beforeRecord = oldest - 1 + limits.horizonMarginMs;
     if (links.isClockConfirmed(this.#context.now(), wall))
       hints.raiseWatermark(Math.min(timestampNow(this.#context), beforeRecord));
     return hints.hintsClosedUpTo;

@@ -60,7 +60,7 @@ export class HintRepairer {
     if (hint.since === 0) hint.since = timestampNow(context);
     if (this.#apparentTimestamp(target, rowKey) === undefined) return;
     const plan = context.plans.of(rowKeySlot(rowKey));
-    if (plan.remotesLive.length + (plan.selfIsReplica ? 1 : 0) < context.n) return;
+    if (plan.remotesLive.length + (plan.selfIsReplica ? 1 : 0) < plan.replicas.length) return;
     if (context.inFlight.closed || context.inFlight.isFull(context.limits.requestsMax)) return;
     this.#checksInFlight++;
     hint.isChecking = true;
@@ -69,7 +69,7 @@ export class HintRepairer {
       hint.isChecking = false;
       if (error === undefined) this.#resolve(target, rowKey, hint, timestamp);
     };
-    const policy: Policy = { r: context.n, w: context.n, strict: true };
+    const policy: Policy = { r: plan.replicas.length, w: plan.replicas.length, strict: true };
     new QuorumRead(context, { rowKey, plan, policy, deadline: now + checkTimeoutMs }, onRead).start();
   }
 

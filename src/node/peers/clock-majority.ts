@@ -7,6 +7,9 @@
  *
  * A member that was added during this run is not a witness until it answers, so that a join cannot affect the
  * result.
+ *
+ * A site of three or more members judges clocks within itself, so that wrong clocks in one site do not stop another. It
+ * confirms none that a reachable site contradicts.
  */
 
 import { PEERS_PER_ROUND } from '../../membership/times.ts';
@@ -27,6 +30,7 @@ interface Witness {
   readonly live: boolean;
   readonly isNewMember: boolean;
   readonly clock: PeerClock;
+  readonly member?: { readonly site?: string };
 }
 
 export class ClockMajority {
@@ -41,6 +45,10 @@ export class ClockMajority {
    * or local clock step.
    */
   doubted = false;
+  /** True if most live peers of all sites contradict our clock. Without sites it equals `doubted`. */
+  isOutvoted = false;
+  /** This node's site, if it is large enough to judge clocks by itself. */
+  judgingSite: string | undefined = undefined;
 
   constructor(limits: NodeLimits, log: Log) {
     this.#limits = limits;
@@ -66,18 +74,12 @@ export class ClockMajority {
   decide(all: Iterable<Witness>, now: number, wall: number): void {
     this.#baseMs = wall - now;
     this.#decidedAt = now;
-    let live = 0;
-    let disagreeing = 0;
-    let offsetMs = 0;
-    for (const { live: isLive, isNewMember, clock } of all) {
-      if (!isLive || isNewMember) continue;
-      live++;
-      // A sample counts against our clock only if the offset exceeds the limit despite its uncertainty.
-      if (!clock.isCertainlySkewed(this.#limits.clockOffsetMaxMs, now, wall)) continue;
-      disagreeing++;
-      offsetMs = Math.round(clock.offsetMs(now, wall));
-    }
-    const doubted = disagreeing * 2 > live;
+    const live = [...all].filter(({ live: isLive, isNewMember }) => isLive && !isNewMember);
+    const skewed = live.filter((witness) => this.#isSkewed(witness, now, wall));
+    const disagreeing = skewed.filter((witness) => this.#isJudge(witness));
+    const offsetMs = Math.round(disagreeing.at(-1)?.clock.offsetMs(now, wall) ?? 0);
+    const doubted = disagreeing.length * 2 > live.filter((witness) => this.#isJudge(witness)).length;
+    this.isOutvoted = skewed.length * 2 > live.length;
     if (doubted === this.doubted) return;
     this.doubted = doubted;
     const meaning = 'most peers disagree with the clock of this node: it rejects writes until they agree';
@@ -93,18 +95,40 @@ export class ClockMajority {
   isConfirmed(all: Iterable<Witness>, now: number, wall: number): boolean {
     let witnesses = 0;
     let agreeing = 0;
+    /** For each other site, its live members that contradict our clock, minus those that do not. */
+    let margins: Map<string | undefined, number> | undefined;
     for (const witness of all) {
       if (witness.isNewMember) continue;
+      if (!this.#isJudge(witness)) {
+        const { live, member } = witness;
+        margins ??= new Map();
+        if (live)
+          margins.set(
+            member?.site,
+            (margins.get(member?.site) ?? 0) + (this.#isSkewed(witness, now, wall) ? 1 : -1),
+          );
+        continue;
+      }
       witnesses++;
       if (!this.#isKnown(witness, now)) continue;
       if (witness.clock.isCertainlyInSync(this.#limits.clockOffsetMaxMs, now, wall)) agreeing++;
     }
+    if (margins !== undefined && Math.max(...margins.values()) > 0) return false;
     return witnesses === 0 || agreeing * 2 > witnesses;
   }
 
   /** Returns a member's clock minus ours in milliseconds, or null if the sample is too old. */
   offsetOf(witness: Witness, now: number, wall: number): number | null {
     return this.#isKnown(witness, now) ? witness.clock.offsetMs(now, wall) : null;
+  }
+
+  #isJudge({ member }: Witness): boolean {
+    return this.judgingSite === undefined || member?.site === this.judgingSite;
+  }
+
+  /** A sample counts against our clock only if the offset exceeds the limit despite its uncertainty. */
+  #isSkewed({ clock }: Witness, now: number, wall: number): boolean {
+    return clock.isCertainlySkewed(this.#limits.clockOffsetMaxMs, now, wall);
   }
 
   #isKnown({ clock }: Witness, now: number): boolean {

@@ -69,6 +69,8 @@ export class Link {
   frameSequence: number;
   /** Its fence counter, as of its latest reply as a leader. See `Attempt.fence`. */
   fence = 0;
+  /** Like `fence`, for its site lane. */
+  siteFence = 0;
   readonly replyTime: ReplyTime = new ReplyTime();
   /** Its latency for accepting and storing a conditional write. */
   readonly acceptTime: ReplyTime = new ReplyTime();

@@ -41,6 +41,9 @@ const lentBytesMax = 20 * 1024 * 1024;
 /** If a peer was heard within so many milliseconds, an urgent message to it is likely before the next tick. */
 const activeMs = 3;
 
+/** A longer measured round trip between sites is taken for congestion, and extends no timeout further. */
+export const WIDE_ROUND_TRIP_MS_MAX = 400;
+
 export interface LinkEvents {
   /** Called when `link.live` changes. */
   livenessChanged(link: Link): void;
@@ -145,6 +148,9 @@ export class Links implements Liveness, MembershipActions {
       this.#byNumber[number] = link;
     }
     this.#majority.setPeerCount(this.#links.size);
+    const { site } = this.#self;
+    this.#majority.judgingSite =
+      members.filter((member) => member.site === site).length >= 3 ? site : undefined;
   }
 
   #checkVersions(): void {
@@ -226,6 +232,19 @@ export class Links implements Liveness, MembershipActions {
 
   isLive(id: NodeId): boolean {
     return id === this.#self.id || this.#links.get(id)?.live === true;
+  }
+
+  /** The longest round trip to a live member of another site, in milliseconds; 0 if there is none. */
+  get wideRoundTripMs(): number {
+    let longest = 0;
+    for (const { live, member, clock } of this.#links.values())
+      if (live && member.site !== this.#self.site) longest = Math.max(longest, clock.roundTripMinMs ?? 0);
+    return Math.min(longest, WIDE_ROUND_TRIP_MS_MAX);
+  }
+
+  /** Returns false for a peer in another site. */
+  isNear({ member }: Link): boolean {
+    return member.site === this.#self.site;
   }
 
   get hasLivePeer(): boolean {
@@ -521,6 +540,11 @@ export class Links implements Liveness, MembershipActions {
   /** See `ClockMajority.doubted`. */
   get clockDoubted(): boolean {
     return this.#majority.doubted;
+  }
+
+  /** See `ClockMajority.isOutvoted`. */
+  get isClockOutvoted(): boolean {
+    return this.#majority.isOutvoted;
   }
 
   /**

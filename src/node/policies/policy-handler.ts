@@ -356,6 +356,12 @@ export class PolicyHandler implements FamilyHandler {
         'invalid',
         'EVICT and NOEVICT need all members to run this release: finish the upgrade',
       );
+    const sites = this.#context.topology.read.sites.map(({ name }) => name);
+    if (policy.home !== undefined && !sites.includes(policy.home))
+      return notChanged(
+        'invalid',
+        `there is no site ${policy.home}: the cluster has ${sites.join(', ') || 'no sites'}`,
+      );
     try {
       checkPolicy(policy, this.#context.topology.read.replicaCount);
     } catch (error) {

@@ -66,10 +66,10 @@ const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
 /** The subset of `NodeContext` that the handler uses. */
 export interface PubSubContext {
   readonly self: NodeId;
-  readonly plans: { of(slot: number): Pick<Plan, 'primary'> };
+  readonly nearPlans: { of(slot: number): Pick<Plan, 'primary'> };
   /** The nodes that do not lead all their slots yet (`warm-up.ts`). */
   readonly warmingUp: Pick<ReadonlySet<NodeId>, 'has'>;
-  readonly links: Pick<Links, 'all' | 'writer'>;
+  readonly links: Pick<Links, 'all' | 'writer' | 'isNear'>;
   readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs' | 'tableBytesMax'>;
   /** Monotonic time in milliseconds. */
   now(): number;
@@ -213,10 +213,11 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       return;
     }
     this.#published++;
-    this.#ask(peers, bytes, ask, (receivers) => {
+    const onCounted = (receivers: number): void => {
       elsewhere = receivers;
       answer();
-    });
+    };
+    this.#ask(peers, bytes, ask, onCounted, (link) => this.#context.links.isNear(link));
   }
 
   count(kind: TopicKind, name: ByteString, done: (subscribers: number) => void): void {
@@ -260,10 +261,10 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
    * and may be lost.
    */
   rowChanged(rowKey: RowKey): void {
-    const { plans, self, warmingUp } = this.#context;
+    const { nearPlans, self, warmingUp } = this.#context;
     const name = topicOfKey(rowKeyUserKey(rowKey));
     if (!this.#own.has(TOPIC_NODES, name) && !this.#interest.isWanted(TOPIC_NODES, name)) return;
-    const { primary } = plans.of(rowKeySlot(rowKey));
+    const { primary } = nearPlans.of(rowKeySlot(rowKey));
     // A primary that warms up may receive the row late, so every replica notifies meanwhile.
     if (primary !== self && (primary === undefined || !warmingUp.has(primary))) return;
     this.#changedKeys.add(name);
@@ -291,6 +292,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     bytes: number,
     write: (writer: ByteWriter, id: number) => void,
     done: (sum: number) => void,
+    isAwaited: (link: Link) => boolean = () => true,
   ): void {
     this.#requestId = (this.#requestId + 1) >>> 0;
     const id = this.#requestId;
@@ -300,7 +302,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       if (writer === undefined) continue;
       write(writer, id);
       // A silent peer may still receive it, but is not waited for.
-      if (link.live) waiting.add(link);
+      if (link.live && isAwaited(link)) waiting.add(link);
     }
     if (waiting.size === 0) {
       done(0);

@@ -25,7 +25,11 @@ export function movesTo(self: NodeId, topology: Topology, zoneOf: (id: NodeId) =
   if (topology.phase !== 'copy' || !topology.has(self)) return moves;
   for (let partition = 0; partition < topology.partitionCount; partition++) {
     const peers = peersOf(self, topology, partition);
-    if (peers.length > 0) moves.push({ partition, peers: nearestFirst(self, peers, partition, zoneOf) });
+    if (peers.length > 0)
+      moves.push({
+        partition,
+        peers: ownSiteFirst(self, topology, nearestFirst(self, peers, partition, zoneOf)),
+      });
   }
   return moves;
 }
@@ -50,4 +54,9 @@ function nearestFirst(
   const rotated = [...peers.slice(rotation), ...peers.slice(0, rotation)];
   const zone = zoneOf(self);
   return [...rotated.filter((id) => zoneOf(id) === zone), ...rotated.filter((id) => zoneOf(id) !== zone)];
+}
+
+function ownSiteFirst(self: NodeId, topology: Topology, peers: readonly NodeId[]): NodeId[] {
+  const distance = (id: NodeId): number => (topology.siteOf(id) === topology.siteOf(self) ? 0 : 1);
+  return peers.toSorted((a, b) => distance(a) - distance(b));
 }

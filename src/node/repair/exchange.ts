@@ -25,6 +25,7 @@ import type { BucketDiff, BucketPart, FetchAll, VersionHash } from './codec.ts';
 import {
   BUCKETS_MAX,
   ENTRIES_MAX,
+  FAR_BUCKETS_MAX,
   horizonFingerprint,
   malformed,
   PARTS_LOG_MAX,
@@ -74,6 +75,7 @@ interface LocalBucket {
 export class Exchange {
   readonly #options: ExchangeOptions;
   readonly #hash = new RowHash();
+  readonly #bucketsMax: number;
   #buckets: BucketPart[] = [];
   /** Rows that the peer lacks or holds in an older version. */
   #pushes: RowKey[] = [];
@@ -84,6 +86,7 @@ export class Exchange {
 
   constructor(options: ExchangeOptions) {
     this.#options = options;
+    this.#bucketsMax = options.session.isFar === true ? FAR_BUCKETS_MAX : BUCKETS_MAX;
   }
 
   get hasRows(): boolean {
@@ -114,7 +117,7 @@ export class Exchange {
   // Entries.
 
   bucketsStep(): void {
-    this.#collect(this.#buckets.splice(0, BUCKETS_MAX));
+    this.#collect(this.#buckets.splice(0, this.#bucketsMax));
   }
 
   /**
@@ -345,7 +348,7 @@ export class Exchange {
     const requested: [number, Set<number>][] = [];
     let count = 0;
     for (const [leaf, keys] of this.#fetches) {
-      if (count > 0 && (count + keys.size > fetchKeysMax || requested.length === BUCKETS_MAX)) break;
+      if (count > 0 && (count + keys.size > fetchKeysMax || requested.length === this.#bucketsMax)) break;
       requested.push([leaf, keys]);
       count += keys.size;
     }

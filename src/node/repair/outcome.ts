@@ -11,6 +11,8 @@ export interface RepairSessionOptions {
   readonly wide: boolean;
   readonly urgent: boolean;
   readonly rescan: boolean;
+  /** The peer is in another site. */
+  readonly isFar?: boolean;
   /**
    * Only pushes orphaned rows to a replica, and fetches nothing. This node may lack rows, so the peer infers
    * no deletions and no horizon is adopted. Wide sessions only.

@@ -207,8 +207,11 @@ export class PeerRepairState {
     this.#rechecked.clear();
   }
 
-  /** Returns the partitions that are due for a comparison outside the round. */
-  takeSoon(now: number): number[] {
+  /**
+   * Returns the partitions that are due for a comparison outside the round.
+   * @param from returns the partition at which to begin; by default, the one that has waited longest
+   */
+  takeSoon(now: number, from?: () => number): number[] {
     if (this.#hinted.size > 0 && now >= this.#hintedAt) {
       if (this.#soon.size === 0) this.#soonAt = now;
       for (const partition of this.#hinted) this.#soon.add(partition);
@@ -216,12 +219,17 @@ export class PeerRepairState {
     }
     if (this.#soon.size === 0 || now < this.#soonAt) return [];
     const taken: number[] = [];
-    for (const partition of this.#soon) {
+    for (const partition of from === undefined ? this.#soon : this.#soonFrom(from())) {
       if (taken.length === Math.min(soonMax, this.#rangeLength)) break;
       taken.push(partition);
       this.#soon.delete(partition);
     }
     return taken.sort((a, b) => a - b);
+  }
+
+  #soonFrom(first: number): number[] {
+    const count = this.#states.length;
+    return [...this.#soon].sort((a, b) => ((a + count - first) % count) - ((b + count - first) % count));
   }
 
   /**
@@ -255,6 +263,15 @@ export class PeerRepairState {
     this.#states[partition] = stateUnknown;
     this.#hinted.add(partition);
     this.#hintedAt = now + this.recheckMs;
+  }
+
+  /** Records that the peer lacks a row of this timestamp time, and that no hint will bring it. */
+  missed(partition: number, time: number, now: number): void {
+    if (this.#isShared[partition] === 0) return;
+    this.#states[partition] = stateUnknown;
+    this.#lacking.set(partition, Math.min(time, this.#lacking.get(partition) ?? time));
+    if (this.#soon.size === 0) this.#soonAt = now + this.recheckMs / 5;
+    this.#soon.add(partition);
   }
 
   /** Delay before a differing partition is compared again, in milliseconds. */

@@ -195,6 +195,22 @@ export class RepairHandler implements FamilyHandler {
       this.#peers.get(peer)?.state.hintDelivered(partition, now);
   }
 
+  #isInOtherSite(peer: NodeId): boolean {
+    const { topology, self } = this.#context;
+    return topology.siteOf(peer) !== topology.siteOf(self);
+  }
+
+  /** A member that is lost may have acknowledged rows that it had not relayed yet. */
+  #compareWithOtherSites(now: number): void {
+    for (const [peer, { state }] of this.#peers)
+      if (this.#isInOtherSite(peer)) state.compareAllSoon(now + state.recheckMs);
+  }
+
+  /** See `PeerRepairState.missed`. */
+  missed(peer: NodeId, partition: number, time: number): void {
+    this.#peers.get(peer)?.state.missed(partition, time, this.#context.now());
+  }
+
   /**
    * Returns a partition's cached Merkle root and whether it is current, for the simulation's oracles. Only a
    * comparison refreshes it.
@@ -213,12 +229,14 @@ export class RepairHandler implements FamilyHandler {
     if (work === undefined) return;
     const now = this.#context.now();
     if (link.live) {
-      if (now - work.unavailableSince > Math.min(outageMs, this.#context.limits.repairIntervalMs)) {
+      const wasOut = now - work.unavailableSince > Math.min(outageMs, this.#context.limits.repairIntervalMs);
+      if (wasOut || this.#isInOtherSite(link.member.id)) {
         work.state.compareAllSoon(now + work.state.recheckMs);
       }
       return;
     }
     work.unavailableSince = now;
+    this.#compareWithOtherSites(now);
     const error = peerUnavailableError(link.member.id);
     this.#calls.peerLost(link, error);
     for (const outgoing of this.#sessions) if (outgoing.peer === work) outgoing.session.abandon(error);
@@ -316,7 +334,11 @@ export class RepairHandler implements FamilyHandler {
       this.#startOnDemand(peer, work);
       return;
     }
-    const soon = work.state.takeSoon(now);
+    // Every replica of every other site compares with a returning node. In the same order, each would send the same rows.
+    const from = this.#isInOtherSite(peer)
+      ? () => this.#random.u32() % this.#table.partitionCount
+      : undefined;
+    const soon = work.state.takeSoon(now, from);
     if (soon.length > 0) {
       this.#begin(peer, work, 'soon', soon, { urgent: true, rescan: false }, () => undefined);
       return;
@@ -394,6 +416,7 @@ export class RepairHandler implements FamilyHandler {
         peer,
         partitions,
         wide: kind === 'wide',
+        isFar: this.#isInOtherSite(peer),
         ...mode,
         repairedUpTo: (partition) => beganAtTime - (beganAt - work.state.repairedAt(partition)),
         salt: this.#random.u32() & 0xffff,

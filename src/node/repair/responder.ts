@@ -35,8 +35,8 @@ import {
 } from '../../wire/repair-messages.ts';
 import type { Baseline, BucketDiff } from './codec.ts';
 import {
-  BUCKETS_MAX,
   ENTRIES_MAX,
+  FAR_BUCKETS_MAX,
   FETCH_ALL,
   type FetchAll,
   horizonFingerprint,
@@ -282,7 +282,7 @@ export class Responder {
     const short = new ShortHasher(header.wide, header.salt);
     const theirHorizon = header.wide ? reader.u48() : 0;
     const count = reader.u16();
-    if (count > BUCKETS_MAX) throw malformed('too many buckets');
+    if (count > FAR_BUCKETS_MAX) throw malformed('too many buckets');
     const requested: RequestedBucket[] = [];
     for (let left = count; left > 0; left--) requested.push(readRequestedBucket(reader, short));
     const areOurs = (): boolean => requested.every(({ item }) => this.#isOurs(item.leaf));

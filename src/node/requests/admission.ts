@@ -20,6 +20,9 @@ import type { QuorumOutages } from './quorum-outages.ts';
 /** The lowest rate at which a large write is expected to reach the replicas' disks: 4 MiB/s. */
 const transferBytesPerMs = 4096;
 
+/** The default timeout allows so many more round trips between sites: new ballots and loans take several each. */
+export const WIDE_TRIPS = 12;
+
 export class Admission {
   readonly #context: NodeContext;
   readonly #policies: Policies;
@@ -28,7 +31,8 @@ export class Admission {
   isServing = false;
   /** Why the node is not serving, if the reason is neither startup nor shutdown. */
   closedReason: string | undefined = undefined;
-  #isDrained = false;
+  /** Set by `drain`. */
+  isDrained = false;
 
   constructor(context: NodeContext, policies: Policies, batches: Pick<UpdateBatches, 'waiting'>) {
     this.#context = context;
@@ -38,7 +42,7 @@ export class Admission {
 
   /** True if the node accepts new requests. */
   get open(): boolean {
-    return this.isServing && !this.#isDrained;
+    return this.isServing && !this.isDrained;
   }
 
   /**
@@ -46,12 +50,12 @@ export class Admission {
    * continue.
    */
   drain(): void {
-    this.#isDrained = true;
+    this.isDrained = true;
   }
 
   /** Why requests are rejected, for error messages. */
   get refusalReason(): string {
-    const phase = this.#isDrained ? 'this node is draining' : 'this node is starting or stopping';
+    const phase = this.isDrained ? 'this node is draining' : 'this node is starting or stopping';
     return this.closedReason ?? phase;
   }
 
@@ -116,7 +120,8 @@ export class Admission {
    */
   deadline(options: RequestOptions, bytes = 0): number {
     const transferMs = bytes > LARGE_BYTES ? Math.ceil(bytes / transferBytesPerMs) : 0;
-    return this.#context.now() + (options.timeoutMs ?? this.#context.limits.requestTimeoutMs + transferMs);
+    const { now, limits, wideRoundTripMs } = this.#context;
+    return now() + (options.timeoutMs ?? limits.requestTimeoutMs + transferMs + WIDE_TRIPS * wideRoundTripMs);
   }
 }
 

@@ -181,6 +181,7 @@ function checkFlush(timestamp: Timestamp): void {
 }
 
 export class PeerHandler implements MessageHandler<Link> {
+  inSite: (() => PeerHandler) | undefined = undefined;
   readonly #context: NodeContext;
   readonly #requests: Requests;
   readonly #scans: LocalScans;

@@ -50,6 +50,11 @@ export class Policies {
     return this.#table.policyOf(key);
   }
 
+  /** Returns the site that runs the requests for a key, if its prefix names one. */
+  homeOf(key: ByteString): string | undefined {
+    return this.#table.policyOf(key).home;
+  }
+
   /** Returns false if the longest prefix that says EVICT or NOEVICT protects the key. */
   mayEvict(key: ByteString): boolean {
     return this.#evictionTable.policyOf(key).evict !== false;

@@ -46,7 +46,8 @@ export class QuorumOutages {
     return since;
   }
 
-  succeeded(slot: number): void {
-    if (this.#failingSince.size > 0) this.#failingSince.delete(this.#plans.of(slot));
+  /** @param plans those of the site in which the request ran */
+  succeeded(plans: PlanCache, slot: number): void {
+    if (this.#failingSince.size > 0) this.#failingSince.delete(plans.of(slot));
   }
 }

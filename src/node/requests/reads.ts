@@ -48,7 +48,14 @@ import type { Policies } from './policies.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 import { type BatchedRead, type ReadBatches, SHARED_DEADLINE_MS } from './quorum/read-batches.ts';
 import { type Routable, type RoutedDone, RoutedRequest } from './routed-request.ts';
-import { coordinatorOf, leadingSlotOf, mayCoordinate, NONE_TRIED } from './routing.ts';
+import {
+  coordinatorOf,
+  isHomeElsewhere,
+  leadingSlotOf,
+  mayCoordinate,
+  NONE_TRIED,
+  plansFor,
+} from './routing.ts';
 import type { Updates } from './updates.ts';
 import { visibleFlushMark, visibleRow, visibleVersions } from './visible-value.ts';
 
@@ -224,7 +231,8 @@ export class Reads {
       );
       return;
     }
-    if (!forwarded && coordinatorOf(context, slot, 'read', policy, NONE_TRIED) !== context.self) {
+    const plans = forwarded ? context.plans : plansFor(context, key, 'read', policy);
+    if (!forwarded && coordinatorOf(context, slot, 'read', policy, NONE_TRIED, plans) !== context.self) {
       const onRow = this.#onRow(rowKey, policy, raw, isAccess, done);
       const copy = raw ? undefined : this.copies.find(key, policy);
       if (copy !== undefined) onRow(undefined, copy ?? undefined);
@@ -391,9 +399,10 @@ export class Reads {
     if ((!mayBlock && this.#wouldBlock(key)) || this.#queuedBytesOf(key) !== undefined) return undefined;
     const rowKey = rowKeyOf(key);
     const plan = this.#context.plans.of(rowKeySlot(rowKey));
-    const row = plan.selfIsReplica
-      ? this.#tryReadLocal(rowKey, plan, policy, isBrief)
-      : this.#tryReadCopy(key, policy);
+    const row =
+      plan.selfIsReplica && !isHomeElsewhere(this.#context, key, policy)
+        ? this.#tryReadLocal(rowKey, plan, policy, isBrief)
+        : this.#tryReadCopy(key, policy);
     if (row !== undefined) this.#context.counters.reads++;
     if (options.isUntouched !== true) this.#touch(rowKey, row);
     return row;
@@ -415,7 +424,10 @@ export class Reads {
     const context = this.#context;
     const { length } = plan.replicas;
     if (!plan.selfIsReplica || (policy.r > 1 && length > 1)) return undefined;
-    if (hasStrictQuorumOverlap(policy, length) || context.replica.hasUnpersistedChange(rowKey))
+    if (
+      hasStrictQuorumOverlap(policy, Math.min(length, context.n)) ||
+      context.replica.hasUnpersistedChange(rowKey)
+    )
       return undefined;
     if (policy.r + policy.w > length && context.records.hasUnappliedWrite(rowKey)) return undefined;
     const { readiness } = context;

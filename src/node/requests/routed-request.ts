@@ -11,12 +11,12 @@
 
 import type { ByteReader, ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { reachableNodes } from '../../coordinator/plan.ts';
+import { type PlanCache, reachableNodes } from '../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { RECEIPTS_KEPT_MS, RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
 import { WIDE_SLOT } from '../../ring/slots.ts';
-import { FORWARD_UPDATE, readError, writeForwardHeader } from '../../wire/messages.ts';
+import { FORWARD_UPDATE, markLane, readError, writeForwardHeader } from '../../wire/messages.ts';
 import type { Attempt, Scope } from '../../wire/request-messages.ts';
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import { olderLimitError } from '../api/large-values.ts';
@@ -40,7 +40,14 @@ import {
   STATUS_SCRIPT_UNKNOWN,
 } from './forward-codec.ts';
 import { ReceivedPieces } from './reply-pieces.ts';
-import { coordinatorOf, isLeaderQuorumLive, leaderQuorumOf, NONE_TRIED, type Route } from './routing.ts';
+import {
+  coordinatorOf,
+  isLeaderQuorumLive,
+  leaderQuorumOf,
+  NONE_TRIED,
+  plansFor,
+  type Route,
+} from './routing.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
 
 /** Receives an update's reply, a read's row, or neither (an absent key or a completed write). */
@@ -93,6 +100,7 @@ const returnsMax = 4;
 const pacedAttemptsMin = 2;
 /** How often the wide leader may send a request back to its slot before it has to run it. */
 const slotReturnsMax = 6;
+const siteChangesMax = 2;
 /** A request in doubt is retried only while its receipt would certainly still exist. */
 const retryForMs = (2 * RECEIPTS_KEPT_MS) / 3;
 
@@ -112,6 +120,9 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   readonly #request: Routable;
   readonly #done: RoutedDone;
   #route: Route;
+  /** The plans of the site that is tried, and how often that has changed. */
+  #plans: PlanCache;
+  #siteChanges = 0;
   #scope: Scope = 'slot';
   /** The slot whose replicas are tried: the request's, or `WIDE_SLOT`. */
   #slot: number;
@@ -148,13 +159,41 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     this.#done = done;
     this.#route = request.route;
     this.#slot = request.slot;
+    this.#plans = dependencies.context.plans;
     this.#startedAt = dependencies.context.now();
   }
 
   start(): void {
     this.#spansSlots = this.#request.spansSlots === true;
+    const { context } = this.#dependencies;
+    const { key, route, policy } = this.#request;
+    // A leader's short outage is waited out, since another site may lack the latest writes.
+    if (context.sites !== undefined)
+      this.#useSite(
+        route === 'leader' ? context.sites.preferred(key, policy) : plansFor(context, key, route, policy),
+      );
     this.#enter(this.#spansSlots ? 'wide' : 'slot');
     this.#tryNext();
+  }
+
+  #useSite(plans: PlanCache): void {
+    const { context, consensus } = this.#dependencies;
+    this.#plans = plans;
+    if (plans !== context.plans) consensus.origins.hasLeftSite = true;
+  }
+
+  /** Starts again in another site, if this one has too few nodes left. Returns false if it does not. */
+  #tryOtherSite(): boolean {
+    const { context } = this.#dependencies;
+    const { key, route, policy } = this.#request;
+    const plans = plansFor(context, key, route, policy);
+    if (plans === this.#plans || this.#isInDoubt || ++this.#siteChanges > siteChangesMax) return false;
+    if (this.#number !== undefined) context.counters.updatesWithoutMajority++;
+    this.#useSite(plans);
+    this.#ignoresLoan = false;
+    this.#enter(this.#spansSlots ? 'wide' : 'slot');
+    this.#tryNext();
+    return true;
   }
 
   /** Directs the next attempts to its slot or to the wide leader. Receipts are per slot, so it gets a new number. */
@@ -173,7 +212,14 @@ export class RoutedRequest extends InFlightRequest implements Requester {
 
   #tryNext(): void {
     const { context, admission } = this.#dependencies;
-    const target = coordinatorOf(context, this.#slot, this.#route, this.#request.policy, this.#tried);
+    const target = coordinatorOf(
+      context,
+      this.#slot,
+      this.#route,
+      this.#request.policy,
+      this.#tried,
+      this.#plans,
+    );
     if (context.inFlight.closed) this.#finish(deadlineError(context, this.#operation, 'fail'));
     else if (this.#isInDoubt && !this.#mayRetryInDoubt) this.#finish(this.#refusal);
     else if (target === undefined) this.#onAllTried(this.#slot);
@@ -210,11 +256,12 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     if (this.#route !== 'leader') return undefined;
     const { context, consensus } = this.#dependencies;
     const { own, numbers } = consensus.origins;
+    const link = target === context.self ? undefined : context.links.get(target)!;
     return {
       origin: own,
       number: this.#number?.number ?? 0,
       lowest: numbers.lowestIn(this.#slot),
-      fence: target === context.self ? consensus.fence : context.links.get(target)!.fence,
+      fence: link === undefined ? consensus.fence : context.isSiteLane ? link.siteFence : link.fence,
       isInDoubt: this.#isInDoubt,
       scope: this.#scope,
     };
@@ -259,7 +306,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
       isExtensible: this.#request.isExtensible && link!.version >= RECEIPTS_PROTOCOL,
       ignoresLoan: this.#ignoresLoan && link!.version >= RECEIPTS_PROTOCOL,
     };
-    const at = writeForwardHeader(writer, header);
+    const at = writeForwardHeader(markLane(writer, this.#dependencies.context), header);
     this.#request.writeBody(writer, this.#includeSources);
     writer.blobEnd(at);
   }
@@ -292,9 +339,10 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   }
 
   #onReply(peer: NodeId, status: number, body: ByteReader): void {
-    const { links, limits } = this.#dependencies.context;
+    const { links, limits, isSiteLane } = this.#dependencies.context;
     const link = links.get(peer)!;
-    if (this.#attempt !== undefined) link.fence = body.u48();
+    if (this.#attempt !== undefined && isSiteLane) link.siteFence = body.u48();
+    else if (this.#attempt !== undefined) link.fence = body.u48();
     if (status === STATUS_ERROR) {
       const error = readError(body);
       const isOlderLimit = error.code === 'pair-too-large' && link.version < RECEIPTS_PROTOCOL;
@@ -382,11 +430,11 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const { context, outages } = this.#dependencies;
     const { policy, isReadOnly } = this.#request;
     if (this.#route !== 'leader') {
-      this.#finish(this.#refusal ?? this.#unreachableError());
+      if (!this.#tryOtherSite()) this.#finish(this.#refusal ?? this.#unreachableError());
       return;
     }
     const now = context.now();
-    const plan = context.plans.of(slot);
+    const plan = this.#plans.of(slot);
     const since = outages.failed(plan, policy, now);
     // A live replica that has just restarted votes only after waiting a second for the members that are down.
     const isLive = isLeaderQuorumLive(plan, policy);
@@ -398,6 +446,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const mayWait = needsMajority || !isReadOnly;
     const outageMs = now - Math.max(this.#outageSince, outages.resumedAt);
     if (this.#isInDoubt || (mayWait && outageMs < graceMs)) this.#pause();
+    else if (this.#tryOtherSite()) return;
     else if (needsMajority) this.#finish(this.#leaderlessError());
     // W is above 1, so a node without peers could store nothing.
     else if (!isReadOnly && !context.links.hasLivePeer) this.#finish(this.#leaderlessError());
@@ -456,7 +505,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   #unreachableError(): CodedError {
     const { context } = this.#dependencies;
     const { policy, isReadOnly } = this.#request;
-    const plan = context.plans.of(this.#slot);
+    const plan = this.#plans.of(this.#slot);
     const needed = this.#route === 'leader' ? leaderQuorumOf(plan, policy) : isReadOnly ? policy.r : policy.w;
     const reached = reachableNodes(plan, false);
     if (reached < needed) return quorumError(context, this.#operation, reached, needed, 'fail');
@@ -467,7 +516,10 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   /** The target may have left the cluster in the new epoch, and would then never reply. */
   override topologyChanged(): void {
     const target = this.#target;
-    if (target !== undefined && !this.#dependencies.context.topology.has(target)) this.peerLost(target);
+    if (target === undefined) return;
+    const { topology, links, plans } = this.#dependencies.context;
+    const isMember = this.#plans === plans ? topology.has(target) : links.get(target) !== undefined;
+    if (!isMember) this.peerLost(target);
   }
 
   override peerLost(peer: NodeId): void {
@@ -502,9 +554,9 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     this.#endAttempt();
     this.#resumeAt = Number.POSITIVE_INFINITY;
     if (this.#number !== undefined) consensus.origins.numbers.close(this.#number);
-    if (error === undefined && this.#route === 'leader') outages.succeeded(this.#slot);
+    if (error === undefined && this.#route === 'leader') outages.succeeded(this.#plans, this.#slot);
     if (error === undefined && this.#route === 'leader' && this.#unavailableSlot !== undefined)
-      outages.succeeded(this.#unavailableSlot);
+      outages.succeeded(this.#plans, this.#unavailableSlot);
     if (this.#scope !== 'slot' && this.#request.kind === FORWARD_UPDATE) context.counters.wideUpdates++;
     if (this.#spansSlots && error?.code === 'quorum-unreachable') context.counters.crossSlotWithoutMajority++;
     this.#done(error && this.#withOutcome(error), reply, progress, row);

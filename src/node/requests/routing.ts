@@ -1,6 +1,7 @@
 /** Decides where a request runs. See "Routing" in docs/internals/requests.md. */
 
-import { type Plan, reachableNodes } from '../../coordinator/plan.ts';
+import type { ByteString } from '../../base/bytes.ts';
+import { type Plan, type PlanCache, reachableNodes } from '../../coordinator/plan.ts';
 import { type Policy, quorumOf } from '../../coordinator/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { WIDE_SLOT } from '../../ring/slots.ts';
@@ -23,12 +24,32 @@ export function leadingSlotOf(slot: number, attempt: Pick<Attempt, 'scope'> | un
   return attempt === undefined || attempt.scope === 'slot' ? slot : WIDE_SLOT;
 }
 
+/** Returns the plans of the site that can run a request now. */
+export function plansFor(
+  { sites, plans }: NodeContext,
+  key: ByteString,
+  route: Route,
+  policy: Policy,
+): PlanCache {
+  return sites?.available(key, policy, nodesNeeded(route, policy)) ?? plans;
+}
+
+/** Returns true if requests for the key normally run in another site. */
+export function isHomeElsewhere({ sites, plans }: NodeContext, key: ByteString, policy: Policy): boolean {
+  return sites !== undefined && sites.preferred(key, policy) !== plans;
+}
+
+function nodesNeeded(route: Route, { r, w }: Policy): number {
+  return route === 'read' ? r : route === 'update' || route === 'leader' ? Math.max(r, w) : w;
+}
+
 export const NONE_TRIED: readonly NodeId[] = [];
 
 /**
  * Returns the node that should coordinate a request, which may be this one, or undefined if none is left.
  * Under a sloppy quorum, a fallback node comes last: it may reach nodes that the replicas cannot.
  * @param tried the nodes that have refused the request, or were lost
+ * @param plans those of another site, if the request runs there
  */
 export function coordinatorOf(
   context: NodeContext,
@@ -36,8 +57,9 @@ export function coordinatorOf(
   route: Route,
   policy: Policy,
   tried: readonly NodeId[],
+  plans: PlanCache = context.plans,
 ): NodeId | undefined {
-  const plan = context.plans.of(slot);
+  const plan = plans.of(slot);
   // The usual cases. They are separate because the search allocates its closures on every call.
   if (tried.length === 0) {
     if (route === 'leader' && context.warmingUp.size === 0 && plan.primary !== undefined) return plan.primary;
@@ -67,7 +89,10 @@ function searchCoordinator(
     const next = replicas.find((id) => (id === self || remotesLive.includes(id)) && !tried.includes(id));
     if (next !== undefined || route === 'leader') return next;
   } else {
-    const mayStamp = route === 'stamped-write' && remotesLive.length >= quorumOf(policy.w, replicas.length);
+    const mayStamp =
+      route === 'stamped-write' &&
+      plan === context.plans.of(slot) &&
+      remotesLive.length >= quorumOf(policy.w, replicas.length);
     if ((selfIsReplica || mayStamp) && !tried.includes(self)) return self;
     const next = remotesLive.find((id) => !tried.includes(id));
     if (next !== undefined) return next;
@@ -90,10 +115,9 @@ export function mayCoordinate({ self }: NodeContext, plan: Plan, route: Route, p
 }
 
 /** Returns true if the node is a fallback node for the key, and can reach a sloppy quorum. */
-function isFallbackNode(self: NodeId, plan: Plan, route: Route, { r, w, strict }: Policy): boolean {
-  if (strict || !plan.fallbacks.includes(self)) return false;
-  const needed = route === 'read' ? r : route === 'update' ? Math.max(r, w) : w;
-  return reachableNodes(plan, true) >= quorumOf(needed, plan.replicas.length);
+function isFallbackNode(self: NodeId, plan: Plan, route: Route, policy: Policy): boolean {
+  if (policy.strict || !plan.fallbacks.includes(self)) return false;
+  return reachableNodes(plan, true) >= quorumOf(nodesNeeded(route, policy), plan.replicas.length);
 }
 
 /** Returns how many replicas a leader needs: a majority, and at least R and W. */

@@ -345,17 +345,27 @@ class QueuedUpdate implements QueuedTransaction {
     const { context, policies, consensus } = dependencies;
     const own = policies.of(key, this.#override);
     // A transaction over several slots never goes on without a leader.
-    const mayMix = this.attempt?.scope === 'wide' || slotOf(key) !== slot;
+    const hasSites = context.isSiteLane || (context.topology.hasSites && !context.topology.isNamingFirstSite);
+    const mayMix = (this.attempt?.scope === 'wide' || slotOf(key) !== slot) && !hasSites;
     if (consensus.needsConsensus(own, slot) !== consensus.needsConsensus(policy, slot) && !mayMix) {
       const [one, two] = [policy, own].map((each) => policyText(each, context.n));
       const message = `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`;
       throw new CodedError('invalid', 'fail', message);
     }
+    if (context.isSiteLane) checkSameHome(policies.homeOf(this.#update.key), policies.homeOf(key));
     if (this.#isLeader && isSiblingsPolicy(own)) throw returnedFor('siblings');
     this.#policies ??= new Map();
     this.#policies.set(key, own);
     return own;
   }
+}
+
+/** @throws CodedError if two keys of a transaction run in different sites */
+function checkSameHome(one: string | undefined, other: string | undefined): void {
+  if (one === other) return;
+  const [first, second] = [one, other].map((home) => (home === undefined ? 'no HOME' : `HOME=${home}`));
+  const message = `the keys of a transaction must have the same home: one has ${first}, another ${second}; nothing was written`;
+  throw new CodedError('invalid', 'fail', message);
 }
 
 /**

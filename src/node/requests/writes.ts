@@ -30,7 +30,7 @@ import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
 import { type Routable, RoutedRequest } from './routed-request.ts';
-import { coordinatorOf, leadingSlotOf, mayCoordinate, NONE_TRIED, type Route } from './routing.ts';
+import { coordinatorOf, leadingSlotOf, mayCoordinate, NONE_TRIED, plansFor, type Route } from './routing.ts';
 import { pairError } from './size-limit.ts';
 import { isSiblingsPolicy, withDefaultExpiry } from './visible-value.ts';
 
@@ -91,7 +91,7 @@ export class Writes {
    */
   #tryWriteLocal(rowKey: RowKey, body: RowBody, plan: Plan, policy: Policy): WriteProgress | undefined {
     const context = this.#context;
-    if (plan.targets.length > 1 || !plan.selfIsReplica) return undefined;
+    if (plan.targets.length > 1 || !plan.selfIsReplica || context.isSiteLane) return undefined;
     if (isSiblingsPolicy(policy) || hasStrictQuorumOverlap(policy, context.n)) return undefined;
     const { replica } = context;
     // A caller that never yields to the event loop would keep eviction from running.
@@ -167,11 +167,13 @@ export class Writes {
       }
       if (!isSiblingsPolicy(policy)) seen = undefined;
     }
-    const route = this.#routeOf(policy, rowKey);
+    const isElsewhere = !forwarded && plansFor(context, key, 'write', policy) !== context.plans;
+    const route = this.#routeOf(policy, rowKey, isElsewhere);
     const write = { key, rowKey, body, policy, deadline, seen };
     // Fast path: a quorum write here is never retried elsewhere.
     const isHere =
       route !== 'leader' &&
+      !isElsewhere &&
       seen === undefined &&
       coordinatorOf(context, slot, route, policy, NONE_TRIED) === context.self;
     if (forwarded) {
@@ -199,9 +201,11 @@ export class Writes {
     }
   }
 
-  #routeOf(policy: Policy, rowKey: RowKey): Route {
+  /** @param isElsewhere it runs in another site. The leader there can be retried, unlike a replica that timestamps it */
+  #routeOf(policy: Policy, rowKey: RowKey, isElsewhere: boolean): Route {
     if (this.#consensus.needsLeader(policy, rowKey)) return 'leader';
-    return isMajorityPolicy(policy, this.#context.topology.read.replicaCount) ? 'stamped-write' : 'write';
+    if (!isMajorityPolicy(policy, this.#context.replicaCount)) return 'write';
+    return isElsewhere ? 'leader' : 'stamped-write';
   }
 
   #coordinate(

@@ -31,6 +31,7 @@ import type { OpenFlushes } from './open-flushes.ts';
 import type { PeerRecords } from './peer-records.ts';
 import type { ScriptRegistry } from './script-registry.ts';
 import type { SiblingComposer } from './sibling-composer.ts';
+import type { Sites } from './sites.ts';
 import type { StepScheduler } from './step-scheduler.ts';
 import type { Throttle } from './throttle.ts';
 import type { UnappliedRecords } from './unapplied-records.ts';
@@ -40,8 +41,20 @@ export interface NodeContext {
   readonly self: NodeId;
   /** The topology of the current epoch. It changes, so do not cache it. */
   readonly topology: Topology;
-  /** N: the current length of a preference list. */
+  /** N: the current length of a preference list, or of its longest part in one site. */
   readonly n: number;
+  /** N as configured, which a small cluster does not reach. */
+  readonly replicaCount: number;
+  /** True if `topology`, `plans` and `records` are those of this node's site. See docs/internals/sites.md. */
+  readonly isSiteLane: boolean;
+  /** Set only in the site lane. */
+  readonly sites: Sites | undefined;
+  /** Reports that a site lacks a row with this timestamp time. Set only in a cluster with sites, and not in the site lane. */
+  readonly missedAtSite: ((site: string, slot: number, time: number) => void) | undefined;
+  /** The plans of this node's site, or of a cluster without sites. */
+  readonly nearPlans: PlanCache;
+  /** The round trip to the farthest site in milliseconds, if this lane's requests cross sites, and otherwise 0. */
+  readonly wideRoundTripMs: number;
   /** It may change at run time. See `mayCrossSlots`. */
   readonly crossSlot: CrossSlotMode;
   readonly limits: NodeLimits;
@@ -49,6 +62,8 @@ export interface NodeContext {
   readonly replica: Replica;
   /** This node's Paxos acceptor state: promises and accepted records. */
   readonly records: ConsensusLog;
+  /** The `records` of all lanes. */
+  readonly logs: readonly ConsensusLog[];
   readonly unapplied: UnappliedRecords;
   readonly openFlushes: OpenFlushes;
   /** Rows held for unavailable members. */
@@ -196,13 +211,13 @@ export function quorumError(
 }
 
 export function quorumMessage(
-  { n }: NodeContext,
+  { topology }: NodeContext,
   operation: 'read' | 'write',
   have: number,
   needed: number,
   notReady = 0,
 ): string {
-  let message = `only ${have} of ${n} replicas of this key can `;
+  let message = `only ${have} of ${topology.read.listLength} replicas of this key can `;
   if (notReady === 0) {
     message += `be reached and the ${operation} needs ${needed}`;
   } else {

@@ -85,6 +85,8 @@ export function decodeRequest(bytes: Uint8Array): {
 export interface NodeView {
   readonly wall: number;
   readonly epoch: number;
+  /** Its site; empty in a cluster without sites. */
+  readonly site: string;
   /** For each partition, the replicas that serve reads. */
   readonly replicas: readonly (readonly NodeId[])[];
   /** For each partition, whether this node may serve reads: it is not starting or rebuilding. */
@@ -94,7 +96,15 @@ export interface NodeView {
   readonly hintTargets: readonly NodeId[];
 }
 
-export function encodeView({ wall, epoch, replicas, isReady, flushes, hintTargets }: NodeView): Uint8Array {
+export function encodeView({
+  wall,
+  epoch,
+  site,
+  replicas,
+  isReady,
+  flushes,
+  hintTargets,
+}: NodeView): Uint8Array {
   const writer = new ByteWriter(16 * 1024);
   const writeIds = (ids: readonly NodeId[]): void => {
     writer.u16(ids.length);
@@ -109,6 +119,7 @@ export function encodeView({ wall, epoch, replicas, isReady, flushes, hintTarget
     writer.u8(isReady[partition] ? 1 : 0);
     writeIds(ids);
   }
+  writer.text(site);
   return writer.take();
 }
 
@@ -122,7 +133,7 @@ export function decodeView(bytes: Uint8Array): NodeView {
     isReady.push(reader.u8() === 1);
     replicas.push(readIds());
   }
-  return { wall, epoch, replicas, isReady, flushes, hintTargets };
+  return { wall, epoch, site: reader.text(), replicas, isReady, flushes, hintTargets };
 }
 
 /** Consecutive entries. The range is covered up to `end`, exclusive. */

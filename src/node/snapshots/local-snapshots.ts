@@ -6,8 +6,7 @@
 import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { isPageFull, type StorageEntry, type StorageSnapshot } from '../../ports/storage.ts';
-import { SLOT_ENTRY_PREFIX } from '../../replica/record-entries.ts';
-import type { RecordSnapshot } from '../../replica/record-snapshot.ts';
+import { RECORD_RANGES, type RecordSnapshot } from '../../replica/record-snapshot.ts';
 import { DATABASE_COUNT, databasePrefix } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowKeyOf, slotStart } from '../../rows/key.ts';
@@ -41,7 +40,8 @@ const stepsPerPageMin = 4;
 interface OpenSnapshot {
   /** Undefined while a write batch from before the snapshot is in flight; an error if it failed or was closed. */
   storage: StorageSnapshot | CodedError | undefined;
-  readonly records: RecordSnapshot;
+  /** Of each lane's log, the whole cluster's first. */
+  readonly records: readonly RecordSnapshot[];
   readonly view: NodeView;
   /** Monotonic milliseconds. */
   readonly holdUntil: number;
@@ -117,7 +117,7 @@ export class LocalSnapshots {
   }
 
   #start(id: ByteString, holdMs: number): void {
-    const { replica, records, inFlight, now } = this.#context;
+    const { replica, logs, inFlight, now } = this.#context;
     if (inFlight.closed) throw new CodedError('unavailable', 'none', 'the node is stopping');
     if (this.#open.has(id)) throw new CodedError('invalid', 'none', 'the snapshot is already open');
     if (this.#open.size >= snapshotsMax) {
@@ -127,7 +127,7 @@ export class LocalSnapshots {
     if (replica.failure !== undefined) throw replica.failure;
     const snapshot: OpenSnapshot = {
       storage: undefined,
-      records: records.snapshot(),
+      records: logs.map((records) => records.snapshot()),
       view: this.#view(),
       holdUntil: now() + Math.min(holdMs, HOLD_MS_MAX),
       leaseUntil: now() + LEASE_MS,
@@ -150,6 +150,7 @@ export class LocalSnapshots {
     return {
       wall: wall(),
       epoch,
+      site: topology.siteOf(this.#context.self) ?? '',
       replicas: partitions.map((partition) => table.preferenceListOfPartition(partition)),
       isReady: partitions.map((partition) => readiness.mayServeRead(table.firstSlotOf(partition), false)),
       flushes: Array.from({ length: DATABASE_COUNT }, (_, database) => ({
@@ -203,7 +204,7 @@ export class LocalSnapshots {
   #read(snapshot: OpenSnapshot, request: RangeRequest, done: SnapshotReplyDone): void {
     const { prefix, from, to, limit } = request;
     // Other metadata, such as the users' password hashes, is not part of a snapshot.
-    const isData = prefix === '' || prefix === SLOT_ENTRY_PREFIX || prefix.startsWith(HINTS_FIRST);
+    const isData = prefix === '' || RECORD_RANGES.includes(prefix) || prefix.startsWith(HINTS_FIRST);
     if (!isData || from > to || to > slotStart(SLOT_COUNT) || limit === 0)
       throw new CodedError('invalid', 'none', 'an invalid range of a snapshot');
     if (this.#reads.length >= readsMax)
@@ -250,7 +251,9 @@ function readStep(read: PageRead): boolean {
   const limit = Math.min(request.limit - entries.length, stepRows);
   const range = { from: read.end, to: request.prefix + request.to, limit };
   const query = headsOnly ? { ...range, headsOnly } : { ...range, bytesMax: step.bytes };
-  const found = (request.prefix === SLOT_ENTRY_PREFIX ? snapshot.records : snapshot.storage!).range(query);
+  const log = RECORD_RANGES.indexOf(request.prefix);
+  const found =
+    log < 0 ? snapshot.storage!.range(query) : (snapshot.records[log]?.range(query, request.prefix) ?? []);
   for (const entry of found) {
     entries.push(entry);
     if (!headsOnly) read.bytes += entry.key.length + entry.value.length;

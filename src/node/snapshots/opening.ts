@@ -11,10 +11,13 @@ import type { StorageEntry } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type ConsensusRecord, compareRecords } from '../../replica/consensus-record.ts';
 import { FlushMarks, isLaterFlush } from '../../replica/flush-marks.ts';
-import { decodeSlotEntry, SLOT_ENTRY_PREFIX } from '../../replica/record-entries.ts';
+import { decodeSlotEntry } from '../../replica/record-entries.ts';
+import { RECORD_RANGES } from '../../replica/record-snapshot.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowKeySlot, slotStart } from '../../rows/key.ts';
+import { mergeRows } from '../../rows/merge.ts';
+import type { Row } from '../../rows/row.ts';
 import { decodePage, decodeView, type NodeView, SNAPSHOT_ID_BYTES } from './codec.ts';
 import { HOLD_MS_MAX } from './local-snapshots.ts';
 import { Participants, type SnapshotSend } from './participants.ts';
@@ -96,25 +99,40 @@ function describe(participants: Participants, views: ReadonlyMap<NodeId, NodeVie
     for (const { timestamp, database } of view.flushes) flushes.raise(timestamp, database);
   const isReplica = (node: NodeId, slot: number): boolean =>
     replicas[Math.floor((slot * replicas.length) / SLOT_COUNT)]!.includes(node);
-  readRecords(participants, isReplica, (records) => {
-    done(undefined, { participants, views, replicas, wall, flushes, pendingRows: rowsOf(records, flushes) });
-  });
+  // Each site has a log of its own, beside that of the whole cluster.
+  const bySite = Map.groupBy(participants.remaining, (node) => views.get(node)!.site);
+  bySite.delete('');
+  const logs = [participants.remaining, ...bySite.values()];
+  const rows: Map<ByteString, Row> = new Map();
+  let left = logs.length;
+  for (const [at, nodes] of logs.entries()) {
+    readRecords(participants, nodes, RECORD_RANGES[Math.min(at, 1)]!, isReplica, (records) => {
+      for (const { key, value } of rowsOf(records, flushes))
+        rows.set(key, rows.has(key) ? mergeRows(key, rows.get(key)!, value) : value);
+      if (--left > 0) return;
+      const pendingRows = [...rows]
+        .map(([key, value]) => ({ key, value }))
+        .sort((a, b) => (a.key < b.key ? -1 : 1));
+      done(undefined, { participants, views, replicas, wall, flushes, pendingRows });
+    });
+  }
 }
 
 /** Finds each slot's highest record, which contains every committed row that a write quorum may lack. */
 function readRecords(
   participants: Participants,
+  nodes: readonly NodeId[],
+  prefix: ByteString,
   isReplica: (node: NodeId, slot: number) => boolean,
   done: (records: ReadonlyMap<number, ConsensusRecord>) => void,
 ): void {
   const records: Map<number, ConsensusRecord> = new Map();
   const to = slotStart(SLOT_COUNT);
-  const nodes = participants.remaining;
   let left = nodes.length;
   const readFrom = (node: NodeId, from: ByteString): void => {
     const request = {
       type: 'read',
-      prefix: SLOT_ENTRY_PREFIX,
+      prefix,
       from,
       to,
       limit: recordsPerPage,
@@ -148,5 +166,5 @@ function rowsOf(records: ReadonlyMap<number, ConsensusRecord>, flushes: FlushMar
     for (const { rowKey: key, row: value } of record.rows)
       if (!flushed.some(({ database }) => database === databaseOf(key, 2))) rows.push({ key, value });
   }
-  return rows.sort((a, b) => (a.key < b.key ? -1 : 1));
+  return rows;
 }

@@ -3,7 +3,14 @@
  * write. The health check, the metrics and CLUSTER INFO all report this result.
  */
 
-import { hasStrictQuorumOverlap, type Policy, quorumOf } from '../../coordinator/policy.ts';
+import { policyIn } from '../../coordinator/plan.ts';
+import {
+  hasStrictQuorumOverlap,
+  isLinearizablePolicy,
+  type Policy,
+  quorumOf,
+} from '../../coordinator/policy.ts';
+import type { Topology } from '../../topology/topology.ts';
 import type { NodeApi } from '../api/api.ts';
 
 /**
@@ -23,12 +30,14 @@ export interface Availability {
 }
 
 export function availabilityOf(node: NodeApi): Availability {
-  const checker = new AvailabilityChecker(node);
+  const [checker, ...others] = topologiesOf(node).map((topology) => new AvailabilityChecker(node, topology));
   let withoutQuorum = 0;
   let onFallbacks = 0;
   let onRebuilding = 0;
   for (let partition = 0; partition < node.table.partitionCount; partition++) {
-    const state = checker.classify(partition);
+    const own = checker!.classify(partition);
+    const state =
+      own === 'lost' && others.some((other) => other.classify(partition) !== 'lost') ? 'stand-ins' : own;
     if (state === 'lost') withoutQuorum++;
     else if (state === 'rebuilding') onRebuilding++;
     else if (state === 'stand-ins') onFallbacks++;
@@ -36,9 +45,24 @@ export function availabilityOf(node: NodeApi): Availability {
   return { withoutQuorum, onStandIns: onFallbacks, onRebuilding };
 }
 
+/** Returns the parts of the cluster that may run a request under the default policy, the usual one first. */
+function topologiesOf(node: NodeApi): readonly Topology[] {
+  const { topology, id } = node;
+  const policy = node.policyOf('');
+  if (!topology.hasSites || isLinearizablePolicy(policy, topology.read.siteListLength)) return [topology];
+  const { servingSites } = topology;
+  const first = policy.home ?? topology.siteOf(id);
+  const isPinned = policy.strict && policy.home !== undefined && servingSites.includes(policy.home);
+  const names = isPinned
+    ? [first!]
+    : servingSites.toSorted((a, b) => Number(b === first) - Number(a === first));
+  return names.length === 0 ? [topology] : names.map((name) => topology.ofSite(name)!);
+}
+
 /** Classifies partitions by the live members and the default policy. */
 class AvailabilityChecker {
   readonly #node: NodeApi;
+  readonly #topology: Topology;
   readonly #policy: Policy;
   readonly #isLinearizable: boolean;
   readonly #live: Set<string> = new Set();
@@ -46,11 +70,11 @@ class AvailabilityChecker {
   /** Candidate fallback nodes: the live members that hold replicas and are not leaving. */
   readonly #fallbacks: readonly string[];
 
-  constructor(node: NodeApi) {
-    const { topology } = node;
+  constructor(node: NodeApi, topology: Topology) {
+    this.#topology = topology;
     this.#node = node;
-    this.#policy = node.policyOf('');
-    this.#isLinearizable = hasStrictQuorumOverlap(this.#policy, node.table.listLength);
+    this.#policy = policyIn(topology.read, node.policyOf(''), topology.read.listLength);
+    this.#isLinearizable = hasStrictQuorumOverlap(this.#policy, node.table.siteListLength);
     for (const { id, live, rebuildingSince } of node.members()) {
       if (!live) continue;
       this.#live.add(id);
@@ -62,7 +86,7 @@ class AvailabilityChecker {
 
   /** Returns a partition's availability. */
   classify(partition: number): 'well' | 'stand-ins' | 'rebuilding' | 'lost' {
-    const { topology } = this.#node;
+    const topology = this.#topology;
     const list = topology.read.preferenceListOfPartition(partition);
     const second = topology.isMoving(partition)
       ? topology.other!.preferenceListOfPartition(partition)

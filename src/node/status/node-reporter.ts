@@ -21,6 +21,7 @@ import type { HorizonHandler } from '../tombstones/horizon-handler.ts';
 import type { TopologyHandler } from '../topology/topology-handler.ts';
 import { type Availability, availabilityOf } from './availability.ts';
 import { nodeStatus } from './node-status.ts';
+import { type SiteSources, sitesStatus } from './site-status.ts';
 
 /** Interval for refreshing this node's gossiped state, in milliseconds. */
 const gossipRefreshMs = 1000;
@@ -29,7 +30,9 @@ const gossipRefreshMs = 1000;
 export interface ReporterSources {
   readonly context: NodeContext;
   readonly storage: NodePorts['storage'];
-  readonly requests: Requests;
+  readonly oldestUndelivered: SiteSources['oldestUndelivered'];
+  /** The requests of each lane. */
+  readonly requests: () => readonly Requests[];
   readonly hints: HintHandler;
   readonly repair: RepairHandler;
   readonly horizon: HorizonHandler;
@@ -119,10 +122,10 @@ export class NodeReporter {
       ...counters,
       ...hints.stats(),
       ...repair.stats(),
-      slotsBorrowed: requests.borrowedCount,
+      slotsBorrowed: Math.max(...requests().map(({ borrowedCount }) => borrowedCount)),
       rowsDamaged: replica.rowsDamaged,
       siblingsMost: siblings.siblingsMost,
-      requestsInFlight: requests.admission.waiting,
+      requestsInFlight: Math.max(...requests().map(({ admission }) => admission.waiting)),
       writesUnsettled: inFlight.answered,
       framesSent: links.framesSent,
       messagesSent: links.messagesSent,
@@ -148,7 +151,7 @@ export class NodeReporter {
       clockDoubted: links.clockDoubted,
       clockSetBack: byMs === 0 ? undefined : { byMs, waitsFor: clocks.olderMember },
       isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,
-      hasOpenRecords: context.records.hasStalledRecords,
+      hasOpenRecords: context.logs.some((records) => records.hasStalledRecords),
       clockOffsetOf: (id) => links.clockOffsetOf(id, context.now(), context.wall()),
       hints: hints.status(),
       diskLoss: diskLoss.stats(),
@@ -160,6 +163,7 @@ export class NodeReporter {
       unsafeUpdates: unsafeUpdates.status((key) => policies.policyOf(key), context.n),
       policies: policies.status(),
       wideShare: this.#wideShare,
+      sites: sitesStatus(context, { ...this.#sources, differenceAgeMs: (peer) => repair.lagMs(peer) }),
     });
   }
 

@@ -22,6 +22,7 @@ import type {
   RebuildStatus,
   RepairStatus,
   SiblingsStatus,
+  SiteStatus,
   StorageStatus,
   UnsafeUpdatesStatus,
 } from '../api/status.ts';
@@ -56,6 +57,7 @@ export interface StatusSources extends VerdictContext {
   readonly siblings?: SiblingsStatus;
   readonly unsafeUpdates?: readonly UnsafeUpdatesStatus[];
   readonly wideShare?: number;
+  readonly sites?: readonly SiteStatus[];
   readonly policies?: PoliciesStatus;
 }
 
@@ -65,7 +67,7 @@ function rounded(value: number): number {
 }
 
 export function nodeStatus(sources: StatusSources): NodeStatus {
-  const { node, hints, repair, policies, unsafeUpdates = [], wideShare = 0 } = sources;
+  const { node, hints, repair, policies, unsafeUpdates = [], wideShare = 0, sites = [] } = sources;
   const findings = {
     node: node.id,
     cluster: node.clusterName,
@@ -86,6 +88,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     ...rebuildStatus(sources),
     ...siblingsStatus(sources),
     ...(policies === undefined ? {} : { policies }),
+    ...(sites.length === 0 ? {} : { sites }),
     ...backupStatus(node),
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
     ...(wideShare === 0 ? {} : { wideShare }),
@@ -179,7 +182,7 @@ function rebuildStatus({ node, diskLoss }: StatusSources): { past?: RebuildStatu
 }
 
 function memberStatus(sources: StatusSources, member: MemberView): MemberStatus {
-  const { id, host, respPort, httpPort, zone } = member;
+  const { id, host, respPort, httpPort, zone, site } = member;
   const clockOffsetMs = sources.clockOffsetOf(id);
   const hinted = sources.hints?.targets.find(({ target }) => target === id);
   const { rebuildingSince } = member;
@@ -190,6 +193,7 @@ function memberStatus(sources: StatusSources, member: MemberView): MemberStatus 
     respPort,
     httpPort,
     zone,
+    ...(site === undefined ? {} : { site }),
     state: memberState(sources.node.topology, id),
     status: member.status,
     reachable: member.live,

@@ -429,9 +429,9 @@ export class HorizonHandler implements FamilyHandler {
    * applied yet.
    */
   #hasPendingRecordBelow(partition: number, time: number): boolean {
-    const { records, replica } = this.#context;
+    const { logs, replica } = this.#context;
     const { slotFirst, slotEnd } = replica.horizons.slotsOf(partition);
-    return records.oldestPendingTime(slotFirst, slotEnd) <= time;
+    return logs.some((records) => records.oldestPendingTime(slotFirst, slotEnd) <= time);
   }
 
   /**

@@ -33,6 +33,7 @@ const commands: Readonly<Record<string, string>> = {
   replaceNode: ofMembers,
   weighNode: ofMembers,
   cancelChange: ofMembers,
+  changeSite: ofMembers,
   forceTopology: ofMembers,
   drainNode: 'shutdown',
 };

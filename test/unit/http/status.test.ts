@@ -71,6 +71,12 @@ const busy = (cluster: Statuses): void => {
   Object.assign(cluster.view('n1', 'n2'), { clockOffsetMs: -12.5, seenThrough: 'n3', phi: 0.25 });
   Object.assign(cluster.of('n1').repair, { differing: 3, unknown: 0, equal: 2045, rowsSent: 7 });
   cluster.of('n1').partitions.strays = 4;
+  cluster.view('n1', 'n2').site = 'eu';
+  const site = { role: 'full', members: 3, isLossSurvived: true } as const;
+  cluster.of('n1').sites = [
+    { ...site, name: 'eu', isOwn: true, reachable: 2, roundTripMs: 0.2, lagMs: 0 },
+    { ...site, name: 'us', isOwn: false, reachable: 0, roundTripMs: null, lagMs: 61_000 },
+  ];
   cluster.of('n1').change = {
     kind: 'join',
     nodes: ['n3'],
@@ -116,6 +122,10 @@ test('metrics tell the same', async () => {
   for (const sample of [
     'dure_verdict 1',
     'dure_settled 0',
+    'dure_site_lag_seconds{site="us"} 61',
+    'dure_site_members_reachable{site="us"} 0',
+    'dure_site_round_trip_seconds{site="eu"} 0.0002',
+    'dure_site_loss_survived{site="us"} 1',
     'dure_partitions_strays 4',
     'dure_change_seconds 12.5',
     'dure_change_waits_for 1',

@@ -133,7 +133,11 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
       'ports.resp': '1',
       'ports.peer': '2',
       'ports.http': '3',
-      members: '[{id: n7, host: localhost, respPort: 1, peerPort: 2, httpPort: 3}]',
+      members:
+        '[{id: n7, host: localhost, respPort: 1, peerPort: 2, httpPort: 3, site: eu}, {id: n8, host: localhost, respPort: 4, peerPort: 5, httpPort: 6, site: us}]',
+      site: 'eu',
+      primarySite: 'eu',
+      witnessSite: 'us',
       partitions: '64',
       replicas: '5',
       protocolVersionMax: '4',

@@ -59,7 +59,7 @@ class Leader {
     const topology = (): Topology => this.topology;
     const context = {
       self,
-      records: { oldestPendingTime: () => Number.POSITIVE_INFINITY },
+      logs: [{ oldestPendingTime: () => Number.POSITIVE_INFINITY }],
       get topology(): Topology {
         return topology();
       },

@@ -804,6 +804,10 @@ function withoutAnsweredInSlot(receipts: ByteString, executed: readonly Executed
  */
 export function leaderRefusal(context: NodeContext, slot: number, policy: Policy): CodedError | undefined {
   const plan = context.plans.of(slot);
+  if (plan.isStretched && context.links.isClockOutvoted) {
+    const message = `the clock of ${context.self} differs from those of most other nodes; nothing was written`;
+    return new CodedError('unavailable', 'fail', message);
+  }
   if (isLeaderQuorumLive(plan, policy) && mayVote(context, slot)) return undefined;
   const [live, needed] = [reachableNodes(plan, false), leaderQuorumOf(plan, policy)];
   if (live < needed || mayVote(context, slot)) {

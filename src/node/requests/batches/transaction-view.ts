@@ -317,6 +317,14 @@ export class TransactionView implements KeysView {
     return this.scope === 'wide' || mayCrossSlots(this.#context);
   }
 
+  get hasSeveralSites(): boolean {
+    return this.#context.sites?.hasOthers === true;
+  }
+
+  isWrittenBySeveralSites(key: ByteString): boolean {
+    return this.#context.sites?.isWrittenBySeveral(key) === true;
+  }
+
   get isInDoubt(): boolean {
     return this.#policies.attempt?.isInDoubt === true;
   }
@@ -412,7 +420,8 @@ export class TransactionView implements KeysView {
     collection.reader = this.#nameReader;
     const policy = this.#policies.policyOf(key);
     // Even with a single replica, a fallback node may change the collection concurrently.
-    collection.mayReaffirm = topology.members.length > 1 && !isLinearizablePolicy(policy, n);
+    const hasOtherWriters = topology.members.length > 1 || this.#context.sites?.hasOthers === true;
+    collection.mayReaffirm = hasOtherWriters && !isLinearizablePolicy(policy, n);
     const { ttlMs = 0 } = policy;
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
     state.opened = { collection, changes: collection.changes, bytes: collection.bytes };

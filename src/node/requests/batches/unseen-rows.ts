@@ -13,7 +13,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import { isRowIntact, isRowLive, type Row, rowTimestamp, TIMESTAMP_NONE } from '../../../rows/row.ts';
-import { writeRead } from '../../../wire/messages.ts';
+import { markLane, writeRead } from '../../../wire/messages.ts';
 import type { Link } from '../../peers/links.ts';
 import { mayPeersDropRows, type NodeContext, observeTimestamp } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
@@ -98,7 +98,17 @@ export class AllReplicasRead extends InFlightRequest {
       const writer = links.writerTo(peer);
       if (writer === undefined) continue;
       this.#waiting.add(peer);
-      writeRead(writer, this.id, this.deadline - now(), false, rowKey, timestamp, false, true, true);
+      writeRead(
+        markLane(writer, this.#context),
+        this.id,
+        this.deadline - now(),
+        false,
+        rowKey,
+        timestamp,
+        false,
+        true,
+        true,
+      );
     }
     if (this.#waiting.size === 0) this.expire();
   }

@@ -13,6 +13,7 @@ import { hedgeDelayMs } from '../../../coordinator/hedge.ts';
 import type { Plan } from '../../../coordinator/plan.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type ConditionalKey, writeConditionalWrite } from '../../../wire/conditional-write-messages.ts';
+import { markLane } from '../../../wire/messages.ts';
 import type { Link } from '../../peers/links.ts';
 import { deadlineError, type NodeContext, quorumError } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
@@ -66,7 +67,7 @@ export class ConditionalWrite extends InFlightRequest {
       this.#waiting.push(link.member.id);
       this.#sentAt = now();
       this.#hedgeAt = this.#sentAt + hedgeDelayMs(link.acceptTime.p95Ms);
-      writeConditionalWrite(writer, this.id, this.#keys);
+      writeConditionalWrite(markLane(writer, this.#context), this.id, this.#keys);
       return true;
     }
     return false;

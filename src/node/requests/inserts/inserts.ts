@@ -16,6 +16,7 @@ import type { InsertDone, NewKey, RequestOptions } from '../../api/api.ts';
 import { isWarmingUp, type NodeContext } from '../../shared/context.ts';
 import type { RequestDependencies } from '../admission.ts';
 import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
+import { isHomeElsewhere } from '../routing.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy } from '../visible-value.ts';
 import { ConditionalWrite } from './conditional-write.ts';
@@ -91,7 +92,7 @@ export class Inserts {
     const policy = policies.of(key, options.policy);
     if (!this.#mayInsert(rowKeySlot(rowKey), policy) || replica.hasUnpersistedChange(rowKey))
       return undefined;
-    if (context.records.hasUnappliedWrite(rowKey)) return undefined;
+    if (context.records.hasUnappliedWrite(rowKey) || isHomeElsewhere(context, key, policy)) return undefined;
     try {
       if (replica.peek(rowKey) !== undefined) return undefined;
       const base = replica.flushes.of(rowKey);

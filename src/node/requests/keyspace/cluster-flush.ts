@@ -106,7 +106,12 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const { read, other } = topology;
     const members = topology.members.length;
     let tolerated = Number.POSITIVE_INFINITY;
-    for (const { listLength } of other === undefined ? [read] : [read, other]) {
+    // R and W refer to a site. A witness has no clients.
+    const tables = (other === undefined ? [read] : [read, other]).flatMap((table) => {
+      const full = table.sites.filter(({ role }) => role === 'full');
+      return full.length === 0 ? [table] : full.map(({ name }) => table.ofSite(name)!);
+    });
+    for (const { listLength } of tables) {
       tolerated = Math.min(tolerated, listLength - quorumOf(this.#wMost, listLength));
     }
     return Math.max(1, members - tolerated);

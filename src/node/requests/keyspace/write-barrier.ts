@@ -23,11 +23,11 @@ export class WriteBarrier extends InFlightRequest {
   }
 
   start(): void {
-    const { inFlight, links, self } = this.#context;
+    const { inFlight, links, self, topology } = this.#context;
     inFlight.add(this);
     this.#waiting.add(self);
     for (const link of inFlight.closed ? [] : links.all()) {
-      const writer = link.live ? links.writer(link) : undefined;
+      const writer = link.live && topology.has(link.member.id) ? links.writer(link) : undefined;
       if (writer === undefined) continue;
       this.#waiting.add(link.member.id);
       writeCount(writer, this.id, this.deadline - this.#context.now(), []);

@@ -22,6 +22,7 @@ import { hedgeDelayMs } from '../../../coordinator/hedge.ts';
 import {
   hasSameReplicaSets,
   type Plan,
+  policyIn,
   reachableNodes,
   secondReplicaSetOf,
 } from '../../../coordinator/plan.ts';
@@ -47,7 +48,13 @@ import {
   type Timestamp,
 } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
-import { writeFlushedUpTo, writeRead, writeReadRepair, writeWrite } from '../../../wire/messages.ts';
+import {
+  markLane,
+  writeFlushedUpTo,
+  writeRead,
+  writeReadRepair,
+  writeWrite,
+} from '../../../wire/messages.ts';
 import type { Link } from '../../peers/links.ts';
 import {
   deadlineError,
@@ -147,8 +154,15 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   }
 
   #coreOf(plan: Plan): ReadCore {
-    const r = this.#isRepair ? this.policy.r : readQuorumOf(this.policy, this.#context.n);
-    return new ReadCore(quorumOf(r, plan.replicas.length), this.#rowKey);
+    const { length } = plan.replicas;
+    const r = this.#isRepair
+      ? this.policy.r
+      : readQuorumOf(policyIn(plan, this.policy, length), this.#context.n);
+    return new ReadCore(quorumOf(r, length), this.#rowKey);
+  }
+
+  #policyIn(list: readonly NodeId[]): Policy {
+    return policyIn(this.#plan, this.policy, list.length);
   }
 
   /** A fallback node never answers for a part row: the collection would seem complete without it. */
@@ -260,7 +274,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   /** Asks further replicas until those in a replica set could form its quorum of holders. */
   #askHolders(list: readonly NodeId[]): void {
     const { remotesLive } = this.#plan;
-    const needed = holdersNeeded(this.policy, list.length);
+    const needed = holdersNeeded(this.#policyIn(list), list.length);
     const self = this.#localWaiting && list.includes(this.#context.self) ? 1 : 0;
     const counts = (id: NodeId): boolean => this.#waiting.includes(id) || this.#core.hasAnswered(id);
     while (list.filter(counts).length + self < needed && this.#nextRemote < remotesLive.length) {
@@ -345,10 +359,10 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     this.#askedAt = context.now();
     if (this.#askedLast === '') this.#askedFirstAt = this.#askedAt;
     this.#askedLast = peer;
-    this.#hedgeAt = this.#askedAt + hedgeDelayMs(link.replyTime.p95Ms);
+    this.#hedgeAt = this.#askedAt + hedgeDelayMs(link.replyTime.p95Ms) + context.wideRoundTripMs;
     this.#waiting.push(peer);
     writeRead(
-      writer,
+      markLane(writer, context),
       this.id,
       this.deadline - this.#askedAt,
       this.#timestampOnly,
@@ -452,7 +466,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   }
 
   #isReplicatedIn(list: readonly NodeId[]): boolean {
-    return isReconciledRowReplicated(this.#core, this.policy, list);
+    return isReconciledRowReplicated(this.#core, this.#policyIn(list), list);
   }
 
   #repairAfter(): void {
@@ -587,7 +601,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   /** Fails the read if too few replicas of a set hold the reconciled row or may still acknowledge it. */
   #checkHolders(list: readonly NodeId[]): void {
     if (this.#finished) return;
-    const error = holdersError(this.#context, this.#core, this.policy, list, this.#waiting);
+    const error = holdersError(this.#context, this.#core, this.#policyIn(list), list, this.#waiting);
     if (error !== undefined) this.#fail(error);
   }
 

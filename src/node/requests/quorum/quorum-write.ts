@@ -28,6 +28,7 @@ import { AcknowledgementTracker } from '../../../coordinator/acknowledgement-tra
 import type { Plan } from '../../../coordinator/plan.ts';
 import {
   hasSameReplicaSets,
+  policyIn,
   reachableNodes,
   reachableOthers,
   secondReplicaSetOf,
@@ -99,6 +100,8 @@ export interface WriteRequest {
    * fallback node, they follow each other, and so share a frame.
    */
   readonly staysWithPrevious?: boolean;
+  /** The row comes from another site, and is not relayed again. */
+  readonly isRelayed?: boolean;
 }
 
 export interface AcceptedRow {
@@ -117,6 +120,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   readonly #over: Timestamp | undefined;
   readonly #isLocalFirst: boolean;
   readonly #staysWithPrevious: boolean;
+  readonly #isRelayed: boolean;
   /** True while the row waits to become durable locally before it is sent. */
   #isHeldBack = false;
   readonly #policy: Policy;
@@ -144,6 +148,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     this.#seen = seen;
     this.#isLocalFirst = seen !== undefined || request.isLocalFirst === true;
     this.#staysWithPrevious = request.staysWithPrevious === true;
+    this.#isRelayed = request.isRelayed === true;
     this.#encodedRow = accepted?.row ?? row;
     this.#accepted = accepted;
     this.#over = over;
@@ -154,8 +159,13 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   }
 
   #trackerOf(plan: Plan): AcknowledgementTracker {
-    const { w } = this.#policy;
-    return new AcknowledgementTracker(plan, quorumOf(w, plan.replicas.length), quorumOf(w, plan.otherLength));
+    const { replicas, otherLength } = plan;
+    const needed = quorumOf(policyIn(plan, this.#policy, replicas.length).w, replicas.length);
+    return new AcknowledgementTracker(
+      plan,
+      needed,
+      quorumOf(policyIn(plan, this.#policy, otherLength).w, otherLength),
+    );
   }
 
   get acknowledgements(): number {
@@ -580,6 +590,9 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     if (done === undefined) return;
     this.#done = undefined;
     if (!this.#tracker.settled) this.#context.inFlight.markAnswered(this);
+    const { sites } = this.#context;
+    if (sites !== undefined && !this.#isRelayed && !this.#tracker.hasNoAcknowledgements)
+      sites.relay(this.#rowKey, this.#row!);
     done(error, this);
   }
 }

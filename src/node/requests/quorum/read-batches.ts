@@ -20,7 +20,7 @@ import {
   TIMESTAMP_NONE,
   type Timestamp,
 } from '../../../rows/row.ts';
-import { FAMILY_READ_BATCHES, writeFamilyHeader } from '../../../wire/messages.ts';
+import { FAMILY_READ_BATCHES, markLane, writeFamilyHeader } from '../../../wire/messages.ts';
 import {
   READ_BATCH,
   READ_BATCH_KEYS_MAX,
@@ -114,7 +114,7 @@ class ReadBatch extends InFlightRequest {
       this.#repeatAll();
       return;
     }
-    writeFamilyHeader(writer, READ_BATCH, this.id);
+    writeFamilyHeader(markLane(writer, this.#context), READ_BATCH, this.id);
     writer.u8(this.#reads.length);
     for (const { rowKey, policy, timestamp } of this.#reads) {
       writer.u8(hasStrictQuorumOverlap(policy, n) ? 1 : 0);
@@ -243,6 +243,7 @@ export class ReadBatches implements FamilyHandler {
     // At R=N, every replica verifies its whole row.
     if (policy.r !== 2 || replicas.length <= 2 || otherMask !== 0 || remotesLive.length === 0)
       return undefined;
+    if (plan.isStretched) return undefined;
     const isStrict = hasStrictQuorumOverlap(policy, n);
     if ((isStrict && holdersNeeded(policy, replicas.length) > 2) || !this.#mayAnswer(rowKey, isStrict))
       return undefined;

@@ -215,7 +215,8 @@ export class Loans {
   }
 
   tick(now: number): void {
-    if (this.#requests.size > 0 && now - this.#progressAt >= waitMs) this.#stopWaiting();
+    if (this.#requests.size > 0 && now - this.#progressAt >= waitMs + 6 * this.#context.wideRoundTripMs)
+      this.#stopWaiting();
     this.#isVoid ||= this.#context.links.hasOlderPeer;
     if (!this.#consensus.isLeader(this.leadership)) return;
     if (now >= this.#scanAt) this.#findIdle(now);

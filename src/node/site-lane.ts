@@ -1,0 +1,94 @@
+/**
+ * The lane of this node's site, which runs the requests for all keys that are not linearizable. It exists only in a
+ * cluster with sites. See docs/internals/sites.md.
+ */
+
+import type { LoadCallback } from '../replica/load-entries.ts';
+import type { KeysApi } from './api/api.ts';
+import type { NodePorts } from './api/options.ts';
+import { Lane, type LaneDependencies } from './lane.ts';
+import { type MutableContext, makeSiteContext } from './make-context.ts';
+import type { FamilyHandler } from './peers/handler.ts';
+import { PeerHandler } from './requests/peer-handler.ts';
+import type { CompareLater } from './sites/missed-rows.ts';
+import { SiteHandler } from './sites/site-handler.ts';
+
+export class SiteLane extends Lane {
+  readonly sites: SiteHandler;
+  /** Receives the messages that are marked for the site lane. */
+  readonly peers: PeerHandler;
+  /** True once its consensus records have been read from storage. */
+  isLoaded = false;
+  readonly #whole: Lane;
+  readonly #ports: NodePorts;
+  /** The number of the first request that the whole lane got after this lane existed. */
+  readonly #firstNumber: number;
+  /** The updates that wait for the first site's second epoch, each until a time in monotonic milliseconds. */
+  #held: { readonly start: () => void; readonly until: number }[] = [];
+  readonly #holdUntil: number;
+
+  constructor(whole: Lane, deps: LaneDependencies, ports: NodePorts, compareLater: CompareLater) {
+    const { policies, wakeToSend: wake, scans } = deps;
+    const site = (): MutableContext => context;
+    const sites = new SiteHandler({ whole: whole.context, site, policies, compareLater, wake });
+    const context = makeSiteContext(whole.context, sites.plans.ownTopology, sites.plans.own, sites, ports);
+    super(context, deps);
+    this.sites = sites;
+    this.#whole = whole;
+    this.#ports = ports;
+    this.peers = new PeerHandler(context, this.requests, scans, this.handlers, () => {});
+    this.#firstNumber = whole.consensus.origins.numbers.next;
+    this.#holdUntil = context.now() + context.limits.requestTimeoutMs;
+    whole.context.missedAtSite = (name, slot, time) => sites.missed.add(name, slot, time);
+    whole.context.nearPlans = sites.plans.own;
+  }
+
+  override get handlers(): readonly FamilyHandler[] {
+    return [...super.handlers, this.sites];
+  }
+
+  load(done: LoadCallback): void {
+    this.context.records.load(this.#ports.storage, (areRead, damaged) => {
+      this.isLoaded = true;
+      done(areRead, damaged);
+    });
+  }
+
+  /** Call it as soon as the whole lane has a new topology. */
+  adoptTopology(): void {
+    this.sites.plans.topologyChanged();
+    this.context.topology = this.sites.plans.ownTopology;
+    this.context.n = this.#whole.context.n;
+  }
+
+  /** True once the whole lane has answered the updates of available keys that this node had given it. */
+  get hasTakenOver(): boolean {
+    return this.isLoaded && this.#whole.consensus.origins.numbers.lowest >= this.#firstNumber;
+  }
+
+  /** True while other nodes may still run updates of available keys in the whole lane. */
+  get holdsUpdates(): boolean {
+    return this.#whole.context.topology.isNamingFirstSite && this.context.now() < this.#holdUntil;
+  }
+
+  /** Runs an update once the hold ends, or half of its time is over. */
+  hold(...[key, operation, args, options, done]: Parameters<KeysApi['update']>): void {
+    const { now, limits } = this.context;
+    const { timeoutMs = limits.requestTimeoutMs } = options;
+    const deadline = now() + timeoutMs;
+    const start = (): void => {
+      const left = { ...options, timeoutMs: Math.max(0, deadline - now()) };
+      this.requests.updates.update(key, operation, args, left, false, done);
+    };
+    this.#held.push({ start, until: deadline - timeoutMs / 2 });
+  }
+
+  /** Starts the held updates whose wait is over. */
+  release(): void {
+    if (this.#held.length === 0) return;
+    const now = this.holdsUpdates && this.#whole.requests.admission.isServing ? this.context.now() : Infinity;
+    const due = this.#held.filter(({ until }) => until <= now);
+    this.#held = this.#held.filter(({ until }) => until > now);
+    for (const { start } of due) start();
+  }
+}

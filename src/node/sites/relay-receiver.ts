@@ -1,0 +1,56 @@
+/** Writes the rows of a RELAY to the replicas in this node's site, and acknowledges once a majority of them holds each. */
+
+import { CodedError, type ErrorCode } from '../../base/errors.ts';
+import { reachableNodes } from '../../coordinator/plan.ts';
+import { AllStored } from '../../replica/all-stored.ts';
+import { isRowKey, rowKeySlot } from '../../rows/key.ts';
+import { BODY_TOMBSTONE, isRowIntact, ROW_HEADER_BYTES } from '../../rows/row.ts';
+import { writeRefused } from '../../wire/messages.ts';
+import type { RelayedRow } from '../../wire/site-messages.ts';
+import type { Link } from '../peers/links.ts';
+import { QuorumWrite } from '../requests/quorum/quorum-write.ts';
+import { isRowTooFarAhead, type NodeContext, observeRow } from '../shared/context.ts';
+import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
+
+/** @param context the context of the site lane */
+export function receiveRelay(
+  context: NodeContext,
+  link: Link,
+  id: number,
+  rows: readonly RelayedRow[],
+): void {
+  const { plans, links, limits, now } = context;
+  const refusal = refusalOf(context, rows);
+  if (refusal !== undefined) {
+    const writer = links.writer(link);
+    if (writer !== undefined) writeRefused(writer, id, refusal);
+    return;
+  }
+  const all = new AllStored(rows.length, new PendingAcknowledgement(context, link, id));
+  const stored = (error: CodedError | undefined): void => all.stored(error);
+  const deadline = now() + limits.requestTimeoutMs;
+  for (const [at, { rowKey, row }] of rows.entries()) {
+    const plan = plans.of(rowKeySlot(rowKey));
+    // A site without a majority still serves reads with R=1, so it takes the row too.
+    const w = Math.max(1, Math.min((plan.replicas.length >> 1) + 1, reachableNodes(plan, true)));
+    const policy = { r: 1, w, strict: false };
+    observeRow(context, row);
+    const request = { rowKey, body: BODY_TOMBSTONE, row, plan, policy, deadline, seen: undefined };
+    new QuorumWrite(context, { ...request, isRelayed: true, staysWithPrevious: at > 0 }, stored).start(true);
+  }
+}
+
+/** @throws CodedError `protocol` if a row is malformed */
+function refusalOf(context: NodeContext, rows: readonly RelayedRow[]): ErrorCode | undefined {
+  const { topology, self, inFlight, limits, counters } = context;
+  if (rows.some(({ rowKey, row }) => !isRowKey(rowKey) || row.length < ROW_HEADER_BYTES))
+    throw new CodedError('protocol', 'none', 'a RELAY with a malformed row');
+  if (!topology.has(self) || inFlight.closed) return 'unavailable';
+  // Clients of this site come first. Anti-entropy brings the rows later.
+  if (2 * inFlight.unanswered >= limits.requestsMax) return 'overloaded';
+  if (rows.some(({ rowKey, row }) => !isRowIntact(rowKey, row))) return 'corrupt';
+  const wall = context.wall();
+  if (!rows.some(({ row }) => isRowTooFarAhead(context, row, wall))) return undefined;
+  counters.rowsRefusedClock++;
+  return 'clock-offset';
+}

@@ -1,0 +1,317 @@
+/** A cluster with several sites, on real nodes that are moved by hand. Periodic anti-entropy never runs in these tests. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { policyFromText } from '../../../src/coordinator/policy-text.ts';
+import { siteViewsOf } from '../../../src/main/cli/site-view.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
+import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil, cutBetween, deliverOne } from '../../support/pumped-faults.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+const [eu, us] = [
+  ['n1', 'n2', 'n3'],
+  ['n4', 'n5', 'n6'],
+];
+const rules = Object.entries({ 'lock:': 'PC/EC', 'job:': 'PA/EC HOME=us', 'only:': 'PC/EL HOME=us' }).map(
+  ([prefix, text]) => ({ prefix, policy: policyFromText(text, 3) }),
+);
+
+/** Two full sites and a witness, by default. */
+class Sites extends PumpedCluster {
+  /** The bytes that were sent between sites. */
+  wideBytes = 0;
+
+  constructor(sites = 'eu eu eu us us us w', options: PumpedOptions = {}) {
+    const names = sites.split(' ');
+    const limits = { repairIntervalMs: 1e9, horizonIntervalMs: 1e9 };
+    super({
+      nodes: names.length,
+      sites: names,
+      witness: 'w',
+      partitionCount: 8,
+      updates: OPERATIONS,
+      rules,
+      limits,
+      ...options,
+    });
+    this.advance(7000, 50);
+  }
+
+  protected override send(from: string, to: string, frame: Uint8Array): boolean {
+    const siteOf = (id: string) => this.table.members[this.table.indexOf(id)]?.site;
+    if (siteOf(from) !== siteOf(to)) this.wideBytes += frame.length;
+    return super.send(from, to, frame);
+  }
+
+  ask(at: string, command: string): string {
+    return new PumpedClient(this, at).askAndWait(command).replace(/\|$/, '').replace('$-1', 'nil');
+  }
+
+  outside(site: readonly string[]): string[] {
+    return this.ids.filter((id) => !site.includes(id));
+  }
+
+  /** Stops all messages from a site, without breaking a connection. */
+  holdFrom(site: readonly string[]): void {
+    for (const from of site) for (const to of this.outside(site)) this.hold(from, to);
+  }
+
+  cutOff(site: readonly string[]): void {
+    for (const id of site) cutBetween(this, id, ...this.outside(site));
+    this.advance(1500, 50);
+  }
+
+  holders(key: string): string[] {
+    return this.ids.filter((id) => this.stored(id, key) !== undefined);
+  }
+
+  lag(from: string, to: string): number {
+    const views = siteViewsOf(
+      this.ids.filter((id) => this.seat(id).running).map((id) => this.node(id).status()),
+    );
+    return views.find(({ name }) => name === from)!.to.find(({ site }) => site === to)!.lagMs;
+  }
+}
+
+describe('an available key', () => {
+  it('is read, written and updated without a message from another site, and then reaches all replicas', () => {
+    const cluster = new Sites();
+    cluster.holdFrom(us);
+    const client = new PumpedClient(cluster, 'n5');
+    const replies = ['SET k v', 'GET k', 'HSET h f v', 'HGET h f', 'DBSIZE'].map((command) =>
+      client.ask(command),
+    );
+    assert.deepEqual(replies, ['+OK|', '$1|v|', ':1|', '$1|v|', ':2|']);
+    assert.deepEqual(cluster.holders('k'), us);
+    cluster.advance(300);
+    assert.ok(cluster.lag('us', 'eu') >= 300);
+    cluster.releaseAll();
+    cluster.advance(20);
+    assert.deepEqual([cluster.holders('k'), cluster.holders('h')], [cluster.ids, cluster.ids]);
+    assert.equal(cluster.lag('us', 'eu'), 0);
+    cluster.finish();
+  });
+
+  it('crosses the wide link once for each site', () => {
+    const cluster = new Sites();
+    const client = new PumpedClient(cluster, 'n1');
+    const keys = Array.from({ length: 200 }, (_, at) => `key:${at}`);
+    const value = 'v'.repeat(200);
+    cluster.wideBytes = 0;
+    for (const [at, key] of keys.entries())
+      client.ask(at % 2 === 0 ? `SET ${key} ${value}` : `HSET ${key} f ${value}`);
+    cluster.advance(20);
+    const rowBytes = keys.reduce(
+      (sum, key) => sum + rowKeyOf(key).length + cluster.stored('n6', key)!.length,
+      0,
+    );
+    const ratio = cluster.wideBytes / (2 * rowBytes);
+    assert.ok(ratio > 1 && ratio <= 1.3, `${ratio}`);
+  });
+
+  for (const [name, sites, writer] of [
+    ['a replica', 'eu eu eu us us us w', 'n1'],
+    ['a node that is no replica', 'eu eu eu us us us w eu', 'n8'],
+  ] as const) {
+    it(`that ${name} wrote during an outage takes no hint, shows as lag, and is caught up`, () => {
+      const cluster = new Sites(sites);
+      const key = writer === 'n1' ? 'k' : cluster.keyNotAt(writer);
+      // Only the writer loses the site, so no other node compares when it returns.
+      cutBetween(cluster, writer, ...us);
+      cluster.advance(1500, 50);
+      assert.equal(cluster.ask(writer, `SET ${key} v`), '+OK');
+      assert.equal(cluster.stored('n4', key), undefined);
+      cluster.advance(250);
+      assert.ok(cluster.lag('eu', 'us') >= 250);
+      assert.ok(cluster.ids.every((id) => cluster.node(id).status().hints!.targets.length === 0));
+      if (writer === 'n1') cluster.healAll();
+      advanceUntil(cluster, () => us.every((id) => cluster.stored(id, key) !== undefined), 20_000);
+      advanceUntil(cluster, () => cluster.lag('eu', 'us') === 0, 20_000);
+    });
+  }
+
+  it('reaches the other sites if its writer dies before it has relayed it', () => {
+    const cluster = new Sites();
+    for (const to of cluster.outside(us)) cluster.hold('n5', to);
+    assert.equal(new PumpedClient(cluster, 'n5').ask('SET k v'), '+OK|');
+    cluster.kill('n5');
+    advanceUntil(cluster, () => cluster.holders('k').length === 7, 20_000);
+  });
+
+  it('goes to the next replica of a site if the first dies', () => {
+    const cluster = new Sites();
+    const key = cluster.keyOf('n1');
+    cluster.hold('n5', 'n1');
+    new PumpedClient(cluster, 'n5').ask(`SET ${key} v`);
+    cluster.kill('n1');
+    cluster.advance(20);
+    assert.deepEqual(cluster.holders(key), cluster.outside(['n1']));
+  });
+
+  it('is written at both sides of a cut, and collections merge', () => {
+    const cluster = new Sites();
+    cluster.cutOff(us);
+    assert.deepEqual([cluster.ask('n1', 'SADD s a'), cluster.ask('n4', 'SADD s b')], [':1', ':1']);
+    assert.match(cluster.ask('n1', 'FLUSHALL'), /^-TRYAGAIN .*nothing was flushed/);
+    cluster.healAll();
+    advanceUntil(cluster, () => ['n2', 'n5'].every((id) => cluster.ask(id, 'SCARD s') === ':2'), 20_000);
+  });
+
+  it('is served by another site if its own has no quorum, and for the clients of a witness', () => {
+    const cluster = new Sites();
+    cluster.kill('n5');
+    cluster.kill('n6');
+    for (const at of ['n4', 'n7']) {
+      const replies = [`SET ${at} v`, `APPEND ${at} w`, `GET ${at}`].map((command) =>
+        cluster.ask(at, command),
+      );
+      assert.deepEqual(replies, ['+OK', ':2', '$2|vw']);
+      assert.equal(textOf(cluster.stored('n2', at)), 'vw');
+    }
+  });
+
+  it('refuses increments, which would overwrite each other', () => {
+    const cluster = new Sites();
+    const refused = [
+      'INCR k',
+      'DECRBY k 2',
+      'INCRBYFLOAT k 1',
+      'HINCRBY h f 1',
+      'ZINCRBY z 1 m',
+      'ZADD z NX INCR 1 m',
+    ];
+    for (const command of [...refused, 'PFADD p a', 'BITFIELD b INCRBY u8 0 1'])
+      assert.match(cluster.ask('n4', command), /^-ERR increments .* HOME=site or PC\/EC/, command);
+    assert.equal(cluster.ask('n4', 'ZADD z 1 incr'), ':1');
+    assert.equal(new Sites('eu eu eu w').ask('n1', 'INCR k'), ':1');
+  });
+});
+
+describe('a key with a home', () => {
+  it('is updated there for every site, exactly once although its leader dies', () => {
+    const cluster = new Sites();
+    assert.deepEqual(
+      ['n1', 'n4', 'n7'].map((at) => cluster.ask(at, 'INCR job:n')),
+      [':1', ':2', ':3'],
+    );
+    for (const id of us) cluster.hold(id, 'n1');
+    const answer = new PumpedClient(cluster, 'n1').send('INCR job:n');
+    cluster.pump();
+    const leader = us.find(
+      (id) => cluster.waiting(id, 'n1').length > 0 && cluster.node(id).figures().updates > 2,
+    )!;
+    cluster.kill(leader);
+    cluster.releaseAll();
+    advanceUntil(cluster, () => !answer.pending);
+    assert.deepEqual([shown(answer), cluster.ask('n2', 'GET job:n')], [':4|', '$1|4']);
+  });
+
+  it('is taken over by the own site during an outage, unless its quorum is strict', () => {
+    const cluster = new Sites();
+    cluster.ask('n1', 'INCR job:n');
+    cluster.advance(20);
+    cluster.cutOff(us);
+    assert.equal(cluster.ask('n1', 'INCR job:n'), ':2');
+    for (const command of ['INCR only:n', 'SET only:n 1', 'GET only:n'])
+      assert.match(cluster.ask('n1', command), /^-TRYAGAIN/);
+    assert.equal(cluster.ask('n4', 'INCR only:n'), ':1');
+  });
+
+  it('shares no transaction with other keys, and MSET and MGET are split', () => {
+    const cluster = new Sites(undefined, { crossSlot: 'atomic' });
+    assert.equal(cluster.ask('n1', 'MSET job:a 1 lock:b 2 c 3'), '+OK');
+    assert.equal(cluster.ask('n1', 'MGET job:a lock:b c'), '*3|$1|1|$1|2|$1|3');
+    const client = new PumpedClient(cluster, 'n1');
+    assert.match(client.askAndWait('MULTI', 'SET job:{t} 1', 'SET {t} 1', 'EXEC'), /must have the same home/);
+    assert.deepEqual(cluster.holders('{t}'), []);
+  });
+
+  it('must name a site, and cannot be linearizable', () => {
+    const cluster = new Sites();
+    assert.match(
+      cluster.ask('n1', 'DURE.POLICY SET x: PA/EC HOME=ap'),
+      /there is no site ap: the cluster has eu, us, w/,
+    );
+    assert.match(cluster.ask('n1', 'DURE.POLICY SET x: PC/EC HOME=eu'), /cannot have a HOME/);
+    assert.match(cluster.ask('n1', 'DURE.WITH PA/EC HOME=eu DO GET k'), /apply to a prefix/);
+    cluster.ask('n1', 'DURE.POLICY SET x: PA/EC home=EU');
+    assert.equal(cluster.node('n6').policyOf('x:1').home, 'eu');
+  });
+});
+
+describe('a linearizable key', () => {
+  for (const [name, lost] of Object.entries({ eu, us })) {
+    it(`loses nothing with ${name}, whose last write only the witness shared`, () => {
+      const cluster = new Sites();
+      const survivors = cluster.outside([...lost, 'n7']);
+      cluster.cutOff(survivors);
+      assert.equal(cluster.ask(lost[0]!, 'INCR lock:n'), ':1');
+      assert.match(cluster.ask(survivors[0]!, 'GET lock:n'), /^-TRYAGAIN only \d of 7 replicas/);
+      for (const id of lost) cluster.kill(id);
+      cluster.healAll();
+      cluster.advance(200);
+      assert.deepEqual(
+        ['GET lock:n', 'INCR lock:n'].map((command) => cluster.ask(survivors[0]!, command)),
+        ['$1|1', ':2'],
+      );
+    });
+  }
+
+  it('is reported to survive the loss of a site only while the others have a majority', () => {
+    const survived = (cluster: Sites) =>
+      cluster
+        .node('n1')
+        .status()
+        .sites!.map(({ isLossSurvived }) => isLossSurvived);
+    const cluster = new Sites();
+    assert.deepEqual(survived(cluster), [true, true, true]);
+    cluster.kill('n2');
+    assert.deepEqual(survived(cluster), [true, false, true]);
+    assert.deepEqual(survived(new Sites('eu eu eu us us us')), [false, false]);
+  });
+});
+
+it('wrong clocks in the first site stop no write in the others', () => {
+  const cluster = new Sites('eu eu eu us us us ap ap ap');
+  for (const id of eu) cluster.seat(id).clock.wallMs += 2000;
+  cluster.advance(3000, 50);
+  assert.deepEqual(
+    ['SET k v', 'HSET h f v', 'INCR lock:n'].map((each) => cluster.ask('n4', each)),
+    ['+OK', ':1', ':1'],
+  );
+  assert.equal(cluster.ask('n1', 'SET own v'), '+OK');
+  advanceUntil(cluster, () => cluster.stored('n4', 'own') !== undefined, 30_000);
+});
+
+it('clients are told of their own site only, and PUBLISH does not wait for another', () => {
+  const cluster = new Sites();
+  const listed = (at: string) => cluster.ask(at, 'CLUSTER NODES').match(/ master /g)?.length ?? 0;
+  assert.ok(listed('n4') <= 3);
+  assert.match(cluster.ask('n4', 'CLUSTER INFO'), /cluster_known_nodes:3/);
+  new PumpedClient(cluster, 'n1').askAndWait('SUBSCRIBE news');
+  cluster.holdFrom(eu);
+  assert.equal(new PumpedClient(cluster, 'n4').ask('PUBLISH news x'), ':0|');
+});
+
+it('a cluster becomes the first site under increments, and loses none', () => {
+  const cluster = new PumpedCluster({ updates: OPERATIONS });
+  const clients = cluster.ids.map((id) => new PumpedClient(cluster, id));
+  const answers = clients.map((client) => client.send('INCR n'));
+  cluster.node('n2').changeTopology({ kind: 'site', name: 'eu', role: 'full' }, assert.ifError);
+  const isNamed = () =>
+    cluster.ids.every(
+      (id) => cluster.node(id).topology.hasSites && cluster.node(id).topology.phase === 'steady',
+    );
+  for (let step = 0; !isNamed(); step++) {
+    assert.ok(step < 5000);
+    answers.push(new PumpedClient(cluster, cluster.ids[step % 3]!).send('INCR n'));
+    cluster.advanceClocks(2);
+    for (const id of cluster.ids) cluster.node(id).tick();
+    cluster.endTurns();
+    for (let frame = 0; frame < 6; frame++) deliverOne(cluster);
+  }
+  advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+  assert.deepEqual(new Set(answers.map(shown)), new Set(answers.map((_, at) => `:${at + 1}|`)));
+});
