@@ -1,11 +1,12 @@
 /** Generates the topology changes of a plan from its seed. */
 
 import type { Prng } from '../src/base/prng.ts';
+import type { SiteRole } from '../src/ring/sites.ts';
 
 /** A topology change. It is requested repeatedly until it starts or the fault phase ends. */
 export interface PlanChange {
   readonly atMs: number;
-  readonly kind: 'join' | 'leave' | 'remove' | 'replace' | 'weight' | 'cancel';
+  readonly kind: 'join' | 'leave' | 'remove' | 'replace' | 'weight' | 'cancel' | 'site' | 'remove-site';
   /** The node that joins, leaves, is removed or changes weight. For `replace`, the joining node. */
   readonly node: number;
   /** For `replace`: the permanently lost node. */
@@ -13,6 +14,8 @@ export interface PlanChange {
   /** The node that receives the first request. */
   readonly through: number;
   readonly weight: number;
+  /** For `site`: the role that the site of `node` gets. `remove-site` loses that site for good. */
+  readonly role?: SiteRole;
 }
 
 /** The topology changes of a run. */

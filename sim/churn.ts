@@ -95,7 +95,7 @@ export class Churn {
     if (this.#isOver && !isForLost(change)) return;
     this.#trace.add(this.#schedule.now, EVENT.fault, change.node, -2, change.through);
     this.#trace.log(this.#schedule.now, () => `CHANGE ${change.kind} ${this.#id(change.node)}`);
-    if (isForLost(change)) this.#cluster.retire(change.lost, true);
+    for (const index of this.#lostBy(change)) this.#cluster.retire(index, true);
     this.#waiting.push({
       change,
       next: change.through,
@@ -104,6 +104,12 @@ export class Churn {
       retryAt: 0,
       firstRequestedAt: this.#schedule.now,
     });
+  }
+
+  #lostBy(change: PlanChange): number[] {
+    if (change.kind !== 'remove-site') return isForLost(change) ? [change.lost] : [];
+    const ofNode = this.#plan.sites!.ofNode.slice(0, this.#plan.nodes);
+    return [...ofNode.keys()].filter((index) => ofNode[index] === ofNode[change.lost]);
   }
 
   #poll(): void {
@@ -160,6 +166,7 @@ export class Churn {
       case 'leave':
         return !isMember(change.node) || topology.change?.nodes.includes(this.#id(change.node)) === true;
       case 'remove':
+      case 'remove-site':
         return !isMember(change.lost) && !owns(change.lost);
       case 'replace':
         // If another change blocked the replacement, the node was removed without a successor.
@@ -225,7 +232,8 @@ export class Churn {
     return isOther ? { kind: 'remove', ids: [id] } : this.#requestOf(change);
   }
 
-  #requestOf({ kind, node, lost, weight }: PlanChange): TopologyRequest {
+  #requestOf(change: PlanChange): TopologyRequest {
+    const { kind, node, lost, weight, role } = change;
     const member = this.#members[node]!;
     switch (kind) {
       case 'join':
@@ -240,6 +248,10 @@ export class Churn {
         return { kind, id: this.#id(lost), member };
       case 'weight':
         return { kind, id: member.id, weight };
+      case 'site':
+        return { kind, name: this.#plan.sites!.ofNode[node]!, role: role! };
+      case 'remove-site':
+        return { kind: 'remove', ids: this.#lostBy(change).map((index) => this.#id(index)) };
       case 'cancel':
         return { kind };
     }
@@ -264,5 +276,5 @@ export class Churn {
 }
 
 function isForLost({ kind }: PlanChange): boolean {
-  return kind === 'remove' || kind === 'replace';
+  return kind === 'remove' || kind === 'remove-site' || kind === 'replace';
 }

@@ -19,6 +19,7 @@ export interface FailoverBias {
   readonly mode?: FailoverMode;
   readonly preset?: PolicyPreset;
   readonly nodes?: number;
+  readonly n?: number;
   readonly faultKinds?: readonly FaultKind[];
   readonly churn?: boolean;
   readonly requestIds?: boolean;
@@ -39,7 +40,7 @@ const burstCounters = [2, 3, 4, 5, 6, 7, 8];
 export function asFailoverPlan(prng: Prng, base: Plan, bias: FailoverBias): Plan {
   const mode = bias.mode ?? prng.pick(['single', 'overlapping', 'overlapping'] as const);
   const nodes = bias.nodes ?? prng.pick([3, 3, 3, 4, 5, 5, 6]);
-  const n = Math.min(nodes, prng.pick([3, 3, 3, 4, 5]));
+  const n = Math.min(nodes, bias.n ?? prng.pick([3, 3, 3, 4, 5]));
   const policy = policyFor(bias.preset ?? prng.pick(['PA/EC', 'PA/EC', 'PA/EC', 'PC/EL', 'PC/EC']), n);
   const hasChurn = bias.churn ?? prng.chance(1 / 3);
   // A power loss closes no connection. It loses no data only if every write is synced.

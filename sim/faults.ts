@@ -70,6 +70,8 @@ export interface PlanFault {
    * - `outage`: milliseconds by which `node` restarts before the others
    */
   readonly amount: number;
+  /** For faults that block links: `node` and `peer` stand for their whole sites. */
+  readonly isOfSites?: boolean;
 }
 
 /** Inputs of `drawFaults`. */

@@ -17,6 +17,7 @@ export const USAGE = `npm run sim -- [options]
   --churn                     topology changes in every plan; combines with the options above
   --failover                  only failover plans (sim/failover-plan.ts); combines likewise
   --transfers                 transactions over several slots in every plan; combines with --churn
+  --sites                     several sites in every plan; combines with --churn
   --eviction                  a cache beside protected keys in every plan; combines with --churn
   --seed 17 --bug NAME        run a mutant (sim/mutants/) on a plan of its targeted search
   --bugs                      run the targeted search of every mutant that has one
@@ -40,6 +41,7 @@ export interface Flags {
   readonly failover: boolean;
   readonly transfers: boolean;
   readonly eviction: boolean;
+  readonly sites: boolean;
   readonly shrink: boolean;
   readonly bug?: string;
   readonly bugs: boolean;
@@ -68,6 +70,7 @@ export function readFlags(argv: readonly string[]): Flags {
         failover: { type: 'boolean', default: false },
         transfers: { type: 'boolean', default: false },
         eviction: { type: 'boolean', default: false },
+        sites: { type: 'boolean', default: false },
         trace: { type: 'boolean', default: false },
         shrink: { type: 'boolean', default: false },
         bug: { type: 'string' },

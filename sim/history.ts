@@ -10,6 +10,7 @@ import { type ByteString, byteString, bytesOf } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import type { Sibling, WriteEvent } from '../src/causality/version-set.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
+import { SITE_LOG, withoutNamespace } from '../src/replica/load-entries.ts';
 import { decodeEntry, isRecordEntry } from '../src/replica/record-entries.ts';
 import { isEvictionTombstone } from '../src/rows/eviction-tombstone.ts';
 import { isHeadKey, META_PREFIX, type RowKey, rowKeyElement, rowKeyUserKey } from '../src/rows/key.ts';
@@ -219,9 +220,9 @@ export class Witness {
       this.#recordRow(key, value);
     } else if (key.startsWith(HINT_PREFIX)) {
       this.#recordRow(key.slice(key.indexOf('\0') + 1), value);
-    } else if (isRecordEntry(key)) {
+    } else if (isRecordEntry(withoutNamespace(SITE_LOG, key))) {
       this.#isRecord = true;
-      for (const [, { rows }] of decodeEntry(key, value) ?? [])
+      for (const [, { rows }] of decodeEntry(withoutNamespace(SITE_LOG, key), value) ?? [])
         for (const { rowKey, row } of rows) this.#recordRow(rowKey, row);
       this.#isRecord = false;
     } else if (key === FLUSH_MARK_KEY || key === FLUSH_MARKS_KEY) {

@@ -2,6 +2,7 @@
 
 import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
 import { Identity } from '../src/node/shared/identity.ts';
+import { SITE_LOG, withoutNamespace } from '../src/replica/load-entries.ts';
 import { decodeEntry, isRecordEntry, storedRecords } from '../src/replica/record-entries.ts';
 import type { Table } from '../src/ring/table.ts';
 import { isRowKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../src/rows/key.ts';
@@ -103,11 +104,14 @@ function intactCopies(cluster: Cluster, rowKeys: readonly RowKey[]): Map<RowKey,
     copies.set(rowKey, known === undefined ? value : mergeRows(rowKey, known, value));
   };
   for (const { disk } of cluster.present) {
-    for (const { rows } of storedRecords(disk.entries()).values())
+    for (const { rows } of [
+      ...storedRecords(disk.entries()).values(),
+      ...storedRecords(siteEntriesOf(disk)).values(),
+    ])
       for (const { rowKey, row } of rows) if (rowKeys.includes(rowKey)) add(rowKey, row);
     for (const [storageKey, value] of disk.entries()) {
       const rowKey = rowKeys.find((one) => storageKey.endsWith(one));
-      if (!isRecordEntry(storageKey)) add(rowKey, value);
+      if (!isRecordEntry(withoutNamespace(SITE_LOG, storageKey))) add(rowKey, value);
     }
   }
   return copies;
@@ -143,7 +147,7 @@ export function inspectHints({ disk }: Machine): number {
 /** Counts the consensus records on a disk whose rows may not be applied on the replicas yet. */
 export function inspectRecords({ disk }: Machine): number {
   let count = 0;
-  for (const [key, metadata] of disk.entries())
+  for (const [key, metadata] of [...disk.entries(), ...siteEntriesOf(disk)])
     if (isRecordEntry(key))
       count += decodeEntry(key, metadata)?.filter(([, { rows }]) => rows.length > 0).length ?? 0;
   return count;
@@ -259,4 +263,12 @@ function equalRows(a: Row | undefined, b: Row | undefined, wall: number): boolea
   if (a === undefined || b === undefined) return a === b;
   if (equalBytes(a, b)) return true;
   return compareRowTimestamps(a, b) === 0 && !isRowLive(a, wall) && !isRowLive(b, wall);
+}
+
+/** Returns the entries of the site lane's consensus log, under the keys that the other log would use. */
+function siteEntriesOf(disk: Machine['disk']): [string, Uint8Array][] {
+  return [...disk.entries()].flatMap(([stored, value]): [string, Uint8Array][] => {
+    const key = withoutNamespace(SITE_LOG, stored);
+    return key === stored ? [] : [[key, value]];
+  });
 }

@@ -14,7 +14,16 @@ import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
 import { mutantNamed } from './mutants/load.ts';
-import { churnBias, drawPlan, evictionBias, type Plan, readPlan, transfersBias, writePlan } from './plan.ts';
+import {
+  churnBias,
+  drawPlan,
+  evictionBias,
+  type Plan,
+  readPlan,
+  sitesBias,
+  transfersBias,
+  writePlan,
+} from './plan.ts';
 import { type RunResult, runPlan } from './run.ts';
 import { shrinkPlan } from './shrink.ts';
 import { type SeedOutcome, SweepStats, sweepInWorkers } from './sweep.ts';
@@ -70,6 +79,7 @@ function seedRange(from: number, count: number, stride = 1): number[] {
 
 function planOf(seed: number): Plan {
   if (flags.bug !== undefined) return drawPlan(seed, targetedSearchOf(flags.bug).bias);
+  if (flags.sites) return drawPlan(seed, sitesBias(seed, flags.churn));
   if (flags.transfers) return drawPlan(seed, transfersBias(seed, flags.churn));
   if (flags.eviction) return drawPlan(seed, evictionBias(seed, flags.churn));
   if (flags.failover) return drawPlan(seed, { failover: flags.churn ? { churn: true } : {} });
@@ -82,6 +92,7 @@ const planFlags = [
   ...(flags.churn ? ['--churn'] : []),
   ...(flags.failover ? ['--failover'] : []),
   ...(flags.transfers ? ['--transfers'] : []),
+  ...(flags.sites ? ['--sites'] : []),
   ...(flags.eviction ? ['--eviction'] : []),
 ];
 
@@ -112,12 +123,18 @@ function runSingle(plan: Plan, how: string): number {
   return result.findings.length === 0 ? 0 : 1;
 }
 
+function describeSites({ ofNode, roundTripMs, home }: NonNullable<Plan['sites']>): string {
+  const sizes = [...Map.groupBy(ofNode, (name) => name).values()].map(({ length }) => length);
+  return `sites ${sizes.join('+')} at ${roundTripMs} ms${home === undefined ? '' : ` HOME=${home}`}`;
+}
+
 function describe(result: RunResult): string {
   const { plan } = result;
   const quorum = `N=${plan.n} R=${plan.r} W=${plan.w}${plan.strict ? ' strict' : ''}`;
   return (
     `seed ${plan.seed}: ${plan.nodes} nodes, ${quorum}, ${plan.durability}, ${plan.faults.length} faults, ` +
     (plan.failover === undefined ? '' : `failover (${plan.failover}), `) +
+    (plan.sites === undefined ? '' : `${describeSites(plan.sites)}, `) +
     (plan.transfers === undefined ? '' : 'transfers, ') +
     (plan.usesRequestIds ? 'request ids, ' : '') +
     (plan.churn === undefined ? '' : `${plan.churn.changes.length} topology changes, `) +

@@ -309,6 +309,15 @@ export class Nemesis {
   #directions(fault: PlanFault): (readonly [number, number])[] {
     const { node, peer } = fault;
     const all = this.#cluster.machines.map((machine) => machine.index);
+    if (fault.isOfSites) {
+      const { ofNode } = this.#plan.sites!;
+      const near = all.filter((index) => ofNode[index] === ofNode[node]);
+      const far = all.filter((index) =>
+        fault.kind === 'isolate' ? !near.includes(index) : ofNode[index] === ofNode[peer],
+      );
+      const out = near.flatMap((a) => far.map((b) => [a, b] as const));
+      return fault.kind === 'cut-one-way' ? out : [...out, ...out.map(([a, b]) => [b, a] as const)];
+    }
     switch (fault.kind) {
       case 'cut-one-way':
         return [[node, peer]];

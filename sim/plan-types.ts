@@ -1,6 +1,7 @@
 /** The data types of a simulation plan, shared by `plan.ts` and the generators that it calls. */
 
 import type { SizeLimit } from '../src/node/api/eviction.ts';
+import type { Site } from '../src/ring/sites.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
 import type { ChurnPlan } from './churn-plan.ts';
 import type { ClockFaults } from './clock.ts';
@@ -129,6 +130,19 @@ export interface TransfersPlan {
   readonly loanIdleMs: number;
 }
 
+/** See `site-plan.ts`. */
+export interface SitesPlan {
+  /** Those of the bootstrap nodes. */
+  readonly sites: readonly Site[];
+  /** The site of each machine. */
+  readonly ofNode: readonly string[];
+  readonly roundTripMs: number;
+  /** The HOME of all keys. */
+  readonly home?: string;
+  /** The cluster starts without sites, and a change names its only one. */
+  readonly isNamedLater?: boolean;
+}
+
 /** The workload of `eviction.ts`. */
 export interface EvictionPlan {
   readonly limit: SizeLimit;
@@ -154,7 +168,9 @@ export interface Maintenance {
 export type FailoverMode = 'single' | 'overlapping';
 
 /** Virtual time at which a plan's times begin, in milliseconds. The nodes have connected by then. */
-export const START_MS = 300;
+export function startMsOf({ sites }: Plan): number {
+  return 300 + 6 * (sites?.roundTripMs ?? 0);
+}
 
 export interface Plan {
   readonly seed: number;
@@ -180,6 +196,7 @@ export interface Plan {
   readonly transfers?: TransfersPlan;
   /** Present if there is a size limit. */
   readonly eviction?: EvictionPlan;
+  readonly sites?: SitesPlan;
   readonly durability: 'always' | 'interval';
   readonly requestTimeoutMs: number;
   readonly requestsMax: number;

@@ -35,6 +35,7 @@ import type { NetworkProfile } from './network.ts';
 import type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan } from './plan-types.ts';
 import { mayInterruptRepair, withInterruptedRepair } from './repair-plan.ts';
 import { mayReadStale, withSessions } from './session-plan.ts';
+import { nodeCountOf, SITE_LAYOUTS, type SiteLayout, withSites } from './site-plan.ts';
 import { mayTransfer, withTransfers } from './transfer-plan.ts';
 
 export type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan };
@@ -79,6 +80,8 @@ export interface PlanBias {
   readonly transfers?: boolean;
   /** If true, a cache exceeds a size limit. */
   readonly eviction?: boolean;
+  /** `nodes` and `n` must fit it. */
+  readonly sites?: SiteLayout;
   /** Makes the plan a failover plan, as a fifth of the unbiased ones are. */
   readonly failover?: FailoverBias;
   /** If true, `withVariations` is applied, as in unbiased plans. */
@@ -145,7 +148,8 @@ export function drawPlan(seed: number, bias?: PlanBias): Plan {
   const plan = bias?.eviction === true ? withEviction(new Prng(seed ^ 0xe71c), drawn) : drawn;
   const prng = new Prng(seed ^ 0x7a5f);
   const isDrawn = prng.chance(1 / 3) && (bias === undefined || bias.isVaried === true);
-  return (bias?.transfers ?? isDrawn) && mayTransfer(plan) ? withTransfers(prng, plan) : plan;
+  const whole = (bias?.transfers ?? isDrawn) && mayTransfer(plan) ? withTransfers(prng, plan) : plan;
+  return bias?.sites === undefined ? whole : withSites(new Prng(seed ^ 0x517f), whole, bias.sites);
 }
 
 function drawSingleSlotPlan(seed: number, bias: PlanBias | undefined): Plan {
@@ -409,6 +413,25 @@ export function policyOfPlan({ r, w, strict, siblings }: Plan): Policy {
 /** Returns true if the plan's keys must be linearizable. */
 export function isLinearizablePlan({ strict, r, w, n, siblings }: Plan): boolean {
   return strict && r + w > n && siblings === undefined;
+}
+
+/** Returns true if R+W>N, and all requests count the same replicas: with sites, each normally counts its own. */
+export function hasQuorumOverlap(plan: Plan): boolean {
+  const { r, w, n, sites, strict } = plan;
+  const isOneSite =
+    sites === undefined || new Set(sites.ofNode).size === 1 || (sites.home !== undefined && strict);
+  return r + w > n && (isOneSite || isLinearizablePlan(plan));
+}
+
+/** The bias of `--sites`. A third of its plans change members or sites, or all with `hasChurn`. */
+export function sitesBias(seed: number, hasChurn: boolean): PlanBias {
+  const prng = new Prng(seed ^ 0x517e);
+  const sites = prng.pick(SITE_LAYOUTS);
+  const [nodes, { n }] = [nodeCountOf(sites), sites];
+  const churn = prng.chance(1 / 3) || hasChurn;
+  if (isFailoverSeed(seed) && n === 3) return { failover: { churn, nodes, n }, isVaried: true, sites };
+  const { failover: _, ...varied } = churnBias(seed);
+  return { ...varied, churn, nodes: [nodes], n, sites };
 }
 
 /** A strict plan has reads and writes, and rarely a flush; `withVariations` adds deletes and expiry. */

@@ -41,7 +41,7 @@ import { Nemesis } from './nemesis.ts';
 import { ORACLES } from './oracles/all.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
-import { CLOCK_OFFSET_MAX_MS, START_MS } from './plan-types.ts';
+import { CLOCK_OFFSET_MAX_MS, startMsOf } from './plan-types.ts';
 import { Recovery } from './recovery.ts';
 import { overLimits } from './resource-limits.ts';
 import { OPERATIONS } from './resp.ts';
@@ -119,17 +119,37 @@ export function simTable(nodes: number, n: number, zones = 1): Table {
   return table;
 }
 
+/** Returns the members of a plan, with its spares. */
+function membersOf(plan: Plan): Member[] {
+  const members = simMembers(plan.nodes + (plan.churn?.spares ?? 0), zonesOf(plan));
+  const { sites } = plan;
+  return sites === undefined || sites.isNamedLater
+    ? members
+    : members.map((member, at) => ({ ...member, site: sites.ofNode[at]! }));
+}
+
+function tableOf(plan: Plan): Table {
+  const { nodes, n, sites } = plan;
+  if (sites === undefined || sites.isNamedLater) return simTable(nodes, n, zonesOf(plan));
+  const members = membersOf(plan).slice(0, nodes);
+  const name = JSON.stringify([members, n, sites.sites]);
+  const table =
+    tables.get(name) ??
+    place(undefined, members, { partitionCount: 32, replicaCount: n, sites: sites.sites });
+  tables.set(name, table);
+  return table;
+}
+
 /** Returns a node's options for a plan. */
 export function simOptions(plan: Plan, index: number): NodeOptions {
-  const zones = zonesOf(plan);
-  const members = simMembers(plan.nodes + (plan.churn?.spares ?? 0), zones);
+  const members = membersOf(plan);
   const { lingerMs: _, ...upkeep } = plan.upkeep;
   return {
     id: members[index]!.id,
     clusterName: 'simulation',
     // Only bootstrap nodes are listed. A spare receives the topology when it joins.
     members: members.slice(0, plan.nodes),
-    table: simTable(plan.nodes, plan.n, zones),
+    table: tableOf(plan),
     policies: policiesOf(plan),
     sizeLimit: plan.eviction?.limit ?? NO_SIZE_LIMIT,
     durability: plan.durability,
@@ -156,7 +176,8 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
 }
 
 function policiesOf(plan: Plan): PolicyTable {
-  const policy = policyOfPlan(plan);
+  const home = plan.sites?.home;
+  const policy = home === undefined ? policyOfPlan(plan) : { ...policyOfPlan(plan), home };
   if (plan.eviction === undefined) return new PolicyTable(policy, [], plan.n);
   const cache = { prefix: CACHE_PREFIX, policy: { ...policy, evict: true } };
   return new PolicyTable({ ...policy, evict: false }, [cache], plan.n);
@@ -224,13 +245,7 @@ class Run {
     this.#witness.reAdded = this.#workload.reAdded;
     this.#witness.isStaging = plan.parts?.unstagedPartsMax !== undefined;
     this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan);
-    this.#churn = new Churn(
-      this.#schedule,
-      this.#trace,
-      this.#cluster,
-      plan,
-      simMembers(plan.nodes + (plan.churn?.spares ?? 0), zonesOf(plan)),
-    );
+    this.#churn = new Churn(this.#schedule, this.#trace, this.#cluster, plan, membersOf(plan));
     this.#backups =
       plan.backups && new Backups(this.#schedule, this.#trace, this.#cluster, plan, this.#coverage);
     this.#transfers = plan.transfers && new Transfers(this.#schedule, this.#trace, this.#cluster, plan);
@@ -240,7 +255,7 @@ class Run {
       this.#cluster,
       this.#workload,
       plan,
-      simTable(plan.nodes, plan.n, zonesOf(plan)),
+      tableOf(plan),
       this.#churn,
     );
   }
@@ -248,12 +263,13 @@ class Run {
   execute(): RunResult {
     const plan = this.#plan;
     for (const machine of this.#cluster.present) this.#cluster.start(machine.index);
-    this.#nemesis.begin(START_MS);
-    this.#churn.begin(START_MS);
-    this.#workload.begin(START_MS);
-    this.#backups?.begin(START_MS);
-    this.#transfers?.begin(START_MS);
-    this.#eviction?.begin(START_MS);
+    const startMs = startMsOf(plan);
+    this.#nemesis.begin(startMs);
+    this.#churn.begin(startMs);
+    this.#workload.begin(startMs);
+    this.#backups?.begin(startMs);
+    this.#transfers?.begin(startMs);
+    this.#eviction?.begin(startMs);
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
@@ -268,7 +284,7 @@ class Run {
       ...(plan.churn?.changes ?? []).map(({ atMs }) => atMs + 300),
       ...plan.faults.map(awaitedUntilMs),
     );
-    this.#advance(START_MS + lastMs + 20);
+    this.#advance(startMs + lastMs + 20);
     const chaosEndedAt = this.#schedule.now;
     const chaosEnded = this.#states();
     this.#nemesis.healAll();
@@ -292,6 +308,8 @@ class Run {
       leftovers.push(...this.#recovery.await(this.#schedule.now));
     }
     this.#probe();
+    // Its writes reach the other sites later.
+    if (plan.sites !== undefined) leftovers.push(...this.#recovery.await(this.#schedule.now));
     this.#readAll('quorum');
     const beforeRepair = this.#states();
     this.#readAll('repair');
@@ -506,6 +524,7 @@ class Run {
     const failed = (what: string, error: CodedError) => {
       this.#cluster.faults.push(`after healing a ${what} failed: ${error.message}`);
     };
+    let deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
     const page = (cursor: number): void => {
       this.#cluster.input(first, (node) =>
         node.scan(cursor, 3, { timeoutMs: FINAL_TIMEOUT_MS }, (error, result) => {
@@ -514,6 +533,8 @@ class Run {
             return;
           }
           for (const entry of result.entries) seen.add(entry.key);
+          // A witness reads each page from another site.
+          deadline += (this.#plan.sites?.roundTripMs ?? 0) * 2 * 1000;
           if (result.cursor === 0) complete = true;
           else this.#schedule.after(0, () => page(result.cursor));
         }),
@@ -526,7 +547,6 @@ class Run {
         else counted = count;
       }),
     );
-    const deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
     while ((!complete || counted === undefined) && this.#schedule.now < deadline) this.#advance(5);
     if (!complete) this.#cluster.faults.push('after healing a scan did not finish');
     return { scanned: complete ? seen : undefined, counted };

@@ -127,6 +127,30 @@ const ENGINE: PlanBias = {
 };
 /** A cache beside protected keys. */
 const EVICTION: PlanBias = { ...SLOPPY, ops: 40, durationMs: 2000, calm: true, eviction: true };
+/** Three sites of one node. */
+const SITES: PlanBias = {
+  nodes: [3],
+  n: 1,
+  r: 1,
+  w: 1,
+  keys: 2,
+  ops: 80,
+  durationMs: 2000,
+  sites: { n: 1, sizes: [1, 1, 1] },
+};
+const SITES_LINEARIZABLE: PlanBias = { ...SITES, strict: true, faultKinds: ['cut', 'isolate'] };
+const SITES_WITH_DELETES: PlanBias = {
+  ...SITES,
+  strict: false,
+  keys: 8,
+  opKinds: { write: 1, delete: 1 },
+  faultKinds: ['isolate'],
+  upkeep: { horizonIntervalMs: 100, horizonMarginMs: 300 },
+};
+const SITES_FAILOVER: PlanBias = {
+  failover: { nodes: 6, n: 3, preset: 'PA/EC', churn: false },
+  sites: { n: 3, sizes: [3, 3] },
+};
 /** A replica that is cut off evicts values that the others have replaced. */
 const EVICTION_WHILE_CUT_OFF: PlanBias = {
   ...EVICTION,
@@ -621,6 +645,10 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...BACKUPS, calm: false, faultKinds: ['crash'], faults: [4, 8], upkeep: { hintBytesMax: 300 } },
     seedsMax: 60,
   },
+  { mutant: 'majority-per-site', bias: SITES_LINEARIZABLE, seedsMax: 20 },
+  { mutant: 'read-quorum-of-one-site', bias: SITES_LINEARIZABLE, seedsMax: 20 },
+  { mutant: 'horizon-per-site', bias: SITES_WITH_DELETES, seedsMax: 40 },
+  { mutant: 'home-ignored', bias: SITES_FAILOVER, seedsMax: 5 },
   { mutant: 'protected-prefix-evicted', bias: EVICTION, seedsMax: 20 },
   { mutant: 'persistent-key-evicted', bias: EVICTION, seedsMax: 20 },
   { mutant: 'eviction-reported-by-all', bias: { ...EVICTION, faults: [0, 0] }, seedsMax: 20 },

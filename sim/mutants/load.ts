@@ -26,6 +26,7 @@ import { REPLICA_MUTANTS } from './replica.ts';
 import { REQUEST_MUTANTS } from './requests.ts';
 import { RETRY_MUTANTS } from './retries.ts';
 import { SIBLING_MUTANTS } from './siblings.ts';
+import { SITE_MUTANTS } from './sites.ts';
 import { SNAPSHOT_MUTANTS } from './snapshots.ts';
 import { TOPOLOGY_MUTANTS } from './topology.ts';
 import { TRACKING_MUTANTS } from './tracking.ts';
@@ -53,6 +54,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COMMAND_MUTANTS,
   ...SNAPSHOT_MUTANTS,
   ...EVICTION_MUTANTS,
+  ...SITE_MUTANTS,
 ];
 
 const root = new URL('../../', import.meta.url).href;

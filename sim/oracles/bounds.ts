@@ -4,8 +4,11 @@
  * fault-free run, no request fails and every increment counts.
  */
 
+import { WIDE_ROUND_TRIP_MS_MAX } from '../../src/node/peers/links.ts';
+import { WIDE_TRIPS } from '../../src/node/requests/admission.ts';
 import type { OpRecord } from '../history.ts';
 import type { Plan } from '../plan.ts';
+import { isLinearizablePlan } from '../plan.ts';
 import { CLOCK_OFFSET_MAX_MS } from '../plan-types.ts';
 import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
@@ -55,7 +58,8 @@ export function checkBounds(run: RunRecord): Finding[] {
       !op.disturbed &&
       op.phase === 'work' &&
       op.outcome !== 'pending' &&
-      tookMs > (run.plan.requestTimeoutMs + slack) * op.deadlines + waitMs + extendedMs(run, op)
+      tookMs >
+        (run.plan.requestTimeoutMs + slack + wideMs(run.plan)) * op.deadlines + waitMs + extendedMs(run, op)
     ) {
       report(
         'bounds',
@@ -138,4 +142,10 @@ function checkFaultFree(run: RunRecord): Finding[] {
     }
   }
   return findings;
+}
+
+/** Returns how much longer a request may take that all sites decide together. A fault may lengthen the measured round trip. */
+function wideMs(plan: Plan): number {
+  if (plan.sites === undefined || !isLinearizablePlan(plan)) return 0;
+  return WIDE_TRIPS * (isFaultFree(plan) ? plan.sites.roundTripMs + 50 : WIDE_ROUND_TRIP_MS_MAX);
 }

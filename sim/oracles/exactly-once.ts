@@ -19,7 +19,7 @@ import { checkKey } from '../linearizability/checker.ts';
 import { COLLECTION } from '../linearizability/collections.ts';
 import { type KeyValue, type Model, UPDATES, type UpdateAction } from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
-import { isLinearizablePlan, type Plan } from '../plan.ts';
+import { hasQuorumOverlap, isLinearizablePlan, type Plan } from '../plan.ts';
 import { isReadOnly } from '../workload.ts';
 import { isFaultFree } from './fault-free.ts';
 import { collectionOperations, counterViolation, historyBefore, timed } from './linearizable.ts';
@@ -29,8 +29,9 @@ import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './orac
 type Verdict = string[] | undefined;
 
 /** Returns true if the plan's updates run at a leader because of their W. A sole replica has no failover. */
-export function hasExactUpdates({ n, w, siblings }: Plan): boolean {
-  return w > 1 && 2 * w > n && siblings === undefined;
+export function hasExactUpdates({ n, w, siblings, sites }: Plan): boolean {
+  const hasOneLeader = sites === undefined || sites.home !== undefined || new Set(sites.ofNode).size === 1;
+  return hasOneLeader && w > 1 && 2 * w > n && siblings === undefined;
 }
 
 export function checkExactlyOnce(run: RunRecord): Finding[] {
@@ -87,7 +88,7 @@ function asObserved({ plan, history }: RunRecord, op: OpRecord): OpRecord[] {
 
 /** Returns true if every read quorum includes a replica of every write quorum. A fallback node would not be one. */
 function readsSeeUpdates(plan: Plan): boolean {
-  if (plan.r + plan.w <= plan.n) return false;
+  if (!hasQuorumOverlap(plan)) return false;
   if (plan.strict) return true;
   return plan.churn === undefined && (plan.nodes === plan.n ? !hasDataLoss(plan) : isFaultFree(plan));
 }

@@ -11,7 +11,7 @@
 import { faultEndMs, REJOIN_MS } from '../failover-plan.ts';
 import type { Fallback } from '../fallbacks.ts';
 import type { OpRecord } from '../history.ts';
-import { type Plan, START_MS } from '../plan-types.ts';
+import { type Plan, startMsOf } from '../plan-types.ts';
 import { isReadOnly } from '../workload.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
@@ -39,7 +39,7 @@ export function checkFailover({ plan, history, fallbacks, hasEarlierRelease }: R
 function isAtSurvivingNode(plan: Plan, op: OpRecord): boolean {
   const { faults, churn } = plan;
   if (op.disturbed) return false;
-  const [fromMs, untilMs] = [op.invokedAt / 1000 - START_MS, op.returnedAt / 1000 - START_MS];
+  const [fromMs, untilMs] = [op.invokedAt / 1000 - startMsOf(plan), op.returnedAt / 1000 - startMsOf(plan)];
   const isStopping = faults.some(
     ({ kind, node, atMs }) => kind === 'stop' && node === op.node && fromMs <= atMs && atMs <= untilMs,
   );
@@ -64,7 +64,7 @@ function mayBeRemoved({ faults, churn }: Plan, node: number, timeMs: number): bo
 
 /** Returns true if too many nodes were faulty both a second or more before the fallback, and during that last second. */
 function isJustified(plan: Plan, { after, until }: Fallback): boolean {
-  const [afterMs, untilMs] = [after / 1000 - START_MS, until / 1000 - START_MS];
+  const [afterMs, untilMs] = [after / 1000 - startMsOf(plan), until / 1000 - startMsOf(plan)];
   return (
     mayLackMajority(plan, afterMs - plan.requestTimeoutMs, untilMs - fallbackAfterMs) &&
     mayLackMajority(plan, afterMs - fallbackAfterMs, untilMs)

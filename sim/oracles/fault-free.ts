@@ -6,7 +6,7 @@ import type { Plan } from '../plan-types.ts';
 export function isFaultFree(plan: Plan): boolean {
   return (
     plan.faults.length === 0 &&
-    !plan.churn?.changes.some(({ kind }) => kind === 'remove' || kind === 'replace') &&
+    !plan.churn?.changes.some(({ kind }) => kind.startsWith('remove') || kind === 'replace') &&
     plan.network.tailShare === 0 &&
     !isDiskSlow(plan) &&
     plan.requestsMax > 100 &&

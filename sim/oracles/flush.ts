@@ -13,6 +13,7 @@ import {
 } from '../../src/rows/row.ts';
 import { hasLargeClockJumps } from '../faults.ts';
 import { idOf } from '../history.ts';
+import { hasQuorumOverlap } from '../plan.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 export function checkFlush(run: RunRecord): Finding[] {
@@ -58,7 +59,7 @@ export function checkFlush(run: RunRecord): Finding[] {
  */
 function checkLaterWrites(run: RunRecord): Finding[] {
   const { plan, witness } = run;
-  if (!plan.strict || plan.r + plan.w <= plan.n) return [];
+  if (!plan.strict || !hasQuorumOverlap(plan)) return [];
   const findings: Finding[] = [];
   for (const flush of run.history) {
     if (flush.kind !== 'flush' || flush.outcome !== 'ok') continue;

@@ -12,6 +12,7 @@ import { hasDataLoss } from '../faults.ts';
 import { formatTimestamp, type OpRecord } from '../history.ts';
 import { keyOf } from '../keys.ts';
 import type { Plan } from '../plan.ts';
+import { hasQuorumOverlap } from '../plan.ts';
 import { isReadOnly } from '../workload.ts';
 import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
@@ -20,9 +21,12 @@ import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './orac
  * data.
  */
 export function timestampsFollowTime(plan: Plan): boolean {
-  const learns = plan.strict && plan.r + plan.w > plan.n;
+  const learns = plan.strict && hasQuorumOverlap(plan);
   const allReplicasSee =
-    plan.w === plan.n && plan.churn === undefined && (plan.strict || plan.nodes === plan.n);
+    plan.w === plan.n &&
+    plan.churn === undefined &&
+    plan.sites === undefined &&
+    (plan.strict || plan.nodes === plan.n);
   return (learns || allReplicasSee) && !hasDataLoss(plan);
 }
 

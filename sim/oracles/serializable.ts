@@ -12,7 +12,7 @@
 
 import { hasDataLoss } from '../faults.ts';
 import { isLinearizablePlan, type Plan } from '../plan.ts';
-import { START_MS } from '../plan-types.ts';
+import { startMsOf } from '../plan-types.ts';
 import type { TransferRecord } from '../transfers.ts';
 import { hasExactUpdates } from './exactly-once.ts';
 import { isFaultFree } from './fault-free.ts';
@@ -59,7 +59,7 @@ function availabilityViolation(plan: Plan, record: TransferRecord): string | und
   const isRead = kind === 'audit' || kind === 'lookup';
   const isSurvivor =
     !plan.churn?.changes.some((change) => change.node === node) &&
-    !plan.faults.some((fault) => fault.node === node && START_MS + fault.atMs <= answeredAt / 1000);
+    !plan.faults.some((fault) => fault.node === node && startMsOf(plan) + fault.atMs <= answeredAt / 1000);
   const mustSucceed =
     isFinal || (isSurvivor && (plan.failover === 'single' || (isFaultFree(plan) && !hasFlush(plan))));
   return mustSucceed || (isRead && error.code === 'UNKNOWN')

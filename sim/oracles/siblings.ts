@@ -22,6 +22,7 @@ import { dependsOnWrongClocks } from '../clock-plan.ts';
 import { mustConverge } from '../faults.ts';
 import { idOf, type OpRecord } from '../history.ts';
 import { keyOf } from '../keys.ts';
+import { hasQuorumOverlap } from '../plan.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 /** Upper bound on clock differences, in milliseconds. */
@@ -231,7 +232,7 @@ function checkReads(run: RunRecord, graph: CausalGraph): Finding[] {
  */
 function checkStrictReads(run: RunRecord, graph: CausalGraph): Finding[] {
   const { plan } = run;
-  if (!plan.strict || plan.r + plan.w <= plan.n) return [];
+  if (!plan.strict || !hasQuorumOverlap(plan)) return [];
   const findings: Finding[] = [];
   for (const read of run.history) {
     if (read.kind !== 'versions' || read.outcome !== 'ok' || read.phase !== 'work') continue;

@@ -4,6 +4,7 @@
  * had different topologies for one epoch, which the cluster checks at each tick.
  */
 
+import { replicaCountOf } from '../../src/ring/sites.ts';
 import type { Topology } from '../../src/topology/topology.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
@@ -23,7 +24,10 @@ export function checkTopology(run: RunRecord): Finding[] {
   }
   if (topology.phase !== 'steady') report(`a topology change is still in progress: phase ${topology.phase}`);
   for (const text of run.orphans) report(text);
-  return [...findings, ...checkPlacement(topology, run.plan.n)];
+  if (!topology.hasSites) return [...findings, ...checkPlacement(topology, run.plan.n)];
+  for (const site of topology.read.sites.filter(({ role }) => role !== 'new'))
+    findings.push(...checkPlacement(topology.ofSite(site.name)!, replicaCountOf(site, run.plan.n)));
+  return findings;
 }
 
 function checkPlacement(topology: Topology, n: number): Finding[] {

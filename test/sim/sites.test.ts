@@ -1,0 +1,14 @@
+/** Plans with several sites. Sweeps run many more, and `targeted-search.test.ts` runs the mutants. */
+
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { drawPlan, sitesBias } from '../../sim/plan.ts';
+import { runPlan } from '../../sim/run.ts';
+
+it('plans with sites pass every oracle, with faults of whole sites and with topology changes', () => {
+  const plans = Array.from({ length: 40 }, (_, at) => drawPlan(at + 1, sitesBias(at + 1, false)));
+  assert.ok(plans.filter(({ churn }) => churn).length >= 8);
+  assert.ok(plans.filter(({ faults }) => faults.some(({ isOfSites }) => isOfSites)).length >= 8);
+  assert.ok(plans.filter(({ sites }) => sites!.home).length >= 4);
+  for (const plan of plans) assert.deepEqual(runPlan(plan).findings, [], `seed ${plan.seed}`);
+});
