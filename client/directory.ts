@@ -4,6 +4,8 @@
  * The slot map is fetched from the nodes periodically, when a connection is made or lost, and after a
  * retryable error. A node missing from the map keeps its link for a while if the link works: in a network
  * partition each side omits the other, and the client may reach both.
+ *
+ * A node's map lists only its own site. The client uses one site at a time, and stays connected to the seeds of the others.
  */
 
 import { ErrorReply, type PushReply } from '../src/resp/value.ts';
@@ -15,7 +17,8 @@ import { type Policies, readPolicies } from './policies.ts';
 import { readTopology, type Topology } from './topology.ts';
 
 export interface DirectoryOptions {
-  readonly seeds: readonly string[];
+  /** A list for each site, in order of preference. */
+  readonly seeds: readonly (readonly string[])[];
   readonly link: LinkOptions;
   readonly topologyRefreshMs: number;
   readonly random: () => number;
@@ -45,7 +48,7 @@ const permanentErrorCodes = new Set(['WRONGPASS', 'NOAUTH', 'NOPROTO', 'NOPERM']
 export class Directory {
   topology: Topology | undefined;
   policies: Policies | undefined;
-  /** All links, in arbitrary order. */
+  /** The links of the site in use, in arbitrary order. */
   links: readonly Link[] = [];
   /** The last error of each node, for error messages. */
   readonly lastErrors: Map<string, string> = new Map();
@@ -54,6 +57,9 @@ export class Directory {
   readonly #emitter: Emitter;
   readonly #counters: ClientCounters;
   readonly #links: Map<string, Link> = new Map();
+  /** The index in `seeds` of the site in use, and of each link's site. */
+  #site = 0;
+  readonly #siteOf: WeakMap<Link, number> = new WeakMap();
   /** Links that get no new requests and are closed once their in-flight requests finish. */
   readonly #draining: Set<Link> = new Set();
   readonly #absentSince: Map<string, number> = new Map();
@@ -74,7 +80,7 @@ export class Directory {
     this.#emitter = emitter;
     this.#counters = counters;
     this.#events = events;
-    for (const seed of options.seeds) this.#open(seed);
+    this.#openSeeds();
     this.#checkTimer = setInterval(() => this.#check(), checkIntervalMs);
     this.#checkTimer.unref();
   }
@@ -113,7 +119,25 @@ export class Directory {
     this.#draining.clear();
   }
 
-  #open(address: string): void {
+  /** Every node in the slot map may have changed its address, so a site without a connection falls back to its seeds. */
+  #openSeeds(): void {
+    for (const [site, seeds] of this.#options.seeds.entries())
+      if (site !== this.#site || !this.hasReady) for (const seed of seeds) this.#open(seed, site);
+  }
+
+  /** Call it when a link is added, removed, connected or disconnected. */
+  #chooseSite(): void {
+    const all = [...this.#links.values()];
+    const ready = all.filter(({ isReady }) => isReady).map((link) => this.#siteOf.get(link)!);
+    this.#site = ready.length === 0 ? 0 : Math.min(...ready);
+    this.links = all.filter((link) => this.#siteOf.get(link) === this.#site);
+  }
+
+  #isSeedOfOtherSite(address: string): boolean {
+    return this.#options.seeds.some((seeds, site) => site !== this.#site && seeds.includes(address));
+  }
+
+  #open(address: string, site: number): void {
     if (this.#links.has(address) || this.#links.size >= linksMax) return;
     const link = new Link(address, this.#options.link, {
       ready: () => this.#onReady(address),
@@ -121,10 +145,12 @@ export class Directory {
       pushed: (message) => this.#events.pushed(message),
     });
     this.#links.set(address, link);
-    this.links = [...this.#links.values()];
+    this.#siteOf.set(link, site);
+    this.#chooseSite();
   }
 
   #onReady(address: string): void {
+    this.#chooseSite();
     this.lastErrors.delete(address);
     this.#counters.connectionsMade += 1;
     this.#emitter.emit('connected', { node: address });
@@ -133,6 +159,8 @@ export class Directory {
   }
 
   #onLost(link: Link, reason: string, code: string | undefined, wasReady: boolean): void {
+    const site = this.#site;
+    if (wasReady && !this.#closed) this.#chooseSite();
     if (wasReady) this.#events.lost();
     if (this.#closed) return;
     this.lastErrors.set(link.address, reason);
@@ -141,12 +169,13 @@ export class Directory {
       this.#emitter.emit('disconnected', { node: link.address, reason });
       this.refresh();
     }
+    if (this.#site !== site) this.#events.available();
     if (code !== undefined && permanentErrorCodes.has(code)) this.#events.handshakeRejected(code, reason);
   }
 
   #check(): void {
     const time = performance.now();
-    for (const link of this.links) link.check(time);
+    for (const link of this.#links.values()) link.check(time);
     for (const link of [...this.#draining]) {
       link.check(time);
       if (link.load > 0) continue;
@@ -159,12 +188,11 @@ export class Directory {
       this.#absentSince.delete(address);
       if (link === undefined) continue;
       this.#links.delete(address);
-      this.links = [...this.#links.values()];
+      this.#chooseSite();
       this.lastErrors.delete(address);
       this.#draining.add(link);
     }
-    // Every node in the slot map may have changed its address, so fall back to the seeds.
-    if (!this.hasReady) for (const seed of this.#options.seeds) this.#open(seed);
+    this.#openSeeds();
     if (time - this.#refreshedAt > this.#options.topologyRefreshMs) this.refresh();
   }
 
@@ -218,18 +246,18 @@ export class Directory {
       this.lastErrors.set(link.address, (error as Error).message);
       return;
     }
-    if (topology.nodes.length === 0) {
-      // The node has no topology yet.
+    // The node has no topology yet, or the client has changed sites since it asked.
+    if (topology.nodes.length === 0 || this.#siteOf.get(link) !== this.#site) {
       this.refresh();
       return;
     }
     for (const address of topology.nodes) {
       this.#absentSince.delete(address);
-      this.#open(address);
+      this.#open(address, this.#site);
     }
     for (const address of this.#links.keys()) {
       if (topology.nodes.includes(address) || this.#absentSince.has(address)) continue;
-      this.#absentSince.set(address, performance.now());
+      if (!this.#isSeedOfOtherSite(address)) this.#absentSince.set(address, performance.now());
     }
     const isFirst = this.topology === undefined;
     if (isFirst || !topology.equals(this.topology!)) {

@@ -490,7 +490,7 @@ export class Dispatcher implements CallHost {
   }
 
   #onHandshakeRejected(code: string, reason: string): void {
-    const message = `${reason} (nodes: ${this.#options.directory.seeds.join(', ')})`;
+    const message = `${reason} (nodes: ${this.#options.directory.seeds.flat().join(', ')})`;
     this.#handshakeError ??= new DureError(code, 'none', false, message);
   }
 

@@ -59,6 +59,7 @@ export const CONNECT_NAMES: OptionNames = names(
   'connect',
   ...[
     'nodes',
+    'fallbackSites',
     'user',
     'password',
     'tls',

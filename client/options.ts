@@ -26,6 +26,11 @@ export interface ConnectOptions<T> {
    * database.
    */
   readonly nodes: readonly string[];
+  /**
+   * In a cluster with sites: seed nodes (`host:port`) of other sites than that of `nodes`, a list for each, in order of
+   * preference. The client uses the first site in which it reaches a node.
+   */
+  readonly fallbackSites?: readonly (readonly string[])[] | undefined;
   /** The ACL user to authenticate as. Default `default`. */
   readonly user?: string | undefined;
   /** The user's password, if the cluster requires one. */
@@ -153,16 +158,25 @@ function dialOf(tls: boolean | TlsOptions | undefined): Dial {
   return tls === undefined || tls === false ? dialTcp : dialTls(tls === true ? {} : tls);
 }
 
-export function dispatcherOptionsOf<T>(options: ConnectOptions<T>): DispatcherOptions {
-  if (options === undefined) throw invalid('connect takes an object with options, `nodes` at least');
-  checkOptionNames(options, CONNECT_NAMES);
-  const { nodes, random = Math.random, routing = 'replicas' } = options;
+function checkSeeds(name: string, nodes: readonly string[]): string[] {
   if (!Array.isArray(nodes) || nodes.length === 0 || nodes.length > nodesMax) {
-    throw invalid(`nodes must be a list of 1 to ${nodesMax} addresses`);
+    throw invalid(`${name} must be a list of 1 to ${nodesMax} addresses`);
   }
   for (const node of nodes) {
     if (splitAddress(node) === undefined) throw invalid(`\`${node}\` is not an address: write host:port`);
   }
+  return [...new Set(nodes)];
+}
+
+export function dispatcherOptionsOf<T>(options: ConnectOptions<T>): DispatcherOptions {
+  if (options === undefined) throw invalid('connect takes an object with options, `nodes` at least');
+  checkOptionNames(options, CONNECT_NAMES);
+  const { nodes, fallbackSites = [], random = Math.random, routing = 'replicas' } = options;
+  if (!Array.isArray(fallbackSites)) throw invalid('fallbackSites must be a list of lists of addresses');
+  const seeds = [
+    checkSeeds('nodes', nodes),
+    ...fallbackSites.map((site) => checkSeeds('a fallback site', site)),
+  ];
   if (routing !== 'replicas' && routing !== 'any') throw invalid('routing must be `replicas` or `any`');
   const database = checkInteger('database', options.database ?? 0, 0, DATABASE_COUNT - 1);
   return {
@@ -174,7 +188,7 @@ export function dispatcherOptionsOf<T>(options: ConnectOptions<T>): DispatcherOp
     routing,
     random,
     directory: {
-      seeds: [...new Set(nodes)],
+      seeds,
       topologyRefreshMs: checkMilliseconds('topologyRefreshMs', options.topologyRefreshMs ?? 5000),
       random,
       link: {
