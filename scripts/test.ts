@@ -98,6 +98,7 @@ const slowUnitTests = testFiles([
   'sim/overload',
   'sim/scenarios',
   'sim/simulation',
+  'sim/sites',
   'sim/targeted-search',
   'unit/commands/load',
   'unit/deploy/helm',
@@ -155,6 +156,7 @@ const alone = testFiles([
   'integration/lost-disk',
   'integration/nemesis',
   'integration/overload',
+  'integration/sites',
 ]);
 
 /** The compatibility tests are a separate package, so that the root `npm ci` does not fetch their libraries. */

@@ -69,7 +69,7 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
 }
 
 /** Returns the arguments of `node` that `src/main/bin.mjs` amounts to in an installed package. */
-function builtProgram(source: string): readonly string[] {
+export function builtProgram(source: string): readonly string[] {
   const cli = join(source, 'dist/src/main/cli.js');
   if (!existsSync(cli)) throw new Error(`${cli} does not exist: run "npm run build" in ${source}`);
   return ['--max-semi-space-size=8', cli];
