@@ -56,6 +56,13 @@ ports:
 # Host names that HTTP clients may use, in addition to those of the services.
 httpHosts: []
 
+# One site of several: docs/operating/kubernetes.md#sites.
+site:
+  # The site of the pods that join.
+  name: ""
+  # HTTP addresses of nodes in another site. If there are any, all pods join that cluster and none creates one.
+  join: []
+
 # The failure domain of a node.
 zone:
   # Take it from the pod's label topology.kubernetes.io/zone. Kubernetes copies it from the machine from 1.35 on (and

@@ -314,7 +314,7 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
       writeFileSync(join(directory, 'founders.yaml'), 'members: []\n');
       // What the container before this one left in the pod.
       if (!more.again) rmSync(join(directory, 'node.yaml'), { force: true });
-      const said = `#!/bin/sh\necho "$*|join=\${DURE_JOIN:-}|zone=\${DURE_ZONE-unset}\${DURE_BIND:+|bind=$DURE_BIND}"\n`;
+      const said = `#!/bin/sh\necho "$*|join=\${DURE_JOIN:-}|zone=\${DURE_ZONE-unset}\${DURE_BIND:+|bind=$DURE_BIND}\${DURE_SITE:+|site=$DURE_SITE}"\n`;
       writeFileSync(join(directory, 'dure'), said, { mode: 0o755 });
       // Nobody is next to it.
       writeFileSync(join(directory, 'node'), '#!/bin/sh\nexit 1\n', { mode: 0o755 });
@@ -326,6 +326,14 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
         readFileSync(join(directory, 'node.yaml'), 'utf8').replaceAll('\n', ';')
       );
     };
+    const named = script({ site: { name: 'eu' } });
+    assert.equal(run(named, 'shop-2', ''), 'start --config /node.yaml|join=|zone=unseta: 1;members: [];');
+    assert.match(run(named, 'shop-3', ''), /\|join=shop-0\..*\|site=eua: 1;$/);
+    const second = script({ site: { name: 'us', join: ['eu-0:8371', '[fd00::1]:8371'] } });
+    assert.equal(
+      run(second, 'shop-0', ''),
+      'start --config /node.yaml|join=eu-0:8371,[fd00::1]:8371|zone=unset|site=usa: 1;',
+    );
     const three = script({});
     assert.equal(run(three, 'shop-2', ''), 'start --config /node.yaml|join=|zone=unseta: 1;members: [];');
     const joins = /^start --config \/node\.yaml\|join=shop-0\.shop-nodes\.data\.svc:8371,.*\|zone=ba: 1;$/;
@@ -517,6 +525,9 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     refused(withTls({ certificateFile: '/etc/own.crt' }), /either the secret or these/);
     refused({ peers: { secretName: 'ca' }, config: { peers: { authorityFile: '/a' } } }, /only one of them/);
     refused({ zone: { fromPodLabel: true } }, /needs founders: 1/);
+    refused({ site: { join: ['eu-0:8371'] } }, /needs site.name/);
+    refused({ site: { name: 'us', join: ['$(reboot)'] } }, /join/);
+    refused({ site: { name: 'eu' }, autoscaler: { enabled: true } }, /does not support sites/);
     refused({ nodes: 2 }, /nodes must not be less than founders/);
     refused({ backup: { enabled: true } }, /need one destination/);
     refused({ backup: { ...toVolume, s3: { url: 's3://bucket' } } }, /need one destination/);

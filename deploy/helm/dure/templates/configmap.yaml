@@ -51,7 +51,9 @@ data:
       if $new; then dure autoscale pod-start --id "$POD_NAME" --volume /data || true; fi
       export DURE_JOIN="{{ join "," $joins }}"
     else
-      {{- if gt (int .Values.founders) 1 }}
+      {{- if (.Values.site).join }}
+      export DURE_JOIN="{{ join "," .Values.site.join }}"
+      {{- else if gt (int .Values.founders) 1 }}
       cat /etc/dure/founders.yaml >> /tmp/node.yaml
       {{- else }}
       # A bootstrap node that lost its disk must not create a second cluster: it asks a neighbouring pod.
@@ -61,6 +63,9 @@ data:
       fi
       {{- end }}
     fi
+    {{- with (.Values.site).name }}
+    [ -z "${DURE_JOIN:-}" ] || export DURE_SITE="{{ . }}"
+    {{- end }}
     exec dure start --config /tmp/node.yaml
   stop.sh: |
     #!/bin/sh
