@@ -50,6 +50,12 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} nodes are down: one more failure may lose quorum"
+      - alert: DureSiteUnreachable
+        expr: min by (cluster, namespace, job, site) (dure_site_members_reachable) == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "Site {{ $labels.site }} is down or cut off: see Losing a site in docs/operating/sites.md"
   - name: dure-ticket
     rules:
       - alert: DureMetricsAbsent
@@ -85,6 +91,23 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.peer }} is down: its keys have one replica fewer, and hints are accumulating"
+      - alert: DureSiteLag
+        expr: >-
+          max by (cluster, namespace, job, site) (dure_site_lag_seconds) > 60
+          and min by (cluster, namespace, job, site) (dure_site_members_reachable) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Site {{ $labels.site }} is reachable but lags by over 60 s: check the link to it, and its load"
+      # Only in a cluster that has survived it before: two sites without a witness never do.
+      - alert: DureSiteLossNotSurvived
+        expr: >-
+          max by (cluster, namespace, job, site) (dure_site_loss_survived) == 0
+          and max by (cluster, namespace, job, site) (max_over_time(dure_site_loss_survived[7d])) == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Linearizable keys would stop if site {{ $labels.site }} failed now: bring back the nodes that are down elsewhere"
       - alert: DureLag
         expr: >-
           max by (cluster, namespace, job, peer) (dure_replication_lag_seconds) > 60

@@ -184,6 +184,31 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     assertFiring([...cluster(shop, healthy), ...policies], [{ alertname: 'DurePoliciesDiffer', ...shop }]);
   });
 
+  test('a site that is unreachable, lags, or has become indispensable raises an alert', () => {
+    const site = (name: string, reachable: string, lag: string, survived: string): Series[] => {
+      const labels = { ...shop, instance: 'n1', site: name };
+      return [
+        series('dure_site_members_reachable', labels, reachable),
+        series('dure_site_lag_seconds', labels, lag),
+        series('dure_site_loss_survived', labels, survived),
+      ];
+    };
+    const sites = [
+      ...site('down', '3x9 0x20', '0+60x30', '1x30'),
+      ...site('slow', '3x30', '90x30', '1x30'),
+      ...site('needed', '3x30', '0x30', '1x9 0x20'),
+      ...site('pair', '3x30', '1x30', '0x30'),
+    ];
+    assertFiring(
+      [...cluster(shop, healthy), ...sites],
+      [
+        { alertname: 'DureSiteUnreachable', ...shop, site: 'down' },
+        { alertname: 'DureSiteLag', ...shop, site: 'slow' },
+        { alertname: 'DureSiteLossNotSurvived', ...shop, site: 'needed' },
+      ],
+    );
+  });
+
   for (const fate of ['fails', 'vanishes'] as const) {
     test(`a cluster is down when every target ${fate}, alone or beside healthy clusters`, () => {
       const dead = (labels: Labels): Series[] => cluster(labels, [fate, fate, fate]);
