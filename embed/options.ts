@@ -84,6 +84,8 @@ export interface NodeOptions<T> {
   readonly host?: string;
   /** The failure domain of a single or joining node. Default `default`. */
   readonly zone?: string;
+  /** The data center of a single or joining node. Default: none. */
+  readonly site?: string;
   /** The share of the data of a single or joining node, relative to the other members. Default 1. */
   readonly weight?: number;
   /** The ports of a single or joining node. Otherwise they come from `members`. Default: none. */
