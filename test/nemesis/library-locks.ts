@@ -150,6 +150,8 @@ export class LibraryLocks {
       if (!isExtended) break;
     }
     await delay(Math.max(0, until - now()));
+    // A timer can fire a millisecond or two early, and the release begins now.
+    until = Math.min(until, now());
     if (from < until) {
       const library = client.split(' ')[0]!;
       this.#holds.push({
