@@ -1,8 +1,9 @@
-/** Mutants of eviction (`sim/eviction.ts`). */
+/** Mutants of eviction (`sim/eviction.ts`, `sim/memory-cache.ts`). */
 
 import type { Mutant } from './mutant.ts';
 
 const evictions = 'src/node/eviction/evictions.ts';
+const flush = 'src/node/eviction/tombstone-flush.ts';
 const sweep = 'src/node/eviction/victim-sweep.ts';
 
 export const EVICTION_MUTANTS: readonly Mutant[] = [
@@ -36,5 +37,20 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
     name: 'eviction-reported-by-all',
     description: 'every replica publishes the evicted event',
     patches: [{ file: evictions, original: 'isLive && plans.of(slot).primary === self', mutated: 'isLive' }],
+  },
+  {
+    name: 'tombstones-never-flushed',
+    description: 'a memory cache refuses writes once tombstones have filled its memory',
+    patches: [{ file: flush, original: 'share >= flushShare &&', mutated: 'false &&' }],
+  },
+  {
+    name: 'protected-prefix-flushed',
+    description: 'a memory cache flushes itself although a prefix has NOEVICT',
+    patches: [{ file: flush, original: '!this.#deps.policies.hasProtectedPrefix', mutated: 'true' }],
+  },
+  {
+    name: 'persistent-key-flushed',
+    description: 'a memory cache flushes itself under a volatile policy',
+    patches: [{ file: flush, original: "capacity.limit.policy.startsWith('allkeys')", mutated: 'true' }],
   },
 ];

@@ -170,7 +170,7 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     scripts: new ScriptRegistry(),
     listings: deps.listings,
     unsafeUpdates: new UnsafeUpdates(options.familyOf),
-    capacity: new Capacity(options.id, replica.size, limits.memoryBudgetBytes),
+    capacity: new Capacity(options.id, replica.size, limits),
     accesses: new KeyAccesses(plans, ports.storage, random, limits.memoryBudgetBytes * accessTableShare),
     hedgeBudget: new HedgeBudget(limits.hedgeShareMax),
     counters,

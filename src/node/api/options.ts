@@ -74,6 +74,8 @@ export interface NodeLimits {
   readonly warmUpMs?: number | undefined;
   /** The wide leader returns a slot with other replicas after so many milliseconds without use. Simulations lower it. */
   readonly loanIdleMs?: number | undefined;
+  /** The memory engine's tombstones may take at least so many bytes, whatever the budget. Simulations lower it. */
+  readonly tombstoneBytesMin?: number | undefined;
   /** When a collection is split into part rows, and their size. Defaults to `PART_LIMITS`. */
   readonly parts?: PartLimits | undefined;
   /** Long work pauses after this many steps, however little time they took. Simulations set it. */

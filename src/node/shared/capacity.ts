@@ -10,13 +10,16 @@ import type { Plan } from '../../coordinator/plan.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { DataSize } from '../../replica/data-size.ts';
 import { type FullReason, NO_SIZE_LIMIT, type SizeLimit } from '../api/eviction.ts';
+import type { NodeLimits } from '../api/options.ts';
 
 /** While eviction makes progress, the data may exceed the limit by this share, plus so many bytes. */
 const overshootShare = 0.1;
 const overshootBytes = 32 * 1024 * 1024;
 const overdueShare = 0.01;
 /** Tombstones may take half of the memory that the limit leaves, and at least this many bytes. */
-const tombstoneBytesMin = 32 * 1024 * 1024;
+const tombstoneBytesMinDefault = 32 * 1024 * 1024;
+
+type MemoryLimits = Pick<NodeLimits, 'memoryBudgetBytes' | 'tombstoneBytesMin'>;
 
 export class Capacity {
   limit: SizeLimit = NO_SIZE_LIMIT;
@@ -30,15 +33,14 @@ export class Capacity {
   refusals = 0;
   readonly #self: NodeId;
   readonly #size: DataSize;
-  readonly #memoryBytes: number;
+  readonly #limits: MemoryLimits;
   /** The limit or, after the limit was lowered, the least size since then. */
   #baseBytes = 0;
 
-  /** @param memoryBytes the node's memory budget */
-  constructor(self: NodeId, size: DataSize, memoryBytes: number) {
+  constructor(self: NodeId, size: DataSize, limits: MemoryLimits) {
     this.#self = self;
     this.#size = size;
-    this.#memoryBytes = memoryBytes;
+    this.#limits = limits;
   }
 
   use(limit: SizeLimit): void {
@@ -67,7 +69,8 @@ export class Capacity {
   }
 
   get tombstoneBytesMax(): number {
-    return Math.max(tombstoneBytesMin, Math.floor((this.#memoryBytes - this.limit.bytesMax) / 2));
+    const { memoryBudgetBytes, tombstoneBytesMin = tombstoneBytesMinDefault } = this.#limits;
+    return Math.max(tombstoneBytesMin, Math.floor((memoryBudgetBytes - this.limit.bytesMax) / 2));
   }
 
   /** Returns why this node has no room for so many more bytes, or undefined if it has. */

@@ -249,7 +249,7 @@ describe('the eviction policies', () => {
 
   it('a burst is refused once it exceeds the limit by 10 % plus 32 MiB', () => {
     const size = { liveBytes: bytesMax, reservedBytes: 0, tombstoneBytes: 0 };
-    const capacity = new Capacity('n1', size as DataSize, 0);
+    const capacity = new Capacity('n1', size as DataSize, { memoryBudgetBytes: 0 });
     capacity.use({ bytesMax, policy: 'allkeys-lru' });
     capacity.tick();
     size.liveBytes = 110_000 + 32 * 1024 * 1024 - 100;

@@ -1,0 +1,32 @@
+/** Simulated memory caches whose tombstones reach their limit. `DURE_TEST_RUNS` sets the number of seeds. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { runMemoryCache } from '../../sim/memory-cache.ts';
+import { loadMutant } from '../../sim/mutants/load.ts';
+
+const { DURE_TEST_RUNS: runs = '7' } = process.env;
+
+describe('a simulated memory cache with a member away', () => {
+  for (let seed = 1; seed <= Number(runs); seed++) {
+    it(`flushes only what may be evicted, and revives nothing, with seed ${seed}`, (test) => {
+      const { description, findings } = runMemoryCache(seed);
+      test.diagnostic(description);
+      assert.deepEqual(findings, []);
+    });
+  }
+
+  for (const [mutant, seed, finding] of [
+    ['tombstones-never-flushed', 4, /failed: OOM/],
+    ['protected-prefix-flushed', 5, /is protected, and is gone/],
+    ['persistent-key-flushed', 7, /is protected, and is gone/],
+  ] as const) {
+    it(`reveals the mutant ${mutant}`, async () => {
+      const mutated = await loadMutant<{ runMemoryCache: typeof runMemoryCache }>(
+        mutant,
+        'sim/memory-cache.ts',
+      );
+      assert.match(mutated.runMemoryCache(seed).findings.join(), finding);
+    });
+  }
+});
