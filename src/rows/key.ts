@@ -45,7 +45,8 @@ export function rowKeyOf(key: ByteString): RowKey {
   return lastRowKey;
 }
 
-function makeRowKey(key: ByteString): RowKey {
+/** Like `rowKeyOf`, but faster for a key that is encoded only once. */
+export function makeRowKey(key: ByteString): RowKey {
   const length = key.length;
   if (length > shortKeyLength) return rowKeyOfAny(key);
   const codes = codesOf(length + 4);

@@ -17,7 +17,7 @@ const slowMicroseconds = 10_000;
 /** The default size from which a request or reply is logged. */
 const largeBytes = 128 * 1024;
 
-/** The first `timedFirst` calls of a command are all timed, and after that one in `timedEach`. */
+/** The first `timedFirst` calls of a command are all timed, and after that one in `timedEach`, a power of two. */
 const timedFirst = 64;
 const timedEach = 8;
 /** Activity tracking stops if `watch` has not been called for this long. */
@@ -78,7 +78,8 @@ export class Statistics {
     const count = this.calls[index]! + 1;
     return (
       count <= timedFirst ||
-      count % timedEach === 0 ||
+      // `%` on a double is a call into the C library.
+      (count & (timedEach - 1)) === 0 ||
       this.activity?.timesAll === true ||
       this.keyUsage?.isActive === true
     );

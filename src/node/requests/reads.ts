@@ -11,7 +11,7 @@ import { hasStrictQuorumOverlap } from '../../coordinator/policy.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { Collection } from '../../rows/collection.ts';
 import type { RowKey } from '../../rows/key.ts';
-import { rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
+import { makeRowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { isRowLive, isTombstone, rowExpireAt } from '../../rows/row.ts';
 import { isSiblingsRow, lazyVersionsOfRow, withoutFlushed } from '../../rows/siblings.ts';
@@ -397,7 +397,7 @@ export class Reads {
     if ((policy.r > 1 && this.#context.n > 1) || this.#admission.refusal(key, false) !== undefined)
       return undefined;
     if ((!mayBlock && this.#wouldBlock(key)) || this.#queuedBytesOf(key) !== undefined) return undefined;
-    const rowKey = rowKeyOf(key);
+    const rowKey = makeRowKey(key);
     const plan = this.#context.plans.of(rowKeySlot(rowKey));
     const row =
       plan.selfIsReplica && !isHomeElsewhere(this.#context, key, policy)
@@ -440,9 +440,9 @@ export class Reads {
       return undefined;
     }
     if (row !== undefined && isSiblingsRow(row)) return undefined;
+    if (row === undefined || isTombstone(row)) return null;
     // Read the clock only if the row can expire.
-    const neverExpires = row !== undefined && rowExpireAt(row) === 0;
-    if (!isRowLive(row, neverExpires ? 0 : context.wall())) return null;
+    if (rowExpireAt(row) !== 0 && !isRowLive(row, context.wall())) return null;
     if (row.length > LARGE_BYTES) this.#large.noteLargeRow();
     return row;
   }
