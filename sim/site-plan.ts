@@ -56,12 +56,9 @@ export function withSites(prng: Prng, plan: Plan, { sizes, hasWitness }: SiteLay
   const churn = churnOf(prng, { ...plan, sites: drawn }, durationMs, isLinearizable);
   const hasFaults = plan.faults.length > 0 && plan.failover === undefined && sites.length > 1;
   const faults = [...plan.faults, ...(hasFaults ? siteFaults(prng, drawn, plan.nodes, durationMs) : [])];
-  // Increments need one site to run them.
-  const isShared = !isLinearizable && drawn.home === undefined && new Set(drawn.ofNode).size > 1;
   const { transfers } = plan;
   return {
     ...plan,
-    ops: isShared ? plan.ops.filter(({ kind }) => kind !== 'incr' && kind !== 'sum') : plan.ops,
     ...(churn === undefined ? {} : { churn }),
     // A loan must outlast the round trips that fetch the transaction's other loans.
     ...(transfers === undefined

@@ -139,6 +139,12 @@ const SITES: PlanBias = {
   sites: { n: 1, sizes: [1, 1, 1] },
 };
 const SITES_LINEARIZABLE: PlanBias = { ...SITES, strict: true, faultKinds: ['cut', 'isolate'] };
+const SITES_WITH_COUNTERS: PlanBias = {
+  ...SITES,
+  ...{ nodes: [6], n: 3, r: 2, w: 2, strict: false, siblings: false, faults: [0, 0] },
+  sites: { n: 3, sizes: [3, 3] },
+  opKinds: { incr: 1 },
+};
 const SITES_WITH_DELETES: PlanBias = {
   ...SITES,
   strict: false,
@@ -648,6 +654,8 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'majority-per-site', bias: SITES_LINEARIZABLE, seedsMax: 20 },
   { mutant: 'read-quorum-of-one-site', bias: SITES_LINEARIZABLE, seedsMax: 20 },
   { mutant: 'horizon-per-site', bias: SITES_WITH_DELETES, seedsMax: 40 },
+  { mutant: 'counter-latest-wins', bias: SITES_WITH_COUNTERS, seedsMax: 20 },
+  { mutant: 'counter-shares-added', bias: SITES_WITH_COUNTERS, seedsMax: 20 },
   { mutant: 'home-ignored', bias: SITES_FAILOVER, seedsMax: 5 },
   { mutant: 'protected-prefix-evicted', bias: EVICTION, seedsMax: 20 },
   { mutant: 'persistent-key-evicted', bias: EVICTION, seedsMax: 20 },

@@ -2,6 +2,9 @@
 
 import type { Mutant } from './mutant.ts';
 
+const counter = 'src/rows/counter.ts';
+const shareCounts = '({ since }: Share): boolean => compareReadings(since, baseAt) >= 0';
+
 export const SITE_MUTANTS: readonly Mutant[] = [
   {
     name: 'majority-per-site',
@@ -41,6 +44,53 @@ export const SITE_MUTANTS: readonly Mutant[] = [
         original: 'return this.#homeOf(key) ?? this.#first;',
         mutated: 'return this.#first;',
       },
+    ],
+  },
+  {
+    name: 'counter-latest-wins',
+    description: 'of concurrent counters, only the last one counts',
+    patches: [
+      { file: counter, original: 'const all = writes.map(', mutated: 'const all = writes.slice(-1).map(' },
+    ],
+  },
+  {
+    name: 'counter-shares-added',
+    description: 'the shares of concurrent counters are added, although they overlap',
+    patches: [{ file: counter, original: 'const shares = latestShares(', mutated: 'const shares = (' }],
+  },
+  {
+    name: 'counter-greater-total',
+    description: 'the greater total of a site wins, instead of the later one',
+    patches: [
+      {
+        file: counter,
+        original: 'compareReadings(b.last, a.last)',
+        mutated: 'Number(BigInt(b.total) - BigInt(a.total))',
+      },
+      { file: counter, original: 'compareReadings(share.last, before.last) > 0', mutated: 'false' },
+    ],
+  },
+  {
+    name: 'counter-tied-to-base',
+    description: 'a counter that is created has a base, as if it had been assigned',
+    patches: [
+      {
+        file: counter,
+        original: '    ...old,\n',
+        mutated: '...old, baseAt: before.value === undefined ? now : old.baseAt,',
+      },
+    ],
+  },
+  {
+    name: 'counter-outlives-set',
+    description: 'shares count although they began before the base was assigned',
+    patches: [{ file: counter, original: shareCounts, mutated: '() => true' }],
+  },
+  {
+    name: 'counter-judged-by-last',
+    description: 'a share counts if its last increment follows the base',
+    patches: [
+      { file: counter, original: shareCounts, mutated: '({ last }) => compareReadings(last, baseAt) >= 0' },
     ],
   },
 ];

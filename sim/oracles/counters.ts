@@ -3,12 +3,26 @@
  * counter never exceeds the acknowledged and unknown increments that were sent before it was read.
  *
  * Increments may be lost, except under a linearizable policy: there the final sum is at least the greatest acknowledged one.
+ * With sites, it includes every acknowledged increment, wherever it ran, unless a single site could have lost one.
  */
 
+import { hasDataLoss, hasLargeClockJumps } from '../faults.ts';
 import { isLinearizablePlan } from '../plan.ts';
 import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
-export function checkCounters({ plan, history, coverage }: RunRecord): Finding[] {
+/** Returns true if each site ran its increments one after another, and kept them. */
+function addsUpAcrossSites({ plan, history, fallbacks }: RunRecord): boolean {
+  const { sites, n, w, siblings, churn } = plan;
+  if (sites === undefined || siblings !== undefined || 2 * w <= n || fallbacks.length > 0) return false;
+  // Without a second replica, a fallback node runs updates beside the only one.
+  if (n === 1 && !plan.strict) return false;
+  const losesNode = churn?.changes.some(({ kind }) => ['remove', 'replace', 'remove-site'].includes(kind));
+  const isFlushed = history.some((op) => op.kind === 'flush' && mayHaveApplied(op));
+  return !isFlushed && losesNode !== true && !hasDataLoss(plan) && !hasLargeClockJumps(plan);
+}
+
+export function checkCounters(run: RunRecord): Finding[] {
+  const { plan, history, coverage } = run;
   const findings: Finding[] = [];
   const losesNothing =
     isLinearizablePlan(plan) && !history.some((op) => op.kind === 'flush' && mayHaveApplied(op));
@@ -25,6 +39,11 @@ export function checkCounters({ plan, history, coverage }: RunRecord): Finding[]
       break;
     }
     const last = answered.find(({ phase }) => phase === 'repair');
+    const acknowledged = increments.filter(({ outcome }) => outcome === 'ok').length;
+    if (last !== undefined && last.reply < acknowledged && addsUpAcrossSites(run)) {
+      const text = `${describeOp(last)} returned ${last.reply} after recovery, and ${acknowledged} increments were acknowledged`;
+      findings.push({ oracle: 'counter', text });
+    }
     const greater = last && losesNothing && answered.find(({ reply }) => reply > last.reply);
     if (!greater) continue;
     const text = `${describeOp(greater)} returned ${greater.reply}, and after recovery ${describeOp(last)} returned ${last.reply}`;

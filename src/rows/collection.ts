@@ -33,9 +33,11 @@ import {
   type WriteEvent,
 } from '../causality/version-set.ts';
 import { AbbreviatedEntry, fullNameOf } from './abbreviations.ts';
+import { changedCounter } from './counter.ts';
 import { EncodedValues } from './encoded-values.ts';
 import type { Grouping } from './entry-index.ts';
 import type { RowKey } from './key.ts';
+import type { NameSet } from './layout.ts';
 import { type IsAlive, indexBytesOf, Layout } from './layout.ts';
 import {
   DELETED_NAME,
@@ -47,7 +49,7 @@ import {
   letterOf,
   partsLetterOf,
 } from './names.ts';
-import type { Entry, NamedValue } from './part.ts';
+import type { Entry, NamedValue, Part } from './part.ts';
 import {
   bytesOfEntry,
   deletedIn,
@@ -101,6 +103,8 @@ interface ValueUndo {
   readonly after: Entry | undefined;
   /** See `reaffirm`. */
   readonly isReaffirmed: boolean;
+  /** True if the change of a counter replaces it only in the row where it is. */
+  readonly staysInRow: boolean;
 }
 
 /** An entry of the undo log: the collection was cleared, or its kind or expiry changed. */
@@ -121,6 +125,17 @@ export interface NameReader {
   nameBytesRead: number;
 }
 
+/** Returns a predicate for a single row in which all values are visible. It needs no lookup in the index. */
+function keepsAllBut(letter: string, changed: ReadonlyMap<ByteString, unknown>): IsAlive {
+  if (changed.size === 1) {
+    const only = letter + changed.keys().next().value;
+    return ({ name }) => name !== only;
+  }
+  const names: Set<ByteString> = new Set();
+  for (const own of changed.keys()) names.add(letter + own);
+  return ({ name = '' }) => !names.has(name);
+}
+
 export class Collection {
   /** The kind that a missing key gets when its first value is set. */
   kindNew = 0;
@@ -134,6 +149,8 @@ export class Collection {
   maySplit = false;
   /** Whether `reaffirm` writes. Needed only where a concurrent removal is possible. */
   mayReaffirm = false;
+  /** The writer's site, if other sites may add to the same values. */
+  site: string | undefined = undefined;
   /** Series that the last change removed from the head row. Their parts can be deleted. */
   abandonedSeries: readonly ByteString[] = noSeries;
   /** The last head row written also contains other writers' values that this view lacks. */
@@ -368,10 +385,39 @@ export class Collection {
 
   /**
    * Sets a value. A missing key becomes a collection of kind `kindNew`.
-   * @param origin the origin of the existing value, if only its expiry changes
    * @throws CodedError `pair-too-large`
    */
-  set(name: ByteString, value: Uint8Array, expireAt = 0, origin?: HlcReading): void {
+  set(name: ByteString, value: Uint8Array, expireAt = 0): void {
+    this.#set(name, { value, expireAt, origin: undefined });
+  }
+
+  /** Like `set`, for the result of an increment, which adds up with those at other sites. */
+  setSum(name: ByteString, value: Uint8Array, expireAt = 0): void {
+    const after = { value, expireAt, origin: undefined };
+    if (this.site === undefined) this.#set(name, after);
+    else this.#setCounter(name, after, this.site);
+  }
+
+  /** Changes the expiry of an existing value. @throws CodedError as `get` */
+  setExpiry(name: ByteString, expireAt: number): void {
+    const { value, origin, counter } = this.get(name)!;
+    if (counter === undefined) this.#set(name, { value, expireAt, origin });
+    else this.#setCounter(name, { value, expireAt, origin }, undefined);
+  }
+
+  #setCounter(name: ByteString, after: NamedValue, site: string | undefined): void {
+    const entry = this.entryOf(name);
+    const before = entry && this.#layout.storedValueOf(entry);
+    const kind = this.#kind === 0 ? this.kindNew : this.#kind;
+    const counter = changedCounter({ kind, before, after, site, now: this.mark() });
+    const isContinued = counter !== undefined && before?.counter !== undefined;
+    // A copy in another row would outlive the expiry.
+    const mustReplaceCopies =
+      isContinued && after.expireAt !== 0 && this.#layout.parts?.duplicates.has(entry!.name);
+    this.#set(name, { ...after, counter }, isContinued && mustReplaceCopies !== true);
+  }
+
+  #set(name: ByteString, value: NamedValue, staysInRow = false): void {
     if (name.length > nameBytesMax) {
       const message = `a field, member or position of ${name.length} bytes, and the limit is ${nameBytesMax}; nothing was written`;
       throw new CodedError('pair-too-large', 'fail', message);
@@ -381,7 +427,7 @@ export class Collection {
       // The key may have been a sorted set before.
       this.#layout.entries.dropSecondaryIndexes();
     }
-    const after = this.#layout.newEntry(name, this.#kind, { value, expireAt, origin }, undefined);
+    const after = this.#layout.newEntry(name, this.#kind, value, undefined);
     const before = this.#layout.entries.get(after.name);
     const bytes = bytesOfEntry(after);
     const isOneRow = this.#layout.parts === undefined && !this.maySplit;
@@ -392,7 +438,7 @@ export class Collection {
       throw new CodedError('pair-too-large', 'fail', message);
     }
     if (before === undefined && this.#layout.parts !== undefined) this.#checkIndexRoom(name);
-    this.#swap(before, after);
+    this.#swap(before, after, false, staysInRow);
     this.#bytesChanged += bytes;
     if (before === undefined) this.#indexBytesAdded += indexBytesOf(name);
   }
@@ -453,14 +499,14 @@ export class Collection {
     this.#expireAt = expireAt;
   }
 
-  #swap(before: Entry | undefined, after: Entry | undefined, isReaffirmed = false): void {
+  #swap(before: Entry | undefined, after: Entry | undefined, isReaffirmed = false, staysInRow = false): void {
     if (
       this.#undoLog.length * changeBytes + this.#indexBytesAdded + this.#bytesChanged >
       this.temporaryBytesMax
     )
       throw tooManyChangesError(this.#undoLog.length);
     if (after !== undefined && this.#layout.hasAbbreviations) this.#layout.entries.prepareInsert(after);
-    this.#logUndo({ name: (before ?? after)!.name, before, after, isReaffirmed });
+    this.#logUndo({ name: (before ?? after)!.name, before, after, isReaffirmed, staysInRow });
     this.#replace(before, after);
   }
 
@@ -550,19 +596,27 @@ export class Collection {
     const rows: Map<RowKey, Row> = new Map();
     /** The changed names, each with its original entry. */
     const originals = new Map<ByteString, Entry | undefined>();
+    /** The counters among them, each with the only row in which it is replaced. See "Counters" in docs/internals/sites.md. */
+    const staying = new Map<ByteString, Part>();
     let written: Entry[] = [];
     /** True if a change may have been overwritten by a later one. */
     let hasOverwrites = false;
     let count = 0;
     for (const step of this.#undoLog) {
       if (step.name !== undefined) {
-        if (originals.has(step.name)) hasOverwrites = true;
-        else originals.set(step.name, step.before);
+        if (originals.has(step.name)) {
+          hasOverwrites = true;
+          if (!step.staysInRow) staying.delete(step.name);
+        } else {
+          originals.set(step.name, step.before);
+          if (step.staysInRow) staying.set(step.name, step.before!.part!);
+        }
         if (step.after !== undefined) written.push(step.after);
       } else if (step.isClear) {
         hasOverwrites ||= originals.size > 0;
         // The parts that held these entries are abandoned unchanged.
         for (const cleared of originals.keys()) originals.set(cleared, undefined);
+        staying.clear();
       }
       if (++count % STEP_ITEMS === 0) yield;
     }
@@ -571,7 +625,7 @@ export class Collection {
     if (written.length > 1)
       written = yield* sortInSteps(written, (a, b) => (fullNameOf(a) < fullNameOf(b) ? -1 : 1));
     layout.kind = this.#kind;
-    const isTooLarge = this.maySplit && !this.#fitsHead && written.length > 0;
+    const isTooLarge = this.maySplit && !this.#fitsHead && written.length > staying.size;
     if (isTooLarge) layout.parts ??= new Parts(this.#partLimits);
     const { parts, head } = layout;
     const spliced = current === seen ? this.#splice(rowKey, seen, originals, event, prune) : undefined;
@@ -580,26 +634,34 @@ export class Collection {
       this.#endWrite();
       return rows.set(rowKey, spliced);
     }
-    const keeps = this.#keepPredicate(originals);
+    /** Returns the names whose values in a row are replaced. */
+    const changedIn = (row: Part): NameSet =>
+      staying.size === 0
+        ? originals
+        : { has: (name) => originals.has(name) && (staying.get(name) ?? row) === row };
     if (parts !== undefined) {
-      for (const [part, entries] of yield* parts.assign(written, originals, event)) {
+      for (const [part, entries] of yield* parts.assign(written, originals, staying, event)) {
         const own = rowKey + part.element;
         const before = layout.versionsOf(part);
         // Only a non-empty part is certain to have been loaded from this row.
         if (part.entries.length > 0) bases?.set(own, part.timestamp);
         const next = entries.map((entry) => this.#sibling(entry, event));
+        const changed = changedIn(part);
         // Looking up each of the part's names in the index would cost more than the rest of the write.
         const stays: IsAlive = layout.hasEntryForEveryValue(part, before)
-          ? ({ name = '' }) => !originals.has(layout.keyOf(name.slice(1), kindOfName(name)))
-          : keeps;
+          ? ({ name = '' }) => !changed.has(layout.keyOf(name.slice(1), kindOfName(name)))
+          : this.#keepPredicate(changed);
         const row = rowOfVersions(own, prune(own, changeIn(before, before, event, stays, next)))!;
         rows.set(own, row);
         parts.recordWrite(part, row);
-        layout.recordWrite(part, entries, originals);
+        layout.recordWrite(part, entries, changed);
         yield;
       }
     }
-    const inHead = parts === undefined ? written : [];
+    const inHead = parts === undefined ? written : written.filter(({ name }) => staying.get(name) === head);
+    const changed = changedIn(head);
+    const isAllKept = this.#isAllVisible && this.isCollection && !this.#isWholeKeyChange;
+    const keeps = isAllKept ? keepsAllBut(letterOf(this.#kind), originals) : this.#keepPredicate(changed);
     const metadata = [...this.#digests(seen, event), ...this.#markers(seen, event)];
     const next = inHead.map((entry) => this.#sibling(entry, event));
     let keepsInHead = keeps;
@@ -612,7 +674,7 @@ export class Collection {
     rows.set(rowKey, row);
     this.isBehind =
       current !== seen && current.siblings.some((sibling) => !covers(seen.vector, sibling.event));
-    layout.recordWrite(head, inHead, originals);
+    layout.recordWrite(head, inHead, changed);
     if (!this.isCollection) this.#layout = new Layout(this.#partLimits, 0);
     this.#countHead();
     this.#endWrite();
@@ -657,21 +719,12 @@ export class Collection {
   }
 
   /** Returns a predicate for the values that rewritten rows keep: those that are live and unchanged. */
-  #keepPredicate(originals: ReadonlyMap<ByteString, unknown>): IsAlive {
+  #keepPredicate(changed: NameSet): IsAlive {
     const layout = this.#layout;
     const { entries, parts } = layout;
     const letter = this.isCollection ? letterOf(this.#kind) : '';
     const letterOfSeries = letter.toUpperCase();
     const isWholeKeyChange = this.#isWholeKeyChange;
-    if (this.#isAllVisible && !isWholeKeyChange) {
-      if (originals.size === 1) {
-        const only = letter + originals.keys().next().value;
-        return ({ name }) => name !== only;
-      }
-      const changed: Set<ByteString> = new Set();
-      for (const own of originals.keys()) changed.add(letter + own);
-      return ({ name = '' }) => !changed.has(name);
-    }
     return ({ name = '' }) => {
       if (name === EXPIRY_NAME) return !isWholeKeyChange;
       if (name === DELETED_NAME) return true;
@@ -679,17 +732,17 @@ export class Collection {
       if (isSeriesName(name)) return name[0] === letterOfSeries && parts?.series.has(own) === true;
       if (letter === '' || name[0] !== letter) return false;
       const key = layout.keyOf(own, this.#kind);
-      return !originals.has(key) && entries.get(key) !== undefined;
+      return !changed.has(key) && entries.get(key) !== undefined;
     };
   }
 
   #sibling(entry: Entry, event: WriteEvent): Sibling<SiblingValue> {
-    const { value: bytes, expireAt, origin = this.#originOf(event) } = entry.value as NamedValue;
+    const { value: bytes, expireAt, origin = this.#originOf(event), counter } = entry.value as NamedValue;
     const kind = this.#kind;
     return {
       event,
       name: letterOf(kind) + fullNameOf(entry),
-      value: { kind, expireAt, value: bytes, origin },
+      value: { kind, expireAt, value: bytes, origin, counter },
     };
   }
 

@@ -2,7 +2,7 @@
  * A collection's values, read in place from the encoded row (format: `siblings.ts`).
  *
  * This works if every value in the row is visible: none has expired, none was written concurrently, and there
- * are no parts. That is the usual case, and it avoids the several objects per value that decoding allocates.
+ * are no counters or parts. That is the usual case, and it avoids the several objects per value that decoding allocates.
  */
 
 import { type ByteString, byteString, readU48 } from '../base/bytes.ts';
@@ -10,7 +10,7 @@ import type { HlcReading } from '../causality/hlc.ts';
 import { EXPIRY_NAME, expiryOf, isCollectionKind, LIFETIME_NONE, type Lifetime, letterOf } from './names.ts';
 import type { Entry, NamedValue, Part } from './part.ts';
 import { type Row, rowKind, type Timestamp, timestampTime } from './row.ts';
-import { NAMED_VALUE, namedValuesOf, ORIGIN_BIT, ORIGIN_BYTES } from './siblings.ts';
+import { COUNTER_BIT, NAMED_VALUE, namedValuesOf, ORIGIN_BIT, ORIGIN_BYTES } from './siblings.ts';
 
 /**
  * Offsets per value: the start (after the kind letter) and end of its name, and the start and end of its
@@ -52,7 +52,9 @@ export class EncodedValues {
     let lastName = 0;
     let lastLength = -1;
     for (let left = reader.u32(); left > 0; left--) {
-      const originBytes = (reader.u16() & ORIGIN_BIT) === 0 ? 0 : ORIGIN_BYTES;
+      const flags = reader.u16();
+      if ((flags & COUNTER_BIT) !== 0) return undefined;
+      const originBytes = (flags & ORIGIN_BIT) === 0 ? 0 : ORIGIN_BYTES;
       reader.skip(6); // counter
       const time = reader.u48();
       reader.skip(2); // logical

@@ -1,7 +1,7 @@
 /**
  * Maps a collection's entries to the rows that hold them: the head row and, in a large collection, part rows
  * (`parts.ts`). A cached layout is updated as other nodes write. If a name occurs in several rows, its newest
- * value is visible.
+ * value is visible, or the join of its values if one is a counter.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -11,6 +11,7 @@ import type { SortedList } from '../base/sorted-list.ts';
 import { STEP_ITEMS, type Steps } from '../base/steps.ts';
 import type { Sibling } from '../causality/version-set.ts';
 import { AbbreviatedEntry, Abbreviations } from './abbreviations.ts';
+import { joinCounters } from './counter.ts';
 import { EncodedValues } from './encoded-values.ts';
 import {
   EntryIndex,
@@ -47,6 +48,29 @@ function indexBytesOfEntry(entry: Entry): number {
     : bytes;
 }
 
+/** The join of a counter's concurrent values. No row holds it, so the index must. */
+type JoinedValue = NamedValue & { readonly isJoined?: true };
+
+/** Returns undefined unless one of the concurrent values of a name is a counter. */
+function joinedValue(values: readonly NamedValue[], kind: number): JoinedValue | undefined {
+  if (values.length < 2 || values.every(({ counter }) => counter === undefined)) return undefined;
+  const joined = joinCounters(values, kind)!;
+  return {
+    ...joined,
+    value: new Uint8Array(joined.value),
+    counter: joined.counter && new Uint8Array(joined.counter),
+    isJoined: true,
+  };
+}
+
+function isJoined({ value }: Entry): boolean {
+  return typeof value === 'object' && (value as JoinedValue).isJoined === true;
+}
+
+function entriesIn(parts: Iterable<Part> | undefined, name: ByteString): Entry[] {
+  return [...(parts ?? [])].map(({ entries }) => entries.find((entry) => entry.name === name)!);
+}
+
 const noRow = (): undefined => undefined;
 
 /** The part read last, with its decoded values once more than one has been requested. */
@@ -75,6 +99,8 @@ function readNamed(part: Part, row: Row, name: ByteString): Sibling<SiblingValue
   }
   return lastRead.values.get(name);
 }
+
+export type NameSet = Pick<ReadonlySet<ByteString>, 'has'>;
 
 /** Selects the live values of a row. */
 export type IsAlive = (sibling: Sibling<SiblingValue>) => boolean;
@@ -155,20 +181,21 @@ export class Layout {
     return new AbbreviatedEntry(key, name, value, part);
   }
 
-  /** Builds a row's entries. Concurrent values of a name are adjacent, and the latest one is used. */
+  /** Builds a row's entries. Concurrent values of a name are adjacent. */
   #entriesOf(siblings: readonly Sibling<SiblingValue>[], part: Part): Entry[] {
     const { kind } = this;
     const letter = kind === 0 ? '' : letterOf(kind);
     const entries: Entry[] = [];
-    let visible: Sibling<SiblingValue> | undefined;
-    for (const sibling of siblings) {
-      const { name = '', value } = sibling;
+    for (let at = 0; at < siblings.length; ) {
+      const from = at;
+      let newest = siblings[at]!;
+      const { name = '' } = newest;
+      while (++at < siblings.length && siblings[at]!.name === name)
+        if (compareNamed(siblings[at]!, newest) > 0) newest = siblings[at]!;
       if (name[0] !== letter) continue;
-      const isAnother = name !== visible?.name;
-      if (!isAnother && compareNamed(sibling, visible!) < 0) continue;
-      if (!isAnother) entries.pop();
+      const concurrent = at - from === 1 ? undefined : siblings.slice(from, at).map(({ value }) => value);
+      const value = (concurrent && joinedValue(concurrent, kind)) ?? newest.value;
       entries.push(this.newEntry(name.slice(1), kind, value, part));
-      visible = sibling;
     }
     return entries;
   }
@@ -248,6 +275,11 @@ export class Layout {
     return typeof value === 'number' ? valueOfScore(value) : this.#read(entry).value;
   }
 
+  /** Like `valueOf`, but a score also has its origin and counter. */
+  storedValueOf(entry: Entry): NamedValue {
+    return typeof entry.value === 'object' ? entry.value : this.#read(entry).value;
+  }
+
   /** Reads an entry from its part row. @throws CodedError as `valueOf` */
   #read(entry: Entry): Sibling<SiblingValue> {
     const part = entry.part!;
@@ -322,10 +354,10 @@ export class Layout {
   }
 
   /**
-   * Records that entries were written to a part or to the head row. @param origins all names that the write
-   * changed
+   * Records that entries were written to a part or to the head row. @param origins the names that the write
+   * changed there
    */
-  recordWrite(part: Part, entries: readonly Entry[], origins: ReadonlyMap<ByteString, unknown>): void {
+  recordWrite(part: Part, entries: readonly Entry[], origins: NameSet): void {
     if (this.#expiring !== undefined)
       for (const { name } of part.entries) if (origins.has(name)) this.#expiring.changed(name);
     part.entries = part.entries.filter(({ name }) => !origins.has(name)).concat(entries);
@@ -353,15 +385,21 @@ export class Layout {
   }
 
   #assignToPart(entry: Entry, part: Part): void {
-    const value = entry.value as NamedValue;
+    const value = entry.value as JoinedValue;
     if (value.expireAt > 0) {
       this.#expiring ??= new ExpiryQueue();
       this.#expiring.add(entry.name, value.expireAt);
     }
     entry.part = part;
+    if (value.isJoined) return;
     if (part !== this.head) entry.value = this.#cachedValue(value);
     // Copy the value, or it would pin the whole slab that it was cut from.
-    else if (this.parts !== undefined) entry.value = { ...value, value: new Uint8Array(value.value) };
+    else if (this.parts !== undefined)
+      entry.value = {
+        ...value,
+        value: new Uint8Array(value.value),
+        counter: value.counter && new Uint8Array(value.counter),
+      };
   }
 
   /** Loads the current row of a part. Returns false if that changes nothing. */
@@ -415,7 +453,7 @@ export class Layout {
     return true;
   }
 
-  /** Resolves a name that occurs in several parts to its newest value. */
+  /** Resolves a name that occurs in several parts to its visible value. */
   #resolveDuplicate(name: ByteString): void {
     const all: Entry[] = [];
     for (let entry = this.entries.get(name); entry !== undefined; entry = this.entries.get(name)) {
@@ -423,7 +461,7 @@ export class Layout {
       this.entries.swap(entry, undefined);
     }
     this.parts!.duplicates.set(name, new Set(all.map(({ part }) => part!)));
-    this.entries.swap(undefined, this.#newest(all));
+    this.entries.swap(undefined, this.#visibleAmong(all));
   }
 
   /** Replaces a row's entries in the index with its current values. */
@@ -447,16 +485,16 @@ export class Layout {
       const others = duplicates.get(name);
       if (others?.delete(part) && others.size === 0) duplicates.delete(name);
       const visible = this.entries.get(name);
-      if (visible?.part !== part) continue;
-      const left = [...(others ?? [])].map((other) => other.entries.find((one) => one.name === name)!);
-      this.entries.swap(visible, this.#newest(left));
+      if (visible === undefined || (visible.part !== part && !(isJoined(visible) && others))) continue;
+      this.entries.swap(visible, this.#visibleAmong(entriesIn(others, name)));
     }
     for (const entry of added) {
       const { name } = entry;
       const visible = this.entries.get(name);
       if (visible !== undefined)
         duplicates.set(name, (duplicates.get(name) ?? new Set()).add(visible.part!).add(part));
-      this.entries.swap(visible, visible === undefined ? entry : this.#newest([visible, entry]));
+      const all = visible === undefined ? [entry] : [visible, entry];
+      this.entries.swap(visible, this.#visibleAmong(all));
     }
     this.#compact(part);
   }
@@ -470,20 +508,26 @@ export class Layout {
     return this.#expiring === undefined || this.entries.get(name) === before;
   }
 
-  /** Returns the most recently written of several entries with the same name. */
-  #newest(entries: readonly Entry[]): Entry | undefined {
+  /** Returns the most recently written of several entries with the same name, or a new entry for their join. */
+  #visibleAmong(entries: readonly Entry[]): Entry | undefined {
+    if (entries.length < 2) return entries[0];
     let newest: Entry | undefined;
     let visible: Sibling<SiblingValue> | undefined;
+    const values: NamedValue[] = [];
     for (const entry of entries) {
       const row = this.rowOf(entry.part!.element);
       const found = row === undefined ? undefined : this.#findIn(row, entry);
+      if (found !== undefined) values.push(isJoined(entry) ? (entry.value as NamedValue) : found.value);
       // A row that has changed and is about to be reloaded may no longer contain the name.
       const isNewer = found !== undefined && (visible === undefined || compareNamed(found, visible) > 0);
       if (newest !== undefined && !isNewer) continue;
       newest = entry;
       visible = found;
     }
-    return newest;
+    const joined = joinedValue(values, this.kind);
+    return joined === undefined
+      ? newest
+      : this.newEntry(visible!.name!.slice(1), this.kind, joined, newest!.part);
   }
 
   /** Removes the fields that have expired by `wall`. */

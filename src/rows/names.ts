@@ -28,6 +28,8 @@ const letters: ReadonlyMap<number, string> = new Map([
 export const EXPIRY_NAME: ByteString = 't';
 /** The name of the marker that records which values in the parts were deleted (`parts.ts`). */
 export const DELETED_NAME: ByteString = 'd';
+/** The name of a string that is a counter (`counter.ts`). */
+export const COUNTER_NAME: ByteString = 'c';
 
 const kinds: ReadonlyMap<string, number> = new Map([
   ...[...letters].flatMap(([kind, letter]): [string, number][] => [

@@ -14,6 +14,8 @@ export interface NamedValue {
    * which lifetime of the collection the value belongs to. If omitted, it is the time of the upcoming write.
    */
   readonly origin?: HlcReading | undefined;
+  /** Set if sites add to the value (`counter.ts`). */
+  readonly counter?: Uint8Array | undefined;
 }
 
 export interface Entry {

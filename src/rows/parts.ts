@@ -174,10 +174,12 @@ export class Parts {
    * Assigns written entries to parts. If the write adds no new name, updated values stay in their parts;
    * otherwise all go to the open part.
    * @param origins the previous entry of each changed name
+   * @param staying the changed names that stay in a given row, which may be the head row
    */
   *assign(
     written: readonly Entry[],
     origins: ReadonlyMap<ByteString, Entry | undefined>,
+    staying: ReadonlyMap<ByteString, Part>,
     event: WriteEvent,
   ): Steps<Map<Part, Entry[]>> {
     const assigned: Map<Part, Entry[]> = new Map();
@@ -189,6 +191,7 @@ export class Parts {
     let count = 0;
     // Rewrite every part that loses a value, whether deleted or moved.
     for (const [name, origin] of origins) {
+      if (staying.has(name)) continue;
       if (origin?.part !== undefined && origin.part.element !== '') put(origin.part);
       for (const part of this.duplicates.get(name) ?? []) if (part.element !== '') put(part);
       this.duplicates.delete(name);
@@ -216,6 +219,10 @@ export class Parts {
     for (const entry of written) {
       if (++count % STEP_ITEMS === 0) yield;
       const own = origins.get(entry.name)?.part;
+      if (staying.has(entry.name)) {
+        if (own!.element !== '') put(own!, entry);
+        continue;
+      }
       const size = bytesOfEntry(entry);
       if (!hasNew && own !== undefined && own.element !== '' && own.bytes + size < 2 * partBytes) {
         put(own, entry);
@@ -238,7 +245,8 @@ export const ENTRY_OVERHEAD_BYTES = 30;
 
 /** Returns the approximate encoded size of an entry. */
 export function bytesOfEntry(entry: Entry): number {
-  return fullNameOf(entry).length + (entry.value as NamedValue).value.length + ENTRY_OVERHEAD_BYTES;
+  const { value, counter } = entry.value as NamedValue;
+  return fullNameOf(entry).length + value.length + (counter?.length ?? 0) + ENTRY_OVERHEAD_BYTES;
 }
 
 /** An encoded digest that no parts match. */

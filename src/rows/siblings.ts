@@ -22,7 +22,8 @@
  *         name (u16 length, bytes), value (u32 length, bytes)
  * ```
  *
- * If the top bit of the index is set, the last 8 bytes of the value are its origin: time u48, logical u16.
+ * If the top bit of the index is set, the last 8 bytes of the value are its origin: time u48, logical u16. If the next
+ * bit is set, the value begins with a counter (u16 length, bytes). Only clusters with sites write counters.
  *
  * A set whose last-write-wins write supersedes all others is encoded as that write's plain row, so the
  * `last-write-wins` fast paths need not know about siblings.
@@ -43,8 +44,17 @@ import { murmur3Triple } from '../base/murmur3.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import type { Register, Sibling, VersionSet, WriteEvent } from '../causality/version-set.ts';
 import { compareEvents, compareSiblings, emptySet, withoutDead } from '../causality/version-set.ts';
+import { type CounterWrite, hasBaseFrom, joinCounters } from './counter.ts';
 import type { RowKey } from './key.ts';
-import { EXPIRY_NAME, expiryOf, isMarkerName, kindOfName, LIFETIME_NONE, type Lifetime } from './names.ts';
+import {
+  COUNTER_NAME,
+  EXPIRY_NAME,
+  expiryOf,
+  isMarkerName,
+  kindOfName,
+  LIFETIME_NONE,
+  type Lifetime,
+} from './names.ts';
 import type { Row, RowBody, Timestamp } from './row.ts';
 import {
   compareTimestamps,
@@ -62,6 +72,7 @@ import {
   rowLogical,
   rowTime,
   rowValue,
+  TIMESTAMP_NONE,
   timestampTime,
 } from './row.ts';
 
@@ -72,6 +83,8 @@ export interface SiblingValue {
   readonly expireAt: number;
   /** See `NamedValue.origin`. */
   readonly origin?: HlcReading | undefined;
+  /** See `NamedValue.counter`. */
+  readonly counter?: Uint8Array | undefined;
 }
 
 export type RowVersions = VersionSet<SiblingValue>;
@@ -94,6 +107,9 @@ const namedHeaderBytes = NAMED_VALUE.nameLength;
 /** Set in the actor index if the value ends with its origin. */
 export const ORIGIN_BIT = 0x8000;
 export const ORIGIN_BYTES = 8;
+/** Set in the actor index if the value begins with a counter. */
+export const COUNTER_BIT = 0x4000;
+export const ACTOR_INDEX_MASK = 0x3fff;
 
 /**
  * Returns the maximum size of a siblings row that a write may produce: two values of `pairBytesMax`, within 4
@@ -224,7 +240,7 @@ function readNamed(
   before: WriteEvent | undefined,
 ): Sibling<SiblingValue> {
   const actorIndex = reader.u16();
-  const actor = vector[actorIndex & ~ORIGIN_BIT]?.actor;
+  const actor = vector[actorIndex & ACTOR_INDEX_MASK]?.actor;
   if (actor === undefined) throw new CodedError('corrupt', 'none', 'a value refers to an unknown actor');
   const counter = reader.u48();
   const time = reader.u48();
@@ -245,11 +261,14 @@ function readNamedVersion(
   expireAt: number,
 ): SiblingValue {
   const hasOrigin = (actorIndex & ORIGIN_BIT) !== 0;
-  const length = reader.u32() - (hasOrigin ? ORIGIN_BYTES : 0);
-  if (length < 0) throw new CodedError('corrupt', 'none', 'a value lacks its origin');
+  const end = reader.u32() + reader.offset - (hasOrigin ? ORIGIN_BYTES : 0);
+  const counter = (actorIndex & COUNTER_BIT) === 0 ? undefined : reader.raw(reader.u16());
+  const length = end - reader.offset;
+  if (length < 0) throw new CodedError('corrupt', 'none', 'a value lacks its origin or counter');
   const value = length === 0 ? bodyNone : reader.raw(length);
   const origin = hasOrigin ? { time: reader.u48(), logical: reader.u16() } : event;
-  return { kind: kindOfName(name), expireAt, value, origin };
+  const version = { kind: kindOfName(name), expireAt, value, origin };
+  return counter === undefined ? version : { ...version, counter };
 }
 
 /** Orders concurrent values of one name by origin, then by event. The greatest is the visible one. */
@@ -286,7 +305,7 @@ export function findInRow(row: Row, name: ByteString): Sibling<SiblingValue> | u
     const valueAt = reader.offset;
     reader.offset = offset;
     const actorIndex = reader.u16();
-    const actor = readU48(reader.bytes, vectorAt + (actorIndex & ~ORIGIN_BIT) * eventBytes);
+    const actor = readU48(reader.bytes, vectorAt + (actorIndex & ACTOR_INDEX_MASK) * eventBytes);
     const counter = reader.u48();
     const event = { actor, counter, time: reader.u48(), logical: reader.u16() };
     const expireAt = reader.u48();
@@ -317,7 +336,7 @@ function forEachWrite(row: Row, visit: WriteVisitor): boolean {
   const reader = namedValuesOf(row);
   if (reader === undefined) return false;
   for (let left = reader.u32(); left > 0; left--) {
-    visit(reader.u16() & ~ORIGIN_BIT, reader.u48(), reader.u48(), reader.u16());
+    visit(reader.u16() & ACTOR_INDEX_MASK, reader.u48(), reader.u48(), reader.u16());
     reader.skip(namedHeaderBytes - 16);
     reader.skip(reader.u16());
     reader.skip(reader.u32());
@@ -399,12 +418,13 @@ export function rowOfVersions(rowKey: RowKey, set: RowVersions): Row | undefined
       writeVersion(payload, value);
     }
   }
-  const newest = newestOf(set);
+  const visible = withJoinedCounter(set, TIMESTAMP_NONE);
+  const newest = newestOf(visible);
   const kind = newest === undefined ? KIND_SIBLINGS_DEAD : kindOfName(newest.name);
   const body: RowBody = {
     kind: kind === KIND_STRING ? KIND_SIBLINGS : kind,
     value: payload.view(),
-    expireAt: lastExpiry(set),
+    expireAt: lastExpiry(visible),
   };
   return rowOfPayload(rowKey, body, set.vector, causal);
 }
@@ -447,9 +467,9 @@ export function writeNamedValues(
     const from = at;
     const { actor, counter, time, logical } = event;
     if (vector[actorIndex]?.actor !== actor) actorIndex = vector.findIndex((entry) => entry.actor === actor);
-    const { origin = event } = value;
+    const { origin = event, counter: counterBytes } = value;
     const hasOrigin = origin.time !== time || origin.logical !== logical;
-    writeU16(bytes, at, hasOrigin ? actorIndex | ORIGIN_BIT : actorIndex);
+    writeU16(bytes, at, actorIndex | (hasOrigin ? ORIGIN_BIT : 0) | (counterBytes ? COUNTER_BIT : 0));
     writeU48(bytes, at + NAMED_VALUE.counter, counter);
     writeU48(bytes, at + NAMED_VALUE.time, time);
     writeU16(bytes, at + NAMED_VALUE.logical, logical);
@@ -459,8 +479,14 @@ export function writeNamedValues(
     writeText(bytes, at, name);
     at += name.length;
     for (let i = from; i < at; i++) causal.bytes[causal.length++] = bytes[i]!;
-    writeU32(bytes, at, value.value.length + (hasOrigin ? ORIGIN_BYTES : 0));
+    const extraBytes = (hasOrigin ? ORIGIN_BYTES : 0) + (counterBytes ? 2 + counterBytes.length : 0);
+    writeU32(bytes, at, value.value.length + extraBytes);
     at += 4;
+    if (counterBytes !== undefined) {
+      writeU16(bytes, at, counterBytes.length);
+      bytes.set(counterBytes, at + 2);
+      at += 2 + counterBytes.length;
+    }
     if (value.value.length > 0) bytes.set(value.value, at);
     at += value.value.length;
     if (!hasOrigin) continue;
@@ -485,7 +511,8 @@ function newestOf({ siblings, register }: RowVersions): Sibling<SiblingValue> | 
 /** Estimates the encoded size, so that large values are copied only once. */
 function payloadBytes({ vector, register, siblings }: RowVersions): number {
   let bytes = 64 + vector.length * 20 + (register?.value?.value.length ?? 0);
-  for (const { value, name = '' } of siblings) bytes += 36 + name.length + value.value.length;
+  for (const { value, name = '' } of siblings)
+    bytes += 38 + name.length + value.value.length + (value.counter?.length ?? 0);
   return bytes;
 }
 
@@ -689,8 +716,27 @@ function isFlushed(event: WriteEvent, flushedUpTo: Timestamp): boolean {
   );
 }
 
+/** If the string is a counter, replaces its concurrent values and the register by the plain value that they make. */
+function withJoinedCounter(set: RowVersions, flushedUpTo: Timestamp): RowVersions {
+  const isCounter = ({ name }: Sibling<SiblingValue>): boolean => name === COUNTER_NAME;
+  if (!set.siblings.some(isCounter)) return set;
+  const { vector, register } = set;
+  const counters = set.siblings.filter((one) => isCounter(one) && !isFlushed(one.event, flushedUpTo));
+  const siblings = set.siblings.filter((one) => !isCounter(one));
+  if (counters.length === 0) return { vector, register, siblings };
+  const writes: CounterWrite[] = counters.map(({ value }) => value);
+  const isSeen = ({ counter }: CounterWrite): boolean => hasBaseFrom(counter!, register!.event);
+  if (register !== undefined && !writes.some(isSeen) && !isFlushed(register.event, flushedUpTo))
+    writes.push({ value: register.value?.value, expireAt: register.expireAt, origin: register.event });
+  const joined = writes.length === 1 ? counters[0]!.value : joinCounters(writes, KIND_STRING);
+  const { event } = counters.reduce((a, b) => (compareEvents(a.event, b.event) < 0 ? b : a));
+  if (joined !== undefined) siblings.unshift({ event, value: { ...joined, kind: KIND_STRING } });
+  return { vector, register: register && { ...register, value: undefined }, siblings };
+}
+
 /** Returns what a reader sees of a version set: the values that are neither expired nor flushed. */
-export function liveSet({ siblings, register }: RowVersions, wall: number, flushedUpTo: Timestamp): LiveSet {
+export function liveSet(set: RowVersions, wall: number, flushedUpTo: Timestamp): LiveSet {
+  const { siblings, register } = withJoinedCounter(set, flushedUpTo);
   const { declared, isOver, begunAt } = lifetimeAt(siblings, wall, flushedUpTo);
   const isAlive = isAliveSince(begunAt, wall, flushedUpTo);
   const live = siblings.filter(isAlive);

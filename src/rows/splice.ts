@@ -18,10 +18,10 @@ import type { RowKey } from './key.ts';
 import { letterOf } from './names.ts';
 import { ROW_HEADER_BYTES, type Row } from './row.ts';
 import {
+  ACTOR_INDEX_MASK,
   expiryOfValue,
   NAMED_VALUE,
   namedValuesOf,
-  ORIGIN_BIT,
   ORIGIN_BYTES,
   rowOfPayload,
   type SiblingValue,
@@ -86,7 +86,7 @@ function copyValues(
   const { bytes } = payload;
   for (let at = start; at < payload.length; at = endOfValue(bytes, at)) {
     const index = readU16(bytes, at);
-    if ((index & ~ORIGIN_BIT) >= insertedAt) writeU16(bytes, at, index + 1);
+    if ((index & ACTOR_INDEX_MASK) >= insertedAt) writeU16(bytes, at, index + 1);
   }
 }
 

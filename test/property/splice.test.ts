@@ -51,8 +51,7 @@ function change(collection: Collection, seed: number, time: number): void {
     const kept = collection.get(name);
     if (prng.chance(0.2)) collection.delete(name);
     else if (prng.chance(0.1)) collection.reaffirm(name);
-    else if (kept !== undefined && prng.chance(0.25))
-      collection.set(name, kept.value, prng.pick([0, time + 30]), kept.origin);
+    else if (kept !== undefined && prng.chance(0.25)) collection.setExpiry(name, prng.pick([0, time + 30]));
     else collection.set(name, bytesOf(`${time}`.repeat(prng.below(8))), prng.chance(0.1) ? time + 20 : 0);
     if (prng.chance(0.1)) collection.rollBack(savepoint);
   }

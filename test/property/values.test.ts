@@ -47,7 +47,7 @@ function changed(prng: Prng, row: Row | undefined, actor: number, time: number):
   }
   const name = prng.pick(names);
   const kept = prng.chance(0.3) ? collection.get(name) : undefined;
-  if (kept !== undefined) collection.set(name, kept.value, prng.pick([0, time + 8]), kept.origin);
+  if (kept !== undefined) collection.setExpiry(name, prng.pick([0, time + 8]));
   if (collection.isCollection && prng.chance(0.15))
     collection.expireAt = prng.pick([0, time + 3, time + 1000]);
   return collection.rowsOfChange(rowKey, set, set, event).get(rowKey)!;

@@ -27,14 +27,15 @@ export function currentString({ key }: Call, view: ValuesView): RowBody | undefi
   return current === undefined || current.kind === KIND_STRING ? current : refuse(ERROR_WRONG_TYPE);
 }
 
-/** Changes the value of the string `current` and keeps its expiry, or creates the key. */
+/** Changes the value of the string `current` and keeps its expiry, or creates the key. See `KeysView.put`. */
 export function changeString(
   call: Call,
   view: ValuesView,
   current: RowBody | undefined,
   value: Uint8Array,
+  isSum = false,
 ): void {
-  view.put(call.key, { kind: KIND_STRING, value, expireAt: current?.expireAt ?? 0 }, false);
+  view.put(call.key, { kind: KIND_STRING, value, expireAt: current?.expireAt ?? 0 }, false, isSum);
   if (current === undefined) emit(call, 'new');
 }
 

@@ -72,7 +72,7 @@ function hincrby({ args }: Call, hash: Collection): RespValue {
   if (old === undefined) refuse(errorNotInteger);
   const value = old + by;
   if (!fitsInteger64(value)) refuse(errorOverflow);
-  hash.set(field, bytesOf(value.toString()), current?.expireAt ?? 0);
+  hash.setSum(field, bytesOf(value.toString()), current?.expireAt ?? 0);
   return value;
 }
 
@@ -86,7 +86,7 @@ function hincrbyfloat({ args }: Call, hash: Collection): RespValue {
   if (old === undefined) refuse(errorNotFloat);
   const sum = addLongDoubles(old, by) ?? refuse(errorFloatOverflow);
   const value = bytesOf(formatLongDouble(sum));
-  hash.set(field, value, current?.expireAt ?? 0);
+  hash.setSum(field, value, current?.expireAt ?? 0);
   return value;
 }
 

@@ -72,7 +72,7 @@ function hexpire({ args, command, data }: Call, hash: Collection, unit: ExpireUn
       hash.delete(field);
       return 2;
     }
-    hash.set(field, current.value, at, current.origin);
+    hash.setExpiry(field, at);
     return 1;
   });
 }
@@ -82,7 +82,7 @@ function hpersist({ args }: Call, hash: Collection): RespValue {
     const current = hash.get(field);
     if (current === undefined) return noField;
     if (current.expireAt === 0) return noExpiry;
-    hash.set(field, current.value, 0, current.origin);
+    hash.setExpiry(field, 0);
     return 1;
   });
 }

@@ -7,11 +7,6 @@ import type { CodedError } from '../../base/errors.ts';
 import type { TransactionFunction, ValuesView, Versions } from '../../node/api/api.ts';
 import { UpdateError } from '../../node/api/api.ts';
 import { OK, type RespValue } from '../../resp/value.ts';
-import { KIND_STRING } from '../../rows/row.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { ERROR_WRONG_TYPE, gather, updateKey } from '../core/node-requests.ts';
-import { emit, updating } from '../core/updates.ts';
 import {
   addElement,
   cachedEstimate,
@@ -22,7 +17,12 @@ import {
   mergeInto,
   REGISTER_COUNT,
   type Registers,
-} from './sketch.ts';
+} from '../../rows/hyperloglog.ts';
+import { KIND_STRING } from '../../rows/row.ts';
+import type { Call, HandlerTable } from '../core/command.ts';
+import { errorReply } from '../core/error-replies.ts';
+import { ERROR_WRONG_TYPE, gather, updateKey } from '../core/node-requests.ts';
+import { emit, updating } from '../core/updates.ts';
 
 const notHyperLogLog = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
 const corrupted = 'INVALIDOBJ Corrupted HLL object detected';
@@ -55,7 +55,7 @@ function mergeSketches(
   if (raised === 0 && seen.versions.length === 1) return 0;
   const mayBeSparse = ![...seen.versions.map(({ value }) => value), ...values].some(isDense);
   const value = encodedRegisters(registers, mayBeSparse);
-  view.put(key, { kind: KIND_STRING, value, expireAt: newest?.expireAt ?? 0 }, newest === undefined);
+  view.put(key, { kind: KIND_STRING, value, expireAt: newest?.expireAt ?? 0 }, newest === undefined, true);
   if (newest === undefined) return 2;
   return raised === 0 ? 0 : 1;
 }

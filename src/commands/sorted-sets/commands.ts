@@ -8,7 +8,7 @@ import { forEachInSteps, isSteps, mapInSteps, type Steps, stepsOf, thenInSteps }
 import { formatDouble, parseDouble } from '../../resp/number.ts';
 import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
-import { scoreOfEntry, scoreOfValue } from '../../rows/entry-index.ts';
+import { scoreOfEntry, scoreOfValue, valueOfScore } from '../../rows/entry-index.ts';
 import { KIND_SORTED_SET } from '../../rows/names.ts';
 import type { Values } from '../../rows/values.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
@@ -98,12 +98,14 @@ export function addMembers(set: Collection, { flags, members }: AddRequest): Res
     }
     last = next;
     if (next === current) {
-      set.reaffirm(member);
+      // A reaffirmed score counts as assigned, and would replace the increments of other sites.
+      if (!flags.has('INCR') || set.site === undefined) set.reaffirm(member);
       continue;
     }
     if (current === undefined) added++;
     else updated++;
-    setScore(set, member, next);
+    if (flags.has('INCR')) set.setSum(member, valueOfScore(next).value);
+    else setScore(set, member, next);
   }
   if (flags.has('INCR')) return doubleOrNull(last);
   return flags.has('CH') ? added + updated : added;

@@ -59,7 +59,7 @@ function incrementing(deltaOf: (call: Call) => number | bigint): Handler {
     const current = currentString(call, view);
     const sum = incremented(current?.value, delta);
     if (sum instanceof ErrorReply) return sum;
-    changeString(call, view, current, transientBytesOf(String(sum)));
+    changeString(call, view, current, transientBytesOf(String(sum)), true);
     emit(call, 'incrby');
     return sum;
   });
@@ -78,7 +78,7 @@ function incrbyfloat(call: Call, view: ValuesView): RespValue {
   const sum = addLongDoubles(old, increment);
   if (sum === undefined) return errorFloatOverflow;
   const value = bytesOf(formatLongDouble(sum));
-  changeString(call, view, current, value);
+  changeString(call, view, current, value, true);
   emit(call, 'incrbyfloat');
   return value;
 }

@@ -41,7 +41,6 @@ import { slotOf } from '../../ring/slots.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
 import { EXPIRE_AT_MAX } from '../core/arguments.ts';
-import { checkIncrement } from '../core/increments.ts';
 import { TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
 import { incremented } from '../strings/integer.ts';
 import { readOnlyOptions } from './read-only.ts';
@@ -154,6 +153,7 @@ interface PendingWrite {
   readonly body: RowBody | undefined;
   /** See `KeysView.put`. */
   readonly isNew: boolean;
+  readonly isSum?: boolean;
 }
 
 /** The keyspace event of each step. */
@@ -220,8 +220,10 @@ class WriteBuffer {
   }
 
   /** Buffers a write that derives from the current value. */
-  #change(key: ByteString, body: RowBody): void {
-    this.#pending.set(key, { body, isNew: this.#pending.get(key)?.isNew === true });
+  #change(key: ByteString, body: RowBody, isSum = false): void {
+    const before = this.#pending.get(key);
+    const isNew = before?.isNew === true;
+    this.#pending.set(key, { body, isNew, isSum: !isNew && (isSum || before?.isSum === true) });
   }
 
   /** Executes a step, and returns its result, or undefined if it fails. */
@@ -245,17 +247,13 @@ class WriteBuffer {
         this.#pending.set(key, { body: undefined, isNew: true });
         return null;
       case 'INCRBY': {
-        checkIncrement(this.#view, key);
         const current = this.#get(key);
         const delta = parseInteger(argument);
         if (delta === undefined || (current !== undefined && current.kind !== KIND_STRING)) return undefined;
         const sum = incremented(current?.value, delta);
         if (sum instanceof ErrorReply) return undefined;
-        this.#change(key, {
-          kind: KIND_STRING,
-          value: bytesOf(String(sum)),
-          expireAt: current?.expireAt ?? 0,
-        });
+        const value = bytesOf(String(sum));
+        this.#change(key, { kind: KIND_STRING, value, expireAt: current?.expireAt ?? 0 }, true);
         return BigInt(sum);
       }
       case 'COMMAND':
@@ -266,8 +264,8 @@ class WriteBuffer {
   }
 
   write(): void {
-    for (const [key, { body, isNew }] of this.#pending) {
-      if (body !== undefined) this.#view.put(key, body, isNew);
+    for (const [key, { body, isNew, isSum }] of this.#pending) {
+      if (body !== undefined) this.#view.put(key, body, isNew, isSum);
       else this.#view.put(key, exists(this.#view, key) ? BODY_TOMBSTONE : BODY_DELETE_UNSEEN, true);
     }
   }

@@ -24,7 +24,7 @@ import type {
 } from '../../node/api/api.ts';
 import { EVENTS_NEW, eventClassOf } from '../../node/api/events.ts';
 import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
-import { checkIncrement, isIncrement } from '../core/increments.ts';
+import { checkBitfield } from '../bitmaps/increments.ts';
 import { KEY_EVENT, type OutboxMessage } from '../core/outbox.ts';
 
 /**
@@ -68,7 +68,7 @@ export class TransactionKeys implements KeysApi, ValuesView {
 
   /** @throws CodedError if the command must not run on its key here */
   checkCommand(name: string, args: readonly Uint8Array[], keys: readonly ByteString[]): void {
-    if (this.#view.hasSeveralSites && isIncrement(name, args)) checkIncrement(this.#view, keys[0]!);
+    if (name === 'bitfield') checkBitfield(this.#view, keys[0]!, args);
   }
 
   get pairBytesMax(): number {
@@ -143,9 +143,9 @@ export class TransactionKeys implements KeysApi, ValuesView {
     }
   }
 
-  put(key: ByteString, body: RowBody, isNew: boolean): void {
+  put(key: ByteString, body: RowBody, isNew: boolean, isSum?: boolean): void {
     try {
-      this.#view.put(key, body, isNew);
+      this.#view.put(key, body, isNew, isSum);
     } catch (error) {
       throw this.#record(error);
     }

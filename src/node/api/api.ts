@@ -164,8 +164,6 @@ export interface KeysView {
   readonly mayHaveOlderOrigin: boolean;
   /** See `KeysApi`. */
   readonly mayCrossSlots: boolean;
-  /** False if `isWrittenBySeveralSites` is false for every key. */
-  readonly hasSeveralSites: boolean;
   /** Returns true if each site runs the key's updates on its own copy: it is neither linearizable nor has a home. */
   isWrittenBySeveralSites(key: ByteString): boolean;
   /**
@@ -181,10 +179,11 @@ export interface KeysView {
   /**
    * Writes or deletes a key.
    * @param isNew the body replaces the old value: if it has no expiry, it gets the policy's
+   * @param isSum the body results from an increment or a PFADD, which adds up with those at other sites
    * @throws CodedError `pair-too-large`, `clock-offset`: the key is unchanged, and the transaction may
    *   continue
    */
-  put(key: ByteString, body: RowBody, isNew: boolean): void;
+  put(key: ByteString, body: RowBody, isNew: boolean, isSum?: boolean): void;
   /** Opens a key as a collection. Changes to it commit with the rest of the transaction. */
   collection(key: ByteString): Collection;
   /** Lets the transaction enlarge this key although the size limit is reached. */

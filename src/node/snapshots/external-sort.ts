@@ -219,7 +219,7 @@ export class ExternalSort {
 
   /**
    * Merges the runs, and yields after a bounded amount of work.
-   * @param choose selects one of two records with the same name
+   * @param choose returns the record to keep for two with the same name
    * @throws CodedError as `PartStore`
    */
   *merge(choose: (one: NamedRecord, other: NamedRecord) => NamedRecord): Generator<void, SortedTable> {

@@ -3,14 +3,16 @@
  * bytes of heap for each element, so this class sorts the elements externally instead (`external-sort.ts`).
  *
  * ```
- * record: expireAt u48, origin (time u48, logical u16), event, then u8 0 and the value, or u8 1 and its handle u48
+ * record: expireAt u48, origin (time u48, logical u16), event, counter (u16 length, bytes),
+ *         then u8 0 and the value, or u8 1 and its handle u48
  * ```
  */
 
 import { AssertionError } from '../../base/assert.ts';
-import { ByteReader, type ByteString, ByteWriter, bytesOf, readU48 } from '../../base/bytes.ts';
-import type { Sibling } from '../../causality/version-set.ts';
+import { ByteReader, type ByteString, ByteWriter, bytesOf } from '../../base/bytes.ts';
+import type { Sibling, WriteEvent } from '../../causality/version-set.ts';
 import { Collection, type NamedValue } from '../../rows/collection.ts';
+import { joinCounters } from '../../rows/counter.ts';
 import type { IsAlive } from '../../rows/layout.ts';
 import { letterOf } from '../../rows/names.ts';
 import { seriesOf } from '../../rows/part.ts';
@@ -35,23 +37,9 @@ import {
 
 /** A longer value is stored by itself, so that sorting neither copies nor holds it. */
 const inlineBytesMax = 4096;
-const [tagOffset, valueOffset] = [34, 35];
 
 /** Holds one record at a time. */
 const writer = new ByteWriter();
-
-/** Decodes what `compareNamed` needs. */
-function versionOf({ bytes }: NamedRecord): Sibling<SiblingValue> {
-  const reader = new ByteReader(bytes);
-  const expireAt = reader.u48();
-  const origin = { time: reader.u48(), logical: reader.u16() };
-  return { event: readEvent(reader), value: { kind: 0, value: bytes, expireAt, origin } };
-}
-
-/** Of the values of one name, in one row or in several, the newest is visible. */
-function newer(one: NamedRecord, other: NamedRecord): NamedRecord {
-  return compareNamed(versionOf(one), versionOf(other)) > 0 ? one : other;
-}
 
 /** Load its parts, and call `open` until it returns true. Any method may throw the `CodedError` of the store. */
 export class SortedCollection extends Collection {
@@ -73,7 +61,7 @@ export class SortedCollection extends Collection {
     super(head, wall, flushedUpTo);
     this.#store = store;
     this.#sort = new ExternalSort(store, limits);
-    this.#merge = this.#sort.merge(newer);
+    this.#merge = this.#sort.merge((one, other) => this.#visibleOf(one, other));
     this.#add(liveSet(head, wall, flushedUpTo).siblings);
   }
 
@@ -89,20 +77,46 @@ export class SortedCollection extends Collection {
     const letter = letterOf(this.kind);
     for (const { event, name = '', value: version } of siblings) {
       if (name[0] !== letter) continue;
-      const { value, expireAt, origin = event } = version;
-      const isInline = value.length <= inlineBytesMax;
-      writer.clear();
-      writer.u48(expireAt);
-      writer.u48(origin.time);
-      writer.u16(origin.logical);
-      writeEvent(writer, event);
-      writer.u8(isInline ? 0 : 1);
-      if (isInline) writer.raw(value);
-      else writer.u48(this.#store.put(value));
-      this.#sort.add(name.slice(1), writer.view());
-      this.#bytes += name.length + value.length;
-      this.#hasExpiringValues ||= expireAt !== 0;
+      this.#sort.add(name.slice(1), this.#encode(event, version));
+      this.#bytes += name.length + version.value.length;
+      this.#hasExpiringValues ||= version.expireAt !== 0;
     }
+  }
+
+  /** The result is valid until the next call. */
+  #encode(event: WriteEvent, { value, expireAt, origin = event, counter }: NamedValue): Uint8Array {
+    const isInline = value.length <= inlineBytesMax;
+    writer.clear();
+    writer.u48(expireAt);
+    writer.u48(origin.time);
+    writer.u16(origin.logical);
+    writeEvent(writer, event);
+    writer.u16(counter?.length ?? 0);
+    if (counter !== undefined) writer.raw(counter);
+    writer.u8(isInline ? 0 : 1);
+    if (isInline) writer.raw(value);
+    else writer.u48(this.#store.put(value));
+    return writer.view();
+  }
+
+  #decode(bytes: Uint8Array): Sibling<SiblingValue> {
+    const reader = new ByteReader(bytes);
+    const expireAt = reader.u48();
+    const origin = { time: reader.u48(), logical: reader.u16() };
+    const event = readEvent(reader);
+    const counterBytes = reader.u16();
+    const counter = counterBytes === 0 ? undefined : reader.raw(counterBytes);
+    const value = reader.u8() === 0 ? reader.raw(reader.remaining) : this.#store.get(reader.u48());
+    return { event, value: { kind: this.kind, value, expireAt, origin, counter } };
+  }
+
+  /** Of the values of one name, in one row or in several, the newest is visible, unless one is a counter. */
+  #visibleOf(one: NamedRecord, other: NamedRecord): NamedRecord {
+    const [a, b] = [this.#decode(one.bytes), this.#decode(other.bytes)];
+    const [newer, { event }] = compareNamed(a, b) > 0 ? [one, a] : [other, b];
+    if (a.value.counter === undefined && b.value.counter === undefined) return newer;
+    const joined = joinCounters([a.value, b.value], this.kind)!;
+    return { name: one.name, bytes: new Uint8Array(this.#encode(event, joined)) };
   }
 
   override open(): boolean {
@@ -128,10 +142,7 @@ export class SortedCollection extends Collection {
 
   override get(name: ByteString): NamedValue | undefined {
     const bytes = this.#table!.get(name);
-    if (bytes === undefined) return undefined;
-    const value =
-      bytes[tagOffset] === 0 ? bytes.subarray(valueOffset) : this.#store.get(readU48(bytes, valueOffset));
-    return { value, expireAt: readU48(bytes, 0) };
+    return bytes && this.#decode(bytes).value;
   }
 
   override pairs(): [Uint8Array, Uint8Array][] {

@@ -100,7 +100,11 @@ const ofCollections: readonly Rule[] = [
     reads: fields('a 1 b 1 c 1'),
   },
   {
-    line: ['`HINCRBY k a 2`', '`HINCRBY k a 3`', 'the later result; **the other increment is lost**'],
+    line: [
+      '`HINCRBY k a 2`',
+      '`HINCRBY k a 3`',
+      'in different sites, the sum; otherwise the later result, and **the other increment is lost**',
+    ],
     given: hash,
     reads: fields('a 4 b 1 c 1'),
     readsIfOneIsLater: fields('a 3 b 1 c 1'),
@@ -160,7 +164,11 @@ const ofCollections: readonly Rule[] = [
     reads: scores('b 2 c 3 a 6'),
   },
   {
-    line: ['`ZINCRBY k 4 a`', '`ZINCRBY k 5 a`', 'the later result; **the other increment is lost**'],
+    line: [
+      '`ZINCRBY k 4 a`',
+      '`ZINCRBY k 5 a`',
+      'in different sites, the sum; otherwise the later result, and **the other increment is lost**',
+    ],
     given: sorted,
     reads: scores('b 2 c 3 a 6'),
     readsIfOneIsLater: scores('b 2 c 3 a 5'),
@@ -311,7 +319,11 @@ const ofStrings: readonly Rule[] = [
     readsIfOneIsLater: { 'GET k': '1' },
   },
   {
-    line: ['`INCRBY k 2`', '`INCRBY k 3`', 'the later result; **the other increment is lost**'],
+    line: [
+      '`INCRBY k 2`',
+      '`INCRBY k 3`',
+      'in different sites, the sum; otherwise the later result, and **the other increment is lost**',
+    ],
     given: text,
     reads: { 'GET k': '13' },
     readsIfOneIsLater: { 'GET k': '12' },
@@ -335,7 +347,11 @@ const ofStrings: readonly Rule[] = [
     readsIfOneIsLater: { 'GETBIT k 0': '1', 'GETBIT k 1': '0' },
   },
   {
-    line: ['`PFADD k x`', '`PFADD k y z`', 'the later string; **the other additions are lost**'],
+    line: [
+      '`PFADD k x`',
+      '`PFADD k y z`',
+      'in different sites, the union; otherwise the later string, and **the other additions are lost**',
+    ],
     given: ['PFADD k a'],
     reads: { 'PFCOUNT k': '3' },
     readsIfOneIsLater: { 'PFCOUNT k': '2' },

@@ -1,79 +1,13 @@
-/** A cluster with several sites, on real nodes that are moved by hand. Periodic anti-entropy never runs in these tests. */
+/** A cluster with several sites, without periodic anti-entropy. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { policyFromText } from '../../../src/coordinator/policy-text.ts';
-import { siteViewsOf } from '../../../src/main/cli/site-view.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, deliverOne } from '../../support/pumped-faults.ts';
+import { eu, Sites, us } from '../../support/pumped-sites.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
-
-const [eu, us] = [
-  ['n1', 'n2', 'n3'],
-  ['n4', 'n5', 'n6'],
-];
-const rules = Object.entries({ 'lock:': 'PC/EC', 'job:': 'PA/EC HOME=us', 'only:': 'PC/EL HOME=us' }).map(
-  ([prefix, text]) => ({ prefix, policy: policyFromText(text, 3) }),
-);
-
-/** Two full sites and a witness, by default. */
-class Sites extends PumpedCluster {
-  /** The bytes that were sent between sites. */
-  wideBytes = 0;
-
-  constructor(sites = 'eu eu eu us us us w', options: PumpedOptions = {}) {
-    const names = sites.split(' ');
-    const limits = { repairIntervalMs: 1e9, horizonIntervalMs: 1e9 };
-    super({
-      nodes: names.length,
-      sites: names,
-      witness: 'w',
-      partitionCount: 8,
-      updates: OPERATIONS,
-      rules,
-      limits,
-      ...options,
-    });
-    this.advance(7000, 50);
-  }
-
-  protected override send(from: string, to: string, frame: Uint8Array): boolean {
-    const siteOf = (id: string) => this.table.members[this.table.indexOf(id)]?.site;
-    if (siteOf(from) !== siteOf(to)) this.wideBytes += frame.length;
-    return super.send(from, to, frame);
-  }
-
-  ask(at: string, command: string): string {
-    return new PumpedClient(this, at).askAndWait(command).replace(/\|$/, '').replace('$-1', 'nil');
-  }
-
-  outside(site: readonly string[]): string[] {
-    return this.ids.filter((id) => !site.includes(id));
-  }
-
-  /** Stops all messages from a site, without breaking a connection. */
-  holdFrom(site: readonly string[]): void {
-    for (const from of site) for (const to of this.outside(site)) this.hold(from, to);
-  }
-
-  cutOff(site: readonly string[]): void {
-    for (const id of site) cutBetween(this, id, ...this.outside(site));
-    this.advance(1500, 50);
-  }
-
-  holders(key: string): string[] {
-    return this.ids.filter((id) => this.stored(id, key) !== undefined);
-  }
-
-  lag(from: string, to: string): number {
-    const views = siteViewsOf(
-      this.ids.filter((id) => this.seat(id).running).map((id) => this.node(id).status()),
-    );
-    return views.find(({ name }) => name === from)!.to.find(({ site }) => site === to)!.lagMs;
-  }
-}
 
 describe('an available key', () => {
   it('is read, written and updated without a message from another site, and then reaches all replicas', () => {
@@ -172,20 +106,12 @@ describe('an available key', () => {
     }
   });
 
-  it('refuses increments, which would overwrite each other', () => {
+  it('refuses increments of bit fields, which would overwrite each other', () => {
     const cluster = new Sites();
-    const refused = [
-      'INCR k',
-      'DECRBY k 2',
-      'INCRBYFLOAT k 1',
-      'HINCRBY h f 1',
-      'ZINCRBY z 1 m',
-      'ZADD z NX INCR 1 m',
-    ];
-    for (const command of [...refused, 'PFADD p a', 'BITFIELD b INCRBY u8 0 1'])
-      assert.match(cluster.ask('n4', command), /^-ERR increments .* HOME=site or PC\/EC/, command);
-    assert.equal(cluster.ask('n4', 'ZADD z 1 incr'), ':1');
-    assert.equal(new Sites('eu eu eu w').ask('n1', 'INCR k'), ':1');
+    const command = 'BITFIELD b INCRBY u8 0 1';
+    assert.match(cluster.ask('n4', command), /^-ERR increments .* HOME=site or PC\/EC/);
+    assert.equal(cluster.ask('n4', 'BITFIELD b SET u8 0 1'), '*1|:0');
+    assert.equal(new Sites('eu eu eu w').ask('n1', command), '*1|:1');
   });
 });
 

@@ -28,6 +28,7 @@ import { WIDE_SLOT } from '../../../ring/slots.ts';
 import type { Collection } from '../../../rows/collection.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
+import type { RowBody } from '../../../rows/row.ts';
 import {
   BODY_TOMBSTONE,
   compareRowTimestamp,
@@ -87,6 +88,7 @@ import type { Loans } from '../wide/loans.ts';
 import { deliveryOf, type RowDelivery } from '../wide/row-delivery.ts';
 import type { CommitPath, Executed, PathListener } from './commit-path.ts';
 import { checkStaged, isWorthStaging, stageParts } from './staged-parts.ts';
+import { counterChangeOf } from './string-counter.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
 /** The rows of collections in one record. It travels in one frame, which every replica handles in one iteration. */
@@ -620,8 +622,9 @@ export class LeaderPath implements CommitPath {
       const { rowKey, timestamp = TIMESTAMP_NONE, written } = state;
       observeTimestamp(context, timestamp);
       const event = nextTimestamp(context, 'rejects writes', 'written');
-      const { body = BODY_TOMBSTONE, collection } = written!;
-      if (collection === undefined)
+      const { body = BODY_TOMBSTONE, collection, counter } = written!;
+      if (counter !== undefined) rows = appended(rows, this.#rowOfCounter(state, body, counter, event));
+      else if (collection === undefined)
         rows = appended(rows, { rowKey, row: encodeRow(rowKey, body, event), base: undefined });
       else {
         const isNew = !collection.hasParts;
@@ -642,6 +645,16 @@ export class LeaderPath implements CommitPath {
     }
     if (firstStaged !== undefined) checkStaged(context, firstStaged);
     return rows;
+  }
+
+  #rowOfCounter(state: KeyState, body: RowBody, counter: Uint8Array, event: TimestampParts): RecordRow {
+    const { rowKey, row: stored, timestamp, versions } = state;
+    const writer = { ...event, actor: leaderActorOf(event.actor) };
+    const change = counterChangeOf(body, counter);
+    const row = change
+      .rowsOfChange(rowKey, versions, versions, writer, vectorPruner(this.#context))
+      .get(rowKey)!;
+    return { rowKey, row, base: stored && timestamp };
   }
 
   /** @throws CodedError */

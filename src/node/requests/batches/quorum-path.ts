@@ -8,15 +8,16 @@ import { CodedError } from '../../../base/errors.ts';
 import { contextOf } from '../../../causality/version-set.ts';
 import type { Plan } from '../../../coordinator/plan.ts';
 import { type Policy, quorumOf } from '../../../coordinator/policy.ts';
-import type { Collection } from '../../../rows/collection.ts';
+import { Collection } from '../../../rows/collection.ts';
 import { BODY_TOMBSTONE, rowTimestamp } from '../../../rows/row.ts';
 import type { NodeContext } from '../../shared/context.ts';
-import type { ChangedRows } from '../../shared/sibling-composer.ts';
+import type { ChangedRows, CollectionChange } from '../../shared/sibling-composer.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
 import { type CommitPath, combineOutcomes, type PathListener } from './commit-path.ts';
 import { LocalRead } from './local-read.ts';
+import { counterChangeOf } from './string-counter.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
 export class QuorumPath implements CommitPath {
@@ -127,15 +128,16 @@ export class QuorumPath implements CommitPath {
       state.outcome = outcome;
       if (--left === 0) this.#listener.ended(undefined);
     };
-    // Collections and siblings are sent only once they are durable here. If the other rows went ahead, a replica
+    // Collections, counters and siblings are sent only once they are durable here. If the other rows went ahead, a replica
     // would hold half of a transaction.
     const isLocalFirst =
-      states.length > 1 && states.some((state) => isCollectionWrite(state) || state.seen !== undefined);
+      states.length > 1 && states.some((state) => isVersionedWrite(state) || state.seen !== undefined);
     for (let at = 0; at < states.length; at++) {
       const state = states[at]!;
-      const { body = BODY_TOMBSTONE, collection } = state.written!;
+      const { body = BODY_TOMBSTONE, collection, counter } = state.written!;
       const staysWithPrevious = at > 0;
-      if (collection !== undefined) this.#writeCollection(state, collection, staysWithPrevious, onKeyDone);
+      const change = counter === undefined ? collection : counterChangeOf(body, counter);
+      if (change !== undefined) this.#writeChange(state, change, staysWithPrevious, onKeyDone);
       else {
         const { rowKey, policy, seen } = state;
         const [plan, deadline] = [this.#plan, this.#deadline];
@@ -148,8 +150,13 @@ export class QuorumPath implements CommitPath {
     }
   }
 
-  /** Writes the changed rows of a collection individually, each to this node first. */
-  #writeCollection(state: KeyState, collection: Collection, followsKey: boolean, onKeyDone: KeyDone): void {
+  /** Writes the changed rows of a collection or counter individually, each to this node first. */
+  #writeChange(
+    state: KeyState,
+    collection: CollectionChange['collection'],
+    followsKey: boolean,
+    onKeyDone: KeyDone,
+  ): void {
     const context = this.#context;
     const { rowKey, policy } = state;
     let changed: ChangedRows;
@@ -164,7 +171,7 @@ export class QuorumPath implements CommitPath {
       return;
     }
     const { rows, bases } = changed;
-    context.collections.wrote(rowKey, collection, rows);
+    if (collection instanceof Collection) context.collections.wrote(rowKey, collection, rows);
     const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
     const seen = contextOf(state.versions);
     const outcomes: KeyWriteResult[] = [];
@@ -187,6 +194,6 @@ export class QuorumPath implements CommitPath {
 
 type KeyDone = (state: KeyState, outcome: KeyWriteResult) => void;
 
-function isCollectionWrite({ written }: KeyState): boolean {
-  return written!.collection !== undefined;
+function isVersionedWrite({ written }: KeyState): boolean {
+  return written!.collection !== undefined || written!.counter !== undefined;
 }

@@ -28,6 +28,7 @@ import {
   compareRowTimestamps,
   isRowLive,
   isTombstone,
+  KIND_STRING,
   KIND_TOMBSTONE,
   liveBody,
   ROW_HEADER_BYTES,
@@ -53,6 +54,7 @@ import { returnedFor } from '../../shared/returned-request.ts';
 import { mayCrossSlots } from '../../shared/wide.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
+import { stringCounterOf, visibleString } from './string-counter.ts';
 
 /** The most bytes that one transaction may write, since its writes travel in one frame. */
 const writtenBytesMax = 24 * 1024 * 1024;
@@ -61,6 +63,8 @@ const writtenBytesMax = 24 * 1024 * 1024;
 interface KeyWrite {
   /** Absent for a collection. */
   readonly body?: RowBody;
+  /** Set if `body` is a counter (`string-counter.ts`). */
+  readonly counter?: Uint8Array;
   readonly collection?: Collection;
   /** See `KeysView.versions`. */
   readonly context: Uint8Array;
@@ -317,8 +321,10 @@ export class TransactionView implements KeysView {
     return this.scope === 'wide' || mayCrossSlots(this.#context);
   }
 
-  get hasSeveralSites(): boolean {
-    return this.#context.sites?.hasOthers === true;
+  /** This node's site, if other sites may change the same keys. */
+  get #sharingSite(): string | undefined {
+    const { sites, topology, self } = this.#context;
+    return sites?.hasOthers === true ? topology.siteOf(self) : undefined;
   }
 
   isWrittenBySeveralSites(key: ByteString): boolean {
@@ -416,6 +422,7 @@ export class TransactionView implements KeysView {
     };
     collection.onLost = onLost;
     collection.mark = marksOf(this.#context);
+    collection.site = this.#sharingSite;
     this.#nameReader ??= { nameBytesRead: 0 };
     collection.reader = this.#nameReader;
     const policy = this.#policies.policyOf(key);
@@ -462,7 +469,7 @@ export class TransactionView implements KeysView {
     return this.#state(key).row;
   }
 
-  put(key: ByteString, newBody: RowBody, isNew: boolean): void {
+  put(key: ByteString, newBody: RowBody, isNew: boolean, isSum = false): void {
     const context = this.#context;
     const state = this.#state(key, true);
     if (newBody === BODY_DELETE_UNSEEN) {
@@ -484,8 +491,24 @@ export class TransactionView implements KeysView {
     if (this.#putCollection(key, newBody)) return;
     const isFresh = isNew || this.get(key) === undefined;
     const body = isFresh ? withDefaultExpiry(newBody, this.#policies.policyOf(key), this.wall) : newBody;
+    const counter = isSum || !isNew ? this.#counterOf(state, body, isSum) : undefined;
     this.#close(state);
-    state.uncommitted = { body, context: noBytes };
+    state.uncommitted =
+      counter === undefined ? { body, context: noBytes } : { body, counter, context: noBytes };
+  }
+
+  /** Returns the counter of a string that is derived from the stored one, if other sites may add to that too. */
+  #counterOf(state: KeyState, body: RowBody, isSum: boolean): Uint8Array | undefined {
+    const site = this.#sharingSite;
+    if (site === undefined || body.kind !== KIND_STRING || isSiblingsPolicy(state.policy)) return undefined;
+    const written = this.#writtenOf(state);
+    // The batch assigns the string, and later increments become part of that value.
+    if (written !== undefined && written.counter === undefined) return undefined;
+    const before =
+      written === undefined
+        ? visibleString(state.versions, this.wall, this.#context.replica.flushes.of(state.rowKey))
+        : { ...written.body!, counter: written.counter };
+    return stringCounterOf(before, body, isSum ? site : undefined, marksOf(this.#context)(), this.wall);
   }
 
   /**

@@ -18,7 +18,7 @@
  * The estimator is from O. Ertl, "New cardinality estimation algorithms for HyperLogLog sketches", 2017.
  */
 
-import { readU32 } from '../../base/bytes.ts';
+import { readU32 } from '../base/bytes.ts';
 
 export const REGISTER_COUNT = 16_384;
 const headerBytes = 16;

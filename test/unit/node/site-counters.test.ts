@@ -1,0 +1,222 @@
+/** Increments at different sites: the table of docs/operating/sites.md, expiry, and seeded runs with exact totals. */
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { describe, it } from 'node:test';
+import { smallParts } from '../../../sim/collection-plan.ts';
+import { Prng } from '../../../src/base/prng.ts';
+import { eu, Sites, us } from '../../support/pumped-sites.ts';
+
+const { DURE_TEST_RUNS: runs = '6' } = process.env;
+const limits = { repairIntervalMs: 1e9, horizonIntervalMs: 1e9 };
+
+/** Returns a reply without the markup of RESP. */
+function ask(cluster: Sites, at: string, command: string): string {
+  const reply = cluster.ask(at, command);
+  assert.doesNotMatch(reply, /^-/, command);
+  return reply
+    .split('|')
+    .filter((line) => !/^[*$]\d+$/.test(line))
+    .map((line) => line.replace(/^[:+]/, ''))
+    .join(' ');
+}
+
+function reconnect(cluster: Sites): void {
+  cluster.healAll();
+  cluster.advance(12_000, 50);
+}
+
+function assertEverywhere(cluster: Sites, answers: Record<string, string | RegExp>): void {
+  for (const at of [eu[1]!, us[1]!]) {
+    for (const [command, expected] of Object.entries(answers)) {
+      const reply = ask(cluster, at, command);
+      if (typeof expected === 'string') assert.equal(reply, expected, `${command} at ${at}`);
+      else assert.match(reply, expected, `${command} at ${at}`);
+    }
+  }
+}
+
+/** Runs commands in the two sites while they are cut off. A number is a pause in milliseconds. */
+function apart(
+  cluster: Sites,
+  ...steps: (readonly [site: readonly string[], command: string] | number)[]
+): void {
+  cluster.advance(100);
+  cluster.cutOff(us);
+  for (const step of steps) {
+    if (typeof step !== 'number') ask(cluster, step[0][0]!, step[1]);
+    cluster.advance(typeof step === 'number' ? step : 10, 10);
+  }
+  reconnect(cluster);
+}
+
+describe('the table of counters', () => {
+  const manual = readFileSync(new URL('../../../docs/operating/sites.md', import.meta.url), 'utf8');
+  const rows = manual
+    .split('## Counters')[1]!
+    .split('\n## ')[0]!
+    .split('\n')
+    .filter((line) => line.startsWith('| `'));
+  it('has cases', () => assert.ok(rows.length > 10));
+
+  for (const row of rows) {
+    const [first, then, result] = row.split('|').slice(1, 4) as [string, string, string];
+    const [one, other] = [first, then].map((cell) => [...cell.matchAll(/`(.*?)`/g)].map(([, text]) => text!));
+    const key = other![0]!.split(' ')[1]!;
+    const read =
+      { h: 'HGET h a', z: 'ZSCORE z a' }[key] ?? `${first.includes('PFADD') ? 'PFCOUNT' : 'GET'} ${key}`;
+    it(row, () => {
+      for (const [earlier, later] of [
+        [eu, us],
+        [us, eu],
+      ] as const) {
+        const cluster = new Sites();
+        for (const command of ['SET n 10', 'HSET h a 1 b 1', 'ZADD z 1 a 2 b']) ask(cluster, 'n1', command);
+        apart(
+          cluster,
+          ...one!.map((command) => [earlier, command] as const),
+          ...other!.map((command) => [later, command] as const),
+        );
+        const value = /[\d.]+/.exec(result)?.[0];
+        assertEverywhere(cluster, {
+          [read]: value ?? 'nil',
+          [`TTL ${key}`]: value === undefined ? '-2' : result.includes('expires') ? /^[6-9]\d$/ : '-1',
+          DBSIZE: `${3 + Number(key === 'new') - Number(value === undefined)}`,
+        });
+      }
+    });
+  }
+});
+
+describe('a counter', () => {
+  it('is a string like any other', () => {
+    const cluster = new Sites();
+    apart(cluster, [eu, 'INCRBY {a}n 20'], [us, 'INCRBY {a}n 22']);
+    assertEverywhere(cluster, {
+      'TYPE {a}n': 'string',
+      'STRLEN {a}n': '2',
+      'MGET {a}n x': '42 nil',
+      'KEYS *': '{a}n',
+    });
+    for (const command of ['COPY {a}n {a}copy', 'APPEND {a}n 0', 'INCR {a}n']) ask(cluster, 'n4', command);
+    cluster.advance(100);
+    assertEverywhere(cluster, { 'GET {a}n': '421', 'GET {a}copy': '42' });
+    assert.match(cluster.ask('n1', 'HSET {a}n f v'), /^-WRONGTYPE/);
+  });
+
+  it('is exact beyond 2^53', () => {
+    const cluster = new Sites();
+    apart(cluster, [eu, 'INCRBY n 4000000000000000001'], [us, 'INCRBY n 4000000000000000002']);
+    assertEverywhere(cluster, { 'GET n': '8000000000000000003' });
+  });
+
+  it('adds up although its home was unreachable', () => {
+    const cluster = new Sites();
+    ask(cluster, 'n1', 'INCR job:n');
+    apart(cluster, [us, 'INCR job:n'], [eu, 'INCR job:n']);
+    assertEverywhere(cluster, { 'GET job:n': '3' });
+  });
+
+  it('adds up with one replica as W, and in a script', () => {
+    const cluster = new Sites(undefined, { policy: 'PA/EL' });
+    apart(cluster, [eu, 'INCR n'], [us, "EVAL return(redis.call('incrby',KEYS[1],5)) 1 n"], [eu, 'INCR n']);
+    assertEverywhere(cluster, { 'GET n': '7' });
+  });
+
+  it('stays deleted although a site that had added to it goes on', () => {
+    const cluster = new Sites();
+    ask(cluster, 'n4', 'INCRBY n 5');
+    apart(cluster, [eu, 'DEL n'], [us, 'INCR n']);
+    assertEverywhere(cluster, { 'EXISTS n': '0', DBSIZE: '0' });
+    assert.equal(ask(cluster, 'n4', 'INCR n'), '1');
+  });
+
+  it('expires with the value that another site has assigned, so that no rate limit lasts for ever', () => {
+    const cluster = new Sites();
+    apart(cluster, [us, 'INCR n'], [eu, 'SET n 0 EX 20'], [us, 'INCR n']);
+    assertEverywhere(cluster, { 'GET n': '0' });
+    cluster.advance(10_000, 100);
+    assertEverywhere(cluster, { 'EXISTS n': '0', DBSIZE: '0' });
+  });
+
+  it('begins again at each site after its expiry', () => {
+    const cluster = new Sites();
+    for (const command of ['INCRBY n 50', 'EXPIRE n 3']) ask(cluster, 'n1', command);
+    apart(cluster, [us, 'INCRBY n 9'], 3000, [eu, 'INCR n'], [us, 'INCR n']);
+    assertEverywhere(cluster, { 'GET n': '2', 'TTL n': '-1' });
+  });
+
+  it('that has expired neither ends nor joins one that another site creates later', () => {
+    const cluster = new Sites();
+    apart(
+      cluster,
+      [eu, 'INCRBY n 50'],
+      [eu, 'EXPIRE n 1'],
+      [eu, 'SET m 50 EX 1'],
+      2000,
+      [us, 'INCR n'],
+      [us, 'INCR m'],
+    );
+    assertEverywhere(cluster, { 'MGET n m': '1 1', 'TTL n': '-1', 'TTL m': '-1' });
+  });
+
+  it('in a field keeps the expiry that another site has set', () => {
+    const cluster = new Sites();
+    apart(cluster, [eu, 'HINCRBY h f 1'], [eu, 'HEXPIRE h 100 FIELDS 1 f'], [us, 'HINCRBY h f 1']);
+    ask(cluster, 'n4', 'HINCRBY h f 1');
+    cluster.advance(100);
+    assertEverywhere(cluster, { 'HGET h f': '3', 'HTTL h FIELDS 1 f': /^[6-9]\d$/ });
+  });
+
+  it('of elements is replaced by a SET, and ended by a DEL', () => {
+    const cluster = new Sites();
+    for (const command of ['PFADD p a', 'PFADD q a']) ask(cluster, 'n4', command);
+    apart(
+      cluster,
+      [eu, 'SET p text'],
+      [eu, 'DEL q'],
+      [eu, 'PFADD q x y'],
+      [us, 'PFADD p b'],
+      [us, 'PFADD q b c d'],
+    );
+    assertEverywhere(cluster, { 'GET p': 'text', 'PFCOUNT q': '2' });
+  });
+});
+
+describe('random increments in three sites, with outages', () => {
+  for (let seed = 1; seed <= Number(runs); seed++) {
+    it(`add up exactly, in collections of ${seed % 3 === 0 ? 'one row' : 'many rows'}, with seed ${seed}`, () => {
+      const prng = new Prng(seed);
+      const parts = seed % 3 === 0 ? undefined : smallParts(seed, 200);
+      const cluster = new Sites('eu eu eu us us us ap ap ap', { limits: { ...limits, parts } });
+      const sites = [eu, us, ['n7', 'n8', 'n9']];
+      const names = Array.from({ length: 12 }, (_, at) => `f${at}`.padEnd(at % 4 === 0 ? 600 : 0, '.'));
+      const totals = new Map<string, number>();
+      for (let step = 0; step < 400; step++) {
+        if (step % 100 === 30) cluster.cutOff(prng.pick(sites));
+        if (step % 100 === 70) cluster.healAll();
+        if (step % 100 >= 85 && prng.chance(0.2)) cluster.holdFrom(prng.pick(sites));
+        if (step % 100 === 99) cluster.releaseAll();
+        const [name, by] = [prng.pick(names), prng.between(-4, 12)];
+        const [command, read] = prng.pick([
+          [`INCRBY ${name} ${by}`, `GET ${name}`],
+          [`HINCRBY h ${name} ${by}`, `HGET h ${name}`],
+          [`ZINCRBY z ${by || 1} ${name}`, `ZSCORE z ${name}`],
+        ] as const);
+        ask(cluster, prng.pick(cluster.ids), command);
+        totals.set(read, (totals.get(read) ?? 0) + (read.startsWith('Z') ? by || 1 : by));
+        if (prng.chance(0.2)) cluster.advance(prng.pick([5, 200]), 25);
+      }
+      reconnect(cluster);
+      const ranked = names
+        .filter((name) => totals.has(`ZSCORE z ${name}`))
+        .sort()
+        .sort((a, b) => totals.get(`ZSCORE z ${a}`)! - totals.get(`ZSCORE z ${b}`)!);
+      for (const [at] of sites) {
+        for (const [read, total] of totals)
+          assert.equal(ask(cluster, at!, read), `${total}`, `${read} at ${at}`);
+        assert.equal(ask(cluster, at!, 'ZRANGE z 0 -1'), ranked.join(' '));
+      }
+    });
+  }
+});
