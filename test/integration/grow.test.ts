@@ -8,10 +8,9 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import type { Redis } from 'ioredis';
 import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
-import { LightLoad, plainRedis } from '../support/light-load.ts';
+import { LightLoad, withRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, isAlive, run, Started } from '../support/process.ts';
 import { steadyTopology, topologyAt } from '../support/topology-look.ts';
@@ -28,17 +27,8 @@ async function post(httpPort: number, path: string): Promise<{ status: number; t
   return { status: answer.status, text: await readBodyText(answer) };
 }
 
-async function withClient<T>(port: number, use: (client: Redis) => Promise<T>): Promise<T> {
-  const client = plainRedis(port);
-  try {
-    return await use(client);
-  } finally {
-    client.disconnect();
-  }
-}
-
 async function fill(port: number): Promise<void> {
-  await withClient(port, async (client) => {
+  await withRedis(port, async (client) => {
     for (let from = 0; from < keysMost; from += 500) {
       const batch = client.pipeline();
       for (let i = from; i < from + 500; i++) batch.set(keyOf(i), `value ${i} ${'x'.repeat(100)}`);
@@ -50,7 +40,7 @@ async function fill(port: number): Promise<void> {
 
 /** All keys can be read through a node, with what was written last. */
 async function checkAll(port: number, load?: LightLoad): Promise<void> {
-  await withClient(port, async (client) => {
+  await withRedis(port, async (client) => {
     const batch = client.pipeline();
     const wanted: string[] = [];
     for (let i = 0; i < keysMost; i++) {
@@ -211,8 +201,8 @@ describe('a cluster of processes', () => {
     const second = starter(port, 2, port + 2000)();
     await second.says(/node-ready/);
     await steadyTopology([port + 2000, port + 2001], ['n1', 'n2']);
-    assert.equal(await withClient(port + 1, (client) => client.set('a', '1')), 'OK');
-    assert.equal(await withClient(port, (client) => client.get('a')), '1');
+    assert.equal(await withRedis(port + 1, (client) => client.set('a', '1')), 'OK');
+    assert.equal(await withRedis(port, (client) => client.get('a')), '1');
     await second.end();
   });
 });

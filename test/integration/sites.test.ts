@@ -11,7 +11,7 @@ import type { StatusResponse } from '../../src/http/status.ts';
 import type { SiteView } from '../../src/main/cli/site-view.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { ExactLoad } from '../support/exact-load.ts';
-import { plainRedis } from '../support/light-load.ts';
+import { withRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, type Finished, run, Started } from '../support/process.ts';
 import { topologyAt } from '../support/topology-look.ts';
@@ -20,20 +20,11 @@ import { until } from '../support/wait.ts';
 const host = '127.0.0.1';
 const keys = Array.from({ length: 200 }, (_, at) => `user:${at}`);
 
-async function using<T>(port: number, use: (client: Redis) => Promise<T>): Promise<T> {
-  const client = plainRedis(port);
-  try {
-    return await use(client);
-  } finally {
-    client.disconnect();
-  }
-}
-
 const writeAll = (port: number, value: string): Promise<unknown> =>
-  using(port, (client) => Promise.all(keys.map((key) => client.set(key, value))));
+  withRedis(port, (client) => Promise.all(keys.map((key) => client.set(key, value))));
 
 const readAll = (port: number): Promise<(string | null)[]> =>
-  using(port, (client) => Promise.all(keys.map((key) => client.get(key))));
+  withRedis(port, (client) => Promise.all(keys.map((key) => client.get(key))));
 
 const untilRead = (port: number, value: string): Promise<void> =>
   until(async () => (await readAll(port)).every((each) => each === value), `port ${port} reads ${value}`);
@@ -98,7 +89,7 @@ describe('dure dev --sites 3', () => {
         .join(''),
       'aaabbbccc',
     );
-    const nodes = await using(cluster.respPort(b), (client) => client.cluster('NODES'));
+    const nodes = await withRedis(cluster.respPort(b), (client) => client.cluster('NODES'));
     const ports = [...String(nodes).matchAll(/:(\d+)@/g)].map(([, port]) => Number(port)).sort();
     assert.deepEqual(ports, [b, b + 1, b + 2].map((index) => cluster.respPort(index)).sort());
     await writeAll(cluster.respPort(a), 'first');
@@ -121,6 +112,42 @@ describe('dure dev --sites 3', () => {
     await until(
       async () => (await sitesAt(http(b))).every(({ isLossSurvived }) => isLossSurvived),
       'the loss of each site would be survived',
+    );
+  });
+
+  it('adds up the increments of all sites, through a cut', async () => {
+    let [count, isRunning] = [0, true];
+    const writers = [a, b, c].map((site) =>
+      withRedis(cluster.respPort(site), async (client) => {
+        for (; isRunning; count++)
+          await Promise.all([client.incr('hits'), client.zincrby('board', 1, `member${count % 150}`)]);
+      }),
+    );
+    try {
+      for (const treatment of ['cut-site', 'mend-site', undefined]) {
+        const goal = count + 150;
+        await until(() => count >= goal, 'the increments go on');
+        if (treatment !== undefined) await treat('n7', treatment);
+      }
+    } finally {
+      isRunning = false;
+      await Promise.all(writers);
+    }
+    for (const site of [a, b, c]) {
+      let seen: number[] = [];
+      const isExact = async (client: Redis): Promise<boolean> => {
+        const scores = (await client.zrange('board', 0, '-1', 'WITHSCORES')).filter((_, at) => at % 2 === 1);
+        seen = [Number(await client.get('hits')), scores.reduce((sum, score) => sum + Number(score), 0)];
+        return seen.every((total) => total === count);
+      };
+      await until(
+        () => withRedis(cluster.respPort(site), isExact),
+        () => `both totals are ${count}, not ${seen}`,
+      );
+    }
+    await until(
+      async () => (await sitesAt(http(b))).every(({ isLossSurvived }) => isLossSurvived),
+      'the sites have reconnected',
     );
   });
 
@@ -213,7 +240,7 @@ describe('a cluster without sites', () => {
     await load.progress();
     await change(0, 'add', 'eu');
     await load.progress();
-    await using(base, (client) => client.call('DURE.POLICY', 'SET', 'job:', 'PA/EC HOME=eu'));
+    await withRedis(base, (client) => client.call('DURE.POLICY', 'SET', 'job:', 'PA/EC HOME=eu'));
   });
 
   it('gets a second site and a witness under load, with a plan first', async () => {

@@ -52,3 +52,13 @@ export class LightLoad {
     await this.#done;
   }
 }
+
+/** Runs `use` on a connection of its own. */
+export async function withRedis<T>(port: number, use: (client: Redis) => Promise<T>): Promise<T> {
+  const client = plainRedis(port);
+  try {
+    return await use(client);
+  } finally {
+    client.disconnect();
+  }
+}

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { bytesOf } from '../../../src/base/bytes.ts';
+import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { FilePartStore } from '../../../src/main/transfer/file-part-store.ts';
 import { MemoryPartStore, type PartStore } from '../../../src/node/snapshots/key-assembler.ts';
@@ -93,6 +93,24 @@ function merged(...sides: Rows[]): Rows {
 }
 
 describe('a sorted collection', () => {
+  it('adds up the increments of sites, in one row and in several', () => {
+    const added = (rows: Rows, actor: number, names: readonly string[]): Rows =>
+      written(rows, actor, 10 * actor, (hash) => {
+        hash.site = `site${actor}`;
+        hash.mark = () => ({ time: 10 * actor, logical: 0, actor });
+        for (const name of names)
+          hash.setSum(name, bytesOf(`${Number(byteString(hash.get(name)?.value ?? bytesOf('0'))) + actor}`));
+      });
+    const names = numbered(400);
+    const base = added(new Map(), 1, names.slice(0, 300));
+    const rows = merged(added(base, 2, names), added(base, 3, names), added(base, 4, names));
+    for (const collection of [indexed(rows), sorted(rows, new MemoryPartStore(1e6))]) {
+      assert.ok(collection.hasParts);
+      const sums = names.map((name) => byteString(collection.get(name)!.value));
+      assert.deepEqual(sums, [...Array(300).fill('10'), ...Array(100).fill('9')]);
+    }
+  });
+
   it('equals the index of a node after deletions and concurrent writes', () => {
     const random = new Prng(seed);
     const names = ['', ...numbered(299)];
