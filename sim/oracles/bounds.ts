@@ -24,11 +24,12 @@ function slackMs(plan: Plan): number {
 /**
  * Returns how much later a request's deadline may be because of the latest extension while it ran. Its origin waits a
  * quarter of a timeout longer than its coordinator. Only collections with parts cause long work, and a ledger of
- * `../transfers.ts` grows to have some at the default limits.
+ * `../transfers.ts` grows to have some at the default limits. Between sites, a new epoch also extends a deadline.
  */
 function extendedMs({ plan, extensions }: RunRecord, { invokedAt, returnedAt }: OpRecord): number {
   const hasParts = plan.parts !== undefined || plan.transfers !== undefined;
-  const at = hasParts ? extensions.findLast((time) => time <= returnedAt) : undefined;
+  const hasEpochs = plan.sites !== undefined && plan.churn !== undefined;
+  const at = hasParts || hasEpochs ? extensions.findLast((time) => time <= returnedAt) : undefined;
   return at === undefined || at < invokedAt ? 0 : (at - invokedAt) / 1000 + plan.requestTimeoutMs / 4;
 }
 

@@ -12,3 +12,11 @@ it('plans with sites pass every oracle, with faults of whole sites and with topo
   assert.ok(plans.filter(({ sites }) => sites!.home).length >= 4);
   for (const plan of plans) assert.deepEqual(runPlan(plan).findings, [], `seed ${plan.seed}`);
 });
+
+it('linearizable requests outlast epochs that follow faster than ballots between sites', () => {
+  for (const seed of [193, 492]) {
+    const plan = drawPlan(seed, sitesBias(seed, false));
+    assert.ok(plan.churn && plan.transfers && plan.strict && plan.faults.length === 0);
+    assert.deepEqual(runPlan(plan).findings, [], `seed ${seed}`);
+  }
+});

@@ -27,6 +27,7 @@ import { InFlightRequest } from '../shared/in-flight-requests.ts';
 import type { Requester } from '../shared/requester.ts';
 import { ReturnedRequest } from '../shared/returned-request.ts';
 import type { RequestDependencies } from './admission.ts';
+import { WIDE_TRIPS } from './admission.ts';
 import {
   readReply,
   readReturned,
@@ -151,6 +152,10 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   readonly #startedAt: number;
   #outageSince = Number.POSITIVE_INFINITY;
   #resumeAt = Number.POSITIVE_INFINITY;
+  /** The epoch in which the deadline was set. */
+  #epoch: number;
+  /** True if the deadline was extended, and the current attempt still has the old one. */
+  #outlivesAttempt = false;
 
   constructor(dependencies: RequestDependencies, request: Routable, done: RoutedDone) {
     super(request.deadline);
@@ -161,6 +166,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     this.#slot = request.slot;
     this.#plans = dependencies.context.plans;
     this.#startedAt = dependencies.context.now();
+    this.#epoch = dependencies.context.topology.epoch;
   }
 
   start(): void {
@@ -381,6 +387,12 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const isLeader = this.#route === 'leader';
     this.#endAttempt();
     this.#isInDoubt ||= error.outcome === 'unknown' && !this.#request.isReadOnly;
+    if (error.code === 'deadline-exceeded' && (this.#outlivesAttempt || this.#extendAfterEpoch())) {
+      this.#outlivesAttempt = false;
+      this.#refusal = error;
+      this.#pause();
+      return;
+    }
     // A coordinator without consensus has already tried every replica that this node reaches.
     const isQuorumFinal = !isLeader && target === context.self;
     const mayTryAnother =
@@ -534,8 +546,26 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     if (this.#route === 'leader' || this.#request.isReadOnly) this.#onError(new ReturnedRequest('unknown'));
   }
 
+  /**
+   * Each epoch ends the ballots. Between sites, the epochs of a membership change follow faster than a request gets
+   * through a new ballot, so it may have to wait for the last one. Returns true if the deadline was extended for that.
+   */
+  #extendAfterEpoch(): boolean {
+    const { topology, wideRoundTripMs, isSiteLane, inFlight, now } = this.#dependencies.context;
+    if (wideRoundTripMs === 0 || isSiteLane || topology.epoch === this.#epoch || inFlight.closed)
+      return false;
+    const mayRetry = this.#route === 'leader' || this.#request.isReadOnly;
+    if (!mayRetry || !this.#request.isExtensible || now() - this.#startedAt >= retryForMs) return false;
+    this.#epoch = topology.epoch;
+    return this.extendDeadline(WIDE_TRIPS * wideRoundTripMs);
+  }
+
   override expire(): void {
     const { context } = this.#dependencies;
+    if (this.#extendAfterEpoch()) {
+      this.#outlivesAttempt = this.#target !== undefined;
+      return;
+    }
     // The command layer would split it for lack of a majority, which may have returned.
     const mustNotSplit = this.#spansSlots && this.#refusal !== errorSlotBusy;
     if (this.#target !== undefined) this.#finish(deadlineError(context, this.#operation, 'unknown'));
