@@ -28,8 +28,8 @@ function slackMs(plan: Plan): number {
  */
 function extendedMs({ plan, extensions }: RunRecord, { invokedAt, returnedAt }: OpRecord): number {
   const hasParts = plan.parts !== undefined || plan.transfers !== undefined;
-  const hasEpochs = plan.sites !== undefined && plan.churn !== undefined;
-  const at = hasParts || hasEpochs ? extensions.findLast((time) => time <= returnedAt) : undefined;
+  const at =
+    hasParts || plan.sites !== undefined ? extensions.findLast((time) => time <= returnedAt) : undefined;
   return at === undefined || at < invokedAt ? 0 : (at - invokedAt) / 1000 + plan.requestTimeoutMs / 4;
 }
 

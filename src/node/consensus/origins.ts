@@ -1,12 +1,14 @@
 /**
  * Tracks which requests each origin has answered, so that their receipts can be dropped. Every node is an
- * origin, and announces its lowest unanswered number to all members. See "Retries" in
+ * origin, and announces its lowest unanswered number to the replicas that its requests went to. See "Retries" in
  * docs/internals/consensus.md.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import type { Plan } from '../../coordinator/plan.ts';
 import type { Random } from '../../ports/random.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import { RECEIPTS_KEPT_MS, RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
 import { FAMILY_REQUESTS, markLane, writeFamilyHeader } from '../../wire/messages.ts';
 import { ANSWERED } from '../../wire/request-messages.ts';
@@ -32,10 +34,10 @@ export class Origins implements FamilyHandler {
   /** This process as an origin. */
   readonly own: number;
   readonly numbers: RequestNumbers = new RequestNumbers();
-  /** True once this node has sent a request to another site, whose members then need the announcements too. */
-  hasLeftSite = false;
   readonly #context: NodeContext;
   readonly #remotes: Map<number, RemoteOrigin> = new Map();
+  /** The plans whose replicas may hold receipts of this origin, each with its latest request number. */
+  readonly #unannounced: Map<Plan, number> = new Map();
   #announced: number;
   #announceAt = 0;
 
@@ -50,6 +52,11 @@ export class Origins implements FamilyHandler {
 
   /** Returns true if the origin has sent nothing for longer than it would retry a request. */
   readonly isSilent: IsAnswered = (origin) => origin !== this.own && !this.#remotes.has(origin);
+
+  /** Call it for each attempt of this origin that may leave a receipt. */
+  sentTo(plan: Plan, number: number): void {
+    if (number > (this.#unannounced.get(plan) ?? 0)) this.#unannounced.set(plan, number);
+  }
 
   /** Call it for each attempt from another node. */
   heardFrom(origin: number): RemoteOrigin {
@@ -80,9 +87,14 @@ export class Origins implements FamilyHandler {
     const { lowest } = this.numbers;
     if (lowest === this.#announced) return;
     this.#announced = lowest;
-    const { links, topology } = this.#context;
+    const replicas: Set<NodeId> = new Set();
+    for (const [plan, number] of this.#unannounced) {
+      for (const id of plan.targets) replicas.add(id);
+      if (number < lowest) this.#unannounced.delete(plan);
+    }
+    const { links } = this.#context;
     for (const link of links.all()) {
-      if (!this.hasLeftSite && !topology.has(link.member.id)) continue;
+      if (!replicas.has(link.member.id)) continue;
       const writer = link.live && link.version >= RECEIPTS_PROTOCOL ? links.deferredWriter(link) : undefined;
       if (writer === undefined) continue;
       writeFamilyHeader(markLane(writer, this.#context), ANSWERED, 0);

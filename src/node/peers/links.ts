@@ -282,6 +282,11 @@ export class Links implements Liveness, MembershipActions {
     return this.#writer(link, false, staysWithPrevious);
   }
 
+  /** Like `writer`, for a message without a reply. Silence after it causes no ping. */
+  oneWayWriter(link: Link): ByteWriter | undefined {
+    return this.#writer(link);
+  }
+
   /** Like `writer`, for a message that is not urgent. It is sent with the next urgent message, or within two ticks. */
   deferredWriter(link: Link): ByteWriter | undefined {
     return this.#writer(link, true);

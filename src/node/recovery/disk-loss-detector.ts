@@ -412,7 +412,7 @@ export class DiskLossDetector implements FamilyHandler {
     const { time, logical } = markDurable;
     const record: DiskRecord = { generation, actor, reserved, time, logical };
     for (const answer of this.#answers.dueForReport(record, now)) {
-      const writer = this.#context.links.writer(answer.link);
+      const writer = this.#context.links.oneWayWriter(answer.link);
       if (writer === undefined) continue;
       answer.reported = record;
       answer.reportedAt = now;

@@ -175,17 +175,10 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const { key, route, policy } = this.#request;
     // A leader's short outage is waited out, since another site may lack the latest writes.
     if (context.sites !== undefined)
-      this.#useSite(
-        route === 'leader' ? context.sites.preferred(key, policy) : plansFor(context, key, route, policy),
-      );
+      this.#plans =
+        route === 'leader' ? context.sites.preferred(key, policy) : plansFor(context, key, route, policy);
     this.#enter(this.#spansSlots ? 'wide' : 'slot');
     this.#tryNext();
-  }
-
-  #useSite(plans: PlanCache): void {
-    const { context, consensus } = this.#dependencies;
-    this.#plans = plans;
-    if (plans !== context.plans) consensus.origins.hasLeftSite = true;
   }
 
   /** Starts again in another site, if this one has too few nodes left. Returns false if it does not. */
@@ -195,7 +188,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const plans = plansFor(context, key, route, policy);
     if (plans === this.#plans || this.#isInDoubt || ++this.#siteChanges > siteChangesMax) return false;
     if (this.#number !== undefined) context.counters.updatesWithoutMajority++;
-    this.#useSite(plans);
+    this.#plans = plans;
     this.#ignoresLoan = false;
     this.#enter(this.#spansSlots ? 'wide' : 'slot');
     this.#tryNext();
@@ -263,6 +256,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const { context, consensus } = this.#dependencies;
     const { own, numbers } = consensus.origins;
     const link = target === context.self ? undefined : context.links.get(target)!;
+    if (this.#number !== undefined) consensus.origins.sentTo(this.#plans.of(this.#slot), this.#number.number);
     return {
       origin: own,
       number: this.#number?.number ?? 0,
