@@ -135,6 +135,10 @@ function checkFaultFree(run: RunRecord): Finding[] {
   }
   // When a key's primary changes, two nodes may briefly coordinate it (docs/concepts/guarantees.md).
   if (run.plan.churn !== undefined || run.history.some((op) => op.kind === 'flush')) return findings;
+  // Each site replies with the increments that have reached it. `counters.ts` checks the totals.
+  const { sites } = run.plan;
+  const fullSites = sites?.sites.filter(({ role }) => role === 'full').length ?? 1;
+  if (fullSites > 1 && sites!.home === undefined && !isLinearizablePlan(run.plan)) return findings;
   for (const [key, ops] of increments) {
     const replies = new Set(ops.map((op) => op.reply));
     if (replies.size !== ops.length || Math.max(...replies) !== ops.length) {

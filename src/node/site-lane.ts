@@ -4,14 +4,19 @@
  */
 
 import type { LoadCallback } from '../replica/load-entries.ts';
+import { slotOf } from '../ring/slots.ts';
 import type { KeysApi } from './api/api.ts';
 import type { NodePorts } from './api/options.ts';
 import { Lane, type LaneDependencies } from './lane.ts';
 import { type MutableContext, makeSiteContext } from './make-context.ts';
 import type { FamilyHandler } from './peers/handler.ts';
 import { PeerHandler } from './requests/peer-handler.ts';
+import { deadlineError } from './shared/context.ts';
 import type { CompareLater } from './sites/missed-rows.ts';
 import { SiteHandler } from './sites/site-handler.ts';
+
+/** After so many request timeouts, the whole lane's updates have ended, also at nodes that learned of the site later. */
+const holdTimeouts = 1.5;
 
 export class SiteLane extends Lane {
   readonly sites: SiteHandler;
@@ -38,7 +43,7 @@ export class SiteLane extends Lane {
     this.#ports = ports;
     this.peers = new PeerHandler(context, this.requests, scans, this.handlers, () => {});
     this.#firstNumber = whole.consensus.origins.numbers.next;
-    this.#holdUntil = context.now() + context.limits.requestTimeoutMs;
+    this.#holdUntil = context.now() + holdTimeouts * context.limits.requestTimeoutMs;
     whole.context.missedAtSite = (name, slot, time) => sites.missed.add(name, slot, time);
     whole.context.nearPlans = sites.plans.own;
   }
@@ -71,19 +76,26 @@ export class SiteLane extends Lane {
     return this.#whole.context.topology.isNamingFirstSite && this.context.now() < this.#holdUntil;
   }
 
-  /** Runs an update once the hold ends, or half of its time is over. */
+  /**
+   * Runs an update once the hold ends, since the whole lane might overwrite it before that. The default timeout begins
+   * only then. A timeout that the caller chose may end the wait.
+   */
   hold(...[key, operation, args, options, done]: Parameters<KeysApi['update']>): void {
-    const { now, limits } = this.context;
-    const { timeoutMs = limits.requestTimeoutMs } = options;
-    const deadline = now() + timeoutMs;
+    const { now, log } = this.context;
+    const { timeoutMs } = options;
+    const until = now() + (timeoutMs ?? Number.POSITIVE_INFINITY);
     const start = (): void => {
-      const left = { ...options, timeoutMs: Math.max(0, deadline - now()) };
-      this.requests.updates.update(key, operation, args, left, false, done);
+      if (now() >= until) done(deadlineError(this.context, 'update', 'fail'), null, undefined);
+      else {
+        if (timeoutMs === undefined) log.write('debug', 'deadline-extended', { slot: slotOf(key) });
+        const left = timeoutMs === undefined ? options : { ...options, timeoutMs: until - now() };
+        this.requests.updates.update(key, operation, args, left, false, done);
+      }
     };
-    this.#held.push({ start, until: deadline - timeoutMs / 2 });
+    this.#held.push({ start, until });
   }
 
-  /** Starts the held updates whose wait is over. */
+  /** Starts or fails the held updates whose wait is over. */
   release(): void {
     if (this.#held.length === 0) return;
     const now = this.holdsUpdates && this.#whole.requests.admission.isServing ? this.context.now() : Infinity;

@@ -13,6 +13,12 @@ it('plans with sites pass every oracle, with faults of whole sites and with topo
   for (const plan of plans) assert.deepEqual(runPlan(plan).findings, [], `seed ${plan.seed}`);
 });
 
+it('no update is lost if the first site is named while wrong clocks delay earlier updates', () => {
+  const plan = drawPlan(239, sitesBias(239, false));
+  assert.ok(plan.sites!.isNamedLater && plan.transfers && plan.faults.length > 0);
+  assert.deepEqual(runPlan(plan).findings, []);
+});
+
 it('linearizable requests outlast epochs that follow faster than ballots between sites', () => {
   for (const seed of [193, 492]) {
     const plan = drawPlan(seed, sitesBias(seed, false));
