@@ -469,3 +469,9 @@ export function readPlan(text: string): Plan {
   }
   return value as Plan;
 }
+
+/** Returns true if two or more of the first sites run the updates of a key, each on its own copy. */
+export function isWrittenBySeveralSites(plan: Plan): boolean {
+  const fullSites = plan.sites?.sites.filter(({ role }) => role === 'full').length ?? 1;
+  return fullSites > 1 && plan.sites!.home === undefined && !isLinearizablePlan(plan);
+}

@@ -8,7 +8,7 @@ import { WIDE_ROUND_TRIP_MS_MAX } from '../../src/node/peers/links.ts';
 import { WIDE_TRIPS } from '../../src/node/requests/admission.ts';
 import type { OpRecord } from '../history.ts';
 import type { Plan } from '../plan.ts';
-import { isLinearizablePlan } from '../plan.ts';
+import { isLinearizablePlan, isWrittenBySeveralSites } from '../plan.ts';
 import { CLOCK_OFFSET_MAX_MS } from '../plan-types.ts';
 import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
@@ -24,7 +24,7 @@ function slackMs(plan: Plan): number {
 /**
  * Returns how much later a request's deadline may be because of the latest extension while it ran. Its origin waits a
  * quarter of a timeout longer than its coordinator. Only collections with parts cause long work, and a ledger of
- * `../transfers.ts` grows to have some at the default limits. Between sites, a new epoch also extends a deadline.
+ * `../transfers.ts` grows to have some at the default limits. Between sites, epochs and loans also extend a deadline.
  */
 function extendedMs({ plan, extensions }: RunRecord, { invokedAt, returnedAt }: OpRecord): number {
   const hasParts = plan.parts !== undefined || plan.transfers !== undefined;
@@ -136,9 +136,7 @@ function checkFaultFree(run: RunRecord): Finding[] {
   // When a key's primary changes, two nodes may briefly coordinate it (docs/concepts/guarantees.md).
   if (run.plan.churn !== undefined || run.history.some((op) => op.kind === 'flush')) return findings;
   // Each site replies with the increments that have reached it. `counters.ts` checks the totals.
-  const { sites } = run.plan;
-  const fullSites = sites?.sites.filter(({ role }) => role === 'full').length ?? 1;
-  if (fullSites > 1 && sites!.home === undefined && !isLinearizablePlan(run.plan)) return findings;
+  if (isWrittenBySeveralSites(run.plan)) return findings;
   for (const [key, ops] of increments) {
     const replies = new Set(ops.map((op) => op.reply));
     if (replies.size !== ops.length || Math.max(...replies) !== ops.length) {

@@ -22,7 +22,7 @@ import { dependsOnWrongClocks } from '../clock-plan.ts';
 import { familyOf, TRIM_LENGTH } from '../collection-plan.ts';
 import { mustConverge } from '../faults.ts';
 import { type Element, formatElements, type OpRecord } from '../history.ts';
-import { isLinearizablePlan } from '../plan.ts';
+import { isLinearizablePlan, isWrittenBySeveralSites } from '../plan.ts';
 import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
@@ -69,7 +69,8 @@ class CollectionChecker {
     this.#isStream = family === 'stream';
     this.#isList = family === 'list';
     const { plan } = run;
-    this.#isSerialized = isLinearizablePlan(plan) || (isFaultFree(plan) && plan.churn === undefined);
+    const hasOneWriter = isFaultFree(plan) && plan.churn === undefined && !isWrittenBySeveralSites(plan);
+    this.#isSerialized = isLinearizablePlan(plan) || hasOneWriter;
     this.#reAdds = Map.groupBy(ops.filter(isReAdd).filter(mayHaveApplied), elementOf);
   }
 

@@ -19,10 +19,10 @@ it('no update is lost if the first site is named while wrong clocks delay earlie
   assert.deepEqual(runPlan(plan).findings, []);
 });
 
-it('linearizable requests outlast epochs that follow faster than ballots between sites', () => {
-  for (const seed of [193, 492]) {
+it('linearizable requests outlast the epochs and loans that take many round trips between sites', () => {
+  for (const seed of [193, 492, 1714]) {
     const plan = drawPlan(seed, sitesBias(seed, false));
-    assert.ok(plan.churn && plan.transfers && plan.strict && plan.faults.length === 0);
+    assert.ok(plan.transfers && plan.strict && plan.faults.length === 0);
     assert.deepEqual(runPlan(plan).findings, [], `seed ${seed}`);
   }
 });

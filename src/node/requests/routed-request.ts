@@ -154,6 +154,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   #resumeAt = Number.POSITIVE_INFINITY;
   /** The epoch in which the deadline was set. */
   #epoch: number;
+  #hasWaitedForLoans = false;
   /** True if the deadline was extended, and the current attempt still has the old one. */
   #outlivesAttempt = false;
 
@@ -381,7 +382,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const isLeader = this.#route === 'leader';
     this.#endAttempt();
     this.#isInDoubt ||= error.outcome === 'unknown' && !this.#request.isReadOnly;
-    if (error.code === 'deadline-exceeded' && (this.#outlivesAttempt || this.#extendAfterEpoch())) {
+    if (error.code === 'deadline-exceeded' && (this.#outlivesAttempt || this.#extendBetweenSites())) {
       this.#outlivesAttempt = false;
       this.#refusal = error;
       this.#pause();
@@ -541,22 +542,24 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   }
 
   /**
-   * Each epoch ends the ballots. Between sites, the epochs of a membership change follow faster than a request gets
-   * through a new ballot, so it may have to wait for the last one. Returns true if the deadline was extended for that.
+   * Extends the deadline of a linearizable request that has needed unusually many round trips between sites, and returns
+   * true if it did. Each epoch ends the ballots, and may be followed by the next before a request gets through a new one.
+   * The wide leader may first have to borrow slots, whose leaders need ballots too.
    */
-  #extendAfterEpoch(): boolean {
+  #extendBetweenSites(): boolean {
     const { topology, wideRoundTripMs, isSiteLane, inFlight, now } = this.#dependencies.context;
-    if (wideRoundTripMs === 0 || isSiteLane || topology.epoch === this.#epoch || inFlight.closed)
-      return false;
+    if (wideRoundTripMs === 0 || isSiteLane || inFlight.closed || !this.#request.isExtensible) return false;
     const mayRetry = this.#route === 'leader' || this.#request.isReadOnly;
-    if (!mayRetry || !this.#request.isExtensible || now() - this.#startedAt >= retryForMs) return false;
-    this.#epoch = topology.epoch;
+    if (!mayRetry || now() - this.#startedAt >= retryForMs) return false;
+    if (topology.epoch !== this.#epoch) this.#epoch = topology.epoch;
+    else if (this.#scope !== 'slot' && !this.#hasWaitedForLoans) this.#hasWaitedForLoans = true;
+    else return false;
     return this.extendDeadline(WIDE_TRIPS * wideRoundTripMs);
   }
 
   override expire(): void {
     const { context } = this.#dependencies;
-    if (this.#extendAfterEpoch()) {
+    if (this.#extendBetweenSites()) {
       this.#outlivesAttempt = this.#target !== undefined;
       return;
     }
