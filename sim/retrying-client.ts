@@ -3,6 +3,7 @@
  * answers with a temporary error, it sends the request again at the next node. The earlier attempt may still run.
  */
 
+import { WIDE_TRIPS } from '../src/node/requests/admission.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { EPOCH_MS } from './clock.ts';
 import type { Cluster, Machine } from './cluster.ts';
@@ -37,10 +38,20 @@ export class RetryingClient {
   readonly #machineFrom: (index: number) => Machine | undefined;
   readonly #requests: Set<RetriedRequest> = new Set();
   readonly #freeIds: string[] = [];
+  readonly #wideUs: number;
   #latestTime = 0;
 
-  /** @param machineFrom returns the first machine that serves clients, starting at an index */
-  constructor(schedule: Schedule, cluster: Cluster, machineFrom: (index: number) => Machine | undefined) {
+  /**
+   * @param machineFrom returns the first machine that serves clients, starting at an index
+   * @param roundTripMs between sites, or 0. The client's waits grow with it as a node's deadline does
+   */
+  constructor(
+    schedule: Schedule,
+    cluster: Cluster,
+    machineFrom: (index: number) => Machine | undefined,
+    roundTripMs: number,
+  ) {
+    this.#wideUs = WIDE_TRIPS * roundTripMs * 1000;
     this.#schedule = schedule;
     this.#cluster = cluster;
     this.#machineFrom = machineFrom;
@@ -51,7 +62,7 @@ export class RetryingClient {
     this.#latestTime = Math.max(this.#latestTime + 1, EPOCH_MS * 1000 + Math.floor(now));
     const request: RetriedRequest = {
       ...{ id: this.#freeIds.pop() ?? `id${this.#requests.size}`, time: this.#latestTime, command, done },
-      ...{ giveUpAt: now + retryForUs, attempts: 0, machine: undefined, isInDoubt: false },
+      ...{ giveUpAt: now + retryForUs + this.#wideUs, attempts: 0, machine: undefined, isInDoubt: false },
     };
     this.#requests.add(request);
     this.#attempt(request, machine);
@@ -72,7 +83,7 @@ export class RetryingClient {
       if (reply instanceof ErrorReply && temporaryCodes.has(reply.code)) this.#retry(request, machine, reply);
       else this.#end(request, reply);
     };
-    this.#schedule.after(attemptUs, () => onReply(errorInDoubt));
+    this.#schedule.after(attemptUs + this.#wideUs, () => onReply(errorInDoubt));
     const exchange = {
       commands: [[...prefix, ...request.command]],
       done: ([reply]: readonly Reply[]) => onReply(reply!),

@@ -89,7 +89,12 @@ export class Workload {
     this.#schedule = schedule;
     this.#trace = trace;
     this.#cluster = cluster;
-    this.#retrying = new RetryingClient(schedule, cluster, (index) => this.#machineFor(index));
+    this.#retrying = new RetryingClient(
+      schedule,
+      cluster,
+      (index) => this.#machineFor(index),
+      plan.sites?.roundTripMs ?? 0,
+    );
     cluster.onEnd = (machine) => this.#ended(machine);
     cluster.onFreeze = (machine) => {
       for (const record of this.#inFlight) if (record.node === machine.index) record.disturbed = true;

@@ -644,11 +644,17 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /**
-   * Drops all ballots: a node that was partitioned may have been outbid. Each group prepares again before its
-   * next write.
+   * Drops ballots: a node that was partitioned may have been outbid. Each group prepares again before its next write.
+   * Between sites that takes several wide round trips, so only the return of one of its replicas drops a group's ballot.
    */
-  livenessChanged(): void {
-    this.#dropBallots();
+  livenessChanged({ live, member }: Link): void {
+    const { topology, isSiteLane, plans } = this.#context;
+    if (isSiteLane || !topology.hasSites) this.#dropBallots();
+    else if (live) {
+      for (const [group, prepared] of this.#preparedBallots.entries())
+        if (prepared !== undefined && plans.of(group * this.#records.groupSlots).targets.includes(member.id))
+          this.#setBallot(group, undefined);
+    }
   }
 
   /** Call it on every tick. See `ProposalQueue.tick`. */
