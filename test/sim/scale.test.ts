@@ -1,13 +1,13 @@
-/** The traffic of three sites does not follow their size. */
+/** The traffic of three sites at 90 nodes stays within the figures of docs/operating/sizing.md. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { measureScale } from '../../sim/scale.ts';
 
-/** The messages of a request with nine replicas, when it is forwarded and no two share a frame, plus a few pings. */
+/** The measured frames of a request, with a margin. An announcement to all members exceeds it. */
 const framesMax = { SET: 24, GET: 8, INCR: 31, 'linearizable INCR': 66 };
 
-it('ninety nodes exchange no more messages than the replicas of a request need', (test) => {
+it('ninety nodes stay within the measured traffic, idle and for each request', (test) => {
   const [small, large] = [measureScale(3), measureScale(30)];
   test.diagnostic(JSON.stringify({ small, large }));
   assert.deepEqual([...small.findings, ...large.findings], []);
