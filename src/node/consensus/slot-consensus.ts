@@ -14,6 +14,7 @@
 import type { ByteReader } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
+import { reachableNodes } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
 import { isLinearizablePolicy, isMajorityPolicy } from '../../coordinator/policy.ts';
 import { type Ballot, isBelow, readBallot, writeBallot } from '../../paxos/ballot.ts';
@@ -645,15 +646,18 @@ export class SlotConsensus implements FamilyHandler {
 
   /**
    * Drops ballots: a node that was partitioned may have been outbid. Each group prepares again before its next write.
-   * Between sites that takes several wide round trips, so only the return of one of its replicas drops a group's ballot.
+   * Between sites that takes several wide round trips, so a group keeps its ballot while this node reaches a majority.
    */
-  livenessChanged({ live, member }: Link): void {
+  livenessChanged(): void {
     const { topology, isSiteLane, plans } = this.#context;
-    if (isSiteLane || !topology.hasSites) this.#dropBallots();
-    else if (live) {
-      for (const [group, prepared] of this.#preparedBallots.entries())
-        if (prepared !== undefined && plans.of(group * this.#records.groupSlots).targets.includes(member.id))
-          this.#setBallot(group, undefined);
+    if (isSiteLane || !topology.hasSites) {
+      this.#dropBallots();
+      return;
+    }
+    for (const [group, prepared] of this.#preparedBallots.entries()) {
+      const plan = prepared && plans.of(group * this.#records.groupSlots);
+      if (plan !== undefined && 2 * reachableNodes(plan, false) <= plan.replicas.length)
+        this.#setBallot(group, undefined);
     }
   }
 

@@ -75,7 +75,7 @@ import {
   quorumMessage,
 } from '../../shared/context.ts';
 import { leaderActorOf } from '../../shared/identity.ts';
-import { ReturnedRequest } from '../../shared/returned-request.ts';
+import { ReturnedRequest, returnedFor } from '../../shared/returned-request.ts';
 import { reaffirmingIn } from '../../shared/sibling-composer.ts';
 import { sharesWideReplicas } from '../../shared/wide.ts';
 import { bytesOfReply, writeAttemptReply } from '../forward-codec.ts';
@@ -113,10 +113,17 @@ export interface LeaderOwner {
   loansOf(leadership: Leadership): Loans;
 }
 
+export interface LeaderQueue {
+  readonly slot: number;
+  /** True once one of its batches has run under a ballot. The queue exists only while it has requests. */
+  hasLed: boolean;
+}
+
 export class LeaderPath implements CommitPath {
   readonly #owner: LeaderOwner;
   readonly #context: NodeContext;
   readonly #consensus: SlotConsensus;
+  readonly #queue: LeaderQueue;
   readonly #slot: number;
   readonly #listener: PathListener;
   /** The greatest R and W among the keys. They enlarge the quorums if they exceed a majority. */
@@ -143,12 +150,13 @@ export class LeaderPath implements CommitPath {
   isSlotLent = false;
   outcome: KeyWriteResult | undefined = undefined;
 
-  constructor(owner: LeaderOwner, slot: number, listener: PathListener) {
+  constructor(owner: LeaderOwner, queue: LeaderQueue, listener: PathListener) {
     this.#owner = owner;
     this.#context = owner.context;
     this.#listener = listener;
     this.#consensus = owner.consensus;
-    this.#slot = slot;
+    this.#queue = queue;
+    this.#slot = queue.slot;
   }
 
   get loans(): Loans | undefined {
@@ -167,7 +175,16 @@ export class LeaderPath implements CommitPath {
   begin(): void {
     const leadership = this.#consensus.leadershipOf(this.#slot);
     if (leadership !== undefined) this.#lead(leadership);
+    else if (this.#isDeposed) this.#listener.begun(returnedFor('leader-changed'));
     else this.#prepare();
+  }
+
+  /**
+   * True if the requests were sent here while this node led, and their origins may now choose another. A new ballot
+   * would only outbid that node.
+   */
+  get #isDeposed(): boolean {
+    return this.#queue.hasLed && this.#context.plans.of(this.#slot).primary !== this.#context.self;
   }
 
   #prepare(): void {
@@ -181,6 +198,7 @@ export class LeaderPath implements CommitPath {
     if (this.#unvalidated.length > 0) this.#unvalidated = [];
     this.#receipts = undefined;
     this.#leadership = leadership;
+    this.#queue.hasLed = true;
     leadership.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
     if (this.#slot === WIDE_SLOT) this.#leadWide(leadership);
     this.#flushes = leadership.flushes;

@@ -34,7 +34,7 @@ import {
   type PathListener,
 } from './commit-path.ts';
 import type { DeferredDeletes } from './deferred-deletes.ts';
-import { type LeaderOwner, LeaderPath } from './leader-path.ts';
+import { type LeaderOwner, LeaderPath, type LeaderQueue } from './leader-path.ts';
 import { QuorumPath } from './quorum-path.ts';
 import {
   type BatchKeys,
@@ -64,8 +64,7 @@ export interface QueuedTransaction extends KeyPolicies {
 }
 
 /** The queue that a batch was taken from. */
-export interface BatchQueue {
-  readonly slot: number;
+export interface BatchQueue extends LeaderQueue {
   /** True for the queue of the slot's leader. Transactions without a leader have a separate queue. */
   readonly usesConsensus: boolean;
 }
@@ -148,7 +147,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     this.#owner = owner;
     this.#queue = queue;
     this.#transactions = transactions;
-    this.#path = usesConsensus ? new LeaderPath(owner, slot, this) : new QuorumPath(context, slot, this);
+    this.#path = usesConsensus ? new LeaderPath(owner, queue, this) : new QuorumPath(context, slot, this);
   }
 
   start(): void {

@@ -90,7 +90,7 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
     const queueKey = usesConsensus ? slot + SLOT_COUNT : slot;
     let queue = this.#queues.get(queueKey);
     if (queue === undefined) {
-      queue = { slot, usesConsensus, waiting: [], isBusy: false, batch: undefined };
+      queue = { slot, usesConsensus, hasLed: false, waiting: [], isBusy: false, batch: undefined };
       this.#queues.set(queueKey, queue);
     }
     if (queue.waiting.length >= queueMax) {

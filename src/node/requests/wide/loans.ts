@@ -215,10 +215,13 @@ export class Loans {
   }
 
   tick(now: number): void {
-    if (this.#requests.size > 0 && now - this.#progressAt >= waitMs + 6 * this.#context.wideRoundTripMs)
+    const { links, plans, self, wideRoundTripMs } = this.#context;
+    const isLeader = this.#consensus.isLeader(this.leadership);
+    const isDeposed = !isLeader && plans.of(WIDE_SLOT).primary !== self;
+    if (this.#requests.size > 0 && (isDeposed || now - this.#progressAt >= waitMs + 6 * wideRoundTripMs))
       this.#stopWaiting();
-    this.#isVoid ||= this.#context.links.hasOlderPeer;
-    if (!this.#consensus.isLeader(this.leadership)) return;
+    this.#isVoid ||= links.hasOlderPeer;
+    if (!isLeader) return;
     if (now >= this.#scanAt) this.#findIdle(now);
     for (const slot of this.#unwanted)
       if (!this.#requests.has(slot) && this.inUse?.has(slot) !== true) this.#stopUsing(slot);
