@@ -242,7 +242,7 @@ export class Reads {
       }
       return;
     }
-    const localRow = raw && !forwarded ? undefined : this.#tryReadLocal(rowKey, plan, policy);
+    const localRow = raw && !forwarded ? undefined : this.#tryReadLocal(rowKey, plan, policy, raw);
     if (localRow === undefined)
       this.#readByQuorum(
         rowKey,
@@ -401,7 +401,7 @@ export class Reads {
     const plan = this.#context.plans.of(rowKeySlot(rowKey));
     const row =
       plan.selfIsReplica && !isHomeElsewhere(this.#context, key, policy)
-        ? this.#tryReadLocal(rowKey, plan, policy, isBrief)
+        ? this.#tryReadLocal(rowKey, plan, policy, false, isBrief)
         : this.#tryReadCopy(key, policy);
     if (row !== undefined) this.#context.counters.reads++;
     if (options.isUntouched !== true) this.#touch(rowKey, row);
@@ -419,8 +419,15 @@ export class Reads {
   /**
    * Fast path for when the local replica is a quorum by itself. Returns the live row, null if there is none,
    * or undefined if the path does not apply.
+   * @param raw also return a tombstone or an expired row
    */
-  #tryReadLocal(rowKey: RowKey, plan: Plan, policy: Policy, isBrief = false): Row | null | undefined {
+  #tryReadLocal(
+    rowKey: RowKey,
+    plan: Plan,
+    policy: Policy,
+    raw: boolean,
+    isBrief = false,
+  ): Row | null | undefined {
     const context = this.#context;
     const { length } = plan.replicas;
     if (!plan.selfIsReplica || (policy.r > 1 && length > 1)) return undefined;
@@ -440,9 +447,9 @@ export class Reads {
       return undefined;
     }
     if (row !== undefined && isSiblingsRow(row)) return undefined;
-    if (row === undefined || isTombstone(row)) return null;
+    if (row === undefined || (!raw && isTombstone(row))) return null;
     // Read the clock only if the row can expire.
-    if (rowExpireAt(row) !== 0 && !isRowLive(row, context.wall())) return null;
+    if (!raw && rowExpireAt(row) !== 0 && !isRowLive(row, context.wall())) return null;
     if (row.length > LARGE_BYTES) this.#large.noteLargeRow();
     return row;
   }
