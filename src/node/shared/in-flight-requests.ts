@@ -99,6 +99,12 @@ export class InFlightRequests {
     return this.#requests.size >= tableFactor * requestsMax;
   }
 
+  /** Returns true if `count` more requests would leave half of both limits to clients. */
+  hasHalfLeft(requestsMax: number, count: number): boolean {
+    const unanswered = this.unanswered + count;
+    return 2 * unanswered <= requestsMax && 2 * (unanswered + this.#answered) <= tableFactor * requestsMax;
+  }
+
   /** Adds a request and assigns its id, which is never 0. */
   add(request: InFlightRequest): void {
     do {

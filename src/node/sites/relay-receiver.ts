@@ -47,7 +47,7 @@ function refusalOf(context: NodeContext, rows: readonly RelayedRow[]): ErrorCode
     throw new CodedError('protocol', 'none', 'a RELAY with a malformed row');
   if (!topology.has(self) || inFlight.closed) return 'unavailable';
   // Clients of this site come first. Anti-entropy brings the rows later.
-  if (2 * inFlight.unanswered >= limits.requestsMax) return 'overloaded';
+  if (!inFlight.hasHalfLeft(limits.requestsMax, rows.length)) return 'overloaded';
   if (rows.some(({ rowKey, row }) => !isRowIntact(rowKey, row))) return 'corrupt';
   const wall = context.wall();
   if (!rows.some(({ row }) => isRowTooFarAhead(context, row, wall))) return undefined;

@@ -2,6 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { bytesOf } from '../../../src/base/bytes.ts';
+import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
+import { PreparePhase } from '../../../src/node/consensus/prepare-phase.ts';
+import { KeyEvents } from '../../../src/node/events/key-events.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
@@ -72,6 +76,21 @@ describe('an available key', () => {
     assert.equal(new PumpedClient(cluster, 'n5').ask('SET k v'), '+OK|');
     cluster.kill('n5');
     advanceUntil(cluster, () => cluster.holders('k').length === 7, 20_000);
+  });
+
+  it('is left to anti-entropy if its relay would take the capacity of the clients in another site', () => {
+    const limits = { repairIntervalMs: 1e9, horizonIntervalMs: 1e9, requestsMax: 8 };
+    const cluster = new Sites('eu eu eu us us us', { limits });
+    const keys = Array.from({ length: 150 }, (_, at) => `key:${at}`);
+    // The receivers wait for a replica that is silent.
+    for (const id of ['n4', 'n5']) cluster.hold('n6', id);
+    for (const key of keys) cluster.ask('n1', `SET ${key} v`);
+    assert.deepEqual(
+      ['n4', 'n5'].map((id) => cluster.ask(id, 'SET own v')),
+      ['+OK', '+OK'],
+    );
+    cluster.releaseAll();
+    advanceUntil(cluster, () => keys.every((key) => cluster.stored('n4', key) !== undefined), 20_000);
   });
 
   it('goes to the next replica of a site if the first dies', () => {
@@ -145,6 +164,31 @@ describe('a key with a home', () => {
     assert.equal(cluster.ask('n4', 'INCR only:n'), ':1');
   });
 
+  it('is reported as expired by a replica in another site', (t) => {
+    const cluster = new Sites();
+    cluster.node('n1').setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('Ex')]]), assert.ifError);
+    cluster.advance(100);
+    const publish = t.mock.method(KeyEvents.prototype, 'publish');
+    assert.equal(cluster.ask('n1', 'SET only:session v PX 200'), '+OK');
+    cluster.advance(600, 50);
+    const expired = publish.mock.calls.filter((call) => call.arguments[1] === 'expired');
+    assert.deepEqual(
+      expired.map((call) => call.arguments[0]),
+      ['only:session'],
+    );
+  });
+
+  it('fails a WATCH in another site only if it has changed, also after a delete', () => {
+    const cluster = new Sites();
+    const client = new PumpedClient(cluster, 'n1');
+    const exec = () => client.askAndWait('MULTI', 'SET only:k v', 'EXEC');
+    client.askAndWait('SET only:k v', 'DEL only:k', 'WATCH only:k');
+    assert.equal(exec(), '*1|+OK|');
+    client.askAndWait('DEL only:k', 'WATCH only:k');
+    new PumpedClient(cluster, 'n4').askAndWait('SET only:k w', 'DEL only:k');
+    assert.equal(exec(), '*-1|');
+  });
+
   it('shares no transaction with other keys, and MSET and MGET are split', () => {
     const cluster = new Sites(undefined, { crossSlot: 'atomic' });
     assert.equal(cluster.ask('n1', 'MSET job:a 1 lock:b 2 c 3'), '+OK');
@@ -184,6 +228,23 @@ describe('a linearizable key', () => {
       );
     });
   }
+
+  it('keeps its ballot while a replica dies and returns', (t) => {
+    const cluster = new Sites();
+    assert.equal(cluster.ask('n1', 'INCR lock:n'), ':1');
+    const prepare = t.mock.method(PreparePhase.prototype, 'start');
+    cluster.kill('n5');
+    assert.equal(cluster.ask('n1', 'INCR lock:n'), ':2');
+    cluster.restart('n5');
+    cluster.advance(1500, 50);
+    assert.equal(cluster.ask('n1', 'INCR lock:n'), ':3');
+    assert.equal(prepare.mock.callCount(), 0);
+    cluster.cutOff(eu);
+    cluster.healAll();
+    cluster.advance(1500, 50);
+    assert.equal(cluster.ask('n1', 'INCR lock:n'), ':4');
+    assert.equal(prepare.mock.callCount(), 1);
+  });
 
   it('is reported to survive the loss of a site only while the others have a majority', () => {
     const survived = (cluster: Sites) =>
