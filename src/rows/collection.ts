@@ -346,6 +346,12 @@ export class Collection {
     return forEachInSteps(names, (name) => void this.delete(name));
   }
 
+  /** Deletes all visible values. Unlike `clear`, it keeps those in missing parts. */
+  *deleteVisible(): Steps<void> {
+    if (this.mayLackParts) yield* this.deleteAll(yield* this.namesByRank());
+    else if (this.size > 0) this.clear();
+  }
+
   /** Returns the name at a rank; a negative rank counts from the end. */
   nameAt(rank: number): ByteString | undefined {
     const entry = this.#layout.entries.byName.at(rank);
@@ -476,6 +482,7 @@ export class Collection {
     return true;
   }
 
+  /** Deletes the key, with any values that this view lacks. */
   clear(): void {
     const [layout, bytes] = [this.#layout, this.#bytes];
     const undo = (): void => {

@@ -111,7 +111,7 @@ function* lrange(call: Call, list: Collection): Steps<RespValue> {
 
 function* ltrim(call: Call, list: Collection): Steps<RespValue> {
   const { from, to } = rangeOf(call, list);
-  if (from === to && list.size > 0) list.clear();
+  if (from === to) yield* list.deleteVisible();
   else {
     yield* list.deleteAll(yield* list.namesByRank(to));
     yield* list.deleteAll(yield* list.namesByRank(0, from));

@@ -142,15 +142,14 @@ function spop(call: Call, set: Collection): Stepwise<RespValue> {
   if (count !== undefined) return popMembers(call, set, count);
   const member = pickOne(randomOf(call), set);
   if (member === undefined) return null;
-  if (set.size === 1) set.clear();
-  else set.delete(member);
+  set.delete(member);
   return bytesOf(member);
 }
 
 function* popMembers(call: Call, set: Collection, count: number): Steps<RespValue> {
   const picked = yield* pickDistinct(randomOf(call), set, count);
   if (picked.length < set.size) yield* set.deleteAll(picked);
-  else if (picked.length > 0) set.clear();
+  else yield* set.deleteVisible();
   return yield* listReply(picked, bytesOf, 'set');
 }
 

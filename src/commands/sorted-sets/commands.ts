@@ -157,15 +157,14 @@ function removeRangeHandler(by: RangeBy): Handler {
     expectKind(set!, KIND_SORTED_SET);
     const span = yield* stepsOf(range(set!));
     if (span.count < set!.size) return yield* removeAll(set!, yield* span.slice());
-    if (span.count > 0) set!.clear();
+    yield* set!.deleteVisible();
     return span.count;
   });
 }
 
 function* removeAll(set: Collection, list: readonly ScoredMember[]): Steps<number> {
-  if (list.length === set.size) {
-    if (set.size > 0) set.clear();
-  } else yield* forEachInSteps(list, ({ member }) => void set.delete(member));
+  if (list.length === set.size) yield* set.deleteVisible();
+  else yield* forEachInSteps(list, ({ member }) => void set.delete(member));
   return list.length;
 }
 

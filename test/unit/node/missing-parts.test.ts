@@ -5,6 +5,8 @@ import { describe, it } from 'node:test';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
 
 const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 100_000 } };
 const policy = { r: 1, w: 1, strict: false };
@@ -23,10 +25,14 @@ function withoutPartsAtN2() {
     return (call.reply as string).trim().split(' ').slice(1);
   };
   for (const field of fields) change('n1', `+${field}`);
-  const { entries } = cluster.seat('n2').storage;
+  deleteParts(cluster, 'n2', key);
+  return { cluster, key, change };
+}
+
+function deleteParts(cluster: PumpedCluster, id: string, key: string): void {
+  const { entries } = cluster.seat(id).storage;
   for (const at of [...entries.keys()])
     if (at.startsWith(rowKeyOf(key)) && !isHeadKey(at)) entries.delete(at);
-  return { cluster, key, change };
 }
 
 describe('a coordinator that lacks parts under W=1', () => {
@@ -56,6 +62,34 @@ describe('a coordinator that lacks parts under W=1', () => {
     change('n1', ...unseen.map((field) => `-${field}`));
     assert.equal(cluster.mustRead('n1', key), undefined);
   });
+
+  for (const [add, remove, count] of [
+    ['SADD KEY', 'SPOP KEY 100', 'SCARD'],
+    ['SADD KEY', 'SPOP KEY', 'SCARD'],
+    ['ZADD KEY 1', 'ZPOPMIN KEY', 'ZCARD'],
+    ['ZADD KEY 1', 'ZREMRANGEBYRANK KEY 0 -1', 'ZCARD'],
+    ['RPUSH KEY', 'LTRIM KEY 1 0', 'LLEN'],
+  ] as const) {
+    it(`keeps their elements when ${remove} removes all that it sees`, () => {
+      const cluster = new PumpedCluster({ updates: OPERATIONS, policy, limits });
+      const key = cluster.keyOf('n1', 'n2');
+      const ask = (at: string, command: string) =>
+        new PumpedClient(cluster, at).askAndWait(command.replace('KEY', key));
+      const sizeAt = (at: string) => Number(ask(at, `${count} KEY`).slice(1, -1));
+      for (const field of fields) ask('n1', `${add} ${field}`);
+      cluster.advance(100);
+      deleteParts(cluster, 'n2', key);
+      cluster.isolate('n2');
+      cluster.advance(2000);
+      const seen = sizeAt('n2');
+      assert.ok(seen > 0 && seen < fields.length);
+      for (let left = seen; left > 0 && sizeAt('n2') > 0; left--) ask('n2', remove);
+      assert.equal(sizeAt('n2'), 0);
+      cluster.healAll();
+      cluster.advance(3000);
+      assert.equal(sizeAt('n1'), fields.length - seen);
+    });
+  }
 
   it('finds them once a replica that has them is back', () => {
     const { cluster, change } = withoutPartsAtN2();
