@@ -29,6 +29,13 @@ interface RemoteOrigin {
   heardAt: number;
 }
 
+/** The requests that went to the replicas of one plan. */
+interface SentNumbers {
+  /** They get the next announcement once this request is answered. */
+  due: number;
+  latest: number;
+}
+
 export class Origins implements FamilyHandler {
   readonly family: number = FAMILY_REQUESTS;
   /** This process as an origin. */
@@ -36,8 +43,8 @@ export class Origins implements FamilyHandler {
   readonly numbers: RequestNumbers = new RequestNumbers();
   readonly #context: NodeContext;
   readonly #remotes: Map<number, RemoteOrigin> = new Map();
-  /** The plans whose replicas may hold receipts of this origin, each with its latest request number. */
-  readonly #unannounced: Map<Plan, number> = new Map();
+  /** The plans whose replicas may hold receipts of this origin. */
+  readonly #unannounced: Map<Plan, SentNumbers> = new Map();
   #announced: number;
   #announceAt = 0;
 
@@ -55,7 +62,9 @@ export class Origins implements FamilyHandler {
 
   /** Call it for each attempt of this origin that may leave a receipt. */
   sentTo(plan: Plan, number: number): void {
-    if (number > (this.#unannounced.get(plan) ?? 0)) this.#unannounced.set(plan, number);
+    const sent = this.#unannounced.get(plan);
+    if (sent === undefined) this.#unannounced.set(plan, { due: number, latest: number });
+    else if (number > sent.latest) sent.latest = number;
   }
 
   /** Call it for each attempt from another node. */
@@ -88,14 +97,16 @@ export class Origins implements FamilyHandler {
     if (lowest === this.#announced) return;
     this.#announced = lowest;
     const replicas: Set<NodeId> = new Set();
-    for (const [plan, number] of this.#unannounced) {
+    for (const [plan, sent] of this.#unannounced) {
+      if (sent.due >= lowest) continue;
       for (const id of plan.targets) replicas.add(id);
-      if (number < lowest) this.#unannounced.delete(plan);
+      sent.due = sent.latest;
+      if (sent.latest < lowest) this.#unannounced.delete(plan);
     }
     const { links } = this.#context;
-    for (const link of links.all()) {
-      if (!replicas.has(link.member.id)) continue;
-      const writer = link.live && link.version >= RECEIPTS_PROTOCOL ? links.deferredWriter(link) : undefined;
+    for (const id of replicas) {
+      const link = links.get(id);
+      const writer = link?.live && link.version >= RECEIPTS_PROTOCOL ? links.deferredWriter(link) : undefined;
       if (writer === undefined) continue;
       writeFamilyHeader(markLane(writer, this.#context), ANSWERED, 0);
       writer.u48(this.own);
