@@ -608,7 +608,7 @@ export class SlotConsensus implements FamilyHandler {
     else if (this.#context.replica.flushes.isAbove(slot, flushes)) this.#sendFlushed(link, id, slot);
     else if (this.#checkPreconditions(link, id, slot, preconditions)) {
       this.#markLeaderActive(slot);
-      const writer = this.#context.links.writer(link);
+      const writer = this.#context.links.oneWayWriter(link);
       if (writer !== undefined) writeReadEqual(writer, id);
     }
   }

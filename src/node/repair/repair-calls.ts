@@ -144,7 +144,7 @@ export class RepairCalls {
     }
     const { generation } = link;
     this.#responder.handle(link.member.id, type, body, (replyType, status, write) => {
-      const writer = link.generation === generation ? this.#context.links.writer(link) : undefined;
+      const writer = link.generation === generation ? this.#context.links.oneWayWriter(link) : undefined;
       if (writer === undefined) return;
       const before = writer.length;
       writeFamilyHeader(writer, replyType, id);

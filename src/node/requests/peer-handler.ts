@@ -108,7 +108,7 @@ class PendingReadReply implements ReadWaiter {
     this.isAnswered = true;
     if (this.deadline !== Number.POSITIVE_INFINITY && this.#context.now() >= this.deadline) return;
     const writer =
-      this.#link.generation === this.#generation ? this.#context.links.writer(this.#link) : undefined;
+      this.#link.generation === this.#generation ? this.#context.links.oneWayWriter(this.#link) : undefined;
     if (writer === undefined) return;
     if (error !== undefined) {
       writeRefused(writer, this.#id, error.code);

@@ -43,7 +43,7 @@ export class PendingForwardReply implements Requester {
 
   #writer(): ByteWriter | undefined {
     const link = this.#link;
-    return link.generation === this.#generation ? this.#context.links.writer(link) : undefined;
+    return link.generation === this.#generation ? this.#context.links.oneWayWriter(link) : undefined;
   }
 
   /** Sends a message that precedes the reply. Returns false if the connection is gone. */

@@ -48,7 +48,7 @@ export class PendingAcknowledgement implements StoredWaiter {
     }
     if (this.#link.generation !== this.#generation) return;
     const { links } = this.#context;
-    const writer = this.#piggyback ? links.deferredWriter(this.#link) : links.writer(this.#link);
+    const writer = this.#piggyback ? links.deferredWriter(this.#link) : links.oneWayWriter(this.#link);
     if (writer === undefined) return;
     if (error === undefined) this.#write(writer, this.#id);
     else writeRefused(writer, this.#id, refusalCode(error));

@@ -298,7 +298,7 @@ export class ReadBatches implements FamilyHandler {
       const timestamp = reader.raw(TIMESTAMP_BYTES);
       if (!this.#mayAnswer(rowKey, isStrict) || !this.#holds(rowKey, timestamp)) unconfirmed.push(at);
     }
-    const writer = this.#context.links.writer(link);
+    const writer = this.#context.links.oneWayWriter(link);
     if (writer === undefined) return;
     writeFamilyHeader(writer, READ_BATCH_REPLY, id);
     writer.u8(unconfirmed.length);
