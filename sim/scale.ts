@@ -33,14 +33,14 @@ const workloads = {
 } satisfies Record<string, (key: string) => CommandLine>;
 
 export interface Traffic {
-  frames: number;
-  bytes: number;
+  readonly messages: number;
+  readonly bytes: number;
 }
 
 export interface ScaleResult {
-  /** What a node receives each second without requests. */
+  /** What a node sends each second without requests. */
   readonly idle: Traffic;
-  /** What all nodes receive for one request, beyond the idle traffic. */
+  /** What all nodes send for one request, beyond the idle traffic. */
   readonly requests: Readonly<Record<string, Traffic>>;
   /** Exceptions of nodes, and error replies. */
   readonly findings: readonly string[];
@@ -48,13 +48,16 @@ export interface ScaleResult {
 
 export function measureScale(nodesPerSite: number): ScaleResult {
   const schedule = new Schedule();
-  const received: Traffic = { frames: 0, bytes: 0 };
+  const received = { bytes: 0 };
   const cluster = clusterOf(schedule, nodesPerSite, received);
   const advance = (ms: number): void => schedule.runUntil(schedule.now + Math.round(ms * 1000));
+  const messagesSent = (): number =>
+    cluster.machines.reduce((sum, { node }) => sum + node!.figures().messagesSent, 0);
   const measure = (run: () => void): Traffic => {
-    received.frames = received.bytes = 0;
+    const before = messagesSent();
+    received.bytes = 0;
     run();
-    return { ...received };
+    return { messages: messagesSent() - before, bytes: received.bytes };
   };
   for (const { index } of cluster.machines) cluster.start(index);
   advance(settleMs);
@@ -79,23 +82,23 @@ export function measureScale(nodesPerSite: number): ScaleResult {
     };
     // The first pass elects the leaders.
     sendAll();
-    const { frames, bytes } = measure(sendAll);
+    const { messages, bytes } = measure(sendAll);
     const idleShare = (requestsPerNode * intervalMs + drainMs) / idleMs;
     requests[name] = {
-      frames: (frames - idleShare * idle.frames) / count,
+      messages: (messages - idleShare * idle.messages) / count,
       bytes: (bytes - idleShare * idle.bytes) / count,
     };
     if (answered !== 2 * count) findings.push(`${name}: only ${answered} requests were answered`);
   }
   const nodeSeconds = (nodes * idleMs) / 1000;
   return {
-    idle: { frames: idle.frames / nodeSeconds, bytes: idle.bytes / nodeSeconds },
+    idle: { messages: idle.messages / nodeSeconds, bytes: idle.bytes / nodeSeconds },
     requests,
     findings: [...cluster.faults, ...findings],
   };
 }
 
-function clusterOf(schedule: Schedule, nodesPerSite: number, received: Traffic): Cluster {
+function clusterOf(schedule: Schedule, nodesPerSite: number, received: { bytes: number }): Cluster {
   const plan = drawPlan(1, { nodes: [3], n: 3, r: 2, w: 2, calm: true, durability: 'interval' });
   const members = simMembers(3 * nodesPerSite).map(
     (member, at): Member => ({ ...member, id: `n${at + 1}`, site: siteNames[at % 3]! }),
@@ -136,7 +139,6 @@ function clusterOf(schedule: Schedule, nodesPerSite: number, received: Traffic):
     const node = new Node(nodeOptions, ports);
     const frame = node.frame.bind(node);
     node.frame = (peer, bytes) => {
-      received.frames++;
       received.bytes += bytes.length;
       frame(peer, bytes);
     };
@@ -149,11 +151,11 @@ if (import.meta.main) {
   for (const size of process.argv.slice(2).map(Number)) {
     const { idle, requests, findings } = measureScale(size);
     console.log(`${3 * size} nodes`);
-    for (const [name, { frames, bytes }] of Object.entries({
+    for (const [name, { messages, bytes }] of Object.entries({
       'idle, each node and second': idle,
       ...requests,
     }))
-      console.log(`  ${name}: ${frames.toFixed(1)} frames, ${bytes.toFixed(0)} bytes`);
+      console.log(`  ${name}: ${messages.toFixed(1)} messages, ${bytes.toFixed(0)} bytes`);
     for (const finding of findings) console.log(`  FAILED ${finding}`);
   }
 }

@@ -1,17 +1,15 @@
-/** The traffic of three sites at 90 nodes stays within the figures of docs/operating/sizing.md. */
+/** The traffic of three sites does not grow with their size. docs/operating/sizing.md has the figures. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { measureScale } from '../../sim/scale.ts';
 
-/** The measured frames of a request, with a margin. An announcement to all members exceeds it. */
-const framesMax = { SET: 24, GET: 8, INCR: 31, 'linearizable INCR': 66 };
-
-it('ninety nodes stay within the measured traffic, idle and for each request', (test) => {
-  const [small, large] = [measureScale(3), measureScale(30)];
-  test.diagnostic(JSON.stringify({ small, large }));
-  assert.deepEqual([...small.findings, ...large.findings], []);
-  assert.ok(large.idle.frames <= 1.3 * small.idle.frames && large.idle.bytes <= 1.3 * small.idle.bytes);
-  for (const [name, limit] of Object.entries(framesMax))
-    assert.ok(large.requests[name]!.frames <= limit, name);
+it('ninety nodes send as many messages as fewer do, idle and for each request', (test) => {
+  const [small, medium, large] = [measureScale(3), measureScale(10), measureScale(30)];
+  test.diagnostic(JSON.stringify({ small, medium, large }));
+  assert.deepEqual([...small.findings, ...medium.findings, ...large.findings], []);
+  assert.ok(large.idle.messages <= 1.2 * small.idle.messages && large.idle.bytes <= 1.2 * small.idle.bytes);
+  // In a site of three nodes, no request is forwarded, and all share their replicas. The margin covers background work.
+  for (const [name, { messages }] of Object.entries(large.requests))
+    assert.ok(messages <= medium.requests[name]!.messages + 1.5, name);
 });
