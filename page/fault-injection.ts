@@ -9,7 +9,7 @@ import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { formatDuration } from '../src/base/format.ts';
 import type { SiteView } from '../src/main/cli/site-view.ts';
-import type { PageNode } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview, PageNode } from '../src/main/process/cluster-overview.ts';
 import type { Say } from './messages.ts';
 import { Nodes } from './nodes.ts';
 import { Verdict, type ViewProps } from './overview.ts';
@@ -92,6 +92,19 @@ async function send(count: number): Promise<Pick<Outcome, 'done' | 'failed'>> {
   return { done: count - failed, failed };
 }
 
+function isCutOff({ to }: SiteView): boolean {
+  return to.length > 0 && to.every(({ roundTripMs }) => roundTripMs === null);
+}
+
+/** Returns the nodes that are running, except those in sites that the page's own site does not reach. */
+function reachedNodes({ node, nodes, sites }: ClusterOverview): ReadonlySet<string> {
+  const ownSite = nodes.find(({ id }) => id === node)?.site;
+  const links = sites?.find(({ name }) => name === ownSite)?.to ?? [];
+  const unreached = links.filter(({ roundTripMs }) => roundTripMs === null).map(({ site }) => site);
+  const reached = nodes.filter(({ own, site = '' }) => own !== undefined && !unreached.includes(site));
+  return new Set(reached.map(({ id }) => id));
+}
+
 export function FaultInjection(props: ViewProps): VNode {
   const { look, history, say } = props;
   const [rate, setRate] = useState(0);
@@ -107,19 +120,21 @@ export function FaultInjection(props: ViewProps): VNode {
     );
     setFailed(response?.ok !== true);
   };
+  // The nodes of a site that is cut off consider the others down, and the others them.
+  const hasCutSite = look.sites?.some(isCutOff) === true;
   const more = ({ id, own, others }: PageNode): VNode | undefined => {
     const button = (treatment: Exclude<Fault, `${string}-site`>): VNode =>
       html`<button key=${treatment} onClick=${() => treat(id, treatment)}>${say(treatment === 'slow' ? 'slowDown' : treatment)}</button>`;
     if (own === undefined) return html`<p class="buttons">${button('revive')}</p>`;
     // Do not offer to kill or freeze the node that serves this page.
     const processButtons = id === look.node ? [] : [button('kill'), button('freeze')];
-    const linkButtons =
-      nodesWithLinkFault.has(id) || others.down > 0 ? [button('mend')] : [button('cut'), button('slow')];
+    const hasLinkFault = nodesWithLinkFault.has(id) || (others.down > 0 && !hasCutSite);
+    const linkButtons = hasLinkFault ? [button('mend')] : [button('cut'), button('slow')];
     return html`<p class="buttons">${processButtons} ${linkButtons}</p>`;
   };
-  const moreOfSite = ({ to }: SiteView, [first]: readonly PageNode[]): VNode | undefined => {
-    if (first === undefined || to.length === 0) return undefined;
-    const isCut = to.every(({ roundTripMs }) => roundTripMs === null);
+  const moreOfSite = (site: SiteView, [first]: readonly PageNode[]): VNode | undefined => {
+    if (first === undefined || site.to.length === 0) return undefined;
+    const isCut = isCutOff(site);
     const click = (): unknown => treat(first.id, isCut ? 'mend-site' : 'cut-site');
     return html`<p class="buttons"><button onClick=${click}>${say(isCut ? 'mendSite' : 'cutSite')}</button></p>`;
   };
@@ -156,7 +171,7 @@ export function FaultInjection(props: ViewProps): VNode {
 function ReplicaAvailability({ look, history, say }: ViewProps & { readonly say: Say }): VNode | null {
   const topology = useTopology({ look, history });
   if (topology === undefined) return null;
-  const available = new Set(look.nodes.filter(({ own }) => own !== undefined).map(({ id }) => id));
+  const available = reachedNodes(look);
   const { ids, read } = topology.lists!;
   const shares = new Map<string, number>();
   for (const owners of read) {
