@@ -17,6 +17,8 @@ export class FakeTopology {
   change: Change | undefined;
   /** Operations a second of all clients. */
   load = 0;
+  /** The site of each member. Only the members of the first site get load. */
+  siteOf: Record<string, string> = {};
   /** Nobody answers. */
   dark = false;
   readonly down: Set<string> = new Set();
@@ -32,8 +34,9 @@ export class FakeTopology {
   /** Time passes: the members work. */
   pass(ms: number): void {
     this.#now += ms;
-    for (const id of this.members) {
-      const share = (this.load / this.members.length) * (ms / 1000);
+    const loaded = this.members.filter((id) => this.siteOf[id] === this.siteOf[this.members[0]!]);
+    for (const id of loaded) {
+      const share = (this.load / loaded.length) * (ms / 1000);
       this.#operations.set(id, (this.#operations.get(id) ?? 0) + share);
     }
   }
@@ -80,9 +83,11 @@ export class FakeTopology {
     const members = all.map((id): TopologyMemberJson => {
       const address = { host: '127.0.0.1', respPort: 1, peerPort: 1, httpPort: 1 };
       const shares = { primaries: 1, replicas: 1 };
-      return { id, state: 'owning', zone: 'z', weight: 1, ...address, ...shares, live: !this.down.has(id) };
+      const place = { zone: 'z', weight: 1, ...(id in this.siteOf ? { site: this.siteOf[id]! } : {}) };
+      return { id, state: 'owning', ...place, ...address, ...shares, live: !this.down.has(id) };
     });
     const { epoch, phase, change } = this;
+    const sites = [...new Set(Object.values(this.siteOf))].map((name) => ({ name, role: 'full' as const }));
     const topology: TopologyResponse = {
       node: this.members[0]!,
       cluster: 'c',
@@ -91,6 +96,7 @@ export class FakeTopology {
       partitions: 64,
       replicas: 3,
       ...(change === undefined ? {} : { change }),
+      ...(sites.length === 0 ? {} : { sites }),
       members,
       zones: [],
       moves: { ...NO_REBALANCING, epoch, partitions: 20, partitionsDone: 5, waitsFor: [...this.down] },

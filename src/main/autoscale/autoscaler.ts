@@ -37,6 +37,8 @@ export interface AutoscalerOptions {
   readonly poller: Pick<MetricsPoller, 'poll' | 'leave'>;
   /** Without a provisioner, decisions are only reported. */
   readonly provisioner: Provisioner | undefined;
+  /** The site whose nodes are scaled. Required if the cluster has several. */
+  readonly site?: string | undefined;
   /** Report decisions without acting on them. */
   readonly dryRun: boolean;
   readonly intervalMs: number;
@@ -98,10 +100,11 @@ export class Autoscaler {
       replicas: snapshot.topology?.replicas ?? 1,
       changeInProgress: inProgress,
       progress,
-      obstacle:
-        listed instanceof Error
-          ? joinProblems(obstacle, `${provisioner!.name}: ${listed.message}`)
-          : obstacle,
+      obstacle: joinProblems(
+        obstacle,
+        this.#siteProblemOf(snapshot),
+        listed instanceof Error ? `${provisioner!.name}: ${listed.message}` : '',
+      ),
       removable: instances
         .filter(({ id, removable }) => removable && members.includes(id))
         .map(({ id }) => id),
@@ -115,7 +118,19 @@ export class Autoscaler {
   }
 
   #nodesOf({ topology, readings }: ClusterSnapshot): ReturnType<LoadSampler['read']> {
-    return topology === undefined ? [] : this.#samplers.read(topology.members, readings);
+    if (topology === undefined) return [];
+    const own = topology.members.filter(({ site }) => site === this.#options.site);
+    return this.#samplers.read(own.length > 0 ? own : topology.members, readings);
+  }
+
+  /** Returns why the members to scale are not known, or ''. */
+  #siteProblemOf({ topology }: ClusterSnapshot): string {
+    const { site } = this.#options;
+    const names = topology?.sites?.map(({ name }) => name) ?? [];
+    if (site === undefined && names.length > 1)
+      return `the cluster has the sites ${names.join(', ')}: run "dure autoscale --site NAME" for each`;
+    if (site === undefined || topology === undefined || names.includes(site)) return '';
+    return `the cluster has no site ${site}: see "dure site list"`;
   }
 
   async #execute(

@@ -24,6 +24,8 @@ export interface AutoscaleOptions extends SeedOptions {
   readonly statefulSet: string;
   /** If empty, the namespace of the pod or of the kubeconfig. */
   readonly namespace: string;
+  /** See `AutoscalerOptions.site`. */
+  readonly site?: string | undefined;
   readonly dryRun: boolean;
   /** Print JSON lines. */
   readonly json: boolean;
@@ -104,7 +106,7 @@ export interface AutoscalerDependencies {
 /** Creates an autoscaler that writes its decisions and actions to `out`. */
 export function autoscalerOf(
   { config, controller, poller, provisioner, endpoints }: AutoscalerDependencies,
-  { dryRun, json }: { readonly dryRun: boolean; readonly json: boolean },
+  { dryRun, json, site }: Pick<AutoscaleOptions, 'dryRun' | 'json' | 'site'>,
   out: Output,
 ): Autoscaler {
   const options = (): Parameters<typeof decisionLine>[1] => ({ json, dryRun, at: Date.now() });
@@ -112,6 +114,7 @@ export function autoscalerOf(
     controller,
     poller,
     provisioner,
+    site,
     dryRun,
     intervalMs: config.intervalMs,
     onPoll: (decision) => endpoints?.recordPoll(decision),

@@ -60,6 +60,7 @@ export function autoscaleCommand(): Command {
       '--namespace <name>',
       'namespace of the StatefulSet (default: that of the pod or of the kubeconfig)',
     )
+    .option('--site <name>', 'scale this site, by the load of its nodes')
     .option('--dry-run', 'log decisions without acting on them')
     .option('--json', 'print JSON lines')
     .option('--listen <address:port>', 'serve /health/live, /metrics and /decisions at this address');
@@ -78,6 +79,7 @@ export function autoscaleCommand(): Command {
         flags: autoscaleFlagsOf(command),
         statefulSet: text(options.kubernetes),
         namespace: text(options.namespace),
+        site: options.site === undefined ? undefined : String(options.site),
         dryRun: options.dryRun === true,
         json: options.json === true,
         listen: text(options.listen),

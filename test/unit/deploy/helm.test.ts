@@ -419,6 +419,12 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     assert.ok(limit / 2 + kept / 2 ** 20 + 300 <= limit, `${limit} Mi`);
   });
 
+  test('the autoscaler of a site scales only that site', () => {
+    const manifests = render({ site: { name: 'eu' }, autoscaler: { enabled: true } });
+    const { containers } = one<Workload>(manifests, 'Deployment', 'shop-autoscaler').spec.template.spec;
+    assert.ok(containers[0]!.args!.includes('--site=eu'));
+  });
+
   test('the autoscaler is called as it can be, with settings that it takes', () => {
     const manifests = render(everything);
     const { args = [] } = one<Workload>(manifests, 'Deployment', 'shop-autoscaler').spec.template.spec
@@ -527,7 +533,6 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     refused({ zone: { fromPodLabel: true } }, /needs founders: 1/);
     refused({ site: { join: ['eu-0:8371'] } }, /needs site.name/);
     refused({ site: { name: 'us', join: ['$(reboot)'] } }, /join/);
-    refused({ site: { name: 'eu' }, autoscaler: { enabled: true } }, /does not support sites/);
     refused({ nodes: 2 }, /nodes must not be less than founders/);
     refused({ backup: { enabled: true } }, /need one destination/);
     refused({ backup: { ...toVolume, s3: { url: 's3://bucket' } } }, /need one destination/);

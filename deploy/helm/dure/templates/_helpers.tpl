@@ -114,9 +114,6 @@ change in a running pod, so they always match its volumes.
 {{- if and (.Values.site).join (not (.Values.site).name) -}}
 {{- fail "site.join needs site.name" -}}
 {{- end -}}
-{{- if and (.Values.site).name .Values.autoscaler.enabled -}}
-{{- fail "the autoscaler does not support sites: it would judge one site by the load of all" -}}
-{{- end -}}
 {{- if and .Values.zone.fromPodLabel (gt (int .Values.founders) 1) (not (.Values.site).join) -}}
 {{- fail "zone.fromPodLabel needs founders: 1: bootstrap nodes must know each other's zones in advance, while joining nodes report their own" -}}
 {{- end -}}

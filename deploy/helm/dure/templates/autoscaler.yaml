@@ -56,6 +56,9 @@ spec:
             - --through={{ include "dure.name" . }}.{{ .Release.Namespace }}.svc:{{ .Values.ports.http }}
             - --kubernetes={{ include "dure.name" . }}
             - --namespace={{ .Release.Namespace }}
+            {{- with (.Values.site).name }}
+            - --site={{ . }}
+            {{- end }}
             - --autoscale-settings=/etc/dure/settings.yaml
             - --json
             - --listen=*:{{ .Values.autoscaler.port }}

@@ -60,9 +60,11 @@ class Stage {
   autoscaler: Autoscaler;
   readonly #provisioner: Provisioner | undefined;
   readonly #dryRun: boolean;
+  readonly #site: string | undefined;
   #now = 0;
 
-  constructor(ids: readonly string[], provisioner: Provisioner | undefined, dryRun = false) {
+  constructor(ids: readonly string[], provisioner: Provisioner | undefined, dryRun = false, site?: string) {
+    this.#site = site;
     this.topology = new FakeTopology(ids);
     this.#provisioner = provisioner;
     this.#dryRun = dryRun;
@@ -75,6 +77,7 @@ class Stage {
       poller: this.topology,
       provisioner: this.#provisioner,
       dryRun: this.#dryRun,
+      site: this.#site,
       intervalMs: stepMs,
       onDecision: (decision) => this.decisions.push(decision),
       onAction: (deed) => this.deeds.push(deed),
@@ -99,6 +102,37 @@ class Stage {
 }
 
 const three = ['n1', 'n2', 'n3'];
+
+describe('the autoscaler in a cluster with sites', () => {
+  /** All load is in eu, whose three nodes exceed their target. The mean of all seven does not. */
+  async function run(site: string | undefined, own: readonly string[]) {
+    const us = ['u1', 'u2', 'u3', 'u4'];
+    const stage = new Stage([...three, ...us], new FakeProvisioner(own), false, site);
+    stage.topology.siteOf = Object.fromEntries([
+      ...three.map((id) => [id, 'eu']),
+      ...us.map((id) => [id, 'us']),
+    ]);
+    stage.topology.load = 4500;
+    const { reason } = await stage.look(7);
+    return { reason, actions: stage.deeds.map(({ action, node }) => `${action} ${node}`) };
+  }
+
+  test('scales each site by its own load', async () => {
+    assert.deepEqual((await run('eu', three)).actions, ['add n4']);
+    assert.deepEqual((await run('us', ['u1', 'u2', 'u3', 'u4'])).actions, ['leave u4']);
+  });
+
+  test('does nothing without the name of a site, and says why', async () => {
+    assert.deepEqual(await run(undefined, three), {
+      reason: 'the cluster has the sites eu, us: run "dure autoscale --site NAME" for each',
+      actions: [],
+    });
+    assert.deepEqual(await run('ue', three), {
+      reason: 'the cluster has no site ue: see "dure site list"',
+      actions: [],
+    });
+  });
+});
 
 describe('the autoscaler', () => {
   test('grows, waits for the new node, and grows again only after the cool-down', async () => {
