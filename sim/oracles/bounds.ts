@@ -24,7 +24,7 @@ function slackMs(plan: Plan): number {
 /**
  * Returns how much later a request's deadline may be because of the latest extension while it ran. Its origin waits a
  * quarter of a timeout longer than its coordinator. Only collections with parts cause long work, and a ledger of
- * `../transfers.ts` grows to have some at the default limits. Between sites, epochs and loans also extend a deadline.
+ * `../transfers.ts` grows to have some at the default limits. Between sites, a live majority also extends a deadline.
  */
 function extendedMs({ plan, extensions }: RunRecord, { invokedAt, returnedAt }: OpRecord): number {
   const hasParts = plan.parts !== undefined || plan.transfers !== undefined;

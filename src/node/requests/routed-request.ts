@@ -152,9 +152,6 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   readonly #startedAt: number;
   #outageSince = Number.POSITIVE_INFINITY;
   #resumeAt = Number.POSITIVE_INFINITY;
-  /** The epoch in which the deadline was set. */
-  #epoch: number;
-  #hasWaitedForLoans = false;
   /** True if the deadline was extended, and the current attempt still has the old one. */
   #outlivesAttempt = false;
 
@@ -167,7 +164,6 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     this.#slot = request.slot;
     this.#plans = dependencies.context.plans;
     this.#startedAt = dependencies.context.now();
-    this.#epoch = dependencies.context.topology.epoch;
   }
 
   start(): void {
@@ -542,19 +538,19 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   }
 
   /**
-   * Extends the deadline of a linearizable request that has needed unusually many round trips between sites, and returns
-   * true if it did. Each epoch ends the ballots, and may be followed by the next before a request gets through a new one.
-   * The wide leader may first have to borrow slots, whose leaders need ballots too.
+   * Extends the deadline of a linearizable request between sites while a majority is live, and returns true if it did. New
+   * ballots and loans take several wide round trips each, and a request may need one after another.
    */
   #extendBetweenSites(): boolean {
-    const { topology, wideRoundTripMs, isSiteLane, inFlight, now } = this.#dependencies.context;
+    const { wideRoundTripMs, isSiteLane, inFlight, now } = this.#dependencies.context;
     if (wideRoundTripMs === 0 || isSiteLane || inFlight.closed || !this.#request.isExtensible) return false;
     const mayRetry = this.#route === 'leader' || this.#request.isReadOnly;
     if (!mayRetry || now() - this.#startedAt >= retryForMs) return false;
-    if (topology.epoch !== this.#epoch) this.#epoch = topology.epoch;
-    else if (this.#scope !== 'slot' && !this.#hasWaitedForLoans) this.#hasWaitedForLoans = true;
-    else return false;
-    return this.extendDeadline(WIDE_TRIPS * wideRoundTripMs);
+    const isLive = isLeaderQuorumLive(
+      this.#plans.of(this.#unavailableSlot ?? this.#slot),
+      this.#request.policy,
+    );
+    return isLive && this.extendDeadline(WIDE_TRIPS * wideRoundTripMs);
   }
 
   override expire(): void {
