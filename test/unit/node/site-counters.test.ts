@@ -201,9 +201,12 @@ describe('random increments in three sites, with outages', () => {
         const [command, read] = prng.pick([
           [`INCRBY ${name} ${by}`, `GET ${name}`],
           [`HINCRBY h ${name} ${by}`, `HGET h ${name}`],
+          [`HINCRBY expiring ${name} ${by}`, `HGET expiring ${name}`],
           [`ZINCRBY z ${by || 1} ${name}`, `ZSCORE z ${name}`],
         ] as const);
-        ask(cluster, prng.pick(cluster.ids), command);
+        const at = prng.pick(cluster.ids);
+        ask(cluster, at, command);
+        if (read.includes('expiring')) ask(cluster, at, `HEXPIRE expiring 3600 FIELDS 1 ${name}`);
         totals.set(read, (totals.get(read) ?? 0) + (read.startsWith('Z') ? by || 1 : by));
         if (prng.chance(0.2)) cluster.advance(prng.pick([5, 200]), 25);
       }
@@ -217,6 +220,9 @@ describe('random increments in three sites, with outages', () => {
           assert.equal(ask(cluster, at!, read), `${total}`, `${read} at ${at}`);
         assert.equal(ask(cluster, at!, 'ZRANGE z 0 -1'), ranked.join(' '));
       }
+      for (const id of cluster.ids) cluster.seat(id).clock.wallMs += 3_600_000;
+      cluster.advance(3000, 50);
+      for (const [at] of sites) assert.equal(ask(cluster, at!, 'HLEN expiring'), '0');
     });
   }
 });
