@@ -152,8 +152,6 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   readonly #startedAt: number;
   #outageSince = Number.POSITIVE_INFINITY;
   #resumeAt = Number.POSITIVE_INFINITY;
-  /** True if the deadline was extended, and the current attempt still has the old one. */
-  #outlivesAttempt = false;
 
   constructor(dependencies: RequestDependencies, request: Routable, done: RoutedDone) {
     super(request.deadline);
@@ -378,8 +376,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const isLeader = this.#route === 'leader';
     this.#endAttempt();
     this.#isInDoubt ||= error.outcome === 'unknown' && !this.#request.isReadOnly;
-    if (error.code === 'deadline-exceeded' && (this.#outlivesAttempt || this.#extendBetweenSites())) {
-      this.#outlivesAttempt = false;
+    if (error.code === 'deadline-exceeded' && this.#extendBetweenSites()) {
       this.#refusal = error;
       this.#pause();
       return;
@@ -556,7 +553,8 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   override expire(): void {
     const { context } = this.#dependencies;
     if (this.#extendBetweenSites()) {
-      this.#outlivesAttempt = this.#target !== undefined;
+      // The attempt has the old deadline, or was lost.
+      if (this.#target !== undefined) this.#onError(new ReturnedRequest('unknown'));
       return;
     }
     // The command layer would split it for lack of a majority, which may have returned.
