@@ -118,6 +118,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** The lane of the whole cluster. With sites, it serves only linearizable keys. */
   readonly #whole: Lane;
   #site: SiteLane | undefined = undefined;
+  /** The unanswered updates that began without a site lane. The first site waits for them. */
+  #updatesBeforeSites = 0;
   #lanes: readonly Lane[];
   readonly #laneDependencies: LaneDependencies;
   /** True while an iteration ends. Its messages and bundles are sent at that end, and need no further iteration. */
@@ -435,7 +437,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       adopt: (topology) => this.#adopt(topology),
       isSettled: () =>
         this.#rebalancing.isSettled &&
-        (!this.#context.topology.isNamingFirstSite || this.#site!.hasTakenOver),
+        (!this.#context.topology.isNamingFirstSite ||
+          (this.#site!.isLoaded && this.#updatesBeforeSites === 0)),
       unansweredCount: () => this.#diskLoss.unheard,
       isBusy: () => this.#waiting > 0,
       gossipChanged: () => {
@@ -860,7 +863,22 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     }
     const { reads, updates } = this.#requestsOf(key, options);
     if (options.isReadOnly !== true) reads.copies.invalidate(key);
-    updates.update(key, operation, args, options, false, done);
+    updates.update(
+      key,
+      operation,
+      args,
+      options,
+      false,
+      this.#site === undefined ? this.#counted(done) : done,
+    );
+  }
+
+  #counted(done: UpdateDone): UpdateDone {
+    this.#updatesBeforeSites++;
+    return (error, reply, progress) => {
+      this.#updatesBeforeSites--;
+      done(error, reply, progress);
+    };
   }
 
   get copiedKeys(): readonly ByteString[] {

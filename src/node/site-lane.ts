@@ -15,8 +15,11 @@ import { deadlineError } from './shared/context.ts';
 import type { CompareLater } from './sites/missed-rows.ts';
 import { SiteHandler } from './sites/site-handler.ts';
 
-/** After so many request timeouts, the whole lane's updates have ended, also at nodes that learned of the site later. */
-const holdTimeouts = 1.5;
+/**
+ * The longest hold, in request timeouts. After the first, the whole lane's ordinary updates have ended, also at nodes that
+ * learned of the site later. The second applies while all members are live, and covers scripts and other long work.
+ */
+const holdTimeouts = { withoutMember: 1.5, withAll: 10 };
 
 export class SiteLane extends Lane {
   readonly sites: SiteHandler;
@@ -26,11 +29,10 @@ export class SiteLane extends Lane {
   isLoaded = false;
   readonly #whole: Lane;
   readonly #ports: NodePorts;
-  /** The number of the first request that the whole lane got after this lane existed. */
-  readonly #firstNumber: number;
   /** The updates that wait for the first site's second epoch, each until a time in monotonic milliseconds. */
   #held: { readonly start: () => void; readonly until: number }[] = [];
-  readonly #holdUntil: number;
+  readonly #startedAt: number;
+  #isHoldOver = false;
 
   constructor(whole: Lane, deps: LaneDependencies, ports: NodePorts, compareLater: CompareLater) {
     const { policies, wakeToSend: wake, scans } = deps;
@@ -42,8 +44,7 @@ export class SiteLane extends Lane {
     this.#whole = whole;
     this.#ports = ports;
     this.peers = new PeerHandler(context, this.requests, scans, this.handlers, () => {});
-    this.#firstNumber = whole.consensus.origins.numbers.next;
-    this.#holdUntil = context.now() + holdTimeouts * context.limits.requestTimeoutMs;
+    this.#startedAt = context.now();
     whole.context.missedAtSite = (name, slot, time) => sites.missed.add(name, slot, time);
     whole.context.nearPlans = sites.plans.own;
   }
@@ -66,14 +67,14 @@ export class SiteLane extends Lane {
     this.context.n = this.#whole.context.n;
   }
 
-  /** True once the whole lane has answered the updates of available keys that this node had given it. */
-  get hasTakenOver(): boolean {
-    return this.isLoaded && this.#whole.consensus.origins.numbers.lowest >= this.#firstNumber;
-  }
-
   /** True while other nodes may still run updates of available keys in the whole lane. */
   get holdsUpdates(): boolean {
-    return this.#whole.context.topology.isNamingFirstSite && this.context.now() < this.#holdUntil;
+    const { topology, links, limits, now } = this.#whole.context;
+    if (!topology.isNamingFirstSite) return false;
+    const areAllLive = topology.members.every(({ id }) => links.isLive(id));
+    const timeouts = areAllLive ? holdTimeouts.withAll : holdTimeouts.withoutMember;
+    this.#isHoldOver ||= now() - this.#startedAt >= timeouts * limits.requestTimeoutMs;
+    return !this.#isHoldOver;
   }
 
   /**

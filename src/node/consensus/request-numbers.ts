@@ -32,11 +32,6 @@ export class RequestNumbers {
     return this.#first?.number ?? this.#next;
   }
 
-  /** The number that the next request gets. */
-  get next(): number {
-    return this.#next;
-  }
-
   /** Like `lowest`, for the requests of one slot. */
   lowestIn(slot: number): number {
     return this.#firstInSlot.get(slot)?.number ?? this.#next;

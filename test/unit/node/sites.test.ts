@@ -302,3 +302,21 @@ it('a cluster becomes the first site under increments, and loses none', () => {
   advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
   assert.deepEqual(new Set(answers.map(shown)), new Set(answers.map((_, at) => `:${at + 1}|`)));
 });
+
+it('the first site waits for an earlier script that moves to the wide leader meanwhile', () => {
+  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic' });
+  const [wide, leader, origin] = cluster.table.preferenceListOfPartition(0) as [string, string, string];
+  const isNaming = (id: string) => cluster.node(id).topology.isNamingFirstSite;
+  const script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', 'undeclared')";
+  cluster.hold(origin, leader);
+  const answer = new PumpedClient(cluster, origin).send(['EVAL', script, '1', cluster.keyOf(leader)]);
+  cluster.node(wide).changeTopology({ kind: 'site', name: 'eu', role: 'full' }, assert.ifError);
+  cluster.advance(50);
+  cluster.hold(origin, wide);
+  cluster.release(origin, leader);
+  cluster.advance(700);
+  assert.ok(answer.pending && cluster.ids.every(isNaming));
+  cluster.releaseAll();
+  advanceUntil(cluster, () => !cluster.ids.some(isNaming));
+  assert.equal(shown(answer), ':1|');
+});
