@@ -5,12 +5,14 @@
  * `npm run build && node bench/sites/main.ts [--delay-ms 75] [--rate 400] [--rounds 12] [--missed 1000000] [--port 21300]`
  */
 
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import type { Redis } from 'ioredis';
+import type { ClusterNode } from '../../src/main/dev/files.ts';
 import { ROW_HEADER_BYTES } from '../../src/rows/row.ts';
 import { endAll, endStarted, until } from '../cluster/processes.ts';
 import { median } from '../cluster/report.ts';
@@ -72,6 +74,28 @@ async function fill(
   };
   await Promise.all(Array.from({ length: 192 }, writer));
   return total;
+}
+
+/** Restricts all threads of some processes to a list of cores. */
+function pin(pids: readonly number[], cores: string): void {
+  for (const pid of pids) execFileSync('taskset', ['--all-tasks', '--cpu-list', '--pid', cores, `${pid}`]);
+}
+
+/** Other sites would have their own machines, so they do not share cores with the nodes that are measured. */
+async function withSeparateCores(
+  single: DevCluster,
+  sites: DevCluster,
+  run: () => Promise<void>,
+): Promise<void> {
+  const pidsOf = (nodes: readonly ClusterNode[]): number[] => nodes.map(({ pid }) => pid!);
+  const near = [process.pid, ...pidsOf([...single.nodes(), ...sites.nodes('b')])];
+  const far = pidsOf([...sites.nodes('a'), ...sites.nodes('c')]);
+  const [half, last] = [availableParallelism() >> 1, availableParallelism() - 1];
+  if (half === 0) throw new Error('this benchmark needs two cores');
+  pin(near, `0-${half - 1}`);
+  pin(far, `${half}-${last}`);
+  await run();
+  pin([...near, ...far], `0-${last}`);
 }
 
 async function compareLatency(single: DevCluster, sites: DevCluster): Promise<void> {
@@ -167,7 +191,7 @@ try {
   clusters.push(await DevCluster.start(join(directory, 'single'), port, policies));
   clusters.push(await DevCluster.start(join(directory, 'sites'), port + 20, [...policies, ...wide]));
   const [single, sites] = clusters as [DevCluster, DevCluster];
-  await compareLatency(single, sites);
+  await withSeparateCores(single, sites, () => compareLatency(single, sites));
   for (const step of [timeLinearizable, countTraffic, killSite, catchUp]) await step(sites);
 } finally {
   for (const cluster of clusters) cluster.disconnect();
