@@ -135,11 +135,36 @@ function changesNothing({ deed, result }: CollectionAction): boolean {
 /**
  * Returns true if a stream can change from `now` to `later`. Entries are appended once and trimmed from the
  * front, so the current entries that a later read finds must be a suffix of `now` and a prefix of `later`.
- * Only streams need this rule, because the reply to an add does not reveal its position.
+ * The reply to an add does not reveal its position.
  */
 function streamMayBecome(now: readonly number[], later: readonly Element[]): boolean {
   const kept = later.filter(({ id }) => now.includes(id)).length;
   return now.slice(now.length - kept).every((id, at) => id === later[at]!.id);
+}
+
+/**
+ * Returns a test of whether a list can change from `now` to `later`. Elements are added only at the ends, so those that stay
+ * are adjacent and keep their order, and each of the others needs a request that removes it.
+ */
+function listMayBecome(
+  now: readonly number[],
+  remaining: readonly CollectionAction[],
+): (later: readonly Element[]) => boolean {
+  const removable = new Set<number>();
+  let unknownRemovals = 0;
+  for (const { deed, target, result } of remaining) {
+    if (deed === 'remove') removable.add(target);
+    else if (deed === 'clear') unknownRemovals = Number.POSITIVE_INFINITY;
+    else if (deed.startsWith('take') && result === undefined) unknownRemovals++;
+    for (const { id } of result?.popped ?? []) removable.add(id);
+  }
+  return (later) => {
+    const ids = later.map(({ id }) => id);
+    const kept = now.filter((id) => ids.includes(id));
+    const first = ids.indexOf(kept[0]!);
+    if (kept.some((id, at) => ids[first + at] !== id)) return false;
+    return now.filter((id) => !ids.includes(id) && !removable.has(id)).length <= unknownRemovals;
+  };
 }
 
 /** A request can see or pop only elements that exist now, or that a remaining request adds. */
@@ -151,11 +176,13 @@ function mayFitLater(
   const possible = new Set(now);
   for (const { deed, id, target } of remaining) possible.add(deed === 'again' ? target : id);
   const isPossible = ({ id }: Element): boolean => possible.has(id);
+  const isListPossible = remaining[0]?.family === 'list' ? listMayBecome(now, remaining) : () => true;
   return ({ family, result }) => {
     if (result === undefined) return true;
     if (!result.popped.every(isPossible)) return false;
     if (result.before === undefined) return true;
-    return result.before.every(isPossible) && (family !== 'stream' || streamMayBecome(now, result.before));
+    if (!result.before.every(isPossible)) return false;
+    return family === 'stream' ? streamMayBecome(now, result.before) : isListPossible(result.before);
   };
 }
 
