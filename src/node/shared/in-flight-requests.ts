@@ -99,10 +99,9 @@ export class InFlightRequests {
     return this.#requests.size >= tableFactor * requestsMax;
   }
 
-  /** Returns true if `count` more requests would leave half of both limits to clients. */
-  hasHalfLeft(requestsMax: number, count: number): boolean {
-    const unanswered = this.unanswered + count;
-    return 2 * unanswered <= requestsMax && 2 * (unanswered + this.#answered) <= tableFactor * requestsMax;
+  /** Returns true if clients use less than half of their limit, and could use all of it beside `count` more writes. */
+  hasRoomForBackground(requestsMax: number, count: number): boolean {
+    return 2 * this.unanswered < requestsMax && this.#answered + count <= (tableFactor - 1) * requestsMax;
   }
 
   /** Adds a request and assigns its id, which is never 0. */

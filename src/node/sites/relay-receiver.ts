@@ -19,7 +19,7 @@ export function receiveRelay(
   id: number,
   rows: readonly RelayedRow[],
 ): void {
-  const { plans, links, limits, now } = context;
+  const { plans, links, limits, inFlight, now } = context;
   const refusal = refusalOf(context, rows);
   if (refusal !== undefined) {
     const writer = links.writer(link);
@@ -36,7 +36,14 @@ export function receiveRelay(
     const policy = { r: 1, w, strict: false };
     observeRow(context, row);
     const request = { rowKey, body: BODY_TOMBSTONE, row, plan, policy, deadline, seen: undefined };
-    new QuorumWrite(context, { ...request, isRelayed: true, staysWithPrevious: at > 0 }, stored).start(true);
+    const write = new QuorumWrite(
+      context,
+      { ...request, isRelayed: true, staysWithPrevious: at > 0 },
+      stored,
+    );
+    write.start(true);
+    // No client waits for it.
+    inFlight.markAnswered(write);
   }
 }
 
@@ -47,7 +54,7 @@ function refusalOf(context: NodeContext, rows: readonly RelayedRow[]): ErrorCode
     throw new CodedError('protocol', 'none', 'a RELAY with a malformed row');
   if (!topology.has(self) || inFlight.closed) return 'unavailable';
   // Clients of this site come first. Anti-entropy brings the rows later.
-  if (!inFlight.hasHalfLeft(limits.requestsMax, rows.length)) return 'overloaded';
+  if (!inFlight.hasRoomForBackground(limits.requestsMax, rows.length)) return 'overloaded';
   if (rows.some(({ rowKey, row }) => !isRowIntact(rowKey, row))) return 'corrupt';
   const wall = context.wall();
   if (!rows.some(({ row }) => isRowTooFarAhead(context, row, wall))) return undefined;
