@@ -99,9 +99,13 @@ export class InFlightRequests {
     return this.#requests.size >= tableFactor * requestsMax;
   }
 
-  /** Returns true if clients use less than half of their limit, and could use all of it beside `count` more writes. */
+  /**
+   * Returns true if clients use less than half of their limit, and could use all of it beside `count` more writes. An idle
+   * node takes any number, since it would otherwise never take them.
+   */
   hasRoomForBackground(requestsMax: number, count: number): boolean {
-    return 2 * this.unanswered < requestsMax && this.#answered + count <= (tableFactor - 1) * requestsMax;
+    if (2 * this.unanswered >= requestsMax) return false;
+    return this.#answered === 0 || this.#answered + count <= (tableFactor - 1) * requestsMax;
   }
 
   /** Adds a request and assigns its id, which is never 0. */
