@@ -26,3 +26,9 @@ it('linearizable requests outlast the epochs and loans that take many round trip
     assert.deepEqual(runPlan(plan).findings, [], `seed ${seed}`);
   }
 });
+
+it('a write whose reply was lost to a flush is not retried for as long as a majority is live', () => {
+  const plan = drawPlan(1157, sitesBias(1157, false));
+  assert.ok(plan.strict && plan.churn && plan.ops.some(({ kind }) => kind === 'flush'));
+  assert.deepEqual(runPlan(plan).findings, []);
+});

@@ -376,7 +376,9 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     const isLeader = this.#route === 'leader';
     this.#endAttempt();
     this.#isInDoubt ||= error.outcome === 'unknown' && !this.#request.isReadOnly;
-    if (error.code === 'deadline-exceeded' && this.#extendBetweenSites()) {
+    // An unknown outcome before the deadline comes from a receipt without a reply, which a retry would find again.
+    const isFinal = error.outcome === 'unknown' && context.now() < this.deadline;
+    if (error.code === 'deadline-exceeded' && !isFinal && this.#extendBetweenSites()) {
       this.#refusal = error;
       this.#pause();
       return;
