@@ -32,3 +32,9 @@ it('a write whose reply was lost to a flush is not retried for as long as a majo
   assert.ok(plan.strict && plan.churn && plan.ops.some(({ kind }) => kind === 'flush'));
   assert.deepEqual(runPlan(plan).findings, []);
 });
+
+it('retries do not keep a narrow link between sites overloaded', () => {
+  const plan = drawPlan(3633, sitesBias(3633, false));
+  assert.ok(plan.strict && plan.network.queueFramesMax === 8);
+  assert.deepEqual(runPlan(plan).findings, []);
+});

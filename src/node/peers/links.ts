@@ -86,6 +86,8 @@ export class Links implements Liveness, MembershipActions {
   #flushes: FlushMarks = new FlushMarks();
   framesSent = 0;
   messagesSent = 0;
+  /** When a send queue was last full, in monotonic milliseconds. */
+  overflowedAt: number = Number.NEGATIVE_INFINITY;
   /** This node's topology epoch, sent in every frame. It is set shortly before the epoch is installed. */
   epoch = 0;
   /** True if a member spoke an earlier protocol on its latest connection. */
@@ -362,7 +364,9 @@ export class Links implements Liveness, MembershipActions {
       link.writer.take();
     }
     // The queue is full or the connection is closed. The frame is lost, so reconnect.
-    if (!sent) this.#transport.reset(id, 'send queue full');
+    if (sent) return;
+    this.overflowedAt = this.#now;
+    this.#transport.reset(id, 'send queue full');
   }
 
   /** @param version the connection's protocol version. */

@@ -541,10 +541,12 @@ export class RoutedRequest extends InFlightRequest implements Requester {
    * ballots and loans take several wide round trips each, and a request may need one after another.
    */
   #extendBetweenSites(): boolean {
-    const { wideRoundTripMs, isSiteLane, inFlight, now } = this.#dependencies.context;
+    const { wideRoundTripMs, isSiteLane, inFlight, links, now } = this.#dependencies.context;
     if (wideRoundTripMs === 0 || isSiteLane || inFlight.closed || !this.#request.isExtensible) return false;
     const mayRetry = this.#route === 'leader' || this.#request.isReadOnly;
     if (!mayRetry || now() - this.#startedAt >= retryForMs) return false;
+    // Retries would keep the link overloaded.
+    if (links.overflowedAt >= this.#startedAt) return false;
     const isLive = isLeaderQuorumLive(
       this.#plans.of(this.#unavailableSlot ?? this.#slot),
       this.#request.policy,
