@@ -46,6 +46,8 @@ interface Totals {
   passed: number;
   failed: number;
   skipped: string[];
+  /** The name and error of each failed test. */
+  failures: string[];
 }
 
 const bin = (name: string): string => join('node_modules', '.bin', name);
@@ -253,6 +255,19 @@ function endGroup(pid: number | undefined): void {
 /** Matches the reason of a test that was skipped for a missing program, and not for a limit of this machine. */
 const missingProgram = /not installed|no redis-py|no npm/i;
 
+/** The summary repeats the errors of so many failed tests, because a CI service may keep only the end of the output. */
+const repeated = { failuresMax: 5, linesMax: 20 } as const;
+
+/** Returns the name and the beginning of the error of each failed test in a TAP report. */
+function failuresIn(report: string): string[] {
+  return [...report.matchAll(/^( *)not ok \d+ - (.*)\n([\s\S]*?)\n\1 {2}\.\.\.$/gm)]
+    .filter(([, , , details]) => !details!.includes("failureType: 'subtestsFailed'"))
+    .map(([, , name, details]) => {
+      const error = details!.slice(details!.search(/^ *error:/m)).split('\n', repeated.linesMax);
+      return [name, ...error.map((line) => line.slice(0, 300))].join('\n');
+    });
+}
+
 /** Adds the tests (not the suites) of a TAP report to the totals, and returns a summary. */
 function count(report: string, good: boolean, totals: Totals): string {
   let text = '';
@@ -272,6 +287,7 @@ function count(report: string, good: boolean, totals: Totals): string {
     if (isFailure) failed += 1;
     totals.skipped.push(`${name}:${reason}${isFailure ? ' (counted as FAILED)' : ''}`);
   }
+  totals.failures.push(...failuresIn(text));
   totals.passed += passed;
   totals.failed += failed;
   return `${passed} passed, ${failed} failed`;
@@ -279,7 +295,7 @@ function count(report: string, good: boolean, totals: Totals): string {
 
 const seconds = (from: number): string => `${((performance.now() - from) / 1000).toFixed(1)} s`;
 
-const totals: Totals = { passed: 0, failed: 0, skipped: [] };
+const totals: Totals = { passed: 0, failed: 0, skipped: [], failures: [] };
 const lines: string[] = [];
 for (const [i, step] of steps.entries()) {
   console.log(`\n[${i + 1}/${steps.length}] ${step.name}`);
@@ -300,5 +316,6 @@ rmSync(scratch, { recursive: true, force: true });
 console.log(`\nTotal time ${seconds(startedAt)}, seed ${seed} (set DURE_TEST_SEED to change it)`);
 console.log(lines.join('\n'));
 for (const skipped of totals.skipped) console.log(`  skipped: ${skipped}`);
+for (const failure of totals.failures.slice(0, repeated.failuresMax)) console.log(`  failed: ${failure}`);
 console.log(`${totals.passed} passed, ${totals.failed} failed`);
 process.exitCode = totals.failed === 0 ? 0 : 1;

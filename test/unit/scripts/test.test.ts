@@ -30,7 +30,7 @@ test('the same seed draws the same, another draws another; a failure is counted'
   assert.notEqual(other.drew, first.drew);
   assert.notEqual(other.drew, '');
   assert.equal(other.code, 1);
-  assert.match(other.out, /seed -7 [\s\S]*\n0 passed, 1 failed\n$/);
+  assert.match(other.out, /seed -7 [\s\S]*\n {2}failed: .*\n *error: [\s\S]*\n0 passed, 1 failed\n$/);
 });
 
 test('a Redis of another version counts as missing: `npm test` names the skipped test, `npm test all` fails', (context) => {
