@@ -40,6 +40,9 @@ describe('values of 8 MiB', () => {
       silenceMaxMs: '20s',
       moveBytesPerSecond: '256MiB',
       repairShareMax: 0.5,
+      // Far below its budget, a node's peak memory depends on when it happens to collect garbage.
+      memoryBudgetBytes: '768MiB',
+      bufferedBytesMax: '256MiB',
     },
   });
   const clients: Redis[] = [];
