@@ -676,7 +676,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#inFlight.tick(now);
     for (const { requests } of this.#lanes) requests.tick(now);
     this.#site?.release();
-    this.#links.tick(now, this.#ports.clock.wall(), this.#replica.flushes);
+    // Both clocks are read together. Otherwise a slow step above would look like a jump of the wall clock.
+    this.#links.tick(this.monotonic(), this.wall(), this.#replica.flushes);
     this.#scans.sweep(now);
     this.#events.tick(now);
     this.#evictor.onTick(now);

@@ -6,6 +6,7 @@ import { byteString } from '../../../src/base/bytes.ts';
 import { policyFor } from '../../../src/coordinator/policy.ts';
 import { readinessOf } from '../../../src/http/health.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
+import { Requests } from '../../../src/node/requests/requests.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';
@@ -290,4 +291,11 @@ test('the offset waits for a member of protocol 6, and status names it', () => {
   cluster.mustWrite('n1', 'k', 'later');
   assert.equal(cluster.mustRead('n3', 'k'), 'later');
   cluster.finish();
+});
+
+test('a pause in the middle of a tick is not taken for a jump of the wall clock', (t) => {
+  const cluster = clusterOf();
+  t.mock.method(Requests.prototype, 'tick', () => cluster.advanceClocks(2000), { times: 1 });
+  cluster.node('n1').tick();
+  assert.ok(!cluster.seat('n1').events.includes('clock-skew-detected'));
 });
