@@ -72,7 +72,7 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'reply-before-delivery',
     'the wide leader replies before the replicas of the keys have the rows',
     leaderPath,
-    'else this.#deliver(delivery, content.rows, (error) => done(error, progress));',
+    'else this.#deliver(delivery, written, (error) => done(error, progress));',
     'else {\n          done(undefined, progress);\n          delivery.start(() => {});\n        }',
   ),
   mutant(

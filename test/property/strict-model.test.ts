@@ -14,6 +14,7 @@ describe('one strict slot', () => {
     ['with three owners', {}],
     ['with five', { nodes: 5 }],
     ['whose owners change', { isChanging: true }],
+    ['whose ballots outlast pages of the change', { isChanging: true, keepsBallots: true }],
   ] as const) {
     it(`${what} is linearizable`, () => assert.equal(firstFailure(options, 1, 12_000), undefined));
   }
@@ -35,6 +36,7 @@ describe('one strict slot', () => {
     ['three owners', {}],
     ['five', { nodes: 5 }],
     ['owners that change', { isChanging: true }],
+    ['ballots that outlast pages', { isChanging: true, keepsBallots: true }],
     ['a flush', { isFlushing: true }],
   ] as const) {
     it(`executes a retried request once, with ${what}`, () =>
@@ -64,6 +66,12 @@ describe('one strict slot', () => {
       assert.deepEqual([holds(seed, options), holds(seed, { ...options, mutant })], [true, false]);
     });
   }
+
+  it('is not with the mistake ballot-survives-switch', () => {
+    const options = { isChanging: true, keepsBallots: true };
+    const mutant = 'ballot-survives-switch';
+    assert.deepEqual([holds(242_050, options), holds(242_050, { ...options, mutant })], [true, false]);
+  });
 
   // The limits that docs/internals/consensus.md names.
   for (const [wish, options] of [

@@ -27,6 +27,12 @@ it('linearizable requests outlast the epochs and loans that take many round trip
   }
 });
 
+it('a client with request ids gets every reply during two membership changes', () => {
+  const plan = drawPlan(5741, sitesBias(5741, false));
+  assert.ok(plan.transfers && plan.strict && plan.churn!.changes.length === 2);
+  assert.deepEqual(runPlan(plan).findings, []);
+});
+
 it('a write whose reply was lost to a flush is not retried for as long as a majority is live', () => {
   const plan = drawPlan(1157, sitesBias(1157, false));
   assert.ok(plan.strict && plan.churn && plan.ops.some(({ kind }) => kind === 'flush'));

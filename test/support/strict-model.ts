@@ -17,6 +17,8 @@ export interface ModelOptions {
   readonly nodes?: 3 | 5;
   /** The owners go from 0, 1, 2 to 1, 2, 3 meanwhile. */
   readonly isChanging?: boolean;
+  /** A ballot outlasts a page that keeps the owners who are asked, as between sites. */
+  readonly keepsBallots?: boolean;
   /** Some node flushes meanwhile. Not while owners change. */
   readonly isFlushing?: boolean;
   /** Half of what SET and compare-and-set write expires, by clocks that differ by about as long as it lasts. */
@@ -290,6 +292,7 @@ class World {
   readonly #tick: number;
   readonly #isChanging: boolean;
   readonly #hasLearners: boolean;
+  readonly #keepsBallots: boolean;
   readonly #mutant: string | undefined;
   #now = 0;
   #questions = 0;
@@ -301,6 +304,7 @@ class World {
     this.#isChanging = isChanging;
     this.#count = isChanging ? 4 : nodes;
     this.#hasLearners = options.hasLearners ?? false;
+    this.#keepsBallots = options.keepsBallots ?? false;
     this.#mutant = mutant;
     this.origin = new Origin(this.#count);
     this.pipes = Array.from({ length: this.#count ** 2 }, () => []);
@@ -1063,7 +1067,26 @@ class World {
         for (const key of [0, 1]) this.merge(this.nodes[3]!, key, this.nodes[y]!.rows[key]!);
     }
     node.page = page;
-    if (this.isBusy(x) && (node.lane!.phase !== 'write' || node.lane!.page < page - 1)) this.giveUp(x);
+    const { lane } = node;
+    if (lane === undefined) return;
+    const hasSameReaders = page !== 2 || this.#has('ballot-survives-switch');
+    if (this.#keepsBallots && hasSameReaders && lane.r !== 0 && lane.page === page - 1)
+      this.#keepBallot(x, lane);
+    else if (this.isBusy(x) && (lane.phase !== 'write' || lane.page < page - 1)) this.giveUp(x);
+  }
+
+  /** The ballot outlasts its page. Its record in flight is sent again, and needs the quorum of the new page. */
+  #keepBallot(x: number, lane: Lane): void {
+    const { page } = this.nodes[x]!;
+    if (lane.phase === 'look' || lane.phase === 'ask' || !this.isOwner(x)) {
+      if (this.isBusy(x)) this.giveUp(x);
+      return;
+    }
+    Object.assign(lane, { page, applied: undefined });
+    if (lane.phase !== 'write') return;
+    Object.assign(lane, { heard: 0, refused: 0, record: { ...lane.record!, page } });
+    this.#sendAll(x, { t: 'write', record: lane.record, decided: lane.decided });
+    this.#takeOwn(x, lane, lane.record!);
   }
 }
 

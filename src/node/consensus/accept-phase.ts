@@ -28,6 +28,7 @@ import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
 import type { RecordRow } from '../../replica/record-rows.ts';
 import type { StoredWaiter } from '../../replica/write-batch.ts';
+import { WIDE_SLOT } from '../../ring/slots.ts';
 import { type Row, rowLogical, rowTime } from '../../rows/row.ts';
 import { markLane } from '../../wire/messages.ts';
 import type { WriteProgress } from '../api/api.ts';
@@ -52,7 +53,8 @@ import { writeOlderAccept } from './protocol-6.ts';
  * - `refused`: no acceptor accepted it.
  * - `in-doubt`: it is in doubt. Some acceptors may have accepted it, and the next ballot may
  *   commit it.
- * - `unsent`: it was not sent, because the epoch has changed since the ballot was won.
+ * - `unsent`: it was not sent, because the epoch has changed.
+ * - `interrupted`: a new epoch needs another quorum, and the ballot still holds. The record must be proposed again.
  * - `flushed`: it was computed before a flush. Some acceptors may have accepted it.
  * - `precondition-failed`: no acceptor accepted it, and a precondition failed on at least one.
  */
@@ -61,12 +63,15 @@ export type AcceptOutcome =
   | 'refused'
   | 'in-doubt'
   | 'unsent'
+  | 'interrupted'
   | 'flushed'
   | 'precondition-failed';
 
 /** A record built by `Leadership.nextRecord`, and how it is to be committed. */
 export interface Proposal extends ConditionalRecord {
   readonly leadership: Leadership;
+  /** That of the leadership when the record was proposed. Its preconditions and its delivery hold only then. */
+  readonly epoch: number;
   readonly w: number;
   /** How many requests wait for the record. */
   readonly requestCount: number;
@@ -74,6 +79,8 @@ export interface Proposal extends ConditionalRecord {
   readonly deadline: number;
   /** The record changes the loan number. */
   readonly changesLoan: boolean;
+  /** True after the outcome `interrupted`: some acceptors may hold the record already. */
+  readonly isRepeated: boolean;
   /** Set for a wide record with rows that the leader must deliver itself. */
   readonly delivery: Delivery | undefined;
   ended(outcome: AcceptOutcome, code: ErrorCode | undefined, progress: WriteProgress): void;
@@ -132,7 +139,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
   /** The replicas that have applied the committed rows. */
   #applied = 0;
   /** True if an acceptor may have accepted the record without acknowledging it, or may still do so. */
-  #isUncertain = false;
+  #isUncertain: boolean;
   #refusal: ErrorCode | undefined = undefined;
   /** True if an acceptor withheld its vote because of a later flush. */
   #isFlushed = false;
@@ -142,13 +149,14 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
   /** @param proposals several only as bundled by `ProposalQueue` */
   constructor(context: NodeContext, records: ConsensusLog, proposals: readonly Proposal[]) {
     super(latestDeadlineOf(proposals));
-    const { slot, preconditions, w } = proposals[0]!;
+    const { slot, preconditions, w, isRepeated } = proposals[0]!;
     const plan = context.plans.of(slot);
     this.#context = context;
     this.#records = records;
     this.#proposals = proposals;
     this.#encoded = encodeRecords(proposals);
     this.#isConditional = preconditions.length > 0;
+    this.#isUncertain = isRepeated;
     this.#newestRow = newestRowOf(proposals);
     this.#w = w;
     this.#plan = plan;
@@ -193,18 +201,15 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
   start(ranking?: FollowerRanking, isThrifty = false): void {
     const { inFlight } = this.#context;
     inFlight.add(this);
-    if (this.#plan.epoch !== this.#proposals[0]!.leadership.epoch) {
-      this.#report('unsent', undefined);
-      this.#end();
+    if (this.#plan.epoch !== this.#proposals[0]!.epoch) {
+      this.#endUnsent('unsent', undefined);
       return;
     }
     let live = this.#self;
     for (let left = this.#followers; left !== 0; left &= left - 1)
       if (this.#linkOf(left)?.live) live |= left & -left;
-    // The record is not sent at all, so the write fails with nothing written.
     if (inFlight.closed || !this.#isQuorum(live)) {
-      this.#report('refused', inFlight.closed ? 'unavailable' : undefined);
-      this.#end();
+      this.#endUnsent('refused', inFlight.closed ? 'unavailable' : undefined);
       return;
     }
     if (isThrifty && ranking !== undefined && !this.#plan.isStretched)
@@ -213,6 +218,12 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
     this.#send(this.#followers & ~this.#learners);
     if (!this.#isConditional) this.#acceptLocally();
     else this.#checkProgress();
+  }
+
+  /** Nothing was written, unless the record was sent in an earlier epoch. */
+  #endUnsent(outcome: AcceptOutcome, code: ErrorCode | undefined): void {
+    this.#report(this.#isUncertain ? 'in-doubt' : outcome, code);
+    this.#end();
   }
 
   #chooseLearners(voters: readonly NodeId[], live: number): void {
@@ -476,10 +487,18 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
   }
 
   /**
-   * A quorum of the old epoch may not be one of the new epoch, so the record is left to the next ballot.
+   * A quorum of the old epoch may not be one of the new epoch, and a wide record may have other rows to deliver. The records
+   * of a bundle cannot be repeated separately, because an acceptor applies all of them when one is committed.
    */
   override topologyChanged(): void {
-    this.#leaveInDoubt(undefined);
+    const { plans, topology } = this.#context;
+    const proposals = this.#proposals;
+    const isLeader = proposals.every(({ leadership }) => leadership.epoch === topology.epoch);
+    const isSteady = ({ slot }: Proposal): boolean => slot !== WIDE_SLOT && plans.of(slot).otherMask === 0;
+    if (isLeader && this.#plan.otherMask === 0 && proposals.every(isSteady)) return;
+    const mayRepeat = isLeader && proposals.length === 1 && !this.#isConditional;
+    this.#report(mayRepeat ? 'interrupted' : 'in-doubt', undefined);
+    this.#end();
   }
 
   #stopWaitingFor(peer: number): void {

@@ -116,8 +116,10 @@ export class LeadershipCheck extends InFlightRequest {
     if (this.#confirmed.has(peer)) this.#finish('outbid');
   }
 
+  /** A ballot that outlasts its epoch has the same read replicas, so their confirmations still count. */
   override topologyChanged(): void {
-    this.#finish('outbid');
+    const isKept = this.#leadership.epoch === this.#context.topology.epoch;
+    if (!isKept || this.#preconditions.length > 0) this.#finish('outbid');
   }
 
   override expire(): void {

@@ -85,7 +85,8 @@ interface LatestVersion {
 /** The result of a successful prepare phase: this node leads every slot of the group. */
 export interface PreparedBallot {
   readonly ballot: Ballot;
-  readonly epoch: number;
+  /** The latest epoch in which the ballot holds. See `SlotConsensus.topologyChanged`. */
+  epoch: number;
   /** Monotonic milliseconds. */
   readonly preparedAt: number;
   /** `SlotConsensus.fence` as raised for this ballot. */
@@ -117,7 +118,6 @@ export class Leadership implements PendingRows {
   readonly slot: number;
   readonly prepared: PreparedBallot;
   readonly ballot: Ballot;
-  readonly epoch: number;
   /** The number of the latest proposed record. */
   number = 0;
   /** Rows that a write quorum may not have applied yet. The next record must carry them (invariant 3). */
@@ -152,7 +152,6 @@ export class Leadership implements PendingRows {
   constructor(prepared: PreparedBallot, slot: number, known: LatestVersions) {
     this.#latestVersions = known;
     this.prepared = prepared;
-    this.epoch = prepared.epoch;
     this.slot = slot;
     this.ballot = prepared.ballot;
     const found = prepared.recovered.get(slot);
@@ -161,6 +160,10 @@ export class Leadership implements PendingRows {
     this.receipts = found?.receipts ?? '';
     this.fence = prepared.fence;
     this.loan = found?.loan ?? 0;
+  }
+
+  get epoch(): number {
+    return this.prepared.epoch;
   }
 
   /** False once the slot has been lent: the wide leader may have used timestamps that no promise reported. */

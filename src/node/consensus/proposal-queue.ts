@@ -52,12 +52,12 @@ export class ProposalQueue {
   }
 
   add(proposal: Proposal): void {
-    const { slot, leadership, record, changesLoan, delivery } = proposal;
+    const { slot, epoch, record, changesLoan, delivery, isRepeated } = proposal;
     const { plans, links } = this.#context;
     const plan = plans.of(slot);
-    const isSteady = leadership.epoch === plan.epoch && plan.otherMask === 0 && !links.hasOlderPeer;
+    const isSteady = epoch === plan.epoch && plan.otherMask === 0 && !links.hasOlderPeer;
     const mayShare = isSteady && delivery === undefined && (record.rows.length > 0 || changesLoan);
-    if (!mayShare || recordBytes(record) > recordBytesMax) {
+    if (!mayShare || isRepeated || recordBytes(record) > recordBytesMax) {
       new AcceptPhase(this.#context, this.#records, [proposal]).start();
       return;
     }

@@ -28,6 +28,7 @@ import { readFlushMarks } from '../../replica/flush-marks.ts';
 import { SLOT_COUNT, WIDE_SLOT } from '../../ring/slots.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { isRowIntact, TIMESTAMP_BYTES, TIMESTAMP_NONE } from '../../rows/row.ts';
+import type { Topology } from '../../topology/topology.ts';
 import {
   ACCEPT,
   BUNDLE,
@@ -635,22 +636,41 @@ export class SlotConsensus implements FamilyHandler {
 
   // Membership changes and timers.
 
-  /** Drops the acceptor state of slots that this node no longer replicates. Ballots end with their epoch. */
-  topologyChanged(): void {
-    const { plans } = this.#context;
+  /** True where a new ballot takes wide round trips, so that one is kept whenever that is safe. */
+  get #keepsBallots(): boolean {
+    const { topology, isSiteLane } = this.#context;
+    return topology.hasSites && !isSiteLane;
+  }
+
+  /**
+   * Drops the acceptor state of slots that this node no longer replicates. A ballot may outlast its epoch if the next one
+   * has the same read replicas: a majority of them has promised it, and every commit needs a majority of them.
+   */
+  topologyChanged(before: Topology): void {
+    const { plans, topology } = this.#context;
     this.#records.retainOwned((slot) => plans.of(slot).selfIsTarget);
-    this.#dropBallots();
+    if (!this.#keepsBallots || !before.hasSites) this.#dropBallots();
+    for (const [group, prepared] of this.#preparedBallots.entries()) {
+      if (prepared === undefined) continue;
+      const slot = group * this.#records.groupSlots;
+      const { replicas, selfIsTarget } = plans.of(slot);
+      const earlier = before.read.preferenceListOfPartition(before.read.partitionOfSlot(slot));
+      const hasSameReaders =
+        earlier.length === replicas.length && earlier.every((id) => replicas.includes(id));
+      if (prepared.epoch + 1 === topology.epoch && hasSameReaders && selfIsTarget) prepared.epoch++;
+      else this.#setBallot(group, undefined);
+    }
     this.#highestRounds.clear();
     this.#leaderSeenAt.fill(Number.NEGATIVE_INFINITY);
   }
 
   /**
    * Drops ballots: a node that was partitioned may have been outbid. Each group prepares again before its next write.
-   * Between sites that takes several wide round trips, so a group keeps its ballot while this node reaches a majority.
+   * Between sites, a group keeps its ballot while this node reaches a majority.
    */
   livenessChanged(): void {
-    const { topology, isSiteLane, plans } = this.#context;
-    if (isSiteLane || !topology.hasSites) {
+    const { plans } = this.#context;
+    if (!this.#keepsBallots) {
       this.#dropBallots();
       return;
     }

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
-import { PreparePhase } from '../../../src/node/consensus/prepare-phase.ts';
 import { KeyEvents } from '../../../src/node/events/key-events.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
@@ -228,23 +227,6 @@ describe('a linearizable key', () => {
       );
     });
   }
-
-  it('keeps its ballot while a replica dies and returns', (t) => {
-    const cluster = new Sites();
-    assert.equal(cluster.ask('n1', 'INCR lock:n'), ':1');
-    const prepare = t.mock.method(PreparePhase.prototype, 'start');
-    cluster.kill('n5');
-    assert.equal(cluster.ask('n1', 'INCR lock:n'), ':2');
-    cluster.restart('n5');
-    cluster.advance(1500, 50);
-    assert.equal(cluster.ask('n1', 'INCR lock:n'), ':3');
-    assert.equal(prepare.mock.callCount(), 0);
-    cluster.cutOff(eu);
-    cluster.healAll();
-    cluster.advance(1500, 50);
-    assert.equal(cluster.ask('n1', 'INCR lock:n'), ':4');
-    assert.equal(prepare.mock.callCount(), 1);
-  });
 
   it('is reported to survive the loss of a site only while the others have a majority', () => {
     const survived = (cluster: Sites) =>

@@ -21,7 +21,7 @@ import { appended } from '../../../base/short-list.ts';
 import { STEP_ITEMS, type Steps } from '../../../base/steps.ts';
 import { reachableNodes } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../../../coordinator/policy.ts';
-import { isLent, type RecordId } from '../../../replica/consensus-record.ts';
+import { type ConsensusRecord, isLent, type RecordId } from '../../../replica/consensus-record.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
 import { NO_ROWS, type RecordRow, rowIn } from '../../../replica/record-rows.ts';
 import { WIDE_SLOT } from '../../../ring/slots.ts';
@@ -560,8 +560,11 @@ export class LeaderPath implements CommitPath {
       this.#listener.ended('retry');
       return;
     }
+    // Whether preconditions suffice depends on the epoch.
+    const { epoch } = this.#leadership!;
     this.#listener.runSteps(this.#rowsOf(states), (thrown, rows, isStale) => {
-      if (rows !== undefined && !isStale) this.#proposeRows(states, executed, rows);
+      if (rows !== undefined && !isStale && epoch === this.#leadership!.epoch)
+        this.#proposeRows(states, executed, rows);
       else if (thrown !== undefined && !(thrown instanceof CodedError)) throw thrown;
       else {
         this.#evict(states);
@@ -718,10 +721,24 @@ export class LeaderPath implements CommitPath {
   ): void {
     const changesLoan = content.loan !== leadership.loan;
     const record = leadership.nextRecord(content);
+    this.#sendRecord(leadership, record, content.rows, preconditions, changesLoan, done);
+  }
+
+  /** @param written the rows of the record that the batch wrote */
+  #sendRecord(
+    leadership: Leadership,
+    record: ConsensusRecord,
+    written: readonly RecordRow[],
+    preconditions: readonly Precondition[],
+    changesLoan: boolean,
+    done: ProposeDone,
+    isRepeated = false,
+  ): void {
     const delivery = this.#borrowed && deliveryOf(this.#context, leadership, record.rows, this.#w);
     this.#consensus.propose({
       slot: this.#slot,
       leadership,
+      epoch: leadership.epoch,
       record,
       lastCommitted: leadership.lastCommitted,
       preconditions,
@@ -729,14 +746,17 @@ export class LeaderPath implements CommitPath {
       requestCount: this.#requestCount,
       deadline: this.#deadline,
       changesLoan,
+      isRepeated,
       delivery,
       ended: (outcome, code, progress) => {
         this.#consensus.proposalEnded(this.#slot, outcome);
         if (outcome === 'committed' && this.loans?.leadership === leadership) this.loans.onCommitted(record);
-        if (outcome !== 'committed')
-          this.#onRejected(leadership, record, content.rows.length > 0, { outcome, code }, done);
+        if (outcome === 'interrupted')
+          this.#sendRecord(leadership, record, written, NO_PRECONDITIONS, changesLoan, done, true);
+        else if (outcome !== 'committed')
+          this.#onRejected(leadership, record, written.length > 0, { outcome, code }, done);
         else if (delivery === undefined) done(undefined, progress);
-        else this.#deliver(delivery, content.rows, (error) => done(error, progress));
+        else this.#deliver(delivery, written, (error) => done(error, progress));
       },
     });
   }
@@ -770,7 +790,7 @@ export class LeaderPath implements CommitPath {
     { outcome, code }: { readonly outcome: AcceptOutcome; readonly code: ErrorCode | undefined },
     done: ProposeDone,
   ): void {
-    if (outcome === 'flushed' || outcome === 'precondition-failed') {
+    if (outcome === 'flushed' || outcome === 'precondition-failed' || outcome === 'unsent') {
       leadership.withdraw(record);
       if (outcome === 'flushed' && hasWrites) this.#supersede(leadership, done);
       else done('retry');
@@ -778,7 +798,7 @@ export class LeaderPath implements CommitPath {
     }
     this.#consensus.stepDown(leadership);
     if (outcome === 'refused') done(this.#refusalError(code));
-    else done(outcome === 'unsent' || !hasWrites ? 'retry' : this.#inDoubtError());
+    else done(hasWrites ? this.#inDoubtError() : 'retry');
   }
 
   /**
