@@ -3,7 +3,8 @@
  * processes with the commands, files and hooks of its manifest (`test/support/fake-kubelet.ts`), and the API server is
  * a fake one that knows the size of the StatefulSet. Founders found, a load brings a pod that joins, without it that
  * pod leaves; and pods taken away by hand, two at once, leave by their preStop hooks. Volumes outlive their pods.
- * Joining and leaving also work with a password, TLS between nodes, and required mutual TLS for clients.
+ * Joining and leaving also work with a password, TLS between nodes, and required mutual TLS for clients. A second
+ * release joins as another site, which has its own autoscaler.
  */
 
 import assert from 'node:assert/strict';
@@ -20,7 +21,7 @@ import { FakeKubernetes } from '../support/fake-kubernetes.ts';
 import { renderChart, type Values } from '../support/helm.ts';
 import { OpenLoop } from '../support/open-loop.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, Started } from '../support/process.ts';
+import { DURE, run, Started } from '../support/process.ts';
 import { skipWithout } from '../support/tools.ts';
 import { until } from '../support/wait.ts';
 
@@ -33,7 +34,7 @@ interface Rendered extends PodSet {
   readonly settings: string;
 }
 
-function render(base: number, more: Values = {}, secrets: Secrets = {}): Rendered {
+function render(base: number, more: Values = {}, secrets: Secrets = {}, release = 'shop'): Rendered {
   const ports = { resp: base, peer: base + 1000, http: base + 2000 };
   const settings = {
     nodesMin: 3,
@@ -46,16 +47,17 @@ function render(base: number, more: Values = {}, secrets: Secrets = {}): Rendere
     intervalMs: 500,
   };
   const values = { ports, autoscaler: { enabled: true, settings }, stop: { drainGrace: '0s' } };
-  const manifests = renderChart({ ...values, ...more });
+  const manifests = renderChart({ ...values, ...more }, release);
   const find = (kind: string, name: string): unknown =>
     manifests.find((each) => each.kind === kind && each.metadata.name === name);
-  const deployment = find('Deployment', 'shop-autoscaler') as V1Deployment;
-  const ofAutoscaler = find('ConfigMap', 'shop-autoscaler') as PodSet['configMap'];
+  const deployment = find('Deployment', `${release}-autoscaler`) as V1Deployment;
+  const ofAutoscaler = find('ConfigMap', `${release}-autoscaler`) as PodSet['configMap'];
   return {
-    statefulSet: find('StatefulSet', 'shop') as PodSet['statefulSet'],
-    configMap: find('ConfigMap', 'shop') as PodSet['configMap'],
+    statefulSet: find('StatefulSet', release) as PodSet['statefulSet'],
+    configMap: find('ConfigMap', release) as PodSet['configMap'],
     namespace,
     secrets,
+    subnet: release === 'shop' ? 1 : 2,
     autoscaler: deployment.spec!.template.spec!,
     settings: ofAutoscaler.data['settings.yaml']!,
   };
@@ -79,10 +81,13 @@ async function isReady(ordinal: number, port: number): Promise<boolean> {
   return answer.status === 200;
 }
 
-function startAutoscaler({ autoscaler, settings, secrets }: Rendered, folder: string): Started {
+function startAutoscaler(
+  { autoscaler, settings, secrets, statefulSet, subnet }: Rendered,
+  folder: string,
+): Started {
   const translate = (text: string): string =>
     text
-      .replace('shop.data.svc', FakeKubelet.addressOf(0))
+      .replace(`${statefulSet.metadata.name}.data.svc`, FakeKubelet.addressOf(0, subnet))
       .replace('/etc/dure', join(folder, 'etc'))
       .replace('*:9371', '127.0.0.1:0');
   mkdirSync(join(folder, 'etc'));
@@ -216,4 +221,68 @@ test('pods join and leave with a password and TLS everywhere', { skip: skipWitho
     await server.close();
     rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
   }
+});
+
+test('a second release joins as a site, and its autoscaler scales only that site', {
+  skip: skipWithout('helm'),
+}, async (t) => {
+  const root = mkdtempSync(join(tmpdir(), 'dure-kubernetes-'));
+  const base = await freePortBase(1);
+  const through = `${FakeKubelet.addressOf(0)}:${base + 2000}`;
+  const releases: { server: FakeKubernetes; kubelet: FakeKubelet }[] = [];
+  let autoscaler: Started | undefined;
+  let load: OpenLoop | undefined;
+  t.after(async () => {
+    load?.close();
+    await autoscaler?.end('SIGTERM');
+    await Promise.all(releases.map(({ kubelet }) => kubelet.close()));
+    await Promise.all(releases.map(({ server }) => server.close()));
+    rmSync(root, { recursive: true, force: true, maxRetries: 3 });
+  });
+  const install = async (release: string, site: Values) => {
+    const folder = join(root, release);
+    const rendered = render(base, { site }, {}, release);
+    const server = await FakeKubernetes.start(3, namespace, release);
+    mkdirSync(folder);
+    writeFileSync(join(folder, 'kubeconfig'), server.config.exportConfig());
+    const kubelet = new FakeKubelet(rendered, server, folder);
+    releases.push({ server, kubelet });
+    return { folder, rendered, server, kubelet };
+  };
+  const reach = (wanted: string): Promise<void> =>
+    until(
+      async () => (await membersAt(base + 2000)) === wanted,
+      () => `${wanted}: ${autoscaler?.stdout}\n${releases.at(-1)!.kubelet.pod(0).output.slice(-2000)}`,
+      2 * patienceMs,
+    );
+  const addSite = async (name: string): Promise<void> => {
+    const { code, stdout, stderr } = await run([...DURE, 'site', 'add', name, '--node', through], {
+      timeoutMs: 2 * patienceMs,
+    });
+    assert.equal(code, 0, stdout + stderr);
+  };
+
+  await install('shop', { name: 'eu' });
+  await until(
+    async () =>
+      (await Promise.all([0, 1, 2].map((i) => isReady(i, base + 2000).catch(() => false)))).every(Boolean),
+    'three founders',
+    patienceMs,
+  );
+  await addSite('eu');
+  const west = await install('west', { name: 'us', join: [through] });
+  const six = `${three} west-0 west-1 west-2`;
+  await reach(six);
+  await addSite('us');
+  autoscaler = startAutoscaler(west.rendered, west.folder);
+  load = new OpenLoop([base], FakeKubelet.addressOf(0, west.rendered.subnet));
+  load.rate = 3 * target * 1.4;
+  await reach(`${six} west-3`);
+  assert.equal(west.server.replicas, 4);
+  load.rate = target;
+  await reach(six);
+  await until(() => west.kubelet.pods.length === 3, 'the pod is gone', patienceMs);
+  await load.end();
+  assert.deepEqual(load.failures, []);
+  assert.equal(await load.lost(), 0);
 });

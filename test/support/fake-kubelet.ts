@@ -2,7 +2,7 @@
  * A make-believe StatefulSet: runs the pods of a rendered chart as processes, as many as the fake API server says.
  *
  * What the manifest says is done: command, environment, ConfigMap, secrets, restarts, the preStop hook, and
- * whether the volume goes with a pod that is one too many. A pod has an address of its own on loopback (127.0.1.N) in place
+ * whether the volume goes with a pod that is one too many. A pod has an address of its own on loopback (127.0.SUBNET.N) in place
  * of its DNS name, and folders of its own in place of `/etc/dure`, `/data` and `/tmp`.
  */
 
@@ -28,6 +28,8 @@ export interface PodSet {
   readonly configMap: Manifest & { readonly data: Readonly<Record<string, string>> };
   readonly namespace: string;
   readonly secrets: Secrets;
+  /** Differs between releases that run together. */
+  readonly subnet: number;
 }
 
 interface Pod {
@@ -65,8 +67,12 @@ export class FakeKubelet {
     this.#loop = this.#run();
   }
 
-  static addressOf(ordinal: number): string {
-    return `127.0.1.${ordinal + 1}`;
+  static addressOf(ordinal: number, subnet = 1): string {
+    return `127.0.${subnet}.${ordinal + 1}`;
+  }
+
+  #addressOf(ordinal: number): string {
+    return FakeKubelet.addressOf(ordinal, this.#set.subnet);
   }
 
   get pods(): readonly string[] {
@@ -117,9 +123,9 @@ export class FakeKubelet {
       PATH: `${join(this.#folder, 'bin')}:${process.env.PATH}`,
       KUBECONFIG: join(this.#folder, 'kubeconfig'),
       // All pods are on one machine here: each listens at its own address.
-      DURE_BIND: FakeKubelet.addressOf(ordinal),
+      DURE_BIND: this.#addressOf(ordinal),
     };
-    const fields = { 'metadata.name': name, 'status.podIP': FakeKubelet.addressOf(ordinal) };
+    const fields = { 'metadata.name': name, 'status.podIP': this.#addressOf(ordinal) };
     const provided = provide(statefulSet.spec.template.spec, this.#set.secrets, translate, fields);
     Object.assign(env, provided);
     const pod: Pod = { name, folder, env, process: undefined, isEnding: false, exits: [], output: [] };
@@ -138,8 +144,8 @@ export class FakeKubelet {
     const names = new RegExp(`\\b${name}-(\\d+)\\.${statefulSet.spec.serviceName}\\.${namespace}\\.svc`, 'g');
     return (text) =>
       text
-        .replaceAll(names, (_, digits: string) => FakeKubelet.addressOf(Number(digits)))
-        .replaceAll('127.0.0.1:', `${FakeKubelet.addressOf(ordinal)}:`)
+        .replaceAll(names, (_, digits: string) => this.#addressOf(Number(digits)))
+        .replaceAll('127.0.0.1:', `${this.#addressOf(ordinal)}:`)
         .replaceAll('/tmp/', `${folder}/tmp/`)
         .replaceAll('/etc/dure', `${folder}/etc`)
         .replaceAll('/data', `${folder}/data`);

@@ -17,11 +17,11 @@ export interface Manifest {
 }
 
 /**
- * The objects of the release `shop` in the namespace `data`, from `helm template`, which contacts no cluster.
+ * The objects of a release in the namespace `data`, from `helm template`, which contacts no cluster.
  * @throws Error with Helm's message
  */
-export function renderChart(values: Values = {}): Manifest[] {
-  const args = ['template', 'shop', CHART, '--namespace=data', '--kube-version=1.27.0', '--values=-'];
+export function renderChart(values: Values = {}, release = 'shop'): Manifest[] {
+  const args = ['template', release, CHART, '--namespace=data', '--kube-version=1.27.0', '--values=-'];
   const options = { input: JSON.stringify(values), encoding: 'utf8' } as const;
   const { status, stdout, stderr } = spawnSync(reference('helm'), args, options);
   if (status !== 0) throw new Error(stderr);
