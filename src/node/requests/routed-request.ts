@@ -99,8 +99,11 @@ const returnsMax = 4;
  * arrive in time for its next bundle.
  */
 const pacedAttemptsMin = 2;
-/** How often the wide leader may send a request back to its slot before it has to run it. */
-const slotReturnsMax = 6;
+/**
+ * How often the wide leader may send a request back to its slot before it has to run it. Between sites each time costs
+ * wide round trips, during which another transaction is likely to borrow the slot again.
+ */
+const slotReturnsMax = { withinSite: 6, betweenSites: 1 };
 const siteChangesMax = 2;
 /** A request in doubt is retried only while its receipt would certainly still exist. */
 const retryForMs = (2 * RECEIPTS_KEPT_MS) / 3;
@@ -402,12 +405,18 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     else this.#tryNext();
   }
 
+  get #slotReturnsMax(): number {
+    const { plans, wideRoundTripMs } = this.#dependencies.context;
+    const crossesSites = wideRoundTripMs > 0 || this.#plans !== plans;
+    return crossesSites ? slotReturnsMax.betweenSites : slotReturnsMax.withinSite;
+  }
+
   /** Handles the reasons that concern the wide leader. No attempt has been executed. */
   #reroute({ reason, slot }: ReturnedRequest): void {
     this.#isInDoubt = false;
     this.#spansSlots ||= reason === 'cross-slot';
     if (reason === 'lent' || reason === 'cross-slot') {
-      this.#enter(this.#spansSlots || this.#slotReturns >= slotReturnsMax ? 'wide' : 'lent');
+      this.#enter(this.#spansSlots || this.#slotReturns >= this.#slotReturnsMax ? 'wide' : 'lent');
       this.#tryNext();
     } else if (reason === 'slot-unavailable') {
       const message = `too few replicas of slot ${slot} can be reached; nothing was written`;

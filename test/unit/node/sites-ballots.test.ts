@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PreparePhase } from '../../../src/node/consensus/prepare-phase.ts';
 import { Links } from '../../../src/node/peers/links.ts';
+import { Loans } from '../../../src/node/requests/wide/loans.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
@@ -94,22 +95,28 @@ describe('a ballot between sites', () => {
   });
 });
 
-describe('a large collection in a borrowed slot, between sites', () => {
-  for (const [name, idleMs, borrowedAfter] of [
-    ['is loaded by the wide leader while transactions share the slot', 0, 2],
-    ['goes back to its own leader otherwise', 1000, 1],
+describe('a request for a large collection whose slot stays lent', () => {
+  for (const [name, prefix, origin, roundTripMs, returns] of [
+    ['six times within its site', 'job:', 'n4', 0, 6],
+    ['once if its home is another site', 'job:', 'n1', 0, 1],
+    ['once if it is linearizable', 'lock:', 'n1', 80, 1],
   ] as const) {
-    it(name, (t) => {
-      t.mock.getter(Links.prototype, 'wideRoundTripMs', () => 80);
+    it(`is sent back by the wide leader ${name}`, (t) => {
+      t.mock.getter(Links.prototype, 'wideRoundTripMs', () => roundTripMs);
       const cluster = new Sites(undefined, { crossSlot: 'atomic' });
-      const wide = cluster.table.preferenceList(WIDE_SLOT)[0]!;
-      const tag = keyWhere(cluster, ([leader]) => leader !== wide);
+      const leadersOf = (replicas: readonly string[]) => [
+        replicas[0],
+        replicas.find((id) => us.includes(id)),
+      ];
+      const wide = leadersOf(cluster.table.preferenceList(WIDE_SLOT));
+      const tag = keyWhere(cluster, (replicas) => leadersOf(replicas).every((id) => !wide.includes(id)));
       const elements = Array.from({ length: 2000 }, (_, at) => `element-${at}`).join(' ');
-      assert.equal(cluster.ask('n4', `RPUSH lock:{${tag}}list ${elements}`), ':2000');
-      assert.equal(cluster.ask('n4', `MSETNX lock:{${tag}}a 1 lock:b 2`), ':1');
-      cluster.advance(idleMs, 50);
-      assert.equal(cluster.ask('n4', `RPUSH lock:{${tag}}list last`), ':2001');
-      assert.equal(cluster.node(wide).figures().slotsBorrowed, borrowedAfter);
+      assert.equal(cluster.ask(origin, `RPUSH ${prefix}{${tag}}list ${elements}`), ':2000');
+      assert.equal(cluster.ask(origin, `MSETNX ${prefix}{${tag}}a 1 ${prefix}b 2`), ':1');
+      // The return never begins, as if other transactions kept using the slot.
+      const giveBack = t.mock.method(Loans.prototype, 'giveBack', () => {});
+      assert.equal(cluster.ask(origin, `RPUSH ${prefix}{${tag}}list last`), ':2001');
+      assert.equal(giveBack.mock.callCount(), returns);
     });
   }
 });
