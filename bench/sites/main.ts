@@ -119,13 +119,17 @@ async function compareLatency(single: DevCluster, sites: DevCluster): Promise<vo
 async function timeLinearizable(cluster: DevCluster): Promise<void> {
   for (const site of ['a', 'b']) {
     const [client] = cluster.connect(site);
-    const keys = Array.from({ length: 10 }, (_, at) => `lock:${site}${at}`);
-    for (const kind of ['first', 'later']) {
+    const keys = Array.from({ length: 10 }, (_, at) => `lock:{${site}${at}}`);
+    const writes: Record<string, (key: string) => Promise<unknown>> = {
+      'first SET': (key) => client!.set(key, 1),
+      'later SET': (key) => client!.set(key, 2),
+      'INCR of a cached key': (key) => client!.incr(key),
+      'SET NX of a new key': (key) => client!.set(`${key}new`, 1, 'NX'),
+    };
+    for (const [name, write] of Object.entries(writes)) {
       const times: number[] = [];
-      for (const key of keys) times.push(await timed(() => client!.set(key, kind)));
-      console.log(
-        `${kind} linearizable SET at ${site}: ${(median(times) / roundTripMs).toFixed(2)} round trips`,
-      );
+      for (const key of keys) times.push(await timed(() => write(key)));
+      console.log(`linearizable ${name} at ${site}: ${(median(times) / roundTripMs).toFixed(2)} round trips`);
     }
   }
 }
