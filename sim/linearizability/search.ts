@@ -23,6 +23,7 @@
  *   also works without them there. All dead states are equivalent. A state that remaining reads need is not
  *   left unless a write can restore it. A lost write is linearized only if a read sees it at once, and never
  *   if it is dead.
+ * - A write is as good as dead if all remaining reads of its value are candidates. They are linearized right after it.
  *
  * A search that reaches its limits returns `unknown`.
  */
@@ -221,7 +222,7 @@ class Search<S extends KeyValue, A> {
     const state = this.#model.step(this.#state, this.#actionOf(bit));
     if (state === undefined || this.#hasEarlierDuplicate(bit)) return false;
     const frame = { entry: call, state: this.#state, valueNow: this.#valueNow, mark: this.#trail.length };
-    if (isRegister && this.#readsLeft[value]! > 0) this.#linearizeDeadWrites();
+    if (isRegister && this.#readsLeft[value]! > 0) this.#linearizeDeadWrites(value);
     this.#lift(call);
     this.#state = state;
     this.#valueNow = value;
@@ -261,17 +262,34 @@ class Search<S extends KeyValue, A> {
     this.#linearizeDeadWrites();
   }
 
-  /** Linearizes all candidate completed writes whose values no remaining read returns. */
-  #linearizeDeadWrites(): void {
+  /**
+   * Linearizes all candidate completed writes whose values no read returns, other than candidates, and those reads.
+   * @param next the value that is about to be written, whose reads must stay
+   */
+  #linearizeDeadWrites(next: number = DEAD): void {
     const timeline = this.#timeline;
     for (let entry = timeline.next(0); timeline.isCall(entry); entry = timeline.next(entry)) {
       this.#steps++;
       const bit = timeline.bitOf(entry);
-      if (this.#isRead[bit] === 1 || bit >= this.#returning) continue;
-      if (this.#readsLeft[this.#valueOf[bit]!]! > 0) continue;
-      this.#lift(entry);
-      entry = timeline.previous(entry);
+      const value = this.#valueOf[bit]!;
+      if (this.#isRead[bit] === 1 || bit >= this.#returning || value === next) continue;
+      const reads = this.#readsLeft[value] === 0 ? [] : this.#candidateReadsOf(value);
+      if (reads.length < this.#readsLeft[value]!) continue;
+      for (const call of [entry, ...reads]) this.#lift(call);
+      // Earlier writes may qualify now, because more reads have become candidates.
+      entry = 0;
     }
+  }
+
+  #candidateReadsOf(value: number): number[] {
+    const timeline = this.#timeline;
+    const reads: number[] = [];
+    for (let entry = timeline.next(0); timeline.isCall(entry); entry = timeline.next(entry)) {
+      this.#steps++;
+      const bit = timeline.bitOf(entry);
+      if (this.#isRead[bit] === 1 && this.#valueOf[bit] === value) reads.push(entry);
+    }
+    return reads;
   }
 
   /** Returns true if the model shows that a remaining completed operation can never be linearized. */

@@ -208,6 +208,17 @@ describe('the search for a linearization of a register', () => {
     assert.equal(search(REGISTER, [...deletes, ...pairs(31)], tight).verdict, 'violated');
   });
 
+  it('does not try the orders of concurrent writes that are each read at once', () => {
+    const pairs = Array.from({ length: 30 }, (_, i) => [write(i + 1), read(i + 1)]).flat();
+    const operations = [
+      ...pairs.map((action, invoke) => ({ action, invoke, return: 100 + invoke })),
+      { action: read(null), invoke: 200, return: 201 },
+    ];
+    const { verdict, configurations } = search(REGISTER, operations);
+    assert.equal(verdict, 'violated');
+    assert.ok(configurations < 100, `${configurations}`);
+  });
+
   it('agrees with the test of zones on thousands of random histories', () => {
     const prng = new Prng(5);
     const counts = { yes: 0, no: 0 };
