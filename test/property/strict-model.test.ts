@@ -14,7 +14,7 @@ describe('one strict slot', () => {
     ['with three owners', {}],
     ['with five', { nodes: 5 }],
     ['whose owners change', { isChanging: true }],
-    ['whose ballots outlast pages of the change', { isChanging: true, keepsBallots: true }],
+    ['whose ballots outlast epochs', { isChanging: true, keepsBallots: true }],
   ] as const) {
     it(`${what} is linearizable`, () => assert.equal(firstFailure(options, 1, 12_000), undefined));
   }
@@ -36,7 +36,7 @@ describe('one strict slot', () => {
     ['three owners', {}],
     ['five', { nodes: 5 }],
     ['owners that change', { isChanging: true }],
-    ['ballots that outlast pages', { isChanging: true, keepsBallots: true }],
+    ['ballots that outlast epochs', { isChanging: true, keepsBallots: true }],
     ['a flush', { isFlushing: true }],
   ] as const) {
     it(`executes a retried request once, with ${what}`, () =>

@@ -17,7 +17,7 @@ export interface ModelOptions {
   readonly nodes?: 3 | 5;
   /** The owners go from 0, 1, 2 to 1, 2, 3 meanwhile. */
   readonly isChanging?: boolean;
-  /** A ballot outlasts a page that keeps the owners who are asked, as between sites. */
+  /** A ballot continues into an epoch with the same read replicas, as between sites. */
   readonly keepsBallots?: boolean;
   /** Some node flushes meanwhile. Not while owners change. */
   readonly isFlushing?: boolean;
@@ -1075,7 +1075,7 @@ class World {
     else if (this.isBusy(x) && (lane.phase !== 'write' || lane.page < page - 1)) this.giveUp(x);
   }
 
-  /** The ballot outlasts its page. Its record in flight is sent again, and needs the quorum of the new page. */
+  /** Carries the ballot into the node's new epoch. Its record in flight is sent again, for that epoch's quorum. */
   #keepBallot(x: number, lane: Lane): void {
     const { page } = this.nodes[x]!;
     if (lane.phase === 'look' || lane.phase === 'ask' || !this.isOwner(x)) {
