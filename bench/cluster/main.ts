@@ -46,8 +46,9 @@ const usage = `npm run bench -- [options]
   --rounds N           rounds of each system and workload (default 5)
   --seconds S          measured time per round (default 6), after a third of that, at most 1 s,
                        of unmeasured load. Many short rounds give the most precise ratios
-  --warm-up S          run each workload this long on Node.js before the first round (default 3): V8
-                       compiles for half a minute
+  --warm-up S          run each workload this long on Node.js before the first round (default 3)
+  --first-warm-up S    the same for the first workload of newly started nodes (default: --warm-up). V8
+                       compiles for about a minute, and later workloads share most of that code
   --quick              2 rounds of 2 seconds
   --connections N      (default 64)
   --routed             each request goes to the node of Dure that coordinates its key, as with a
@@ -78,6 +79,7 @@ interface Options {
   readonly rounds: number;
   readonly measureMs: number;
   readonly warmUpMs: number;
+  readonly firstWarmUpMs: number;
   readonly connections: number;
   readonly isRouted: boolean;
   readonly keys: number;
@@ -109,6 +111,7 @@ function readOptions(installed: ReadonlySet<string>): Options {
       rounds: { type: 'string' },
       seconds: { type: 'string' },
       'warm-up': { type: 'string', default: '3' },
+      'first-warm-up': { type: 'string' },
       quick: { type: 'boolean', default: false },
       connections: { type: 'string', default: '64' },
       routed: { type: 'boolean', default: false },
@@ -141,6 +144,7 @@ function readOptions(installed: ReadonlySet<string>): Options {
     rounds: whole(values.rounds ?? (values.quick ? '2' : '5'), 'rounds'),
     measureMs: Number(values.seconds ?? (values.quick ? '2' : '6')) * 1000,
     warmUpMs: whole(values['warm-up'], 'warm-up') * 1000,
+    firstWarmUpMs: whole(values['first-warm-up'] ?? values['warm-up'], 'first-warm-up') * 1000,
     connections: whole(values.connections, 'connections'),
     isRouted: values.routed,
     keys: whole(values.keys, 'keys'),
@@ -192,7 +196,9 @@ class Bench {
       systems = await this.#start(scene, names, installed, directory);
       const running = { scene, systems, directory };
       await this.#fill(running, workloads);
-      for (const workload of workloads) await this.#runRounds(running, workload);
+      const { firstWarmUpMs, warmUpMs } = this.#options;
+      for (const [at, workload] of workloads.entries())
+        await this.#runRounds(running, workload, at === 0 ? firstWarmUpMs : warmUpMs);
     } finally {
       await endStarted();
       if (this.#options.profile) this.#tellProfiles({ scene, systems, directory });
@@ -239,8 +245,7 @@ class Bench {
     const { valueBytes, measureMs } = this.#options;
     const { connections = this.#options.connections, keys = this.#options.keys } = workload;
     const { protocol, targets, waitReplicas } = system;
-    const isCompiled = system.name === 'redis' || system.name === 'kvrocks' || system.name === 'etcd';
-    const warmUpMs = round === 0 && !isCompiled ? this.#options.warmUpMs : Math.min(1000, measureMs / 3);
+    const warmUpMs = Math.min(1000, measureMs / 3);
     const common = { protocol, targets, waitReplicas, connections, keys, valueBytes, isOnce: false };
     // The others are asked at one place anyway.
     const isRouted = this.#options.isRouted && (system.name === 'dure' || system.name === 'before');
@@ -265,10 +270,13 @@ class Bench {
    * Runs a workload's warm-up and then all its rounds. V8 compiles during the warm-up, and the compaction that the
    * previous workload caused can finish without being charged to this one.
    */
-  async #runRounds(running: Running, workload: Workload): Promise<void> {
+  async #runRounds(running: Running, workload: Workload, warmUpMs: number): Promise<void> {
     const { systems } = running;
-    for (const system of systems)
-      await this.#load.perform({ ...(await this.#job(system, workload, 0)), measureMs: 100 });
+    for (const system of systems) {
+      const job = await this.#job(system, workload, 0);
+      const isCompiled = system.name === 'redis' || system.name === 'kvrocks' || system.name === 'etcd';
+      await this.#load.perform({ ...job, warmUpMs: isCompiled ? job.warmUpMs : warmUpMs, measureMs: 100 });
+    }
     for (let round = 1; round <= this.#options.rounds; round += 1) {
       // The first system of a round is at a disadvantage.
       const order = round % 2 === 1 ? systems : systems.toReversed();
